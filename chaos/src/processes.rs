@@ -43,6 +43,7 @@ struct Inner {
     /// Seals in the configuration of each node.
     seals: Vec<Seals>,
     audit: Vec<String>,
+    performance_multiplier: u32,
     nodes: Vec<Node>,
     /// A closed gate stops the collector of a node's audit entries from reading.
     collectors: Vec<Gate>,
@@ -98,6 +99,7 @@ impl Processes {
             kms: scenario.kms.iter().flat_map(|_| 1..=kms::COUNT).map(Kms::new).collect(),
             seals: nodes.iter().map(|_| Seals::default()).collect(),
             audit: scenario.audit.clone(),
+            performance_multiplier: scenario.performance_multiplier,
             collectors: nodes.iter().map(|_| Gate::default()).collect(),
             nodes,
             folder: folder.to_path_buf(),
@@ -175,6 +177,7 @@ impl Processes {
             address: all[index],
             others: &others,
             root: &node.root.display().to_string(),
+            performance_multiplier: inner.performance_multiplier,
             audit: &inner.audit,
             collector: &collector_of(index),
             seal: &inner.seals[index].text(),

@@ -33,11 +33,24 @@ pub fn run(
     trace.event("world", "world", format_args!("scenario={} seed={seed} nodes={}", scenario.name, scenario.nodes));
     keep_panics();
     watch_time(scenario.name.clone(), seed, trace.clone());
-    let Scenario { sites, limit, latency_max, log_kept, kms, dr_kms, old_release, .. } = *scenario;
+    let Scenario { sites, limit, latency_max, log_kept, performance_multiplier, kms, dr_kms, old_release, .. } =
+        *scenario;
     let audit = scenario.audit.clone();
     let accounts = scenario.leases.is_some();
-    let settings =
-        Settings { seed, sites, limit, latency_max, log_kept, audit, old_release, kms, dr_kms, accounts, stand_in };
+    let settings = Settings {
+        seed,
+        sites,
+        limit,
+        latency_max,
+        log_kept,
+        performance_multiplier,
+        audit,
+        old_release,
+        kms,
+        dr_kms,
+        accounts,
+        stand_in,
+    };
     let mut violations = match World::new(settings, trace.clone()) {
         Ok(world) => play(world, scenario, &trace, &log),
         Err(error) => vec![Violation::harness(error)],

@@ -1,4 +1,4 @@
-//! The event trace of a run: a line `[ns] node kind text` for each event, and a SHA-256 over all lines. Two runs of one
+//! The event trace of a run: a line `[ns] node kind text` for each event, and a BLAKE3 hash of all lines. Two runs of one
 //! seed must have the same trace, byte for byte.
 
 use std::fmt::{self, Write as _};
@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use holdfast::runtime::Trace;
 use holdfast::runtime::trace::TraceSink;
-use sha2::{Digest, Sha256};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Event {
@@ -36,7 +35,9 @@ struct Inner {
 }
 
 struct State {
-    hasher: Sha256,
+    hasher: blake3::Hasher,
+    /// Lines that are not hashed yet: BLAKE3 is many times faster with large pieces.
+    unhashed: Vec<u8>,
     /// The line of the last event. It is kept for its memory.
     line: String,
     events: u64,
@@ -59,7 +60,8 @@ impl TraceLog {
 
     fn with(output: Option<Box<dyn Write + Send>>, began: Option<std::time::Instant>) -> TraceLog {
         let state = State {
-            hasher: Sha256::new(),
+            hasher: blake3::Hasher::new(),
+            unhashed: Vec::new(),
             line: String::new(),
             events: 0,
             output,
@@ -139,7 +141,11 @@ impl TraceLog {
             line.push_str(&text);
         }
         line.push('\n');
-        state.hasher.update(line.as_bytes());
+        state.unhashed.extend_from_slice(line.as_bytes());
+        if state.unhashed.len() >= HASHED_AT_ONCE {
+            state.hasher.update(&state.unhashed[..HASHED_AT_ONCE]);
+            state.unhashed.drain(..HASHED_AT_ONCE);
+        }
         state.events += 1;
         if let Some(output) = &mut state.output {
             // If the reader is gone, the run ends: `verify` stops at the first difference.
@@ -177,7 +183,7 @@ impl TraceLog {
     /// Returns the number of events, and the digest so far in hex.
     pub fn digest(&self) -> (u64, String) {
         let state = self.0.state.lock().unwrap_or_else(PoisonError::into_inner);
-        (state.events, hex::encode(state.hasher.clone().finalize()))
+        (state.events, state.hasher.clone().update(&state.unhashed).finalize().to_string())
     }
 
     /// Writes the buffered lines.
@@ -218,6 +224,7 @@ fn without_snapshot_hashes(kind: &str, mut text: String) -> String {
     named
 }
 
+const HASHED_AT_ONCE: usize = 16 << 10;
 /// Directory where the library stores received snapshots, each in a directory that is named after a hash of its bytes.
 const STAGING: &str = "/staging/";
 /// Start of the names of the nodes' real directories.
@@ -239,6 +246,16 @@ mod tests {
         assert_eq!(digest("n1", "a"), digest("n1", "a"));
         assert_ne!(digest("n1", "a"), digest("n2", "a"));
         assert_ne!(digest("n1", "a"), digest("n1", "b"));
+    }
+
+    #[test]
+    fn the_digest_is_the_hash_of_all_lines() {
+        let (log, mut lines) = (TraceLog::new(None), String::new());
+        for number in 0..5000 {
+            log.event("n1", "disk", format_args!("{number}"));
+            lines += &format!("[           0] n1 disk {number}\n");
+        }
+        assert_eq!(log.digest(), (5000, blake3::hash(lines.as_bytes()).to_string()));
     }
 
     #[test]

@@ -265,7 +265,7 @@ impl FileSource for FaultFile {
         let (inner, layer, name) = (self.inner.clone(), self.layer.clone(), Arc::clone(&self.name));
         Box::pin(async move {
             // The digest covers the bytes themselves, including ciphertext and nonces.
-            let hash = u32::from_le_bytes(first_4(&bytes));
+            let hash = crc32c::crc32c(&bytes);
             layer.trace.event("disk", format_args!("write {name} {offset}+{} {hash:08x}", bytes.len()));
             let end = offset + bytes.len() as u64;
             // On a full disk, a write into space that the file already has succeeds.
@@ -297,12 +297,6 @@ impl FileSource for FaultFile {
         let (inner, layer) = (self.inner.clone(), self.layer.clone());
         Box::pin(async move { layer.run(Call::Write, "preallocate", inner.preallocate(len)).await })
     }
-}
-
-fn first_4(bytes: &[u8]) -> [u8; 4] {
-    use sha2::{Digest, Sha256};
-    let digest: [u8; 32] = Sha256::digest(bytes).into();
-    [digest[0], digest[1], digest[2], digest[3]]
 }
 
 #[cfg(test)]

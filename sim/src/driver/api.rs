@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::Driver;
 use super::rekey::texts;
 use crate::sites::Site;
+use crate::workload::calm;
 use crate::workload::http::Answer;
 use crate::world::kms::Stanza;
 
@@ -33,6 +34,11 @@ impl Keys {
 }
 
 impl Driver {
+    /// Waits before the next look at something that may take minutes. The pause is longer in calm times.
+    pub(super) async fn pause(&self) {
+        tokio::time::sleep(calm::duration(&self.hands).map_or(PAUSE, |_| 10 * PAUSE)).await;
+    }
+
     /// Calls a node with the root token. Returns `None` if it does not answer in time.
     pub async fn call(&self, node: usize, method: Method, path: &str, body: Option<Value>) -> Option<Answer> {
         self.call_as(&self.keys_of(node)[0].token, node, method, path, body).await

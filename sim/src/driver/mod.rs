@@ -29,6 +29,7 @@ use crate::scenario::{Scenario, Step};
 use crate::sites::Site;
 use crate::workload::access::Access;
 use crate::workload::acts::Act;
+use crate::workload::calm;
 use crate::workload::history::Op;
 use crate::workload::http::Http;
 use crate::workload::kv::Kv;
@@ -209,7 +210,7 @@ impl Driver {
 
     async fn steps(&mut self, steps: &[Step]) -> Carried {
         for step in steps {
-            if !self.clients.is_empty() && self.kv.is_calm() {
+            if !self.clients.is_empty() && calm::duration(&self.hands).is_some() {
                 // The step must find the clients in the middle of their calls.
                 self.hands.trace().disturb();
                 tokio::time::sleep(self.draw.duration(&RESUMING)).await;

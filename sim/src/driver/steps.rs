@@ -416,7 +416,7 @@ impl Driver {
                 let what = format!("n{} accepted no write within {within:?}; the last one: {op}", node + 1);
                 return Err(Violation::liveness("serves-again", what));
             }
-            tokio::time::sleep(PAUSE).await;
+            self.pause().await;
         }
     }
 
@@ -487,7 +487,7 @@ impl Driver {
                 let what = format!("the cluster did not have {count} members within {within:?}: {answer:?}");
                 return Err(Violation::liveness("dead-are-removed", what));
             }
-            tokio::time::sleep(PAUSE).await;
+            self.pause().await;
         }
     }
 

@@ -40,6 +40,8 @@ pub struct Scenario {
     pub latency_max: Duration,
     /// Bytes of log after which a node takes a snapshot and drops the older log. If missing, the seed draws a number.
     pub log_kept: Option<u64>,
+    /// The nodes' factor on Raft's timeouts.
+    pub performance_multiplier: u32,
     /// The audit devices of each node: `file` (on its own disk), `synced-file` (survives a power loss), `own-file` (no
     /// other node has its path) and `socket` (sends to a log collector).
     pub audit: Vec<String>,

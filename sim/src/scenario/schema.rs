@@ -47,6 +47,7 @@ struct RawScenario {
     limit: Option<Spanned<String>>,
     latency_max: Option<Spanned<String>>,
     log_kept: Option<u64>,
+    performance_multiplier: Option<Spanned<u32>>,
     audit: Option<Spanned<Vec<String>>>,
     #[serde(default)]
     old_release: bool,
@@ -162,6 +163,10 @@ impl Parser<'_> {
         if let Some(devices) = raw.audit.as_ref().filter(|devices| !devices.get_ref().iter().all(is_device)) {
             return Err(self.error(devices, "audit", &format!("expected one of {}", AUDIT_DEVICES.join(", "))));
         }
+        if let Some(factor) = raw.performance_multiplier.as_ref().filter(|factor| !(1..=10).contains(factor.get_ref()))
+        {
+            return Err(self.error(factor, "performance_multiplier", "expected 1 to 10"));
+        }
         let or = |text: &Option<Spanned<String>>, key, default: u64| match text {
             Some(text) => self.with(text, key, duration),
             None => Ok(Duration::from_millis(default)),
@@ -189,6 +194,7 @@ impl Parser<'_> {
             limit: or(&raw.limit, "limit", 180_000)?,
             latency_max: or(&raw.latency_max, "latency_max", 4)?,
             log_kept: raw.log_kept,
+            performance_multiplier: raw.performance_multiplier.map_or(1, Spanned::into_inner),
             audit: raw.audit.map(Spanned::into_inner).unwrap_or_default(),
             old_release: raw.old_release,
             load,
@@ -689,6 +695,7 @@ mod tests {
     #[test]
     fn errors_name_line_and_key() {
         assert!(error("node = 3\n").starts_with("x.toml:3: unknown field `node`"));
+        assert_eq!(error("performance_multiplier = 0\n"), "x.toml:3: performance_multiplier: expected 1 to 10");
         assert_eq!(error("nodes = 12\n"), "x.toml:3: nodes: expected 1 to 9 nodes");
         assert_eq!(error("[[step]]\ndo = \"fly\"\n"), "x.toml:4: do: no step is called `fly`");
         assert_eq!(error("[[step]]\ndo = \"crash\"\n"), "x.toml:4: who: `crash` needs this key");

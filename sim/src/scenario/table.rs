@@ -224,6 +224,7 @@ pub fn schema() -> Value {
             "limit": { "$ref": "#/$defs/duration", "description": "simulated time after which the run ends as failed (3m)" },
             "latency_max": { "$ref": "#/$defs/duration", "description": "maximum latency of a message on a healthy link (4ms)" },
             "log_kept": { "type": "integer", "minimum": 0, "description": "bytes of log after which a node takes a snapshot; without this key the seed draws a number" },
+            "performance_multiplier": { "type": "integer", "minimum": 1, "maximum": 10, "default": 1, "description": "the nodes' factor on Raft's timeouts; a server's own default is 5" },
             "audit": { "type": "array", "items": { "enum": AUDIT_DEVICES }, "description": "each node's audit devices" },
             "old_release": { "type": "boolean", "default": false, "description": "the nodes start as programs of an older release" },
             "load": {

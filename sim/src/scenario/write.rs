@@ -79,6 +79,7 @@ const HEAD: &[&str] = &[
     "limit",
     "latency_max",
     "log_kept",
+    "performance_multiplier",
     "audit",
     "old_release",
 ];

@@ -8,6 +8,7 @@ use hyper::Method;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
+use super::calm;
 use super::history::{Ask, History, Op, Outcome, Phase};
 use super::http::{Answer, Http, HttpError, SECONDARY};
 use crate::check::marked::mark;
@@ -72,7 +73,7 @@ impl Kv {
         let mut seen = vec![0; self.shape.keys];
         while !self.stop.load(Ordering::Relaxed) {
             tokio::time::sleep(draw.duration(&(Duration::ZERO..self.shape.pause_max))).await;
-            if self.is_calm() && !draw.one_in(CALLS_IN_CALM) {
+            if calm::skips_call(&self.hands, self.shape.pause_max, &draw) {
                 continue;
             }
             let key = draw.index(self.shape.keys);
@@ -99,14 +100,6 @@ impl Kv {
     fn draw_node(&self, draw: &Draw) -> usize {
         let (primary, strays) = (self.hands.primary(), self.hands.sites().are_two() && draw.one_in(STRAYS));
         self.hands.draw_node(if strays { primary.other() } else { primary }, draw)
-    }
-
-    /// Whether nothing has happened to the cluster for some time, and no disk or link is slow or unreliable. Then a
-    /// client makes only one of [`CALLS_IN_CALM`] calls: calls need most of the processor time of a run, and find less
-    /// in calm times than during a change.
-    pub fn is_calm(&self) -> bool {
-        let is_busy = self.shape.pause_max < CALM_AFTER;
-        is_busy && self.hands.trace().calm_for() > CALM_AFTER && !self.hands.is_degraded()
     }
 
     /// Returns the serial number of the next write.
@@ -146,10 +139,6 @@ impl Kv {
     }
 }
 
-/// Time without events after which the clients make fewer calls: three times as long as a failover takes.
-const CALM_AFTER: Duration = Duration::from_secs(2);
-/// One of this number of calls is made in calm times.
-const CALLS_IN_CALM: u64 = 8;
 /// One of this number of calls goes to the site that is not the primary.
 const STRAYS: u64 = 6;
 /// Time that a client waits in the final phase, in which all calls must succeed.

@@ -10,6 +10,7 @@ use hyper::Method;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
+use super::calm;
 use super::http::{Answer, Http};
 use super::loans::{Call, Loan};
 use crate::cluster::Hands;
@@ -180,6 +181,9 @@ impl Lending {
         let http = self.hands.http();
         while !self.stop.load(Ordering::Relaxed) {
             tokio::time::sleep(draw.duration(&(Duration::ZERO..self.shape.pause_max))).await;
+            if calm::skips_call(&self.hands, self.shape.pause_max, &draw) {
+                continue;
+            }
             let node = self.hands.draw_node(self.hands.primary(), &draw);
             let chosen = draw.below(100);
             if chosen < self.shape.renew_percent {

@@ -4,6 +4,8 @@
 pub mod access;
 pub mod acts;
 #[cfg(not(madsim))]
+pub mod calm;
+#[cfg(not(madsim))]
 pub mod deeds;
 pub mod history;
 #[cfg(not(madsim))]

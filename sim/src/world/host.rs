@@ -34,6 +34,7 @@ pub struct Spec {
     /// simulated disk.
     pub rocks: Option<PathBuf>,
     pub audit: Vec<String>,
+    pub performance_multiplier: u32,
     /// Size of a log segment in bytes.
     pub segment_bytes: u64,
     /// Length of the log since the last checkpoint at which the node takes a new one, in bytes.
@@ -78,7 +79,16 @@ async fn install(spec: &Spec, tls: &Tls) -> std::io::Result<()> {
     let collector = format!("collector:{COLLECTOR_PORT}");
     let Spec { label, address, others, audit, seals, .. } = spec;
     let seal = &seals.text();
-    let node = Installation { label, address: *address, others, root: "", audit, collector: &collector, seal };
+    let node = Installation {
+        label,
+        address: *address,
+        others,
+        root: "",
+        performance_multiplier: spec.performance_multiplier,
+        audit,
+        collector: &collector,
+        seal,
+    };
     for (name, text) in node.files(tls) {
         spec.disk.replace(&Path::new(ETC).join(name), Bytes::from(text)).await?;
     }

@@ -14,6 +14,7 @@ pub struct Installation<'a> {
     pub others: &'a [IpAddr],
     /// Start of all paths of the node. It is empty in the simulator, where each node has its own disk.
     pub root: &'a str,
+    pub performance_multiplier: u32,
     /// The kinds of the audit devices, from [`AUDIT_DEVICES`].
     pub audit: &'a [String],
     /// Host and port of the collector of audit entries.
@@ -36,7 +37,7 @@ impl Installation<'_> {
 
     /// Returns the configuration file, in the same form as in the guide.
     fn configuration(&self) -> String {
-        let Installation { label, address, others, root, seal, .. } = self;
+        let Installation { label, address, others, root, performance_multiplier, seal, .. } = self;
         let join = |other: &IpAddr| {
             format!(
                 "  retry_join {{\n    leader_api_addr = \"https://{other}:{API_PORT}\"\n    \
@@ -46,7 +47,8 @@ impl Installation<'_> {
         let joins: String = others.iter().map(join).collect();
         let audit: String = self.audit.iter().map(|kind| self.audit_device(kind)).collect();
         format!(
-            "{audit}storage \"raft\" {{\n  path = \"{root}{DATA}\"\n  node_id = \"{label}\"\n  performance_multiplier = 1\n{joins}}}\n\
+            "{audit}storage \"raft\" {{\n  path = \"{root}{DATA}\"\n  node_id = \"{label}\"\n  \
+             performance_multiplier = {performance_multiplier}\n{joins}}}\n\
              listener \"tcp\" {{\n  address = \"{address}:{API_PORT}\"\n  cluster_address = \"{address}:{CLUSTER_PORT}\"\n  \
              tls_cert_file = \"{root}{ETC}/cert.pem\"\n  tls_key_file = \"{root}{ETC}/key.pem\"\n}}\n\
              api_addr = \"https://{address}:{API_PORT}\"\ncluster_addr = \"https://{address}:{CLUSTER_PORT}\"\n\

@@ -23,6 +23,8 @@ pub struct Machine {
     behind: Duration,
     /// Time after which the next step is due if no message arrives before.
     due: Duration,
+    /// Time since a task has run.
+    rested: Duration,
 }
 
 struct Running {
@@ -34,8 +36,8 @@ struct Running {
 impl Machine {
     /// Creates a machine that runs `software` at each start. `draw` decides the order of its tasks.
     pub fn new(name: &str, draw: Draw, software: impl FnMut() -> BoxFuture<'static, ()> + 'static) -> Machine {
-        let (running, behind, due) = Default::default();
-        Machine { name: Arc::from(name), software: Box::new(software), draw, running, behind, due }
+        let (running, behind, due, rested) = Default::default();
+        Machine { name: Arc::from(name), software: Box::new(software), draw, running, behind, due, rested }
     }
 
     pub fn is_running(&self) -> bool {
@@ -51,7 +53,7 @@ impl Machine {
     pub fn start(&mut self) {
         self.stop();
         let idle = Arc::new(Idle::default());
-        let parked = Arc::clone(&idle);
+        let (parked, polled) = (Arc::clone(&idle), Arc::clone(&idle));
         let seed: Vec<u8> = (0..4).flat_map(|_| self.draw.bits().to_le_bytes()).collect();
         let runtime = Builder::new_current_thread()
             .enable_time()
@@ -59,9 +61,10 @@ impl Machine {
             .rng_seed(RngSeed::from_bytes(&seed))
             .unhandled_panic(UnhandledPanic::ShutdownRuntime)
             .on_thread_park(move || parked.set())
+            .on_before_task_poll(move |_| polled.has_worked.store(true, Ordering::Relaxed))
             .build()
             .expect("a runtime");
-        (self.behind, self.due) = Default::default();
+        (self.behind, self.due, self.rested) = Default::default();
         let main = runtime.spawn((self.software)());
         self.running = Some(Running { runtime, main, idle });
     }
@@ -72,15 +75,20 @@ impl Machine {
         self.running = None;
     }
 
-    /// Lets `time` pass. The tasks run at once if the machine has mail, otherwise after one to [`PAUSE_MAX_MS`]
-    /// milliseconds: in most steps of an idle machine no timer is due. So timers fire a little late, as on a busy machine.
+    /// Lets `time` pass. The tasks run at once if the machine has mail, otherwise after a pause: in most steps no timer
+    /// is due, and tokio does not tell when the next one is. The pause grows while the machine has nothing to do. So
+    /// timers fire a little late, as on a busy machine.
     pub fn pass(&mut self, time: Duration, has_mail: bool) {
         self.behind += time;
-        if has_mail || self.behind >= self.due {
-            self.due = Duration::from_millis(1 + self.draw.below(PAUSE_MAX_MS));
-            let behind = std::mem::take(&mut self.behind);
-            self.step(behind);
+        if !has_mail && self.behind < self.due {
+            return;
         }
+        let behind = std::mem::take(&mut self.behind);
+        self.step(behind);
+        let has_worked = |running: &Running| running.idle.has_worked.swap(false, Ordering::Relaxed);
+        self.rested = if self.running.as_ref().is_some_and(has_worked) { Duration::ZERO } else { self.rested + behind };
+        let longest = (self.rested.as_millis() as u64 / 2).clamp(BUSY_PAUSE_MS, IDLE_PAUSE_MS);
+        self.due = Duration::from_millis(1 + self.draw.below(longest));
     }
 
     /// Moves the clock forward and runs all tasks until each waits for a later time or for another machine. Panics if a
@@ -95,13 +103,16 @@ impl Machine {
     }
 }
 
-/// Longest time between two steps of a machine, in milliseconds.
-const PAUSE_MAX_MS: u64 = 4;
+/// Longest time between two steps of a machine that has just worked, and of an idle one, in milliseconds.
+const BUSY_PAUSE_MS: u64 = 4;
+const IDLE_PAUSE_MS: u64 = 32;
 
 /// Whether all tasks of a runtime wait.
 #[derive(Default)]
 struct Idle {
     is_idle: AtomicBool,
+    /// Whether a task has run since the machine last looked.
+    has_worked: AtomicBool,
     waiting: Mutex<Option<Waker>>,
 }
 
@@ -163,5 +174,24 @@ mod tests {
         assert!(machine.is_finished());
         machine.stop();
         assert!(!machine.is_running());
+    }
+
+    #[test]
+    fn an_idle_machine_skips_steps_and_its_timers_are_never_early() {
+        for (wait, latest) in [(1, 5), (7, 11), (40, 60), (5000, 5032)] {
+            let software =
+                move || -> BoxFuture<'static, ()> { Box::pin(async move { tokio::time::sleep(wait * MS).await }) };
+            let mut machine = Machine::new("n1", Draw::new(1, "test"), software);
+            machine.start();
+            machine.pass(MS, false);
+            let (mut passed, mut steps) = (0, 0);
+            while !machine.is_finished() {
+                machine.pass(MS, false);
+                passed += 1;
+                steps += u32::from(machine.behind.is_zero());
+            }
+            assert!((wait..=latest).contains(&passed), "a timer of {wait} ms fired after {passed} ms");
+            assert!(steps <= 20 + wait / 12, "{steps} steps in {wait} ms");
+        }
     }
 }

@@ -48,6 +48,7 @@ pub struct Settings {
     pub latency_max: Duration,
     /// Bytes of log after which a node takes a snapshot. If missing, the seed draws a number.
     pub log_kept: Option<u64>,
+    pub performance_multiplier: u32,
     pub audit: Vec<String>,
     /// Whether the nodes start as programs that know only the first cluster version.
     pub old_release: bool,
@@ -565,6 +566,7 @@ async fn process(hands: Simulated, node: Arc<Node>) {
         disk: node.disk.disk(),
         tls: hands.0.tls.clone(),
         audit: hands.0.settings.audit.clone(),
+        performance_multiplier: hands.0.settings.performance_multiplier,
         seals: node.seals.clone(),
         rocks: is_on_rocks(seed).then(|| node.real_dir()),
         segment_bytes,

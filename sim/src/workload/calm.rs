@@ -1,0 +1,40 @@
+//! Lets clients make fewer calls while nothing happens to the cluster. Calls need most of the processor time of a run,
+//! and find less in calm times than during a change.
+
+use std::time::Duration;
+
+use crate::cluster::Hands;
+use crate::draw::Draw;
+
+/// Time without events after which the cluster is calm: three times as long as a failover takes.
+const CALM_AFTER: Duration = Duration::from_secs(2);
+const LONG_CALM: Duration = Duration::from_secs(10);
+
+/// Returns for how long there was no step, start or change of a role. Returns `None` if this time is short, or if a
+/// disk or a link is slow or unreliable.
+pub fn duration(hands: &Hands) -> Option<Duration> {
+    Some(hands.trace().calm_for()).filter(|calm| *calm > CALM_AFTER && !hands.is_degraded())
+}
+
+/// Draws whether a client with this longest pause leaves its next call out.
+pub fn skips_call(hands: &Hands, pause_max: Duration, draw: &Draw) -> bool {
+    duration(hands).is_some_and(|calm| !draw.one_in(one_call_in(calm, pause_max)))
+}
+
+/// Returns the number of calls of which a client makes one. Slow clients leave fewer out, so that they still make calls.
+fn one_call_in(calm: Duration, pause_max: Duration) -> u64 {
+    let (most, longest) = if calm > LONG_CALM { (32, LONG_CALM) } else { (8, CALM_AFTER) };
+    (longest.as_millis() / pause_max.as_millis().max(1)).clamp(1, most) as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn busy_clients_slow_down_more_than_slow_ones() {
+        let share = |seconds, pause_ms| one_call_in(Duration::from_secs(seconds), Duration::from_millis(pause_ms));
+        assert_eq!([share(3, 0), share(3, 30), share(60, 30)], [8, 8, 32]);
+        assert_eq!([share(3, 500), share(3, 5000), share(60, 5000)], [4, 1, 2]);
+    }
+}
