@@ -272,7 +272,7 @@ fn cluster_active(cluster: &Cluster) -> usize {
 }
 
 /// Runs the guide's script with the path of the test's CA. curl resolves the nodes' names to loopback, and `vault` is a
-/// link to the stock client.
+/// link to the stock client. Then makes the cluster a DR secondary, and runs the script again.
 fn health_script(cluster: &Cluster) {
     let home = cluster.folder.path().join("script");
     std::fs::create_dir_all(&home).expect("a folder");
@@ -302,4 +302,12 @@ fn health_script(cluster: &Cluster) {
     assert_eq!(text.matches(": ACTIVE (leader) (v2.").count(), 1, "{text}");
     assert_eq!(text.matches(": STANDBY (v2.").count(), 2, "{text}");
     assert_has(&text, &["vault-1 ", "vault-2 ", "vault-3 ", "leader", "follower"]);
+
+    let primary = Cluster::formed(1);
+    primary.bao(0).run("write -f sys/replication/dr/primary/enable").ok();
+    let made = primary.bao(0).run("write -field=wrapping_token sys/replication/dr/primary/secondary-token id=dr");
+    cluster.bao(0).run(&format!("write sys/replication/dr/secondary/enable token={}", made.ok().trim())).ok();
+    until("the script shows three secondaries", 60, || {
+        (run().matches(": DR SECONDARY (v2.").count() == 3).then_some(())
+    });
 }
