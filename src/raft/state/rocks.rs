@@ -33,8 +33,8 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
-    BlockBasedOptions, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType, Env, ErrorKind,
-    FlushOptions, LogLevel, Options, ReadOptions, ReadTier, WriteBatch, WriteOptions,
+    BlockBasedOptions, BlockBasedTablePinningTier, Cache, ColumnFamily, ColumnFamilyDescriptor, DB, DBCompressionType,
+    Env, ErrorKind, FlushOptions, LogLevel, Options, ReadOptions, ReadTier, WriteBatch, WriteOptions,
 };
 
 use super::Versioned;
@@ -293,6 +293,11 @@ fn family_options(cache: &Cache, extra: &str, compaction: bool) -> Result<Option
     table.set_block_cache(cache);
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
+    if compaction {
+        // `get_once` puts nothing into the cache, not even a filter or an index. So those of the lower levels must stay
+        // in memory too: otherwise each applied write would read megabytes after a restart.
+        table.set_unpartitioned_pinning_tier(BlockBasedTablePinningTier::All);
+    }
     // The filter has a false positive rate of one in a thousand. Most written keys are new, and each false positive
     // costs a file read on another thread.
     table.set_bloom_filter(15.0, false);
@@ -321,8 +326,9 @@ const META_KEY: &[u8] = b"meta";
 /// Fixed version of the table format: an update of RocksDB must not change the format that older builds read.
 const TABLE_FORMAT: i32 = 6;
 
-/// Size of the block cache, including indexes and filters. The memory is allocated only as the cache fills. Data
-/// outside the cache is read on another thread.
+/// Size of the block cache, including indexes and filters. Those of open files always stay in it; they need about 3 % of
+/// the data if the secrets are small. The memory is allocated only as the cache fills. Data outside the cache is
+/// read on another thread.
 const CACHE: usize = 256 * 1024 * 1024;
 
 /// Size of the block cache for a checkpoint, which is read once.
@@ -342,3 +348,34 @@ const MEMTABLES: i32 = 8;
 const HELD_BACK_FILES: i32 = 400;
 
 const NO_SCAN_FLUSH: &str = "memtable_op_scan_flush_trigger=0;memtable_avg_op_scan_flush_trigger=0";
+
+#[cfg(test)]
+mod tests {
+    use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
+
+    use super::*;
+
+    #[test]
+    fn reads_after_a_restart_do_not_load_filters_and_indexes_again() {
+        let folder = tempfile::tempdir().unwrap();
+        let key = |number: u32| Bytes::from(format!("key {number:08}"));
+        let value = Versioned { revision: 1, value: Bytes::from_static(&[7; 100]) };
+        let changes: Changes = (0..50_000).map(|number| (key(2 * number), Some(value.clone()))).collect();
+        let rocks = Rocks::create(folder.path(), true).unwrap();
+        rocks.commit(&changes, &Meta::default(), Blocking::Yes).unwrap();
+        rocks.flush(true).unwrap();
+        rocks.db.compact_range(None::<&[u8]>, None::<&[u8]>);
+        drop(rocks);
+
+        let rocks = Rocks::open(folder.path(), true).unwrap();
+        set_perf_stats(PerfStatsLevel::EnableCount);
+        let mut counters = PerfContext::default();
+        counters.reset();
+        for number in 1000..1100 {
+            assert_eq!(rocks.get_once(&key(number)).unwrap().is_some(), number % 2 == 0);
+        }
+        // Each of the 50 stored keys needs one block of 4 KiB. The filter alone has 90 KiB.
+        let read = counters.metric(PerfMetric::BlockReadByte);
+        assert!((200_000..300_000).contains(&read), "{read} bytes were read");
+    }
+}
