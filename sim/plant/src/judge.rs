@@ -128,9 +128,11 @@ impl Judge {
                 break;
             }
             spent += known.cost;
-            let (code, said) = self.run(std::slice::from_ref(&known.check), Some(bug), known.cost)?;
+            let scenario = std::slice::from_ref(&known.check);
+            let (code, said) = self.run(scenario, Some(bug), known.cost)?;
             // 13 and 14 say nothing about the server.
-            if (10..=12).contains(&code) || code == TIMED_OUT {
+            let has_failed = (10..=12).contains(&code) || code == TIMED_OUT;
+            if has_failed && self.is_caused_by(bug, scenario, known.cost)? {
                 let last = said.lines().rfind(|line| line.contains("VIOLATION")).unwrap_or("it hangs");
                 let last = last.split_once("VIOLATION ").map_or(last, |(_, what)| what);
                 return Ok(Verdict::Found(format!("{}: {last}", known.check)));
@@ -154,21 +156,25 @@ impl Judge {
                 continue;
             }
             let failed = said.lines().find_map(|line| line.strip_prefix("test ")?.strip_suffix(" ... FAILED"));
-            // Without a bug the tests may be too slow too.
-            if failed.is_none() && code == TIMED_OUT && self.run(&group, None, cost)?.0 == TIMED_OUT {
-                continue;
-            }
-            let Some(failed) = failed else {
-                let what = if code == TIMED_OUT { "hang" } else { "end early" };
-                return Ok(Some(Verdict::Found(format!("unit tests such as {}, which {what}", group[0]))));
+            let (checks, by) = match failed {
+                Some(failed) => (vec![Check::Test(failed.to_string())], format!("the unit test {failed}")),
+                None => {
+                    let what = if code == TIMED_OUT { "hang" } else { "end early" };
+                    let by = format!("unit tests such as {}, which {what}", group[0]);
+                    (group, by)
+                }
             };
-            // Some tests fail on a busy machine too.
-            let again = [Check::Test(failed.to_string())];
-            if self.run(&again, Some(bug), cost)?.0 != 0 && self.run(&again, None, cost)?.0 == 0 {
-                return Ok(Some(Verdict::Found(format!("the unit test {failed}"))));
+            if self.is_caused_by(bug, &checks, cost)? {
+                return Ok(Some(Verdict::Found(by)));
             }
         }
         Ok(None)
+    }
+
+    /// Returns whether checks that have failed pass without the bug, and fail with it again. A busy machine or a changed
+    /// scenario file lets them fail too.
+    fn is_caused_by(&self, bug: &str, checks: &[Check], cost: Duration) -> Result<bool, String> {
+        Ok(self.run(checks, None, cost)?.0 == 0 && self.run(checks, Some(bug), cost)?.0 != 0)
     }
 
     /// Runs one scenario, or unit tests in one process. Returns the exit code and the output. Without a bug the run takes

@@ -28,13 +28,6 @@ const PLANTED: &[&str] = &[
 const UNTOUCHED: &[&str] =
     &["src/aws", "src/seal/kms/aws", "src/seal/kms/google", "src/seal/kms/azure", "src/core/snapshots/records.rs"];
 
-/// Modules that the unit tests are built without, which halves the time of the build. They have few unit tests of their
-/// own, and no module below uses them.
-const UPPER: &[&str] = &[
-    "agent", "api", "audit", "auth", "backend", "catalog", "cli", "client", "core", "engines", "http", "mounts",
-    "node", "server",
-];
-
 /// Returns all places of the repository in `root` where a bug can be planted.
 pub fn sites(root: &Path, seed: u64) -> Result<Vec<Site>, String> {
     let mut found = Vec::new();
@@ -80,16 +73,6 @@ pub fn plant(root: &Path, copy: &Path, bugs: &[Site]) -> Result<Vec<Planted>, St
             planted.push(Planted { name: site.name.clone(), file: file.clone(), bytes: start..new.len() });
         }
         new.extend(&old[copied..]);
-        if file == "src/lib.rs" {
-            let text = String::from_utf8_lossy(&new).into_owned();
-            let marked = |text: String, name: &&str| {
-                let module = format!("pub mod {name};");
-                text.replace(&module, &format!("#[cfg(not(feature = \"lower\"))]\n{module}"))
-            };
-            new = UPPER.iter().fold(text, marked).into_bytes();
-        } else if file == "Cargo.toml" {
-            new = String::from_utf8_lossy(&new).replace("[features]\n", "[features]\nlower = []\n").into_bytes();
-        }
         write(&from, &to, &new).map_err(|error| format!("{}: {error}", to.display()))?;
     }
     Ok(planted)
@@ -131,10 +114,7 @@ pub fn build(copy: &Path, program: &Program, planted: &[Planted]) -> Result<Resu
     let (arguments, name): (&[&str], _) = match program {
         // With the features that the simulator needs too, so that no dependency is compiled twice.
         Program::Tests => (&["test", "-p", "holdfast", "--lib", "--features", FEATURES, "--no-run"], "holdfast"),
-        // Our own code is optimised too, which makes a run four times as fast.
-        Program::Simulator => {
-            (&["build", "--config", "profile.dev.opt-level=1", "--workspace", "--bin", "holdfast-sim"], "holdfast-sim")
-        }
+        Program::Simulator => (&["build", OPTIMISED, "--workspace", "--bin", "holdfast-sim"], "holdfast-sim"),
     };
     let (ok, messages) = cargo(copy, arguments)?;
     if ok {
@@ -165,8 +145,11 @@ pub fn build(copy: &Path, program: &Program, planted: &[Planted]) -> Result<Resu
     }
 }
 
-/// Features of the whole workspace, and the one that leaves out [`UPPER`].
-const FEATURES: &str = "lower,mutants,tokio/test-util,tokio/fs,tokio/io-std,tokio/process";
+/// Optimises our own code too, which makes a run four times as fast.
+const OPTIMISED: &str = "--config=profile.dev.opt-level=1";
+
+/// Features of the whole workspace.
+const FEATURES: &str = "mutants,tokio/test-util,tokio/fs,tokio/io-std,tokio/process";
 
 /// Runs cargo in the copy. Returns whether it succeeded, and its messages.
 fn cargo(copy: &Path, arguments: &[&str]) -> Result<(bool, Vec<Value>), String> {
