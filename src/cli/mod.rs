@@ -35,7 +35,12 @@ pub use crate::text::yaml;
 
 /// Runs the program. The first of `args` is its name.
 pub fn run(args: impl IntoIterator<Item = OsString>) -> ExitCode {
-    let mut args = args.into_iter();
+    // The rest is not generic. So the library compiles it, in parallel with its other parts, and `main` need not.
+    run_with(&mut args.into_iter())
+}
+
+#[inline(never)]
+fn run_with(args: &mut dyn Iterator<Item = OsString>) -> ExitCode {
     let brand = Brand::of_program(&args.next().unwrap_or_default());
     let env = Env::of_process(&brand);
     if let Some(line) = env.var("COMP_LINE") {

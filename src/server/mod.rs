@@ -102,7 +102,20 @@ impl Node {
         Node::start_by(config, runtime, tuning, metrics, |_| {}).await
     }
 
-    async fn start_by(
+    /// The future is boxed so that this crate compiles it. Otherwise the simulator and each test program would compile
+    /// most of the server again.
+    #[inline(never)]
+    fn start_by(
+        config: Config,
+        runtime: Runtime,
+        tuning: Tuning,
+        metrics: Metrics,
+        open: fn(&http::Server),
+    ) -> BoxFuture<'static, std::result::Result<Node, ServerError>> {
+        Box::pin(Node::assemble(config, runtime, tuning, metrics, open))
+    }
+
+    async fn assemble(
         config: Config,
         runtime: Runtime,
         tuning: Tuning,
