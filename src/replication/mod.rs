@@ -8,7 +8,7 @@
 //! | `activation` | the token that lets a cluster become a secondary, and the handing over of the root key |
 //! | `modes` | enable, demote, promote, disable |
 //! | `serve` | a primary's answers |
-//! | `line`, `pull` | a secondary's connection, and its loop |
+//! | `line`, `pull`, `round` | a secondary's connection, its loop, and the order in which it asks the primary's members |
 //! | `ranges`, `copy` | the first copy, a gap in the log and a failback: compare ranges, fetch those that differ |
 //! | `seals` | a secondary's seal and secrets beside the primary's keys |
 //! | `fence` | stops a primary when a later one exists |
@@ -23,6 +23,7 @@ mod modes;
 mod pull;
 mod ranges;
 mod records;
+mod round;
 mod seals;
 mod serve;
 mod status;

@@ -7,6 +7,7 @@ use super::copy::Partial;
 use super::line::Line;
 use super::messages::{About, Ask, Pulled};
 use super::records::{self, Primary};
+use super::round::{Attempt, Round};
 use super::status::Phase;
 use super::{Replication, lock};
 use crate::logical::{Error, Result};
@@ -34,8 +35,7 @@ const HANDED_KEY_TIME: Duration = Duration::from_secs(60);
 struct Pulling {
     /// Number of addresses that have failed since the last success.
     failures: usize,
-    /// The first of them whose node is well, but cannot continue from this secondary's position.
-    gap_at: Option<String>,
+    round: Round,
     /// A head of the primary that is not applied yet, and the time at which it was the head.
     awaited: Option<(u64, Duration)>,
     failed_copies: usize,
@@ -48,30 +48,29 @@ impl Replication {
     /// Follows the primary. Ends only if there is none.
     pub(super) async fn pull(&self) {
         let (mut pulling, throttle) = (Pulling::default(), LogThrottle::default());
-        let mut untried: Vec<String> = Vec::new();
         while let Ok(Some(primary)) = records::primary(&self.site()) {
-            // Another member may have the entries that one lacks, so ranges are compared only after all were asked.
-            let gap_at = pulling.gap_at.take_if(|_| untried.is_empty());
-            let must_copy = gap_at.is_some();
-            if untried.is_empty() && !must_copy {
-                untried = primary.reachable().addresses;
+            if pulling.round.is_over() {
                 // A member that cannot give a copy must not be the first choice again.
-                let skipped = pulling.failed_copies.checked_rem(untried.len()).unwrap_or(0);
-                untried.rotate_left(skipped);
-                untried.reverse();
+                pulling.round = Round::new(primary.reachable().addresses, pulling.failed_copies);
                 if std::mem::take(&mut pulling.failures) > 0 {
                     tokio::time::sleep(RETRY).await;
                 }
             }
-            let Some(address) = gap_at.or_else(|| untried.pop()) else { return };
+            let (address, must_copy) = match pulling.round.next_attempt() {
+                Some(Attempt::Steps(address)) => (address, false),
+                Some(Attempt::Copy(address)) => (address, true),
+                None => return,
+            };
             let ended = self.follow_at(&primary, &address, must_copy, &mut pulling).await;
             pulling.failures += 1;
             pulling.streams_since = None;
             match ended {
                 Ok(()) => {
-                    pulling.gap_at.get_or_insert(address);
-                    // Without a copy no member can continue.
-                    untried.retain(|_| self.site().standing.has_copy);
+                    // The addresses may have changed during the stream. Without a copy no member can continue.
+                    let site = self.site();
+                    let present = records::primary(&site).ok().flatten().filter(|_| site.standing.has_copy);
+                    let candidates = present.map(|primary| primary.reachable().addresses);
+                    pulling.round.note_gap(address, candidates.unwrap_or_default());
                 }
                 Err(error) => {
                     if throttle.allows(&self.runtime.clock, &error.to_string()) {
@@ -113,7 +112,8 @@ impl Replication {
                 Some(true) => tokio::time::sleep_until(asked + PACE).await,
                 Some(false) => {}
             }
-            (pulling.failures, pulling.gap_at) = (0, None);
+            pulling.failures = 0;
+            pulling.round.note_steps();
         }
     }
 
