@@ -114,3 +114,18 @@ impl Mounts {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn periodic_work_of_a_mount_is_due_once_in_each_interval() {
+        let (memory, seconds) = (EngineMemory::default(), Duration::from_secs);
+        let is_due = |mount: u8, now: u64| memory.is_tick_due(&[mount; 16], seconds(60), seconds(now));
+        assert!(is_due(1, 0));
+        memory.note_tick([1; 16], seconds(10));
+        assert!(!is_due(1, 10) && !is_due(1, 69) && is_due(1, 70));
+        assert!(is_due(2, 10), "each mount has its own time");
+    }
+}

@@ -206,6 +206,9 @@ impl Mounts {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::state::{SharedState, testing};
+    use crate::telemetry::Metrics;
+    use crate::token::ttl::Bounds;
 
     #[test]
     fn golden_bytes() {
@@ -230,5 +233,31 @@ mod tests {
         }
         assert!(intents.due(&BTreeSet::new(), Duration::ZERO).is_empty());
         assert!(intents.attempts.lock().unwrap().is_empty(), "the state of a deleted intent is deleted");
+    }
+
+    #[tokio::test]
+    async fn an_undone_intent_is_kept_only_while_its_work_may_take_effect() {
+        let (runtime, raft) = testing::single_node().await;
+        let (unsealed, clock) = (testing::unsealed(&runtime), &runtime.clock);
+        let state = SharedState::new(runtime.clone(), raft.clone(), Metrics::new(clock.clone()));
+        let (day, longest) = (Duration::from_secs(24 * 3600), limits::OUTSIDE + limits::OUTSIDE_LATE);
+        let mounts = Mounts::new(runtime.clone(), state.clone(), Bounds { default: day, max: day });
+        // The last intent is from a node whose clock was a day ahead.
+        for (late, wait) in [(Duration::ZERO, None), (longest / 2, Some(longest / 2)), (day, Some(longest))] {
+            let (key, started) = (mounts.new_key(&[7; 16]), clock.boot());
+            let intent = StoredIntent { intent: b"{}".to_vec(), late_until: clock.now().plus(late), given_up: false };
+            let mut txn = state.begin(&unsealed);
+            txn.put_record(key.clone(), &intent);
+            state.commit(txn).await.unwrap();
+            mounts.undo(&unsealed, None, &key, false).await.unwrap();
+            let stored = read(&mut state.begin(&unsealed), &key).await.unwrap();
+            assert_eq!(stored.is_some(), wait.is_some(), "{late:?}");
+            if let Some(wait) = wait {
+                let is_due = |now| !mounts.intents.due(&BTreeSet::from([key.clone()]), now).is_empty();
+                let margin = Duration::from_secs(10);
+                assert!(!is_due(started + wait - margin) && is_due(clock.boot() + wait + margin), "{late:?}");
+            }
+        }
+        raft.stop().await;
     }
 }

@@ -331,4 +331,27 @@ mod tests {
             "01070707070707070707070707070707070107617574682f612f07617070726f6c65016403616363010776657273696f6e01323c00000004016100017401620101016302010178016403010001000000000102696402782f02792f",
         );
     }
+
+    #[test]
+    fn a_mount_shows_its_own_ttls_or_else_those_of_the_server() {
+        let ttls = |default: u64, max: u64| {
+            let (default_lease_ttl, max_lease_ttl) = (Duration::from_secs(default), Duration::from_secs(max));
+            let mount = Mount { default_lease_ttl, max_lease_ttl, ..Mount::default() };
+            let config = mount.config(Duration::from_secs(100), Duration::from_secs(900));
+            json!([config["default_lease_ttl"], config["max_lease_ttl"]])
+        };
+        assert_eq!(ttls(0, 0), json!([100, 900]));
+        assert_eq!(ttls(60, 0), json!([60, 900]));
+        assert_eq!(ttls(0, 300), json!([100, 300]));
+    }
+
+    #[test]
+    fn lockout_settings_are_shown_as_one_object_if_there_are_any() {
+        let mut mount = Mount { class: Class::Auth, ..Mount::default() };
+        assert_eq!(mount.shown()["config"].get("user_lockout_config"), None);
+        mount.tune.insert("user_lockout_threshold".into(), Tuned::Number(3));
+        let shown = mount.shown();
+        assert_eq!(shown["config"]["user_lockout_config"], json!({ "user_lockout_threshold": 3 }));
+        assert_eq!(shown["config"].get("user_lockout_threshold"), None);
+    }
 }

@@ -171,6 +171,11 @@ impl Node {
         self.state.commit(txn).await
     }
 
+    /// Returns whether the removal of an incarnation has begun and is not finished.
+    pub(crate) async fn is_being_removed(&self, incarnation: Incarnation) -> Result<bool> {
+        Ok(self.raft.state().get(&mark(incarnation)).await?.is_some())
+    }
+
     /// Finishes removals that have a mark: removes the member from the membership, then adds it to the list of removed
     /// incarnations. Returns whether there was anything to do.
     pub(crate) async fn finish_removals(&self, unsealed: &Unsealed) -> Result<bool> {
@@ -341,5 +346,17 @@ mod tests {
     fn golden_bytes() {
         let begun = Begun { label: "a".into(), public_key: [7; 32], replaced: true };
         codec::assert_stored_as(&begun, "010161070707070707070707070707070707070707070707070707070707070707070701");
+    }
+
+    #[test]
+    fn only_a_snapshot_or_a_new_lineage_makes_the_list_of_removed_members_stale() {
+        let is_stale_after = |key: Option<&[u8]>| {
+            let members = Members::default();
+            assert_eq!(members.on_write(key, 1), None);
+            members.removed_is_stale.load(Ordering::SeqCst)
+        };
+        assert!(is_stale_after(None));
+        assert!(is_stale_after(Some(&schema::key(Kind::Lineage, b"old")[..])));
+        assert!(!is_stale_after(Some(&schema::key(Kind::Setting, b"other")[..])));
     }
 }

@@ -10,6 +10,8 @@ mod copied_keys;
 pub(crate) mod init;
 pub(crate) mod join;
 pub(crate) mod keys;
+#[cfg(test)]
+mod member_tests;
 pub(crate) mod members;
 pub(crate) mod node_info;
 pub(crate) mod non_voters;
@@ -17,6 +19,8 @@ pub(crate) mod role;
 pub(crate) mod seal;
 pub mod seal_driver;
 pub(crate) mod seal_life;
+#[cfg(test)]
+pub(crate) mod testing;
 pub(crate) mod unseal;
 
 use std::sync::Arc;

@@ -69,15 +69,24 @@ pub(crate) async fn is_to_vote(node: &Node, unsealed: &Unsealed, learner: &Membe
 /// Background job: adds a node again that has dropped out of the membership while it was demoted.
 pub(crate) async fn keep_non_voters(node: &Node, unsealed: &Unsealed) -> Result<bool> {
     let from = schema::key(Kind::Setting, PREFIX.as_bytes());
-    let members = node.raft.member_map();
     for key in node.raft.state().all_keys(&from).await? {
         let label = String::from_utf8_lossy(&key[from.len()..]).into_owned();
         let name = format!("{PREFIX}{label}");
         let Some(known) = settings::get::<Suffrage>(&mut node.state.begin(unsealed), &name).await? else {
             continue;
         };
-        let is_here = members.iter().any(|(id, member)| *id == known.incarnation || member.label == label);
-        if !known.votes && !is_here && node.is_removed(known.incarnation).is_none() {
+        let is_missing = || {
+            let members = node.raft.member_map();
+            let is_here = members.iter().any(|(id, member)| *id == known.incarnation || member.label == label);
+            !is_here && node.is_removed(known.incarnation).is_none()
+        };
+        if known.votes || !is_missing() {
+            continue;
+        }
+        // A member is missing between the two commits of its removal too.
+        let _one_at_a_time = node.members.lock().await;
+        // The mark is read first: the commit that deletes it also lists the member as removed.
+        if !node.is_being_removed(known.incarnation).await? && is_missing() {
             let Suffrage { incarnation, address, public_key, .. } = known;
             node.raft.add_learner(incarnation, Member { label, address, public_key }).await?;
             return Ok(true);
@@ -92,7 +101,7 @@ pub(crate) async fn set_suffrage(node: &Node, unsealed: &Unsealed, request: &Req
         Some(label) if !label.is_empty() => label,
         _ => return Err(Error::invalid("no server id provided")),
     };
-    let _one_at_a_time = node.members.lock().await;
+    let one_at_a_time = node.members.lock().await;
     let members = node.raft.members();
     let member = members.iter().find(|member| member.label == label);
     let member = member.ok_or_else(|| Error::invalid(format!("no member has the node id {label:?}")))?;
@@ -116,6 +125,8 @@ pub(crate) async fn set_suffrage(node: &Node, unsealed: &Unsealed, request: &Req
         }
         return Ok(Response::empty());
     }
+    // A background job promotes the node, and other jobs of its round need the lock.
+    drop(one_at_a_time);
     node.work_came.notify_one();
     let is_voter = || node.raft.members().iter().any(|member| member.label == label && member.voter);
     let promoted = async {

@@ -463,3 +463,6 @@ async fn open(node: &Node, root: &RootKey) -> Result<()> {
     }
     Ok(())
 }
+
+#[cfg(test)]
+mod tests;

@@ -356,6 +356,24 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn a_full_book_takes_only_cards_of_known_members() {
+        let directory = tempfile::tempdir().unwrap();
+        let runtime = Runtime::real();
+        let known = member(&runtime, &directory.path().join("b"), "b").await;
+        let new = member(&runtime, &directory.path().join("c"), "c").await;
+        let cluster = known.cluster().unwrap();
+        let book = AddressBook::open(&runtime, directory.path()).await.unwrap();
+        assert!(book.learn(&card(&known, 0, "b:0"), &cluster));
+        for other in 1..MAX_ENTRIES as u64 {
+            book.observe(other, Start { counter: 1, nonce: 1, term: 0 }, None).unwrap();
+        }
+        assert!(!book.learn(&card(&new, 0, "c:0"), &cluster));
+        assert!(book.learn(&card(&known, 1, "b:1"), &cluster));
+        book.forget(1);
+        assert!(book.learn(&card(&new, 0, "c:0"), &cluster));
+    }
+
+    #[tokio::test]
     async fn older_and_duplicate_starts_are_refused() {
         let directory = tempfile::tempdir().unwrap();
         let book = AddressBook::open(&Runtime::real(), directory.path()).await.unwrap();

@@ -159,4 +159,23 @@ mod tests {
             caller.await.expect("every caller gets an index");
         }
     }
+
+    /// The caller takes the lock directly after the task has released it. This is rare with [`Batcher::get`] alone.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn a_task_that_has_ended_leaves_the_next_caller_in_the_queue() {
+        for _ in 0..300 {
+            let batcher = Batcher::default();
+            batcher.lock().running = true;
+            let task = tokio::spawn(batcher.clone().run(|| std::future::ready(Ok(1))));
+            loop {
+                let mut waiting = batcher.lock();
+                if !waiting.running {
+                    waiting.waiters.push(oneshot::channel().0);
+                    break;
+                }
+            }
+            task.await.expect("joined");
+            assert_eq!(batcher.lock().waiters.len(), 1);
+        }
+    }
 }

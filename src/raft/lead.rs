@@ -263,9 +263,9 @@ impl Raft {
 mod tests {
     use super::*;
     use crate::raft::command::Body;
-    use crate::raft::membership::tests::setup;
     #[cfg(feature = "mutants")]
     use crate::raft::node::ProposeError;
+    use crate::raft::testing::{cluster, setup, until};
     use crate::runtime::Runtime;
     use crate::runtime::mem_disk::MemDisk;
 
@@ -303,5 +303,28 @@ mod tests {
         assert!(raft.leads());
         assert_eq!(raft.propose(Body::Noop).await.map(|_| ()), Err(ProposeError::NotLeader));
         raft.stop().await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_voter_that_lacks_too_many_entries_is_no_successor() {
+        let [a, _b, c] = cluster().await;
+        until("the third node has the whole log", || a.raft.lag(c.id()) == Some(0)).await;
+        // This node stays fit and answers pings, but takes no more entries.
+        c.raft.set_fit(true, true);
+        c.raft.inner().openraft.shutdown().await.unwrap();
+        for (entries, successor) in [(LAG_MAX, Some(c.id())), (1, None)] {
+            futures_util::future::try_join_all((0..entries).map(|_| a.raft.propose(Body::Noop))).await.unwrap();
+            assert!(a.raft.answers(c.id(), Duration::from_secs(1)).await);
+            assert_eq!(a.raft.successor().await, successor, "it lacks {:?} entries", a.raft.lag(c.id()));
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn one_fit_voter_makes_an_unfit_node_wait_longer() {
+        let [a, _b, c] = cluster().await;
+        let timeout = c.setup.options.timing.without_leader();
+        assert!(c.raft.patience() >= timeout * UNFIT_PATIENCE, "{:?}", c.raft.patience());
+        a.raft.set_fit(false, true);
+        until("it waits less when no voter is fit", || c.raft.patience() < timeout * 2).await;
     }
 }

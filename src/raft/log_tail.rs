@@ -161,6 +161,7 @@ impl Measure for Log {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::raft::testing::{cluster, until};
 
     /// A log of entries of 10 bytes each, up to this index.
     struct Even(u64);
@@ -181,5 +182,21 @@ mod tests {
         assert_eq!(purged(&[need(900, 5000), need(950, 5000)]), 900);
         assert_eq!(purged(&[need(100, 5000), need(950, 5000)]), 950, "a member that lacks too much gets a snapshot");
         assert_eq!(purge_point(9_000_000, &[need(1, u64::MAX)], &Even(9_000_001)), 9_000_000, "memory is bounded too");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_longer_a_member_is_away_the_less_is_kept_for_it() {
+        let [a, b] = cluster().await;
+        a.raft.demote(b.id()).await.unwrap();
+        let (limit, room) = (100, 5000);
+        let kept = || a.raft.needs_of_members(0, limit, room).iter().map(|need| need.bytes_max).collect::<Vec<_>>();
+        assert_eq!(kept(), [room]);
+        b.raft.stop().await;
+        until("the connections are closed", || a.raft.transport().peers().iter().all(|peer| !peer.connected)).await;
+        assert_eq!(kept(), [room]);
+        tokio::time::advance(HERE + PAUSE).await;
+        assert_eq!(kept(), [2 * limit]);
+        tokio::time::advance(SOON_BACK).await;
+        assert_eq!(kept(), [0]);
     }
 }

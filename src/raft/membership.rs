@@ -9,15 +9,25 @@ use openraft::errors::{ClientWriteError, RaftError};
 use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft::{ChangeMembers, Precondition, RaftMetrics};
 
-use super::Raft;
 use super::node::ProposeError;
 use super::types::{Incarnation, Member, TypeConfig};
+use super::{MemberStatus, Raft};
 use crate::limits;
 
 /// Interval at which the leader looks for interrupted changes.
 const FINISH_PAUSE: Duration = Duration::from_secs(1);
 
+/// Time that a list of the members waits for a running change.
+const SETTLE_WAIT: Duration = Duration::from_secs(1);
+
 impl Raft {
+    /// Returns the members after a running change has ended, unless that takes long. [`Raft::members`] lists a new voter
+    /// from the first entry of its change on, when the cluster cannot yet survive the loss of an old voter.
+    pub async fn settled_members(&self) -> Vec<MemberStatus> {
+        let _nobody_changes = tokio::time::timeout(SETTLE_WAIT, self.inner().locks.changing.lock()).await;
+        self.members()
+    }
+
     pub async fn add_learner(&self, incarnation: Incarnation, member: Member) -> Result<(), ProposeError> {
         self.change(ChangeMembers::AddNodes(BTreeMap::from([(incarnation, member)]))).await
     }
@@ -159,42 +169,16 @@ fn committed_term(metrics: &RaftMetrics<TypeConfig>) -> Option<u64> {
 }
 
 #[cfg(test)]
-pub(super) mod tests {
+mod tests {
     use openraft::{EntryPayload, Membership};
 
     use super::*;
     use crate::raft::command::Body;
-    use crate::raft::log;
-    use crate::raft::node::Options;
-    use crate::raft::settings::Timing;
     use crate::raft::start::Setup;
-    use crate::raft::state::EngineKind;
-    use crate::raft::transport::TransportConfig;
+    use crate::raft::testing::{cluster, setup, until};
     use crate::raft::types::LogId;
     use crate::runtime::Runtime;
     use crate::runtime::mem_disk::MemDisk;
-
-    pub(in crate::raft) fn setup() -> Setup {
-        let options = Options {
-            data_dir: "/data".into(),
-            timing: Timing::new(1),
-            entry_bytes_max: limits::ENTRY_BYTES_MAX,
-            checkpoint_log_bytes: 1 << 20,
-            knows: crate::raft::version::KNOWN,
-        };
-        Setup {
-            options,
-            label: "a".into(),
-            node_key_path: None,
-            listen: vec!["127.0.0.1:0".into()],
-            advertise: "a:8201".into(),
-            engine: EngineKind::Memory,
-            engine_dir: None,
-            log: log::Options { segment_bytes: 1 << 20, ..log::Options::default() },
-            background_flush: false,
-            transport: TransportConfig::default(),
-        }
-    }
 
     #[test]
     fn an_entry_of_an_earlier_term_allows_no_change() {
@@ -227,5 +211,35 @@ pub(super) mod tests {
         tokio::time::timeout(Duration::from_secs(20), finished).await.expect("finished");
         assert!(raft.is_voter());
         raft.stop().await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_node_id_replaces_the_outdated_label() {
+        let [a] = cluster().await;
+        assert_eq!(a.raft.outdated_label(), None);
+        a.raft.stop().await;
+        let raft = Raft::start(&a.runtime, Setup { label: "renamed".into(), ..a.setup.clone() }).await.unwrap();
+        raft.set_fit(true, true);
+        until("it leads", || raft.leading().is_some()).await;
+        assert_eq!(raft.outdated_label().as_deref(), Some("a"));
+        raft.take_label().await.unwrap();
+        until("the membership has the new label", || raft.members()[0].label == "renamed").await;
+        assert_eq!(raft.outdated_label(), None);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_voter_is_listed_only_when_its_change_is_complete() {
+        let [a, b] = cluster().await;
+        a.raft.demote(b.id()).await.unwrap();
+        let listed = async {
+            while !a.raft.members().iter().all(|member| member.voter) {
+                tokio::task::yield_now().await;
+            }
+            assert!(a.raft.is_half_changed());
+            assert!(a.raft.settled_members().await.iter().all(|member| member.voter));
+            assert!(!a.raft.is_half_changed());
+        };
+        let (promoted, ()) = futures_util::future::join(a.raft.promote(b.id(), BTreeSet::new()), listed).await;
+        promoted.unwrap();
     }
 }

@@ -26,6 +26,8 @@ pub mod snapshot;
 pub mod start;
 pub mod state;
 pub mod state_machine;
+#[cfg(test)]
+pub(crate) mod testing;
 pub mod transport;
 pub mod types;
 pub mod version;

@@ -146,3 +146,66 @@ impl Reign {
         self.floor
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+
+    use super::*;
+    use crate::raft::command::Body;
+    use crate::raft::testing::setup_at;
+    use crate::raft::transport::testing::{TestNet, answering, enter};
+    use crate::runtime::Runtime;
+    use crate::runtime::mem_disk::MemDisk;
+
+    async fn start(net: &TestNet, label: &str) -> Raft {
+        let runtime = Runtime { disk: MemDisk::new().disk(), ..net.runtime() };
+        let raft = Raft::start(&runtime, setup_at(label, label)).await.expect("it starts");
+        enter(raft.identity()).await;
+        raft
+    }
+
+    /// Repeats a step until it succeeds: on a busy machine any single attempt may miss its deadline.
+    async fn retry<T, E>(what: &str, step: impl AsyncFn() -> Result<T, E>) -> T {
+        let done = async {
+            loop {
+                if let Ok(value) = step().await {
+                    return value;
+                }
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
+        };
+        tokio::time::timeout(Duration::from_secs(10), done).await.expect(what)
+    }
+
+    #[tokio::test]
+    async fn a_read_at_the_leader_does_not_wait_for_the_raft_of_a_follower() {
+        let net = TestNet::default();
+        let (leader, follower) = (start(&net, "a").await, start(&net, "b").await);
+        // Without its background tasks the follower starts no election.
+        follower.end_tasks();
+        leader.set_fit(true, true);
+        leader.initialize("a:8201").await.unwrap();
+        let id = follower.identity().incarnation();
+        retry("a learner", async || leader.add_learner(id, follower.member("b:8201")).await).await;
+        retry("a second voter", async || leader.promote(id, BTreeSet::new()).await).await;
+        let written = retry("a write", async || leader.propose(Body::Noop).await).await;
+
+        // From now on the follower answers only the question about its vote, which has no commit index.
+        follower.transport().decline(Kind::Append);
+        let only_votes = answering(|_, body| {
+            let heartbeat: AppendEntriesRequest<TypeConfig> = postcard::from_bytes(body).unwrap();
+            match heartbeat.leader_commit {
+                None => Ok(postcard::to_allocvec(&AppendEntriesResponse::<TypeConfig>::Success).unwrap()),
+                Some(_) => Err("Raft is busy".into()),
+            }
+        });
+        follower.transport().register(Kind::Heartbeat, only_votes);
+        let index = retry("a read index", async || leader.read_index().await).await;
+        assert!(index >= written.index, "{index} is before the write at {}", written.index);
+        leader.stop().await;
+        follower.stop().await;
+    }
+}

@@ -329,3 +329,65 @@ impl Latest {
 fn unreadable(error: io::Error) -> StartError {
     StartError::Recover(error.to_string())
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::raft::restore::Staged;
+    use crate::raft::sites::{Adopt, Position, SiteWrites};
+    use crate::raft::state::SetHash;
+    use crate::raft::testing::{cluster, until};
+    use crate::runtime::UnixTime;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_running_quorum_prevents_a_recovery() {
+        let [_a, _b, c] = cluster().await;
+        c.raft.stop().await;
+        assert_eq!(Raft::recover(&c.runtime, &c.setup).await.unwrap(), Recovered::Quorum);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_running_member_with_a_longer_log_prevents_a_recovery() {
+        let [a, b, c, d] = cluster().await;
+        b.raft.stop().await;
+        a.raft.propose(Body::Noop).await.unwrap();
+        c.raft.stop().await;
+        d.raft.stop().await;
+        let refused = Raft::recover(&b.runtime, &b.setup).await.unwrap_err();
+        assert!(refused.to_string().contains("Stop a and run the recovery there"), "{refused}");
+    }
+
+    /// A file that stayed would start another recovery at a later start.
+    #[tokio::test(start_paused = true)]
+    async fn a_peers_file_is_used_once() {
+        let [a, b] = cluster().await;
+        a.raft.stop().await;
+        b.raft.stop().await;
+        let path = a.setup.options.data_dir.join(PEERS);
+        a.runtime.disk.replace(&path, r#"[{"id": "a"}]"#.into()).await.unwrap();
+        let raft = Raft::start(&a.runtime, a.setup.clone()).await.unwrap();
+        until("it is the only voter", || raft.is_voter() && raft.is_alone()).await;
+        assert_eq!(a.memory.bytes(&path), None);
+    }
+
+    #[test]
+    fn only_a_copy_of_the_primary_leaves_the_epoch_in_doubt() {
+        let file = Staged { hash: [7; 32], len: 9 };
+        let restore = |epoch| Body::Restore { epoch, file, foreign: false };
+        let copy = |epoch| {
+            let at = Position { reign: 1, term: 1, index: 1 };
+            let site = SiteWrites { before: SetHash::default(), writes: Vec::new() };
+            Body::Adopt(Box::new(Adopt { epoch, turn: 0, file, at, current_at: UnixTime(1), site }))
+        };
+        let mut latest = Latest { membership: Membership::default(), epoch: 4, or_epoch: None };
+        let mut epochs_after = |body: Body| {
+            let id = LogId { leader_id: 1_u64.into(), index: 1 };
+            latest.take(Entry::new(id, EntryPayload::Normal(Command::encode(&body))));
+            (latest.epoch, latest.or_epoch)
+        };
+        assert_eq!(epochs_after(restore(4)), (5, None));
+        assert_eq!(epochs_after(copy(4)), (5, None), "a command of another epoch does nothing");
+        assert_eq!(epochs_after(copy(5)), (6, Some(5)));
+        assert_eq!(epochs_after(restore(6)), (7, None));
+    }
+}

@@ -434,7 +434,7 @@ const CHECKPOINT_POLL: Duration = Duration::from_millis(10);
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::membership::tests::setup;
+    use crate::raft::testing::{cluster, setup};
     use crate::runtime::Runtime;
     use crate::runtime::mem_disk::MemDisk;
 
@@ -450,5 +450,17 @@ mod tests {
         assert!(refused.to_string().contains("send it again"), "{refused}");
         assert_eq!(raft.state().epoch(), 0);
         raft.stop().await;
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn the_leader_reports_a_damaged_file_of_a_follower() {
+        let [a, b] = cluster().await;
+        let mut incoming = Incoming::begin(b.raft.disk(), b.raft.data_dir(), 1, 0).await.unwrap();
+        incoming.write(b"a state").await.unwrap();
+        let file = incoming.finish().await.unwrap();
+        b.memory.rot(&file.path(b.raft.data_dir()), 0, 1).unwrap();
+        let refused = b.raft.restore(file, false).await.unwrap_err();
+        assert!(matches!(&refused, ProposeError::Refused(reason) if reason.contains("is damaged")), "{refused:?}");
+        assert_eq!(a.raft.state().epoch(), 0);
     }
 }

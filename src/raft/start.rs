@@ -202,11 +202,10 @@ impl Stored {
         log::drop_spare(&runtime.disk, &log_dir).await;
         let (data_dir, key) = (&setup.options.data_dir, setup.node_key_path.as_deref());
         let identity = Identity::open(runtime, data_dir, key, &setup.label).await?;
-        let log = Log::open(runtime, &log_dir, setup.log.clone()).await?;
-        if log.is_new() && identity.cluster().is_some() {
-            let what = "it is missing, but this node belongs to a cluster".to_string();
-            return Err(log::OpenError::Lost { dir: log_dir, what }.into());
-        }
+        let log = match identity.cluster() {
+            Some(_) => Log::open_as_member(runtime, &log_dir, setup.log.clone()).await?,
+            None => Log::open(runtime, &log_dir, setup.log.clone()).await?,
+        };
         let log_sync: LogSync = {
             let log = log.clone();
             Arc::new(move |index| {
@@ -290,6 +289,7 @@ pub(super) async fn lock(runtime: &Runtime, data_dir: &Path) -> Result<Lock, Sta
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::raft::testing::cluster;
     use crate::runtime::mem_disk::MemDisk;
 
     #[tokio::test]
@@ -308,6 +308,19 @@ mod tests {
             assert_eq!(not_of_another(&runtime, directory).await.is_err(), is_foreign, "{name} {is_dir}");
             runtime.disk.replace(&directory.join(IDENTITY_FILE), b"1".as_slice().into()).await.unwrap();
             assert!(not_of_another(&runtime, directory).await.is_ok(), "{name} beside our own data");
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_member_without_its_log_does_not_start() {
+        let [a] = cluster().await;
+        a.raft.stop().await;
+        // The file that records the log's end is lost too, so only the identity shows that there was a log.
+        a.runtime.disk.remove_all(&a.setup.options.data_dir.join("raft")).await.unwrap();
+        // A service manager starts the node again and again.
+        for _ in 0..2 {
+            let error = Raft::start(&a.runtime, a.setup.clone()).await.err().expect("its votes and entries are lost");
+            assert!(error.to_string().contains("it is missing, but this node belongs to a cluster"), "{error}");
         }
     }
 }

@@ -127,4 +127,31 @@ mod tests {
         assert!(made.seal.config_after(&by_people).expect("readable").is_none());
         assert!(first_recovery(&by_people, params, &entropy).is_err());
     }
+
+    #[test]
+    fn new_shares_get_a_copy_only_of_the_present_seal_key() {
+        let entropy = Entropy::seeded_u64(3);
+        let [key, next, old] = std::array::from_fn(|_| SealKey::generate(&entropy));
+        let (root, params) = (RootKey::generate(&entropy), Params { shares: 1, threshold: 1 });
+        let config_with = |key: &SealKey| {
+            let wrapped = Wrapped { key_id: "k1".into(), context: String::new(), blob: Bytes::new() };
+            let by_shares = SealKeyCopy::by_shares(key, &old.shares_key(), &entropy);
+            let copies = vec![SealKeyCopy::new("a", "static", wrapped), by_shares];
+            AutoSeal::new(key, &root, copies, &entropy).config(Recovery::by(&old, params))
+        };
+        let made = rekey(&old, &config_with(&key), params, &entropy).expect("the old shares fit");
+        let mut progress = UnsealProgress::new();
+        progress.add(&hex::encode(made.shares[0].danger_expose()), &entropy).expect("a share");
+        let new = progress.resolve(&made.seal.config).expect("it fits").expect("it is enough");
+        let stored_over = |key: &SealKey| {
+            let stored = made.seal.config_after(&config_with(key)).expect("readable").expect("services still open it");
+            AutoSeal::of(&stored).expect("readable").expect("services open it")
+        };
+
+        let auto = stored_over(&key);
+        assert!(auto.open_by_shares(&new).is_some() && auto.open_by_shares(&old).is_none());
+        // A copy of the old seal key would keep the active node from adding a copy of the new one.
+        let kinds: Vec<String> = stored_over(&next).copies.into_iter().map(|copy| copy.kind).collect();
+        assert_eq!(kinds, ["static"]);
+    }
 }

@@ -6,6 +6,8 @@
 pub(crate) mod cache;
 pub(crate) mod policies;
 pub(crate) mod settings;
+#[cfg(test)]
+pub(crate) mod testing;
 pub(crate) mod txn;
 mod unsealed;
 pub(crate) mod views;

@@ -105,10 +105,10 @@ async fn demote(core: &Core, ask: Ask<'_>) -> Result<Response> {
 }
 
 async fn configuration(core: &Core, _: Ask<'_>) -> Result<Response> {
+    // A script may stop an old node as soon as this list shows the new one as a voter.
+    let members = core.raft.settled_members().await;
     let has_leader = core.raft.has_leader();
-    let servers: Vec<Value> = core
-        .raft
-        .members()
+    let servers: Vec<Value> = members
         .into_iter()
         .map(|member| {
             let shown = json!({

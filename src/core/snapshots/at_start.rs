@@ -54,3 +54,24 @@ async fn found_cluster(core: &Core) -> Result<()> {
     core.state.propose(Body::ClusterVersion { epoch, version: core.raft.knows() }).await?;
     core.node.enter_own_cluster(&record, &key).await
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::snapshots::testing::{empty_core, initialized_core, saved};
+
+    #[tokio::test]
+    async fn an_empty_node_starts_from_a_snapshot_only_once() {
+        let ((lost, unsealed), core) = (initialized_core().await, empty_core().await);
+        let path = Path::new("/data/saved.snap");
+        core.runtime.disk.replace(path, saved(&lost, &unsealed).await).await.unwrap();
+        assert_eq!(begin_with(&core, path).await, Ok(true));
+        let seal = core.node.seal_config().await.unwrap();
+        assert!(seal.is_some() && seal == lost.node.seal_config().await.unwrap(), "the old shares unseal the node");
+        let epoch = core.raft.state().epoch();
+        assert_eq!(begin_with(&core, path).await, Ok(false));
+        assert_eq!(core.raft.state().epoch(), epoch);
+        lost.raft.stop().await;
+        core.raft.stop().await;
+    }
+}

@@ -150,3 +150,32 @@ fn name(group: &[u8], mounts: &BTreeMap<[u8; 16], String>) -> String {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::core::snapshots::restore::receive_archive;
+    use crate::core::snapshots::testing::{initialized_core, saved};
+
+    #[tokio::test]
+    async fn the_changes_of_a_restore_are_counted_by_mount() {
+        let (core, unsealed) = initialized_core().await;
+        let mount = Mount { uuid: [7; 16], path: "secret/".into(), ..Mount::default() };
+        let key = |name: u8| Bytes::from([schema::mount_prefix(mount.namespace, &mount.uuid), vec![name]].concat());
+        let mut txn = core.state.begin(&unsealed);
+        txn.put(mount.key(), &mount.encode());
+        (0..5).for_each(|name| txn.put(key(name), b"old"));
+        core.state.commit(txn).await.unwrap();
+        let archive = saved(&core, &unsealed).await;
+        let received = receive_archive(&core, futures_util::stream::iter([Ok(archive)])).await.unwrap();
+        assert_eq!(changes_by(&core, &unsealed, &received.file, false).await, Ok(json!([])));
+
+        let mut txn = core.state.begin(&unsealed);
+        txn.delete(key(1));
+        [2, 3, 5, 6, 7].into_iter().for_each(|name| txn.put(key(name), b"new"));
+        core.state.commit(txn).await.unwrap();
+        let expected = json!([{ "name": "secret/", "back": 1, "changed": 2, "gone": 3 }]);
+        assert_eq!(changes_by(&core, &unsealed, &received.file, false).await, Ok(expected));
+        core.raft.stop().await;
+    }
+}

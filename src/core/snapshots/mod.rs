@@ -8,3 +8,5 @@ pub(crate) mod records;
 pub(crate) mod restore;
 pub(crate) mod save;
 pub(crate) mod schedule;
+#[cfg(test)]
+mod testing;

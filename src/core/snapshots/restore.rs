@@ -99,10 +99,16 @@ impl Check {
     }
 
     pub(crate) fn finish(self) -> std::result::Result<(), ArchiveError> {
-        match self.pairs.is_empty() && self.keys == self.expected && self.has_seal {
-            true => Ok(()),
-            false => Err(ArchiveError::State(format!("{} of {} keys found", self.keys, self.expected))),
-        }
+        let what = if self.keys != self.expected {
+            format!("{} of {} keys found", self.keys, self.expected)
+        } else if !self.pairs.is_empty() {
+            "the last record is cut off".into()
+        } else if !self.has_seal {
+            "the record of the seal is missing".into()
+        } else {
+            return Ok(());
+        };
+        Err(ArchiveError::State(what))
     }
 }
 
@@ -174,5 +180,36 @@ pub(crate) async fn receive_archive(
             }
             Err(error)
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::archive::Own;
+    use crate::records::schema::Kind;
+
+    /// Checks a state with one key of each kind and then `tail`. Its `meta.json` announces `keys` keys.
+    fn check(kinds: &[Kind], tail: &[u8], keys: u64) -> std::result::Result<(), ArchiveError> {
+        let mut state = Vec::new();
+        for kind in kinds {
+            let mut text = Vec::new();
+            key_text::put(&mut text, &schema::key(*kind, b""));
+            pairs::put(&mut state, &text, b"value");
+        }
+        state.extend_from_slice(tail);
+        let meta = Meta { holdfast: Some(Own { format: FORMAT, keys, ..Own::default() }), ..Meta::default() };
+        let mut check = Check::new(&meta).expect("a known format");
+        check.take(&state)?;
+        check.finish()
+    }
+
+    #[test]
+    fn an_incomplete_state_is_refused() {
+        let complete = [Kind::Init, Kind::SealConfig, Kind::Keyring];
+        assert_eq!(check(&complete, b"", 3), Ok(()));
+        assert!(check(&complete, b"", 4).is_err(), "a key is missing");
+        assert!(check(&complete, &[9], 3).is_err(), "the last record is cut off");
+        assert!(check(&[Kind::Init, Kind::Keyring], b"", 2).is_err(), "a state without a seal cannot be unsealed");
     }
 }

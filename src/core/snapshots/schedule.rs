@@ -344,6 +344,8 @@ const LATEST: &str = "latest.snap";
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::core::snapshots::testing::initialized_core;
+    use crate::raft::state::Extent;
 
     #[test]
     fn surplus_snapshots_are_deleted() {
@@ -363,5 +365,25 @@ mod tests {
         assert_eq!(goes(&schedule, files(&[90, 99]), 15), [90], "there is room for one beside the new one");
         (schedule.retain, schedule.retain_days) = (0, 5);
         assert_eq!(goes(&schedule, files(&[90, 99, 95, 94]), 1000), [94, 90]);
+    }
+
+    #[tokio::test]
+    async fn an_incomplete_snapshot_does_not_replace_a_good_one() {
+        let (core, unsealed) = initialized_core().await;
+        let schedule = Schedule::sample();
+        let take = |start| take_snapshot(&core, &unsealed, "hourly", &schedule, UnixTime(start));
+        let files = async || -> Vec<String> {
+            core.raft.disk().list(Path::new("/backup")).await.unwrap().into_iter().map(|entry| entry.name).collect()
+        };
+        take(1).await.unwrap();
+        // With a wrong size of the state, the archive ends before its checksums.
+        core.raft.checkpoint_now().await.unwrap().counted().learn(Extent { keys: 1, bytes: 1 << 20 });
+        let error = take(2).await.unwrap_err();
+        assert!(matches!(&error, Error::Internal(text) if text.contains("cut off")), "{error:?}");
+        assert_eq!(files().await, ["vault-snapshot-1.snap"]);
+        // The next snapshot counts the state again.
+        take(3).await.unwrap();
+        assert_eq!(files().await, ["vault-snapshot-3.snap"]);
+        core.raft.stop().await;
     }
 }

@@ -28,6 +28,21 @@ async fn every_start_raises_the_counter_and_keeps_the_incarnation() {
     assert!(second.sign(b"m").verify(&first.public_key(), b"m"));
 }
 
+/// Otherwise two processes would report the same counter, and the members would take the second one for a copy.
+#[tokio::test]
+async fn a_start_fails_if_its_counter_cannot_be_stored() {
+    let (_guard, path) = directory();
+    let runtime = Runtime::real();
+    Identity::open(&runtime, &path, None, "n").await.unwrap();
+    // A directory with the name of the temporary file makes the write fail.
+    let obstacle = path.join(format!("{IDENTITY_FILE}.new"));
+    runtime.disk.create_dir_all(&obstacle).await.unwrap();
+    let error = Identity::open(&runtime, &path, None, "n").await.unwrap_err();
+    assert!(matches!(error, IdentityError::Io { .. }), "{error}");
+    runtime.disk.remove_all(&obstacle).await.unwrap();
+    assert_eq!(Identity::open(&runtime, &path, None, "n").await.unwrap().counter(), 2);
+}
+
 #[tokio::test]
 async fn an_emptied_directory_is_a_new_incarnation_even_if_its_key_is_elsewhere() {
     let (guard, path) = directory();

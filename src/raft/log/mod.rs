@@ -104,7 +104,6 @@ pub struct Log {
 /// Data shared by the log's tasks and handles.
 struct Shared {
     dir: PathBuf,
-    is_new: bool,
     options: Options,
     disk: Disk,
     clock: Clock,
@@ -143,12 +142,29 @@ impl Log {
     /// # Errors
     /// If the disk fails or the log is damaged. A torn write at the end is repaired.
     pub async fn open(runtime: &Runtime, dir: &Path, options: Options) -> Result<Log, OpenError> {
-        let disk = &runtime.disk;
-        make_dir(disk, dir).await?;
-        let (found, is_new) = match recover::recover(disk, dir).await? {
-            Some(found) => (found, false),
-            None => (create(runtime, dir, &options).await?, true),
+        make_dir(&runtime.disk, dir).await?;
+        let found = match recover::recover(&runtime.disk, dir).await? {
+            Some(found) => found,
+            None => create(runtime, dir, &options).await?,
         };
+        Log::start(runtime, dir, options, found).await
+    }
+
+    /// Opens the log of a node that belongs to a cluster. It never creates one: the next start would accept that log,
+    /// and the node would have forgotten its vote.
+    ///
+    /// # Errors
+    /// As [`Log::open`], and if there is no log.
+    pub async fn open_as_member(runtime: &Runtime, dir: &Path, options: Options) -> Result<Log, OpenError> {
+        make_dir(&runtime.disk, dir).await?;
+        let Some(found) = recover::recover(&runtime.disk, dir).await? else {
+            let what = "it is missing, but this node belongs to a cluster".to_string();
+            return Err(OpenError::Lost { dir: dir.to_path_buf(), what });
+        };
+        Log::start(runtime, dir, options, found).await
+    }
+
+    async fn start(runtime: &Runtime, dir: &Path, options: Options, found: Recovered) -> Result<Log, OpenError> {
         let Recovered { memory, tail, torn } = found;
         runtime.trace.event(
             "log",
@@ -162,9 +178,8 @@ impl Log {
         );
         let shared = Arc::new(Shared {
             dir: dir.to_path_buf(),
-            is_new,
             options,
-            disk: disk.clone(),
+            disk: runtime.disk.clone(),
             clock: runtime.clock.clone(),
             trace: runtime.trace.clone(),
             memory: Mutex::new(memory),
@@ -269,11 +284,6 @@ impl Log {
         if self.fault().is_none() {
             self.shared.fail(reason, Vec::new());
         }
-    }
-
-    /// Returns whether [`Log::open`] has created a new log.
-    pub fn is_new(&self) -> bool {
-        self.shared.is_new
     }
 
     /// Returns whether more than the reserve was free at the last check. Callers ask this before a proposal, so that

@@ -141,6 +141,29 @@ fn segments_roll_and_a_purge_bounds_the_disk() {
     });
 }
 
+/// The first write to a block that is only reserved would cost each commit a write to the file system's journal.
+#[test]
+fn a_new_segment_is_written_completely_before_its_use() {
+    run(async {
+        let (_log, writes) = World::new(13).open_and_list_writes().await;
+        assert_eq!(writes.first(), Some(&(0..options().segment_bytes)));
+    });
+}
+
+#[test]
+fn the_tail_has_all_last_entries_that_fit_its_bytes() {
+    run(async {
+        let world = World::new(14);
+        let mut log = world.open().await.unwrap();
+        world.append(&mut log, (0..10).map(|index| entry(1, index, 100)).collect()).await;
+        log.shutdown().await;
+        for index in 0..9 {
+            let (_, bytes) = log.behind(index);
+            assert_eq!((log.end_before_last(bytes), log.end_before_last(bytes - 1)), (index, index + 1));
+        }
+    });
+}
+
 #[test]
 fn a_failed_sync_faults_the_log_permanently() {
     run(async {

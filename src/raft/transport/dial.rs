@@ -273,3 +273,54 @@ impl Transport {
 
 /// Maximum number of addresses whose refusals are kept.
 const MAX_REFUSALS: usize = 64;
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
+
+    use super::*;
+    use crate::raft::identity::Identity;
+    use crate::raft::transport::TransportConfig;
+    use crate::raft::transport::testing::{TestNet, TestNode};
+
+    #[tokio::test]
+    async fn another_site_gets_twice_the_time_for_its_answer() {
+        let (directory, runtime) = (tempfile::tempdir().unwrap(), TestNet::default().runtime());
+        let identity = Identity::open(&runtime, directory.path(), None, "n0").await.unwrap();
+        let handshake = Duration::from_millis(100);
+        let config = TransportConfig { handshake, ..TransportConfig::default() };
+        let transport = Transport::start(&runtime, identity, Vec::new(), "n0", config).await.unwrap();
+        let _never_accepts = runtime.net.listen("silent").await.unwrap();
+        let began = tokio::time::Instant::now();
+        let error = transport.hello("silent", Purpose::Site, None).await.err().unwrap();
+        assert_eq!(error.to_string(), "silent: no answer in time");
+        assert!(began.elapsed() >= 2 * handshake, "{:?}", began.elapsed());
+    }
+
+    /// Counts the lines of the log.
+    struct Lines(Arc<AtomicUsize>);
+
+    impl<S: tracing::Subscriber> Layer<S> for Lines {
+        fn on_event(&self, _event: &tracing::Event<'_>, _context: Context<'_, S>) {
+            self.0.fetch_add(1, Ordering::SeqCst);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_repeated_refusal_is_logged_once() {
+        let (directory, net) = (tempfile::tempdir().unwrap(), TestNet::default());
+        let transport = TestNode::start(&net, directory.path(), "n0").await.transport;
+        // `tracing` decides at the first use of a line whether it is wanted. If that use came later, from a test
+        // without a subscriber, it would switch the line off here too.
+        transport.refused("n1", "first use");
+        let lines = Arc::new(AtomicUsize::new(0));
+        let _guard = tracing::subscriber::set_default(tracing_subscriber::registry().with(Lines(Arc::clone(&lines))));
+        for (address, reason, logged) in [("n1", "a", 1), ("n1", "a", 0), ("n1", "b", 1), ("n2", "a", 1)] {
+            transport.refused(address, reason);
+            assert_eq!(lines.swap(0, Ordering::SeqCst), logged, "{address} {reason}");
+        }
+    }
+}

@@ -82,7 +82,56 @@ fn is_majority(some: &BTreeSet<Incarnation>, of: &BTreeSet<Incarnation>) -> bool
 
 #[cfg(test)]
 mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use bytes::Bytes;
+    use futures_util::FutureExt;
+
     use super::*;
+    use crate::raft::transport::testing::{TestNet, TestNode, answering, cluster};
+
+    const DEADLINE: Duration = Duration::from_secs(5);
+
+    /// Makes a node answer questions with `answer`. Returns the counter of these questions.
+    fn count_questions(node: &TestNode, answer: Result<Vec<u8>, String>) -> Arc<AtomicUsize> {
+        let questions = Arc::new(AtomicUsize::new(0));
+        let counter = Arc::clone(&questions);
+        let handler = answering(move |_, _| {
+            counter.fetch_add(1, Ordering::SeqCst);
+            answer.clone()
+        });
+        node.transport.register(Kind::Heartbeat, handler);
+        questions
+    }
+
+    #[tokio::test]
+    async fn only_the_last_majority_is_asked_at_first() {
+        let (directory, net) = (tempfile::tempdir().unwrap(), TestNet::default());
+        let nodes = cluster(&net, directory.path(), 3).await;
+        let (leader, vote) = (&nodes[0].transport, Vote::new_committed(1, nodes[0].id()));
+        let voters = [BTreeSet::from_iter(nodes.iter().map(TestNode::id))];
+        // A request in the same lane is answered only after all earlier questions have arrived.
+        let deliver = async || {
+            for node in &nodes[1..] {
+                node.transport.register(Kind::Vote, answering(|_, _| Ok(Vec::new())));
+                leader.call(node.id(), Kind::Vote, Bytes::new(), DEADLINE).await.unwrap();
+            }
+        };
+        for (follows, fails) in [(1, 2), (2, 1)] {
+            let success = encode(&AppendEntriesResponse::<TypeConfig>::Success).to_vec();
+            let questions =
+                [count_questions(&nodes[follows], Ok(success)), count_questions(&nodes[fails], Err("no".into()))];
+            let take_counts = || questions.each_ref().map(|count| count.swap(0, Ordering::SeqCst));
+            assert!(leader.is_followed(vote, &voters, DEADLINE).await);
+            deliver().await;
+            take_counts();
+            // A single poll sends the first questions, and no timer can fire during it.
+            assert_eq!(leader.is_followed(vote, &voters, DEADLINE).now_or_never(), None);
+            deliver().await;
+            assert_eq!(take_counts(), [1, 0], "n{follows} has answered last time");
+        }
+    }
 
     #[test]
     fn half_is_not_a_majority() {

@@ -1,5 +1,8 @@
 use std::sync::atomic::{AtomicIsize, AtomicUsize};
 
+use futures_util::FutureExt;
+use tokio::io::AsyncReadExt;
+
 use super::testing::{TestNet, TestNode, answering, cluster, enter};
 use super::*;
 use crate::runtime::trace::TraceSink;
@@ -461,4 +464,101 @@ async fn a_peer_that_does_not_read_its_answers_is_disconnected() {
     let flood = async { while far.write_all(&pings).await.is_ok() {} };
     tokio::time::timeout(10 * SECOND, flood).await.expect("its connection is closed");
     assert_eq!(running.await.unwrap(), "closed");
+}
+
+/// Returns a connection to a member. Its task does not run yet.
+fn member_connection() -> Mux {
+    let peer =
+        PeerInfo { incarnation: 1, label: "n1".into(), public_key: [1; 32], purpose: Purpose::Member, remote: None };
+    Mux::new(peer, &Runtime::real(), &Arc::new(TransportConfig::default()))
+}
+
+#[tokio::test]
+async fn callers_get_an_error_at_once_if_the_task_of_their_connection_is_dropped() {
+    let mux = member_connection();
+    let (near, mut far) = tokio::io::duplex(1 << 16);
+    let running = tokio::spawn(mux.clone().run(Box::new(near), bytes::BytesMut::new(), Dispatch::default()));
+    let pending = mux.start(Kind::Forward, Bytes::new()).await.unwrap();
+    far.read_u8().await.unwrap();
+    running.abort();
+    running.await.unwrap_err();
+    assert_eq!(pending.wait(SECOND).await, Err(CallError::Unknown("the connection was closed".into())));
+    assert!(!mux.is_usable());
+}
+
+/// A node that stops waits for this, so that the answers to its last requests are not lost.
+#[tokio::test]
+async fn a_request_counts_as_answered_only_when_its_answer_is_written() {
+    let mux = member_connection();
+    let (near, mut far) = tokio::io::duplex(1 << 10);
+    tokio::spawn(mux.clone().run(Box::new(near), bytes::BytesMut::new(), Dispatch::default()));
+    assert!(mux.has_answered());
+    mux.reply(Kind::Forward, 1, 0, vec![7; 8 << 10].into());
+    far.read_u8().await.unwrap();
+    assert!(!mux.has_answered(), "the stream has taken only a part of the answer");
+    tokio::spawn(async move { tokio::io::copy(&mut far, &mut tokio::io::sink()).await });
+    until("the answer is written", || mux.has_answered()).await;
+}
+
+#[tokio::test]
+async fn a_second_introduction_keeps_the_first_connection() {
+    let (directory, net) = (tempfile::tempdir().unwrap(), TestNet::default());
+    let nodes = cluster(&net, directory.path(), 2).await;
+    let (transport, peer) = (&nodes[0].transport, nodes[1].id());
+    transport.introduce("n1").await.unwrap();
+    let first = transport.connection(peer, SECOND).await.unwrap();
+    transport.introduce("n1").await.unwrap();
+    assert!(transport.connection(peer, SECOND).await.unwrap().is(&first));
+    let open = || nodes[1].transport.0.accepted.muxes().into_values().flatten().count();
+    until("the second connection is closed", || open() == 1).await;
+}
+
+#[tokio::test]
+async fn a_connection_that_opens_after_the_stop_is_closed() {
+    let (directory, net) = (tempfile::tempdir().unwrap(), TestNet::default());
+    let nodes = cluster(&net, directory.path(), 2).await;
+    // A single poll starts to connect in the background.
+    assert_eq!(nodes[0].transport.call(nodes[1].id(), Kind::Status, Bytes::new(), SECOND).now_or_never(), None);
+    nodes[0].transport.shutdown().await;
+    until("the connection has opened and closed", || {
+        let stopped = nodes[1].transport.peer(nodes[0].id()).unwrap();
+        stopped.last_heard.is_some() && !stopped.connected
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn a_removed_joiner_learns_of_its_removal_even_if_too_many_nodes_are_joining() {
+    let (directory, net) = (tempfile::tempdir().unwrap(), TestNet::default());
+    let nodes = cluster(&net, directory.path(), 1).await;
+    let joiner = TestNode::start(&net, directory.path(), "joiner").await.transport;
+    // One address gets half of the places.
+    for _ in 0..TransportConfig::default().max_joiners / 2 {
+        joiner.open(joiner.hello("n0", Purpose::Join, None).await.unwrap(), "", Purpose::Join);
+    }
+    let refusal = async || joiner.hello("n0", Purpose::Join, None).await.err();
+    assert_eq!(refusal().await, Some(DialError::Retry("too many nodes are joining".into())));
+    nodes[0].transport.on_removed(Arc::new(|_| Some(42)));
+    assert_eq!(refusal().await, Some(DialError::Removed));
+}
+
+#[tokio::test]
+async fn another_site_must_have_the_expected_id_and_key() {
+    let (directory, net) = (tempfile::tempdir().unwrap(), TestNet::default());
+    let nodes = cluster(&net, directory.path(), 2).await;
+    nodes[1].transport.on_site(Arc::new(|_| true));
+    let site = nodes[1].transport.identity().cluster().unwrap();
+    let (transport, wrong) = (&nodes[0].transport, Some(DialError::WrongKey("n1".into())));
+    assert_eq!(transport.dial_site("n1", &site.id, &site.keys).await.err(), None);
+    assert_eq!(transport.dial_site("n1", "another", &site.keys).await.err(), wrong);
+    assert_eq!(transport.dial_site("n1", &site.id, &[transport.identity().public_key()]).await.err(), wrong);
+}
+
+/// Empty frames do not count towards the limit of bytes, but each unfinished request needs memory.
+#[tokio::test]
+async fn the_number_of_unfinished_requests_is_limited() {
+    let config = TransportConfig { max_requests: 3, ..TransportConfig::default() };
+    let server = serve::Server::new(member_connection(), Dispatch::default(), Arc::new(config));
+    let first_frame = |id| frame::Frame { id, kind: Kind::Status as u8, flags: frame::MORE, body: Bytes::new() };
+    assert_eq!([1, 2, 3, 4].map(|id| server.receive(first_frame(id)).is_ok()), [true, true, true, false]);
 }

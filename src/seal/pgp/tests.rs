@@ -2,6 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use ::pgp::composed::{EncryptionCaps, KeyType, SecretKeyParamsBuilder, SubkeyParamsBuilder};
+use ::pgp::crypto::ecc_curve::ECCCurve;
+use ::pgp::ser::Serialize;
+
 use super::*;
 
 /// A time in the summer of 2021.
@@ -28,6 +32,34 @@ fn packets(key: &[u8]) -> Vec<&[u8]> {
         rest = after;
     }
     found
+}
+
+/// Creates a key with these subkeys, each newer than the one before. Returns the position of the subkey that encrypts.
+fn chosen_of(subkeys: &[EncryptionCaps]) -> Option<usize> {
+    let created = 1_600_000_000;
+    let mut params = SecretKeyParamsBuilder::default();
+    params.key_type(KeyType::Ed25519Legacy).can_certify(true).primary_user_id("Cy".into());
+    params.created_at(Timestamp::from_secs(created));
+    for (caps, created) in subkeys.iter().zip(created..) {
+        let mut subkey = SubkeyParamsBuilder::default();
+        subkey.key_type(KeyType::ECDH(ECCCurve::Curve25519Legacy)).can_encrypt(*caps);
+        params.subkey(subkey.created_at(Timestamp::from_secs(created)).build().expect("valid parameters"));
+    }
+    let key = params.build().expect("valid parameters").generate(Random(&Entropy::seeded_u64(3)));
+    let key = key.expect("a key").to_public_key();
+    let Key::Sub(chosen) = read(&STANDARD.encode(key.to_bytes().expect("its bytes"))).ok()?.key else { return None };
+    key.public_subkeys.iter().position(|subkey| subkey.key.fingerprint() == chosen.fingerprint())
+}
+
+#[test]
+fn the_newest_subkey_encrypts() {
+    assert_eq!(chosen_of(&[EncryptionCaps::All; 3]), Some(2));
+}
+
+#[test]
+fn a_subkey_needs_only_one_of_the_two_flags_for_encryption() {
+    assert_eq!(chosen_of(&[EncryptionCaps::Communication]), Some(0));
+    assert_eq!(chosen_of(&[EncryptionCaps::Storage]), Some(0));
 }
 
 #[test]

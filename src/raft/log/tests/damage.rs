@@ -121,6 +121,10 @@ fn a_torn_end_is_cut_and_erased() {
         // After the last group no mark says that it was durable, so damage to it looks like a torn write.
         let (start, len) = *groups(&world.memory.bytes(&path).unwrap()).last().unwrap();
         world.memory.rot(&path, start + len - 1, 0xff).unwrap();
+        world.faults().bad_offset = Some(start);
+        let error = world.open().await.expect_err("the log must not continue before the torn end is erased");
+        assert!(matches!(error, OpenError::Io { .. }), "{error}");
+        world.faults().bad_offset = None;
         let mut log = world.open().await.unwrap();
         assert_eq!(log.try_get_log_entries(..).await.unwrap(), [entry(1, 0, 100)]);
         assert_eq!(world.memory.bytes(&path).unwrap(), before, "erased");
@@ -128,6 +132,25 @@ fn a_torn_end_is_cut_and_erased() {
         world.cut(0);
         let mut log = world.open().await.unwrap();
         assert_eq!(log.try_get_log_entries(..).await.unwrap(), [entry(1, 0, 100), entry(2, 1, 20)]);
+    });
+}
+
+/// After a failed sync the kernel may keep data in its cache that no later sync writes to the disk.
+#[test]
+fn a_start_writes_the_unmarked_end_again() {
+    run(async {
+        let world = World::new(16);
+        let mut log = world.open().await.unwrap();
+        world.append(&mut log, vec![entry(1, 0, 100)]).await;
+        world.faults().sync = Some(std::io::ErrorKind::Other);
+        let _never_acknowledged = world.submit(&mut log, vec![entry(1, 1, 100)]).await;
+        log.sync_to(1).await.expect_err("the sync fails");
+        world.kill();
+        world.faults().sync = None;
+        let (start, len) = *files(&world)[0].1.last().unwrap();
+        let (log, writes) = world.open_and_list_writes().await;
+        assert_eq!(log.last(), Some(id(1, 1)));
+        assert!(writes.iter().any(|write| write.start <= start && start + len <= write.end), "{writes:?}");
     });
 }
 

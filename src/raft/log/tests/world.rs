@@ -1,6 +1,7 @@
 //! A disk in memory, behind a layer that lets other tasks run within each call, and fails on request.
 
 use std::io;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
@@ -35,6 +36,10 @@ pub(super) struct Faults {
     pub(super) sync: Option<io::ErrorKind>,
     pub(super) create: Option<io::ErrorKind>,
     pub(super) free: Option<u64>,
+    /// Writes that begin at this offset of any file fail.
+    pub(super) bad_offset: Option<u64>,
+    /// If set, receives the range of each write to any file.
+    writes: Option<Vec<Range<u64>>>,
 }
 
 /// Acknowledgement of an append.
@@ -72,6 +77,13 @@ impl World {
             ..Runtime::real()
         };
         Log::open(&runtime, Path::new("/data/raft/log"), options()).await
+    }
+
+    /// Opens the log as a new process, and returns the ranges that were written before the log was open.
+    pub(super) async fn open_and_list_writes(&self) -> (Log, Vec<Range<u64>>) {
+        self.faults().writes = Some(Vec::new());
+        let log = self.open().await.unwrap();
+        (log, self.faults().writes.take().unwrap())
     }
 
     /// Cuts the power: later writes of the process have no effect.
@@ -235,7 +247,14 @@ impl FileSource for SlowFile {
         self.0.later(never, move |file| file.read_at(offset, len))
     }
     fn write_at(&self, offset: u64, bytes: Bytes) -> BoxFuture<'static, io::Result<()>> {
-        self.0.later(never, move |file| file.write_at(offset, bytes))
+        let faults = Arc::clone(&self.0.faults);
+        let fault = move |faults: &Faults| (faults.bad_offset == Some(offset)).then_some(io::ErrorKind::Other);
+        self.0.later(fault, move |file| {
+            if let Some(writes) = &mut faults.lock().unwrap().writes {
+                writes.push(offset..offset + bytes.len() as u64);
+            }
+            file.write_at(offset, bytes)
+        })
     }
     fn sync(&self) -> BoxFuture<'static, io::Result<()>> {
         self.0.later(|faults| faults.sync, |file| file.sync())

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::archive::pairs;
+use crate::limits::Limits;
 use crate::raft::restore::{Incoming, Staged};
 use crate::records::schema::{self, Kind};
 
@@ -112,4 +113,26 @@ async fn a_file_that_is_removed_during_a_restore_is_still_read_completely() {
     }));
     stream(&mut node, &[Body::Restore { epoch: 0, file, foreign: false }]).await.unwrap();
     assert!(node.everything().await.iter().any(|(key, _)| &key[..] == b"\x80a"));
+}
+
+/// The limits bound the memory of a restore, and each needless flush makes another file.
+#[tokio::test]
+async fn a_restore_flushes_whenever_it_reaches_its_limits() {
+    // Each read of the file completes one pair of this size.
+    const PAIR: usize = 1_000_000;
+    static LIMITS: Limits =
+        Limits { restore_commit_bytes: PAIR, restore_flush_bytes: 3 * PAIR as u64, ..Limits::PRODUCTION };
+    let mut node = Node::new(EngineKind::Rocks).await;
+    node.runtime.limits = &LIMITS;
+    node.crash().await;
+    with_fetch(&mut node);
+    let (keys, value): (Vec<[u8; 2]>, _) = ((0..7).map(|number| [0x80, number]).collect(), vec![1_u8; PAIR - 2]);
+    let found: Vec<(&[u8], &[u8])> = keys.iter().map(|key| (&key[..], &value[..])).collect();
+    let file = staged(&node, &found).await;
+    stream(&mut node, &[Body::Restore { epoch: 0, file, foreign: false }]).await.unwrap();
+    let checkpoint = node.snapshot().await;
+    let pairs_in_files = checkpoint.manifest().files.iter().map(|file| file.len / PAIR as u64);
+    let mut flushes: Vec<u64> = pairs_in_files.filter(|pairs| *pairs > 0).collect();
+    flushes.sort_unstable();
+    assert_eq!(flushes, [1, 3, 3]);
 }

@@ -169,6 +169,20 @@ async fn a_wrong_record_marks_the_secondary_as_diverged() {
     }
 }
 
+#[tokio::test]
+async fn steps_cannot_change_the_records_of_the_site() {
+    let (primary, mut secondary) = sites(EngineKind::Memory).await;
+    let own = schema::key(Kind::Removed, b"12");
+    assert_eq!(secondary.put(&own, b"own").await, DONE);
+    let delete = |prefix| Step::DeletePrefix { prefix, limit: 9 };
+    let write = Step::Write { writes: vec![put(&own, b"its")], sealed: Vec::new() };
+    for step in [write, delete(Bytes::new()), delete(schema::key(Kind::Removed, b"1"))] {
+        let follow = Follow { steps: vec![step], ..secondary.next_of(&primary, 9) };
+        assert!(matches!(secondary.follow(&follow).await, Outcome::Refused { .. }), "{:?}", follow.steps);
+        assert_eq!(secondary.state().get(&own).await.unwrap().unwrap().value, "own");
+    }
+}
+
 async fn write_after_demotion() -> Outcome {
     let (mut primary, _) = sites(EngineKind::Memory).await;
     assert_eq!(primary.turn(Change::Demote { reign: 1 }).await, DONE);

@@ -256,3 +256,20 @@ async fn a_checkpoint_waits_for_a_flush_in_the_background() {
     node.crash().await;
     assert_eq!(node.state().fingerprint(), before);
 }
+
+#[tokio::test]
+async fn a_checkpoint_is_written_in_pages_of_bounded_size() {
+    let mut node = Node::new(EngineKind::Memory).await;
+    for number in 0..5 {
+        node.put(&[0x80, number], &vec![number; 600_000]).await;
+    }
+    let checkpoint = node.snapshot().await;
+    let contents = Contents::open(&node.runtime.offload, checkpoint).await.unwrap();
+    let (mut next, mut pages) = (Some(Vec::new()), Vec::new());
+    while let Some(from) = next {
+        let page;
+        (page, next) = contents.write_page(from, vec![9], |page, _, value| page.extend(value)).await.unwrap();
+        pages.push(page.chunks(600_000).map(|value| value[0]).collect::<Vec<_>>());
+    }
+    assert_eq!(pages, [vec![0, 1], vec![2, 3], vec![4]]);
+}

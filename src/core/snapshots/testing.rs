@@ -1,0 +1,53 @@
+//! Cores in memory for the tests of snapshots. They run no background jobs.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde_json::{Map, json};
+
+use crate::barrier::Barrier;
+use crate::core::snapshots::save::save_archive;
+use crate::core::{AuditSettings, Core, Settings};
+use crate::node;
+use crate::state::{Unsealed, testing};
+use crate::telemetry::Metrics;
+
+/// Starts a node that has no data and no cluster.
+pub(super) async fn empty_core() -> Core {
+    let (runtime, raft) = testing::empty_node().await;
+    let settings = Settings {
+        node: node::testing::settings(&raft.transport().advertised()),
+        default_lease_ttl: Duration::from_secs(3600),
+        max_lease_ttl: Duration::from_secs(3600),
+        user_lockout: BTreeMap::new(),
+        usage_gauge_period: None,
+        lease_steps: None,
+        serves_scrapers: false,
+        log_slow_requests: None,
+        audit: AuditSettings::default(),
+        standby_reads: false,
+        sanitized: Map::new(),
+    };
+    let metrics = Metrics::new(runtime.clock.clone());
+    Core::new(runtime, settings, raft, Barrier::new(), metrics)
+}
+
+/// Starts a cluster of one node. The node stays sealed: the returned keys decrypt only the records of the test.
+pub(super) async fn initialized_core() -> (Core, Unsealed) {
+    let core = empty_core().await;
+    let request = node::testing::request(&json!({ "secret_shares": 1, "secret_threshold": 1 }));
+    node::init::init(&core.node, &request).await.expect("a new cluster");
+    let unsealed = testing::unsealed(&core.runtime);
+    (core, unsealed)
+}
+
+/// Returns a snapshot of the present state.
+pub(super) async fn saved(core: &Core, unsealed: &Unsealed) -> Bytes {
+    let mut parts = save_archive(core, unsealed).await.expect("a snapshot").rest.expect("a body");
+    let mut archive = Vec::new();
+    while let Some(part) = parts.recv().await {
+        archive.extend_from_slice(&part);
+    }
+    archive.into()
+}

@@ -1,0 +1,68 @@
+//! Nodes in memory for tests. They run no background tasks.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use serde_json::Value;
+use tokio::task::AbortHandle;
+
+use super::{Above, Below, Node, Settings};
+use crate::barrier::Barrier;
+use crate::logical::Request;
+use crate::mounts::Mounts;
+use crate::raft::Raft;
+use crate::raft::start::Setup;
+use crate::runtime::Runtime;
+use crate::state::SharedState;
+use crate::telemetry::Metrics;
+use crate::token::ttl::Bounds;
+
+struct NothingAbove;
+
+impl Above for NothingAbove {
+    fn can_audit(&self) -> BoxFuture<'_, bool> {
+        Box::pin(async { true })
+    }
+
+    fn start_work(&self, _term: u64) -> Option<AbortHandle> {
+        None
+    }
+
+    fn forget_decrypted(&self) {}
+}
+
+/// Returns the settings of a node whose cluster port has this address.
+pub(crate) fn settings(address: &str) -> Settings {
+    Settings {
+        cluster_name: "test".into(),
+        api_addr: format!("http://{}", address.replace(":8201", ":8200")),
+        cluster_addr: format!("https://{address}"),
+        storage_type: "raft".into(),
+        reconcile_interval: Duration::from_secs(10),
+        non_voter: false,
+    }
+}
+
+/// Starts a sealed node.
+pub(super) async fn start(runtime: Runtime, setup: Setup) -> Node {
+    let settings = settings(&setup.advertise);
+    let raft = Raft::start(&runtime, setup).await.expect("Raft starts");
+    let (metrics, hour) = (Metrics::new(runtime.clock.clone()), Duration::from_secs(3600));
+    let state = SharedState::new(runtime.clone(), raft.clone(), metrics.clone());
+    let mounts = Arc::new(Mounts::new(runtime.clone(), state.clone(), Bounds { default: hour, max: hour }));
+    let below = Below { runtime, settings, raft, barrier: Barrier::new(), metrics, state, mounts };
+    let node = Node::new(below, Box::new(NothingAbove), Arc::default());
+    let weak = Arc::downgrade(&node.0);
+    node.raft.state().on_change(Arc::new(move |key: Option<&[u8]>| {
+        if let Some(parts) = weak.upgrade() {
+            Node(parts).on_write(key);
+        }
+    }));
+    node
+}
+
+/// Returns a request with these fields.
+pub(crate) fn request(data: &Value) -> Request {
+    Request { data: data.as_object().cloned().expect("an object"), ..Request::internal("sys/test") }
+}

@@ -1,0 +1,199 @@
+//! Tests of the seal with one node in memory. The node has no background tasks unless a test starts them, so a test
+//! chooses the order of the steps.
+
+use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use serde_json::{Value, json};
+use zeroize::Zeroizing;
+
+use super::*;
+use crate::config::SealKind;
+use crate::node::auto_unseal::ask::unwrap_any;
+use crate::node::auto_unseal::checks::watch_seals;
+use crate::node::auto_unseal::{Schedule, Seal};
+use crate::node::init::init;
+use crate::node::seal::{propose_seal, seal_cluster};
+use crate::node::seal_driver::follow_seal;
+use crate::node::seal_life::WaitsFor;
+use crate::node::testing::{self, request};
+use crate::raft::testing::{PATIENCE, setup_at, until};
+use crate::raft::transport::testing::TestNet;
+use crate::runtime::mem_disk::MemDisk;
+use crate::runtime::{Offload, Runtime};
+use crate::seal::kms::{Kms, KmsError, Wrapped};
+
+/// A KMS that does not encrypt, and records the key id of each request to decrypt.
+#[derive(Default)]
+struct PlainKms {
+    asked: Mutex<Vec<String>>,
+}
+
+impl Kms for PlainKms {
+    fn key_id(&self) -> String {
+        "plain".into()
+    }
+
+    fn wrap<'a>(&'a self, key: &'a [u8], context: &'a str) -> BoxFuture<'a, Result<Wrapped, KmsError>> {
+        let wrapped = Wrapped { key_id: self.key_id(), context: context.into(), blob: key.to_vec().into() };
+        Box::pin(std::future::ready(Ok(wrapped)))
+    }
+
+    fn unwrap<'a>(&'a self, wrapped: &'a Wrapped) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, KmsError>> {
+        self.asked.lock().expect("no panic").push(wrapped.key_id.clone());
+        Box::pin(std::future::ready(Ok(Zeroizing::new(wrapped.blob.to_vec()))))
+    }
+}
+
+fn seal(name: &str, kms: Arc<PlainKms>) -> Seal {
+    Seal { name: name.into(), kind: SealKind::Static, disabled: false, kms: Some(kms), checks: Schedule::default() }
+}
+
+fn shares_as_seal() -> Seal {
+    Seal { name: "shamir".into(), kind: SealKind::Shamir, disabled: false, kms: None, checks: Schedule::default() }
+}
+
+/// Starts a sealed node, on a network of its own in memory.
+async fn start(disk: &MemDisk) -> Node {
+    let runtime = Runtime { disk: disk.disk(), offload: Offload::inline(), ..TestNet::default().runtime() };
+    testing::start(runtime, setup_at("a", "a")).await
+}
+
+/// Returns the key from the only share in the answer of `sys/init`.
+async fn key_in(node: &Node, made: Response, field: &str) -> SealKey {
+    let made: Value = serde_json::from_slice(&made.raw.expect("a bare answer").body).expect("JSON");
+    let mut shares = UnsealProgress::new();
+    shares.add(made[field][0].as_str().expect("a share"), &node.runtime.entropy).expect("a share");
+    shares.resolve(&config_of(node).await).expect("it is valid").expect("it is enough")
+}
+
+async fn config_of(node: &Node) -> plain::SealConfig {
+    node.seal_config().await.expect("readable").expect("a seal")
+}
+
+/// Starts the only node of a new cluster with shares. Returns the sealed node and its root key.
+async fn initialized() -> (Node, RootKey) {
+    let node = start(&MemDisk::new()).await;
+    let made = init(&node, &request(&json!({ "secret_shares": 1, "secret_threshold": 1 }))).await.expect("a cluster");
+    let root = key_in(&node, made, "keys").await.unwrap_root(&config_of(&node).await).expect("the root key");
+    (node, root)
+}
+
+/// Starts the only node of a new cluster with the KMS `first`. Returns the active node and its recovery key.
+async fn active_with_kms() -> (Node, SealKey) {
+    let node = start(&MemDisk::new()).await;
+    node.set_seals(vec![(1, seal("first", Arc::default()))]);
+    let params = json!({ "recovery_shares": 1, "recovery_threshold": 1 });
+    let made = init(&node, &request(&params)).await.expect("a cluster");
+    let recovery = key_in(&node, made, "recovery_keys").await;
+    tokio::spawn(follow_seal(node.clone()));
+    tokio::spawn(node.clone().follow_role());
+    until("the node is active", || node.is_active()).await;
+    (node, recovery)
+}
+
+#[tokio::test]
+async fn a_seal_that_is_applied_during_an_unseal_keeps_the_node_sealed() {
+    let (node, root) = initialized().await;
+    propose_seal(&node, [1; 16]).await.unwrap();
+    // A request checks the keys after the seal record was applied, and before the unseal stores them.
+    assert!(matches!(node.unsealed().await, Err(Error::Sealed)));
+    open(&node, &root).await.unwrap();
+    assert!(matches!(node.unsealed().await, Err(Error::Sealed)));
+}
+
+#[tokio::test]
+async fn the_answer_to_an_unseal_waits_only_until_the_leader_is_active() {
+    let (node, root) = initialized().await;
+    open(&node, &root).await.unwrap();
+    assert!(until_active(&node).now_or_never().is_none(), "the node leads, but is not active yet");
+    tokio::spawn(node.clone().follow_role());
+    until("the node is active", || node.is_active()).await;
+    assert!(until_active(&node).now_or_never().is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_share_does_not_wait_for_a_leader_without_a_migration() {
+    let node = start(&MemDisk::new()).await;
+    let share = request(&json!({ "key": "ab".repeat(32) }));
+    let answer = tokio::time::timeout(HEAR_WAIT / 2, unseal(&node, &share)).await.expect("an answer at once");
+    assert!(answer.is_err_and(|error| error.to_string().contains("not initialized")));
+}
+
+#[tokio::test]
+async fn without_recovery_keys_only_a_restart_lifts_a_seal() {
+    let disk = MemDisk::new();
+    let start_with_kms = async || {
+        let node = start(&disk).await;
+        node.set_seals(vec![(1, seal("kms", Arc::default()))]);
+        let driver = tokio::spawn(follow_seal(node.clone()));
+        (node, driver)
+    };
+    let (node, driver) = start_with_kms().await;
+    init(&node, &request(&json!({ "recovery_shares": 0, "recovery_threshold": 0 }))).await.unwrap();
+    until("the KMS unseals the node", || node.secrets_now().is_some()).await;
+
+    seal_cluster(&node, &request(&json!({}))).await.unwrap();
+    let asks_for_restart = || node.seals.why_sealed().is_some_and(|why| why.contains("restart a node"));
+    until("the node asks for a restart", asks_for_restart).await;
+    assert!(node.secrets_now().is_none());
+    assert_eq!(*node.unsealing.life.borrow(), Life::Sealed(WaitsFor::Shares));
+
+    driver.abort();
+    node.raft.stop().await;
+    let (node, _driver) = start_with_kms().await;
+    until("the restart lifts the seal", || node.secrets_now().is_some()).await;
+    assert!(node.seal_record().await.unwrap().is_none());
+}
+
+/// A KMS may refuse the key of another seal, or answer only after a timeout.
+#[tokio::test]
+async fn a_kms_is_asked_for_its_own_copy_first() {
+    let node = start(&MemDisk::new()).await;
+    let entropy = &node.runtime.entropy;
+    let (key, kms) = (SealKey::generate(entropy), Arc::new(PlainKms::default()));
+    let mut copies = Vec::new();
+    for name in ["east", "own", "west"] {
+        let mut copy = seal(name, Arc::default()).copy(&key, "cluster").await.unwrap();
+        copy.key_id = name.into();
+        copies.push(copy);
+    }
+    let auto = AutoSeal::new(&key, &RootKey::generate(entropy), copies, entropy);
+    node.set_seals(vec![(1, seal("own", Arc::clone(&kms)))]);
+    assert_eq!(unwrap_any(&node, &auto).await.unwrap().check_key(), key.check_key());
+    assert_eq!(*kms.asked.lock().unwrap(), ["own"]);
+}
+
+#[tokio::test]
+async fn a_share_for_a_migration_is_refused_if_no_kms_is_configured() {
+    let (node, _) = initialized().await;
+    let answer = unseal(&node, &request(&json!({ "key": "ab".repeat(32), "migrate": true }))).await;
+    assert!(answer.is_err_and(|error| error.to_string().contains("no seal migration under way")));
+}
+
+/// An operator who enters the shares on each node cannot know whether the cluster has already migrated.
+#[tokio::test]
+async fn a_share_for_a_migration_is_accepted_after_the_migration() {
+    let (node, _) = active_with_kms().await;
+    node.set_seals(vec![(1, seal("first", Arc::default())), (2, shares_as_seal())]);
+    unseal(&node, &request(&json!({ "key": "ab".repeat(32), "migrate": true }))).await.unwrap();
+}
+
+#[tokio::test]
+async fn added_seals_get_copies_of_the_seal_key_and_the_first_seal_keeps_its_copy() {
+    let (node, recovery) = active_with_kms().await;
+    let before = config_of(&node).await;
+    let (first, second) = (seal("first", Arc::default()), seal("second", Arc::default()));
+    node.set_seals(vec![(1, first), (2, second), (3, shares_as_seal())]);
+    tokio::spawn(watch_seals(node.clone()));
+    let changed = async {
+        while config_of(&node).await.wrapped_root_key == before.wrapped_root_key {
+            tokio::time::sleep(limits::ACTIVE_POLL).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, changed).await.expect("the copies are updated");
+
+    let auto = AutoSeal::of(&config_of(&node).await).unwrap().unwrap();
+    let names: Vec<&str> = auto.copies.iter().map(|copy| copy.name.as_str()).collect();
+    assert_eq!(names, ["first", "second", "shamir"]);
+    assert!(auto.open_by_shares(&recovery).is_some());
+}

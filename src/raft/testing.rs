@@ -1,0 +1,125 @@
+//! Rafts for tests, in one process, with disks and network in memory.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use super::node::Options;
+use super::settings::Timing;
+use super::start::Setup;
+use super::state::EngineKind;
+use super::transport::TransportConfig;
+use super::transport::testing::{TestNet, enter};
+use super::version::KNOWN;
+use super::{Raft, log};
+use crate::limits;
+use crate::runtime::clock::ClockSource;
+use crate::runtime::mem_disk::MemDisk;
+use crate::runtime::{Clock, Entropy, Offload, Runtime, UnixTime};
+
+/// Time limit for each condition.
+pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
+
+/// Pause between two checks of a condition.
+pub(crate) const POLL: Duration = Duration::from_millis(10);
+
+/// Returns the settings of the node `a`, which listens on loopback.
+pub(crate) fn setup() -> Setup {
+    let options = Options {
+        data_dir: "/data".into(),
+        timing: Timing::new(1),
+        entry_bytes_max: limits::ENTRY_BYTES_MAX,
+        checkpoint_log_bytes: 1 << 20,
+        knows: KNOWN,
+    };
+    Setup {
+        options,
+        label: "a".into(),
+        node_key_path: None,
+        listen: vec!["127.0.0.1:0".into()],
+        advertise: "a:8201".into(),
+        engine: EngineKind::Memory,
+        engine_dir: None,
+        log: log::Options { segment_bytes: 1 << 20, ..log::Options::default() },
+        background_flush: false,
+        transport: TransportConfig::default(),
+    }
+}
+
+/// Returns the settings of a node on a [`TestNet`].
+pub(crate) fn setup_at(label: &str, host: &str) -> Setup {
+    let advertise = format!("{host}:8201");
+    Setup { label: label.into(), listen: vec![advertise.clone()], advertise, ..setup() }
+}
+
+/// Returns a runtime with a seed, for tests with paused time.
+pub(crate) fn paused_runtime(net: &TestNet) -> Runtime {
+    let clock = Clock::new(TokioClock(tokio::time::Instant::now()));
+    Runtime { clock, entropy: Entropy::seeded_u64(1), offload: Offload::inline(), ..net.runtime() }
+}
+
+/// A running Raft, and everything that another start of it needs.
+pub(super) struct Voter {
+    pub(super) raft: Raft,
+    pub(super) runtime: Runtime,
+    pub(super) setup: Setup,
+    pub(super) memory: MemDisk,
+}
+
+impl Voter {
+    async fn start(shared: &Runtime, number: u8) -> Voter {
+        let (memory, label) = (MemDisk::new(), char::from(b'a' + number).to_string());
+        let runtime = Runtime { disk: memory.disk(), entropy: Entropy::seeded_u64(number.into()), ..shared.clone() };
+        let setup = setup_at(&label, &label);
+        let raft = Raft::start(&runtime, setup.clone()).await.expect("it starts");
+        enter(raft.identity()).await;
+        Voter { raft, runtime, setup, memory }
+    }
+
+    pub(super) fn id(&self) -> u64 {
+        self.raft.identity().incarnation()
+    }
+}
+
+/// Returns the voters `a`, `b`, and so on, with equal logs and at the latest version. Only `a` is fit, and it leads.
+/// The test must pause the time.
+pub(super) async fn cluster<const N: usize>() -> [Voter; N] {
+    let shared = paused_runtime(&TestNet::default());
+    let mut voters = Vec::new();
+    for number in (0..).take(N) {
+        voters.push(Voter::start(&shared, number).await);
+    }
+    let leader = voters[0].raft.clone();
+    leader.initialize(&voters[0].setup.advertise).await.expect("a cluster of one");
+    leader.set_fit(true, true);
+    until("the first node leads", || leader.leading().is_some()).await;
+    for voter in &voters[1..] {
+        leader.add_learner(voter.id(), voter.raft.member(&voter.setup.advertise)).await.expect("a learner");
+        leader.promote(voter.id(), BTreeSet::new()).await.expect("a voter");
+    }
+    let is_ready = |voter: &Voter| voter.raft.cluster_version() == KNOWN && voter.raft.progress() == leader.progress();
+    until("all nodes have applied the log", || voters.iter().all(is_ready)).await;
+    voters.try_into().ok().expect("N voters")
+}
+
+/// Waits until a condition holds.
+pub(crate) async fn until(what: &str, holds: impl Fn() -> bool) {
+    let held = async {
+        while !holds() {
+            tokio::time::sleep(POLL).await;
+        }
+    };
+    tokio::time::timeout(PATIENCE, held).await.expect(what);
+}
+
+/// A clock that follows tokio's time, which began at this instant.
+struct TokioClock(tokio::time::Instant);
+
+impl ClockSource for TokioClock {
+    fn now(&self) -> UnixTime {
+        UnixTime(1_800_000_000_000_000_000).plus(self.0.elapsed())
+    }
+
+    fn boot(&self) -> Duration {
+        Duration::from_secs(3600) + self.0.elapsed()
+    }
+}
