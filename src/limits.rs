@@ -8,9 +8,9 @@ use std::time::Duration;
 /// Defines [`Limits`]: each line is a field with its value in production.
 macro_rules! limits {
     ($($(#[$doc:meta])+ $name:ident: $type:ty = $value:expr,)+) => {
-        /// The limits that simulations draw from their seed, because the code after "there is more", "it is full" or
-        /// "try again" would hardly run there otherwise. They come with the [`Runtime`](crate::runtime::Runtime). All
-        /// other limits are constants (`docs/simulation.md` has the reasons).
+        /// The limits that come with the [`Runtime`](crate::runtime::Runtime). Simulations draw most of them from their
+        /// seed, because the code after "there is more", "it is full" or "try again" would hardly run there otherwise.
+        /// `docs/simulation.md` has the reasons for the limits that are not drawn.
         #[derive(Clone, Debug)]
         pub struct Limits {
             $($(#[$doc])+ pub $name: $type,)+
@@ -162,8 +162,8 @@ limits! {
     /// Number of chunks of a snapshot in flight.
     snapshot_chunks_in_flight: usize = 4,
 
-    /// One of this number of seals, unseals and deletions by prefix loses its answer after it was carried out, so that
-    /// the server repeats it. Only simulations do that: 0 is never.
+    /// One of this number of commands loses its answer after it was carried out, so that the server repeats it.
+    /// Transactions do not count. Only simulations do that: 0 is never.
     lost_answers: u64 = 0,
 }
 

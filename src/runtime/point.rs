@@ -67,6 +67,30 @@ pub const fn mutant(_name: &'static str) -> bool {
     false
 }
 
+#[cfg(feature = "mutants")]
+thread_local! {
+    static LOSES_ANSWERS: std::cell::Cell<bool> = const { std::cell::Cell::new(false) };
+}
+
+/// Makes all nodes of the simulation in this thread lose the answers to some transactions, or ends that.
+#[cfg(feature = "mutants")]
+pub fn lose_answers(loses: bool) {
+    LOSES_ANSWERS.set(loses);
+}
+
+/// Returns whether the simulation is losing answers.
+#[cfg(feature = "mutants")]
+pub(crate) fn loses_answers() -> bool {
+    LOSES_ANSWERS.get()
+}
+
+/// Returns false: only simulations lose answers.
+#[cfg(not(feature = "mutants"))]
+#[inline(always)]
+pub(crate) const fn loses_answers() -> bool {
+    false
+}
+
 /// Panics if the variable `HOLDFAST_TEST_PANIC_AT` contains this name, for tests. Only builds with debug assertions
 /// do that; in a release build this function is empty.
 #[cfg(debug_assertions)]

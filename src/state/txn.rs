@@ -47,6 +47,12 @@ impl SharedState {
             tokio::spawn(async move { state.propose(body).await });
             return Ok(());
         }
+        if crate::runtime::point::loses_answers() && self.runtime.entropy.below(5) == 0 {
+            // As after a deadline, the command may be applied before or after the caller gets the error.
+            let patience = std::time::Duration::from_millis(self.runtime.entropy.below(20));
+            let _ = tokio::time::timeout(patience, self.propose_by(body, uses_reserve)).await;
+            return Err(lost_answer());
+        }
         self.propose_by(body, uses_reserve).await?;
         if let Some(begun) = deletion {
             self.metrics.observe(Metric::BarrierDelete, self.runtime.clock.boot().saturating_sub(begun));
@@ -62,9 +68,7 @@ impl SharedState {
         let deletes = matches!(body, Body::DeletePrefix { .. });
         let done = self.propose_by(body, deletes).await;
         match self.runtime.limits.lost_answers {
-            1.. if self.runtime.entropy.below(self.runtime.limits.lost_answers) == 0 => {
-                Err(Error::Unknown("the simulation has lost the answer".into()))
-            }
+            1.. if self.runtime.entropy.below(self.runtime.limits.lost_answers) == 0 => Err(lost_answer()),
             _ => done,
         }
     }
@@ -88,6 +92,10 @@ impl SharedState {
             Err(error) => Err(error.into()),
         }
     }
+}
+
+fn lost_answer() -> Error {
+    Error::Unknown("the simulation has lost the answer".into())
 }
 
 impl From<ProposeError> for Error {

@@ -34,9 +34,11 @@ impl Keys {
 }
 
 impl Driver {
-    /// Waits before the next look at something that may take minutes. The pause is longer in calm times.
-    pub(super) async fn pause(&self) {
-        tokio::time::sleep(calm::duration(&self.hands).map_or(PAUSE, |_| 10 * PAUSE)).await;
+    /// Waits before the next look at something that may take minutes. The pause is longer in calm times, but the last
+    /// look is at most one short pause after `end`.
+    pub(super) async fn pause(&self, end: tokio::time::Instant) {
+        let pause = calm::duration(&self.hands).map_or(PAUSE, |_| 10 * PAUSE);
+        tokio::time::sleep_until((tokio::time::Instant::now() + pause).min(end + PAUSE)).await;
     }
 
     /// Calls a node with the root token. Returns `None` if it does not answer in time.

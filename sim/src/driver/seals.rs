@@ -115,7 +115,7 @@ impl Driver {
                     format!("n{} did not use the seal {seal:?} within {within:?}: {status} {backends}", node + 1);
                 return Err(Violation::liveness("seal-changes", what));
             }
-            self.pause().await;
+            self.pause(end).await;
         }
     }
 

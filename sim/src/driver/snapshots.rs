@@ -191,7 +191,7 @@ impl Driver {
             if tokio::time::Instant::now() > end {
                 return Err(failed(format!("only the snapshots {seen:?} were taken within {within:?}: {said:?}")));
             }
-            self.pause().await;
+            self.pause(end).await;
         }
     }
 

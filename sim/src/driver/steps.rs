@@ -22,6 +22,11 @@ impl Driver {
         let bind = step.bind.as_deref();
         match &step.action {
             Action::Wait(span) => tokio::time::sleep(self.draw.duration(span)).await,
+            Action::LoseAnswers(span) => {
+                holdfast::runtime::point::lose_answers(true);
+                tokio::time::sleep(self.draw.duration(span)).await;
+                holdfast::runtime::point::lose_answers(false);
+            }
             Action::Repeat { times, steps } => {
                 let times = times.start + self.draw.below(times.end - times.start);
                 for _ in 0..times {
@@ -416,7 +421,7 @@ impl Driver {
                 let what = format!("n{} accepted no write within {within:?}; the last one: {op}", node + 1);
                 return Err(Violation::liveness("serves-again", what));
             }
-            self.pause().await;
+            self.pause(end).await;
         }
     }
 
@@ -487,7 +492,7 @@ impl Driver {
                 let what = format!("the cluster did not have {count} members within {within:?}: {answer:?}");
                 return Err(Violation::liveness("dead-are-removed", what));
             }
-            self.pause().await;
+            self.pause(end).await;
         }
     }
 

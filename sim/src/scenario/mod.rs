@@ -171,6 +171,8 @@ pub enum Action {
     Seal,
     /// Changes the behaviour of the database and the service that hand out accounts.
     Services(crate::world::accounts::Mood),
+    /// Lets one of five transactions end with an unknown outcome, for this time.
+    LoseAnswers(Range<Duration>),
     /// Revokes all leases.
     RevokeLeases,
     /// Changes the password of the database user that creates the accounts.

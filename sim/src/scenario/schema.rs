@@ -347,6 +347,7 @@ impl Parser<'_> {
             "expect-risen" => Action::ExpectRisen(fields.within()?),
             "expect-not-risen" => Action::ExpectNotRisen(fields.span()?),
             "seal" => Action::Seal,
+            "lose-answers" => Action::LoseAnswers(fields.span()?),
             "services-up" => Action::Services(accounts::Mood::Well),
             "services-shaky" => Action::Services(accounts::Mood::Shaky),
             "services-down" => Action::Services(accounts::Mood::Down),

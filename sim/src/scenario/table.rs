@@ -94,6 +94,12 @@ pub const STEPS: &[StepKind] = &[
     kind("services-up", &[], &[], "the database and the service that hand out accounts work"),
     kind("services-shaky", &[], &[], "the database and the service are slow, break connections and delay changes"),
     kind("services-down", &[], &[], "the database and the service do not answer"),
+    kind(
+        "lose-answers",
+        &["for"],
+        &[],
+        "lets one of five transactions end with an unknown outcome, while the leader stays",
+    ),
     kind("revoke-leases", &[], &[], "revokes all leases with `sys/leases/revoke-prefix`"),
     kind("rotate-root", &[], &[], "changes the password of the database's first user, without waiting for the answer"),
     kind("crash-at", &["event", "within"], &["as"], "kills the next node that reaches this event"),
