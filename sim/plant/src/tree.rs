@@ -114,7 +114,10 @@ pub fn build(copy: &Path, program: &Program, planted: &[Planted]) -> Result<Resu
     let (arguments, name): (&[&str], _) = match program {
         // With the features that the simulator needs too, so that no dependency is compiled twice.
         Program::Tests => (&["test", "-p", "holdfast", "--lib", "--features", FEATURES, "--no-run"], "holdfast"),
-        Program::Simulator => (&["build", OPTIMISED, "--workspace", "--bin", "holdfast-sim"], "holdfast-sim"),
+        // Our own code is optimised too, which makes a run four times as fast.
+        Program::Simulator => {
+            (&["build", "--config", "profile.dev.opt-level=1", "--workspace", "--bin", "holdfast-sim"], "holdfast-sim")
+        }
     };
     let (ok, messages) = cargo(copy, arguments)?;
     if ok {
@@ -144,9 +147,6 @@ pub fn build(copy: &Path, program: &Program, planted: &[Planted]) -> Result<Resu
         false => Ok(Err(refused)),
     }
 }
-
-/// Optimises our own code too, which makes a run four times as fast.
-const OPTIMISED: &str = "--config=profile.dev.opt-level=1";
 
 /// Features of the whole workspace.
 const FEATURES: &str = "mutants,tokio/test-util,tokio/fs,tokio/io-std,tokio/process";
