@@ -163,7 +163,7 @@ limits! {
     snapshot_chunks_in_flight: usize = 4,
 
     /// One of this number of commands loses its answer after it was carried out, so that the server repeats it.
-    /// Transactions do not count. Only simulations do that: 0 is never.
+    /// Transactions keep their answers. Only simulations do that: 0 is never.
     lost_answers: u64 = 0,
 }
 

@@ -14,7 +14,7 @@ pub fn obstacle(scenario: &Scenario) -> Option<&'static str> {
     each(&scenario.steps, &mut |action| match action {
         Action::MoveClock { .. } => found = Some("all nodes and other programs share the machine's wall clock"),
         Action::CrashAt { .. } => found = Some("a real process cannot be killed at a given place in the code"),
-        Action::LoseAnswers(_) => found = Some("a real server loses no answers on request"),
+        Action::LoseAnswers(_) => found = Some("only a simulated server can be told to lose answers"),
         _ => {}
     });
     found

@@ -1,7 +1,7 @@
 //! The order in which a secondary asks the members of its primary. Only the member that a secondary has followed keeps
 //! its log for it. A copy compares all records, so the secondary asks every member for entries before it begins one.
 
-/// What a secondary asks a member for.
+/// The next request of a secondary, with the address of the member that gets it.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Attempt {
     Steps(String),
@@ -11,7 +11,7 @@ pub(super) enum Attempt {
 /// One pass over the addresses of the primary.
 #[derive(Default)]
 pub(super) struct Round {
-    /// The next address is the last one.
+    /// Addresses that are left in this round, in reverse order.
     untried: Vec<String>,
     /// The first member that is well, but cannot continue from the secondary's position.
     gap_at: Option<String>,
