@@ -29,7 +29,8 @@ pub const FIRST: u32 = 1;
 /// | 1 | the formats that release 9ed32c6 reads |
 /// | 2 | formats per kind of record; commands of format 2 (`raft/command.rs`); engines and auth methods beside `kv` and `token` |
 /// | 3 | the commands and records of replication |
-pub const KNOWN: u32 = 3;
+/// | 4 | the kinds and fields of records that release aafa7ad4 does not know |
+pub const KNOWN: u32 = 4;
 
 /// The first version in which a cluster can be a primary or a secondary.
 pub const REPLICATES: u32 = 3;
@@ -52,6 +53,10 @@ impl Raft {
     /// Returns the cluster's version as this node has applied it. Formats of later versions must not be written yet.
     pub fn cluster_version(&self) -> u32 {
         let known = &self.inner().version;
+        // Each commit asks. This node applies no entry that raises the version beyond what it supports.
+        if known.load(Ordering::SeqCst) >= self.knows() {
+            return known.load(Ordering::SeqCst);
+        }
         // The version only rises, so a value that was seen once stays valid while the record is not in memory.
         if let Some(Ok(Some(found))) = self.state().get_now(&key())
             && let Ok(ClusterVersion(version)) = codec::decode(&key(), &found.value)
