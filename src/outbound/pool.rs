@@ -5,11 +5,11 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{HOST, HeaderValue, PROXY_AUTHORIZATION};
+use http::header::{CONTENT_LENGTH, HOST, HeaderValue, PROXY_AUTHORIZATION};
 use http::{HeaderMap, Method, StatusCode};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Limited};
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -270,6 +270,10 @@ fn into_http(
     };
     *http.uri_mut() = uri.map_err(|_| Broken { reason: format!("invalid path {:?}", request.path), sent: false })?;
     *http.headers_mut() = request.headers;
+    // hyper sends no length for an empty body. Google Cloud Storage refuses such a POST with status 411.
+    if matches!(*http.method(), Method::POST | Method::PUT | Method::PATCH) && http.body().is_end_stream() {
+        http.headers_mut().entry(CONTENT_LENGTH).or_insert(HeaderValue::from_static("0"));
+    }
     if let Ok(host) = HeaderValue::from_str(&address.host_header()) {
         http.headers_mut().entry(HOST).or_insert(host);
     }

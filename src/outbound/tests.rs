@@ -208,3 +208,13 @@ fn tls_files_are_read_again_when_they_change() {
         assert!(Arc::ptr_eq(&second, &pool.tls().await.unwrap()));
     });
 }
+
+#[tokio::test]
+async fn an_empty_post_or_put_has_a_length() {
+    let web = Web::new(|_| answer(200, ""));
+    let http = Http::new(web.runtime(), HttpOptions::default());
+    for (method, length) in [(http::Method::POST, "0"), (http::Method::PUT, "0"), (http::Method::GET, "")] {
+        http.ask(Request::new(method.clone(), "http://store.test/a?uploads=", Bytes::new())).await.expect("an answer");
+        assert_eq!(web.asked()[0].header("content-length"), length, "{method}");
+    }
+}
