@@ -264,6 +264,39 @@ pub const ACME_ACCOUNTS_TIDIED: usize = 20;
 /// Number of certificates in one OCSP request.
 pub const OCSP_CERTIFICATES: usize = 100;
 
+/// Size of an OCSP request in bytes.
+pub const OCSP_BYTES: usize = 64 * 1024;
+
+/// Size of a certificate or CSR from a client, in bytes of DER: some thousand names.
+pub const DER_BYTES: usize = 256 * 1024;
+
+/// Number of nested levels in DER.
+pub const DER_DEPTH: usize = 100;
+
+/// Number of members of all sets in DER from a client, without the first of each set.
+pub const DER_SET_MEMBERS: usize = 256;
+
+/// Number of values in the subject of a new certificate. A certificate has two subjects: its own and its issuer's.
+pub const SUBJECT_VALUES: usize = DER_SET_MEMBERS / 2;
+
+/// Number of alternative names in a new certificate. Public CAs allow some hundred.
+pub const ALT_NAMES: usize = 5000;
+
+/// Size of a JWT in bytes. A token with 200 groups has about 12 KiB.
+pub const JWT_BYTES: usize = 128 * 1024;
+
+/// Size of a Kubernetes label selector in bytes. YAML is parsed in quadratic time.
+pub const SELECTOR_BYTES: usize = 16 * 1024;
+
+/// Memory of a password hash that a client supplies, in KiB.
+pub const ARGON2_MEMORY: u64 = 128 * 1024;
+
+/// Memory of such a hash in KiB, multiplied by its passes: about half a second.
+pub const ARGON2_WORK: u64 = 512 * 1024;
+
+/// Number of lanes of such a hash.
+pub const ARGON2_LANES: u64 = 16;
+
 /// Size of a PGP key in bytes.
 pub const PGP_KEY_BYTES: usize = 256 * 1024;
 

@@ -2,6 +2,7 @@
 //! ends of any system. Configuration, policies, request bodies, files and standard input are all read here, so that
 //! they accept the same forms.
 
+pub mod json;
 pub mod yaml;
 
 use std::borrow::Cow;

@@ -105,7 +105,7 @@ impl Exclusions {
     pub(super) fn parse(text: Option<&str>) -> Result<Exclusions, String> {
         let Some(text) = text else { return Ok(Exclusions::default()) };
         let unpacked = serde_json::from_str::<String>(text).unwrap_or_else(|_| text.to_string());
-        let given: Vec<Given> = serde_json::from_str(&unpacked).map_err(|error| {
+        let given: Vec<Given> = crate::text::json::parse_field(&unpacked).map_err(|error| {
             format!("exclude: expected [{{\"condition\": \"...\", \"fields\": [\"/...\"]}}]: {error}")
         })?;
         let exclusion = |given: Given| {

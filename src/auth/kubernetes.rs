@@ -3,8 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use base64::Engine;
-use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use futures_util::future::BoxFuture;
 use http::header::AUTHORIZATION;
 use serde::{Deserialize, Serialize};
@@ -13,7 +11,8 @@ use serde_json::{Map, Value, json};
 use super::{roles, web};
 use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::token_params::{OLDER, with_token_fields};
-use crate::backend::{Alias, Backend, Call, Effect, Login, Outside, Renewal, TokenParams, json as record};
+use crate::backend::{Alias, Backend, Call, Effect, Login, Outside, Renewal, TokenParams, json as record, jws};
+use crate::limits;
 use crate::logical::endpoint::{read, update};
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Error, Request, Response, Result};
@@ -275,6 +274,10 @@ fn take(role: &mut Role, request: &Request) -> Result<()> {
         role.bound_service_account_namespaces = namespaces;
     }
     if let Some(selector) = request.text("bound_service_account_namespace_selector")? {
+        if selector.len() > limits::SELECTOR_BYTES {
+            let reason = format!("it is longer than {} bytes", limits::SELECTOR_BYTES);
+            return Err(Error::field("bound_service_account_namespace_selector", &reason));
+        }
         if !selector.trim().is_empty() {
             Selector::parse(&selector)
                 .map_err(|reason| Error::field("bound_service_account_namespace_selector", &reason))?;
@@ -308,6 +311,7 @@ async fn log_in(call: Call<'_>) -> Result<Effect> {
     let request = call.request;
     let wanted = |field: &str| needed(request, field);
     let (name, jwt) = (wanted("role")?.to_lowercase(), wanted("jwt")?);
+    jws::check_size("jwt", &jwt)?;
     let role: Option<Role> = roles::get(call.txn, &name).await?;
     let role = role.ok_or_else(|| Error::invalid(format!("invalid role name {name:?}")))?;
     let config: Config =
@@ -370,8 +374,7 @@ const OWN_SECRET: &str = "kubernetes.io/serviceaccount/secret.name";
 
 /// The claims of a token. Its signature is not verified here, since the API server reviews the token.
 fn claims(jwt: &str) -> Value {
-    let claims = jwt.split('.').nth(1).and_then(|part| URL_SAFE_NO_PAD.decode(part).ok());
-    claims.and_then(|claims| serde_json::from_slice(&claims).ok()).unwrap_or_default()
+    jws::unverified(jwt).unwrap_or_default()
 }
 
 /// The metadata in a service account's annotations, which are an object of strings or null.
@@ -569,6 +572,9 @@ fn account(status: &Value) -> Option<Account> {
 
 #[cfg(test)]
 mod tests {
+    use base64::Engine;
+    use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+
     use super::*;
     use crate::backend::testing::Mount;
     use crate::logical::Operation::Update;

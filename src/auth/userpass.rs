@@ -13,6 +13,7 @@ use super::roles::{self, Role};
 use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::token_params::{FIELDS, OLDER, TokenParams, with_token_fields};
 use crate::backend::{Alias, Backend, Call, Effect, Login, MountTxn, Renewal, fields};
+use crate::limits;
 use crate::logical::endpoint::{delete, list, read, update};
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Error, Request, Response, Result};
@@ -119,6 +120,11 @@ impl Role for User {
                 parsed.filter(|hash| hash.algorithm.as_str().starts_with("argon2")).ok_or_else(|| {
                     Error::field("password_hash", "expected an argon2 hash in its `$argon2id$...` form")
                 })?;
+                if !is_affordable(&hash, 1) {
+                    let (memory, work, lanes) = (limits::ARGON2_MEMORY, limits::ARGON2_WORK, limits::ARGON2_LANES);
+                    let text = format!("expected m up to {memory}, m times t up to {work}, and p up to {lanes}");
+                    return Err(Error::field("password_hash", &text));
+                }
                 user.password_hash = hash;
             }
             (None, None) if is_new => return Err(without_password()),
@@ -159,6 +165,16 @@ async fn log_in(call: Call<'_>, name: &str) -> Result<Effect> {
     let name = name.to_lowercase();
     let password = password(call.request)?.ok_or_else(without_password)?;
     let user: Option<User> = roles::get(call.txn, &name).await?;
+    let user = user.filter(|user| {
+        let is_usable = is_affordable(&user.password_hash, STORED_HASH_FACTOR);
+        if !is_usable {
+            tracing::warn!(
+                user = name,
+                "login refused: the user's password hash exceeds the limits; set a new password"
+            );
+        }
+        is_usable
+    });
     // A hash is checked also for an unknown user: neither the time nor the error reveals which users exist.
     let known = user.as_ref().map_or_else(|| HASH_OF_NOBODY.clone(), |user| user.password_hash.clone());
     let fits = call.offload.run(Pool::Compute, move || verify(&known, &password)).await;
@@ -195,6 +211,23 @@ async fn hash(offload: &Offload, entropy: &Entropy, password: Zeroizing<String>)
     made.await.map_err(|error| Error::Internal(format!("cannot hash the password: {error}")))
 }
 
+/// Earlier releases stored hashes of any cost. Those up to this multiple of the limits still work.
+const STORED_HASH_FACTOR: u64 = 2;
+
+/// Returns whether the memory and time of a hash are within `factor` times the limits.
+fn is_affordable(hash: &str, factor: u64) -> bool {
+    let Ok(hash) = PasswordHash::new(hash) else { return false };
+    // Reads the numbers before the library does, because it multiplies the lanes without a check for overflow.
+    let largest = |name: &str, default: u32| {
+        let values = hash.params.iter().filter(|(known, _)| known.as_str() == name);
+        u64::from(values.map(|(_, value)| value.decimal().unwrap_or(u32::MAX)).max().unwrap_or(default))
+    };
+    let memory = largest("m", Params::DEFAULT_M_COST);
+    memory <= limits::ARGON2_MEMORY * factor
+        && memory * largest("t", Params::DEFAULT_T_COST) <= limits::ARGON2_WORK * factor
+        && largest("p", Params::DEFAULT_P_COST) <= limits::ARGON2_LANES * factor
+}
+
 fn verify(known: &str, password: &str) -> bool {
     PasswordHash::new(known).is_ok_and(|hash| argon2().verify_password(password.as_bytes(), &hash).is_ok())
 }
@@ -229,5 +262,31 @@ mod tests {
         let shown = mount.read("users/ann", json!({})).unwrap().data.unwrap();
         assert_eq!((&shown["token_ttl"], shown.get("password_hash")), (&json!(3600), None));
         assert_eq!(mount.update("users/new", json!({})).unwrap_err(), Error::invalid("missing password"));
+    }
+
+    fn hash_with(costs: &str) -> String {
+        format!("$argon2id$v=19${costs}$c2FsdHNhbHQ${}", "A".repeat(43))
+    }
+
+    #[test]
+    fn costly_hashes_are_refused() {
+        let mut mount = Mount::new(Userpass);
+        let mut write = |costs| mount.update("users/me", json!({ "password_hash": hash_with(costs) }));
+        for costs in ["m=65536,t=3,p=4", "m=102400,t=2,p=8", "m=7168,t=5,p=1"] {
+            assert!(write(costs).is_ok(), "{costs}");
+        }
+        for costs in ["m=4294967295,t=1,p=1", "m=19456,t=200,p=1", "m=19456,t=1,p=4294967295", "m=8,m=4294967295,t=1"] {
+            assert!(write(costs).unwrap_err().to_string().contains("password_hash"), "{costs}");
+        }
+    }
+
+    #[test]
+    fn a_stored_costly_hash_is_not_computed() {
+        let mut mount = Mount::new(Userpass);
+        let user = User { password_hash: hash_with("m=4294967295,t=1,p=1"), ..User::default() };
+        mount.store("users/me", &crate::backend::json::encode(&user));
+        let refused = mount.login("login/me", json!({"password": "any"})).map(|login| login.display_name);
+        assert_eq!(refused, Err(Error::invalid("invalid username or password")));
+        assert!(is_affordable(&hash_with("m=262144,t=3,p=1"), STORED_HASH_FACTOR));
     }
 }

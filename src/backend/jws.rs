@@ -11,6 +11,10 @@ use jsonwebtoken::{AlgorithmFamily, DecodingKey, Validation, decode};
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
 
+use crate::limits;
+use crate::logical::{Error, Result};
+use crate::text::json::parse_field;
+
 pub(crate) const ES512: &str = "ES512";
 
 /// Length of a coordinate of P-521 in bytes.
@@ -31,15 +35,29 @@ pub(crate) struct Head {
 }
 
 impl Head {
-    /// Returns the header of a token; `None` if the text is no signed JWT.
+    /// Returns the header of a token; `None` if the text is no signed JWT within the limits.
     pub(crate) fn of(token: &str) -> Option<Head> {
-        let [head, _, _] = token.split('.').collect::<Vec<_>>()[..] else { return None };
-        decoded(head)
+        decoded(parts(token)?[0])
     }
+}
+
+/// Refuses a token that is too long, with an error that names the limit. The functions here treat it as invalid.
+pub(crate) fn check_size(field: &str, token: &str) -> Result<()> {
+    match token.len() <= limits::JWT_BYTES {
+        true => Ok(()),
+        false => Err(Error::field(field, &format!("the token is longer than {} bytes", limits::JWT_BYTES))),
+    }
+}
+
+/// Returns the claims of a token without a check of its signature.
+pub(crate) fn unverified(token: &str) -> Option<Value> {
+    decoded(token.split('.').nth(1).filter(|_| token.len() <= limits::JWT_BYTES)?)
 }
 
 /// Returns the claims of a token if the key has signed it with this algorithm. Checks neither times nor audiences.
 pub(crate) fn verified(token: &str, algorithm: &str, key: &DecodingKey) -> Option<Map<String, Value>> {
+    // The library has no limits.
+    Head::of(token)?;
     if algorithm == ES512 {
         return verified_by_es512(token, key);
     }
@@ -61,8 +79,15 @@ fn verified_by_es512(token: &str, key: &DecodingKey) -> Option<Map<String, Value
     decoded(signed.split_once('.')?.1)
 }
 
+fn parts(token: &str) -> Option<[&str; 3]> {
+    if token.len() > limits::JWT_BYTES {
+        return None;
+    }
+    token.splitn(4, '.').collect::<Vec<_>>().try_into().ok()
+}
+
 fn decoded<T: serde::de::DeserializeOwned>(part: &str) -> Option<T> {
-    serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok()
+    parse_field(URL_SAFE_NO_PAD.decode(part).ok()?).ok()
 }
 
 /// A private key for ES512.
@@ -136,5 +161,19 @@ mod tests {
         let (signed, signature) = token.rsplit_once('.').unwrap();
         let changed = format!("{}.{signature}", signed.replace('.', ".e30"));
         assert_eq!(verified(&changed, ES512, &public(&own)), None);
+    }
+
+    #[test]
+    fn long_and_deep_tokens_are_not_parsed() {
+        let token = |crit: &str| {
+            let part = URL_SAFE_NO_PAD.encode(format!(r#"{{"alg":"RS256","crit":{crit}}}"#));
+            format!("{part}.{part}.")
+        };
+        assert!(Head::of(&token("[]")).is_some() && unverified(&token("[]")).is_some());
+        let long = token(&format!("[{}0]", r#"{"":0},"#.repeat(20_000)));
+        assert!(check_size("jwt", &long).unwrap_err().to_string().contains("longer than 131072 bytes"));
+        for token in [long, token(&("[".repeat(110) + &"]".repeat(110)))] {
+            assert!(Head::of(&token).is_none() && unverified(&token).is_none());
+        }
     }
 }

@@ -4,6 +4,7 @@ use serde_json::{Map, Value};
 
 use super::error::Refusal;
 use crate::limits::http as limits;
+use crate::text::json::{self, JsonError};
 
 /// Reads a JSON object whatever its media type is, or a form if the media type says so and the body is not JSON. An
 /// empty body and `null` give no fields.
@@ -33,18 +34,18 @@ pub fn of_body(bytes: &[u8], is_form: bool) -> Result<Map<String, Value>, Refusa
         }
         return Ok(fields);
     }
-    check_shape(bytes)?;
-    match serde_json::from_slice(bytes) {
+    match json::parse(bytes) {
         Ok(Value::Object(fields)) if fields.iter().any(|(name, value)| is_misread(name, value)) => {
             Err(Refusal::invalid(format!("refused JSON input: no name may begin with {MISREAD:?}")))
         }
         Ok(Value::Object(fields)) => Ok(fields),
         Ok(Value::Null) => Ok(Map::new()),
         Ok(_) => Err(Refusal::invalid("failed to decode JSON input: the body is not a JSON object")),
-        Err(error) => Err(match crate::text::decode(bytes) {
+        Err(JsonError::Syntax(error)) => Err(match crate::text::decode(bytes) {
             Err(encoding) => broken(&encoding),
             Ok(_) => broken(&error),
         }),
+        Err(limit) => Err(Refusal::invalid(format!("refused JSON input: {limit}"))),
     }
 }
 
@@ -59,38 +60,6 @@ fn is_misread(name: &str, value: &Value) -> bool {
             Value::Array(values) => values.iter().any(|value| is_misread("", value)),
             _ => false,
         }
-}
-
-/// Limits nesting and the number of values before the parser sees the body, without recursion or allocation.
-fn check_shape(bytes: &[u8]) -> Result<(), Refusal> {
-    let (mut depth, mut values) = (0_usize, 1_usize);
-    let mut bytes = bytes.iter();
-    while let Some(byte) = bytes.next() {
-        match byte {
-            // Skips to the end of the text.
-            b'"' => {
-                while let Some(b'\\') = bytes.find(|byte| matches!(byte, b'"' | b'\\')) {
-                    bytes.next();
-                }
-            }
-            b'{' | b'[' => {
-                depth += 1;
-                if depth > limits::JSON_DEPTH {
-                    return Err(Refusal::invalid(format!(
-                        "refused JSON input: nested more than {} levels deep",
-                        limits::JSON_DEPTH
-                    )));
-                }
-            }
-            b'}' | b']' => depth = depth.saturating_sub(1),
-            b',' => values += 1,
-            _ => {}
-        }
-    }
-    if values > limits::JSON_VALUES {
-        return Err(Refusal::invalid(format!("refused JSON input: more than {} values", limits::JSON_VALUES)));
-    }
-    Ok(())
 }
 
 /// Converts query parameters to fields: a string, or a list if a parameter is given several times. `list` and `help`
@@ -173,6 +142,8 @@ mod tests {
         assert!(message(of_body("[".repeat(10_000_000).as_bytes(), false)).contains("nested more than 100"));
         let broad = format!("{{\"a\":[1{}]}}", ",1".repeat(100_000));
         assert!(message(of_body(broad.as_bytes(), false)).contains("more than 100000 values"));
+        let nested = format!("{{\"a\":[{}]}}", vec![deep(90); 1200].join(","));
+        assert!(message(of_body(nested.as_bytes(), false)).contains("more than 100000 values"));
         // Brackets within strings do not count.
         let text = format!("{{\"a\":\"{}\\\"{{\"}}", "[".repeat(1000));
         assert!(of_body(text.as_bytes(), false).is_ok());

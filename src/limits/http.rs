@@ -33,8 +33,11 @@ pub const DISCARD_TIME: Duration = Duration::from_secs(5);
 /// Number of nested levels in a JSON body, below serde_json's own limit of 128.
 pub const JSON_DEPTH: usize = 100;
 
-/// Number of values in a JSON body. A parsed value takes some 64 bytes, thirty times as much as in the request.
+/// Number of values in a JSON body, and of objects and lists in it. A parsed object takes some 700 bytes.
 pub const JSON_VALUES: usize = 100_000;
+
+/// Size of the JSON inside one text field, in bytes.
+pub const JSON_FIELD_BYTES: usize = 1024 * 1024;
 
 /// Length of a token in bytes.
 pub const TOKEN_BYTES: usize = 8 * 1024;

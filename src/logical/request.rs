@@ -9,6 +9,7 @@ use serde_json::{Map, Value};
 
 use crate::cidr::Cidr;
 use crate::secret::Secret;
+use crate::text::json::{JsonError, parse_field};
 
 use super::Upload;
 
@@ -205,7 +206,10 @@ impl Request {
         let given = match self.data.get(field) {
             None | Some(Value::Null) => return Ok(None),
             Some(Value::String(text)) if text.trim().is_empty() => Some(Map::new()),
-            Some(Value::String(text)) if text.trim_start().starts_with('{') => serde_json::from_str(text).ok(),
+            Some(Value::String(text)) if text.trim_start().starts_with('{') => match parse_field(text) {
+                Err(JsonError::Syntax(_)) => None,
+                parsed => Some(parsed.map_err(|limit| super::Error::field(field, &limit.to_string()))?),
+            },
             Some(Value::String(text)) => pair(text).map(|pair| Map::from_iter([pair])),
             Some(Value::Array(texts)) if !texts.is_empty() => texts.iter().map(|text| pair(text.as_str()?)).collect(),
             Some(value) => object(value).map(Cow::into_owned),
@@ -263,6 +267,8 @@ mod tests {
         for empty in [json!({}), json!([]), json!("")] {
             assert_eq!(read(empty), Ok(Some(json!({}))));
         }
+        let broad = read(json!(format!("{{{}}}", vec![r#""a":1"#; 100_001].join(",")))).unwrap_err();
+        assert!(broad.to_string().contains("more than 100000 values"), "{broad}");
         for unfit in [json!("team"), json!(["team"]), json!("{"), json!(1), json!({"a": {}}), json!([["a=b"]])] {
             assert!(read(unfit.clone()).is_err(), "{unfit}");
         }

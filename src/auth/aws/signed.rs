@@ -188,7 +188,7 @@ fn headers(request: &Request, is_optional: bool) -> Result<BTreeMap<String, Stri
         Some(Value::Object(object)) => object.clone(),
         Some(Value::String(text)) => {
             let bytes = STANDARD.decode(text.trim()).unwrap_or_else(|_| text.as_bytes().to_vec());
-            serde_json::from_slice(&bytes).map_err(|_| unfit())?
+            crate::text::json::parse_field(&bytes).map_err(|_| unfit())?
         }
         Some(_) => return Err(unfit()),
     };

@@ -24,6 +24,7 @@ use super::role::Role;
 use super::shown::Shown;
 use crate::auth::web;
 use crate::backend::Outside;
+use crate::backend::der::decode;
 use crate::backend::signature::is_signed;
 use crate::logical::{Error, Request, Result};
 use crate::outbound::{self, Broken};
@@ -198,7 +199,7 @@ fn verdict(
     now: UnixTime,
 ) -> Result<CertStatus, &'static str> {
     let bytes = basic(der).ok_or("the service returned no answer")?;
-    let answer = BasicOcspResponse::from_der(&bytes).map_err(|_| "the answer cannot be read")?;
+    let answer = decode::<BasicOcspResponse>(&bytes).map_err(|_| "the answer cannot be read")?;
     let text = first_part(&bytes).ok_or("the answer cannot be read")?;
     let signature = answer.signature.as_bytes().ok_or("the answer is not signed")?;
     let mut signers = certificates(&settings.ca_certificates);
@@ -242,7 +243,7 @@ fn is_current(answer: &SingleResponse, settings: &Settings, now: UnixTime) -> bo
 
 /// The id of the client's certificate for the services, and the certificate of its issuer.
 fn cert_id(role: &Role, chain: &[Vec<u8>]) -> Result<(CertId, Certificate)> {
-    let own = chain.first().and_then(|der| Certificate::from_der(der).ok());
+    let own = chain.first().and_then(|der| decode::<Certificate>(der).ok());
     let own = own.ok_or_else(|| Error::invalid("cannot read the client certificate"))?;
     let issuer = issuer(role, chain).ok_or_else(|| {
         Error::invalid("unknown CA of the client certificate: add the CA to the role's ocsp_ca_certificates")
@@ -284,7 +285,7 @@ fn issuer(role: &Role, chain: &[Vec<u8>]) -> Option<Certificate> {
 
 /// Whether a CA has signed a certificate.
 fn is_signed_by(der: &[u8], ca: &Certificate) -> bool {
-    let (Ok(own), Some(text)) = (Certificate::from_der(der), first_part(der)) else { return false };
+    let (Ok(own), Some(text)) = (decode::<Certificate>(der), first_part(der)) else { return false };
     let is_ca = ca.tbs_certificate.get::<BasicConstraints>().ok().flatten().is_some_and(|(_, basic)| basic.ca);
     let key = &ca.tbs_certificate.subject_public_key_info;
     is_ca

@@ -133,7 +133,7 @@ fn pairs(request: &Request) -> Result<Vec<Pair>> {
     let given = match request.data.get("jwks_pairs") {
         None | Some(Value::Null) => return Ok(Vec::new()),
         Some(Value::String(text)) if text.trim().is_empty() => return Ok(Vec::new()),
-        Some(Value::String(text)) => serde_json::from_str(text).unwrap_or_default(),
+        Some(Value::String(text)) => crate::text::json::parse_field(text).unwrap_or_default(),
         Some(given) => given.clone(),
     };
     let given = if given.is_object() { json!([given]) } else { given };

@@ -8,6 +8,7 @@ use super::server::Kind;
 use crate::engines::template::{self, Values};
 use crate::logical::{Error, Request, Result};
 use crate::runtime::{Entropy, UnixTime};
+use crate::text::json::{JsonError, parse_field};
 
 /// Generates the name of a new user from a template. An empty template selects the default of the database type.
 ///
@@ -76,10 +77,11 @@ pub(super) fn statements(request: &Request, field: &str) -> Result<Option<Vec<St
     let Some(Value::String(text)) = request.data.get(field) else { return request.list(field) };
     let decoded = STANDARD.decode(text.trim()).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     let text = decoded.unwrap_or_else(|| text.clone());
-    Ok(Some(match serde_json::from_str::<Vec<String>>(&text) {
+    Ok(Some(match parse_field::<Vec<String>>(&text) {
         Ok(list) => list,
         Err(_) if text.trim().is_empty() => Vec::new(),
-        Err(_) => vec![text],
+        Err(JsonError::Syntax(_)) => vec![text],
+        Err(limit) => return Err(Error::field(field, &limit.to_string())),
     }))
 }
 

@@ -109,6 +109,10 @@ pub(super) struct Signer<'a> {
 
 impl Subject {
     pub fn name(&self) -> Result<Name> {
+        let most = crate::limits::SUBJECT_VALUES;
+        if self.0.iter().map(|(_, values)| values.len()).sum::<usize>() > most {
+            return Err(Error::invalid(format!("the subject has more than {most} values")));
+        }
         let mut parts = Vec::new();
         for (oid, values) in self.0.iter().filter(|(_, values)| !values.is_empty()) {
             let mut set = SetOfVec::new();

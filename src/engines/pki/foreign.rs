@@ -8,9 +8,9 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 use x509_cert::Certificate;
-use x509_cert::crl::{CertificateList, RevokedCert};
+use x509_cert::crl::RevokedCert;
+use x509_cert::der::Encode;
 use x509_cert::der::asn1::ObjectIdentifier;
-use x509_cert::der::{Decode, Encode};
 use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::BasicConstraints;
 use x509_cert::serial_number::SerialNumber;
@@ -20,7 +20,7 @@ use super::certificate::{OF_ISSUER, octets, of_issuer, time, unwritable};
 use super::crl;
 use super::issuers::signing;
 use super::pair::{self, Form, unframed};
-use crate::backend::Call;
+use crate::backend::{Call, der};
 use crate::engines::transit::pem_text;
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::{Pool, UnixTime};
@@ -31,8 +31,8 @@ pub(super) async fn sign_self_issued(call: Call<'_>, reference: &str) -> Result<
     let request = call.request;
     let text = request.text("certificate")?.unwrap_or_default();
     let block = pem::parse(text).map_err(|_| Error::invalid("certificate could not be PEM-decoded"))?;
-    let given = Certificate::from_der(block.contents());
-    let mut content = given.map_err(|_| Error::invalid("error parsing certificate"))?.tbs_certificate;
+    let given = der::decode::<Certificate>(block.contents());
+    let mut content = given.map_err(|why| Error::invalid(format!("error parsing certificate: {why}")))?.tbs_certificate;
     if !content.get::<BasicConstraints>().ok().flatten().is_some_and(|(_, basic)| basic.ca) {
         return Err(Error::invalid("given certificate is not a CA certificate"));
     }
@@ -75,14 +75,18 @@ pub(super) async fn resign_lists(call: Call<'_>, reference: &str) -> Result<Resp
     let own = authority.issuer(reference)?.1.certificate()?.tbs_certificate.subject_public_key_info;
     let mut revoked: BTreeMap<Vec<u8>, RevokedCert> = BTreeMap::new();
     let mut has_other_times = false;
-    for (number, text) in call.request.list("crls")?.unwrap_or_default().iter().enumerate() {
-        let unfit = || Error::invalid(format!("failed decoding crl {number}: expected one list in PEM"));
-        let block = pem::parse(text).map_err(|_| unfit())?;
-        let list = CertificateList::from_der(block.contents()).map_err(|_| unfit())?;
-        let signed = list.tbs_cert_list.to_der().map_err(unwritable)?;
-        if !pair::is_signed(&own, list.signature_algorithm.oid, &signed, list.signature.raw_bytes()) {
-            return Err(Error::invalid(format!("CRL index: {number} was not signed by requested issuer")));
-        }
+    for (number, text) in call.request.list("crls")?.unwrap_or_default().into_iter().enumerate() {
+        let unfit = move || Error::invalid(format!("failed decoding crl {number}: expected one list in PEM"));
+        let own = own.clone();
+        let read = move || {
+            let list = der::decode_crl(pem::parse(text).map_err(|_| unfit())?.contents()).map_err(|_| unfit())?;
+            let signed = list.tbs_cert_list.to_der().map_err(unwritable)?;
+            match pair::is_signed(&own, list.signature_algorithm.oid, &signed, list.signature.raw_bytes()) {
+                true => Ok(list),
+                false => Err(Error::invalid(format!("CRL index: {number} was not signed by requested issuer"))),
+            }
+        };
+        let list = call.offload.run(Pool::Compute, read).await?;
         for entry in list.tbs_cert_list.revoked_certificates.unwrap_or_default() {
             let when = entry.revocation_date.to_unix_duration();
             let serial = entry.serial_number.as_bytes().to_vec();

@@ -63,7 +63,7 @@ pub(super) async fn issue(mut call: Call<'_>, role: &str, issuer: Option<&str>) 
 /// Creates a certificate from a CSR.
 pub(super) async fn sign(mut call: Call<'_>, role: &str, issuer: Option<&str>) -> Result<Issued> {
     let role = load(&mut call, role).await?;
-    let csr = request_csr(call.request)?;
+    let csr = request_csr(call.request, call.offload).await?;
     check_key(&role, &csr.info.public_key)?;
     leaf(call, &role, issuer, Public::Asked(Box::new(csr))).await
 }
@@ -76,7 +76,7 @@ pub(super) async fn sign_verbatim(mut call: Call<'_>, role: Option<&str>, issuer
         None => Role { server_flag: false, client_flag: false, ..Role::default() },
     };
     let role = Role { ttl: role.ttl, max_ttl: role.max_ttl, ..open(request, role)? };
-    let csr = request_csr(request)?;
+    let csr = request_csr(request, call.offload).await?;
     let extensions = extensions(&csr)?;
     let known = ["2.5.29.19", "2.5.29.15", "2.5.29.14", "2.5.29.35"];
     let more = extensions.into_iter().filter(|extension| !known.contains(&extension.extn_id.to_string().as_str()));
@@ -351,14 +351,14 @@ pub(super) fn of_csr(csr: &CertReq, own: Option<String>) -> Result<AltNames> {
     }
     for extension in extensions(csr)?.iter().filter(|extension| extension.extn_id == SubjectAltName::OID) {
         let names = SubjectAltName::from_der(extension.extn_value.as_bytes());
-        for name in names.map_err(|_| Error::invalid("the CSR's subject alternative names are invalid"))?.0 {
+        let names = names.map_err(|_| Error::invalid("the CSR's subject alternative names are invalid"))?.0;
+        if names.len() > crate::limits::ALT_NAMES {
+            return Err(Error::field("csr", &subject::too_many_names()));
+        }
+        for name in names {
             match name {
-                GeneralName::DnsName(name) if !found.dns.contains(&name.to_string()) => {
-                    found.dns.push(name.to_string())
-                }
-                GeneralName::Rfc822Name(name) if !found.emails.contains(&name.to_string()) => {
-                    found.emails.push(name.to_string());
-                }
+                GeneralName::DnsName(name) => found.dns.push(name.to_string()),
+                GeneralName::Rfc822Name(name) => found.emails.push(name.to_string()),
                 GeneralName::UniformResourceIdentifier(name) => found.uris.push(name.to_string()),
                 GeneralName::IpAddress(bytes) => {
                     let address: Option<std::net::IpAddr> = match bytes.as_bytes() {
@@ -375,5 +375,7 @@ pub(super) fn of_csr(csr: &CertReq, own: Option<String>) -> Result<AltNames> {
             }
         }
     }
+    subject::remove_repeated(&mut found.dns);
+    subject::remove_repeated(&mut found.emails);
     Ok(found)
 }

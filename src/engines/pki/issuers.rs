@@ -119,8 +119,8 @@ pub(super) async fn import(call: Call<'_>, text: &str, with_keys: bool) -> Resul
         }
     }
     for block in blocks.iter().filter(|block| block.tag() == "CERTIFICATE") {
-        let certificate = Certificate::from_der(block.contents());
-        let certificate = certificate.map_err(|_| Error::invalid("unable to parse a certificate"))?;
+        let certificate = crate::backend::der::decode::<Certificate>(block.contents());
+        let certificate = certificate.map_err(|why| Error::invalid(format!("unable to parse a certificate: {why}")))?;
         let basic = certificate.tbs_certificate.get::<BasicConstraints>().ok().flatten();
         if !basic.is_some_and(|(_, basic)| basic.ca) {
             return Err(Error::invalid("unable to import: a certificate does not belong to a CA"));
@@ -143,7 +143,7 @@ pub(super) async fn import(call: Call<'_>, text: &str, with_keys: bool) -> Resul
 pub(super) async fn sign_intermediate(mut call: Call<'_>, reference: &str) -> Result<Response> {
     let request = call.request;
     let authority = Authority::load(call.txn).await?;
-    let csr = request_csr(request)?;
+    let csr = request_csr(request, call.offload).await?;
     let (id, issuer, key) = signing(&authority, reference)?;
     let bounds = Bounds { default: call.default_lease, longest: call.max_lease, before: before(request)? };
     let (life, warning) = span(request, &bounds, "", call.now)?;

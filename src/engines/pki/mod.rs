@@ -24,13 +24,14 @@ mod tidy;
 
 use futures_util::future::BoxFuture;
 use serde_json::Value;
-use x509_cert::der::{Decode, Encode};
+use x509_cert::der::Encode;
 use x509_cert::request::CertReq;
 
 use self::role::Role;
 use crate::backend::endpoint::Endpoint;
-use crate::backend::{Backend, Call, Outside, fields, json};
+use crate::backend::{Backend, Call, Outside, der, fields, json};
 use crate::logical::{Error, Request, Response, Result};
+use crate::runtime::Offload;
 
 pub struct Pki;
 
@@ -74,11 +75,11 @@ async fn settings(call: Call<'_>, what: &str) -> Result<Response> {
 
 async fn answer_ocsp(call: Call<'_>) -> Result<Response> {
     let request = call.request.text("req")?.unwrap_or_default();
-    ocsp::answer(call, &super::tools::base64(&request)?).await
+    ocsp::answer(call, super::tools::base64(&request)?).await
 }
 
 async fn answer_ocsp_in_path(call: Call<'_>, request: &str) -> Result<Response> {
-    ocsp::answer(call, &super::tools::base64(request).unwrap_or_default()).await
+    ocsp::answer(call, super::tools::base64(request).unwrap_or_default()).await
 }
 
 async fn list_roles(call: Call<'_>) -> Result<Response> {
@@ -110,22 +111,26 @@ async fn delete_role(call: Call<'_>, name: &str) -> Result<Response> {
 }
 
 /// Reads the field `csr`. Its signature proves that the client has the private key.
-fn request_csr(request: &Request) -> Result<CertReq> {
+async fn request_csr(request: &Request, offload: &Offload) -> Result<CertReq> {
     let text =
         request.text("csr")?.filter(|text| !text.is_empty()).ok_or_else(|| Error::invalid("\"csr\" is empty"))?;
     let block = pem::parse(text).map_err(|_| Error::invalid("csr contains no data"))?;
-    checked_csr(block.contents())
+    checked_csr(block.into_contents(), offload).await
 }
 
 /// Parses a CSR in DER, and checks its signature.
-fn checked_csr(der: &[u8]) -> Result<CertReq> {
-    let unread = |_| Error::invalid("certificate request could not be parsed");
-    let csr = CertReq::from_der(der).map_err(unread)?;
-    let signed = csr.info.to_der().map_err(unread)?;
-    match pair::is_signed(&csr.info.public_key, csr.algorithm.oid, &signed, csr.signature.raw_bytes()) {
-        true => Ok(csr),
-        false => Err(Error::invalid("request signature invalid")),
-    }
+async fn checked_csr(bytes: Vec<u8>, offload: &Offload) -> Result<CertReq> {
+    let cost = bytes.len() * der::COST_PER_BYTE;
+    let check = move || {
+        let unread = |why| Error::invalid(format!("certificate request could not be parsed: {why}"));
+        let csr: CertReq = der::decode(&bytes).map_err(unread)?;
+        let signed = csr.info.to_der().map_err(|_| unread(der::DerError::Invalid))?;
+        match pair::is_signed(&csr.info.public_key, csr.algorithm.oid, &signed, csr.signature.raw_bytes()) {
+            true => Ok(csr),
+            false => Err(Error::invalid("request signature invalid")),
+        }
+    };
+    offload.compute(cost, check).await
 }
 
 fn role_path(name: &str) -> String {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use sha1::{Digest, Sha1};
 use sha2::{Sha256, Sha384, Sha512};
 use x509_cert::der::asn1::{GeneralizedTime, Null};
-use x509_cert::der::{DateTime, Decode, Encode};
+use x509_cert::der::{DateTime, Encode};
 use x509_ocsp::{
     BasicOcspResponse, CertId, CertStatus, OcspGeneralizedTime, OcspRequest, OcspResponse, ResponderId, ResponseData,
     RevokedInfo, SingleResponse, Version,
@@ -15,15 +15,21 @@ use super::authority::Authority;
 use super::certificate::{extension, key_id, octets, serial_text, unwritable};
 use super::pair::Form;
 use super::{crl, store};
-use crate::backend::Call;
+use crate::backend::{Call, der};
 use crate::limits;
 use crate::logical::{Error, Raw, Response, Result};
 use crate::runtime::{Pool, UnixTime};
 
 /// Answers an OCSP request in DER. Errors are OCSP responses too, with status 200.
-pub(super) async fn answer(mut call: Call<'_>, request: &[u8]) -> Result<Response> {
-    let answer = match OcspRequest::from_der(request) {
-        Ok(request) if request.tbs_request.request_list.len() <= limits::OCSP_CERTIFICATES => {
+pub(super) async fn answer(mut call: Call<'_>, request: Vec<u8>) -> Result<Response> {
+    let parsed = match request.len() {
+        bytes if bytes > limits::OCSP_BYTES => None,
+        bytes => {
+            call.offload.compute(bytes * der::COST_PER_BYTE, move || der::decode::<OcspRequest>(&request).ok()).await
+        }
+    };
+    let answer = match parsed {
+        Some(request) if request.tbs_request.request_list.len() <= limits::OCSP_CERTIFICATES => {
             respond(&mut call, request).await?
         }
         _ => OcspResponse::malformed_request(),
@@ -42,12 +48,14 @@ async fn respond(call: &mut Call<'_>, request: OcspRequest) -> Result<OcspRespon
     // Without a lifetime, newer information is always available (RFC 6960, section 2.4).
     let next = (!life.is_zero()).then(|| time(call.now.plus(life))).transpose()?;
     let now = time(call.now)?;
+    let issuers = authority.issuers.iter().map(|(id, issuer)| Ok((id, issuer, name_and_key(&issuer.certificate()?)?)));
+    let issuers = issuers.collect::<Result<Vec<_>>>()?;
     let (mut responses, mut signer) = (Vec::new(), None);
     for asked in &request.tbs_request.request_list {
         // A renewed issuer with the same key also answers for its predecessor.
         let (mut found, mut same) = (None, Vec::new());
-        for (id, issuer) in &authority.issuers {
-            if is_of(&asked.req_cert, &issuer.certificate()?)? {
+        for &(id, issuer, (ref name, ref key)) in &issuers {
+            if is_of(&asked.req_cert, name, key) {
                 same.push(id);
                 found = if issuer.may("ocsp-signing") { Some(id) } else { found };
             }
@@ -98,19 +106,22 @@ async fn respond(call: &mut Call<'_>, request: OcspRequest) -> Result<OcspRespon
     if key.pair.kind.is_rsa() { call.offload.run(Pool::Compute, sign).await } else { sign() }
 }
 
-/// Returns whether the request is about a certificate of this issuer, which it names by two hashes.
-fn is_of(asked: &CertId, issuer: &x509_cert::Certificate) -> Result<bool> {
+/// Returns the parts of an issuer by whose hashes a request names it.
+fn name_and_key(issuer: &x509_cert::Certificate) -> Result<(Vec<u8>, Vec<u8>)> {
     let tbs = &issuer.tbs_certificate;
-    let (name, key) =
-        (tbs.subject.to_der().map_err(unwritable)?, tbs.subject_public_key_info.subject_public_key.raw_bytes());
-    let (name, key) = match asked.hash_algorithm.oid.to_string().as_str() {
-        "1.3.14.3.2.26" => (Sha1::digest(&name).to_vec(), Sha1::digest(key).to_vec()),
-        "2.16.840.1.101.3.4.2.1" => (Sha256::digest(&name).to_vec(), Sha256::digest(key).to_vec()),
-        "2.16.840.1.101.3.4.2.2" => (Sha384::digest(&name).to_vec(), Sha384::digest(key).to_vec()),
-        "2.16.840.1.101.3.4.2.3" => (Sha512::digest(&name).to_vec(), Sha512::digest(key).to_vec()),
-        _ => return Ok(false),
+    Ok((tbs.subject.to_der().map_err(unwritable)?, tbs.subject_public_key_info.subject_public_key.raw_bytes().to_vec()))
+}
+
+/// Returns whether the request is about a certificate of the issuer with this name and key.
+fn is_of(asked: &CertId, name: &[u8], key: &[u8]) -> bool {
+    let hash: fn(&[u8]) -> Vec<u8> = match asked.hash_algorithm.oid.to_string().as_str() {
+        "1.3.14.3.2.26" => |bytes| Sha1::digest(bytes).to_vec(),
+        "2.16.840.1.101.3.4.2.1" => |bytes| Sha256::digest(bytes).to_vec(),
+        "2.16.840.1.101.3.4.2.2" => |bytes| Sha384::digest(bytes).to_vec(),
+        "2.16.840.1.101.3.4.2.3" => |bytes| Sha512::digest(bytes).to_vec(),
+        _ => return false,
     };
-    Ok(asked.issuer_name_hash.as_bytes() == name && asked.issuer_key_hash.as_bytes() == key)
+    asked.issuer_name_hash.as_bytes() == hash(name) && asked.issuer_key_hash.as_bytes() == hash(key)
 }
 
 fn time(moment: UnixTime) -> Result<OcspGeneralizedTime> {

@@ -30,7 +30,7 @@ struct Policy {
 pub(super) fn read(request: &Request) -> Result<Option<Vec<String>>> {
     let as_one = request.data.get(FIELD).and_then(Value::as_str).map(str::trim);
     let entries = match (as_one.filter(|text| text.starts_with(['[', '{'])), request.data.get(FIELD)) {
-        (Some(text), _) => listed(serde_json::from_str(text).map_err(|error| wrong(&error.to_string()))?),
+        (Some(text), _) => listed(crate::text::json::parse_field(text).map_err(|error| wrong(&error.to_string()))?),
         (None, Some(Value::Array(entries))) if entries.iter().any(Value::is_object) => entries.clone(),
         _ => match request.list(FIELD)? {
             Some(entries) => entries.into_iter().map(Value::String).collect(),
@@ -67,7 +67,7 @@ fn listed(value: Value) -> Vec<Value> {
 
 fn entry_of(text: &str) -> Result<PolicyInformation> {
     match text.starts_with('{') {
-        true => information(&serde_json::from_str(text).map_err(|error| wrong(&error.to_string()))?),
+        true => information(&crate::text::json::parse_field(text).map_err(|error| wrong(&error.to_string()))?),
         false => information(&Policy { oid: text.into(), cps: String::new(), notice: String::new() }),
     }
 }

@@ -1,5 +1,7 @@
 //! Extensions that a CSR requests, and how a CA certificate takes them over.
 
+use std::collections::BTreeSet;
+
 use x509_cert::der::Decode;
 use x509_cert::der::oid::AssociatedOid;
 use x509_cert::ext::Extension;
@@ -14,12 +16,12 @@ use crate::logical::{Error, Result};
 /// # Errors
 /// 400 if they are invalid, or if one is requested twice. Leaving them out could lift a restriction.
 pub(super) fn extensions(csr: &CertReq) -> Result<Vec<Extension>> {
-    let mut found: Vec<Extension> = Vec::new();
+    let (mut found, mut seen) = (Vec::new(), BTreeSet::new());
     for attribute in csr.info.attributes.iter().filter(|attribute| attribute.oid == ExtensionReq::OID) {
         for value in attribute.values.iter() {
             let read = value.decode_as::<Vec<Extension>>();
             for extension in read.map_err(|_| Error::invalid("the extensions of the CSR are invalid"))? {
-                if found.iter().any(|known| known.extn_id == extension.extn_id) {
+                if !seen.insert(extension.extn_id) {
                     return Err(Error::invalid(format!("the CSR requests extension {} twice", extension.extn_id)));
                 }
                 found.push(extension);

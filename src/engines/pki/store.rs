@@ -169,8 +169,8 @@ pub(super) async fn revoke(call: Call<'_>, with_key: bool) -> Result<Response> {
         (Some(serial), None) => (number(&serial), None),
         (None, Some(text)) => {
             let block = pem::parse(text).map_err(|_| Error::invalid("certificate contained no PEM data"))?;
-            let read = Certificate::from_der(block.contents());
-            let read = read.map_err(|_| Error::invalid("certificate could not be parsed"))?;
+            let read = crate::backend::der::decode::<Certificate>(block.contents());
+            let read = read.map_err(|why| Error::invalid(format!("certificate could not be parsed: {why}")))?;
             (serial(&read), Some(read))
         }
     };

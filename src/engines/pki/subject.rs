@@ -1,5 +1,6 @@
 //! Reads the subject, names, key usages and validity of a certificate from a request.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use x509_cert::der::DateTime;
@@ -13,6 +14,7 @@ use super::certificate::{
 };
 use super::names;
 use super::role::Role;
+use crate::limits;
 use crate::logical::{Error, Request, Result};
 use crate::runtime::UnixTime;
 
@@ -53,13 +55,19 @@ pub(super) fn of_leaf(role: &Role, common_name: &str, serial: Option<String>, us
 /// name, if it belongs to them.
 pub(super) fn alt_names(request: &Request, own: Option<String>) -> Result<AltNames> {
     let list = |field: &str| Ok::<_, Error>(request.list(field)?.unwrap_or_default());
-    let mut found = AltNames { uris: list("uri_sans")?, ..AltNames::default() };
-    for name in own.into_iter().chain(list("alt_names")?.iter().map(|name| names::ascii(name))) {
-        let known = if name.contains('@') { &mut found.emails } else { &mut found.dns };
-        if !known.contains(&name) {
-            known.push(name);
+    let mut names = 0;
+    for field in ["alt_names", "ip_sans", "uri_sans", "other_sans"] {
+        names += list(field)?.len();
+        if names > limits::ALT_NAMES {
+            return Err(Error::field(field, &too_many_names()));
         }
     }
+    let mut found = AltNames { uris: list("uri_sans")?, ..AltNames::default() };
+    for name in own.into_iter().chain(list("alt_names")?.iter().map(|name| names::ascii(name))) {
+        if name.contains('@') { found.emails.push(name) } else { found.dns.push(name) }
+    }
+    remove_repeated(&mut found.dns);
+    remove_repeated(&mut found.emails);
     for text in list("ip_sans")? {
         let address =
             text.parse().map_err(|_| Error::invalid(format!("the value {text:?} is not a valid IP address")))?;
@@ -75,6 +83,16 @@ pub(super) fn alt_names(request: &Request, own: Option<String>) -> Result<AltNam
         found.others.push((oid.parse().map_err(|_| wrong())?, value.to_string()));
     }
     Ok(found)
+}
+
+pub(super) fn too_many_names() -> String {
+    format!("a certificate may have at most {} alternative names", limits::ALT_NAMES)
+}
+
+/// Keeps the first of equal values, and their order.
+pub(super) fn remove_repeated<T: Clone + Ord>(values: &mut Vec<T>) {
+    let mut seen = BTreeSet::new();
+    values.retain(|value| seen.insert(value.clone()));
 }
 
 /// Reads key usages by Go's names, in any case, with or without their prefix.
@@ -129,10 +147,9 @@ pub(super) fn extended_usages(role: &Role) -> Result<Vec<ObjectIdentifier>> {
     let mut usages = Vec::new();
     for oid in known.chain(role.ext_key_usage_oids.iter().cloned()) {
         let oid = oid.parse().map_err(|_| Error::invalid(format!("{oid:?} is not an object identifier")))?;
-        if !usages.contains(&oid) {
-            usages.push(oid);
-        }
+        usages.push(oid);
     }
+    remove_repeated(&mut usages);
     Ok(usages)
 }
 

@@ -1,6 +1,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
+use x509_cert::der::Decode;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::*;
@@ -654,4 +655,45 @@ fn an_imported_rsa_key_may_have_another_length() {
     let keys = stored["keys"].as_object().expect("keys").values();
     let kinds: BTreeSet<&str> = keys.filter_map(|key| key["pair"]["kind"].as_str()).collect();
     assert_eq!(kinds, BTreeSet::from(["ecdsa-p256", "rsa-4096"]));
+}
+
+#[test]
+fn large_sets_in_der_are_refused_before_parsing() {
+    use crate::backend::der::tests::{element, name};
+    let mut mount = mount();
+    let base64 = |bytes: Vec<u8>| base64::Engine::encode(&base64::engine::general_purpose::STANDARD, bytes);
+    let mut ocsp = |members| {
+        let requestor = element(0xa1, &element(0xa4, &name(members)));
+        let request = element(0x30, &element(0x30, &[requestor, element(0x30, &[])].concat()));
+        let answer = mount.update("ocsp", json!({ "req": base64(request) })).expect("an answer").raw.expect("a file");
+        x509_ocsp::OcspResponse::from_der(&answer.body).expect("a response").response_status
+    };
+    assert_eq!(ocsp(3), x509_ocsp::OcspResponseStatus::Unauthorized);
+    assert_eq!(ocsp(1000), x509_ocsp::OcspResponseStatus::MalformedRequest);
+    let hostile = element(0x30, &element(0x30, &[element(2, &[0]), name(1000)].concat()));
+    for (path, field, label) in [
+        ("sign/web", "csr", "CERTIFICATE REQUEST"),
+        ("sign-verbatim", "csr", "CERTIFICATE REQUEST"),
+        ("root/sign-intermediate", "csr", "CERTIFICATE REQUEST"),
+        ("root/sign-self-issued", "certificate", "CERTIFICATE"),
+        ("revoke", "certificate", "CERTIFICATE"),
+        ("issuers/import/cert", "pem_bundle", "CERTIFICATE"),
+    ] {
+        let error = refused(mount.update(path, json!({ field: pem_text(label, &hostile) })));
+        assert!(error.contains("sets have more than 256 members"), "{path}: {error}");
+    }
+}
+
+#[test]
+fn the_number_of_names_is_limited() {
+    let mut mount = mount();
+    let names = |count: usize| (0..count).map(|number| format!("h{number}.example.com")).collect::<Vec<_>>();
+    let body = json!({ "common_name": "a.example.com", "alt_names": names(5001) });
+    assert!(refused(mount.update("issue/web", body)).contains("alt_names"));
+    let key = rcgen::KeyPair::generate().expect("a key");
+    let csr = rcgen::CertificateParams::new(names(5001)).expect("names").serialize_request(&key).expect("a CSR");
+    let body = json!({ "common_name": "a.example.com", "csr": csr.pem().expect("PEM") });
+    assert!(refused(mount.update("sign/web", body)).contains("at most 5000 alternative names"));
+    let body = json!({ "common_name": "Other", "key_type": "ec", "ou": names(200) });
+    assert!(refused(mount.update("root/generate/internal", body)).contains("more than 128 values"));
 }

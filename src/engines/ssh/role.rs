@@ -197,7 +197,7 @@ fn merged(request: &Request, field: &str) -> Request {
 
 fn given(request: &Request, field: &str) -> Option<Value> {
     let given = request.data.get(field).filter(|given| !given.is_null())?;
-    let read = given.as_str().and_then(|text| serde_json::from_str(text).ok());
+    let read = given.as_str().and_then(|text| crate::text::json::parse_field(text).ok());
     let given = read.filter(|read: &Value| read.is_object() || read.is_array()).unwrap_or_else(|| given.clone());
     match given.as_array().map(|parts| parts.iter().map(Value::as_object).collect::<Option<Vec<_>>>()) {
         Some(Some(parts)) => {

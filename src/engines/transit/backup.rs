@@ -56,7 +56,7 @@ pub(super) async fn restore(call: Call<'_>, name: Option<&str>) -> Result<Respon
     let text = call.request.text("backup")?.filter(|text| !text.is_empty());
     let text = text.ok_or_else(|| Error::invalid("'backup' must be supplied"))?;
     let text = zeroize::Zeroizing::new(base64(&text)?);
-    let backup = serde_json::from_slice(&text);
+    let backup = crate::text::json::parse(&text);
     let backup = backup.map_err(|error| Error::invalid(format!("invalid backup: {error}")))?;
     let (own, mut key) = read(&backup)?;
     let name = name.unwrap_or(&own);

@@ -19,7 +19,8 @@ pub(super) async fn request(mut call: Call<'_>, name: &str) -> Result<Response> 
     let template = call.request.text("csr")?.filter(|text| !text.is_empty());
     let params = match template {
         Some(text) => {
-            pem::parse(&text).map_err(|_| Error::invalid("could not decode PEM CSR"))?;
+            let block = pem::parse(&text).map_err(|_| Error::invalid("could not decode PEM CSR"))?;
+            crate::backend::der::check(block.contents()).map_err(|why| Error::field("csr", &why.to_string()))?;
             let read = CertificateSigningRequestParams::from_pem(&text);
             read.map_err(|error| Error::invalid(format!("could not parse the CSR: {error}")))?.params
         }
@@ -57,6 +58,7 @@ pub(super) async fn set(mut call: Call<'_>, name: &str) -> Result<Response> {
     let failed = |why: &str| Error::invalid(format!("failed to persist certificate chain: {why}"));
     let mut chain = Vec::new();
     for block in &blocks {
+        crate::backend::der::check(block.contents()).map_err(|why| failed(&why.to_string()))?;
         let certificate = X509Certificate::from_der(block.contents());
         let (_, certificate) = certificate.map_err(|_| failed("a PEM block is not a certificate"))?;
         chain.push(certificate);

@@ -56,7 +56,7 @@ fn filled(text: &str, value: &dyn Fn(&str) -> Result<Value>) -> Result<Map<Strin
         rest = after;
     }
     json.push_str(rest);
-    match serde_json::from_str(&json) {
+    match crate::text::json::parse_field(&json) {
         Ok(Value::Object(claims)) => Ok(claims),
         Ok(_) => Err(unfit("expected a JSON object")),
         Err(error) => Err(unfit(&format!("{error}; placeholders must not be in quotation marks"))),

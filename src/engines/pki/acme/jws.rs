@@ -12,6 +12,8 @@ use super::nonce::Nonces;
 use super::problem::{Failure, Kind, Problem, malformed};
 use super::{Place, account};
 use crate::backend::Call;
+use crate::limits;
+use crate::text::json::parse_field;
 
 pub(super) const ALGORITHMS: [&str; 9] =
     ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA"];
@@ -152,7 +154,10 @@ pub(super) fn bytes(name: &str, text: &str) -> Result<Vec<u8>, Failure> {
 }
 
 fn decoded<T: serde::de::DeserializeOwned>(name: &str, text: &str) -> Result<T, Failure> {
-    serde_json::from_slice(&bytes(name, text)?).map_err(|error| malformed(format!("'{name}' is invalid: {error}")))
+    if text.len() > limits::JWT_BYTES {
+        return Err(malformed(format!("'{name}' is longer than {} bytes", limits::JWT_BYTES)));
+    }
+    parse_field(bytes(name, text)?).map_err(|error| malformed(format!("'{name}' is invalid: {error}")))
 }
 
 /// Reads a public key that can verify signatures.

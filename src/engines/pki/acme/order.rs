@@ -193,7 +193,8 @@ pub(super) async fn finalize(
 ) -> Result<Answer, Failure> {
     let order = Order::load(call, account, id).await?;
     let csr = payload.and_then(|payload| payload.get("csr")).and_then(Value::as_str);
-    let csr = checked_csr(&jws::bytes("csr", csr.ok_or_else(|| malformed("missing csr in payload"))?)?)?;
+    let csr = jws::bytes("csr", csr.ok_or_else(|| malformed("missing csr in payload"))?)?;
+    let csr = checked_csr(csr, call.offload).await?;
     match order.status(call, account).await? {
         "ready" => {}
         // The client repeats its request, because the first response was lost.

@@ -2,7 +2,6 @@
 
 use serde_json::Value;
 use x509_cert::Certificate;
-use x509_cert::der::Decode;
 
 use super::super::authority::{Authority, serial};
 use super::super::store;
@@ -10,7 +9,7 @@ use super::jws::{self, Signed};
 use super::nonce::Nonces;
 use super::problem::{Failure, Kind, Problem, malformed};
 use super::{Answer, Place};
-use crate::backend::Call;
+use crate::backend::{Call, der};
 
 pub(super) async fn revoke(call: &mut Call<'_>, place: &Place, nonces: &Nonces) -> Result<Answer, Failure> {
     let signed = Signed::open(call, place, nonces).await?;
@@ -19,7 +18,7 @@ pub(super) async fn revoke(call: &mut Call<'_>, place: &Place, nonces: &Nonces) 
     let text = field("certificate")
         .and_then(Value::as_str)
         .ok_or_else(|| malformed("missing required field 'certificate'"))?;
-    let certificate = Certificate::from_der(&jws::bytes("certificate", text)?);
+    let certificate = der::decode::<Certificate>(&jws::bytes("certificate", text)?);
     let certificate = certificate.map_err(|_| malformed("the certificate is invalid"))?;
     if field("reason").is_some_and(|reason| !reason.is_null() && reason.as_u64() != Some(0)) {
         return Err(Problem::new(Kind::BadRevocationReason, "only the reason 0 is supported").into());

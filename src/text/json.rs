@@ -1,0 +1,110 @@
+//! Parses JSON from clients within limits. A parsed object takes over a hundred times the memory of its text, so the
+//! text is measured before the parser sees it.
+
+use serde::de::DeserializeOwned;
+
+use crate::limits::http as limits;
+
+/// The reason why JSON was not parsed.
+#[derive(Debug, thiserror::Error)]
+pub enum JsonError {
+    #[error("longer than {} bytes", limits::JSON_FIELD_BYTES)]
+    TooLong,
+    #[error("nested more than {} levels deep", limits::JSON_DEPTH)]
+    TooDeep,
+    #[error("more than {} values", limits::JSON_VALUES)]
+    TooManyValues,
+    #[error(transparent)]
+    Syntax(#[from] serde_json::Error),
+}
+
+/// Parses JSON of any length.
+///
+/// # Errors
+/// If the text is invalid, nested too deeply, or has too many values.
+pub fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, JsonError> {
+    measure(bytes)?;
+    Ok(serde_json::from_slice(bytes)?)
+}
+
+/// Parses JSON inside a text field of a request.
+///
+/// # Errors
+/// Like [`parse`], and if the text is too long.
+pub fn parse_field<T: DeserializeOwned>(text: impl AsRef<[u8]>) -> Result<T, JsonError> {
+    match text.as_ref() {
+        bytes if bytes.len() > limits::JSON_FIELD_BYTES => Err(JsonError::TooLong),
+        bytes => parse(bytes),
+    }
+}
+
+/// Returns the estimated memory of the parsed values in bytes, without their texts. Uses no recursion and allocates
+/// nothing.
+///
+/// # Errors
+/// If the text is nested too deeply or has too many values.
+pub fn measure(bytes: &[u8]) -> Result<usize, JsonError> {
+    let (mut depth, mut values, mut containers) = (0_usize, 1_usize, 0_usize);
+    let mut bytes = bytes.iter();
+    while let Some(byte) = bytes.next() {
+        match byte {
+            // Skips to the end of the text.
+            b'"' => {
+                while let Some(b'\\') = bytes.find(|byte| matches!(byte, b'"' | b'\\')) {
+                    bytes.next();
+                }
+            }
+            b'{' | b'[' => (depth, containers) = (depth + 1, containers + 1),
+            b'}' | b']' => depth = depth.saturating_sub(1),
+            b',' => values += 1,
+            _ => {}
+        }
+        if depth > limits::JSON_DEPTH {
+            return Err(JsonError::TooDeep);
+        }
+        // Nested objects need no comma, so they are counted too. Each value of a full list may be an object.
+        if values > limits::JSON_VALUES || containers > limits::JSON_VALUES + limits::JSON_DEPTH {
+            return Err(JsonError::TooManyValues);
+        }
+    }
+    Ok(values * VALUE_BYTES + containers * CONTAINER_BYTES)
+}
+
+/// Memory of a value in its object or list, with its name and the unused room beside it.
+const VALUE_BYTES: usize = 128;
+
+/// Memory of an object with one field: a node of a B-tree, which has room for eleven.
+const CONTAINER_BYTES: usize = 640;
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+
+    fn list_of(item: &str, count: usize) -> String {
+        format!("{{\"a\":[{}]}}", vec![item; count].join(","))
+    }
+
+    #[test]
+    fn nested_objects_count_as_values() {
+        for (open, close) in [("{\"\":", "}"), ("[", "]")] {
+            let nested = format!("{}0{}", open.repeat(90), close.repeat(90));
+            assert!(measure(list_of(&nested, 1000).as_bytes()).is_ok());
+            assert!(matches!(parse::<Value>(list_of(&nested, 1200).as_bytes()), Err(JsonError::TooManyValues)));
+        }
+    }
+
+    #[test]
+    fn a_full_batch_of_objects_fits() {
+        assert!(measure(list_of("{\"input\":\"\"}", limits::JSON_VALUES).as_bytes()).is_ok());
+        assert!(measure(list_of("0", limits::JSON_VALUES + 1).as_bytes()).is_err());
+    }
+
+    #[test]
+    fn a_field_has_a_limit_of_size() {
+        let text = |bytes: usize| format!("\"{}\"", "a".repeat(bytes - 2));
+        assert!(parse_field::<Value>(text(limits::JSON_FIELD_BYTES)).is_ok());
+        assert!(matches!(parse_field::<Value>(text(limits::JSON_FIELD_BYTES + 1)), Err(JsonError::TooLong)));
+    }
+}
