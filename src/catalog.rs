@@ -121,7 +121,7 @@ mod tests {
             .fold(endpoint.path.replace("...}", "}"), |path, name| path.replace(&format!("{{{name}}}"), "x"));
         match write_to(endpoint, &path, Value::Object(data)) {
             Ok(Effect::Answer(response)) => response.raw.is_some_and(|raw| raw.status >= 400),
-            Ok(effect) => matches!(effect, Effect::Refuse { .. }),
+            Ok(effect) => matches!(effect, Effect::Refuse { .. } | Effect::RefuseUnknown { .. }),
             Err(_) => true,
         }
     }

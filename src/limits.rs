@@ -182,11 +182,12 @@ pub const RATED_CLIENTS: usize = 100_000;
 /// Number of rules for lease counts for which the active node counts the leases.
 pub const LEASE_COUNTERS: usize = 2000;
 
-/// Number of names whose failed logins are counted.
+/// Number of names whose failed logins are counted: for each mount, and once more for all names that do not exist. A
+/// mount at this limit refuses the logins of other names, whose failures it could not count.
 pub const LOCKOUT_NAMES: usize = 50_000;
 
 /// Number of groups that an auth method may report for one login.
-pub const GROUPS_OF_A_LOGIN: usize = 1000;
+pub const GROUPS_OF_A_LOGIN: usize = 5000;
 
 /// Number of groups whose policies apply to an entity, including the parents of its own groups.
 pub const GROUPS_OF_AN_ENTITY: usize = 1000;
@@ -230,6 +231,24 @@ pub const TOKEN_DEPTH_MAX: usize = 1000;
 
 /// Time that the record of a token stays after its last use was taken. It is longer than any request takes.
 pub const LAST_USE: Duration = Duration::from_secs(600);
+
+/// Number of threads for slow computations, such as password hashes and RSA keys.
+pub const COMPUTE_THREADS: usize = 3;
+
+/// Number of these threads that work for one client address at a time.
+pub const COMPUTE_THREADS_PER_CLIENT: usize = COMPUTE_THREADS - 1;
+
+/// Cost of the items of a transit batch that are processed before other jobs get their turn, in bytes to process.
+pub const TRANSIT_SLICE: usize = 256 * 1024;
+
+/// Size of an OpenAPI document in bytes: about a hundred PKI mounts.
+pub const OPENAPI_BYTES: usize = 32 * 1024 * 1024;
+
+/// Size of all OpenAPI documents that are being built or sent, in bytes. Building one takes twice its size.
+pub const OPENAPI_BYTES_AT_ONCE: usize = 3 * OPENAPI_BYTES;
+
+/// Time that a request waits for its share of [`OPENAPI_BYTES_AT_ONCE`] before it gets status 503.
+pub const OPENAPI_WAIT: Duration = Duration::from_secs(30);
 
 /// Number of items in one batch for transit.
 pub const TRANSIT_BATCH: usize = 100_000;

@@ -3,6 +3,7 @@
 //!
 //! An endpoint checks its input and calls lower modules. Logic that lower modules need does not belong here.
 
+mod admission;
 pub(crate) mod endpoint;
 pub(crate) mod identity;
 pub(crate) mod pipeline;
@@ -10,6 +11,7 @@ mod standby;
 pub(crate) mod sys;
 pub(crate) mod token;
 
+pub use admission::{BodyLimit, admit, refuse};
 pub use pipeline::handle;
 
 use crate::logical::Operation;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde_json::Value;
 
+use crate::api::admission::keep_to_rate;
 use crate::api::endpoint::{Door, Open, is_for_all};
 use crate::api::standby::{leave_to_active, serve_as_standby};
 use crate::api::sys::help::help;
@@ -19,7 +20,7 @@ use crate::core::request::audit::Audited;
 use crate::core::request::authorize::{AccessRequest, Authorized, Caller, Routed};
 use crate::core::request::external::Next;
 use crate::core::request::lease_counts::Given;
-use crate::core::request::rate_limits::Counted;
+use crate::core::request::rate_limits::{Counted, Counting};
 use crate::core::request::upgrades::await_upgrades;
 use crate::core::request::wrap::ends_own_token;
 use crate::limits;
@@ -211,6 +212,10 @@ pub async fn handle(core: &Core, request: &Request) -> Result<Response> {
 async fn serve(core: &Core, request: &Request, progress: &mut Progress) -> Result<Response> {
     let _in_flight = core.traffic.in_flight.begin(request, core.runtime.clock.now());
     let open = progress.open(request);
+    if open.is_some() && (progress.is_for_this_node() || core.node.is_active()) {
+        progress.headers = Box::pin(keep_to_rate(core, request, Counting::Always)).await?;
+        progress.counted = true;
+    }
     let is_silent = open.is_some() && progress.audit() == Audit::Silent;
     let needs_entry = open.is_some_and(|open| open.door != Door::Unsure) && !is_silent;
     if needs_entry && (progress.is_for_this_node() || core.node.is_active()) {
@@ -620,7 +625,9 @@ async fn execute(
             let kept = core.mounts.kept(mount);
             let identity = |name: &str| caller.and_then(|caller| caller.identity.value(name));
             let mut view = MountView::new(txn, mount.namespace, &mount.uuid);
+            let offload = core.runtime.offload.for_client(&request.client.address);
             let call = Call {
+                offload: &offload,
                 caller: caller.map(|caller| &*caller.entry),
                 cubbyhole: caller.map(|caller| &caller.hash),
                 identity: &identity,
@@ -632,7 +639,10 @@ async fn execute(
                     Next::Answer(core.send_list(authorized, request, response)?)
                 }
                 Effect::Answer(response) => Next::Answer(response),
-                Effect::Refuse { name, error } => return Err(core.limits.record_failure(mount, &name, error)),
+                Effect::Refuse { name, error } => return Err(core.limits.record_failure(mount, &name, true, error)),
+                Effect::RefuseUnknown { name, error } => {
+                    return Err(core.limits.record_failure(mount, &name, false, error));
+                }
                 Effect::Login(login) => {
                     if let Some(name) = login.tried.as_ref().or(login.alias.as_ref().map(|alias| &alias.name)) {
                         core.limits.clear_failures(mount, name)?;

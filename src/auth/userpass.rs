@@ -178,8 +178,11 @@ async fn log_in(call: Call<'_>, name: &str) -> Result<Effect> {
     // A hash is checked also for an unknown user: neither the time nor the error reveals which users exist.
     let known = user.as_ref().map_or_else(|| HASH_OF_NOBODY.clone(), |user| user.password_hash.clone());
     let fits = call.offload.run(Pool::Compute, move || verify(&known, &password)).await;
-    let Some(user) = user.filter(|_| fits) else {
-        return Ok(Effect::Refuse { name, error: Error::invalid("invalid username or password") });
+    let error = Error::invalid("invalid username or password");
+    let user = match user {
+        Some(user) if fits => user,
+        Some(_) => return Ok(Effect::Refuse { name, error }),
+        None => return Ok(Effect::RefuseUnknown { name, error }),
     };
     let username = || [("username".to_string(), name.clone())].into();
     Ok(Effect::Login(Box::new(Login {

@@ -168,6 +168,14 @@ pub enum Effect {
         /// Error for the client.
         error: Error,
     },
+    /// Like [`Effect::Refuse`], if the method knows that the name does not exist. The client sees no difference, but
+    /// the failures of such names never take the place of a user's.
+    RefuseUnknown {
+        /// Name that the client has tried.
+        name: String,
+        /// Error for the client.
+        error: Error,
+    },
     /// An answer whose secret is valid until its lease ends.
     Lease(Response, NewLease),
     /// A question to another service. The writes of this transaction are discarded.

@@ -84,7 +84,7 @@ impl<B: Backend> Mount<B> {
     pub fn login(&mut self, path: &str, data: Value) -> Result<Login> {
         match self.effect(Operation::Update, path, data)? {
             Effect::Login(login) => Ok(*login),
-            Effect::Refuse { error, .. } => Err(error),
+            Effect::Refuse { error, .. } | Effect::RefuseUnknown { error, .. } => Err(error),
             other => panic!("not a login: {other:?}"),
         }
     }

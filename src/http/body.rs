@@ -22,6 +22,8 @@ pub struct Budget {
     small: Arc<Semaphore>,
     large: Arc<Semaphore>,
     heads: Arc<Semaphore>,
+    small_parsed: Arc<Semaphore>,
+    large_parsed: Arc<Semaphore>,
     large_total: u32,
     wait: Duration,
 }
@@ -35,6 +37,8 @@ impl Budget {
             small: Arc::new(Semaphore::new(small)),
             large: Arc::new(Semaphore::new(large_total as usize)),
             heads: Arc::new(Semaphore::new(limits::LONG_HEADS_AT_ONCE)),
+            small_parsed: Arc::new(Semaphore::new(limits::SMALL_PARSED_AT_ONCE)),
+            large_parsed: Arc::new(Semaphore::new(limits::LARGE_PARSED_AT_ONCE)),
             large_total,
             wait,
         }
@@ -42,7 +46,24 @@ impl Budget {
 
     /// Waits for a share of `bytes`, for a body that has no share yet.
     async fn share(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Refusal> {
-        let (lane, wanted) = (self.lane(bytes), self.clamp(bytes));
+        self.wait_for(self.lane(bytes), self.clamp(bytes)).await
+    }
+
+    /// Waits for a share for the values of a body, which will take `bytes` when they are parsed. The share is released
+    /// together with the body.
+    ///
+    /// # Errors
+    /// 503 if the values of other bodies take all memory for too long.
+    pub(super) async fn reserve_parsed(&self, body: &mut Held, bytes: usize) -> Result<(), Refusal> {
+        if bytes > limits::PARSED_FREE {
+            let lane = if bytes > limits::PARSED_SMALL { &self.large_parsed } else { &self.small_parsed };
+            let wanted = u32::try_from(bytes.min(limits::LARGE_PARSED_AT_ONCE)).unwrap_or(u32::MAX);
+            body._parsed = Some(self.wait_for(lane, wanted).await?);
+        }
+        Ok(())
+    }
+
+    async fn wait_for(&self, lane: &Arc<Semaphore>, wanted: u32) -> Result<OwnedSemaphorePermit, Refusal> {
         if let Ok(share) = Arc::clone(lane).try_acquire_many_owned(wanted) {
             return Ok(share);
         }
@@ -59,7 +80,7 @@ impl Budget {
     /// # Errors
     /// 503 if the long headers of other requests take all of the limit.
     pub fn head(&self, headers: &http::HeaderMap) -> Result<Option<OwnedSemaphorePermit>, Refusal> {
-        let bytes: usize = headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
+        let bytes = header_bytes(headers);
         if bytes <= limits::HEAD_SMALL {
             return Ok(None);
         }
@@ -96,6 +117,10 @@ impl Budget {
     }
 }
 
+pub(super) fn header_bytes(headers: &http::HeaderMap) -> usize {
+    headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum()
+}
+
 fn busy() -> Refusal {
     Refusal::Core(Error::Unavailable("too many large requests at once".to_string()))
 }
@@ -105,6 +130,7 @@ fn busy() -> Refusal {
 pub struct Held {
     pub bytes: Bytes,
     _share: Option<OwnedSemaphorePermit>,
+    _parsed: Option<OwnedSemaphorePermit>,
     _place: Option<Arc<OwnedSemaphorePermit>>,
 }
 
@@ -195,7 +221,7 @@ where
         joined.extend_from_slice(&data);
     }
     let bytes = if joined.is_empty() { whole } else { joined.freeze() };
-    Ok(Held { bytes, _share: share, _place: None })
+    Ok(Held { bytes, _share: share, _parsed: None, _place: None })
 }
 
 /// Returns a stream of a body of any length. The client has a deadline for each [`limits::BODY_PIECE`], without the

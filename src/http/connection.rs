@@ -122,7 +122,7 @@ fn serve_http1(
             // connections. `Watched` has the limit for the head.
             .header_read_timeout(limits.idle_time)
             .max_buf_size(limits.head_bytes)
-            .serve_connection(TokioIo::new(stream), service_fn(answer(app, client, &activity)));
+            .serve_connection(TokioIo::new(stream), service_fn(answer(app, client, limits, &activity)));
         drive(pin!(connection), |connection| connection.graceful_shutdown(), stop, &activity, limits).await;
     })
 }
@@ -143,7 +143,7 @@ fn serve_http2(
             .max_concurrent_streams(limits::HTTP2_STREAMS)
             .max_header_list_size(u32::try_from(limits.head_bytes.min(limits::HEAD_BYTES_HTTP2)).unwrap_or(u32::MAX))
             .keep_alive_interval(limits.idle_time)
-            .serve_connection(TokioIo::new(stream), service_fn(answer(app, client, &activity)));
+            .serve_connection(TokioIo::new(stream), service_fn(answer(app, client, limits, &activity)));
         drive(pin!(connection), |connection| connection.graceful_shutdown(), stop, &activity, limits).await;
     })
 }
@@ -174,6 +174,7 @@ impl Origin {
 fn answer(
     app: App,
     client: Client,
+    limits: Limits,
     activity: &Arc<Activity>,
 ) -> impl Fn(http::Request<Incoming>) -> BoxFuture<'static, io::Result<axum::response::Response>> + use<> {
     let activity = Arc::clone(activity);
@@ -183,6 +184,10 @@ fn answer(
         Box::pin(async move {
             let under_way =
                 begun.ok_or_else(|| io::Error::other("the connection was closed to make room for another one"))?;
+            // hyper applies its limit only to an incomplete head, and one read may complete a longer one.
+            if super::body::header_bytes(request.headers()) > limits.head_bytes {
+                return Ok(super::app::sent(&app.service, super::Refusal::TooLong("head").reply("")));
+            }
             // After an HTTP/2 reset the client may open another stream at once, while the request still runs. Without
             // places, one connection could start any number of requests.
             let place = Arc::clone(&activity.places).acquire_owned().await.map_err(io::Error::other)?;

@@ -1,9 +1,12 @@
 //! Converts a query, a form or a JSON body to the fields of a request.
 
+use std::borrow::Cow;
+
 use serde_json::{Map, Value};
 
 use super::error::Refusal;
 use crate::limits::http as limits;
+use crate::text::NotText;
 use crate::text::json::{self, JsonError};
 
 /// Reads a JSON object whatever its media type is, or a form if the media type says so and the body is not JSON. An
@@ -13,15 +16,7 @@ use crate::text::json::{self, JsonError};
 /// 400 with the kind and place of the error, without any part of the body.
 pub fn of_body(bytes: &[u8], is_form: bool) -> Result<Map<String, Value>, Refusal> {
     let broken = |error: &dyn std::fmt::Display| Refusal::invalid(format!("failed to decode JSON input: {error}"));
-    // Most bodies begin with a brace. Others may be UTF-16 or have white space first.
-    let cleaned;
-    let bytes = match bytes {
-        [b'{', second, ..] if *second != 0 => bytes,
-        _ => {
-            cleaned = crate::text::decode(bytes).map_err(|error| broken(&error))?;
-            cleaned.as_bytes()
-        }
-    };
+    let bytes = &*as_utf8(bytes).map_err(|error| broken(&error))?;
     let Some(first) = bytes.iter().find(|byte| !byte.is_ascii_whitespace()) else { return Ok(Map::new()) };
     if is_form && !matches!(first, b'{' | b'[') {
         let text = std::str::from_utf8(bytes).map_err(|_| Refusal::invalid("the form is not UTF-8"))?;
@@ -47,6 +42,23 @@ pub fn of_body(bytes: &[u8], is_form: bool) -> Result<Map<String, Value>, Refusa
         }),
         Err(limit) => Err(Refusal::invalid(format!("refused JSON input: {limit}"))),
     }
+}
+
+/// Returns the estimated memory that [`of_body`] needs for the values of a body, in bytes.
+pub(super) fn parsed_size(bytes: &[u8]) -> usize {
+    // A body that fails here is refused before it is parsed.
+    as_utf8(bytes).ok().and_then(|bytes| json::measure(&bytes).ok()).unwrap_or(0)
+}
+
+fn as_utf8(bytes: &[u8]) -> Result<Cow<'_, [u8]>, NotText> {
+    // Most bodies begin with a brace. Others may be UTF-16 or have white space first.
+    if matches!(bytes, [b'{', second, ..] if *second != 0) {
+        return Ok(Cow::Borrowed(bytes));
+    }
+    Ok(match crate::text::decode(bytes)? {
+        Cow::Borrowed(text) => Cow::Borrowed(text.as_bytes()),
+        Cow::Owned(text) => Cow::Owned(text.into_bytes()),
+    })
 }
 
 /// serde_json would read an object with such a name as a number: from storage, on another node and in audit entries.

@@ -32,6 +32,7 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
+use crate::api::BodyLimit;
 use crate::core::request::cors::Cors;
 use crate::logical::{Error, Operation, Request, Response, Result};
 
@@ -49,6 +50,18 @@ pub trait Handler: Send + Sync + 'static {
     /// Serves a request. For [`Error::Standby`] the listener forwards the request or redirects the client. The future
     /// runs to its end even if the client disconnects, and a panic in it ends only this request.
     fn handle(&self, request: Request) -> BoxFuture<'static, Result<Response>>;
+
+    /// Decides whether the body of a request is read; see [`crate::api::admit`].
+    fn admit<'a>(&'a self, request: &'a Request, may_be_large: bool) -> BoxFuture<'a, Result<Option<BodyLimit>>> {
+        let _ = (request, may_be_large);
+        Box::pin(std::future::ready(Ok(None)))
+    }
+
+    /// Returns the client's error for a request whose body was refused; see [`crate::api::refuse`].
+    fn refuse<'a>(&'a self, request: &'a Request, error: Error) -> BoxFuture<'a, Error> {
+        let _ = request;
+        Box::pin(std::future::ready(error))
+    }
 
     /// Returns true if the request reads its body as a stream ([`Upload`](crate::logical::Upload)).
     fn takes_upload(&self, path: &str, operation: Operation) -> bool {

@@ -18,7 +18,7 @@ use super::fields;
 use crate::limits::http as limits;
 
 /// The request without its body.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Head {
     pub operation: Operation,
     /// The canonical path without `/v1/`; for a list it ends with a slash.
@@ -71,10 +71,15 @@ impl Head {
     /// # Errors
     /// If the body is not a JSON object.
     pub fn request(self, id: String, headers: &HeaderMap, body: &[u8], client: Client) -> Result<Request, Refusal> {
-        let data = match self.operation {
+        Ok(Request { data: self.fields(headers, body)?, ..self.without_fields(id, headers, client) })
+    }
+
+    /// Returns the fields of the body, or of the query if the method has no body.
+    pub(super) fn fields(&self, headers: &HeaderMap, body: &[u8]) -> Result<Map<String, Value>, Refusal> {
+        Ok(match self.operation {
             // `sys/seal?scope=node`: if the scope were ignored, the whole cluster would be sealed.
             Operation::Update if self.path == "sys/seal" => {
-                let mut data = fields::of_pairs(self.query);
+                let mut data = fields::of_pairs(self.query.clone());
                 data.extend(fields::of_body(body, self.is_form)?);
                 data
             }
@@ -87,20 +92,23 @@ impl Head {
                 data
             }
             Operation::Create | Operation::Update | Operation::Patch => fields::of_body(body, self.is_form)?,
-            Operation::Read | Operation::List | Operation::Delete => fields::of_pairs(self.query),
+            Operation::Read | Operation::List | Operation::Delete => fields::of_pairs(self.query.clone()),
             Operation::Help => Map::new(),
-        };
-        Ok(Request {
+        })
+    }
+
+    pub(super) fn without_fields(&self, id: String, headers: &HeaderMap, client: Client) -> Request {
+        Request {
             id,
             operation: self.operation,
-            path: self.path,
-            data,
-            token: self.token,
+            path: self.path.clone(),
+            data: Map::new(),
+            token: self.token.clone(),
             wrap_ttl: self.wrap_ttl,
             client,
             headers: kept(headers),
             upload: None,
-        })
+        }
     }
 }
 

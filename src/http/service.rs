@@ -9,10 +9,12 @@ use std::time::Duration;
 use axum::body::Body;
 use futures_util::FutureExt;
 use http::request::Parts;
-use serde_json::Value;
+use hyper::body::Body as _;
+use serde_json::{Map, Value};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout_at;
 
+use crate::api::BodyLimit;
 use crate::config::listener::{ForwardedFor, Serves};
 use crate::limits::http as limits;
 use crate::logical::Upload;
@@ -185,12 +187,15 @@ impl Service {
         }
         let no_forwarding = head.no_forwarding;
         let deadline = tokio::time::Instant::now() + self.max_request_duration;
-        let read = super::body::read(body, self.max_request_size, &self.budget);
-        let body = match timeout_at(deadline, read).await {
+        let mut request = head.without_fields(id.to_string(), &parts.headers, client.clone());
+        let body = match timeout_at(deadline, self.read_body(&request, body)).await {
             Ok(body) => Arc::new(body?.with(place)),
             Err(_) => return Err(Refusal::SlowBody),
         };
-        let request = self.request(head, id, &parts.headers, &body, client.clone()).await?;
+        request.data = match self.fields(&head, &parts.headers, &body, &client).await {
+            Err(Refusal::Core(error)) => return Err(self.handler.refuse(&request, error).await.into()),
+            fields => fields?,
+        };
         let reply =
             match timeout_at(deadline, run(&self.handler, &self.metrics, request, Some(Arc::clone(&body)))).await {
                 Err(_) => error::timed_out(id),
@@ -203,6 +208,39 @@ impl Service {
                 Ok(Ok(Err(failure))) => error::reply(&failure, id),
             };
         Ok(reply.into())
+    }
+
+    /// Reads the body if the handler admits the request, and reserves the memory for its parsed values.
+    async fn read_body(&self, request: &Request, mut body: Body) -> Result<Held, Refusal> {
+        if body.is_end_stream() {
+            return Ok(Held::default());
+        }
+        let size = body.size_hint();
+        let may_be_large = size.upper().is_none_or(|bytes| bytes > limits::OPEN_BODY as u64);
+        let limit = match self.handler.admit(request, may_be_large).await {
+            // A body above the listener's limit gets the same error for all callers.
+            Ok(_) if size.lower() > self.max_request_size as u64 => None,
+            Ok(limit) => limit.filter(|limit| limit.bytes < self.max_request_size),
+            Err(error) => {
+                super::body::discard(Pin::new(&mut body)).await;
+                return Err(error.into());
+            }
+        };
+        let BodyLimit { bytes, refusal } =
+            limit.unwrap_or(BodyLimit { bytes: self.max_request_size, refusal: Error::TooLarge });
+        let mut held = match super::body::read(body, bytes, &self.budget).await {
+            Err(Refusal::Core(Error::TooLarge)) => return Err(self.handler.refuse(request, refusal).await.into()),
+            held => held?,
+        };
+        let parsed = match Offload::is_short(held.bytes.len()) {
+            true => fields::parsed_size(&held.bytes),
+            false => {
+                let (offload, bytes) = (self.offload.for_client(&request.client.address), held.bytes.clone());
+                offload.run(Pool::Compute, move || fields::parsed_size(&bytes)).await
+            }
+        };
+        self.budget.reserve_parsed(&mut held, parsed).await?;
+        Ok(held)
     }
 
     /// Serves a request that reads its body as a stream, without limits for size and time. A standby redirects the
@@ -270,22 +308,20 @@ impl Service {
         }
     }
 
-    /// Builds the request with its fields. Long bodies are parsed on another thread, because heartbeats share the
-    /// threads of the runtime.
-    async fn request(
+    /// Returns the fields of a request. Long bodies are parsed on another thread, because heartbeats share the threads of
+    /// the runtime.
+    async fn fields(
         &self,
-        head: router::Head,
-        id: &str,
+        head: &router::Head,
         headers: &http::HeaderMap,
         body: &Arc<Held>,
-        client: Client,
-    ) -> Result<Request, Refusal> {
-        let id = id.to_string();
+        client: &Client,
+    ) -> Result<Map<String, Value>, Refusal> {
         if Offload::is_short(body.bytes.len()) {
-            return head.request(id, headers, &body.bytes, client);
+            return head.fields(headers, &body.bytes);
         }
-        let (headers, body) = (headers.clone(), Arc::clone(body));
-        self.offload.run(Pool::Compute, move || head.request(id, &headers, &body.bytes, client)).await
+        let (head, headers, body) = (head.clone(), headers.clone(), Arc::clone(body));
+        self.offload.for_client(&client.address).run(Pool::Compute, move || head.fields(&headers, &body.bytes)).await
     }
 
     /// Runs on a standby: forwards the request to the active node, or redirects the client if it asked for that.
@@ -303,8 +339,10 @@ impl Service {
         }
         // Builds the request again from its parts, so that requests on the active node need no copy.
         let head = router::head(parts)?;
-        let request = self.request(head, id, &parts.headers, body, client).await?;
-        let request = self.offload.compute(body.bytes.len(), move || request.into()).await;
+        let data = self.fields(&head, &parts.headers, body, &client).await?;
+        let offload = self.offload.for_client(&client.address);
+        let request = Request { data, ..head.without_fields(id.to_string(), &parts.headers, client) };
+        let request = offload.compute(body.bytes.len(), move || request.into()).await;
         let (handler, held) = (Arc::clone(&self.handler), Arc::clone(body));
         let forwarded = tokio::spawn(async move {
             let answer = handler.forward(request).await;

@@ -8,6 +8,24 @@ pub const REQUEST_SIZE: usize = 32 * 1024 * 1024;
 /// Duration of a request, unless the listener sets another limit.
 pub const REQUEST_DURATION: Duration = Duration::from_secs(90);
 
+/// Size of a body in bytes, if the endpoint needs no token or the caller has no valid one.
+pub const OPEN_BODY: usize = 256 * 1024;
+
+/// Size of a body in bytes, if the endpoint needs no token and takes PGP keys or certificates.
+pub const OPEN_BODY_WITH_KEYS: usize = 8 * 1024 * 1024;
+
+/// Memory of a body's parsed values in bytes up to which they do not count towards the next limits.
+pub const PARSED_FREE: usize = 16 * 1024;
+
+/// Memory of a body's parsed values in bytes up to which they are small.
+pub const PARSED_SMALL: usize = 1024 * 1024;
+
+/// Memory of the parsed values of all small bodies, in bytes.
+pub const SMALL_PARSED_AT_ONCE: usize = 32 * 1024 * 1024;
+
+/// Memory of the parsed values of all other bodies, in bytes.
+pub const LARGE_PARSED_AT_ONCE: usize = 96 * 1024 * 1024;
+
 /// Size of all large bodies in memory, on all listeners together, in bytes.
 pub const LARGE_BODIES_AT_ONCE: usize = 128 * 1024 * 1024;
 

@@ -162,6 +162,12 @@ impl<F: Copy> Served<F> {
         self
     }
 
+    /// Raises the limit for the body of an open operation, because it has PGP keys or certificates.
+    pub const fn takes_keys(mut self) -> Served<F> {
+        self.verb.takes_keys = true;
+        self
+    }
+
     /// Allows the operation to use the reserved disk space, because it deletes data or must not wait.
     pub const fn frees_space(mut self) -> Served<F> {
         self.verb.frees_space = true;

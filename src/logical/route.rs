@@ -31,6 +31,8 @@ pub struct Verb {
     pub or_nothing: bool,
     /// Whether the request's body is a stream of any length instead of JSON.
     pub streams_in: bool,
+    /// Whether an open operation takes a larger body than the others, because it has PGP keys or certificates.
+    pub takes_keys: bool,
     /// Whether the operation may use the disk space that is reserved for emergencies.
     pub frees_space: bool,
     /// Whether the answer contains a renewed token or lease instead of a new one.
@@ -164,6 +166,7 @@ impl Verb {
             begins: false,
             or_nothing: false,
             streams_in: false,
+            takes_keys: false,
             frees_space: matches!(operation, Operation::Delete),
             renews: false,
             wrapping: Wrapping::None,

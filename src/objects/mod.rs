@@ -37,7 +37,7 @@ pub struct Store {
 
 enum Api {
     S3(Box<s3::S3>),
-    Azure(azure::Azure),
+    Azure(Box<azure::Azure>),
 }
 
 /// Error of an object store.
@@ -89,7 +89,7 @@ impl Store {
         let (world, env) = (runtime.clone(), Arc::clone(env));
         let api = match options {
             Options::S3(options) => Api::S3(Box::new(s3::S3::new(world, http, direct, options, env).await?)),
-            Options::Azure(options) => Api::Azure(azure::Azure::new(world, http, direct, options, env)?),
+            Options::Azure(options) => Api::Azure(Box::new(azure::Azure::new(world, http, direct, options, env)?)),
         };
         Ok(Store { runtime: runtime.clone(), api })
     }

@@ -1,9 +1,13 @@
 //! Runs blocking work: RocksDB, file system calls, password hashes. Production runs it on bounded thread pools, one
 //! for each kind, so that a stuck disk does not block password hashes. A simulation runs it on the calling thread.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use futures_util::future::BoxFuture;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use crate::limits;
 
 /// Kinds of blocking work. Each has its own thread pool.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -14,7 +18,7 @@ pub enum Pool {
     Sync,
     /// RocksDB.
     State,
-    /// Slow computations.
+    /// Slow computations. Clients take turns, and no client gets all threads.
     Compute,
     /// Writes of audit devices, one at a time for each device, so that a blocked device does not delay others.
     Audit,
@@ -34,11 +38,27 @@ pub trait OffloadSource: Send + Sync + 'static {
 
 /// A handle to the pools.
 #[derive(Clone)]
-pub struct Offload(Arc<dyn OffloadSource>);
+pub struct Offload {
+    shared: Arc<Shared>,
+    /// Address of the client that the computations are for; `None` for the server's own.
+    client: Option<Arc<str>>,
+}
+
+struct Shared {
+    source: Box<dyn OffloadSource>,
+    /// The places in [`Pool::Compute`] of each client that has a job there.
+    places: Mutex<BTreeMap<Option<Arc<str>>, Weak<Semaphore>>>,
+}
 
 impl Offload {
     pub fn new(source: impl OffloadSource) -> Offload {
-        Offload(Arc::new(source))
+        Offload { shared: Arc::new(Shared { source: Box::new(source), places: Mutex::default() }), client: None }
+    }
+
+    /// Returns a handle whose computations count for the client with this address.
+    #[must_use]
+    pub fn for_client(&self, address: &Arc<str>) -> Offload {
+        Offload { shared: Arc::clone(&self.shared), client: Some(Arc::clone(address)) }
     }
 
     /// Returns pools that run every job at once on the calling thread, for simulations and tests.
@@ -74,7 +94,7 @@ impl Offload {
                 work();
             }
         };
-        if is_long { self.0.run_in_place(&mut run) } else { run() }
+        if is_long { self.shared.source.run_in_place(&mut run) } else { run() }
     }
 
     /// Returns whether this number of bytes can be read or written as JSON in less than a millisecond.
@@ -88,13 +108,72 @@ impl Offload {
     /// Panics if `work` panicked.
     pub async fn run<T: Send + 'static>(&self, pool: Pool, work: impl FnOnce() -> T + Send + 'static) -> T {
         let (sender, receiver) = tokio::sync::oneshot::channel();
-        self.0.run(pool, Box::new(move || drop(sender.send(work())))).await;
+        let place = if pool == Pool::Compute { self.place().await } else { None };
+        let job = move || {
+            drop(sender.send(work()));
+            drop(place);
+        };
+        self.shared.source.run(pool, Box::new(job)).await;
         receiver.await.expect("blocking work panicked")
+    }
+
+    /// Waits for one of the client's places. Its other jobs wait here, and not in the pool before those of other clients.
+    async fn place(&self) -> Option<OwnedSemaphorePermit> {
+        let places = {
+            let mut all = self.shared.places.lock().unwrap_or_else(PoisonError::into_inner);
+            all.get(&self.client).and_then(Weak::upgrade).unwrap_or_else(|| {
+                all.retain(|_, places| places.strong_count() > 0);
+                let places = Arc::new(Semaphore::new(limits::COMPUTE_THREADS_PER_CLIENT));
+                all.insert(self.client.clone(), Arc::downgrade(&places));
+                places
+            })
+        };
+        match Arc::clone(&places).try_acquire_owned() {
+            Ok(place) => Some(place),
+            Err(_) => places.acquire_owned().await.ok(),
+        }
     }
 }
 
 impl std::fmt::Debug for Offload {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Offload")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    /// A pool whose jobs wait until the test runs them.
+    #[derive(Clone, Default)]
+    struct Queue(Arc<Mutex<Vec<Job>>>);
+
+    impl OffloadSource for Queue {
+        fn run(&self, _pool: Pool, job: Job) -> BoxFuture<'static, ()> {
+            self.0.lock().unwrap().push(job);
+            Box::pin(std::future::ready(()))
+        }
+    }
+
+    #[test]
+    fn one_client_cannot_take_all_threads() {
+        let queue = Queue::default();
+        let offload = Offload::new(queue.clone());
+        let (greedy, other) = (offload.for_client(&"192.0.2.1".into()), offload.for_client(&"192.0.2.2".into()));
+        let job = || {};
+        let mut jobs: Vec<_> = (0..10).map(|_| Box::pin(greedy.run(Pool::Compute, job))).collect();
+        jobs.push(Box::pin(other.run(Pool::Compute, job)));
+        let mut poll = || jobs.retain_mut(|job| job.now_or_never().is_none());
+        poll();
+        assert_eq!(queue.0.lock().unwrap().len(), limits::COMPUTE_THREADS_PER_CLIENT + 1);
+        // The end of a job lets the client's next job in.
+        let first = queue.0.lock().unwrap().remove(0);
+        first();
+        poll();
+        assert_eq!(queue.0.lock().unwrap().len(), limits::COMPUTE_THREADS_PER_CLIENT + 1);
+        assert_eq!(jobs.len(), 10);
     }
 }

@@ -298,6 +298,14 @@ impl Handler for Served {
         Box::pin(async move { api::handle(&core, &request).await })
     }
 
+    fn admit<'a>(&'a self, request: &'a Request, may_be_large: bool) -> BoxFuture<'a, Result<Option<api::BodyLimit>>> {
+        Box::pin(api::admit(&self.core, request, may_be_large))
+    }
+
+    fn refuse<'a>(&'a self, request: &'a Request, error: Error) -> BoxFuture<'a, Error> {
+        Box::pin(api::refuse(&self.core, request, error))
+    }
+
     fn takes_upload(&self, path: &str, operation: Operation) -> bool {
         api::sys::verb_of(path, operation).is_some_and(|verb| verb.streams_in)
     }

@@ -4,6 +4,7 @@
 
 mod support;
 
+mod admission;
 mod agent;
 mod agent_proxy;
 mod agent_template;

@@ -40,7 +40,7 @@ const STATUS: &[Field] = &[
 const fn attempt(show: Serve, begin: Serve, end: Serve) -> [Served<Serve>; 3] {
     [
         read("Returns the state of the attempt.", show).answers(STATUS),
-        update("Starts an attempt to create a root token.", begin).answers(STATUS),
+        update("Starts an attempt to create a root token.", begin).takes_keys().answers(STATUS),
         delete("Cancels the attempt.", end),
     ]
 }
@@ -106,6 +106,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 .answers(STATUS)
                 .on_secondary(),
             update("Starts an attempt to create the token.", serve!(openly begin_openly, Purpose::Operation))
+                .takes_keys()
                 .answers(STATUS)
                 .on_secondary(),
             delete("Cancels the attempt.", serve!(openly end_operation)).on_secondary(),

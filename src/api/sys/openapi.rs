@@ -1,22 +1,26 @@
 //! `sys/internal/specs/openapi`: the API as an OpenAPI 3.0 document, made from the tables of endpoints.
 
-use std::collections::BTreeSet;
-use std::sync::PoisonError;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, PoisonError};
 
+use bytes::Bytes;
 use serde_json::{Map, Value, json};
+use tokio::sync::OwnedSemaphorePermit;
 
 use crate::api::endpoint::{Ask, Endpoint, read, serve, update};
 use crate::api::sys::describe;
 use crate::api::sys::ui;
 use crate::core::Core;
 use crate::core::request::authorize::Authorized;
+use crate::limits;
 use crate::logical::endpoint::Row;
+use crate::logical::envelope::write_json;
 use crate::logical::pattern;
 use crate::logical::route::{Access, Field, Kind, Shape, Verb};
 use crate::logical::{Error, Operation, Raw, Request, Response, Result};
 use crate::mounts::table::{Class, Mount, Router};
-use crate::node::seal::bare;
 use crate::policy::sudo_required;
+use crate::runtime::Pool;
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[Endpoint {
     path: "internal/specs/openapi",
@@ -63,46 +67,76 @@ const WRAP_INFO: &[Field] = &[
 
 async fn document(core: &Core, ask: Ask<'_>) -> Result<Response> {
     let router = core.mounts.table(ask.unsealed).await?;
-    describe_all(&router, Some(ask.authorized), ask.request)
-}
-
-async fn document_for_all(core: &Core, request: &Request) -> Result<Response> {
-    let unsealed = core.node.unsealed_and_active().await?;
-    let router = core.mounts.table(&unsealed).await?;
-    kept_document(&router, request)
-}
-
-/// Returns the document of the mounts that the caller may see. Every caller may see the server's own mounts.
-fn describe_all(router: &Router, who: Option<&Authorized>, request: &Request) -> Result<Response> {
-    let generic = request.flag("generic_mount_paths")?.unwrap_or(false);
-    let mut document = Document::default();
-    for found in router.all(Class::Auth).chain(router.all(Class::Secret)) {
-        let mount = &found.record;
-        if mount.is_built_in() || ui::is_visible(mount, who) {
-            let place = if generic { Place::generic(mount) } else { Place::at(mount) };
-            describe::rows_of(mount).iter().for_each(|row| document.add(&place, row));
-        }
-    }
-    // Callers without a token do not get the server's version, because some listeners hide it.
-    Ok(bare(document.finish(if who.is_some() { crate::VERSION } else { "1" })))
+    let mut share = core.traffic.documents.share().await?;
+    let text = describe_all(core, &router, Some(ask.authorized), ask.request).await?;
+    drop(share.split(limits::OPENAPI_BYTES.saturating_sub(text.len())));
+    Ok(response(Bytes::from_owner(Sent { text, _share: share })))
 }
 
 /// Returns the document for callers without a token. Anybody may request it and building it is slow, so the router
 /// caches it.
-fn kept_document(router: &Router, request: &Request) -> Result<Response> {
-    let at = usize::from(request.flag("generic_mount_paths")?.unwrap_or(false));
-    let mut kept = router.documents.lock().unwrap_or_else(PoisonError::into_inner);
-    let body = match &kept[at] {
-        Some(document) => document.clone(),
-        None => {
-            let raw = describe_all(router, None, request)?.raw;
-            let made = raw.ok_or_else(|| Error::Internal("the document has an envelope".into()))?.body;
-            kept[at] = Some(made.clone());
-            made
-        }
+async fn document_for_all(core: &Core, request: &Request) -> Result<Response> {
+    let unsealed = core.node.unsealed_and_active().await?;
+    let router = core.mounts.table(&unsealed).await?;
+    let at = usize::from(is_generic(request)?);
+    let cached = || router.documents.lock().unwrap_or_else(PoisonError::into_inner)[at].clone();
+    if let Some(body) = cached() {
+        return Ok(response(body));
+    }
+    let _share = core.traffic.documents.share().await?;
+    // Another request may have built it during the wait.
+    let body = match cached() {
+        Some(body) => body,
+        None => describe_all(core, &router, None, request).await?.into(),
     };
-    let raw = Raw { content_type: "application/json", body, status: 200 };
-    Ok(Response { raw: Some(raw), ..Response::default() })
+    router.documents.lock().unwrap_or_else(PoisonError::into_inner)[at] = Some(body.clone());
+    Ok(response(body))
+}
+
+fn is_generic(request: &Request) -> Result<bool> {
+    Ok(request.flag("generic_mount_paths")?.unwrap_or(false))
+}
+
+fn response(body: Bytes) -> Response {
+    Response { raw: Some(Raw { content_type: "application/json", body, status: 200 }), ..Response::default() }
+}
+
+/// A document that keeps its share of the memory until the client has read it.
+struct Sent {
+    text: Vec<u8>,
+    _share: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Sent {
+    fn as_ref(&self) -> &[u8] {
+        &self.text
+    }
+}
+
+/// Returns the document of the mounts that the caller may see. Every caller may see the server's own mounts.
+async fn describe_all(core: &Core, router: &Router, who: Option<&Authorized>, request: &Request) -> Result<Vec<u8>> {
+    let generic = is_generic(request)?;
+    let offload = core.runtime.offload.for_client(&request.client.address);
+    let all = router.all(Class::Auth).chain(router.all(Class::Secret)).map(|found| Arc::clone(&found.record));
+    let visible: Vec<_> = all.filter(|mount| mount.is_built_in() || ui::is_visible(mount, who)).collect();
+    let mut document = Document::default();
+    for mount in visible {
+        let add = move || {
+            let place = if generic { Place::generic(&mount) } else { Place::at(&mount) };
+            describe::rows_of(&mount).iter().for_each(|row| document.add(&place, row));
+            document
+        };
+        document = offload.run(Pool::Compute, add).await;
+        if document.bytes() > limits::OPENAPI_BYTES {
+            return Err(Error::invalid(format!(
+                "the document of all mounts is longer than {} bytes: set generic_mount_paths=true",
+                limits::OPENAPI_BYTES
+            )));
+        }
+    }
+    // Callers without a token do not get the server's version, because some listeners hide it.
+    let version = if who.is_some() { crate::VERSION } else { "1" };
+    Ok(offload.run(Pool::Compute, move || document.into_text(version)).await)
 }
 
 /// Returns the document of some endpoints of a mount, for help. Its paths are relative to the mount.
@@ -160,12 +194,49 @@ impl Place {
 /// An OpenAPI document under construction.
 #[derive(Default)]
 struct Document {
-    paths: Map<String, Value>,
-    schemas: Map<String, Value>,
+    paths: Members,
+    schemas: Members,
     ids: BTreeSet<String>,
 }
 
+/// The members of a JSON object as text, which takes a twentieth of the memory of their values.
+#[derive(Default)]
+struct Members {
+    texts: BTreeMap<String, Box<str>>,
+    bytes: usize,
+}
+
+impl Members {
+    fn contains_key(&self, name: &str) -> bool {
+        self.texts.contains_key(name)
+    }
+
+    fn insert(&mut self, name: String, value: Value) {
+        let text = value.to_string();
+        // Two quotation marks, a colon and a comma.
+        self.bytes += name.len() + text.len() + 4;
+        self.texts.insert(name, text.into());
+    }
+
+    fn write(self, out: &mut Vec<u8>) {
+        out.push(b'{');
+        for (number, (name, text)) in self.texts.into_iter().enumerate() {
+            if number > 0 {
+                out.push(b',');
+            }
+            write_json(out, &name);
+            out.push(b':');
+            out.extend_from_slice(text.as_bytes());
+        }
+        out.push(b'}');
+    }
+}
+
 impl Document {
+    fn bytes(&self) -> usize {
+        self.paths.bytes + self.schemas.bytes
+    }
+
     fn add(&mut self, place: &Place, row: &Row) {
         let path = format!("{}{}", place.prefix, row.path.replace("...}", "}"));
         if self.paths.contains_key(&path) {
@@ -340,7 +411,11 @@ impl Document {
         responses.into()
     }
 
-    fn finish(mut self, version: &str) -> Value {
+    fn finish(self, version: &str) -> Value {
+        serde_json::from_slice(&self.into_text(version)).unwrap_or_default()
+    }
+
+    fn into_text(mut self, version: &str) -> Vec<u8> {
         self.schemas.insert("Answer".into(), envelope(json!({ "type": "object", "additionalProperties": true })));
         for (name, fields) in [("Auth", AUTH), ("WrapInfo", WRAP_INFO)] {
             self.schemas.insert(name.into(), object(fields.iter(), true));
@@ -352,7 +427,7 @@ impl Document {
                 "properties": { "errors": { "type": "array", "items": { "type": "string" } } },
             }),
         );
-        json!({
+        let frame = json!({
             "openapi": "3.0.2",
             "info": {
                 "title": "Holdfast API",
@@ -362,18 +437,28 @@ impl Document {
             },
             "servers": [{ "url": "/v1" }],
             "security": [{ "token": [] }],
-            "paths": self.paths,
-            "components": {
-                "securitySchemes": { "token": { "type": "apiKey", "in": "header", "name": "X-Vault-Token" } },
-                "responses": {
-                    "Failure": {
-                        "description": "Error messages.",
-                        "content": { "application/json": { "schema": { "$ref": "#/components/schemas/Errors" } } },
-                    },
+        });
+        let components = json!({
+            "securitySchemes": { "token": { "type": "apiKey", "in": "header", "name": "X-Vault-Token" } },
+            "responses": {
+                "Failure": {
+                    "description": "Error messages.",
+                    "content": { "application/json": { "schema": { "$ref": "#/components/schemas/Errors" } } },
                 },
-                "schemas": self.schemas,
             },
-        })
+        });
+        let (frame, components) = (frame.to_string(), components.to_string());
+        let mut out = Vec::with_capacity(frame.len() + components.len() + self.bytes() + 64);
+        // Leaves both objects open for their large members.
+        out.extend_from_slice(&frame.as_bytes()[..frame.len() - 1]);
+        out.extend_from_slice(b",\"paths\":");
+        self.paths.write(&mut out);
+        out.extend_from_slice(b",\"components\":");
+        out.extend_from_slice(&components.as_bytes()[..components.len() - 1]);
+        out.extend_from_slice(b",\"schemas\":");
+        self.schemas.write(&mut out);
+        out.extend_from_slice(b"}}\n");
+        out
     }
 }
 

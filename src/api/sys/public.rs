@@ -119,6 +119,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 .audited(Audit::AnswerLater)
                 .this_node()
                 .answers(NEW_CLUSTER)
+                .takes_keys()
                 .open()
                 .bare(),
         ],
@@ -199,6 +200,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             .on_secondary()
             .this_node()
             .answers(JOINED)
+            .takes_keys()
             .open()
             .bare()],
     },

@@ -93,7 +93,7 @@ const SHARE_FIELDS: &[Field] = &[
 const fn init(show: Serve, begin: Serve, end: Serve) -> [Served<Serve>; 3] {
     [
         read("Returns the state of the attempt.", show).answers(STATUS),
-        update("Starts an attempt to replace the shares.", begin).answers(STATUS),
+        update("Starts an attempt to replace the shares.", begin).takes_keys().answers(STATUS),
         delete("Cancels the attempt.", end),
     ]
 }

@@ -16,17 +16,24 @@ fn refused() -> Error {
 pub(super) async fn log_in(call: Call<'_>) -> Result<Effect> {
     let role_id = call.request.text("role_id")?.filter(|id| !id.is_empty());
     let role_id = role_id.ok_or_else(|| Error::invalid("missing role_id"))?;
-    match check(call, &role_id).await {
+    let Some((salt, name)) = role_name(call.txn, &role_id).await? else {
+        return Ok(Effect::RefuseUnknown { name: role_id, error: refused() });
+    };
+    match check(call, &salt, name).await {
         Err(error) if error == refused() => Ok(Effect::Refuse { name: role_id, error }),
         checked => checked.map(|login| Effect::Login(Box::new(login))),
     }
 }
 
-async fn check(call: Call<'_>, role_id: &str) -> Result<Login> {
+/// Returns the mount's salt and the name of the role with this id.
+async fn role_name(txn: &mut dyn crate::backend::MountTxn, role_id: &str) -> Result<Option<(Salt, String)>> {
+    let Some(salt) = Salt::get(txn).await? else { return Ok(None) };
+    let name = txn.get(&key::role_id(&salt.hash(role_id))).await?;
+    Ok(name.map(|name| (salt, String::from_utf8_lossy(&name).into_owned())))
+}
+
+async fn check(call: Call<'_>, salt: &Salt, name: String) -> Result<Login> {
     let request = call.request;
-    let salt = Salt::get(call.txn).await?.ok_or_else(refused)?;
-    let name = call.txn.get(&key::role_id(&salt.hash(role_id))).await?.ok_or_else(refused)?;
-    let name = String::from_utf8_lossy(&name).into_owned();
     let role: Role = roles::get(call.txn, &name).await?.ok_or_else(refused)?;
     let mut metadata = std::collections::BTreeMap::new();
     let mut token = role.token.clone();

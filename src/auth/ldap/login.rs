@@ -271,7 +271,10 @@ const NO_ATTRIBUTES: &str = "1.1";
 async fn token_groups(directory: &mut Directory, dn: &str, dereference: u32) -> Result<Vec<String>> {
     let ids = directory.read(dn, TOKEN_GROUPS, dereference).await?.unwrap_or_default().bytes;
     let mut groups = Vec::new();
-    for id in ids.iter().take(limits::GROUPS_OF_A_LOGIN) {
+    if ids.len() > limits::GROUPS_OF_A_LOGIN {
+        return Err(Error::invalid(format!("the user is in more than {} groups", limits::GROUPS_OF_A_LOGIN)));
+    }
+    for id in &ids {
         // The directory has no groups of other domains. No attribute is requested, so that the group's own name is
         // taken and not the groups in its `memberOf`.
         let group = directory.read(&format!("<SID={}>", hex::encode(id)), NO_ATTRIBUTES, dereference).await?;

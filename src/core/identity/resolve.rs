@@ -36,6 +36,11 @@ pub(crate) async fn new_name(txn: &mut BarrierTxn, id: &str) -> Result<String> {
     Ok(if taken { format!("entity_{id}") } else { short })
 }
 
+/// Returns the error for a caller with too many groups. Leaving some out could lift a `deny` or a second factor.
+fn too_many_groups(limit: usize) -> Error {
+    Error::Forbidden(format!("permission denied: the entity is in more than {limit} groups"))
+}
+
 impl Entities {
     /// Returns the entity of a login, and creates it at the first login. Its external groups become those that the auth
     /// method reports. Only a new alias gets the custom metadata, which operators may change later.
@@ -95,13 +100,9 @@ impl Entities {
             }
         }
         if named.len() > limits::GROUPS_OF_A_LOGIN {
-            tracing::warn!(
-                entity = entity.id,
-                groups = named.len(),
-                "the auth method reports too many groups for a login: the last ones are ignored"
-            );
+            return Err(too_many_groups(limits::GROUPS_OF_A_LOGIN));
         }
-        for name in named.iter().take(limits::GROUPS_OF_A_LOGIN) {
+        for name in named {
             if let Some(group) = store::group_by_alias(txn, accessor, name).await?.filter(|group| group.external) {
                 groups.push(group.id);
             }
@@ -116,10 +117,12 @@ impl Entities {
         let (mut seen, mut next) = (BTreeSet::new(), entity.groups.clone());
         let mut groups = Vec::new();
         while let Some(id) = next.pop() {
-            if seen.len() < limits::GROUPS_OF_AN_ENTITY
-                && seen.insert(id.clone())
+            if seen.insert(id.clone())
                 && let Some(group) = store::group(txn, &id).await?
             {
+                if groups.len() == limits::GROUPS_OF_AN_ENTITY {
+                    return Err(too_many_groups(limits::GROUPS_OF_AN_ENTITY));
+                }
                 next.extend(group.parents.iter().cloned());
                 groups.push(group);
             }
@@ -161,11 +164,14 @@ impl Entities {
         let (mut seen, mut next) = (BTreeSet::new(), found.record.groups.clone());
         let mut groups = Vec::new();
         while let Some(id) = next.pop() {
-            if !seen.insert(id.clone()) || seen.len() > limits::GROUPS_OF_AN_ENTITY {
+            if !seen.insert(id.clone()) {
                 continue;
             }
             let key = store::group_key(&id);
             if let Some(found) = self.groups.get(state, keyring, &key).await? {
+                if groups.len() == limits::GROUPS_OF_AN_ENTITY {
+                    return Err(too_many_groups(limits::GROUPS_OF_AN_ENTITY));
+                }
                 txn.below().expect(&key, found.revision);
                 policies.extend(found.record.policies.iter().cloned());
                 next.extend(found.record.parents.iter().cloned());

@@ -2,6 +2,7 @@
 //! with the right password. The active node counts failures in memory: if each failure were a commit, strangers could
 //! fill the disk. It stores the list of locked users at intervals, for the next active node.
 
+use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
@@ -32,6 +33,9 @@ const NAME_BYTES: usize = 128;
 const HANDED_ON: usize = 500;
 const HANDED_ON_EVERY: Duration = Duration::from_secs(10);
 
+/// Time between two searches for failures that have ended.
+const TIDY_EVERY: Duration = Duration::from_secs(10);
+
 /// Name of the setting that holds the locked names.
 const SETTING: &str = "lockouts";
 
@@ -39,7 +43,12 @@ const SETTING: &str = "lockouts";
 pub(crate) struct Lockouts(Mutex<Known>);
 
 struct Known {
-    failures: WeightedCache<(String, String), Failures>,
+    /// Failures of names that may exist, by the accessor of the mount. They stay until they end.
+    users: BTreeMap<String, Users>,
+    /// Failures of names that do not exist. They protect nothing, so new ones replace old ones.
+    strangers: WeightedCache<(String, String), Failures>,
+    /// Boot time at which ended failures were last removed.
+    tidied: Duration,
     /// Number of lockouts and unlocks.
     changes: u64,
     /// Value of `changes` when the names were last stored.
@@ -48,6 +57,38 @@ struct Known {
     written_at: Option<Duration>,
     /// Raft term in which the names stored by the previous active node were loaded.
     term: u64,
+}
+
+/// Failures of one mount by name.
+type Users = BTreeMap<String, Failures>;
+
+impl Known {
+    fn get(&self, key: &(String, String)) -> Option<Failures> {
+        self.users.get(&key.0).and_then(|users| users.get(&key.1)).or_else(|| self.strangers.get(key)).copied()
+    }
+
+    fn insert_user(&mut self, key: (String, String), failures: Failures) {
+        self.strangers.remove(&key);
+        self.users.entry(key.0).or_default().insert(key.1, failures);
+    }
+
+    /// Returns whether a failure of this name can be counted.
+    fn has_room(&mut self, key: &(String, String), now: Duration) -> bool {
+        if now >= self.tidied + TIDY_EVERY {
+            self.tidied = now;
+            self.users.values_mut().for_each(|users| users.retain(|_, failures| now < failures.ends));
+            self.users.retain(|_, users| !users.is_empty());
+        }
+        self.users.get(&key.0).is_none_or(|users| users.len() < limits::LOCKOUT_NAMES || users.contains_key(&key.1))
+    }
+
+    /// Returns accessor, name and remaining time of each lockout; those of users first.
+    fn locked(&self, now: Duration) -> impl Iterator<Item = (String, String, Duration)> + '_ {
+        let users = self.users.iter().flat_map(|(accessor, users)| users.iter().map(move |user| (accessor, user)));
+        let strangers = self.strangers.iter().map(|((accessor, name), failures)| (accessor, (name, failures)));
+        let locked = users.chain(strangers).filter(move |(_, (_, failures))| failures.is_locked(now));
+        locked.map(move |(accessor, (name, failures))| (accessor.clone(), name.clone(), failures.ends - now))
+    }
 }
 
 /// Locked names at the time `at`, each with the remaining time of its lockout.
@@ -64,16 +105,28 @@ impl Record for Written {
 #[derive(Clone, Copy, Debug, Default)]
 struct Failures {
     count: u64,
-    /// Time of the last failure (boot time).
-    last: Duration,
-    /// End of the lockout (boot time).
-    locked: Option<Duration>,
+    is_lockout: bool,
+    /// Boot time at which the lockout ends, or at which the failures are forgotten.
+    ends: Duration,
+}
+
+impl Failures {
+    fn is_locked(&self, now: Duration) -> bool {
+        self.is_lockout && now < self.ends
+    }
 }
 
 impl Default for Lockouts {
     fn default() -> Lockouts {
-        let failures = WeightedCache::new(limits::LOCKOUT_NAMES);
-        Lockouts(Mutex::new(Known { failures, changes: 0, written: 0, written_at: None, term: 0 }))
+        Lockouts(Mutex::new(Known {
+            users: BTreeMap::new(),
+            strangers: WeightedCache::new(limits::LOCKOUT_NAMES),
+            tidied: Duration::ZERO,
+            changes: 0,
+            written: 0,
+            written_at: None,
+            term: 0,
+        }))
     }
 }
 
@@ -120,34 +173,48 @@ fn key(accessor: &str, name: &str) -> (String, String) {
 }
 
 impl Lockouts {
+    /// Returns whether a name is locked out. So is a name whose failures cannot be counted.
     pub(crate) fn is_locked(&self, accessor: &str, name: &str, now: Duration) -> bool {
-        let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let failures = known.failures.get(&key(accessor, name));
-        failures.and_then(|failures| failures.locked).is_some_and(|until| now < until)
+        let key = key(accessor, name);
+        let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        !known.has_room(&key, now) || known.get(&key).is_some_and(|failures| failures.is_locked(now))
     }
 
     pub(crate) fn forget(&self, accessor: &str, name: &str) {
         let key = key(accessor, name);
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let was_locked = known.failures.get(&key).is_some_and(|failures| failures.locked.is_some());
-        known.changes += u64::from(was_locked);
-        known.failures.remove(&key);
+        known.changes += u64::from(known.get(&key).is_some_and(|failures| failures.is_lockout));
+        known.strangers.remove(&key);
+        if let Some(users) = known.users.get_mut(accessor) {
+            users.remove(&key.1);
+        }
     }
 
+    /// Counts a failure of a name that may exist.
     pub(crate) fn fail(&self, accessor: &str, name: &str, rules: &Rules, now: Duration) {
-        let key = key(accessor, name);
+        self.count(key(accessor, name), true, rules, now);
+    }
+
+    fn count(&self, key: (String, String), may_exist: bool, rules: &Rules, now: Duration) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let counts = |failures: &Failures| match failures.locked {
-            Some(until) => now < until,
-            None => now.saturating_sub(failures.last) < rules.forgotten,
-        };
-        let mut failures = known.failures.get(&key).copied().filter(counts).unwrap_or_default();
-        if failures.locked.is_none() {
-            (failures.count, failures.last) = (failures.count + 1, now);
-            failures.locked = (failures.count >= rules.threshold).then(|| now + rules.lasts);
-            known.changes += u64::from(failures.locked.is_some());
+        if !known.has_room(&key, now) {
+            return;
         }
-        known.failures.insert(key, failures, 1);
+        let mut failures = known.get(&key).filter(|failures| now < failures.ends).unwrap_or_default();
+        if !failures.is_lockout {
+            failures.count += 1;
+            failures.is_lockout = failures.count >= rules.threshold;
+            failures.ends = now.saturating_add(if failures.is_lockout { rules.lasts } else { rules.forgotten });
+            known.changes += u64::from(failures.is_lockout);
+        }
+        if !may_exist && !known.users.get(&key.0).is_some_and(|users| users.contains_key(&key.1)) {
+            return known.strangers.insert(key, failures, 1);
+        }
+        let is_last = |users: &Users| users.len() + 1 == limits::LOCKOUT_NAMES && !users.contains_key(&key.1);
+        if known.users.get(&key.0).is_some_and(is_last) {
+            tracing::warn!(accessor = key.0, "too many names have failed logins: others are refused until some expire");
+        }
+        known.insert_user(key, failures);
     }
 
     /// Loads the lockouts that the previous active node has stored and that have not ended. Called once a term.
@@ -158,10 +225,8 @@ impl Lockouts {
         for (accessor, name, left) in names {
             let (key, left) = ((accessor, name), left.saturating_sub(now.since(at)));
             // If this node was active before, it may already have counters for some names. A running lockout is kept.
-            let locked = known.failures.get(&key).and_then(|failures| failures.locked);
-            if !left.is_zero() && locked.is_none_or(|until| until <= boot) {
-                let failures = Failures { count: 0, last: boot, locked: Some(boot + left) };
-                known.failures.insert(key, failures, 1);
+            if !left.is_zero() && !known.get(&key).is_some_and(|failures| failures.is_locked(boot)) {
+                known.insert_user(key, Failures { count: 0, is_lockout: true, ends: boot.saturating_add(left) });
             }
         }
     }
@@ -178,12 +243,7 @@ impl Lockouts {
             return None;
         }
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let left = |failures: &Failures| failures.locked.map(|until| until.saturating_sub(boot));
-        let locked = known.failures.iter().filter_map(|((accessor, name), failures)| {
-            let left = left(failures).filter(|left| !left.is_zero())?;
-            Some((accessor.clone(), name.clone(), left))
-        });
-        Some((Written { at: now, names: locked.take(HANDED_ON).collect() }, known.changes))
+        Some((Written { at: now, names: known.locked(boot).take(HANDED_ON).collect() }, known.changes))
     }
 
     fn is_written(&self, changes: u64, boot: Duration) {
@@ -194,8 +254,9 @@ impl Lockouts {
     /// Returns the accessors and names that are locked now, sorted.
     pub(crate) fn locked(&self, now: Duration) -> Vec<(String, String)> {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let locked = known.failures.iter().filter(|(_, failures)| failures.locked.is_some_and(|until| now < until));
-        locked.map(|(key, _)| key.clone()).collect()
+        let mut locked: Vec<_> = known.locked(now).map(|(accessor, name, _)| (accessor, name)).collect();
+        locked.sort();
+        locked
     }
 }
 
@@ -212,14 +273,14 @@ impl Limits {
     }
 
     /// Counts a failed login. Returns the error for the client.
-    pub(crate) fn record_failure(&self, mount: &Mount, name: &str, refusal: Error) -> Error {
+    pub(crate) fn record_failure(&self, mount: &Mount, name: &str, may_exist: bool, refusal: Error) -> Error {
         let Some(rules) = Rules::of(mount, &self.lockout_rules) else { return refusal };
         let now = self.runtime.clock.boot();
         // The same error as for the right password, so that a guesser cannot tell the difference.
         if self.lockouts.is_locked(&mount.accessor, name, now) {
             return Error::no_token();
         }
-        self.lockouts.fail(&mount.accessor, name, &rules, now);
+        self.lockouts.count(key(&mount.accessor, name), may_exist, &rules, now);
         if self.lockouts.has_news(now) {
             self.wake_jobs.notify_one();
         }
@@ -336,5 +397,32 @@ mod tests {
         assert!(shown.len() <= NAME_BYTES);
         all.forget("m", &shown);
         assert!(!all.is_locked("m", &long, Duration::ZERO));
+    }
+
+    #[test]
+    fn unknown_names_displace_no_user() {
+        let (all, now) = (Lockouts::default(), Duration::ZERO);
+        all.fail("m", "ann", &Rules::new(1), now);
+        all.fail("m", "bob", &Rules::new(2), now);
+        for number in 0..2 * limits::LOCKOUT_NAMES {
+            all.count(key(["a", "m"][number % 2], &number.to_string()), false, &Rules::new(1), now);
+        }
+        assert!(all.is_locked("m", "ann", now) && !all.is_locked("m", "carol", now));
+        assert_eq!(
+            all.to_write(UnixTime(0), now).unwrap().0.names[0].1,
+            "ann",
+            "the next active node gets users first"
+        );
+        all.fail("m", "bob", &Rules::new(2), now);
+        assert!(all.is_locked("m", "bob", now), "the first failure still counts");
+    }
+
+    #[test]
+    fn a_full_mount_refuses_names_that_it_cannot_count() {
+        let (all, now) = (Lockouts::default(), Duration::ZERO);
+        (0..limits::LOCKOUT_NAMES).for_each(|number| all.fail("m", &number.to_string(), &Rules::new(5), now));
+        assert!(all.is_locked("m", "ann", now));
+        assert!(!all.is_locked("m", "7", now) && !all.is_locked("other", "ann", now));
+        assert!(!all.is_locked("m", "ann", MINUTES_15));
     }
 }

@@ -5,6 +5,7 @@
 pub(crate) mod audit;
 pub(crate) mod authorize;
 pub(crate) mod cors;
+pub(crate) mod documents;
 pub(crate) mod external;
 pub(crate) mod in_flight;
 pub(crate) mod lease;
@@ -22,6 +23,7 @@ pub(crate) mod streamed_list;
 pub(crate) mod upgrades;
 pub(crate) mod wrap;
 
+use crate::core::request::documents::DocumentBudget;
 use crate::core::request::in_flight::InFlight;
 use crate::state::txn::ConflictQueue;
 use crate::telemetry::LogThrottle;
@@ -34,4 +36,5 @@ pub(crate) struct Traffic {
     slow_log: LogThrottle,
     /// Queue of requests that had too many conflicts.
     pub(crate) conflicts: ConflictQueue,
+    pub(crate) documents: DocumentBudget,
 }

@@ -1,5 +1,6 @@
-//! Rate limits: how many requests a client may send in an interval. The rules are stored in the cluster. The active
-//! node counts the requests of each client address in memory, and a new active node starts at zero.
+//! Rate limits: how many requests a client may send in an interval. The rules are stored in the cluster. Each node counts
+//! the requests that it answers, for each client address and in memory. While there are rules, standbys leave all
+//! requests to the active node, except those about themselves and those with a body that they refuse.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
@@ -102,6 +103,14 @@ pub(crate) struct Rules {
     common: Common,
 }
 
+impl Rules {
+    /// Returns whether the request is a login at a mount that has a rule for a role.
+    fn needs_role(&self, routed: &Routed) -> bool {
+        let is_for_role = |rule: &RateLimit| rule.fits("", &routed.mount.path, Some(&rule.role)) == Some(Fit::Role);
+        routed.rest.starts_with("login") && self.rules.iter().any(|(_, rule)| is_for_role(rule))
+    }
+}
+
 pub(crate) type QuotaView = TableView<Stored, Rules>;
 
 pub(crate) fn view() -> QuotaView {
@@ -201,8 +210,16 @@ pub(crate) struct Allowance {
     allowed: bool,
 }
 
+/// Whether a request uses up one of its client's requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Counting {
+    Always,
+    /// An allowed request is counted later, when its fields are known.
+    OnlyIfRefused,
+}
+
 impl Rates {
-    fn take(&self, revision: u64, rule: &RateLimit, client: &Arc<str>, now: Duration) -> Allowance {
+    fn take(&self, revision: u64, rule: &RateLimit, client: &Arc<str>, now: Duration, counting: Counting) -> Allowance {
         let limit = (rule.rate.ceil() as u64).max(1);
         let key = (revision, Arc::clone(client));
         let mut windows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -215,7 +232,9 @@ impl Rates {
         } else if window.blocked <= now && !rule.block_interval.is_zero() {
             window.blocked = now + rule.block_interval;
         }
-        windows.insert(key, window, 1);
+        if counting == Counting::Always || !allowed {
+            windows.insert(key, window, 1);
+        }
         Allowance { limit, left: window.left, wait: window.ends.max(window.blocked).saturating_sub(now), allowed }
     }
 }
@@ -271,39 +290,59 @@ impl Limits {
         if all.rules.is_empty() || all.common.exempts(&request.path) {
             return Ok(None);
         }
-        let mount = routed.map_or("", |routed| &routed.mount.path);
-        let by_role = all
-            .rules
-            .iter()
-            .any(|(_, rule)| !rule.role.is_empty() && rule.fits("", mount, Some(rule.role.as_str())).is_some());
-        let role = match routed.filter(|_| by_role) {
+        let role = match routed.filter(|routed| all.needs_role(routed)) {
             Some(routed) => self.role_of_login(txn, request, routed).await?,
             None => None,
         };
-        let fitting = all.rules.iter().filter_map(|found| {
-            let fit = found.1.fits(&request.path, mount, role.as_deref())?;
-            Some((fit, found))
-        });
-        let Some((_, (revision, rule))) = fitting.max_by_key(|(fit, _)| *fit) else { return Ok(None) };
-        let allowance = self.rates.take(*revision, rule, &request.client.address, self.runtime.clock.boot());
+        Ok(self.count(&all, request, routed, role.as_deref(), Counting::Always))
+    }
+
+    /// Does the same as [`Limits::count_request`] for a request whose fields are unknown or name no role.
+    pub(crate) async fn count_without_fields(
+        &self,
+        unsealed: &Unsealed,
+        request: &Request,
+        counting: Counting,
+    ) -> Result<Option<Counted>> {
+        let all = self.quotas.get(self.state.replicated(), &unsealed.keyring).await?;
+        if all.rules.is_empty() || all.common.exempts(&request.path) {
+            return Ok(None);
+        }
+        let routed = self.mounts.routed(unsealed, request).await?;
+        // The rule of the login's role may allow more than the others.
+        if counting == Counting::OnlyIfRefused && routed.as_ref().is_some_and(|routed| all.needs_role(routed)) {
+            return Ok(None);
+        }
+        Ok(self.count(&all, request, routed.as_ref(), None, counting))
+    }
+
+    fn count(
+        &self,
+        all: &Rules,
+        request: &Request,
+        routed: Option<&Routed>,
+        role: Option<&str>,
+        counting: Counting,
+    ) -> Option<Counted> {
+        let mount = routed.map_or("", |routed| &routed.mount.path);
+        let fitting = all.rules.iter().filter_map(|found| Some((found.1.fits(&request.path, mount, role)?, found)));
+        let (_, (revision, rule)) = fitting.max_by_key(|(fit, _)| *fit)?;
+        let allowance = self.rates.take(*revision, rule, &request.client.address, self.runtime.clock.boot(), counting);
         let mut headers = allowance.headers();
         if !all.common.headers {
             headers.retain(|(name, _)| *name == "Retry-After");
         }
         if allowance.allowed {
-            return Ok(Some(Counted::Allowed(headers)));
+            return Some(Counted::Allowed(headers));
         }
         let message = format!("request path {:?}: rate limit quota exceeded", request.path);
-        Ok(Some(Counted::Refused { error: Error::TooMany { message, headers }, audited: all.common.audited }))
+        Some(Counted::Refused { error: Error::TooMany { message, headers }, audited: all.common.audited })
     }
 
     /// Returns the role that a login request names.
     async fn role_of_login(&self, txn: &mut BarrierTxn, request: &Request, routed: &Routed) -> Result<Option<String>> {
         let mount = &routed.mount;
         let Some(backend) = catalog::find(&mount.kind, &mount.options) else { return Ok(None) };
-        if !routed.rest.starts_with("login") {
-            return Ok(None);
-        }
         let kept = self.mounts.kept(mount);
         let mut view = MountView::new(txn, mount.namespace, &mount.uuid);
         backend.role_of_login(self.mounts.call(request, mount, &routed.rest, &mut view, &kept)).await
@@ -342,11 +381,13 @@ mod tests {
     #[test]
     fn requests_of_each_client_are_limited() {
         let (rates, rule) = (Rates::default(), rule("", ""));
-        let take = |client: &str, at: u64| rates.take(1, &rule, &client.into(), Duration::from_millis(at)).allowed;
+        let take = |client: &str, at: u64| {
+            rates.take(1, &rule, &client.into(), Duration::from_millis(at), Counting::Always).allowed
+        };
         assert_eq!([take("a", 0), take("a", 1), take("a", 2), take("b", 2)], [true, true, false, true]);
         assert!(take("a", 1000));
         let blocking = RateLimit { block_interval: Duration::from_secs(9), ..rule.clone() };
-        let take = |at: u64| rates.take(2, &blocking, &"a".into(), Duration::from_millis(at));
+        let take = |at: u64| rates.take(2, &blocking, &"a".into(), Duration::from_millis(at), Counting::Always);
         assert_eq!([take(0), take(0), take(0), take(8999)].map(|one| one.allowed), [true, true, false, false]);
         assert_eq!(take(8999).headers().last(), Some(&("Retry-After", "1".to_string())));
         assert!(take(9000).allowed);

@@ -80,11 +80,10 @@ impl Items {
         work: impl Fn(&Item) -> Answer + Send + 'static,
     ) -> Result<Response> {
         let Items { items, is_batch, partial } = self;
-        let bytes: usize = items.iter().map(|item| item.bytes() + beside).sum();
-        let run = move || items.iter().map(|item| (item.reference(), work(item))).collect::<Vec<_>>();
-        let done = match Offload::is_short(bytes) {
-            true => run(),
-            false => offload.run(Pool::Compute, run).await,
+        let cost = move |item: &Item| item.bytes() + beside;
+        let done = match Offload::is_short(items.iter().map(cost).sum()) {
+            true => items.iter().map(|item| (item.reference(), work(item))).collect(),
+            false => in_slices(items, offload, cost, work).await,
         };
         if !is_batch {
             let only = done.into_iter().next().map(|(_, answer)| answer);
@@ -111,6 +110,34 @@ impl Items {
         Ok(Response { partial: status, ..response })
     }
 }
+
+/// Processes items on the pool, in short jobs, so that the jobs of other requests do not wait for a whole batch.
+async fn in_slices(
+    items: Vec<Item>,
+    offload: &Offload,
+    cost: impl Fn(&Item) -> usize + Copy + Send + 'static,
+    mut work: impl Fn(&Item) -> Answer + Send + 'static,
+) -> Vec<(String, Answer)> {
+    let mut done = Vec::with_capacity(items.len());
+    let mut rest = items.into_iter();
+    while !rest.as_slice().is_empty() {
+        let slice = move || {
+            let mut spent = 0;
+            while spent < limits::TRANSIT_SLICE
+                && let Some(item) = rest.next()
+            {
+                spent += cost(&item) + ITEM_COST;
+                done.push((item.reference(), work(&item)));
+            }
+            (rest, done, work)
+        };
+        (rest, done, work) = offload.run(Pool::Compute, slice).await;
+    }
+    done
+}
+
+/// Cost of an item without any bytes.
+const ITEM_COST: usize = 64;
 
 impl Item {
     /// Returns a text field.
@@ -180,4 +207,38 @@ impl Item {
 /// Returns the error for a derived key without a context.
 pub(super) fn missing_context() -> Error {
     Error::invalid("missing 'context' for key derivation: this key requires a context")
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+    use std::sync::atomic::{AtomicUsize, Ordering};
+
+    use futures_util::FutureExt;
+    use futures_util::future::BoxFuture;
+
+    use super::*;
+    use crate::runtime::offload::{Job, OffloadSource};
+
+    struct Counter(Arc<AtomicUsize>);
+
+    impl OffloadSource for Counter {
+        fn run(&self, _pool: Pool, job: Job) -> BoxFuture<'static, ()> {
+            self.0.fetch_add(1, Ordering::Relaxed);
+            job();
+            Box::pin(std::future::ready(()))
+        }
+    }
+
+    #[test]
+    fn a_long_batch_is_many_short_jobs() {
+        let jobs = Arc::new(AtomicUsize::new(0));
+        let offload = Offload::new(Counter(Arc::clone(&jobs)));
+        let items = (0..100).map(|number| Item(Map::from_iter([("reference".into(), json!(number.to_string()))])));
+        let items = Items { items: items.collect(), is_batch: true, partial: None };
+        let answer = items.answer(limits::TRANSIT_SLICE / 10, &offload, json!({}), true, |_| Ok(Map::new()));
+        let data = answer.now_or_never().unwrap().unwrap().data.unwrap();
+        let expected: Vec<_> = (0..100).map(|number| json!({ "reference": number.to_string() })).collect();
+        assert_eq!((&data["batch_results"], jobs.load(Ordering::Relaxed)), (&json!(expected), 10));
+    }
 }

@@ -14,7 +14,7 @@ pub fn offload() -> Offload {
         disk: pool(8),
         sync: pool(4),
         state: pool(8),
-        compute: pool(2),
+        compute: pool(crate::limits::COMPUTE_THREADS),
         audit: pool(AUDIT_THREADS),
     })
 }
