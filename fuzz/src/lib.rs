@@ -1,10 +1,15 @@
-//! Fuzz targets. Code that reads external input must accept any bytes without a panic, and keep its guarantees.
+//! Fuzz targets. Code that reads external input must accept any bytes without a panic, within bounds of memory and
+//! time, and keep its guarantees.
 //! `corpus/TARGET/` has initial inputs, and inputs that found bugs.
 #![allow(clippy::missing_panics_doc, reason = "a target reports a bug by a panic")]
 
+mod bounds;
+mod nested;
 mod server;
 mod text;
 mod wire;
+
+use bounds::Bounds;
 
 /// A target, which accepts any bytes.
 pub type Target = fn(&[u8]);
@@ -18,8 +23,24 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("head", wire::head),
     ("body", wire::body),
     ("frame", wire::frame),
+    ("json", nested::json),
+    ("der", nested::der),
     ("request", server::request),
 ];
+
+/// Runs the target with this name, and panics if the input takes too much memory or time.
+pub fn run(name: &str, data: &[u8]) {
+    let found = TARGETS.iter().find(|(known, _)| *known == name);
+    let (_, target) = found.unwrap_or_else(|| panic!("no target is called {name:?}"));
+    let bounds = match name {
+        // Starts a server, and may create several RSA keys.
+        "request" => Bounds { mebibytes: 256, seconds: 15 },
+        // Repeats its input up to the limits.
+        "json" => Bounds { mebibytes: 128, seconds: 10 },
+        _ => Bounds { mebibytes: 64, seconds: 2 },
+    };
+    bounds::within(bounds, || target(data));
+}
 
 #[cfg(test)]
 #[allow(clippy::disallowed_methods, reason = "the corpus is files of this repository")]
@@ -29,7 +50,7 @@ mod tests {
     /// Runs each target with its corpus, so that fixed bugs stay fixed. This also works without libFuzzer.
     #[test]
     fn the_corpus_passes() {
-        for (name, target) in super::TARGETS {
+        for (name, _) in super::TARGETS {
             let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(name);
             let entries =
                 std::fs::read_dir(&directory).unwrap_or_else(|error| panic!("{}: {error}", directory.display()));
@@ -38,7 +59,7 @@ mod tests {
             assert!(!files.is_empty(), "{name} has no corpus");
             for file in files {
                 println!("{}", file.display());
-                target(&std::fs::read(&file).expect("a readable file"));
+                super::run(name, &std::fs::read(&file).expect("a readable file"));
             }
         }
     }

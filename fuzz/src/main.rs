@@ -4,10 +4,6 @@
 use std::sync::LazyLock;
 
 /// The target that `HOLDFAST_FUZZ_TARGET` names.
-static TARGET: LazyLock<fn(&[u8])> = LazyLock::new(|| {
-    let name = std::env::var("HOLDFAST_FUZZ_TARGET").unwrap_or_default();
-    let found = holdfast_fuzz::TARGETS.iter().find(|(known, _)| *known == name);
-    found.unwrap_or_else(|| panic!("HOLDFAST_FUZZ_TARGET: no target is called {name:?}")).1
-});
+static TARGET: LazyLock<String> = LazyLock::new(|| std::env::var("HOLDFAST_FUZZ_TARGET").unwrap_or_default());
 
-libfuzzer_sys::fuzz_target!(|data: &[u8]| TARGET(data));
+libfuzzer_sys::fuzz_target!(|data: &[u8]| holdfast_fuzz::run(&TARGET, data));

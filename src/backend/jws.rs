@@ -22,7 +22,7 @@ const COORDINATE: usize = 66;
 
 /// The header of a token. Its signature is not verified.
 #[derive(Debug, Deserialize)]
-pub(crate) struct Head {
+pub struct Head {
     #[serde(rename = "alg")]
     pub algorithm: String,
     #[serde(rename = "kid")]
@@ -36,7 +36,7 @@ pub(crate) struct Head {
 
 impl Head {
     /// Returns the header of a token; `None` if the text is no signed JWT within the limits.
-    pub(crate) fn of(token: &str) -> Option<Head> {
+    pub fn of(token: &str) -> Option<Head> {
         decoded(parts(token)?[0])
     }
 }
@@ -50,7 +50,7 @@ pub(crate) fn check_size(field: &str, token: &str) -> Result<()> {
 }
 
 /// Returns the claims of a token without a check of its signature.
-pub(crate) fn unverified(token: &str) -> Option<Value> {
+pub fn unverified(token: &str) -> Option<Value> {
     decoded(token.split('.').nth(1).filter(|_| token.len() <= limits::JWT_BYTES)?)
 }
 

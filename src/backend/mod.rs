@@ -16,7 +16,7 @@ pub mod der;
 pub mod endpoint;
 pub(crate) mod fields;
 pub mod json;
-pub(crate) mod jws;
+pub mod jws;
 mod login;
 pub mod passwords;
 pub(crate) mod rsa;

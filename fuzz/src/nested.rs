@@ -1,0 +1,61 @@
+//! Targets for formats inside the fields of a request: JSON, JWTs and DER.
+
+use base64::Engine;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use holdfast::backend::{der as bounded, jws};
+use holdfast::http::fields;
+use holdfast::logical::Request;
+use x509_cert::Certificate;
+use x509_cert::ext::pkix::SubjectAltName;
+use x509_cert::request::CertReq;
+use x509_ocsp::{BasicOcspResponse, OcspRequest};
+
+/// JSON as a body, as the text of a field, and as the parts of a JWT. The input has three lines, and the second one is
+/// repeated: a short input then shows what a long one costs.
+pub fn json(data: &[u8]) {
+    let mut lines = data.splitn(3, |byte| *byte == b'\n');
+    let [first, repeated, last] = [(); 3].map(|()| lines.next().unwrap_or_default());
+    for bytes in REPEATED_TO {
+        let text = [first, &repeated.repeat(bytes / repeated.len().max(1)), last].concat();
+        let _ = fields::of_body(&text, false);
+        let mut request = Request::internal("");
+        request.data.insert("options".into(), String::from_utf8_lossy(&text).into());
+        let _ = request.map("options");
+        let part = URL_SAFE_NO_PAD.encode(&text);
+        for token in [format!("{part}.e30."), format!("e30.{part}.")] {
+            let _ = (jws::Head::of(&token), jws::unverified(&token));
+        }
+    }
+}
+
+/// Sizes just below the limits of a JWT and of a field, and one above both.
+const REPEATED_TO: [usize; 3] = [90 << 10, 1000 << 10, 4 << 20];
+
+/// DER as each of the types that clients and OCSP services send.
+pub fn der(data: &[u8]) {
+    let _ = bounded::decode::<OcspRequest>(data);
+    let _ = bounded::decode::<BasicOcspResponse>(data);
+    let _ = bounded::decode::<CertReq>(data);
+    let _ = bounded::decode_crl(data);
+    if let Ok(certificate) = bounded::decode::<Certificate>(data) {
+        let _ = certificate.tbs_certificate.get::<SubjectAltName>();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use x509_cert::der::{Encode, Length};
+
+    fn element(tag: u8, content: &[u8]) -> Vec<u8> {
+        [&[tag][..], &Length::try_from(content.len()).unwrap().to_der().unwrap(), content].concat()
+    }
+
+    /// The input is too long for the corpus.
+    #[test]
+    fn a_large_set_stays_within_the_bounds() {
+        let attribute = |number| [element(6, &[0x55, 4, 3]), element(12, format!("{number:05}").as_bytes())].concat();
+        let set: Vec<u8> = (0..15_000).rev().flat_map(|number| element(0x30, &attribute(number))).collect();
+        let requestor = element(0xa1, &element(0xa4, &element(0x30, &element(0x31, &set))));
+        crate::run("der", &element(0x30, &element(0x30, &[requestor, element(0x30, &[])].concat())));
+    }
+}
