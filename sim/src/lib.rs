@@ -18,7 +18,7 @@
 //! | [`limits`] | draw the limits of the nodes |
 //! | [`fault`] | faults, and the limits on simultaneous faults |
 //! | [`disk`] | a fault layer for each host over the library's disk in memory |
-//! | [`world`] | the library's `Runtime` on simulated machines |
+//! | [`world`] | the library's `Runtime` on turmoil's hosts |
 //! | [`trace`] | the event trace and its digest |
 //!
 //! `interleave/` is a separate program: everything from the core down to Raft under madsim, with the same checks.

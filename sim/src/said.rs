@@ -2,20 +2,25 @@
 //! request.
 
 use std::cell::RefCell;
+use std::collections::HashMap;
 use std::io::{self, Write};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use tokio::runtime::{Handle, Id};
 pub use tracing_subscriber::filter::LevelFilter;
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::layer::SubscriberExt;
+use tracing_subscriber::util::SubscriberInitExt;
 
 thread_local! {
-    /// Name of the machine that runs now.
-    static SPEAKER: RefCell<Arc<str>> = RefCell::new(Arc::from("world"));
+    /// The name of the host of each runtime.
+    static SPEAKERS: RefCell<HashMap<Id, Arc<str>>> = RefCell::default();
 }
 
-/// Puts this name before all log lines from now on. A span would be slower, because it would be entered a thousand
-/// times for each line.
+/// Puts this name before all log lines of the present runtime. turmoil's span has the name too, but creating it for
+/// each host and step would cost more than the step itself.
 pub fn speaks(name: &Arc<str>) {
-    SPEAKER.set(Arc::clone(name));
+    SPEAKERS.with_borrow_mut(|speakers| speakers.insert(Handle::current().id(), Arc::clone(name)));
 }
 
 /// The log of all servers in this process. Clones share it.
@@ -29,8 +34,9 @@ impl ServersLog {
         let (kept, level) = (log.clone(), show.unwrap_or(LevelFilter::INFO));
         let subscriber = tracing_subscriber::fmt().without_time().with_ansi(false).with_max_level(level);
         let writer = move || Lines { log: kept.clone(), shown: show.is_some() };
+        let without_turmoil = Targets::new().with_default(level).with_target("turmoil", LevelFilter::OFF);
         // A process has one log. A second run in the same process is a mistake that other checks find.
-        let _ = subscriber.with_writer(writer).try_init();
+        let _ = subscriber.with_writer(writer).finish().with(without_turmoil).try_init();
         log
     }
 
@@ -48,7 +54,10 @@ struct Lines {
 
 impl Write for Lines {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let line = SPEAKER.with_borrow(|name| [name.as_bytes(), b" ", bytes].concat());
+        let line = SPEAKERS.with_borrow(|speakers| {
+            let name = Handle::try_current().ok().and_then(|runtime| speakers.get(&runtime.id()));
+            [name.map_or("world", |name| &**name).as_bytes(), b" ", bytes].concat()
+        });
         self.log.0.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(&line);
         if self.shown {
             io::stderr().write_all(&line)?;
@@ -65,8 +74,8 @@ impl Write for Lines {
 mod tests {
     use super::*;
 
-    #[test]
-    fn log_lines_are_kept() {
+    #[tokio::test]
+    async fn log_lines_are_kept() {
         let log = ServersLog::default();
         let mut lines = Lines { log: log.clone(), shown: false };
         lines.write_all(b"a line\n").unwrap();

@@ -154,6 +154,23 @@ fn every_planted_bug_has_a_scenario_or_a_test() {
     assert!(unknown.is_empty(), "scenarios/mutants.txt names {unknown:?}, which does not exist in the code");
 }
 
+/// The design names the packages that the project is built on and its folders, and permits no copy of foreign source.
+#[test]
+fn the_project_follows_its_design() {
+    let lock = fs::read_to_string(root().join("Cargo.lock")).expect("Cargo.lock");
+    let code = files(&["src", "sim", "chaos", "tests", "benches"], "rs");
+    let code: String = code.iter().map(|path| fs::read_to_string(path).expect("UTF-8")).collect();
+    for package in "madsim turmoil tokio openraft rocksdb aes-gcm proptest axum rustls aws-sdk-kms insta".split(' ') {
+        assert!(lock.contains(&format!("\nname = \"{package}\"\n")), "Cargo.lock has no package {package}");
+        let path = regex::Regex::new(&format!(r"\b{}::", package.replace('-', "_"))).expect("a pattern");
+        assert!(path.is_match(&code), "no code uses the package {package}");
+    }
+    for entry in ["Cargo.toml", "src", "sim", "chaos", "tests", "scenarios", "benches", "ci"] {
+        assert!(root().join(entry).exists(), "{entry} is not at the top level");
+    }
+    assert!(!root().join("vendor").exists(), "take foreign source from a registry, not from vendor/");
+}
+
 #[test]
 fn no_file_is_too_long() {
     let long: Vec<String> = sources()

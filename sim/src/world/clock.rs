@@ -1,4 +1,4 @@
-//! The clocks of a node: the simulated time since the start, plus the skew of the node.
+//! The clocks of a node: the time of its turmoil host, plus the skew of the node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
@@ -42,14 +42,19 @@ impl SimClock {
     pub fn new(time: TraceLog, skew: Skew, booted: Duration) -> SimClock {
         SimClock { time, skew, booted }
     }
+
+    /// Returns the time of the host that runs now. Outside of a host it is the time of the present step.
+    fn elapsed(&self) -> Duration {
+        turmoil::sim_elapsed().unwrap_or_else(|| self.time.now())
+    }
 }
 
 impl ClockSource for SimClock {
     fn now(&self) -> UnixTime {
-        UnixTime(EPOCH.plus(self.time.now()).0.saturating_add(self.skew.ns()))
+        UnixTime(EPOCH.plus(self.elapsed()).0.saturating_add(self.skew.ns()))
     }
 
     fn boot(&self) -> Duration {
-        self.booted + self.time.now()
+        self.booted + self.elapsed()
     }
 }

@@ -88,6 +88,16 @@ impl Stanza {
         !matches!(self, Stanza::Shares | Stanza::NoMore)
     }
 
+    /// Whether the configuration names the KMS with this number, even as a disabled seal.
+    pub fn names(self, number: u8) -> bool {
+        match self {
+            Stanza::Shares => false,
+            Stanza::First => number == 1,
+            Stanza::Second => number == 2,
+            Stanza::NoMore | Stanza::Both | Stanza::Moving => true,
+        }
+    }
+
     /// Returns the type in `sys/seal-status` once the cluster uses these seals.
     pub fn kind(self) -> &'static str {
         if self.is_auto() { "awskms" } else { "shamir" }

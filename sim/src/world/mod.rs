@@ -1,4 +1,4 @@
-//! Implements the library's `Runtime` in a simulated world, with the machines that use it.
+//! Implements the library's `Runtime` on turmoil, which runs the hosts, their clocks and their network.
 
 pub mod accounts;
 pub mod clock;
@@ -6,8 +6,6 @@ pub mod gate;
 pub mod host;
 pub mod installation;
 pub mod kms;
-pub mod links;
-pub mod machine;
 pub mod net;
 pub mod node;
 pub mod offload;
@@ -15,7 +13,6 @@ pub mod postgres;
 pub mod service;
 pub mod simulated;
 pub mod stand_in;
-pub mod tcp;
 pub mod tls;
 
 pub use simulated::{Simulated, World};

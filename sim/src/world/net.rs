@@ -1,5 +1,5 @@
-//! The library's network in the simulation, which adds addresses to the connections of [`super::tcp`]. A machine has an
-//! address (`10.0.1.2`) that the driver can change while the node keeps its disk.
+//! The library's network on turmoil's TCP, with what turmoil lacks: addresses that the driver can change (`10.0.1.2`)
+//! while a node keeps its disk, refused connections to dead processes, and suspended processes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -14,11 +14,10 @@ use futures_util::future::BoxFuture;
 use holdfast::runtime::Trace;
 use holdfast::runtime::net::{Listener, ListenerSource, NetworkSource, Peer, SocketFile, Stream};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
+use turmoil::net::{TcpListener, TcpStream};
 
 use super::gate::Gate;
 use super::host::COLLECTOR_PORT;
-use super::links::Links;
-use super::tcp;
 use crate::check::marked::Search;
 
 /// The virtual address of each host. Clones share the table.
@@ -78,8 +77,6 @@ impl Names {
 
 pub struct SimNetwork {
     pub host: String,
-    /// The connections between the machines.
-    pub links: Links,
     /// The addresses of all hosts.
     pub names: Names,
     /// The gate, which is closed while the process is suspended.
@@ -124,7 +121,7 @@ fn collect(collector: Collector) -> Stream {
 impl NetworkSource for SimNetwork {
     fn connect(&self, address: String) -> BoxFuture<'static, io::Result<Stream>> {
         let (me, names, gate, trace) = (self.host.clone(), self.names.clone(), self.gate.clone(), self.trace.clone());
-        let (collector, wire, links) = (self.collector.clone(), Arc::clone(&self.wire), self.links.clone());
+        let (collector, wire) = (self.collector.clone(), Arc::clone(&self.wire));
         Box::pin(async move {
             gate.pass().await;
             if address == format!("collector:{COLLECTOR_PORT}") {
@@ -137,14 +134,13 @@ impl NetworkSource for SimNetwork {
                 tokio::time::sleep(NOBODY_ANSWERS).await;
                 return Err(io::ErrorKind::HostUnreachable.into());
             };
-            // A segment to a machine without a process would wait there, but a real machine refuses it at once.
+            // In turmoil a connect to a crashed host waits forever, but a real machine refuses it at once.
             if names.refuses(&me, &target) {
                 trace.event("net", format_args!("connect {address} refused"));
                 tokio::time::sleep(Duration::from_millis(1)).await;
                 return Err(io::ErrorKind::ConnectionRefused.into());
             }
-            let number = |name: &str| links.number(name).ok_or(io::ErrorKind::HostUnreachable);
-            let result = tcp::Stream::connect(&links, number(&me)?, number(&target)?, port).await;
+            let result = TcpStream::connect((target.as_str(), port)).await;
             gate.pass().await;
             match &result {
                 Ok(_) => trace.event("net", format_args!("connect {address} ok")),
@@ -157,18 +153,17 @@ impl NetworkSource for SimNetwork {
 
     fn listen(&self, address: String) -> BoxFuture<'static, io::Result<Listener>> {
         let (me, names, gate, trace) = (self.host.clone(), self.names.clone(), self.gate.clone(), self.trace.clone());
-        let (wire, links) = (Arc::clone(&self.wire), self.links.clone());
+        let wire = Arc::clone(&self.wire);
         Box::pin(async move {
             let (ip, port) = parse(&address)?;
             let own = names.address(&me);
             if !ip.is_unspecified() && !ip.is_loopback() && ip != own {
                 return Err(io::ErrorKind::AddrNotAvailable.into());
             }
-            let number = links.number(&me).ok_or(io::ErrorKind::AddrNotAvailable)?;
-            let inner = tcp::Listener::bind(&links, number, port)?;
-            let local = SocketAddr::new(if ip.is_unspecified() { ip } else { own }, inner.port);
+            let inner = TcpListener::bind((IpAddr::from([0, 0, 0, 0]), port)).await?;
+            let local = SocketAddr::new(if ip.is_unspecified() { ip } else { own }, inner.local_addr()?.port());
             trace.event("net", format_args!("listen {local}"));
-            Ok(Listener::new(SimListener { inner, wire, local, me, links, names, gate, trace }))
+            Ok(Listener::new(SimListener { inner, wire, local, me, names, gate, trace }))
         })
     }
 
@@ -194,11 +189,10 @@ fn parse(address: &str) -> io::Result<(IpAddr, u16)> {
 }
 
 struct SimListener {
-    inner: tcp::Listener,
+    inner: TcpListener,
     wire: Arc<Search>,
     local: SocketAddr,
     me: String,
-    links: Links,
     names: Names,
     gate: Gate,
     trace: Trace,
@@ -207,14 +201,14 @@ struct SimListener {
 impl ListenerSource for SimListener {
     fn accept(&self) -> BoxFuture<'_, io::Result<(Stream, Peer)>> {
         Box::pin(async move {
-            let (inner, peer, port) = self.inner.accept().await;
+            let (inner, from) = self.inner.accept().await?;
             self.gate.pass().await;
-            let peer = self.links.name(peer);
+            let peer = turmoil::reverse_lookup(from.ip()).ok_or(io::ErrorKind::HostUnreachable)?;
             let ip = if peer == self.me { IpAddr::from([127, 0, 0, 1]) } else { self.names.address(&peer) };
             self.trace.event("net", format_args!("accept :{} from {ip}", self.local.port()));
             let place = format!("the traffic to {ip} from port {}", self.local.port());
             let stream = SimStream { inner, gate: self.gate.clone(), wire: Arc::clone(&self.wire), place };
-            Ok((Box::new(stream) as Stream, Peer::Tcp(SocketAddr::new(ip, port))))
+            Ok((Box::new(stream) as Stream, Peer::Tcp(SocketAddr::new(ip, from.port()))))
         })
     }
 
@@ -225,7 +219,7 @@ impl ListenerSource for SimListener {
 
 /// A connection that blocks while its node is suspended.
 struct SimStream {
-    inner: tcp::Stream,
+    inner: TcpStream,
     gate: Gate,
     wire: Arc<Search>,
     /// Description of the traffic, for messages about secrets in it.
@@ -251,6 +245,10 @@ impl AsyncWrite for SimStream {
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.inner).poll_shutdown(cx)
+        // turmoil fails the second shutdown of a stream, which a real socket accepts.
+        match Pin::new(&mut self.inner).poll_shutdown(cx) {
+            Poll::Ready(Err(error)) if error.kind() == io::ErrorKind::NotConnected => Poll::Ready(Ok(())),
+            result => result,
+        }
     }
 }

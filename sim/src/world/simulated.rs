@@ -1,11 +1,11 @@
-//! The simulated world: a machine for each node, each service and the load. It runs the machines in steps, and makes
-//! the driver's changes (crash, cut, heal) between the steps.
+//! The simulated world: a turmoil host for each node, each service and the load. turmoil runs the hosts in steps, and
+//! the driver's changes (crash, cut, heal) are made between the steps.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::Future;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::future::BoxFuture;
 use holdfast::raft::version::{FIRST, KNOWN};
@@ -13,13 +13,11 @@ use holdfast::runtime::{Clock, Entropy, Network, Offload, Runtime, raft_rt};
 use tokio::sync::oneshot;
 
 use super::accounts::{self, Accounts};
-use super::clock::{SimClock, Skew};
+use super::clock::{EPOCH, SimClock, Skew};
 use super::gate::Gate;
 use super::host;
 use super::installation::{AUDIT, address_of, addresses};
 use super::kms::{self, Kms, Mood, Stanza};
-use super::links::{Link, Links};
-use super::machine::Machine;
 use super::net::{Names, SimNetwork};
 use super::node::Node;
 use super::offload::SimOffload;
@@ -32,6 +30,7 @@ use crate::draw::{Draw, stream_seed};
 use crate::fault::damage;
 use crate::limits;
 use crate::outcome::Violation;
+use crate::said;
 use crate::scenario::AuditFault;
 use crate::sites::{Site, Sites};
 use crate::trace::TraceLog;
@@ -60,6 +59,21 @@ pub struct Settings {
     pub accounts: bool,
     /// Whether the toy server of [`super::stand_in`] runs on the nodes instead of Holdfast.
     pub stand_in: bool,
+}
+
+impl Settings {
+    /// Returns the duration of a step. turmoil runs every host in every step, so idle time costs processor time, and
+    /// long scenarios get longer steps. Timers stay exact, but messages arrive only at the start of a step.
+    fn step(&self) -> Duration {
+        let whole_ms = Duration::from_millis(self.latency_max.as_millis() as u64);
+        if self.limit > LONG_SCENARIO { whole_ms.clamp(STEP, LONG_STEP) } else { STEP }
+    }
+
+    /// Returns the least latency of a message. In a long step, a message without latency could reach a host whose clock
+    /// is still before the time of sending.
+    fn latency_min(&self) -> Duration {
+        if self.step() > STEP { STEP } else { Duration::ZERO }
+    }
 }
 
 #[derive(Clone)]
@@ -100,7 +114,6 @@ struct Inner {
     kms: Vec<Kms>,
     accounts: Accounts,
     orders: Mutex<VecDeque<(Order, oneshot::Sender<()>)>>,
-    network: Links,
     faults: Mutex<LinkFaults>,
     /// Searches for secrets in all bytes that leave a machine.
     wire: Arc<Search>,
@@ -123,14 +136,14 @@ enum Order {
     PowerCut(Vec<usize>),
     Start(usize),
     Links,
+    /// Adds the hosts of the KMS that these seals name.
+    Kms(Stanza),
 }
 
 pub struct World {
-    /// The machines by their numbers in the network. The nodes come first.
-    machines: Vec<Machine>,
-    now: Duration,
-    /// Draws the order in which the machines run in a step.
-    order: Draw,
+    sim: turmoil::Sim<'static>,
+    /// The names of all hosts so far.
+    hosts: Vec<Arc<str>>,
     hands: Simulated,
 }
 
@@ -159,44 +172,57 @@ impl World {
             nodes[settings.sites.nodes(site)].iter().for_each(|node| node.seals.set(stanza));
         }
         let accounts = Accounts::new(settings.seed, trace.clone());
-        let network = Links::new(Draw::new(settings.seed, "links"), settings.latency_max);
-        let order = Draw::new(settings.seed, "order");
-        let inner = Inner { nodes, names, trace, tls, kms, accounts, orders, network, faults, wire, images, settings };
-        let mut world = World { machines: Vec::new(), now: Duration::ZERO, order, hands: Simulated(Arc::new(inner)) };
+        let (sim, stanzas) = (builder(&settings).build(), [settings.kms, settings.dr_kms]);
+        let inner = Inner { nodes, names, trace, tls, kms, accounts, orders, faults, wire, images, settings };
+        let hands = Simulated(Arc::new(inner));
+        let mut world = World { sim, hosts: Vec::new(), hands: hands.clone() };
         holdfast::catalog::bring(service::BACKENDS);
-        for node in world.hands.nodes().to_vec() {
-            let hands = world.hands.clone();
-            let address = address_of(1, node.index);
-            let machine =
-                world.add(&node.name.clone(), address, move || Box::pin(process(hands.clone(), Arc::clone(&node))));
-            machine.start();
+        for node in hands.nodes() {
+            let (hands, own) = (hands.clone(), Arc::clone(node));
+            let software = move || process(hands.clone(), Arc::clone(&own));
+            world.add_host(&node.name, address_of(1, node.index), software);
         }
-        for (name, service) in world.hands.services() {
-            let hands = world.hands.clone();
-            // The first caller starts the service.
-            world.add(name, service.address(), move || {
-                let seed = hands.0.settings.seed;
-                let runtime =
-                    hands.runtime(name, 0, SimDisk::None, Gate::default(), Skew::default(), Duration::ZERO, seed);
-                let serving = service.clone().serve(runtime);
-                Box::pin(async move { serving.await.expect("the port of a service is free") })
-            });
+        stanzas.into_iter().flatten().for_each(|stanza| world.add_kms(stanza));
+        if hands.0.settings.accounts {
+            world.add_service(DATABASE, Service::Database(hands.0.accounts.clone()));
+            world.add_service(SERVICE, Service::Accounts(hands.0.accounts.clone()));
         }
         Ok(world)
     }
 
-    fn add(
-        &mut self,
-        name: &str,
-        address: IpAddr,
-        software: impl FnMut() -> BoxFuture<'static, ()> + 'static,
-    ) -> &mut Machine {
+    /// Adds a host that runs `software` now and after each restart.
+    fn add_host<F>(&mut self, name: &str, address: IpAddr, software: impl Fn() -> F + 'static)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let name = self.register(name, address);
+        self.sim.host(name.to_string(), move || run_on_host(Arc::clone(&name), software()));
+    }
+
+    fn register(&mut self, name: &str, address: IpAddr) -> Arc<str> {
         self.hands.0.names.assign(name, address);
-        self.hands.0.network.add(name);
-        let draw = Draw::new(self.hands.0.settings.seed, &format!("tasks {name}"));
-        self.machines.push(Machine::new(name, draw, software));
-        let last = self.machines.len() - 1;
-        &mut self.machines[last]
+        let name = Arc::from(name);
+        self.hosts.push(Arc::clone(&name));
+        name
+    }
+
+    /// Adds the missing hosts of the KMS that `stanza` names. A host costs time in each step, even if nobody calls it.
+    fn add_kms(&mut self, stanza: Stanza) {
+        for (name, kms) in KMS.into_iter().zip(self.hands.0.kms.clone()) {
+            if stanza.names(kms.number()) && !self.hosts.iter().any(|host| **host == *name) {
+                self.add_service(name, Service::Kms(kms));
+            }
+        }
+    }
+
+    fn add_service(&mut self, name: &'static str, service: Service) {
+        let hands = self.hands.clone();
+        self.add_host(name, service.address(), move || {
+            let seed = hands.0.settings.seed;
+            let runtime = hands.runtime(name, 0, SimDisk::None, Gate::default(), Skew::default(), Duration::ZERO, seed);
+            let serving = service.clone().serve(runtime);
+            async move { serving.await.expect("the port of a service is free") }
+        });
     }
 
     pub fn cluster(&self) -> Simulated {
@@ -205,36 +231,22 @@ impl World {
 
     /// Runs until `load` has ended. Returns a liveness violation if the time limit passes first.
     pub fn run(&mut self, load: impl Future<Output = ()> + Send + 'static) -> Result<(), Violation> {
-        let mut load = Some(load);
-        let address = IpAddr::from([10, 0, 0, 200]);
-        self.add(LOAD, address, move || Box::pin(load.take().expect("the load starts once"))).start();
+        let name = self.register(LOAD, IpAddr::from([10, 0, 0, 200]));
+        self.sim.client(LOAD, run_on_host(name, load));
         let limit = self.hands.0.settings.limit;
-        while self.now <= limit {
-            self.step();
-            if self.machines.last().is_some_and(Machine::is_finished) {
-                return Ok(());
+        loop {
+            match self.sim.step() {
+                Ok(true) => return Ok(()),
+                Ok(false) => {}
+                Err(_) if self.sim.elapsed() > limit => {
+                    return Err(Violation::liveness("bounded-run", format!("the run did not end within {limit:?}")));
+                }
+                Err(error) => return Err(Violation::crash(error.to_string())),
             }
+            // All events of a step have the time of its start, so that the trace is in the order of time.
+            self.hands.0.trace.set_now(self.sim.elapsed());
             self.carry_out_orders();
             self.bury_exited();
-        }
-        Err(Violation::liveness("bounded-run", format!("the run did not end within {limit:?}")))
-    }
-
-    /// Runs one step: each machine receives the messages that have arrived, and runs its tasks until they wait.
-    fn step(&mut self) {
-        self.now += TICK;
-        let Inner { network, trace, .. } = &*self.hands.0;
-        network.set_now(self.now);
-        trace.set_now(self.now);
-        for number in shuffled(self.machines.len(), &self.order) {
-            let machine = &mut self.machines[number];
-            if machine.is_running() {
-                let has_mail = network.deliver(number);
-                machine.pass(TICK, has_mail);
-            } else if number >= self.hands.nodes().len() && network.has_mail(number) {
-                machine.start();
-                machine.step(TICK);
-            }
         }
     }
 
@@ -252,6 +264,7 @@ impl World {
                 Order::PowerCut(nodes) => self.power_cut(&nodes),
                 Order::Start(node) => self.start(node),
                 Order::Links => self.set_links(),
+                Order::Kms(stanza) => self.add_kms(stanza),
             }
             let _ = done.send(());
         }
@@ -260,9 +273,8 @@ impl World {
     /// Removes the tasks and sockets of processes that ended by themselves.
     fn bury_exited(&mut self) {
         for node in &self.hands.0.nodes {
-            let machine = &mut self.machines[node.index];
-            if machine.is_running() && node.has_exited() {
-                machine.stop();
+            if node.has_exited() && self.sim.is_host_running(node.name.as_str()) {
+                self.sim.crash(node.name.as_str());
                 self.hands.0.names.set_refusing(&node.name, true);
             }
         }
@@ -272,7 +284,7 @@ impl World {
     /// synced stays unsynced: a later power cut still loses it, even if the next process runs already.
     fn crash(&mut self, index: usize) {
         let node = Arc::clone(&self.hands.nodes()[index]);
-        self.machines[index].stop();
+        self.sim.crash(node.name.as_str());
         node.gate.open();
         node.set_status(Status::Down);
     }
@@ -281,10 +293,8 @@ impl World {
     /// lost.
     fn power_cut(&mut self, indexes: &[usize]) {
         let nodes: Vec<_> = indexes.iter().map(|index| Arc::clone(&self.hands.nodes()[*index])).collect();
-        let dark = Link { is_cut: true, latency_max: Duration::ZERO, loss_millionths: 0 };
-        for (node, other) in indexes.iter().flat_map(|node| (0..self.machines.len()).map(move |other| (*node, other))) {
-            self.hands.0.network.set(node, other, dark);
-            self.hands.0.network.set(other, node, dark);
+        for node in &nodes {
+            self.hosts.iter().for_each(|other| self.sim.partition(node.name.as_str(), &**other));
         }
         for node in &nodes {
             self.crash(node.index);
@@ -298,25 +308,30 @@ impl World {
         let node = Arc::clone(&self.hands.nodes()[index]);
         node.set_status(Status::Running);
         self.hands.0.names.set_refusing(&node.name, false);
-        self.machines[index].start();
+        self.sim.bounce(node.name.as_str());
     }
 
     /// Applies the present faults to all links.
     fn set_links(&mut self) {
-        let Inner { network, names, faults, nodes, settings, .. } = &*self.hands.0;
+        let Inner { names, faults, nodes, settings, .. } = &*self.hands.0;
         let LinkFaults { cut, latency_max, loss_millionths } =
             faults.lock().unwrap_or_else(PoisonError::into_inner).clone();
         names.set_cuts(cut.iter().map(|(a, b)| (nodes[*a].name.clone(), nodes[*b].name.clone())).collect());
-        network.heal();
+        for node in nodes {
+            self.hosts.iter().for_each(|other| self.sim.repair(node.name.as_str(), &**other));
+        }
+        for (from, to) in &cut {
+            self.sim.partition_oneway(nodes[*from].name.as_str(), nodes[*to].name.as_str());
+        }
         let all: Vec<usize> = (0..nodes.len()).collect();
-        for (a, b) in pairs(&all, &all) {
-            let pair = (a.min(b), a.max(b));
-            let link = Link {
-                is_cut: cut.contains(&(a, b)),
-                latency_max: latency_max.get(&pair).copied().unwrap_or(settings.latency_max),
-                loss_millionths: loss_millionths.get(&pair).copied().unwrap_or(0),
-            };
-            network.set(a, b, link);
+        for pair @ (a, b) in pairs(&all, &all).into_iter().filter(|(a, b)| a < b) {
+            let (first, second) = (nodes[a].name.as_str(), nodes[b].name.as_str());
+            let latency = latency_max.get(&pair).copied().unwrap_or(settings.latency_max);
+            self.sim.set_link_max_message_latency(first, second, latency.max(settings.latency_min()));
+            // turmoil loses a message by a short break of the link, whose end would also end a cut in one direction.
+            let is_cut = cut.contains(&(a, b)) || cut.contains(&(b, a));
+            let loss = if is_cut { 0 } else { loss_millionths.get(&pair).copied().unwrap_or(0) };
+            self.sim.set_link_fail_rate(first, second, loss as f64 / 1e6);
         }
     }
 }
@@ -348,16 +363,6 @@ impl Simulated {
                 self.0.names.set_refusing(name, mood == Mood::Down);
             }
         }
-    }
-
-    /// Returns the machines other than nodes, with their names.
-    fn services(&self) -> Vec<(&'static str, Service)> {
-        let mut all: Vec<_> = KMS.into_iter().zip(self.0.kms.iter().cloned().map(Service::Kms)).collect();
-        if self.0.settings.accounts {
-            all.push((DATABASE, Service::Database(self.0.accounts.clone())));
-            all.push((SERVICE, Service::Accounts(self.0.accounts.clone())));
-        }
-        all
     }
 
     async fn degrade(&self, nodes: &[usize], loss_millionths: u64, latency_max: Option<Duration>) {
@@ -410,8 +415,7 @@ impl Simulated {
         let names = self.0.names.clone();
         let collector = collector.unwrap_or_default();
         let (host, wire) = (name.to_string(), Arc::clone(&self.0.wire));
-        let links = self.0.network.clone();
-        let net = SimNetwork { host, links, names, gate: gate.clone(), collector, trace: trace.clone(), wire };
+        let net = SimNetwork { host, names, gate: gate.clone(), collector, trace: trace.clone(), wire };
         Runtime {
             net: Network::new(net),
             disk,
@@ -524,7 +528,10 @@ impl Cluster for Simulated {
                 Change::Upgrade(node) => nodes[node].upgrade(),
                 Change::Recover(node) => damage::give_up_quorum(&nodes[node]).await.map_err(failed)?,
                 Change::Kms { number, mood } => self.set_kms(number, mood),
-                Change::Configure(node, stanza) => nodes[node].seals.set(stanza),
+                Change::Configure(node, stanza) => {
+                    self.order(Order::Kms(stanza)).await;
+                    nodes[node].seals.set(stanza);
+                }
                 Change::Reload(node) => nodes[node].seals.hang_up(),
                 Change::Services(mood) => {
                     self.0.accounts.set(mood);
@@ -542,6 +549,13 @@ impl Cluster for Simulated {
 enum SimDisk<'a> {
     None,
     Of(&'a Node),
+}
+
+/// Runs `software` as an ordinary task of the present host. At a crash, turmoil drops its own task outside of the
+/// host's runtime, where destructors would read the real clock and could not spawn tasks.
+async fn run_on_host(name: Arc<str>, software: impl Future<Output = ()> + Send + 'static) -> turmoil::Result {
+    said::speaks(&name);
+    Ok(tokio::spawn(software).await?)
 }
 
 /// Runs one process of `node` from its start until it is killed.
@@ -591,16 +605,21 @@ fn certificates(settings: &Settings, trace: &TraceLog) -> Result<Tls, String> {
     Tls::new(settings.seed, &addresses, clock)
 }
 
-/// Returns the numbers below `length` in a drawn order.
-fn shuffled(length: usize, draw: &Draw) -> Vec<usize> {
-    let mut numbers: Vec<usize> = (0..length).collect();
-    // One draw has enough bits for the largest possible number of machines.
-    let mut bits = draw.bits();
-    for last in (1..length).rev() {
-        numbers.swap(last, (bits % (last as u64 + 1)) as usize);
-        bits /= last as u64 + 1;
-    }
-    numbers
+fn builder(settings: &Settings) -> turmoil::Builder {
+    let mut builder = turmoil::Builder::new();
+    builder
+        .rng_seed(Draw::new(settings.seed, "turmoil").bits())
+        .enable_random_order()
+        .epoch(UNIX_EPOCH + Duration::from_nanos(EPOCH.0 as u64))
+        .tick_duration(settings.step())
+        .simulation_duration(settings.limit)
+        .min_message_latency(settings.latency_min())
+        .max_message_latency(settings.latency_max)
+        // turmoil panics when more connections than this wait for a listener, as they do at a suspended process.
+        .tcp_capacity(65536)
+        // turmoil never frees the port of a connect that failed.
+        .ephemeral_ports(10_000..=u16::MAX);
+    builder
 }
 
 /// Whether the nodes of this seed keep their state in RocksDB. Those of other seeds, and of a build without RocksDB,
@@ -615,10 +634,17 @@ fn pairs(from: &[usize], to: &[usize]) -> Vec<(usize, usize)> {
 
 /// RocksDB is used for one of this number of seeds.
 const ROCKS_SHARE: u64 = 8;
-/// Machine of the clients and the driver.
+/// Host of the clients and the driver.
 const LOAD: &str = "load";
 const KMS: [&str; kms::COUNT as usize] = ["kms-1", "kms-2"];
 const DATABASE: &str = "database";
 const SERVICE: &str = "service";
-/// Duration of a step.
-const TICK: Duration = Duration::from_millis(1);
+/// Duration of a step, which is the resolution of tokio's timers.
+const STEP: Duration = Duration::from_millis(1);
+/// Longest step of a long scenario.
+const LONG_STEP: Duration = Duration::from_millis(4);
+/// A scenario is long if its `limit` is above this time, which is the default.
+const LONG_SCENARIO: Duration = Duration::from_secs(180);
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,114 @@
+//! Tests of the layer over turmoil, with the toy server: its node n2 forwards reads to n1.
+
+use http::Method;
+
+use super::*;
+use crate::workload::http::HttpError;
+
+const MS: Duration = Duration::from_millis(1);
+const MINUTE: Duration = Duration::from_secs(60);
+
+fn world(limit: Duration, latency_max: Duration) -> World {
+    let settings = Settings {
+        seed: 7,
+        sites: Sites::one(2),
+        limit,
+        latency_max,
+        log_kept: None,
+        performance_multiplier: 1,
+        audit: Vec::new(),
+        old_release: false,
+        kms: Some(Stanza::First),
+        dr_kms: None,
+        accounts: false,
+        stand_in: true,
+    };
+    World::new(settings, TraceLog::new(None)).unwrap()
+}
+
+/// Reads a missing secret through a node, over a new connection.
+async fn read(cluster: &Simulated, node: usize) -> String {
+    tokio::time::sleep(20 * MS).await;
+    let http = cluster.http();
+    let call = http.call(cluster.address(node), Method::GET, "/v1/secret/data/a", "", None);
+    match tokio::time::timeout(6000 * MS, call).await {
+        Ok(Ok(answer)) => answer.status.to_string(),
+        Ok(Err(HttpError::Connect(error))) => format!("{:?}", error.kind()),
+        Ok(Err(error)) => error.to_string(),
+        Err(_) => "silence".to_string(),
+    }
+}
+
+#[test]
+fn a_dead_process_refuses_and_a_machine_without_power_is_silent() {
+    let mut world = world(MINUTE, 4 * MS);
+    let cluster = world.cluster();
+    let load = async move {
+        for (change, expected) in [
+            (Change::Crash(vec![0]), "ConnectionRefused"),
+            (Change::Start(0), "404"),
+            (Change::PowerCut(vec![0]), "silence"),
+            (Change::Start(0), "404"),
+        ] {
+            cluster.change(change).await.unwrap();
+            assert_eq!(read(&cluster, 0).await, expected);
+        }
+    };
+    world.run(load).unwrap();
+}
+
+#[test]
+fn lost_messages_do_not_end_a_cut_in_one_direction() {
+    let mut world = world(10 * MINUTE, 4 * MS);
+    let cluster = world.cluster();
+    let load = async move {
+        assert_eq!(read(&cluster, 1).await, "404");
+        let lossy = Change::Degrade { nodes: vec![0], loss_millionths: 200_000, latency_max: Some(Duration::ZERO) };
+        cluster.change(lossy).await.unwrap();
+        cluster.change(Change::Cut { from: vec![1], to: vec![0] }).await.unwrap();
+        for _ in 0..40 {
+            assert_eq!(read(&cluster, 1).await, "500");
+        }
+        cluster.change(Change::HealLinks).await.unwrap();
+        assert_eq!(read(&cluster, 1).await, "404");
+    };
+    world.run(load).unwrap();
+}
+
+#[test]
+fn only_long_scenarios_get_long_steps() {
+    let step = |limit, latency_max| world(limit, latency_max).cluster().settings().step();
+    assert_eq!([step(3 * MINUTE, 20 * MS), step(4 * MINUTE, 20 * MS)], [STEP, LONG_STEP]);
+    assert_eq!([step(4 * MINUTE, 2 * MS), step(4 * MINUTE, Duration::ZERO)], [2 * MS, STEP]);
+}
+
+#[test]
+fn clocks_and_timers_are_exact_within_a_long_step() {
+    let mut world = world(10 * MINUTE, 4 * MS);
+    let clock = SimClock::new(world.cluster().trace().clone(), Skew::default(), Duration::ZERO);
+    let load = async move {
+        let clock = Clock::new(clock);
+        for wait in [MS, 2 * MS, 7 * MS, 500 * MS] {
+            let before = clock.boot();
+            tokio::time::sleep(wait).await;
+            assert_eq!(clock.boot() - before, wait);
+        }
+    };
+    world.run(load).unwrap();
+}
+
+#[test]
+fn a_kms_gets_its_host_when_a_configuration_names_it() {
+    let mut world = world(MINUTE, 4 * MS);
+    let has_second = |world: &World| world.hosts.iter().any(|host| &**host == "kms-2");
+    assert!(!has_second(&world));
+    let cluster = world.cluster();
+    world.run(async move { cluster.change(Change::Configure(0, Stanza::Moving)).await.unwrap() }).unwrap();
+    assert!(has_second(&world));
+}
+
+#[test]
+fn a_run_ends_at_its_limit() {
+    let ended = world(100 * MS, 4 * MS).run(std::future::pending());
+    assert_eq!(ended, Err(Violation::liveness("bounded-run", "the run did not end within 100ms")));
+}
