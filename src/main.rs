@@ -1,5 +1,9 @@
 //! The program: server, command line client and, under another name, `vault` or `bao`.
 
+// The check is here and not in the library, which a release of the simulator needs with its planted bugs.
+#[cfg(all(feature = "mutants", not(debug_assertions)))]
+compile_error!("the feature `mutants` adds deliberate bugs: it is for simulations, never for a release of the server");
+
 use std::process::ExitCode;
 
 #[global_allocator]

@@ -1,5 +1,5 @@
 //! Runs the simulator's scenarios on real processes: release binaries, each with its own network, disks and process ids
-//! in isolated namespaces. `docs/simulation.md` explains how to use it.
+//! in isolated namespaces. `docs/simulation-reference.md` explains how to use it.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "it is about real processes, files and time")]
 
 mod compare;
@@ -170,7 +170,8 @@ fn run_one(what: &What) -> Code {
 fn keep_case(what: &What, into: &Path) -> Result<(), String> {
     let (name, text) = scenario::text(&what.scenario, what.seed).map_err(|error| error.to_string())?;
     let nodes = what.nodes.map(|nodes| format!("extra = [\"--nodes\", \"{nodes}\"]\n")).unwrap_or_default();
-    let case = format!("scenario = \"{name}.toml\"\nseed = \"{}\"\n{nodes}", what.seed);
+    let program = holdfast_sim::program::identity();
+    let case = format!("scenario = \"{name}.toml\"\nseed = \"{}\"\nprogram = \"{program}\"\n{nodes}", what.seed);
     let write = |file: &str, text: &str| {
         let path = into.join(file);
         std::fs::write(&path, text).map_err(|error| format!("{}: {error}", path.display()))

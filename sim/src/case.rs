@@ -7,6 +7,7 @@ use toml::{Table, Value};
 
 use crate::child::{self, Ran};
 use crate::explain::{Story, page, timeline};
+use crate::program;
 use crate::scenario::{self, ScenarioError};
 
 /// Input that repeats a run.
@@ -19,9 +20,15 @@ pub struct Case {
     pub extra: Vec<String>,
     /// Last line of the failed run. Only a case that was read from a folder has it.
     pub said: Option<String>,
+    /// Version and commit of the program that wrote the folder, if the folder names them.
+    pub program: Option<String>,
 }
 
 impl Case {
+    pub fn new(scenario: &str, seed: u64, extra: Vec<String>) -> Case {
+        Case { scenario: scenario.to_string(), seed, extra, said: None, program: None }
+    }
+
     /// Reads the case from a failure's folder.
     pub fn open(folder: &Path) -> Result<Case, String> {
         let path = folder.join(FILE);
@@ -39,6 +46,7 @@ impl Case {
             seed,
             extra: extra.filter_map(|word| Some(word.as_str()?.to_string())).collect(),
             said: text("said"),
+            program: text("program"),
         })
     }
 
@@ -61,6 +69,7 @@ impl Case {
         table.insert("seed".into(), self.seed.to_string().into());
         table.insert("extra".into(), Value::Array(self.extra.iter().cloned().map(Value::from).collect()));
         table.insert("said".into(), ran.last_line.clone().into());
+        table.insert("program".into(), program::identity().into());
         std::fs::write(folder.join(FILE), table.to_string()).map_err(failed)?;
         let trace = folder.join(TRACE);
         let mut arguments = Case { scenario: folder.join(file).display().to_string(), ..self.clone() }.arguments();

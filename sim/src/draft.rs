@@ -1,28 +1,68 @@
-//! Drafts of scenarios: an empty one to fill in, and one that is made from the logs of real nodes.
+//! Drafts of scenarios: an empty one to fill in, and ones from the logs or the configuration of real nodes.
 
 use std::collections::BTreeSet;
 
 use toml::{Table, Value};
 
+use crate::deployment::Deployment;
 use crate::logs::{Entry, Said};
 use crate::scenario::write::{step, write};
 
 /// Returns a scenario with an example of each part.
 pub fn empty(name: &str) -> String {
-    let mut scenario = head(name, "Describe the fault and what the cluster must do", 3);
-    scenario.insert("#".into(), SCHEMA.into());
-    let steps = [
-        ("The state before the fault", step("wait", &[("for", "500ms..2s")])),
-        ("The fault", step("crash", &[("who", "leader"), ("as", "dead")])),
-        ("What must work during the fault", step("progress", &[("who", "other:dead"), ("within", "8s")])),
-        ("After the last step all faults end, and the cluster must serve again", step("start", &[("who", "dead")])),
-    ];
-    scenario.insert("step".into(), Value::Array(steps.map(|(why, step)| with_comment(step, why).into()).into()));
-    write(&scenario)
+    write(&example(name, 3, 1))
 }
 
 /// Returns a scenario that repeats an incident, as far as `entries` (of [`crate::logs::read`]) show it.
 pub fn of_logs(name: &str, entries: &[Entry]) -> String {
+    write(&incident(name, entries))
+}
+
+/// Returns a scenario for an operator's cluster, with the steps of the incident in `entries`, or else with examples.
+pub fn of_deployment(name: &str, deployment: &Deployment, entries: Option<&[Entry]>) -> String {
+    let Deployment { nodes, performance_multiplier, kms, audit, notes } = deployment;
+    let mut scenario = match entries {
+        Some(entries) => incident(name, entries),
+        None => example(name, *nodes, *performance_multiplier),
+    };
+    // The logs may show nodes and audit devices that the configuration does not name.
+    let logged_nodes = scenario.get("nodes").and_then(Value::as_integer).unwrap_or(1);
+    scenario.insert("nodes".into(), logged_nodes.max(*nodes as i64).into());
+    scenario.insert("performance_multiplier".into(), (*performance_multiplier).into());
+    if let Some(kms) = kms {
+        scenario.insert("kms".into(), (*kms).into());
+    }
+    let logged = scenario.get("audit").and_then(Value::as_array).into_iter().flatten().filter_map(Value::as_str);
+    let further = logged.filter(|kind| !audit.iter().any(|own| own.ends_with(kind)));
+    let devices: Vec<Value> = audit.iter().map(|kind| Value::from(*kind)).chain(further.map(Value::from)).collect();
+    scenario.insert("audit".into(), devices.into());
+    let comment = scenario.get("#").and_then(Value::as_str).unwrap_or_default();
+    let comment = format!("{comment}\nThe cluster is drafted from a node's configuration.\n{}", notes.join("\n"));
+    scenario.insert("#".into(), comment.into());
+    write(&scenario)
+}
+
+fn example(name: &str, nodes: usize, performance_multiplier: u32) -> Table {
+    let mut scenario = head(name, "Describe the fault and what the cluster must do", nodes);
+    scenario.insert("#".into(), SCHEMA.into());
+    let within = format!("{}s", 8 * performance_multiplier);
+    let progress = ("What must work during the fault", step("progress", &[("who", "other:dead"), ("within", &within)]));
+    let steps = [
+        Some(("The state before the fault", step("wait", &[("for", "500ms..2s")]))),
+        Some(("The fault", step("crash", &[("who", "leader"), ("as", "dead")]))),
+        // Fewer nodes have no majority without the leader.
+        (nodes >= 3).then_some(progress),
+        Some((
+            "After the last step all faults end, and the cluster must serve again",
+            step("start", &[("who", "dead")]),
+        )),
+    ];
+    let steps = steps.into_iter().flatten().map(|(why, step)| with_comment(step, why).into());
+    scenario.insert("step".into(), Value::Array(steps.collect()));
+    scenario
+}
+
+fn incident(name: &str, entries: &[Entry]) -> Table {
     let nodes: BTreeSet<&str> = entries.iter().map(|entry| entry.node.as_str()).collect();
     let mut draft = Draft { entries, ..Draft::default() };
     for at in 0..entries.len() {
@@ -43,7 +83,7 @@ pub fn of_logs(name: &str, entries: &[Entry]) -> String {
         scenario.insert("audit".into(), Value::Array(draft.audit.iter().map(|kind| Value::from(*kind)).collect()));
     }
     scenario.insert("step".into(), Value::Array(draft.timed()));
-    write(&scenario)
+    scenario
 }
 
 #[derive(Default)]
@@ -269,6 +309,17 @@ mod tests {
     fn an_empty_draft_is_a_valid_scenario() {
         let scenario = parse("x.toml", &empty("x")).unwrap();
         assert_eq!(scenario.steps.len(), 4);
+    }
+
+    #[test]
+    fn logs_add_to_the_configuration() {
+        let (kms, audit) = (Some("both"), vec!["socket"]);
+        let deployment = Deployment { nodes: 1, performance_multiplier: 5, kms, audit, notes: Vec::new() };
+        let entries = [entry(0, "a", Said::Started), entry(1, "b", Said::Active), entry(8, "b", Said::AuditFails)];
+        let scenario = parse("x.toml", &of_deployment("x", &deployment, Some(&entries))).unwrap();
+        assert_eq!((scenario.nodes, scenario.performance_multiplier), (2, 5));
+        assert_eq!(scenario.audit, ["socket", "file"]);
+        assert_eq!(scenario.kms, Some(crate::world::kms::Stanza::Both));
     }
 
     #[test]

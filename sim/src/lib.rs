@@ -7,9 +7,9 @@
 //! | [`sweep`] [`verify`] | many seeds in parallel; one seed twice, compared line by line |
 //! | [`case`] [`shrink`] | keep a failure as a folder that can be replayed; remove the steps that the failure does not need |
 //! | [`explain`] | show a run as a timeline, in text and as an HTML page |
-//! | [`draft`] [`logs`] | write new scenarios, also from the logs of real nodes |
+//! | [`draft`] [`logs`] [`deployment`] | write new scenarios, also from the logs and the configuration of real nodes |
 //! | [`swarm`] | draw whole scenarios from the seed |
-//! | [`scenario`] | read the TOML files of `scenarios/`; errors name line and key |
+//! | [`scenario`] | read scenarios, from files or built in; errors name line and key |
 //! | [`cluster`] | the interface to a cluster for driver and clients; `chaos/` implements it with real processes |
 //! | [`sites`] | the nodes of each site, in scenarios with two clusters |
 //! | [`driver`] | run a scenario's steps: operator's calls over HTTP, faults through [`cluster`] |
@@ -19,6 +19,7 @@
 //! | [`fault`] | faults, and the limits on simultaneous faults |
 //! | [`disk`] | a fault layer for each host over the library's disk in memory |
 //! | [`world`] | the library's `Runtime` on turmoil's hosts |
+//! | [`program`] | version, commit and planted bugs of this build |
 //! | [`trace`] | the event trace and its digest |
 //!
 //! `interleave/` is a separate program: everything from the core down to Raft under madsim, with the same checks.
@@ -31,15 +32,14 @@
 #![recursion_limit = "256"]
 
 #[cfg(not(tokio_unstable))]
-compile_error!(
-    "the simulator needs `--cfg tokio_unstable` (see .cargo/config.toml): without it task order is unseeded"
-);
+compile_error!("the simulator needs RUSTFLAGS=\"--cfg tokio_unstable\": without it task order is unseeded");
 
 pub mod check;
 pub mod child;
 pub mod draw;
 pub mod limits;
 pub mod outcome;
+pub mod program;
 pub mod sites;
 pub mod sweep;
 pub mod trace;
@@ -51,6 +51,8 @@ pub mod workload;
 pub mod case;
 #[cfg(not(madsim))]
 pub mod cluster;
+#[cfg(not(madsim))]
+pub mod deployment;
 #[cfg(not(madsim))]
 pub mod disk;
 #[cfg(not(madsim))]

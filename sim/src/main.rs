@@ -11,12 +11,14 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Parser, Subcommand};
 use holdfast_sim::case::{self, Case};
 use holdfast_sim::child::{self, COST, Ran};
+use holdfast_sim::deployment::Deployment;
 use holdfast_sim::explain::{Story, page, timeline};
 use holdfast_sim::outcome::Class;
 use holdfast_sim::said::LevelFilter;
 use holdfast_sim::scenario::{self, ScenarioError, table};
 use holdfast_sim::swarm::SWARM;
-use holdfast_sim::{draft, logs, run, shrink, sweep, verify};
+use holdfast_sim::sweep::{Shard, Sweep};
+use holdfast_sim::{draft, logs, program, run, shrink, sweep, verify};
 
 /// The server's allocator. It saves a fifth of a run's processor time.
 #[global_allocator]
@@ -31,7 +33,7 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    /// List the scenarios
+    /// List the scenarios: those that are built in, and the files in the folder scenarios/
     List,
     /// Run one scenario under one seed
     Run {
@@ -98,6 +100,9 @@ enum Command {
         /// Draft the scenario from the logs of real nodes: a folder with one file for each node
         #[arg(long, value_name = "FOLDER")]
         from_logs: Option<PathBuf>,
+        /// Take nodes, performance multiplier, seals and audit devices from a node's configuration: a file or a folder
+        #[arg(long, value_name = "PATH")]
+        from_config: Option<PathBuf>,
         /// List all steps with their keys instead
         #[arg(long)]
         steps: bool,
@@ -130,6 +135,12 @@ struct SweepArguments {
     /// Run each seed twice and compare the digests of their traces
     #[arg(long)]
     twice: bool,
+    /// Run only this part of the runs, such as 2/4; the parts together are the whole sweep
+    #[arg(long, value_name = "PART/COUNT", default_value = "1/1")]
+    shard: String,
+    /// Write the results to this file in JUnit's XML format
+    #[arg(long, value_name = "FILE")]
+    junit: Option<PathBuf>,
     /// Create a folder for each failure below this folder
     #[arg(long, value_name = "FOLDER", default_value = "failures")]
     into: PathBuf,
@@ -161,8 +172,23 @@ struct What {
     nodes: Option<usize>,
 }
 
+impl Command {
+    fn mutant(&self) -> Option<&str> {
+        match self {
+            Command::Run { what, .. } | Command::Verify { what } => what.mutant.as_deref(),
+            Command::Sweep(arguments) => arguments.mutant.as_deref(),
+            Command::Explain { mutant, .. } | Command::Shrink { mutant, .. } => mutant.as_deref(),
+            Command::List | Command::Replay { .. } | Command::New { .. } | Command::Schema => None,
+        }
+    }
+}
+
 fn main() {
-    let code = match Cli::parse().command {
+    let command = Cli::parse().command;
+    if let Err(error) = program::check_mutant(command.mutant()) {
+        std::process::exit(harness(&error));
+    }
+    let code = match command {
         Command::List => list(),
         Command::Run { what, trace, log, cost } => run_one(&what, trace.as_deref(), log, cost),
         Command::Sweep(arguments) => or_harness(sweep_all(arguments)),
@@ -171,7 +197,9 @@ fn main() {
         Command::Shrink { what, seed, mutant, seeds, jobs, into } => {
             or_harness(case_of(&what, seed, mutant).and_then(|case| shrink_one(&case, seeds, jobs, &into)))
         }
-        Command::New { name, from_logs, steps } => or_harness(new(name, from_logs.as_deref(), steps)),
+        Command::New { name, from_logs, from_config, steps } => {
+            or_harness(new(name, from_logs.as_deref(), from_config.as_deref(), steps))
+        }
         Command::Verify { what } => verify::verify(&[vec!["run".to_string()], case_words(&what)].concat()),
         Command::Schema => {
             println!("{:#}", table::schema());
@@ -187,7 +215,7 @@ fn jobs() -> usize {
 
 fn case_words(what: &What) -> Vec<String> {
     let extra = extra(what.mutant.as_deref(), what.stand_in, what.nodes);
-    Case { scenario: what.scenario.clone(), seed: what.seed, extra, said: None }.arguments()
+    Case::new(&what.scenario, what.seed, extra).arguments()
 }
 
 fn extra(mutant: Option<&str>, stand_in: bool, nodes: Option<usize>) -> Vec<String> {
@@ -224,9 +252,13 @@ fn open(path: &str) -> std::io::Result<Box<dyn Write + Send>> {
 }
 
 fn sweep_all(arguments: SweepArguments) -> Result<i32, String> {
-    let SweepArguments { scenarios, swarm, seeds, lasts, jobs, twice, into, mutant, stand_in, nodes } = arguments;
+    let SweepArguments { scenarios, swarm, seeds, lasts, jobs, twice, shard, junit, into, mutant, stand_in, nodes } =
+        arguments;
+    let shard: Shard = shard.parse().map_err(|error| format!("--shard {shard}: {error}"))?;
     let range = seeds.split_once("..").and_then(|(a, b)| Some(a.parse().ok()?..b.parse().ok()?));
-    let seeds = range.ok_or_else(|| format!("--seeds {seeds}: expected a range such as 1..21"))?;
+    // A sweep without runs would pass.
+    let range = range.filter(|range: &std::ops::Range<u64>| lasts.is_some() || !range.is_empty());
+    let seeds = range.ok_or_else(|| format!("--seeds {seeds}: expected a range such as 1..21, which excludes 21"))?;
     let lasts = lasts.map(|text| scenario::duration(&text).map_err(|error| format!("--for: {error}"))).transpose()?;
     let scenarios = match scenarios {
         _ if swarm => vec![SWARM.to_string()],
@@ -239,16 +271,22 @@ fn sweep_all(arguments: SweepArguments) -> Result<i32, String> {
     let extra = extra(mutant.as_deref(), stand_in, nodes);
     let with = extra.clone();
     let keep = move |scenario: &str, seed: u64, ran: &Ran| {
-        let case = Case { scenario: scenario.to_string(), seed, extra: with.clone(), said: None };
+        let case = Case::new(scenario, seed, with.clone());
         case.write(&into, ran).map(|folder| folder.display().to_string())
     };
     // The toy server has no places in its code to reach.
     let points = if stand_in { Default::default() } else { scenario::points() };
-    Ok(sweep::sweep(&sweep::Sweep { scenarios, seeds, lasts, jobs, twice, extra, keep: Some(Box::new(keep)), points }))
+    let keep: Option<sweep::Keep> = Some(Box::new(keep));
+    Ok(sweep::sweep(&Sweep { scenarios, seeds, lasts, jobs, twice, extra, keep, points, shard, junit }))
 }
 
 fn replay(folder: &Path, trace: Option<String>) -> Result<i32, String> {
     let case = Case::open(folder)?;
+    let own = program::identity();
+    if let Some(other) = case.program.as_ref().filter(|other| **other != own) {
+        println!("another program wrote this folder, so the run may differ: it was {other}, and this is {own}");
+    }
+    program::check_mutant(case.extra.iter().skip_while(|word| *word != "--mutant").nth(1).map(String::as_str))?;
     let trace = trace.into_iter().flat_map(|file| ["--trace".to_string(), file]);
     let ran = child::run(&case.arguments().into_iter().chain(trace).collect::<Vec<_>>(), None);
     println!("{}", ran.last_line);
@@ -266,7 +304,7 @@ fn case_of(what: &str, seed: Option<u64>, mutant: Option<String>) -> Result<Case
         return Case::open(Path::new(what));
     }
     let seed = seed.ok_or_else(|| format!("{what}: a scenario needs --seed"))?;
-    Ok(Case { scenario: what.to_string(), seed, extra: extra(mutant.as_deref(), false, None), said: None })
+    Ok(Case::new(what, seed, extra(mutant.as_deref(), false, None)))
 }
 
 fn explain(what: &str, seed: Option<u64>, mutant: Option<String>, html: Option<PathBuf>) -> Result<i32, String> {
@@ -314,7 +352,7 @@ fn shrink_one(case: &Case, seeds: u64, jobs: usize, into: &Path) -> Result<i32, 
     Ok(0)
 }
 
-fn new(name: Option<String>, from_logs: Option<&Path>, steps: bool) -> Result<i32, String> {
+fn new(name: Option<String>, from_logs: Option<&Path>, from_config: Option<&Path>, steps: bool) -> Result<i32, String> {
     if steps {
         for table::StepKind { name, needs, may, about } in table::STEPS {
             let may = may.iter().map(|key| format!("[{key}]"));
@@ -329,11 +367,14 @@ fn new(name: Option<String>, from_logs: Option<&Path>, steps: bool) -> Result<i3
         false => scenario::folder().join(format!("{name}.toml")),
     };
     let stem = path.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
-    let text = match from_logs {
-        Some(folder) => draft::of_logs(&stem, &logs::read(folder)?),
-        None => draft::empty(&stem),
+    let entries = from_logs.map(logs::read).transpose()?;
+    let text = match (from_config.map(Deployment::read).transpose()?, &entries) {
+        (Some(deployment), _) => draft::of_deployment(&stem, &deployment, entries.as_deref()),
+        (None, Some(entries)) => draft::of_logs(&stem, entries),
+        (None, None) => draft::empty(&stem),
     };
     let failed = |error: std::io::Error| format!("{}: {error}", path.display());
+    std::fs::create_dir_all(path.parent().unwrap_or(Path::new(""))).map_err(failed)?;
     let mut file = std::fs::File::create_new(&path).map_err(failed)?;
     file.write_all(text.as_bytes()).map_err(failed)?;
     println!("{}", path.display());

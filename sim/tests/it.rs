@@ -3,12 +3,16 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "outside the simulation: it starts processes")]
 #![allow(clippy::unwrap_used, reason = "a test")]
 
+use std::path::Path;
 use std::process::{Command, Output};
 
 fn sim(arguments: &[&str]) -> (i32, String, String) {
+    sim_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join(".."), arguments)
+}
+
+fn sim_in(folder: &Path, arguments: &[&str]) -> (i32, String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast-sim"));
-    let output: Output =
-        command.args(arguments).current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).output().unwrap();
+    let output: Output = command.args(arguments).current_dir(folder).output().unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
     (output.status.code().unwrap(), text(output.stdout), text(output.stderr))
 }
@@ -95,6 +99,101 @@ fn wrong_command_lines_and_scenarios_have_the_class_harness() {
     assert!(err.contains("no scenario `no-such`"), "{err}");
     let (code, _, err) = sim(&["sweep", "power-loss", "--seeds", "many"]);
     assert_eq!(code, 14, "{err}");
+}
+
+#[test]
+fn an_unknown_planted_bug_is_an_error() {
+    for command in ["run", "verify", "explain", "shrink", "sweep"] {
+        let seed = if command == "sweep" { "--seeds=1..2" } else { "--seed=1" };
+        let (code, out, err) = sim(&[command, "power-loss", seed, "--mutant", "skip-sync"]);
+        assert!(
+            code == 14 && out.is_empty() && err.contains("the nearest name is `skip-fsync`"),
+            "{command}: {out}{err}"
+        );
+    }
+    for name in holdfast_sim::scenario::points() {
+        assert_eq!(holdfast_sim::program::check_mutant(Some(&name)), Ok(()));
+    }
+}
+
+#[test]
+fn scenarios_are_built_in_and_own_files_come_first() {
+    let folder = tempfile::tempdir().unwrap();
+    let here = |arguments: &[&str]| sim_in(folder.path(), arguments);
+    let built_in = here(&["list"]);
+    assert_eq!(built_in, sim(&["list"]));
+    let run = ["run", "power-loss", "--seed", "1", "--stand-in"];
+    assert_eq!(here(&run), sim(&run));
+
+    assert_eq!(here(&["new", "mine"]).1, "scenarios/mine.toml\n");
+    assert_eq!(here(&["new", "power-loss"]).0, 0);
+    let (_, out, _) = here(&["list"]);
+    assert_eq!(out.lines().count(), built_in.1.lines().count() + 1);
+    assert_eq!(out.matches("Describe the fault").count(), 2, "{out}");
+}
+
+#[test]
+fn shards_write_junit_files_and_keep_failures() {
+    let folder = tempfile::tempdir().unwrap();
+    let here = |arguments: &[&str]| sim_in(folder.path(), arguments);
+    let read = |path: &str| std::fs::read_to_string(folder.path().join(path)).unwrap();
+    let sweep = ["sweep", "power-loss", "--seeds", "1..4", "--stand-in", "--junit", "results/junit.xml", "--shard"];
+
+    let (code, out, err) = here(&[&sweep[..], &["1/2"]].concat());
+    assert!(code == 0 && out.contains("summary: 1 of 1 runs passed, 0 failed"), "{out}{err}");
+    assert!(read("results/junit.xml").contains("name=\"power-loss seed 2\""));
+
+    let (code, out, err) = here(&[&sweep[..], &["2/2", "--mutant", "stand-in-stale-read"]].concat());
+    assert!(code == 11 && out.contains("summary: 0 of 2 runs passed, 2 failed"), "{out}{err}");
+    let junit = read("results/junit.xml");
+    assert!(junit.contains("tests=\"2\" failures=\"2\"") && junit.contains("folder: failures/power-loss-3"), "{junit}");
+
+    let (_, out, _) = here(&["replay", "failures/power-loss-3"]);
+    assert!(!out.contains("another program"), "{out}");
+    let case = read("failures/power-loss-3/case.toml");
+    let older = case.replace(concat!("program = \"", env!("CARGO_PKG_VERSION")), "program = \"0.0.1");
+    std::fs::write(folder.path().join("failures/power-loss-3/case.toml"), older).unwrap();
+    let (code, out, _) = here(&["replay", "failures/power-loss-3"]);
+    assert!(code == 11 && out.starts_with("another program wrote this folder") && out.contains("0.0.1 ("), "{out}");
+}
+
+#[test]
+fn a_sweep_that_cannot_report_or_has_no_seeds_does_not_start() {
+    for wrong in [["--shard", "3/2"], ["--seeds", "5..5"], ["--junit", "Cargo.toml/junit.xml"]] {
+        let (code, out, err) = sim(&[&["sweep", "power-loss"], &wrong[..]].concat());
+        assert!(code == 14 && out.is_empty() && err.contains(&wrong.join(" ")), "{out}{err}");
+    }
+}
+
+#[test]
+fn a_draft_from_a_configuration_runs_and_has_no_secret() {
+    let folder = tempfile::tempdir().unwrap();
+    let config = r#"
+        storage "raft" {
+            path = "/opt/vault/data"
+            performance_multiplier = 2
+            retry_join { leader_api_addr = "https://private-b:8200" }
+            retry_join { leader_api_addr = "https://private-c:8200" }
+        }
+        listener "tcp" { tls_disable = true }
+        api_addr = "https://private-a:8200"
+        cluster_addr = "https://private-a:8201"
+        seal "transit" {
+            address = "https://private-kms:8200"
+            token = "private-token"
+            key_name = "private-key"
+            mount_path = "transit/"
+        }
+        audit "file" "log" { options { file_path = "/private/audit.log" } }
+    "#;
+    std::fs::write(folder.path().join("vault.hcl"), config).unwrap();
+    let (code, _, err) = sim_in(folder.path(), &["new", "ours", "--from-config", "vault.hcl"]);
+    assert_eq!(code, 0, "{err}");
+    let text = std::fs::read_to_string(folder.path().join("scenarios/ours.toml")).unwrap();
+    assert!(text.contains("nodes = 3\nkms = \"first\"\nperformance_multiplier = 2\naudit = [\"file\"]\n"), "{text}");
+    assert!(text.contains("stands for the seal transit") && !text.contains("private"), "{text}");
+    let (code, out, err) = sim_in(folder.path(), &["run", "ours", "--seed", "1"]);
+    assert_eq!(code, 0, "{out}{err}");
 }
 
 #[test]

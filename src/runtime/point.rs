@@ -1,9 +1,6 @@
 //! Deliberate bugs for the simulator's build, of which one can be activated at run time (`--mutant NAME`). They check
-//! that the simulator finds bugs. A release build with the feature `mutants` does not compile; without the feature
-//! every check is the constant `false`.
-
-#[cfg(all(feature = "mutants", not(debug_assertions)))]
-compile_error!("the feature `mutants` adds deliberate bugs: it is for simulations, never for a release build");
+//! that the simulator finds bugs. The program `holdfast` does not compile as a release with the feature `mutants`
+//! (`src/main.rs`); without the feature every check is the constant `false`.
 
 #[cfg(feature = "mutants")]
 static ACTIVE: std::sync::OnceLock<String> = std::sync::OnceLock::new();

@@ -154,6 +154,19 @@ fn every_planted_bug_has_a_scenario_or_a_test() {
     assert!(unknown.is_empty(), "scenarios/mutants.txt names {unknown:?}, which does not exist in the code");
 }
 
+/// The compiler gets no dependencies here, so it always fails. But it reports `compile_error!` before it needs them.
+#[test]
+fn a_release_of_the_server_refuses_planted_bugs() {
+    let refuses = |flags: &[&str]| {
+        let mut rustc = std::process::Command::new("rustc");
+        rustc.args(["--edition=2024", "--emit=metadata=-", "src/main.rs"]).args(flags).current_dir(root());
+        let output = rustc.output().expect("rustc");
+        String::from_utf8_lossy(&output.stderr).contains("error: the feature `mutants` adds deliberate bugs")
+    };
+    assert!(refuses(&["-O", "--cfg=feature=\"mutants\""]));
+    assert!(!refuses(&["-O"]) && !refuses(&["--cfg=feature=\"mutants\""]));
+}
+
 /// The design names the packages that the project is built on and its folders, and permits no copy of foreign source.
 #[test]
 fn the_project_follows_its_design() {

@@ -17,7 +17,7 @@ use std::io::Write;
 use clap::{Args, Parser, Subcommand};
 use holdfast_sim::outcome::{Class, Outcome, Violation};
 use holdfast_sim::trace::TraceLog;
-use holdfast_sim::{check, sweep, verify};
+use holdfast_sim::{check, program, sweep, verify};
 
 #[derive(Parser)]
 #[command(name = "holdfast-interleave", about = "Runs three nodes' core and Raft under random interleaving", version)]
@@ -73,7 +73,15 @@ struct What {
 const SCENARIO: &str = "interleave";
 
 fn main() {
-    let code = match Cli::parse().command {
+    let command = Cli::parse().command;
+    let planted = match &command {
+        Command::Run { what, .. } | Command::Verify { what } => &what.mutant,
+        Command::Sweep { mutant, .. } => mutant,
+    };
+    if let Err(error) = program::check_mutant(planted.as_deref()) {
+        std::process::exit(harness(&error));
+    }
+    let code = match command {
         Command::Run { what, trace, log } => {
             if let Some(level) = log {
                 let subscriber = tracing_subscriber::fmt().without_time().with_ansi(false).with_max_level(level);
@@ -93,8 +101,19 @@ fn main() {
                 Some(seeds) => {
                     let scenarios = vec![SCENARIO.to_string()];
                     let (extra, points) = (mutant(name), Default::default());
-                    let (lasts, keep, twice) = (None, None, false);
-                    sweep::sweep(&sweep::Sweep { scenarios, seeds, lasts, jobs, twice, extra, keep, points })
+                    let (lasts, keep, twice, shard, junit) = (None, None, false, sweep::Shard::WHOLE, None);
+                    sweep::sweep(&sweep::Sweep {
+                        scenarios,
+                        seeds,
+                        lasts,
+                        jobs,
+                        twice,
+                        extra,
+                        keep,
+                        points,
+                        shard,
+                        junit,
+                    })
                 }
                 None => harness(&format!("--seeds {seeds}: expected a range such as 1..21")),
             }

@@ -1,20 +1,20 @@
 //! Scenarios: TOML files in `scenarios/` with a cluster, a load and a list of steps that disturb them. Times and
 //! choices are ranges from which the seed draws.
 
+mod files;
 mod schema;
 mod span;
 pub mod table;
 pub mod write;
 
 use std::ops::Range;
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+pub use files::{all, folder, load, load_for, points, text};
 pub use schema::{parse, parse_sized};
 pub use span::duration;
 
 use crate::sites::{Site, Sites};
-use crate::swarm;
 use crate::world::kms::{Mood, Stanza};
 
 /// A scenario after all checks.
@@ -385,84 +385,3 @@ pub enum AuditFault {
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct ScenarioError(pub String);
-
-/// Reads the scenario `name`: a path, or the name of a file in `scenarios/` or in one of its folders.
-pub fn load(name: &str) -> Result<Scenario, ScenarioError> {
-    load_sized(name, None)
-}
-
-fn load_sized(name: &str, nodes: Option<usize>) -> Result<Scenario, ScenarioError> {
-    let path = find(name)?;
-    let scenario = parse_sized(&path.display().to_string(), &read(&path)?, nodes)?;
-    let stem = path.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
-    if scenario.name != stem {
-        return Err(ScenarioError(format!("{}: name: must be the name of the file, `{stem}`", path.display())));
-    }
-    Ok(scenario)
-}
-
-/// Does the same as [`load`], and also accepts [`swarm`], which draws a scenario from the seed. `nodes` replaces the
-/// scenario's number of nodes.
-pub fn load_for(name: &str, seed: u64, nodes: Option<usize>) -> Result<Scenario, ScenarioError> {
-    if name == swarm::SWARM { parse_sized(name, &swarm::draw(seed), nodes) } else { load_sized(name, nodes) }
-}
-
-/// Returns the name of a scenario and its text.
-pub fn text(name: &str, seed: u64) -> Result<(String, String), ScenarioError> {
-    if name == swarm::SWARM {
-        return Ok((name.to_string(), swarm::draw(seed)));
-    }
-    let path = find(name)?;
-    Ok((load(name)?.name, read(&path)?))
-}
-
-fn read(path: &Path) -> Result<String, ScenarioError> {
-    std::fs::read_to_string(path).map_err(|error| ScenarioError(format!("{}: {error}", path.display())))
-}
-
-/// Returns the names of all bugs that can be planted (`scenarios/mutants.txt`). They are places in the code that runs
-/// should reach.
-pub fn points() -> std::collections::BTreeSet<String> {
-    let text = std::fs::read_to_string(folder().join("mutants.txt")).unwrap_or_default();
-    let words = text.lines().filter_map(|line| line.split('#').next()?.split_whitespace().next());
-    words.map(str::to_string).collect()
-}
-
-/// Returns the paths of all scenarios in `scenarios/` except `negative/`, sorted.
-pub fn all() -> Vec<PathBuf> {
-    let mut found = Vec::new();
-    collect(&folder(), &mut found);
-    found.retain(|path| !path.components().any(|part| part.as_os_str() == "negative"));
-    found.sort();
-    found
-}
-
-fn find(name: &str) -> Result<PathBuf, ScenarioError> {
-    let as_path = PathBuf::from(name);
-    if as_path.extension().is_some_and(|extension| extension == "toml") {
-        return Ok(as_path);
-    }
-    let mut found = Vec::new();
-    collect(&folder(), &mut found);
-    let near = found.iter().find(|path| path.file_stem().is_some_and(|stem| stem == name)).cloned();
-    near.ok_or_else(|| {
-        ScenarioError(format!("no scenario `{name}` in {}; `holdfast-sim list` shows all names", folder().display()))
-    })
-}
-
-fn collect(folder: &Path, found: &mut Vec<PathBuf>) {
-    let Ok(entries) = std::fs::read_dir(folder) else { return };
-    for path in entries.filter_map(|entry| Some(entry.ok()?.path())) {
-        if path.is_dir() {
-            collect(&path, found);
-        } else if path.extension().is_some_and(|extension| extension == "toml") {
-            found.push(path);
-        }
-    }
-}
-
-/// Returns the folder `scenarios/` of the present directory, or of the checkout from which this program was built.
-pub fn folder() -> PathBuf {
-    let here = PathBuf::from("scenarios");
-    if here.is_dir() { here } else { Path::new(env!("CARGO_MANIFEST_DIR")).join("../scenarios") }
-}

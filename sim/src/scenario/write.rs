@@ -93,7 +93,7 @@ mod tests {
     #[test]
     fn a_written_scenario_reads_the_same() {
         for path in super::super::all() {
-            let text = std::fs::read_to_string(&path).unwrap();
+            let (_, text) = super::super::text(&path.display().to_string(), 1).unwrap();
             let table: Table = text.parse().unwrap();
             let written = write(&table);
             assert_eq!(written.parse::<Table>().unwrap(), table, "{written}");

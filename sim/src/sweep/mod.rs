@@ -1,12 +1,18 @@
 //! Runs many seeds of many scenarios in parallel, each in its own process.
 
+mod report;
+mod shard;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::io::IsTerminal;
+use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
+use report::{Failure, Report, Run};
+pub use shard::Shard;
 
 use crate::child::{self, Ran, Reached};
 use crate::outcome::Class;
@@ -29,6 +35,10 @@ pub struct Sweep {
     pub keep: Option<Keep>,
     /// Places in the code that runs should reach.
     pub points: BTreeSet<String>,
+    /// The part of the runs that this sweep makes.
+    pub shard: Shard,
+    /// File for the results in JUnit's format.
+    pub junit: Option<PathBuf>,
 }
 
 /// Keeps the failure of a scenario and a seed.
@@ -46,6 +56,11 @@ struct Done {
 /// Prints each failing seed at once, with the command that replays it, and each scenario after its last seed. So an
 /// interrupted sweep has already printed its results.
 pub fn sweep(sweep: &Sweep) -> i32 {
+    // A wrong path fails before the runs, and an interrupted sweep leaves no results of an earlier one.
+    if !write_junit(sweep, "") {
+        return Class::Harness as i32;
+    }
+    let mut report = Report::default();
     let begun = Instant::now();
     let queue = Mutex::new(runs(sweep, begun));
     let (sender, receiver) = mpsc::channel();
@@ -66,17 +81,14 @@ pub fn sweep(sweep: &Sweep) -> i32 {
         }
         drop(sender);
         for run in receiver {
-            if run.ran.code != 0 {
-                let kept = match &run.kept {
-                    Some(Ok(folder)) => format!("\n    folder: {folder}"),
-                    Some(Err(error)) => format!("\n    not kept: {error}"),
-                    None => String::new(),
-                };
-                progress.say(&format!("{}\n    replay: {}{kept}", run.ran.last_line, replay(sweep, &run)));
+            let failure = (run.ran.code != 0).then(|| failure(sweep, &run));
+            if let Some(failure) = &failure {
+                progress.say(&failure.details);
             }
+            report.add(&run.scenario, Run { seed: run.seed, cost: run.ran.cost, failure });
             let tally = scenarios.entry(run.scenario.clone()).or_default();
             tally.add(&run.ran);
-            if sweep.lasts.is_none() && tally.costs.len() as u64 == sweep.seeds.end - sweep.seeds.start {
+            if sweep.lasts.is_none() && tally.costs.len() as u64 == planned(sweep, Some(&run.scenario)) {
                 progress.say(&format!("{:<28} {tally}", run.scenario));
             }
             progress.add(&run.ran);
@@ -86,22 +98,52 @@ pub fn sweep(sweep: &Sweep) -> i32 {
     let mut all = Tally::default();
     scenarios.into_values().for_each(|tally| all.merge(tally));
     println!("{}", progress.reached(&sweep.points));
+    println!("{}", report.summary());
     println!("{:<28} {all}, took {:.0} s", "all", begun.elapsed().as_secs_f64());
-    all.code
+    let is_written = write_junit(sweep, &report.junit());
+    if all.code == 0 && !is_written { Class::Harness as i32 } else { all.code }
 }
 
-/// Returns the runs in their order.
-fn runs(sweep: &Sweep, begun: Instant) -> Box<dyn Iterator<Item = (String, u64)> + Send + '_> {
-    match sweep.lasts {
-        None => {
-            Box::new(sweep.scenarios.iter().flat_map(|name| sweep.seeds.clone().map(move |seed| (name.clone(), seed))))
-        }
+/// Writes the JUnit file, if the sweep has one. Prints the error and returns false if that fails.
+fn write_junit(sweep: &Sweep, text: &str) -> bool {
+    let Some(path) = &sweep.junit else { return true };
+    let folder = path.parent().unwrap_or(Path::new(""));
+    let written = std::fs::create_dir_all(folder).and_then(|()| std::fs::write(path, text));
+    written.inspect_err(|error| eprintln!("error: --junit {}: {error}", path.display())).is_ok()
+}
+
+/// Returns the runs of this shard in their order.
+fn runs(sweep: &Sweep, begun: Instant) -> impl Iterator<Item = (String, u64)> + Send + '_ {
+    let positions = 0..sweep.scenarios.len();
+    let all: Box<dyn Iterator<Item = (usize, u64)> + Send> = match sweep.lasts {
+        None => Box::new(positions.flat_map(|position| sweep.seeds.clone().map(move |seed| (position, seed)))),
         Some(lasts) => {
-            let all =
-                (sweep.seeds.start..).flat_map(|seed| sweep.scenarios.iter().map(move |name| (name.clone(), seed)));
+            let all = (sweep.seeds.start..).flat_map(move |seed| positions.clone().map(move |at| (at, seed)));
             Box::new(all.take_while(move |_| begun.elapsed() < lasts))
         }
-    }
+    };
+    let own = all.filter(|(position, seed)| sweep.shard.has(*position, *seed));
+    own.map(|(position, seed)| (sweep.scenarios[position].clone(), seed))
+}
+
+/// Returns the number of this shard's runs, of one scenario or of all.
+fn planned(sweep: &Sweep, scenario: Option<&str>) -> u64 {
+    let chosen = sweep.scenarios.iter().enumerate().filter(|(_, name)| scenario.is_none_or(|own| own == *name));
+    chosen.map(|(position, _)| sweep.shard.runs(position, &sweep.seeds)).fold(0, u64::saturating_add)
+}
+
+fn failure(sweep: &Sweep, run: &Done) -> Failure {
+    let kept = match &run.kept {
+        Some(Ok(folder)) => format!("\n    folder: {folder}"),
+        Some(Err(error)) => format!("\n    not kept: {error}"),
+        None => String::new(),
+    };
+    let violated = match run.ran.code == Class::NonDeterminism as i32 {
+        true => Class::NonDeterminism.to_string(),
+        false => run.ran.violated().unwrap_or("no result").to_string(),
+    };
+    let details = format!("{}\n    replay: {}{kept}", run.ran.last_line, replay(sweep, run));
+    Failure { code: run.ran.code, violated, details, folder: run.kept.clone().and_then(Result::ok) }
 }
 
 /// Progress of the sweep: a bar on a terminal, otherwise a line each minute.
@@ -118,7 +160,7 @@ struct Progress {
 impl Progress {
     fn new(sweep: &Sweep, begun: Instant) -> Progress {
         let is_terminal = std::io::stderr().is_terminal();
-        let total = sweep.scenarios.len() as u64 * (sweep.seeds.end.saturating_sub(sweep.seeds.start));
+        let total = planned(sweep, None);
         let (bar, template) = match sweep.lasts {
             _ if !is_terminal => (ProgressBar::hidden(), ""),
             Some(_) => (ProgressBar::new_spinner(), "{spinner} {elapsed} {msg}"),

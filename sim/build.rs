@@ -1,0 +1,79 @@
+//! Builds the scenarios, the names of the planted bugs and the commit into the simulator.
+#![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "outside the simulation: it reads the sources")]
+
+#[path = "src/program/checkout.rs"]
+mod checkout;
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::{env, fs, io};
+
+fn main() -> io::Result<()> {
+    // The library has the same check, but it is compiled last, many minutes later.
+    if env::var_os("CARGO_CFG_TOKIO_UNSTABLE").is_none() {
+        println!(
+            "cargo::error=the simulator needs RUSTFLAGS=\"--cfg tokio_unstable\": without it task order is unseeded"
+        );
+        return Ok(());
+    }
+    let out = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
+    fs::write(out.join("scenarios.rs"), scenarios()?)?;
+    fs::write(out.join("mutants.rs"), mutants()?)?;
+    // Cargo compiles the whole package again when this script runs. So only a release follows the commit.
+    if env::var("PROFILE").is_ok_and(|profile| profile == "release") {
+        commit();
+    }
+    Ok(())
+}
+
+/// Returns Rust code for a list with the path and the text of each scenario.
+fn scenarios() -> io::Result<String> {
+    let mut code = String::from("&[\n");
+    for path in watched_files("../scenarios", "toml")? {
+        let name = path.strip_prefix("..").unwrap_or(&path);
+        code += &format!("({name:?}, {:?}),\n", fs::read_to_string(&path)?);
+    }
+    Ok(code + "]")
+}
+
+/// Returns Rust code for a list of all planted bugs. The sources also have those that `ci/plant` adds to its copy.
+fn mutants() -> io::Result<String> {
+    let mut names = BTreeSet::new();
+    for path in [watched_files("../src", "rs")?, watched_files("src/world", "rs")?].concat() {
+        let text = fs::read_to_string(path)?;
+        names.extend(text.split("mutant(\"").skip(1).filter_map(|rest| Some(rest.split_once('"')?.0.to_string())));
+    }
+    Ok(format!("&{:?}", Vec::from_iter(names)))
+}
+
+fn commit() {
+    let root = Path::new("..");
+    println!("cargo::rustc-env=HOLDFAST_COMMIT={}", checkout::commit(root).as_deref().unwrap_or("unknown"));
+    println!("cargo::rerun-if-changed=src");
+    let branch = checkout::git(root, &["symbolic-ref", "--quiet", "HEAD"]);
+    for name in ["HEAD", "logs/HEAD"].into_iter().chain(branch.as_deref()) {
+        let path = checkout::git(root, &["rev-parse", "--git-path", name]).map(|path| root.join(path));
+        // For a missing file, cargo would run this script in every build.
+        if let Some(path) = path.filter(|path| path.exists()) {
+            println!("cargo::rerun-if-changed={}", path.display());
+        }
+    }
+}
+
+/// Returns the sorted files with this extension in a folder and below, and lets cargo watch the folder.
+fn watched_files(folder: &str, extension: &str) -> io::Result<Vec<PathBuf>> {
+    println!("cargo::rerun-if-changed={folder}");
+    let (mut folders, mut files) = (vec![PathBuf::from(folder)], Vec::new());
+    while let Some(folder) = folders.pop() {
+        for entry in fs::read_dir(folder)? {
+            let path = entry?.path();
+            if path.is_dir() {
+                folders.push(path);
+            } else if path.extension().is_some_and(|own| own == extension) {
+                files.push(path);
+            }
+        }
+    }
+    files.sort();
+    Ok(files)
+}
