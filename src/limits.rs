@@ -10,7 +10,7 @@ macro_rules! limits {
     ($($(#[$doc:meta])+ $name:ident: $type:ty = $value:expr,)+) => {
         /// The limits that come with the [`Runtime`](crate::runtime::Runtime). Simulations draw most of them from their
         /// seed, because the code after "there is more", "it is full" or "try again" would hardly run there otherwise.
-        /// `docs/simulation.md` has the reasons for the limits that are not drawn.
+        /// `docs/simulation-reference.md` has the reasons for the limits that are not drawn.
         #[derive(Clone, Debug)]
         pub struct Limits {
             $($(#[$doc])+ pub $name: $type,)+

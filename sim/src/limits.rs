@@ -1,5 +1,5 @@
 //! The limits of a node, drawn from the seed and often tiny. So a run with a few hundred records has second pages, full
-//! caches and commands that must be continued. `docs/simulation.md` lists the limits that are not drawn.
+//! caches and commands that must be continued. `docs/simulation-reference.md` lists the limits that are not drawn.
 
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! The changes of roles between two sites, for the checkers, and the branches of the clients' history.
 //!
 //! A *reign* is the time of one primary. A *position* is a reign and an index in the log of that primary. Nodes emit
-//! events of the kind `replication`, which `docs/simulation.md` lists.
+//! events of the kind `replication`, which `docs/simulation-reference.md` lists.
 //!
 //! After a promotion without a demotion, the history has two branches: the old primary's, and the new primary's, which
 //! lacks the entries after the fork. Each branch must look like the history of one cluster.

@@ -388,7 +388,7 @@ mod tests {
 
     #[test]
     fn the_manual_describes_every_step_in_the_same_words() {
-        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/simulation.md");
+        let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/simulation-reference.md");
         let manual = std::fs::read_to_string(path).unwrap();
         let is_described = |kind: &&StepKind| {
             let (begin, end) = (format!("| `{}` |", kind.name), format!("| {} |", kind.about));

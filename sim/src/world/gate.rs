@@ -2,7 +2,7 @@
 //! blocking jobs.
 //!
 //! It simulates a suspended process. Unlike after a real SIGSTOP, the node's timers continue, but the node's decisions
-//! have no effect outside before the gate opens. `docs/simulation.md` explains the difference.
+//! have no effect outside before the gate opens. `docs/simulation-reference.md` explains the difference.
 
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};

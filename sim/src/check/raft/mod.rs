@@ -1,6 +1,7 @@
 //! Raft's invariants, judged by the events that a node emits with `runtime.trace.event("raft", ...)`.
 //!
-//! An event is a name and `key=value` pairs, in any order. `docs/simulation.md` lists when a node emits each event:
+//! An event is a name and `key=value` pairs, in any order. `docs/simulation-reference.md` lists when a node emits
+//! each event:
 //!
 //! ```text
 //! start    incarnation= counter= term= last= applied=   after recovery, before anything is sent
