@@ -27,6 +27,18 @@ fn data_of_all_engines_of_d7c4f37_is_served_whole() {
     run("check", &[env!("CARGO_BIN_EXE_holdfast"), "d7c4f37-all.tar.xz"]);
 }
 
+#[test]
+fn data_of_all_engines_of_aafa7ad4_is_served_whole() {
+    run("check", &[env!("CARGO_BIN_EXE_holdfast"), "aafa7ad4-all.tar.xz"]);
+}
+
+#[test]
+fn two_sites_of_aafa7ad4_follow_and_switch() {
+    // Each site has stored the other's address.
+    let _ports = [22410, 22420].map(Ports::reserve_around);
+    run("sites", &["check", env!("CARGO_BIN_EXE_holdfast"), "aafa7ad4-sites.txz"]);
+}
+
 /// The keys in this snapshot are bytes. Today they are text.
 #[test]
 fn a_snapshot_of_d7c4f37_is_restored_whole() {
@@ -34,8 +46,8 @@ fn a_snapshot_of_d7c4f37_is_restored_whole() {
 }
 
 #[test]
-fn every_path_field_command_and_flag_of_d7c4f37_is_there() {
-    run("surface", &["check", env!("CARGO_BIN_EXE_holdfast"), "d7c4f37-surface.json"]);
+fn every_path_field_command_and_flag_of_aafa7ad4_is_there() {
+    run("surface", &["check", env!("CARGO_BIN_EXE_holdfast"), "aafa7ad4-surface.json"]);
 }
 
 fn run(program: &str, arguments: &[&str]) {

@@ -21,18 +21,22 @@ pub struct Ports {
 impl Ports {
     /// Reserves a block whose ports are all free.
     pub fn reserve() -> Ports {
-        for block in 0..BLOCKS {
-            let first = FIRST + block * PER_BLOCK;
-            let path = std::env::temp_dir().join(format!("holdfast-it-{first}.lock"));
-            let Ok(lock) = File::options().create(true).append(true).open(path) else { continue };
-            if lock.try_lock().is_err() {
-                continue;
-            }
-            if (first..first + PER_BLOCK).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok()) {
-                return Ports { first, next: first, _lock: lock };
-            }
-        }
-        panic!("no block of {PER_BLOCK} free ports from {FIRST} on");
+        let free = (0..BLOCKS).find_map(Ports::try_block);
+        free.unwrap_or_else(|| panic!("no block of {PER_BLOCK} free ports from {FIRST} on"))
+    }
+
+    /// Waits until the block with this port is free, and reserves it.
+    pub fn reserve_around(port: u16) -> Ports {
+        super::until(&format!("port {port} is free"), 120, || Ports::try_block((port - FIRST) / PER_BLOCK))
+    }
+
+    fn try_block(block: u16) -> Option<Ports> {
+        let first = FIRST + block * PER_BLOCK;
+        let path = std::env::temp_dir().join(format!("holdfast-it-{first}.lock"));
+        let lock = File::options().create(true).append(true).open(path).ok()?;
+        lock.try_lock().ok()?;
+        let is_free = (first..first + PER_BLOCK).all(|port| TcpListener::bind(("127.0.0.1", port)).is_ok());
+        is_free.then_some(Ports { first, next: first, _lock: lock })
     }
 
     /// Returns the next port of the block.
