@@ -41,6 +41,7 @@ const PROTECTED: &[&str] = &[
     "sys/revoke-force/*",
     "sys/revoke-prefix/*",
     "sys/rotate",
+    "sys/rotate/batch-token-key",
     "sys/rotate/keyring",
     "sys/rotate/root",
     "sys/seal",

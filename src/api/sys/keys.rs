@@ -1,10 +1,11 @@
-//! `sys/key-status` and `sys/rotate`: state and rotation of the encryption key.
+//! `sys/key-status` and `sys/rotate`: state and rotation of the encryption key, and of the key of batch tokens.
 
 use serde_json::json;
 
 use crate::api::endpoint::{Ask, Endpoint, Serve, read, serve, update};
 use crate::core::Core;
 use crate::core::jobs::key_rotation::{self, sealed_with};
+use crate::core::request::batch_key;
 use crate::logical::endpoint::Served;
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Response, Result};
@@ -51,6 +52,12 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint { path: "rotate", about: "Rotation of the encryption key.", fields: &[], verbs: ROTATE },
     Endpoint { path: "rotate/keyring", about: "Rotation of the encryption key.", fields: &[], verbs: ROTATE },
     Endpoint {
+        path: "rotate/batch-token-key",
+        about: "Rotation of the key of batch tokens.",
+        fields: &[],
+        verbs: &[update("Replaces the key, which ends all batch tokens.", serve!(rotate_batch_key))],
+    },
+    Endpoint {
         path: "rotate/config",
         about: "Schedule for the rotation of the encryption key.",
         fields: SCHEDULE,
@@ -84,6 +91,12 @@ async fn write_schedule(_: &Core, ask: Ask<'_>) -> Result<Response> {
 async fn rotate(core: &Core, ask: Ask<'_>) -> Result<Response> {
     key_rotation::rotate(core, ask.unsealed, ask.txn).await?;
     Ok(Response::empty())
+}
+
+async fn rotate_batch_key(core: &Core, ask: Ask<'_>) -> Result<Response> {
+    batch_key::replace(ask.txn, &core.runtime.entropy);
+    Ok(Response::empty()
+        .warn("All earlier batch tokens are invalid now, also those that you keep as DR operation tokens."))
 }
 
 async fn key_status(core: &Core, ask: Ask<'_>) -> Result<Response> {

@@ -69,7 +69,7 @@ impl Tokens<'_> {
             None => entry.identity_policies.clone_from(&self.caller()?.identity.policies),
         }
         let id = match entry.batch {
-            true => self.seal_batch(&entry)?,
+            true => self.seal_batch(&entry).await?,
             false => self.store(&mut entry, wish.id).await?,
         };
         let auth = auth(&entry, id, life);
@@ -166,12 +166,13 @@ impl Tokens<'_> {
         Ok(batch)
     }
 
-    fn seal_batch(&self, entry: &Entry) -> Result<String> {
+    async fn seal_batch(&mut self, entry: &Entry) -> Result<String> {
         // A batch token must not be older than its parent, even if the clocks of nodes differ: its parent is recognized
         // by that.
         let created = entry.created.max(self.caller()?.entry.created);
         let entry = Entry { created, ..entry.clone() };
-        let id = batch::seal(&self.unsealed.secrets.salt, &self.core.runtime.entropy, &entry);
+        let key = self.core.access.batch_key(self.unsealed).await?;
+        let id = batch::seal(&key, &self.core.runtime.entropy, &entry);
         match id.len() <= limits::TOKEN_BYTES_MAX {
             true => Ok(id),
             false => Err(Error::invalid("the batch token would be too long to be used; give it less metadata")),

@@ -6,6 +6,7 @@ use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::core::identity::Entities;
 use crate::core::identity::resolve::Identity;
+use crate::core::request::batch_key::{self, BatchKeyView};
 use crate::core::request::cors::{self, CorsView};
 use crate::core::request::wrap;
 use crate::limits;
@@ -106,6 +107,7 @@ pub struct AccessControl {
     pub(crate) policies: View<PolicyRecord>,
     acls: AclCache,
     pub(super) cors: CorsView,
+    pub(super) batch_key: BatchKeyView,
 }
 
 impl AccessControl {
@@ -114,7 +116,16 @@ impl AccessControl {
         let tokens = View::new(|key, bytes| Ok(Entry::decode(key, bytes)?), runtime.limits.view_bytes);
         let policies = View::new(PolicyRecord::decode, runtime.limits.view_bytes);
         let acls = AclCache(Mutex::new(WeightedCache::new(runtime.limits.acl_rules)));
-        AccessControl { runtime, state, entities, tokens, policies, acls, cors: cors::view() }
+        AccessControl {
+            runtime,
+            state,
+            entities,
+            tokens,
+            policies,
+            acls,
+            cors: cors::view(),
+            batch_key: batch_key::view(),
+        }
     }
 
     /// Marks the cached record at `key` as outdated; `None` marks all.
@@ -122,6 +133,7 @@ impl AccessControl {
         let is = |kind: Kind| key.is_none_or(|key| key.first() == Some(&(kind as u8)));
         self.entities.on_write(key);
         self.cors.mark_dirty(key);
+        self.batch_key.mark_dirty(key);
         if is(Kind::Token) {
             self.tokens.mark_dirty(key);
         }
@@ -135,6 +147,7 @@ impl AccessControl {
     pub(crate) fn forget(&self) {
         self.entities.on_write(None);
         self.tokens.mark_dirty(None);
+        self.batch_key.mark_dirty(None);
         self.policies.mark_dirty(None);
         self.acls.clear();
     }
@@ -219,7 +232,7 @@ impl AccessControl {
         if !batch::is_batch(id) {
             return self.token_with_parents(unsealed, txn, &hash).await;
         }
-        let Some(entry) = batch::open(&unsealed.secrets.salt, id) else { return Ok(None) };
+        let Some(entry) = batch::open(&self.batch_key(unsealed).await?, id) else { return Ok(None) };
         if self.is_over(&entry) {
             return Ok(None);
         }

@@ -115,7 +115,7 @@ impl Core {
         self.limits.keep_to_lease_counts(unsealed, Given { path, mount, role, counts: !batch }).await?;
         let (salt, entropy) = (&unsealed.secrets.salt, &self.runtime.entropy);
         let id = if batch {
-            let id = batch::seal(salt, entropy, &entry);
+            let id = batch::seal(&self.access.batch_key(unsealed).await?, entropy, &entry);
             if id.len() > limits::TOKEN_BYTES_MAX {
                 return Err(Error::invalid("the batch token would be too long; reduce its metadata"));
             }

@@ -4,6 +4,7 @@
 
 pub(crate) mod audit;
 pub(crate) mod authorize;
+pub(crate) mod batch_key;
 pub(crate) mod cors;
 pub(crate) mod documents;
 pub(crate) mod external;

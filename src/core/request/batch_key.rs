@@ -1,0 +1,63 @@
+//! The key of batch tokens. It is the salt of token ids until an operator replaces it. Every site that ever had a copy
+//! knows the salt, and could create batch tokens with it.
+
+use serde::{Deserialize, Serialize};
+use zeroize::ZeroizeOnDrop;
+
+use crate::barrier::BarrierTxn;
+use crate::core::request::authorize::AccessControl;
+use crate::logical::Result;
+use crate::records::codec::{self, Record};
+use crate::records::schema;
+use crate::runtime::Entropy;
+use crate::state::views::TableView;
+use crate::state::{Unsealed, settings};
+use crate::token::Salt;
+
+/// Name of the setting.
+const NAME: &str = "batch-token-key";
+
+#[derive(Serialize, Deserialize, ZeroizeOnDrop)]
+pub(crate) struct BatchKey([u8; 32]);
+
+impl Record for BatchKey {
+    const NAME: &'static str = "key of batch tokens";
+    // An older node would still accept the tokens of the salt.
+    const SINCE: u32 = 4;
+}
+
+/// Cache of the key. It also remembers that there is none.
+pub(crate) type BatchKeyView = TableView<Option<BatchKey>, Option<Salt>>;
+
+/// Creates an empty cache.
+pub(crate) fn view() -> BatchKeyView {
+    TableView::new(
+        schema::Kind::Setting,
+        // Other settings have the same kind of key; they are skipped.
+        |key, bytes| Ok((key == settings::key(NAME)).then(|| codec::decode(key, bytes)).transpose()?),
+        |all| Option::as_ref(&all.get(&settings::key(NAME))?.record).map(|key| Salt(key.0)),
+    )
+}
+
+/// Replaces the key in the transaction. That ends all batch tokens.
+pub(crate) fn replace(txn: &mut BarrierTxn, entropy: &Entropy) {
+    settings::put(txn, NAME, &BatchKey(entropy.bytes()));
+}
+
+impl AccessControl {
+    /// Returns the secret from which the keys of batch tokens are derived.
+    pub(crate) async fn batch_key(&self, unsealed: &Unsealed) -> Result<Salt> {
+        let stored = self.batch_key.get(self.state.replicated(), &unsealed.keyring).await?;
+        Ok(Option::as_ref(&stored).unwrap_or(&unsealed.secrets.salt).clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn golden_bytes() {
+        assert_eq!(hex::encode(codec::encode(&BatchKey([7; 32]))), format!("01{}", "07".repeat(32)));
+    }
+}
