@@ -46,6 +46,7 @@ pub fn run(
         performance_multiplier,
         audit,
         old_release,
+        old_version: scenario.old_version,
         kms,
         dr_kms,
         accounts,

@@ -230,3 +230,10 @@ fn nodes_of_9ed32c6_and_of_this_version_are_one_cluster() {
     let old = std::env::var("HOLDFAST_OLD_PROGRAM").expect("HOLDFAST_OLD_PROGRAM names a program of release 9ed32c6");
     Staging::of_release(&old).drill("mixed-versions", "");
 }
+
+#[test]
+#[ignore = "needs the program of release aafa7ad4: `ci/upgrade aafa7ad4` builds it"]
+fn nodes_of_aafa7ad4_and_of_this_version_are_one_cluster() {
+    let old = std::env::var("HOLDFAST_OLD_PROGRAM").expect("HOLDFAST_OLD_PROGRAM names a program of release aafa7ad4");
+    Staging::of_release(&old).drill("mixed-versions", "3");
+}

@@ -426,16 +426,19 @@ impl Driver {
     }
 
     /// Mounts an engine that the older release does not have. Returns the last answer, if there was one.
-    async fn mount_new(&self) -> Option<Answer> {
+    async fn use_new_feature(&self) -> Option<Answer> {
         let leader = self.active().await?;
-        self.call(leader, Method::POST, "/v1/sys/mounts/new", Some(json!({"type": "totp"}))).await
+        match self.scenario.old_version {
+            1 => self.call(leader, Method::POST, "/v1/sys/mounts/new", Some(json!({"type": "totp"}))).await,
+            _ => self.call(leader, Method::POST, "/v1/sys/rotate/batch-token-key", None).await,
+        }
     }
 
-    /// Waits until the engine of the new release can be mounted.
+    /// Waits until a feature of the new release works.
     async fn expect_risen(&self, within: Duration) -> Carried {
         let end = tokio::time::Instant::now() + within;
         loop {
-            let answer = self.mount_new().await;
+            let answer = self.use_new_feature().await;
             // An earlier attempt may have succeeded although its answer was lost.
             if answer.as_ref().is_some_and(|answer| answer.status < 300 || answer.body.to_string().contains("in use")) {
                 return Ok(());
@@ -448,12 +451,12 @@ impl Driver {
         }
     }
 
-    /// Checks that the engine of the new release is refused during the whole time: a node of the older release could
-    /// become the leader, and it cannot serve the engine.
+    /// Checks that a feature of the new release is refused during the whole time: a node of the older release could
+    /// become the leader, and it does not have the feature.
     async fn expect_not_risen(&self, span: &Range<Duration>) -> Carried {
         let end = tokio::time::Instant::now() + self.draw.duration(span);
         while tokio::time::Instant::now() < end {
-            let answer = self.mount_new().await;
+            let answer = self.use_new_feature().await;
             if let Some(answer) = answer.filter(|answer| answer.status < 500) {
                 let what = format!("the cluster accepted a feature that an older member does not have: {answer:?}");
                 return Err(Violation::safety("nobody-is-left-behind", what));

@@ -45,8 +45,10 @@ pub struct Scenario {
     /// The audit devices of each node: `file` (on its own disk), `synced-file` (survives a power loss), `own-file` (no
     /// other node has its path) and `socket` (sends to a log collector).
     pub audit: Vec<String>,
-    /// Whether the nodes start as programs of an older release, which know only the first cluster version.
+    /// Whether the nodes start as programs of an older release.
     pub old_release: bool,
+    /// The latest cluster version that the older release knows.
+    pub old_version: u32,
     pub load: crate::workload::kv::Shape,
     /// The load on tokens, policies, mounts and wrapped answers, if there is one.
     pub access: Option<crate::workload::access::Shape>,

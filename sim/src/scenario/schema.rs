@@ -51,6 +51,7 @@ struct RawScenario {
     audit: Option<Spanned<Vec<String>>>,
     #[serde(default)]
     old_release: bool,
+    old_version: Option<Spanned<u32>>,
     #[serde(default)]
     load: RawLoad,
     access: Option<RawAccess>,
@@ -167,6 +168,10 @@ impl Parser<'_> {
         {
             return Err(self.error(factor, "performance_multiplier", "expected 1 to 10"));
         }
+        if let Some(version) = raw.old_version.as_ref().filter(|it| !raw.old_release || ![1, 3].contains(it.get_ref()))
+        {
+            return Err(self.error(version, "old_version", "expected 1 or 3, and `old_release = true`"));
+        }
         let or = |text: &Option<Spanned<String>>, key, default: u64| match text {
             Some(text) => self.with(text, key, duration),
             None => Ok(Duration::from_millis(default)),
@@ -197,6 +202,7 @@ impl Parser<'_> {
             performance_multiplier: raw.performance_multiplier.map_or(1, Spanned::into_inner),
             audit: raw.audit.map(Spanned::into_inner).unwrap_or_default(),
             old_release: raw.old_release,
+            old_version: raw.old_version.map_or(1, Spanned::into_inner),
             load,
             access,
             leases,

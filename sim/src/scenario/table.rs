@@ -233,6 +233,7 @@ pub fn schema() -> Value {
             "performance_multiplier": { "type": "integer", "minimum": 1, "maximum": 10, "default": 1, "description": "the nodes' factor on Raft's timeouts; a server's own default is 5" },
             "audit": { "type": "array", "items": { "enum": AUDIT_DEVICES }, "description": "each node's audit devices" },
             "old_release": { "type": "boolean", "default": false, "description": "the nodes start as programs of an older release" },
+            "old_version": { "enum": [1, 3], "default": 1, "description": "the cluster version of that older release" },
             "load": {
                 "type": "object",
                 "additionalProperties": false,

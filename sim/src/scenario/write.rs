@@ -82,6 +82,7 @@ const HEAD: &[&str] = &[
     "performance_multiplier",
     "audit",
     "old_release",
+    "old_version",
 ];
 const LOAD: &[&str] = &["clients", "keys", "policies", "mounts", "newest", "read_percent", "cas_percent"];
 const STEP: &[&str] = &["do", "times", "site", "who", "from", "to", "image", "for", "within", "steps", "as"];

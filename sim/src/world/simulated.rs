@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::future::BoxFuture;
-use holdfast::raft::version::{FIRST, KNOWN};
+use holdfast::raft::version::KNOWN;
 use holdfast::runtime::{Clock, Entropy, Network, Offload, Runtime, raft_rt};
 use tokio::sync::oneshot;
 
@@ -49,8 +49,9 @@ pub struct Settings {
     pub log_kept: Option<u64>,
     pub performance_multiplier: u32,
     pub audit: Vec<String>,
-    /// Whether the nodes start as programs that know only the first cluster version.
+    /// Whether the nodes start as programs that know only the cluster version `old_version`.
     pub old_release: bool,
+    pub old_version: u32,
     /// The seals in the nodes' first configurations, or `None` if there is no KMS.
     pub kms: Option<Stanza>,
     /// The same for the site `dr`.
@@ -585,7 +586,7 @@ async fn process(hands: Simulated, node: Arc<Node>) {
         rocks: is_on_rocks(seed).then(|| node.real_dir()),
         segment_bytes,
         checkpoint_log_bytes: hands.0.settings.log_kept.unwrap_or(checkpoint_log_bytes),
-        knows: if hands.0.settings.old_release && !node.is_upgraded() { FIRST } else { KNOWN },
+        knows: if hands.0.settings.old_release && !node.is_upgraded() { hands.0.settings.old_version } else { KNOWN },
     };
     let raft_seed = Draw::new(seed, &format!("raft {} {start}", node.name)).bits();
     let said = match raft_rt::scope(raft_seed, host::run(spec, runtime)).await {
