@@ -71,9 +71,9 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL] }
-          # Ready is who serves: the active node, and standbys that hear of one.
+          # The active node is ready, and so are standbys that know one. A DR secondary is ready so that it can be updated.
           readinessProbe:
-            httpGet: { scheme: HTTPS, port: https, path: "/v1/sys/health?standbyok=true" }
+            httpGet: { scheme: HTTPS, port: https, path: "/v1/sys/health?standbyok=true&drsecondarycode=200" }
             periodSeconds: 5
             failureThreshold: 2
           # Any answer is alive: a restart would only seal the node.
@@ -81,7 +81,7 @@ spec:
             httpGet:
               scheme: HTTPS
               port: https
-              path: "/v1/sys/health?standbyok=true&haunhealthycode=204&sealedcode=204&uninitcode=204&removedcode=204"
+              path: "/v1/sys/health?standbyok=true&haunhealthycode=204&sealedcode=204&uninitcode=204&removedcode=204&drsecondarycode=204"
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
