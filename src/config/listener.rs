@@ -422,8 +422,20 @@ pub const CIPHER_SUITES: &[&str] = &[
 
 /// The fields that each of these settings hides.
 const REDACTIONS: &[(&str, &[&str])] = &[
-    // The reason names the missing nodes.
-    ("redact_addresses", &["leader_address", "leader_cluster_address", "reason"]),
+    // The reason names the missing nodes, and the last error of replication a node of the primary.
+    (
+        "redact_addresses",
+        &[
+            "leader_address",
+            "leader_cluster_address",
+            "reason",
+            "api_address",
+            "cluster_address",
+            "primary_cluster_addr",
+            "known_primary_cluster_addrs",
+            "last_error",
+        ],
+    ),
     ("redact_cluster_name", &["cluster_name"]),
     ("redact_version", &["version", "build_date", "commit_date"]),
 ];

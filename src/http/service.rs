@@ -277,11 +277,9 @@ impl Service {
         if !hides {
             return reply;
         }
-        let Ok(Value::Object(mut fields)) = serde_json::from_slice(&reply.body) else { return reply };
-        for (_, value) in fields.iter_mut().filter(|(name, _)| self.hidden.contains(&name.as_str())) {
-            *value = Value::from("");
-        }
-        Reply { body: format!("{}\n", Value::Object(fields)).into(), ..reply }
+        let Ok(mut body) = serde_json::from_slice::<Value>(&reply.body) else { return reply };
+        empty_fields(&mut body, &self.hidden);
+        Reply { body: format!("{body}\n").into(), ..reply }
     }
 
     /// Reads the client's address and the head, and takes a share for long headers.
@@ -371,7 +369,27 @@ impl Service {
 }
 
 /// Paths whose answers describe the node and its cluster to clients without a token.
-const OPEN: [&str; 4] = ["sys/health", "sys/leader", "sys/seal-status", "sys/unseal"];
+const OPEN: [&str; 6] = [
+    "sys/health",
+    "sys/leader",
+    "sys/seal-status",
+    "sys/unseal",
+    "sys/replication/status",
+    "sys/replication/dr/status",
+];
+
+/// Empties the fields with these names, at any depth.
+fn empty_fields(value: &mut Value, names: &[&str]) {
+    match value {
+        Value::Object(fields) => fields.iter_mut().for_each(|(name, value)| match names.contains(&name.as_str()) {
+            true if value.is_array() => *value = Value::Array(Vec::new()),
+            true => *value = Value::from(""),
+            false => empty_fields(value, names),
+        }),
+        Value::Array(values) => values.iter_mut().for_each(|value| empty_fields(value, names)),
+        _ => {}
+    }
+}
 
 /// The error after a panic in the code that served a request.
 #[derive(Debug)]

@@ -18,7 +18,10 @@ pub(super) async fn line(runtime: &Runtime, config: &Config, report: &mut Report
         Some("primary") => ("secondary", list("secondaries").map(|peer| &peer["cluster_address"]).collect()),
         _ => return report.success("sites", "this cluster has no second site"),
     };
-    if addresses.is_empty() {
+    let has_other = list("primaries").chain(list("secondaries")).next().is_some();
+    if has_other && addresses.iter().all(|address| *address == "") {
+        report.skipped("sites", "the listener hides the addresses of the other site (redact_addresses)");
+    } else if addresses.is_empty() {
         let remedy = "connect the sites with an activation token (disaster-recovery.md)";
         report.warning("sites", format!("replication is enabled, but this cluster has no {other}"), remedy);
     }
