@@ -29,7 +29,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Snapshot of the whole state in one archive, which is encrypted like the stored data.",
         fields: DRY_RUN,
         verbs: &[
-            read("Returns an archive of the whole state.", serve!(save)).file("application/gzip").this_node(),
+            read("Returns an archive of the whole state.", serve!(save))
+                .file("application/gzip")
+                .this_node()
+                .for_dr_operators(),
             update("Replaces the whole state with that of an archive from this cluster.", serve!(restore, false))
                 .answers(CHANGES)
                 .this_node()
@@ -59,6 +62,7 @@ async fn restore(core: &Core, ask: Ask<'_>, force: bool) -> Result<Response> {
     let upload = ask.request.upload.as_ref().and_then(|upload| upload.take());
     let upload = upload.ok_or_else(|| Error::invalid("the body must be an archive"))?;
     let received = receive_archive(core, upload).await?;
+    received.expect_version(core).await?;
     let is_own = received.is_of(ask.unsealed);
     if !is_own && !force {
         core.raft.discard(&received.file).await;

@@ -30,6 +30,26 @@ impl Received {
         opened.is_ok_and(|opened| *opened == *self.sums.as_bytes())
     }
 
+    /// Discards the snapshot if its records may need a later version than the cluster has.
+    ///
+    /// # Errors
+    /// 503 in that case: a member with an older release would misread the records.
+    pub(crate) async fn expect_version(&self, core: &Core) -> Result<()> {
+        let needed = self.meta.holdfast.as_ref().map_or(0, |own| own.cluster_version);
+        let version = core.raft.cluster_version();
+        if needed <= version {
+            return Ok(());
+        }
+        core.raft.discard(&self.file).await;
+        let remedy = match needed > core.raft.knows() {
+            true => "upgrade its nodes".into(),
+            false => core.raft.what_raises_to(needed),
+        };
+        Err(Error::Unavailable(format!(
+            "this snapshot needs version {needed} of the cluster, which has {version}: {remedy}"
+        )))
+    }
+
     pub(crate) fn told(&self, seals: bool, changes: Value) -> Value {
         let cluster_id = self.meta.holdfast.as_ref().map(|own| own.cluster_id.as_str());
         let Meta { id, index, .. } = &self.meta;
