@@ -29,11 +29,12 @@ use crate::core::request::Traffic;
 use crate::core::request::authorize::AccessControl;
 use crate::core::request::lease::Leases;
 use crate::core::request::limits::Limits;
+use crate::logical::Error;
 use crate::mounts::Mounts;
 use crate::node::{self, Node};
 use crate::raft::Raft;
 use crate::raft::sites::Mode;
-use crate::replication::Replication;
+use crate::replication::{KeepSnapshot, Replication};
 use crate::runtime::Runtime;
 use crate::runtime::point::mutant;
 use crate::state::SharedState;
@@ -129,7 +130,7 @@ impl Core {
         let inner = Arc::new_cyclic(|core| {
             let node = Node::new(below, Box::new(AboveNode(Weak::clone(core))), work_came);
             Inner {
-                replication: Replication::new(node.clone(), state.clone(), metrics.clone()),
+                replication: Replication::new(node.clone(), state.clone(), metrics.clone(), keep_snapshot(core)),
                 node,
                 auditing,
                 state,
@@ -171,6 +172,15 @@ impl Inner {
     }
 }
 
+/// Returns the function with which `replication` writes a snapshot before a failback.
+fn keep_snapshot(core: &Weak<Inner>) -> KeepSnapshot {
+    let core = Weak::clone(core);
+    Box::new(move |path| {
+        let core = core.upgrade().map(Core);
+        Box::pin(async move { snapshots::failback::keep_snapshot(&core.ok_or(Error::Sealed)?, &path).await })
+    })
+}
+
 /// Calls from `node` into the modules above it. They do nothing after the core was dropped.
 struct AboveNode(Weak<Inner>);
 
@@ -188,6 +198,10 @@ impl node::Above for AboveNode {
     fn start_work(&self, term: u64) -> Option<AbortHandle> {
         let core = self.0.upgrade().map(Core)?;
         Some(tokio::spawn(jobs::work(core, term)).abort_handle())
+    }
+
+    fn serves_clients(&self) -> bool {
+        self.0.upgrade().is_none_or(|core| core.replication.serves_now())
     }
 
     fn forget_decrypted(&self) {

@@ -97,6 +97,9 @@ pub(crate) trait Above: Send + Sync {
     /// Starts the background jobs of a term in which this node is active. Returns `None` if the node is stopping.
     fn start_work(&self, term: u64) -> Option<AbortHandle>;
 
+    /// Returns whether the role of this cluster in replication lets this node serve clients.
+    fn serves_clients(&self) -> bool;
+
     /// Deletes all cached data that was decrypted with the keys.
     fn forget_decrypted(&self);
 }

@@ -24,7 +24,7 @@ pub struct HealthFacts {
     pub removed: bool,
     /// Whether this standby has no connection to the active node, or knows none.
     pub ha_unhealthy: bool,
-    /// Whether this cluster is a DR secondary.
+    /// Whether this cluster is a DR secondary, or this node knows that it is about to become one.
     pub dr_secondary: bool,
     /// The position of a DR primary.
     pub last_wal: Option<u64>,

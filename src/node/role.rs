@@ -10,7 +10,6 @@ use tokio::task::AbortHandle;
 use crate::logical::{Error, Result};
 use crate::node::Node;
 use crate::node::node_info::HealthFacts;
-use crate::raft::sites::Mode;
 use crate::raft::types::Incarnation;
 use crate::runtime::UnixTime;
 use crate::state::Unsealed;
@@ -229,7 +228,7 @@ impl Node {
             performance_standby: false,
             removed: self.is_self_removed(),
             ha_unhealthy: !active && !self.raft.has_leader(),
-            dr_secondary: site.standing.mode == Mode::Secondary,
+            dr_secondary: !self.above.serves_clients(),
             last_wal: site.head().map(|head| head.position.index),
             replication_performance_mode: if secrets.is_some() { "disabled" } else { "unknown" }.into(),
             replication_dr_mode: if secrets.is_some() { site.standing.mode.name() } else { "unknown" }.into(),

@@ -29,6 +29,10 @@ impl Above for NothingAbove {
         None
     }
 
+    fn serves_clients(&self) -> bool {
+        true
+    }
+
     fn forget_decrypted(&self) {}
 }
 

@@ -145,18 +145,33 @@ impl Replication {
         Ok(token.text())
     }
 
-    /// Deletes a secondary or its unused token in the transaction. Each node then closes its connections.
-    pub(crate) fn revoke(&self, txn: &mut BarrierTxn, name: &str) -> Result<()> {
+    /// Deletes a secondary or its unused token in the transaction. Each node then closes its connections. Returns
+    /// whether a cluster had redeemed the token.
+    ///
+    /// # Errors
+    /// 400 if there is no secondary with this name: the one that the operator means would still get all writes.
+    pub(crate) async fn revoke(&self, txn: &mut BarrierTxn, name: &str) -> Result<bool> {
         self.expect_mode(&self.site(), Mode::Primary)?;
-        txn.below().delete(records::secondary_key(name));
-        Ok(())
+        let key = records::secondary_key(name);
+        let unknown = || Error::field("id", "no secondary has this id; known_secondaries in the status lists them");
+        let stored = txn.below().get(&key).await?.ok_or_else(unknown)?;
+        // A malformed record can be revoked too.
+        let is_unused = codec::decode::<Secondary>(&key, &stored.value).is_ok_and(|record| record.peer.is_none());
+        txn.below().delete(key);
+        Ok(!is_unused)
     }
 
     /// On a primary: answers a [`Redeem`].
     pub(super) async fn answer_activation(&self, from: &PeerInfo, body: &[u8]) -> Result<Bytes, String> {
         let answer = match self.admit(decode(body)?, from.public_key).await {
             Ok(welcome) => Redeemed::Welcome(welcome),
-            Err(error @ (Error::Invalid(_) | Error::Internal(_))) => return Err(error.to_string()),
+            Err(error @ (Error::Invalid(_) | Error::Internal(_))) => {
+                let reason = error.to_string();
+                if self.throttle.allows(&self.runtime.clock, &reason) {
+                    tracing::warn!(from = ?from.remote, reason, "replication: refused an activation token");
+                }
+                return Err(reason);
+            }
             Err(_) => Redeemed::Elsewhere(
                 self.raft.members().into_iter().find(|member| member.leader).map(|member| member.address),
             ),

@@ -84,7 +84,7 @@ impl Replication {
         let mut incoming = Incoming::begin(self.raft.disk(), self.raft.data_dir(), FILE_NAME, opened.bytes).await?;
         let mut differences = Differences::default();
         let written = match copying.write(&mut incoming, &mut differences).await {
-            Ok(()) => copying.list_lost_keys(primary, &differences.bounds).await,
+            Ok(()) => copying.keep_lost_writes(primary, &differences.bounds).await,
             failed => failed,
         };
         drop(copying);
@@ -211,13 +211,27 @@ impl Copying<'_> {
         file.read_at(offset, length).await.ok().filter(|records| range.holds(records))
     }
 
-    /// On a former primary: writes the keys that it had written after the new primary's last position to a file, for
-    /// the operators. The copy overwrites these records.
-    async fn list_lost_keys(&self, primary: &Primary, differing: &[Bounds]) -> Result<()> {
-        let is_first_copy = self.site.standing.followed.is_none();
-        let Some(fork) = self.opened.fork.filter(|fork| is_first_copy && Some(fork.reign) == primary.own_reign) else {
-            return Ok(());
-        };
+    /// On a former primary: keeps a snapshot of the data that the copy overwrites. Only this site may have a key or a
+    /// password that it has rotated after the fork.
+    async fn keep_lost_writes(&self, primary: &Primary, differing: &[Bounds]) -> Result<()> {
+        let undoes = self.site.standing.followed.is_none() && !differing.is_empty();
+        let Some(reign) = primary.own_reign.filter(|_| undoes) else { return Ok(()) };
+        let path = self.replication.raft.data_dir().join(format!("lost-in-reign-{reign}.snap"));
+        (self.replication.keep_snapshot)(path.clone()).await.map_err(|error| {
+            Error::Unavailable(format!(
+                "the copy waits until {} can keep the data that it undoes: {error}",
+                path.display()
+            ))
+        })?;
+        tracing::warn!("replication: {} keeps this cluster's data from before the copy", path.display());
+        match self.opened.fork.filter(|fork| fork.reign == reign) {
+            Some(fork) => self.list_lost_keys(fork, differing).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Writes the keys that this cluster had written after the new primary's last position to a file, for the operators.
+    async fn list_lost_keys(&self, fork: Position, differing: &[Bounds]) -> Result<()> {
         let mut list = Vec::new();
         for bounds in differing {
             let add = move |list: &mut Vec<u8>, key: &[u8], revision: u64, _: &[u8]| {

@@ -1,19 +1,24 @@
-//! Decides whether this cluster serves clients, and ends the reign of a primary when a later one exists. The proof is
-//! the claim of a secondary that this primary has admitted itself and has not revoked, or of the primary before it.
+//! Ends the reign of a primary when a later one exists. The proof is the claim of a secondary that this primary has
+//! admitted itself and has not revoked, or of the primary before it.
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::StreamExt;
+use futures_util::future::join_all;
+use serde::{Deserialize, Serialize};
 use tokio::sync::OnceCell;
 
-use super::messages::Ask;
+use super::messages::{self, Ask};
 use super::records::{self, Claim, Peer};
+use super::role::{Facts, Rival};
+use super::status::MEMBER_WAIT;
 use super::{Replication, lock};
 use crate::logical::Error;
 use crate::raft::sites::{Change, Mode};
 use crate::raft::state::Site;
+use crate::raft::transport::Kind;
 
 /// Time that a primary's node waits for its secondaries before it serves its first request.
 const FIRST_ASK: Duration = Duration::from_secs(1);
@@ -31,13 +36,20 @@ const WATCH_PAUSE: Duration = Duration::from_secs(5);
 /// Pause after the former primary has refused the connection: it has revoked this cluster, or left the set.
 const REFUSED_PAUSE: Duration = Duration::from_secs(30);
 
+/// A later reign that a claim has proved.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct LaterReign {
+    /// The turn of this cluster in which the claim arrived. The next turn makes the claim obsolete.
+    turn: u64,
+    reign: u64,
+}
+
 /// This node's knowledge of a second primary.
 #[derive(Default)]
 pub(super) struct Fence {
     /// Set when this process has asked the secondaries for claims.
     asked: OnceCell<()>,
-    /// The turn of this cluster in which a claim was proved, and the claim's reign.
-    later: Mutex<Option<(u64, u64)>>,
+    later: Mutex<Option<LaterReign>>,
     /// Whether the former primary called itself the primary at the last call.
     former_reigns: AtomicBool,
 }
@@ -45,10 +57,10 @@ pub(super) struct Fence {
 impl Replication {
     /// Returns whether this cluster serves clients, as far as this node knows now.
     pub(crate) fn serves_now(&self) -> bool {
-        match self.raft.state().mode() {
-            Mode::Disabled => true,
-            Mode::Primary => self.later_reign(&self.site()).is_none(),
-            Mode::Secondary => false,
+        // Each request asks, and most clusters do not replicate.
+        self.raft.state().mode() == Mode::Disabled || {
+            let site = self.site();
+            Facts::of(&site.standing, self.later_reign(&site)).role().serves()
         }
     }
 
@@ -73,58 +85,65 @@ impl Replication {
         site.standing.mode == Mode::Primary && (former_reigns || self.later_reign(site).is_some())
     }
 
-    fn later_reign(&self, site: &Site) -> Option<u64> {
+    pub(super) fn later_reign(&self, site: &Site) -> Option<u64> {
         let later = *lock(&self.fence.later);
-        later.filter(|(turn, _)| *turn == site.standing.turn).map(|(_, reign)| reign)
+        later.filter(|later| later.turn == site.standing.turn).map(|later| later.reign)
     }
 
-    /// Stops serving if `peer` proves a later reign. Two sites that were promoted without knowing of each other have
-    /// the same reign: then the former secondary `wins_tie` against its former primary.
-    pub(super) fn take_claim(&self, peer: &Peer, claim: &Claim, wins_tie: bool) {
+    /// Stops serving if `peer`, which has this mode now, proves a later reign.
+    pub(super) fn take_claim(&self, peer: &Peer, mode: Mode, claim: &Claim) {
         let site = self.site();
-        let is_later = match self.later_reign(&site) {
-            Some(known) => claim.reign > known,
-            None if wins_tie && site.standing.mode == Mode::Primary => claim.reign >= site.standing.reign,
-            None => claim.reign > site.standing.reign,
-        };
-        if is_later && claim.is_of(peer, &site.standing.set) {
-            *lock(&self.fence.later) = Some((site.standing.turn, claim.reign));
-            if site.standing.mode == Mode::Primary {
-                tracing::error!(
-                    cluster = peer.cluster_id,
-                    reign = claim.reign,
-                    "replication: another site was promoted, so this cluster stops serving; update-primary makes it a \
-                     secondary of the new primary"
-                );
-            }
+        let was_secondary = records::secondary(&site, &peer.cluster_id).is_some();
+        let facts = Facts::of(&site.standing, self.later_reign(&site));
+        if let Some(reign) = facts.yields_to(Rival { reign: claim.reign, mode, was_secondary })
+            && claim.is_of(peer, &site.standing.set)
+        {
+            tracing::warn!(cluster = peer.cluster_id, reign = claim.reign, "replication: another site was promoted");
+            self.note_later_reign(LaterReign { turn: site.standing.turn, reign });
+        }
+    }
+
+    /// Stops serving because of a claim that this node or another member has checked.
+    pub(super) fn note_later_reign(&self, later: LaterReign) {
+        let served = self.serves_now();
+        {
+            let mut known = lock(&self.fence.later);
+            *known = (*known).max(Some(later));
+        }
+        if served && !self.serves_now() {
+            tracing::error!(
+                "replication: another site was promoted, so this cluster stops serving; update-primary makes it a \
+                 secondary of the new primary"
+            );
         }
     }
 
     async fn ask_for_claims(&self) {
-        let site = self.site();
-        let mut peers: Vec<Peer> = records::secondaries(&site).filter_map(|(_, secondary)| secondary.peer).collect();
-        peers.extend(records::former(&site).map(|former| former.peer));
-        let ask = Ask::About { confirmed: false };
+        let (peers, ask) = (records::rivals(&self.site()), Ask::About { confirmed: false });
         let mut answers = self.ask_all(&peers, &ask, FIRST_ASK);
         while let Some((peer, answer)) = answers.next().await {
             let Ok(about) = answer else { continue };
-            let wins_tie = about.mode == Mode::Primary && records::secondary(&site, &peer.cluster_id).is_some();
             if let Some(claim) = &about.claim {
-                self.take_claim(peer, claim, wins_tie);
+                self.take_claim(peer, about.mode, claim);
             }
         }
     }
 
-    /// Demotes this cluster if this node leads and knows of a later reign.
+    /// If this node knows of a later reign: demotes this cluster, or tells the other members, of which one leads.
     pub(super) async fn yield_to_later_reign(&self) {
         // The first request should not have to wait for the secondaries.
         if self.raft.state().mode() == Mode::Primary && self.node.secrets_now().is_some() {
             self.serves().await;
         }
         let site = self.site();
-        if let Some(reign) = self.later_reign(&site).filter(|_| self.raft.leading().is_some())
-            && let Err(error) = self.turn(&site, Change::Demote { reign }, Vec::new()).await
-        {
+        let Some(reign) = self.later_reign(&site) else { return };
+        if self.raft.leading().is_none() {
+            let (transport, later) = (self.raft.transport(), LaterReign { turn: site.standing.turn, reign });
+            let members = transport.peers().into_iter().filter(|peer| peer.connected);
+            let tell = |member| transport.call(member, Kind::Sites, messages::encode(&later), MEMBER_WAIT);
+            // The next round repeats the calls that fail.
+            join_all(members.map(|peer| tell(peer.incarnation)).collect::<Vec<_>>()).await;
+        } else if let Err(error) = self.turn(&site, Change::Demote { reign }, Vec::new()).await {
             tracing::debug!(%error, "replication: could not commit the demotion, will retry");
         }
     }
@@ -143,7 +162,7 @@ impl Replication {
                 has_yielded |= about.reign >= reign && about.mode != Mode::Primary;
                 reigns |= about.mode == Mode::Primary;
                 if let Some(claim) = &about.claim {
-                    self.take_claim(peer, claim, false);
+                    self.take_claim(peer, about.mode, claim);
                 }
             }
             self.fence.former_reigns.store(reigns && !has_yielded, Ordering::SeqCst);

@@ -21,6 +21,11 @@ pub(super) struct Line {
 }
 
 impl Line {
+    /// Returns the boot time at which the last bytes arrived, also of an answer that is not complete.
+    pub fn heard_at(&self) -> Duration {
+        self.connection.heard_at()
+    }
+
     /// # Errors
     /// [`Error::Unavailable`] with the address and the reason.
     pub async fn ask<T: DeserializeOwned>(&self, ask: &Ask) -> Result<T> {

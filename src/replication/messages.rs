@@ -5,11 +5,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 
 use super::records::Claim;
+use super::role::News;
 use crate::raft::sites::{Mode, Position, Steps};
 use crate::raft::state::SetHash;
+use crate::runtime::UnixTime;
 
 /// A request to a node of another site.
 #[derive(Debug, Serialize, Deserialize)]
@@ -39,8 +41,14 @@ pub(super) struct About {
     pub addresses: Vec<String>,
     /// The cluster's version.
     pub version: u32,
-    /// Set if the cluster was promoted.
+    /// Set if the cluster was promoted, until it follows another.
     pub claim: Option<Claim>,
+}
+
+impl About {
+    pub fn news(&self) -> News {
+        News { reign: self.reign, is_demoted: self.mode != Mode::Primary }
+    }
 }
 
 /// The answer to [`Ask::Steps`].
@@ -53,6 +61,9 @@ pub(super) struct Pulled {
     pub waited: Duration,
     /// `None` if this node cannot continue from the secondary's position.
     pub steps: Option<Steps>,
+    /// The time of the answer, by the node's clock.
+    #[serde(deserialize_with = "or_default")]
+    pub sent_at: Option<UnixTime>,
 }
 
 /// The answer to [`Ask::Open`]: a checkpoint with all writes that were acknowledged before the request.
@@ -71,10 +82,33 @@ pub(super) struct Opened {
     pub bytes: u64,
 }
 
+/// Reads the last field of a message. Older releases do not send it.
+pub(super) fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(from: D) -> Result<T, D::Error> {
+    Ok(T::deserialize(from).unwrap_or_default())
+}
+
 pub(super) fn encode(message: &impl Serialize) -> Bytes {
     postcard::to_allocvec(message).expect("a message always encodes").into()
 }
 
 pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     postcard::from_bytes(bytes).map_err(|error| format!("a malformed message, perhaps of a newer release: {error}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn release_aafa7ad4_and_this_one_read_each_others_steps() {
+        type Older = (About, Position, Duration, Option<Steps>);
+        let about =
+            About { mode: Mode::Primary, reign: 1, is_confirmed: true, addresses: vec![], version: 3, claim: None };
+        let older: Older = (about, Position { reign: 1, term: 2, index: 3 }, Duration::ZERO, None);
+        let pulled: Pulled = decode(&encode(&older)).unwrap();
+        assert_eq!((pulled.head, pulled.sent_at), (older.1, None));
+        let newer = encode(&Pulled { sent_at: Some(UnixTime(5)), ..pulled });
+        assert_eq!(decode::<Older>(&newer).unwrap().1, older.1);
+        assert_eq!(decode::<Pulled>(&newer).unwrap().sent_at, Some(UnixTime(5)));
+    }
 }

@@ -6,7 +6,8 @@
 //! |---|---|
 //! | `records`, `messages` | what a site stores about other sites, and what sites send to each other |
 //! | `activation` | the token that lets a cluster become a secondary, and the handing over of the root key |
-//! | `modes` | enable, demote, promote, disable |
+//! | `role` | the roles of a site, and all decisions that follow from them, without I/O |
+//! | `modes`, `promotion` | enable, disable and the choice of a primary; demote and promote |
 //! | `serve` | a primary's answers |
 //! | `line`, `pull`, `round` | a secondary's connection, its loop, and the order in which it asks the primary's members |
 //! | `ranges`, `copy` | the first copy, a gap in the log and a failback: compare ranges, fetch those that differ |
@@ -20,14 +21,17 @@ mod fence;
 mod line;
 mod messages;
 mod modes;
+mod promotion;
 mod pull;
 mod ranges;
 mod records;
+mod role;
 mod round;
 mod seals;
 mod serve;
 mod status;
 
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -42,10 +46,13 @@ use crate::raft::state::Site;
 use crate::raft::transport::{Kind, PeerInfo};
 use crate::runtime::Runtime;
 use crate::state::SharedState;
-use crate::telemetry::Metrics;
+use crate::telemetry::{LogThrottle, Metrics};
 
 /// Time between two checks whether this node leads.
 const LOOK: Duration = Duration::from_millis(100);
+
+/// Writes a snapshot of the present state to a file.
+pub(crate) type KeepSnapshot = Box<dyn Fn(PathBuf) -> BoxFuture<'static, Result<(), Error>> + Send + Sync>;
 
 /// This node's part in replication. Cheap to clone.
 #[derive(Clone)]
@@ -62,6 +69,9 @@ pub struct Parts {
     /// The progress of the loop in `pull`, on the leader of a secondary.
     progress: Mutex<status::Progress>,
     fence: fence::Fence,
+    keep_snapshot: KeepSnapshot,
+    /// Limits the log lines that other sites can cause.
+    throttle: LogThrottle,
     /// A copy may replace the keyring. So work that encrypts records of a secondary holds this lock.
     pub(crate) keys_stay: tokio::sync::Mutex<()>,
 }
@@ -75,7 +85,7 @@ impl std::ops::Deref for Replication {
 }
 
 impl Replication {
-    pub(crate) fn new(node: Node, state: SharedState, metrics: Metrics) -> Replication {
+    pub(crate) fn new(node: Node, state: SharedState, metrics: Metrics, keep_snapshot: KeepSnapshot) -> Replication {
         Replication(Arc::new(Parts {
             runtime: node.runtime.clone(),
             raft: node.raft.clone(),
@@ -85,6 +95,8 @@ impl Replication {
             serving: serve::Serving::default(),
             progress: Mutex::default(),
             fence: fence::Fence::default(),
+            keep_snapshot,
+            throttle: LogThrottle::default(),
             keys_stay: tokio::sync::Mutex::default(),
         }))
     }
@@ -95,7 +107,7 @@ impl Replication {
         let answers: [(Kind, Answer); 3] = [
             (Kind::Replicate, |this, peer, body| Box::pin(async move { this.answer(&peer.label, &body).await })),
             (Kind::Activate, |this, peer, body| Box::pin(async move { this.answer_activation(&peer, &body).await })),
-            (Kind::Sites, |this, _, _| Box::pin(async move { Ok(messages::encode(&this.seen())) })),
+            (Kind::Sites, |this, _, body| Box::pin(async move { Ok(this.answer_member(&body)) })),
         ];
         let transport = self.raft.transport();
         for (kind, answer) in answers {
@@ -120,6 +132,14 @@ impl Replication {
             *lock(&self.progress) = status::Progress::default();
             self.let_go();
         }
+    }
+
+    /// Takes the claim that a member passes on, if the request has one. Returns this node's view of the other sites.
+    fn answer_member(&self, body: &[u8]) -> Bytes {
+        if let Ok(later) = messages::decode(body) {
+            self.note_later_reign(later);
+        }
+        messages::encode(&self.seen())
     }
 
     async fn work(&self, mode: Mode) {
@@ -156,6 +176,18 @@ impl Replication {
 
     pub(crate) fn is_secondary(&self) -> bool {
         self.raft.state().mode() == Mode::Secondary
+    }
+
+    /// Returns whether another cluster has redeemed an activation token, and was not revoked.
+    pub(crate) fn has_secondaries(&self) -> bool {
+        records::secondaries(&self.site()).any(|(_, secondary)| secondary.peer.is_some())
+    }
+
+    /// Returns the cluster version that the present records may need. A secondary's copy needs that of its primary.
+    pub(crate) fn data_version(&self) -> u32 {
+        let site = self.site();
+        let primary = records::last_primary(&site).ok().flatten().filter(|_| site.standing.has_copy);
+        self.raft.cluster_version().max(primary.map_or(0, |primary| primary.version))
     }
 
     fn site(&self) -> Site {

@@ -9,12 +9,13 @@ use super::messages::{About, Ask, Pulled};
 use super::records::{self, Primary};
 use super::round::{Attempt, Round};
 use super::status::Phase;
-use super::{Replication, lock};
+use super::{LOOK, Replication, lock};
 use crate::logical::{Error, Result};
 use crate::raft::command::{Batch, Body, Check, Write};
 use crate::raft::sites::{Follow, Mode, Steps};
 use crate::raft::state::Site;
 use crate::records::schema;
+use crate::runtime::UnixTime;
 use crate::telemetry::LogThrottle;
 
 /// Shortest time between two requests of a secondary that is in step. Each answer then has the entries of this time,
@@ -29,6 +30,12 @@ const MEND_PAUSE: Duration = Duration::from_secs(30);
 
 /// Time of streaming after which all members have had their chance to use the root key that was handed over.
 const HANDED_KEY_TIME: Duration = Duration::from_secs(60);
+
+/// Longest way to the primary and back that still allows to compare the clocks.
+const ROUND_TRIP_MAX: Duration = Duration::from_secs(2);
+
+const REPLACED: &str =
+    "another site was promoted in place of this primary: call update-primary with a token of that site";
 
 /// The loop's state from one connection to the next. Times are boot times.
 #[derive(Default)]
@@ -48,6 +55,8 @@ impl Replication {
     /// Follows the primary. Ends only if there is none.
     pub(super) async fn pull(&self) {
         let (mut pulling, throttle) = (Pulling::default(), LogThrottle::default());
+        // A new leader does not know how long the primary has been silent.
+        lock(&self.progress).reception.heard_at = Some(self.runtime.clock.boot());
         while let Ok(Some(primary)) = records::primary(&self.site()) {
             if pulling.round.is_over() {
                 // A member that cannot give a copy must not be the first choice again.
@@ -83,14 +92,36 @@ impl Replication {
     }
 
     /// Follows the node at `address` until it fails. Returns `Ok` if the node cannot continue from the position.
-    async fn follow_at(
+    async fn follow_at(&self, primary: &Primary, address: &str, must_copy: bool, pulling: &mut Pulling) -> Result<()> {
+        let dialled = self.dial(&primary.peer, address).await;
+        if matches!(dialled, Ok(_) | Err(Error::Forbidden(_))) {
+            lock(&self.progress).reception.is_refused = dialled.is_err();
+        }
+        // The first steps may take long to arrive, and a promotion must know meanwhile that they are on their way.
+        let line = dialled?;
+        let about: About = line.ask(&Ask::About { confirmed: true }).await?;
+        lock(&self.progress).reception.has_source = about.is_confirmed;
+        self.learn(&about, pulling).await?;
+        let listen = async {
+            loop {
+                lock(&self.progress).reception.hear(line.heard_at());
+                tokio::time::sleep(2 * LOOK).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            never = listen => never,
+            ended = self.follow_on(primary, &line, must_copy, pulling) => ended,
+        }
+    }
+
+    async fn follow_on(
         &self,
         primary: &Primary,
-        address: &str,
+        line: &Line,
         mut must_copy: bool,
         pulling: &mut Pulling,
     ) -> Result<()> {
-        let line = self.dial(&primary.peer, address).await?;
         let clock = &self.runtime.clock;
         loop {
             let is_diverged = self.site().standing.followed.is_some_and(|followed| followed.diverged);
@@ -100,14 +131,14 @@ impl Replication {
                 pulling.mended = Some(clock.boot());
             }
             if std::mem::take(&mut must_copy) || mends {
-                lock(&self.progress).hear(address, Phase::Comparing, clock.now());
+                lock(&self.progress).hear(&line.address, Phase::Comparing, clock.now());
                 (pulling.awaited, pulling.streams_since) = (None, None);
-                let copied = Box::pin(self.copy(&line, primary, &mut pulling.partial)).await;
+                let copied = Box::pin(self.copy(line, primary, &mut pulling.partial)).await;
                 pulling.failed_copies += usize::from(copied.is_err());
                 copied?;
             }
             let asked = tokio::time::Instant::now();
-            match self.pull_once(&line, pulling).await? {
+            match self.pull_once(line, pulling).await? {
                 None => return Ok(()),
                 Some(true) => tokio::time::sleep_until(asked + PACE).await,
                 Some(false) => {}
@@ -122,20 +153,27 @@ impl Replication {
         let (site, sent) = (self.site(), self.runtime.clock.boot());
         let ask =
             Ask::Steps { after: site.standing.position(), content: site.standing.has_copy.then_some(site.content) };
-        let Pulled { about, head, waited, steps } = line.ask(&ask).await?;
+        let Pulled { about, head, waited, steps, sent_at } = line.ask(&ask).await?;
+        self.compare_clocks(sent + waited, sent_at);
         let is_news = |steps: &Steps| Some(steps.upto) != site.standing.position();
         if !about.is_confirmed && !steps.as_ref().is_some_and(is_news) {
             return Err(Error::Unavailable(format!("{}: the node has no leader", line.address)));
         }
         lock(&self.progress).head = Some(head.index);
+        lock(&self.progress).reception.has_source = true;
         // The version is stored before the records that need it.
         self.learn(&about, pulling).await?;
         let Some(steps) = steps.filter(|_| site.standing.has_copy) else { return Ok(None) };
-        lock(&self.progress).hear(&line.address, Phase::Streaming, self.runtime.clock.now());
-        let newest = about.is_confirmed.then_some((head.index, sent + waited));
+        // The head of a primary that was replaced is not the present.
+        let is_replaced = about.reign > head.reign;
+        if !is_replaced {
+            lock(&self.progress).hear(&line.address, Phase::Streaming, self.runtime.clock.now());
+        }
+        let newest = (about.is_confirmed && !is_replaced).then_some((head.index, sent + waited));
         let reached = [newest, pulling.awaited].into_iter().flatten().find(|(head, _)| *head <= steps.upto.index);
         let (current, is_at_head) = (reached.map(|(_, at)| at), steps.upto == head);
-        match self.commit_steps(&site, steps, is_at_head && about.mode == Mode::Secondary, current).await {
+        let is_final = is_at_head && about.mode == Mode::Secondary && !is_replaced;
+        match self.commit_steps(&site, steps, is_final, current).await {
             // An entry of the leader before this one has moved the position meanwhile, or the site has changed.
             Err(Error::Conflict) => return Ok(Some(true)),
             committed => committed?,
@@ -144,8 +182,22 @@ impl Replication {
             pulling.awaited = newest.filter(|_| !is_at_head);
         }
         lock(&self.progress).reach(current);
+        if is_replaced && is_at_head {
+            return Err(Error::Unavailable(REPLACED.into()));
+        }
         pulling.streams_since.get_or_insert(sent);
         Ok(Some(is_at_head))
+    }
+
+    /// Compares the clock of the primary with this node's. `earliest` is a boot time before the primary has read it.
+    fn compare_clocks(&self, earliest: Duration, theirs: Option<UnixTime>) {
+        let clock = &self.runtime.clock;
+        let Some(theirs) = theirs.filter(|_| clock.boot().saturating_sub(earliest) < ROUND_TRIP_MAX) else { return };
+        let skew_ms = theirs.0.saturating_sub(clock.now().0) / 1_000_000;
+        lock(&self.progress).reception.clock_skew_ms = Some(skew_ms);
+        if let Some(warning) = super::status::clock_warning(skew_ms).filter(|_| self.throttle.allows(clock, "clocks")) {
+            tracing::warn!("replication: {warning}");
+        }
     }
 
     /// Proposes the steps, unless they change nothing. `current` is the boot time up to which they have all writes.
@@ -154,7 +206,8 @@ impl Replication {
             let differs = steps.content.map_or(known.diverged, |theirs| theirs != site.content);
             (known.position, known.is_final, known.diverged) == (steps.upto, is_final, differs)
         });
-        if is_known {
+        let seal = self.follow_seal(&steps.seal).await?;
+        if is_known && seal.is_none() {
             return Ok(());
         }
         let follow = Follow {
@@ -165,7 +218,7 @@ impl Replication {
             content: steps.content,
             is_final,
             current_at: current.map(|at| self.wall_time(at)),
-            site: self.follow_seal(&steps.seal).await?,
+            site: seal,
             steps: steps.steps,
         };
         let changes_seal = follow.site.is_some();
@@ -176,12 +229,20 @@ impl Replication {
         Ok(())
     }
 
-    /// Stores the primary's addresses and version if they have changed, so that the next leader knows them. Deletes the
-    /// root key that was handed over when it is no longer needed.
+    /// Stores the primary's addresses, version and news if they have changed, so that the next leader knows them.
+    /// Deletes the root key that was handed over when it is no longer needed.
     async fn learn(&self, about: &About, pulling: &Pulling) -> Result<()> {
         let site = self.site();
         let Some(mut primary) = records::primary(&site)? else { return Ok(()) };
-        let mut writes = Vec::new();
+        let (mut writes, news) = (Vec::new(), about.news());
+        lock(&self.progress).reception.learn(news);
+        let is_later = site.standing.position().is_some_and(|position| news.reign > position.reign);
+        if (news.is_demoted || is_later)
+            && Some(news) > records::news(&site)
+            && self.raft.cluster_version() >= records::NOTES_VERSION
+        {
+            writes.push(records::put(records::NEWS, &news));
+        }
         let has_moved = about.is_confirmed && primary.peer.addresses != about.addresses;
         if has_moved || about.version > primary.version {
             primary.version = primary.version.max(about.version);

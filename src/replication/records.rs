@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::role::News;
 use crate::logical::Result;
 use crate::raft::command::Write;
 use crate::raft::grant::{PublicKey, SignatureBytes};
@@ -23,6 +24,29 @@ pub(super) const FORMER: &[u8] = b"former-primary";
 
 /// Name of the [`Claim`] record of a promoted cluster.
 pub(super) const CLAIM: &[u8] = b"claim";
+
+/// Name of the [`News`] record of a secondary whose primary has reported a demotion or a later reign.
+pub(super) const NEWS: &[u8] = b"news";
+
+/// Name of the [`NewShares`] record.
+pub(super) const NEW_SHARES: &[u8] = b"new-shares";
+
+/// The first cluster version in which a secondary stores [`News`] and [`NewShares`].
+pub(super) const NOTES_VERSION: u32 = 4;
+
+impl Record for News {
+    const NAME: &'static str = "record of the primary's last report";
+    const SINCE: u32 = NOTES_VERSION;
+}
+
+/// On a secondary without a KMS: the records of its primary's seal, whose shares it cannot take until it has a KMS.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct NewShares(pub Vec<(Bytes, Bytes)>);
+
+impl Record for NewShares {
+    const NAME: &'static str = "record of the primary's new shares";
+    const SINCE: u32 = NOTES_VERSION;
+}
 
 /// Another cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,7 +75,7 @@ impl Record for Secondary {
     const SINCE: u32 = crate::raft::version::REPLICATES;
 }
 
-/// On a secondary: the cluster that it follows.
+/// On a secondary: the cluster that it follows. The record of a forgotten primary has neither keys nor addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Primary {
     pub peer: Peer,
@@ -70,6 +94,16 @@ impl Record for Primary {
 }
 
 impl Primary {
+    /// Returns the record that remains of a forgotten primary. The copy still needs its version.
+    pub fn forgotten(self) -> Primary {
+        let peer = Peer { keys: Vec::new(), addresses: Vec::new(), ..self.peer };
+        Primary { peer, entrance: None, ..self }
+    }
+
+    pub fn is_forgotten(&self) -> bool {
+        self.peer.keys.is_empty()
+    }
+
     /// Returns the primary with all addresses at which it may be reached.
     pub fn reachable(&self) -> Peer {
         let others = self.peer.addresses.iter().filter(|address| Some(*address) != self.entrance.as_ref());
@@ -130,7 +164,26 @@ pub(super) fn delete(site: &Site, goes: impl Fn(&[u8]) -> bool) -> Vec<Write> {
 }
 
 pub(super) fn primary(site: &Site) -> Result<Option<Primary>> {
+    Ok(last_primary(site)?.filter(|primary| !primary.is_forgotten()))
+}
+
+/// Like [`primary`], but also returns a forgotten one.
+pub(super) fn last_primary(site: &Site) -> Result<Option<Primary>> {
     Ok(site.record(PRIMARY)?)
+}
+
+pub(super) fn news(site: &Site) -> Option<News> {
+    site.record(NEWS).ok()?
+}
+
+pub(super) fn new_shares(site: &Site) -> Option<NewShares> {
+    site.record(NEW_SHARES).ok()?
+}
+
+/// Returns the sites that could be promoted against this one: its secondaries and its former primary.
+pub(super) fn rivals(site: &Site) -> Vec<Peer> {
+    let secondaries = secondaries(site).filter_map(|(_, secondary)| secondary.peer);
+    secondaries.chain(former(site).map(|former| former.peer)).collect()
 }
 
 pub(super) fn former(site: &Site) -> Option<Former> {
@@ -176,6 +229,8 @@ mod tests {
         codec::assert_stored_as(&secondary, &format!("0101730201{of_peer}"));
         let primary = Primary { peer: peer([7; 32]), name: "n".into(), entrance: None, version: 3, own_reign: Some(2) };
         codec::assert_stored_as(&primary, &format!("01{of_peer}016e00030102"));
+        codec::assert_stored_as(&News { reign: 2, is_demoted: true }, "010201");
+        codec::assert_stored_as(&NewShares(vec![("k".into(), "v".into())]), "0101016b0176");
     }
 
     #[test]

@@ -7,11 +7,13 @@ use bytes::Bytes;
 
 use super::Replication;
 use super::messages::Opened;
+use super::records::{self, NewShares};
 use crate::barrier::{Keyring, RootKey};
 use crate::logical::{Error, Result};
 use crate::node::auto_unseal::ask::unwrap_any;
 use crate::raft::command::Write;
 use crate::raft::sites::SiteWrites;
+use crate::raft::state::Site;
 use crate::records::codec;
 use crate::records::plain::{self, SealConfig};
 use crate::records::schema::{self, Kind};
@@ -42,46 +44,67 @@ fn config_in(records: &[(Bytes, Bytes)]) -> Result<Option<SealConfig>> {
 }
 
 /// Returns the records that give a secondary with the seal `own` the shares of its primary. The primary's ciphertext
-/// is used as it is.
-fn with_shares_of(own: &SealConfig, theirs: &[(Bytes, Bytes)]) -> Result<BTreeMap<Bytes, Bytes>> {
+/// is used as it is. Returns `None` if the secondary needs a KMS for that.
+fn with_shares_of(own: &SealConfig, theirs: &[(Bytes, Bytes)]) -> Result<Option<BTreeMap<Bytes, Bytes>>> {
     let keys = schema::seal_keys();
     let taken = |wanted: &[Bytes]| -> BTreeMap<Bytes, Bytes> {
         theirs.iter().filter(|(key, _)| wanted.contains(key)).cloned().collect()
     };
     // If the primary has no shares, the secondary keeps its own: operators need some to make a DR token.
     let config = config_in(theirs)?.filter(|config| config.threshold > 0 && config.check_key != own.check_key);
-    let Some(config) = config else { return Ok(BTreeMap::new()) };
+    let Some(config) = config else { return Ok(Some(BTreeMap::new())) };
     match AutoSeal::of(own)? {
-        None if config.kind == SHAMIR => Ok(taken(&keys)),
-        None => {
-            tracing::warn!(
-                "replication: the primary has a KMS and new shares; this secondary still needs the old shares"
-            );
-            Ok(BTreeMap::new())
-        }
+        None => Ok((config.kind == SHAMIR).then(|| taken(&keys))),
         Some(mut auto) => {
             // If the shares are a further seal here, the active node adds the copy for the new ones.
             auto.copies.retain(|copy| copy.kind != SHAMIR);
             let mut records = taken(&keys[1..2]);
             records.insert(keys[0].clone(), codec::encode(&auto.config(Recovery::of(&config))));
-            Ok(records)
+            Ok(Some(records))
         }
     }
 }
 
-fn puts(records: BTreeMap<Bytes, Bytes>) -> Vec<Write> {
-    records.into_iter().map(|(key, value)| Write::Put { key, value }).collect()
-}
-
 impl Replication {
-    /// Returns the writes that follow a change of the primary's seal. A sealed node can make them too.
+    /// Returns the writes that follow a change of the primary's seal, or that catch up on one that had to wait for a
+    /// KMS. A sealed node can make them too.
     pub(super) async fn follow_seal(&self, theirs: &[(Bytes, Bytes)]) -> Result<Option<SiteWrites>> {
+        let site = self.site();
+        let waiting = records::new_shares(&site).map(|NewShares(records)| records).unwrap_or_default();
+        let theirs = if theirs.is_empty() { &waiting } else { theirs };
         if theirs.is_empty() {
             return Ok(None);
         }
-        let before = self.site().own;
-        let writes = puts(with_shares_of(&self.own_seal().await?, theirs)?);
-        Ok((!writes.is_empty()).then_some(SiteWrites { before, writes }))
+        let writes = self.take_shares(&site, &self.own_seal().await?, theirs, BTreeMap::new())?;
+        Ok((!writes.is_empty()).then_some(SiteWrites { before: site.own, writes }))
+    }
+
+    /// Returns the writes of `puts`, and those that give this site the primary's shares or note that it lacks them.
+    fn take_shares(
+        &self,
+        site: &Site,
+        own: &SealConfig,
+        theirs: &[(Bytes, Bytes)],
+        mut puts: BTreeMap<Bytes, Bytes>,
+    ) -> Result<Vec<Write>> {
+        let mut writes = Vec::new();
+        match with_shares_of(own, theirs)? {
+            Some(shares) => {
+                // A token that the retired shares have made ends with them.
+                let is_retired = |name: &[u8]| !shares.is_empty() && name.starts_with(schema::OPERATION_TOKENS);
+                writes = records::delete(site, |name| name == records::NEW_SHARES || is_retired(name));
+                puts.extend(shares);
+            }
+            None if records::new_shares(site).is_some_and(|known| known.0 == theirs) => {}
+            None => {
+                tracing::warn!("replication: {}", super::role::RETIRED_SHARES);
+                if self.raft.cluster_version() >= records::NOTES_VERSION {
+                    writes.push(records::put(records::NEW_SHARES, &NewShares(theirs.to_vec())));
+                }
+            }
+        }
+        writes.extend(puts.into_iter().map(|(key, value)| Write::Put { key, value }));
+        Ok(writes)
     }
 
     /// Returns the writes that make the records of this site fit a copy of the primary's checkpoint.
@@ -119,8 +142,7 @@ impl Replication {
                 records.insert(schema::key(Kind::SealConfig, b""), codec::encode(&config));
             }
         }
-        records.extend(with_shares_of(&config, &opened.seal)?);
-        Ok(SiteWrites { before: site.own, writes: puts(records) })
+        Ok(SiteWrites { before: site.own, writes: self.take_shares(&site, &config, &opened.seal, records)? })
     }
 
     /// Returns this cluster's seal around another root key.
@@ -174,10 +196,10 @@ mod tests {
         let entropy = Entropy::seeded_u64(1);
         let root = RootKey::generate(&entropy);
         let [own, theirs] = [(); 2].map(|()| SealKey::generate(&entropy).wrap_root(&root, PARAMS, &entropy));
-        assert_eq!(with_shares_of(&own, &sent(&theirs)).unwrap(), sent(&theirs).into_iter().collect());
-        assert!(with_shares_of(&theirs, &sent(&theirs)).unwrap().is_empty());
+        assert_eq!(with_shares_of(&own, &sent(&theirs)).unwrap(), Some(sent(&theirs).into_iter().collect()));
+        assert!(with_shares_of(&theirs, &sent(&theirs)).unwrap().unwrap().is_empty());
         let with_kms = with_kms(&SealKey::generate(&entropy), &root, &entropy);
-        assert!(with_shares_of(&own, &sent(&with_kms)).unwrap().is_empty(), "its old shares must still unseal it");
+        assert!(with_shares_of(&own, &sent(&with_kms)).unwrap().is_none(), "its old shares must still unseal it");
     }
 
     #[test]
@@ -186,7 +208,7 @@ mod tests {
         let (root, key) = (RootKey::generate(&entropy), SealKey::generate(&entropy));
         let (own, theirs) = (with_kms(&key, &root, &entropy), with_kms(&SealKey::generate(&entropy), &root, &entropy));
         assert_eq!(sent(&theirs).len(), 2, "the secrets for joining the primary stay there");
-        let records: Vec<_> = with_shares_of(&own, &sent(&theirs)).unwrap().into_iter().collect();
+        let records: Vec<_> = with_shares_of(&own, &sent(&theirs)).unwrap().unwrap().into_iter().collect();
         let next = config_in(&records).unwrap().unwrap();
         assert_eq!((Recovery::of(&next), records.len()), (Recovery::of(&theirs), 2));
         assert!(key.unwrap_root(&next).unwrap().key().same(root.key()));

@@ -8,10 +8,11 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::messages::{self, About, Ask, Opened, Pulled, encode};
+use super::role::Facts;
 use super::{Replication, lock, ranges, records, seals};
 use crate::limits;
 use crate::logical::{Error, Result};
-use crate::raft::sites::{Position, Source};
+use crate::raft::sites::{Mark, Mode, Position, Source};
 use crate::raft::snapshot::Contents;
 use crate::raft::state::{SetHash, Site};
 use crate::records::schema::{self, Kind};
@@ -31,6 +32,8 @@ pub(super) struct Serving(Mutex<BTreeMap<String, Served>>);
 struct Served {
     /// Boot time of the last request.
     heard: Duration,
+    /// The position and the content that the secondary had committed at its last request for steps.
+    reached: Option<Mark>,
     /// The checkpoint that the secondary is copying.
     copy: Option<(Position, Arc<Contents>)>,
 }
@@ -42,6 +45,10 @@ impl Serving {
             .iter()
             .map(|(cluster_id, served)| (cluster_id.clone(), now.saturating_sub(served.heard)))
             .collect()
+    }
+
+    pub(super) fn reached(&self) -> Vec<(String, Mark)> {
+        lock(&self.0).iter().filter_map(|(cluster_id, served)| Some((cluster_id.clone(), served.reached?))).collect()
     }
 
     fn with<T>(&self, cluster_id: &str, work: impl FnOnce(&mut Served) -> T) -> T {
@@ -64,7 +71,8 @@ impl Replication {
         let answer = match ask {
             Ask::About { .. } => Ok(encode(&self.about(&site, false))),
             Ask::Claim(claim) => {
-                self.take_claim(&peer, &claim, true);
+                // Only a primary sends its claim.
+                self.take_claim(&peer, Mode::Primary, &claim);
                 Ok(encode(&self.about(&site, false)))
             }
             Ask::Steps { after, content } => self.steps(cluster_id, after, content).await.map(|steps| encode(&steps)),
@@ -97,7 +105,7 @@ impl Replication {
     fn about(&self, site: &Site, is_confirmed: bool) -> About {
         About {
             mode: site.standing.mode,
-            reign: site.standing.reign,
+            reign: Facts::of(&site.standing, self.later_reign(site)).latest_reign(),
             is_confirmed,
             addresses: self.addresses(),
             version: self.raft.cluster_version(),
@@ -106,7 +114,8 @@ impl Replication {
     }
 
     async fn steps(&self, cluster_id: &str, after: Option<Position>, content: Option<SetHash>) -> Result<Pulled> {
-        self.serving.with(cluster_id, |served| served.copy = None);
+        let reached = after.zip(content).map(|(position, content)| Mark { position, content });
+        self.serving.with(cluster_id, |served| (served.copy, served.reached) = (None, reached));
         let (arrived, site) = (self.runtime.clock.boot(), self.site());
         if site.head().is_some_and(|head| Some(head.position) == after) {
             let next = site.applied.map_or(0, |id| id.index + 1);
@@ -127,7 +136,8 @@ impl Replication {
             steps.seal = seals::for_secondary(steps.seal);
             steps
         });
-        Ok(Pulled { about: self.about(&site, is_confirmed), head: head.position, waited, steps })
+        let sent_at = Some(self.runtime.clock.now());
+        Ok(Pulled { about: self.about(&site, is_confirmed), head: head.position, waited, steps, sent_at })
     }
 
     async fn open_copy(&self, cluster_id: &str) -> Result<Opened> {
@@ -144,7 +154,7 @@ impl Replication {
         let keyring = contents.get(schema::key(Kind::Keyring, b"")).await?.unwrap_or_default();
         let (at, extent) = (head.position, contents.extent().await?);
         self.serving.with(cluster_id, |served| {
-            *served = Served { heard: self.runtime.clock.boot(), copy: Some((at, Arc::new(contents))) };
+            *served = Served { heard: self.runtime.clock.boot(), reached: None, copy: Some((at, Arc::new(contents))) };
         });
         let seal = seals::for_secondary(seal);
         Ok(Opened { at, fork: source.fork, keyring, seal, keys: extent.keys, bytes: extent.bytes })

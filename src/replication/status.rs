@@ -1,7 +1,7 @@
 //! The status of replication, and its metrics.
 //!
 //! The lag of a secondary is the time since it last had every write that the primary had acknowledged. So it also grows
-//! while the primary does not answer, which is what a failover would lose. No clocks of two sites are compared.
+//! while the primary does not answer, which is what a failover would lose. It does not depend on the primary's clock.
 
 use std::time::Duration;
 
@@ -10,10 +10,12 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
+use super::promotion::Demotion;
 use super::records::{self, Primary};
+use super::role::{Contact, Facts, Faults, Link, News};
 use super::{Replication, lock, messages, modes};
 use crate::logical::{Error, Result};
-use crate::raft::sites::Mode;
+use crate::raft::sites::{Mark, Mode};
 use crate::raft::state::Site;
 use crate::raft::transport::Kind;
 use crate::runtime::UnixTime;
@@ -22,8 +24,11 @@ use crate::telemetry::Metric;
 /// Allowance for the difference between the clocks of two members. Without it, a lag could look shorter than it is.
 const CLOCK_MARGIN: Duration = Duration::from_secs(1);
 
-/// Time that the status waits for another member.
-const MEMBER_WAIT: Duration = Duration::from_millis(500);
+/// Difference between the clocks of two sites from which on operators are warned, in milliseconds.
+const CLOCK_SKEW_MAX_MS: u64 = 30_000;
+
+/// Time that a node waits for another member's view.
+pub(super) const MEMBER_WAIT: Duration = Duration::from_millis(500);
 
 /// A secondary that has asked within this time counts as connected.
 const CONNECTED: Duration = Duration::from_secs(5);
@@ -53,6 +58,32 @@ pub(super) struct Progress {
     current: Option<Duration>,
     /// Number of records that the present copy has compared, and of all.
     pub keys: (u64, u64),
+    /// Other members get this as a part of [`Report`], since this struct cannot grow in a message.
+    #[serde(skip)]
+    pub reception: Reception,
+}
+
+/// The state of the line to the primary, for the decision about a promotion.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Reception {
+    /// Whether the node at the other end has a quorum or has sent steps. Otherwise its signs of life do not count.
+    pub has_source: bool,
+    /// Boot time of the last sign of life.
+    pub heard_at: Option<Duration>,
+    pub is_refused: bool,
+    news: Option<News>,
+    /// The primary's clock minus this node's, in milliseconds.
+    pub clock_skew_ms: Option<i64>,
+}
+
+impl Reception {
+    pub fn hear(&mut self, at: Duration) {
+        self.heard_at = self.heard_at.max(self.has_source.then_some(at));
+    }
+
+    pub fn learn(&mut self, news: News) {
+        self.news = self.news.max(Some(news));
+    }
 }
 
 impl Progress {
@@ -88,6 +119,62 @@ pub(super) struct Seen {
     lag: Option<Duration>,
     /// The time since the last request of each secondary, by cluster id.
     silences: Vec<(String, Duration)>,
+    #[serde(deserialize_with = "messages::or_default")]
+    report: Report,
+}
+
+/// The part of [`Seen`] that release aafa7ad4 does not send.
+#[derive(Default, Serialize, Deserialize)]
+struct Report {
+    contact: Contact,
+    lacks_space: bool,
+    clock_skew_ms: Option<i64>,
+    /// The position and the content that each secondary has committed, by cluster id.
+    reached: Vec<(String, Mark)>,
+}
+
+impl Seen {
+    /// Returns a sentence about the writes that a promotion loses now.
+    pub(super) fn possible_loss(&self, site: &Site) -> String {
+        let time =
+            self.lag.map_or("an unknown time".into(), |lag| format!("the last {:.1} seconds", lag.as_secs_f64()));
+        let entries = self.progress.lag_entries(site).unwrap_or(0);
+        format!(
+            "Writes that it acknowledged in {time} may be missing here; {entries} of its log entries are known to be \
+             missing."
+        )
+    }
+
+    pub(super) fn clock_warning(&self) -> Option<String> {
+        clock_warning(self.report.clock_skew_ms?)
+    }
+}
+
+/// Returns a warning if the primary's clock is too far ahead of this site's, or behind it.
+pub(super) fn clock_warning(skew_ms: i64) -> Option<String> {
+    let (seconds, direction) = (skew_ms.unsigned_abs() / 1000, if skew_ms < 0 { "ahead of" } else { "behind" });
+    (skew_ms.unsigned_abs() > CLOCK_SKEW_MAX_MS).then(|| {
+        format!(
+            "The clock of this site is {seconds} seconds {direction} that of the site which it copies. Tokens and \
+             leases expire by the clock of the site that serves: correct the clocks."
+        )
+    })
+}
+
+impl Demotion {
+    /// Returns how far the secondaries of a demoted site have come, by the views of its members.
+    pub(super) fn of(site: &Site, members: &[Seen]) -> Demotion {
+        let (head, mut has_secondary, mut lagging) = (site.head(), false, Vec::new());
+        for (name, peer) in records::secondaries(site).filter_map(|(name, known)| Some((name, known.peer?))) {
+            has_secondary = true;
+            let mut reached = members.iter().flat_map(|seen| &seen.report.reached);
+            if !reached.any(|(cluster_id, mark)| *cluster_id == peer.cluster_id && Some(*mark) == head) {
+                lagging.push(name);
+            }
+        }
+        let last_wal = head.map_or(0, |head| head.position.index);
+        Demotion { last_wal, is_in_step: has_secondary && lagging.is_empty(), lagging }
+    }
 }
 
 impl Replication {
@@ -97,7 +184,11 @@ impl Replication {
         let stored = || Some(self.runtime.clock.now().since(self.site().standing.followed?.current_at?) + CLOCK_MARGIN);
         let lag = progress.current.map(|at| now.saturating_sub(at)).or_else(stored);
         let (leads, is_active) = (self.raft.leading().is_some(), self.node.is_active());
-        Seen { leads, is_active, progress, lag, silences: self.serving.silences(now) }
+        let Reception { heard_at, is_refused, news, clock_skew_ms, .. } = progress.reception;
+        let contact = Contact { silence: now.saturating_sub(heard_at.unwrap_or(now)), is_refused, news };
+        let lacks_space = self.raft.can_write().is_err();
+        let report = Report { contact, lacks_space, clock_skew_ms, reached: self.serving.reached() };
+        Seen { leads, is_active, progress, lag, silences: self.serving.silences(now), report }
     }
 
     /// Converts a boot time of this process to the wall clock.
@@ -106,40 +197,25 @@ impl Replication {
         UnixTime(self.runtime.clock.now().0.saturating_sub(i64::try_from(ago.as_nanos()).unwrap_or(i64::MAX)))
     }
 
-    /// Returns a warning about the writes that a promotion loses now.
-    pub(super) fn possible_loss(&self) -> String {
-        let seen = self.seen();
-        let time =
-            seen.lag.map_or("an unknown time".into(), |lag| format!("the last {:.1} seconds", lag.as_secs_f64()));
-        let entries = seen.progress.lag_entries(&self.site()).unwrap_or(0);
-        format!(
-            "The primary was not demoted. Writes that it acknowledged in {time} may be missing here; {entries} of its log \
-             entries are known to be missing."
-        )
-    }
-
-    /// Returns the reason why no operator can promote this secondary, not even by force.
-    pub(super) fn lacks_for_promotion(&self, site: &Site) -> Option<String> {
-        if !site.standing.has_copy {
-            return Some("the first copy of the primary's data is not complete".into());
-        }
-        let (needed, version) = (records::primary(site).ok()??.version, self.raft.cluster_version());
-        (needed > version).then(|| {
-            format!("the primary's data needs version {needed} of the cluster, and this one has {version}: upgrade its nodes")
-        })
-    }
-
-    fn obstacle(&self, site: &Site, leader: &Seen, can_audit: bool) -> Option<String> {
-        let reason = match () {
-            () if !leader.leads => "this cluster has no leader",
-            () if !leader.is_active => "this cluster is sealed",
-            () if site.standing.followed.is_some_and(|followed| followed.diverged) => {
-                "its data differs from the primary's"
-            }
-            () if !can_audit => "no audit device of the primary accepts entries on this node",
-            () => "",
+    /// Collects the facts about this site's role. `can_audit` says whether this node's audit devices work.
+    pub(super) fn facts<'a>(&self, site: &'a Site, leader: &Seen, can_audit: bool) -> Result<Facts<'a>> {
+        let (primary, version) = (records::last_primary(site)?, self.raft.cluster_version());
+        let link = match &primary {
+            None => Link::None,
+            Some(primary) if primary.is_forgotten() => Link::Forgotten,
+            Some(_) => Link::Known,
         };
-        self.lacks_for_promotion(site).or_else(|| (!reason.is_empty()).then(|| reason.to_string()))
+        let faults = Faults {
+            lacks_version: primary.map(|primary| (primary.version, version)).filter(|(needed, own)| needed > own),
+            lacks_leader: !leader.leads,
+            is_sealed: !leader.is_active,
+            lacks_space: leader.report.lacks_space,
+            lacks_audit: !can_audit,
+            has_retired_shares: records::new_shares(site).is_some(),
+        };
+        let contact = Contact { news: leader.report.contact.news.max(records::news(site)), ..leader.report.contact };
+        let has_former = records::former(site).is_some();
+        Ok(Facts { link, has_former, contact, faults, ..Facts::of(&site.standing, self.later_reign(site)) })
     }
 
     /// Returns the data of `sys/replication/dr/status`. `can_audit` says whether this node's audit devices work.
@@ -150,14 +226,17 @@ impl Replication {
         let (members, site) = (self.seen_by_members().await, self.site());
         let standing = &site.standing;
         let diverged = standing.followed.is_some_and(|followed| followed.diverged);
+        let leader = members.iter().find(|seen| seen.leads).unwrap_or(&members[0]);
+        let facts = self.facts(&site, leader, can_audit)?;
         let mut status = match standing.mode {
-            Mode::Secondary => self.of_secondary(&site, members, can_audit)?,
+            Mode::Secondary => of_secondary(&site, leader, &facts)?,
             _ => self.of_primary(&site, &members)?,
         };
         let common = json!({
             "mode": standing.mode.name(),
             "cluster_id": standing.set,
-            "reign": standing.reign,
+            "role": facts.role().name(),
+            "reign": facts.latest_reign(),
             "merkle_root": site.content.to_string(),
             "diverged": diverged,
             "corrupted_merkle_tree": diverged,
@@ -170,16 +249,20 @@ impl Replication {
         if let Some(head) = site.head() {
             (status["last_wal"], status["last_dr_wal"]) = (json!(head.position.index), json!(head.position.index));
         }
+        if standing.mode == Mode::Secondary && standing.source.is_some() {
+            let Demotion { is_in_step, lagging, .. } = Demotion::of(&site, &members);
+            (status["secondaries_in_step"], status["lagging_secondaries"]) = (json!(is_in_step), json!(lagging));
+        }
         Ok(status)
     }
 
     /// Returns what this node has seen, and then what the members that know more have seen.
-    async fn seen_by_members(&self) -> Vec<Seen> {
+    pub(super) async fn seen_by_members(&self) -> Vec<Seen> {
         let (transport, leader) = (self.raft.transport(), self.raft.leader());
-        let is_primary = self.raft.state().mode() == Mode::Primary;
+        let is_source = self.site().standing.source.is_some();
         let mut asking = Vec::new();
         for peer in transport.peers() {
-            if peer.connected && (is_primary || Some(peer.incarnation) == leader) {
+            if peer.connected && (is_source || Some(peer.incarnation) == leader) {
                 asking.push(transport.call(peer.incarnation, Kind::Sites, Bytes::new(), MEMBER_WAIT));
             }
         }
@@ -209,41 +292,6 @@ impl Replication {
         }))
     }
 
-    fn of_secondary(&self, site: &Site, mut members: Vec<Seen>, can_audit: bool) -> Result<Value> {
-        let leader = members.swap_remove(members.iter().position(|seen| seen.leads).unwrap_or(0));
-        let (primary, progress) = (records::primary(site)?, &leader.progress);
-        let (state, connection) = match progress.phase {
-            _ if primary.is_none() => ("idle", "idle"),
-            Phase::Connecting => ("idle", "connecting"),
-            Phase::Failing => ("idle", "transientfailure"),
-            Phase::Comparing => ("merkle-diff", "ready"),
-            Phase::Fetching => ("merkle-sync", "ready"),
-            Phase::Streaming => ("stream-wals", "ready"),
-        };
-        let obstacle = self.obstacle(site, &leader, can_audit);
-        let addresses = primary.iter().flat_map(|primary| primary.reachable().addresses);
-        let addresses: Vec<String> = addresses.map(|address| url(&address)).collect();
-        let mut status = json!({
-            "state": state,
-            "connection_state": connection,
-            "secondary_id": primary.as_ref().map_or("", |primary| primary.name.as_str()),
-            "primaries": primary.iter().map(|primary| shown(primary, progress)).collect::<Vec<_>>(),
-            "primary_cluster_addr": addresses.first().map_or("", String::as_str),
-            "known_primary_cluster_addrs": addresses,
-            "last_remote_wal": site.standing.position().map_or(0, |position| position.index),
-            "last_start": progress.streams_since.map(UnixTime::rfc3339),
-            "last_error": progress.error,
-            "lag_seconds": leader.lag.map(|lag| lag.as_micros().div_ceil(1000) as f64 / 1000.0),
-            "lag_entries": progress.lag_entries(site),
-            "promotable": obstacle.is_none(),
-            "not_promotable_reason": obstacle.unwrap_or_default(),
-        });
-        if matches!(progress.phase, Phase::Comparing | Phase::Fetching) {
-            (status["sync_progress"], status["sync_total_keys"]) = (json!(progress.keys.0), json!(progress.keys.1));
-        }
-        Ok(status)
-    }
-
     /// Updates the gauges. Those about the line to the primary exist only on the leader of a secondary.
     pub(crate) fn gauge(&self, can_audit: bool) {
         let (site, flag) = (self.site(), |value: bool| f64::from(u8::from(value)));
@@ -255,10 +303,13 @@ impl Replication {
         let (leads, progress) = (is_secondary && seen.leads, &seen.progress);
         let head = site.head().map(|head| head.position.index as f64);
         let diverged = standing.followed.is_some_and(|followed| followed.diverged);
+        let facts = self.facts(&site, &seen, can_audit).ok();
+        let (reign, is_promotable) =
+            facts.map_or((standing.reign, false), |facts| (facts.latest_reign(), facts.obstacle().is_none()));
         let gauges = [
             (Metric::ReplicationPrimary, is_on.then_some(flag(!is_secondary))),
             (Metric::ReplicationSecondary, is_on.then_some(flag(is_secondary))),
-            (Metric::ReplicationReign, is_on.then_some(standing.reign as f64)),
+            (Metric::ReplicationReign, is_on.then_some(reign as f64)),
             (Metric::ReplicationLastWal, head),
             (Metric::ReplicationLastDrWal, head),
             (Metric::ReplicationRemoteWal, standing.position().map(|position| position.index as f64)),
@@ -271,7 +322,7 @@ impl Replication {
                 Metric::ReplicationCopying,
                 leads.then_some(flag(matches!(progress.phase, Phase::Comparing | Phase::Fetching))),
             ),
-            (Metric::ReplicationPromotable, leads.then(|| flag(self.obstacle(&site, &seen, can_audit).is_none()))),
+            (Metric::ReplicationPromotable, leads.then_some(flag(is_promotable))),
         ];
         for (metric, value) in gauges {
             match value {
@@ -282,12 +333,49 @@ impl Replication {
     }
 }
 
-fn shown(primary: &Primary, progress: &Progress) -> Value {
+fn of_secondary(site: &Site, leader: &Seen, facts: &Facts<'_>) -> Result<Value> {
+    let (primary, progress) = (records::primary(site)?, &leader.progress);
+    let (state, connection) = match progress.phase {
+        _ if primary.is_none() => ("idle", "idle"),
+        Phase::Connecting => ("idle", "connecting"),
+        Phase::Failing => ("idle", "transientfailure"),
+        Phase::Comparing => ("merkle-diff", "ready"),
+        Phase::Fetching => ("merkle-sync", "ready"),
+        Phase::Streaming => ("stream-wals", "ready"),
+    };
+    let obstacle = facts.obstacle();
+    let addresses = primary.iter().flat_map(|primary| primary.reachable().addresses);
+    let addresses: Vec<String> = addresses.map(|address| url(&address)).collect();
+    let mut status = json!({
+        "state": state,
+        "connection_state": connection,
+        "secondary_id": primary.as_ref().map_or("", |primary| primary.name.as_str()),
+        "primaries": primary.iter().map(|primary| shown(primary, leader)).collect::<Vec<_>>(),
+        "primary_cluster_addr": addresses.first().map_or("", String::as_str),
+        "known_primary_cluster_addrs": addresses,
+        "last_remote_wal": site.standing.position().map_or(0, |position| position.index),
+        "last_start": progress.streams_since.map(UnixTime::rfc3339),
+        "last_error": progress.error,
+        "lag_seconds": leader.lag.map(|lag| lag.as_micros().div_ceil(1000) as f64 / 1000.0),
+        "lag_entries": progress.lag_entries(site),
+        "promotable": obstacle.is_none(),
+        "not_promotable_reason": obstacle.unwrap_or_default(),
+    });
+    if matches!(progress.phase, Phase::Comparing | Phase::Fetching) {
+        (status["sync_progress"], status["sync_total_keys"]) = (json!(progress.keys.0), json!(progress.keys.1));
+    }
+    Ok(status)
+}
+
+fn shown(primary: &Primary, leader: &Seen) -> Value {
+    let progress = &leader.progress;
     json!({
         "api_address": primary.peer.api_address,
         "cluster_address": progress.heard.as_ref().map_or_else(String::new, |(address, _)| url(address)),
         "connection_status": connection_status(progress.is_connected()),
         "last_heartbeat": progress.heard.as_ref().map(|(_, at)| at.rfc3339()),
+        // Vault has a text here.
+        "clock_skew_ms": leader.report.clock_skew_ms.map(|skew| skew.to_string()),
     })
 }
 

@@ -3,9 +3,10 @@
 
 use std::path::Path;
 
+use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::support::{Bao, Cluster, Node, Shape, assert_has, program, until};
+use crate::support::{Answer, Bao, Cluster, Node, Shape, assert_has, program, until};
 
 const OURS: &str = env!("CARGO_BIN_EXE_holdfast");
 const ATTEMPT: &str = "sys/replication/dr/secondary/generate-operation-token/attempt";
@@ -24,13 +25,16 @@ fn wait_in_step(secondary: &Cluster, primary: &Cluster) {
 
 /// Returns a primary with the secret `before`, and its secondary with this number of nodes.
 fn connected(client: &Path, nodes: usize, shape: &Shape) -> (Cluster, Cluster) {
-    let (a, b) = (Cluster::formed_as(1, shape), Cluster::formed_as(nodes, shape));
+    connect(client, Cluster::formed_as(1, shape), Cluster::formed_as(nodes, shape))
+}
+
+fn connect(client: &Path, a: Cluster, b: Cluster) -> (Cluster, Cluster) {
     assert!(a.put(0, "before", "kept"));
     let at_a = a.bao(0).by(client);
     at_a.run("write -f sys/replication/dr/primary/enable").ok();
     let made = at_a.run("write sys/replication/dr/primary/secondary-token id=dr-secondary");
     let token = made.ok().lines().find_map(|line| line.strip_prefix("wrapping_token:")).expect("a token").trim();
-    b.bao(nodes - 1).by(client).run(&format!("write sys/replication/dr/secondary/enable token={token}")).ok();
+    b.bao(b.nodes.len() - 1).by(client).run(&format!("write sys/replication/dr/secondary/enable token={token}")).ok();
     wait_in_step(&b, &a);
     (a, b)
 }
@@ -46,6 +50,12 @@ fn operation_token(client: &Bao, shares: &[String], with_nonce: bool) -> String 
     }
     let (encoded, otp) = (text(&done["encoded_token"]), text(&begun["otp"]));
     client.run(&format!("operator generate-root -dr-token -decode={encoded} -otp={otp}")).ok().trim().to_string()
+}
+
+/// Calls an endpoint of a secondary, with a new operation token from these shares.
+fn operate(node: &Node, shares: &[String], path: &str, body: &Value) -> Answer {
+    let token = operation_token(&node.bao().by(Path::new(OURS)), shares, false);
+    node.http("POST", &format!("sys/replication/dr/secondary/{path}"), &token, body)
 }
 
 fn follow_the_guide(client: &Path, with_nonce: bool) {
@@ -164,4 +174,94 @@ fn diagnose_and_the_console_show_the_other_site() {
     }
     a.nodes[0].kill();
     assert_has(&diagnose(&b.nodes[0]), &[&format!("{port} cannot be reached")]);
+}
+
+#[test]
+fn a_rehearsal_does_not_stop_the_primary() {
+    let (mut a, b) = connected(Path::new(OURS), 1, &Shape::default());
+    let (shares, second) = (a.shares[..2].to_vec(), &b.nodes[0]);
+    a.nodes[0].kill();
+    operate(second, &shares, "promote", &json!({ "force": true })).ok();
+    second.http("POST", "sys/replication/dr/primary/demote", &a.root, &json!({})).ok();
+    a.nodes[0].start();
+    a.unseal(&a.nodes[0]);
+    assert!(a.put(a.active_index(), "after", "kept"));
+    assert_has(&operate(second, &shares, "promote", &json!({})).text(), &["has not been demoted"]);
+
+    let made =
+        a.nodes[0].http("POST", "sys/replication/dr/primary/secondary-token", &a.root, &json!({ "id": "again" }));
+    operate(second, &shares, "update-primary", &json!({ "token": made.ok()["wrap_info"]["token"] })).ok();
+    wait_in_step(&b, &a);
+    assert_eq!((&status(second)["role"], &status(second)["promotable"]), (&json!("following"), &json!(true)));
+    assert_eq!(a.read(0, "after").as_deref(), Some("kept"));
+}
+
+#[test]
+fn a_claim_that_reaches_one_standby_stops_all_nodes() {
+    let (a, b) = connect(Path::new(OURS), Cluster::formed(3), Cluster::formed(1));
+    let (standby, second) = (&a.nodes[a.standby_index()], &b.nodes[0]);
+    let token = operation_token(&second.bao().by(Path::new(OURS)), &a.shares[..2], false);
+    let call =
+        |path: &str, body: Value| second.http("POST", &format!("sys/replication/dr/secondary/{path}"), &token, &body);
+    // A primary that answers would tell the secondary all its addresses again.
+    a.nodes.iter().for_each(Node::pause);
+    call("update-primary", json!({ "update_primary_addrs": [format!("127.0.0.1:{}", standby.cluster)] })).ok();
+    call("promote", json!({ "force": true })).ok();
+    a.nodes.iter().for_each(|node| node.signal(Signal::CONT));
+    for node in &a.nodes {
+        until("the old primary's node is a secondary", 60, || (status(node)["role"] == "superseded").then_some(()));
+        assert_eq!((node.health(), node.get("sys/health/ready", "").status), (472, 503));
+    }
+}
+
+#[test]
+fn a_secondary_with_retired_shares_is_not_promotable_until_it_has_a_kms() {
+    let (mut a, mut b) = connected(Path::new(OURS), 1, &Shape::default());
+    let old = a.shares[..2].to_vec();
+    let migrate = |site: &mut Cluster| {
+        let node = &mut site.nodes[0];
+        node.terminate();
+        let seal =
+            format!("\nseal \"static\" {{\n  current_key_id = \"k\"\n  current_key = \"{}\"\n}}", "ab".repeat(32));
+        std::fs::write(node.config(), std::fs::read_to_string(node.config()).expect("a file") + &seal).expect("a file");
+        node.start();
+        until("the migration begins", 30, || {
+            (node.get("sys/seal-status", "").json()["migration"] == true).then_some(())
+        });
+        for share in &old {
+            node.http("PUT", "sys/unseal", "", &json!({ "key": share, "migrate": true })).ok();
+        }
+        until("the migration ends", 60, || {
+            let seal = node.get("sys/seal-status", "").json();
+            (seal["migration"] == false && seal["sealed"] == false).then_some(())
+        });
+    };
+    migrate(&mut a);
+    let (primary, wanted) = (a.active(), json!({ "secret_shares": 1, "secret_threshold": 1 }));
+    let begun = primary.http("PUT", "sys/rekey-recovery-key/init", "", &wanted).ok();
+    let give = |share| json!({ "key": share, "nonce": begun["nonce"] });
+    let answers: Vec<Value> =
+        old.iter().map(|share| primary.http("PUT", "sys/rekey-recovery-key/update", "", &give(share)).ok()).collect();
+    let new = [answers[1]["keys"][0].as_str().expect("a share").to_string()];
+    until("the secondary knows that its shares are retired", 60, || {
+        status(&b.nodes[0])["not_promotable_reason"].to_string().contains("retired shares").then_some(())
+    });
+    let of_old_shares = operation_token(&b.nodes[0].bao().by(Path::new(OURS)), &old, false);
+
+    migrate(&mut b);
+    until("the secondary has the new shares", 60, || (status(&b.nodes[0])["promotable"] == true).then_some(()));
+    assert_eq!(b.nodes[0].get("sys/ha-status", &of_old_shares).status, 403);
+    assert_eq!(operate(&b.nodes[0], &new, "operation-token/delete", &json!({})).status, 204);
+}
+
+#[test]
+fn the_status_hides_addresses_if_the_listener_says_so() {
+    let (a, b) =
+        connected(Path::new(OURS), 1, &Shape { listener: "redact_addresses = true".into(), ..Shape::default() });
+    for node in [&a.nodes[0], &b.nodes[0]] {
+        for path in ["sys/replication/status", "sys/replication/dr/status"] {
+            let text = node.get(path, "").text();
+            assert!(text.contains("cluster_address") && !text.contains("127.0.0.1"), "{text}");
+        }
+    }
 }

@@ -1,13 +1,16 @@
-//! Disaster-recovery replication between two clusters of one node each, in the test's own process. The scenarios
+//! Disaster-recovery replication between clusters of one node each, in the test's own process. The scenarios
 //! `dr-*` add faults and more nodes.
 
 use std::time::Duration;
 
+use holdfast::config::address::HostPort;
 use holdfast::limits::Limits;
 use holdfast::logical::{Error, Operation, Response};
+use holdfast::raft::version::KNOWN;
 use serde_json::{Value, json};
 
 use crate::support::local::Local;
+use crate::support::relay::{Passage, Relay};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -16,15 +19,48 @@ struct Site {
     node: std::sync::Arc<Local>,
     root: String,
     data: tempfile::TempDir,
+    /// The only way to the cluster port.
+    relay: Relay,
 }
 
 impl Site {
     async fn start() -> Site {
+        Site::of_version(KNOWN).await
+    }
+
+    /// Starts a cluster whose program knows no later cluster version than this.
+    async fn of_version(version: u32) -> Site {
         let data = tempfile::tempdir().expect("a directory");
         // Ranges are so small that a copy has many.
         let limits = Limits { replication_range_bytes: 256, replication_ranges_page: 3, ..Limits::PRODUCTION };
-        let node = Local::start_in(Some(data.path()), &[], limits).await;
-        Site { root: node.root.clone(), node, data }
+        let relay = Relay::start().await;
+        let node = Local::start_with(Some(data.path()), &[], limits, |config, tuning| {
+            relay.lead_to(config.cluster_addr.to_string());
+            config.cluster_addr = HostPort::parse("127.0.0.1", Some(relay.port)).expect("an address");
+            tuning.knows = version;
+        })
+        .await;
+        Site { root: node.root.clone(), node, data, relay }
+    }
+
+    /// Makes this new cluster a secondary, and waits for its copy.
+    async fn follow(mut self, primary: &Site, id: &str) -> Site {
+        self.dr("secondary/enable", json!({ "token": primary.token_for(id).await })).await.expect("a secondary");
+        self.root.clone_from(&primary.root);
+        self.until_in_step_with(primary).await;
+        self
+    }
+
+    /// Drops all connections to this primary, and waits until its secondary has noticed that.
+    async fn cut_off(&self, secondary: &Site) {
+        self.relay.allow(Passage::Nothing);
+        secondary.until(async |status| status["connection_state"] == "transientfailure").await;
+    }
+
+    async fn assert_not_promotable(&self, token: &str, reason: &str) {
+        self.until(async |status| status["not_promotable_reason"].to_string().contains(reason)).await;
+        assert_eq!(self.status().await["promotable"], false);
+        assert_refused(self.operate("promote", json!({}), token).await, reason);
     }
 
     async fn post(&self, path: &str, data: Value) -> Result<Response, Error> {
@@ -80,16 +116,18 @@ impl Site {
 
 /// Returns a primary with the secret `before`, its secondary, and a batch token for the secondary's endpoints.
 async fn sites() -> (Site, Site, String) {
-    let (a, mut b) = tokio::join!(Site::start(), Site::start());
+    let (a, b) = tokio::join!(Site::start(), Site::start());
     a.post("sys/mounts/kv", json!({ "type": "kv" })).await.expect("a mount");
     a.write("before").await;
-    let policy = r#"path "sys/replication/dr/secondary/*" { capabilities = ["update"] }"#;
+    let policy = r#"path "sys/replication/dr/secondary/*" { capabilities = ["update"] }
+        path "sys/storage/raft/snapshot" { capabilities = ["read"] }
+        path "sys/ha-status" { capabilities = ["read"] }
+        path "sys/step-down" { capabilities = ["update", "sudo"] }
+        path "sys/seal" { capabilities = ["update", "sudo"] }"#;
     a.post("sys/policies/acl/dr", json!({ "policy": policy })).await.expect("a policy");
     let (token, _) = a.node.token(&a.root, json!({ "type": "batch", "policies": ["dr"], "no_parent": true })).await;
     a.dr("primary/enable", json!({})).await.expect("a primary");
-    b.dr("secondary/enable", json!({ "token": a.token_for("b").await })).await.expect("a secondary");
-    b.root.clone_from(&a.root);
-    b.until_in_step_with(&a).await;
+    let b = b.follow(&a, "b").await;
     (a, b, token)
 }
 
@@ -106,7 +144,8 @@ async fn a_planned_switch_and_back_loses_nothing_and_copies_nothing() {
     assert_refused(b.operate("promote", json!({}), &token).await, "has not been demoted");
     a.post("sys/rotate", json!({})).await.expect("a new key");
     a.write("last").await;
-    a.dr("primary/demote", json!({})).await.expect("a demotion");
+    let demoted = a.dr("primary/demote", json!({})).await.expect("a demotion");
+    assert_eq!((&demoted.data.expect("data")["secondaries_in_step"], demoted.warnings.len()), (&json!(true), 1));
     assert_refused(a.read("last").await, "path disabled");
     assert_eq!(b.operate("promote", json!({}), &token).await.expect("a promotion").warnings.len(), 1);
     b.write("at-b").await;
@@ -140,18 +179,25 @@ async fn the_earlier_of_two_primaries_stops_and_follows_again() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_failback_lists_the_keys_that_it_undoes() {
+async fn a_failback_lists_and_keeps_the_writes_that_it_undoes() {
     let (a, b, token) = sites().await;
     a.dr("primary/revoke-secondary", json!({ "id": "b" })).await.expect("a revocation");
     b.until(async |status| status["connection_state"] == "transientfailure").await;
     a.write("lost").await;
-    b.operate("promote", json!({}), &token).await.expect("a promotion");
+    b.operate("promote", json!({ "force": true }), &token).await.expect("a promotion");
     a.write("lost-too").await;
     a.dr("primary/demote", json!({})).await.expect("a revoked secondary cannot end the reign");
     a.operate("update-primary", json!({ "token": b.token_for("a").await }), &token).await.expect("a new primary");
     a.until_in_step_with(&b).await;
     let lost = std::fs::read_to_string(a.data.path().join("lost-in-reign-1.txt")).expect("a list");
     assert_eq!(lost.lines().filter_map(|key| key.rsplit('/').next()).collect::<Vec<_>>(), ["lost", "lost-too"]);
+    assert!(matches!(b.read("lost").await, Err(Error::Absent)));
+    let mut rescue = Site::start().await;
+    let kept = std::fs::read(a.data.path().join("lost-in-reign-1.snap")).expect("a snapshot");
+    rescue.node.restore(kept).await.expect("a restore");
+    rescue.node.unseal_with(&a.node.share).await;
+    rescue.root.clone_from(&a.root);
+    rescue.read("lost-too").await.expect("the snapshot has the write");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -162,6 +208,7 @@ async fn a_secondary_takes_the_primarys_shares_also_after_a_rekey() {
     };
     let begun = bare(a.post("sys/rekey/init", json!({ "secret_shares": 1, "secret_threshold": 1 })).await);
     let made = bare(a.post("sys/rekey/update", json!({ "key": a.node.share, "nonce": begun["nonce"] })).await);
+    assert!(made["warnings"][0].to_string().contains("keep the old shares"), "{made}");
     b.until_in_step_with(&a).await;
     b.operate("disable", json!({}), &token).await.expect("a cluster of its own");
     b.post("sys/seal", json!({})).await.expect("a seal");
@@ -187,4 +234,134 @@ async fn an_activation_token_admits_one_other_cluster() {
     assert_refused(c.dr("secondary/enable", json!({ "token": token })).await, "another cluster has used");
     assert_eq!(c.status().await, json!({ "mode": "disabled" }));
     a.until(async |status| status["secondaries"][0]["connection_status"] == "connected").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_demotion_names_the_secondary_that_lacks_writes() {
+    let (a, b, token) = sites().await;
+    a.cut_off(&b).await;
+    a.write("last").await;
+    let demoted = a.dr("primary/demote", json!({})).await.expect("a demotion");
+    let data = demoted.data.expect("data");
+    assert_eq!((&data["secondaries_in_step"], &data["lagging_secondaries"]), (&json!(false), &json!(["b"])));
+    assert!(demoted.warnings[1].contains("may lack its last writes: b"), "{:?}", demoted.warnings);
+    a.relay.allow(Passage::All);
+    a.until(async |status| status["secondaries_in_step"] == true).await;
+    a.cut_off(&b).await;
+    b.operate("promote", json!({}), &token).await.expect("a promotion");
+    b.read("last").await.expect("nothing is lost");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_secondary_that_still_receives_is_promoted_only_after_the_demotion() {
+    let (a, b, token) = sites().await;
+    a.relay.allow(Passage::Established);
+    assert_refused(b.operate("promote", json!({}), &token).await, "still sends");
+    a.write("last").await;
+    a.dr("primary/demote", json!({})).await.expect("a demotion");
+    b.operate("promote", json!({}), &token).await.expect("a promotion");
+    b.read("last").await.expect("nothing is lost");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_promotion_waits_out_the_silence_and_warns() {
+    let (a, b, token) = sites().await;
+    assert!(b.status().await["primaries"][0]["clock_skew_ms"].is_string());
+    a.cut_off(&b).await;
+    let promoted = b.operate("promote", json!({}), &token).await.expect("a promotion");
+    assert!(promoted.warnings[1].contains("seconds may be missing"), "{:?}", promoted.warnings);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_overruled_primary_needs_force() {
+    let (a, b, token) = sites().await;
+    b.operate("promote", json!({ "force": true }), &token).await.expect("a promotion");
+    a.until(async |status| status["role"] == "superseded").await;
+    b.relay.allow(Passage::Nothing);
+    a.assert_not_promotable(&token, "later reign").await;
+    a.operate("update-primary", json!({ "token": "" }), &token).await.expect("no primary");
+    a.assert_not_promotable(&token, "later reign").await;
+    let forced = a.operate("promote", json!({ "force": true }), &token).await.expect("a promotion");
+    assert!(forced.warnings[1].contains("All writes of that reign"), "{:?}", forced.warnings);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_secondary_of_an_overruled_primary_asks_for_the_new_one() {
+    let (a, b, token) = sites().await;
+    let c = Site::start().await.follow(&a, "c").await;
+    b.operate("promote", json!({ "force": true }), &token).await.expect("a promotion");
+    c.until(async |status| status["last_error"].to_string().contains("update-primary")).await;
+    c.until(async |status| status["reign"] == 2 && status["lag_seconds"].as_f64() > Some(2.0)).await;
+    a.relay.allow(Passage::Nothing);
+    c.assert_not_promotable(&token, "later reign").await;
+    // The turn empties the leader's memory, like a restart.
+    c.operate("update-primary", json!({ "token": "" }), &token).await.expect("no primary");
+    c.assert_not_promotable(&token, "later reign").await;
+    c.operate("update-primary", json!({ "token": b.token_for("c").await }), &token).await.expect("a new primary");
+    c.until_in_step_with(&b).await;
+    assert_eq!(c.status().await["promotable"], true);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_key_ends_the_batch_tokens_of_a_revoked_secondary() {
+    let (a, b, token) = sites().await;
+    assert_refused(a.dr("primary/revoke-secondary", json!({ "id": "typo" })).await, "no secondary has this id");
+    let revoked = a.dr("primary/revoke-secondary", json!({ "id": "b" })).await.expect("a revocation");
+    assert!(revoked.warnings[0].contains("sys/rotate/batch-token-key"), "{:?}", revoked.warnings);
+    b.assert_not_promotable(&token, "refuses this secondary").await;
+    b.operate("promote", json!({ "force": true }), &token).await.expect("a promotion");
+    let batch = json!({ "type": "batch", "policies": ["default"], "no_parent": true });
+    let is_valid =
+        async |token: &str| a.node.call(Operation::Read, "auth/token/lookup-self", token, json!({})).await.is_ok();
+    assert!(is_valid(&b.node.token(&b.root, batch.clone()).await.0).await);
+    let policy = r#"path "sys/rotate/*" { capabilities = ["update"] }"#;
+    a.post("sys/policies/acl/no-sudo", json!({ "policy": policy })).await.expect("a policy");
+    let (without_sudo, _) = a.node.token(&a.root, json!({ "policies": ["no-sudo"] })).await;
+    let denied = a.node.call(Operation::Update, "sys/rotate/batch-token-key", &without_sudo, json!({})).await;
+    assert_refused(denied, "permission denied");
+    a.post("sys/rotate/batch-token-key", json!({})).await.expect("a new key");
+    assert!(!is_valid(&b.node.token(&b.root, batch.clone()).await.0).await);
+    assert!(is_valid(&a.node.token(&a.root, batch).await.0).await);
+    a.post("sys/auth/approle", json!({ "type": "approle" })).await.expect("an auth method");
+    let role = json!({ "role_id": "r", "token_type": "batch" });
+    a.post("auth/approle/role/r", role).await.expect("a role");
+    let secret = a.node.write("auth/approle/role/r/secret-id", json!({})).await;
+    let login = a.post("auth/approle/login", json!({ "role_id": "r", "secret_id": secret["secret_id"] })).await;
+    assert!(is_valid(&login.expect("a login").auth.expect("a token").client_token).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_operator_saves_and_seals_a_secondary() {
+    let (_a, b, token) = sites().await;
+    assert!(b.node.save(&b.root).await.is_err() && !b.node.save(&token).await.expect("a snapshot").is_empty());
+    for (operation, path) in
+        [(Operation::Read, "sys/ha-status"), (Operation::Update, "sys/step-down"), (Operation::Update, "sys/seal")]
+    {
+        assert_refused(b.node.call(operation, path, &b.root, json!({})).await, "invalid dr operation token");
+        b.node.call(operation, path, &token, json!({})).await.expect(path);
+    }
+    assert!(!b.node.is_active());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_older_secondary_never_serves_a_newer_copy() {
+    let (a, _b, token) = sites().await;
+    let old = Site::of_version(3).await.follow(&a, "old").await;
+    for _ in ["with its primary", "without it"] {
+        old.assert_not_promotable(&token, "needs version 4").await;
+        assert_refused(old.operate("promote", json!({ "force": true }), &token).await, "needs version 4");
+        assert_refused(old.operate("disable", json!({}), &token).await, "needs version 4");
+        old.operate("update-primary", json!({ "token": "" }), &token).await.expect("no primary");
+    }
+    let (copy, other) = (old.node.save(&token).await.expect("a snapshot"), Site::of_version(3).await);
+    assert_refused(other.node.restore(copy).await, "this snapshot needs version 4 of the cluster, which has 3");
+    assert_refused(other.post("sys/rotate/batch-token-key", json!({})).await, "needs version 4");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_secondary_needs_a_cluster_port() {
+    let node = Local::start().await;
+    let enabled =
+        node.call(Operation::Update, "sys/replication/dr/secondary/enable", &node.root, json!({ "token": "t" }));
+    assert_refused(enabled.await, "a secondary needs the storage");
 }

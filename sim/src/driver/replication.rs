@@ -180,7 +180,9 @@ impl Driver {
         let end = tokio::time::Instant::now() + PATIENCE;
         loop {
             let answer = self.post(site, path, token, body).await?;
-            if is_done(answer.as_ref()) {
+            // The answer to an earlier revocation may have been lost.
+            let is_gone = answer.as_ref().is_some_and(|it| it.body.to_string().contains("no secondary has this id"));
+            if is_done(answer.as_ref()) || is_gone {
                 return Ok(());
             }
             pause(end, || format!("{path} failed at {site}: {answer:?}")).await?;

@@ -31,14 +31,16 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         verbs: &[update("Seals the cluster, or only this node.", serve!(seal))
             .this_node()
             .audited(Audit::Later)
-            .timed(&[Metric::SealWithRequest])],
+            .timed(&[Metric::SealWithRequest])
+            .for_dr_operators()],
     },
     Endpoint {
         path: "step-down",
         about: "Change of the active node.",
         fields: &[],
         verbs: &[update("Makes the active node a standby, and another node active.", serve!(step_down))
-            .timed(&[Metric::StepDown])],
+            .timed(&[Metric::StepDown])
+            .for_dr_operators()],
     },
     Endpoint {
         path: "ha-status",
@@ -46,7 +48,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[],
         verbs: &[read("Returns the members of the cluster.", serve!(ha_status))
             .answers(&[Field::new("nodes", Kind::Any, "One object for each member.")])
-            .flat()],
+            .flat()
+            .for_dr_operators()],
     },
     Endpoint {
         path: "storage/raft/configuration",

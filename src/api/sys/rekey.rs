@@ -577,7 +577,7 @@ async fn give_old_share(core: &Core, family: Family, unsealed: &Unsealed, reques
                 answer["warnings"] = json!([UNKNOWN]);
                 Ok(answer)
             }
-            done => done.map(|()| answer),
+            done => done.map(|()| with_site_warning(core, answer)),
         },
     }
 }
@@ -608,10 +608,21 @@ async fn give_new_share(core: &Core, family: Family, unsealed: &Unsealed, reques
         Err(status) => Ok(status),
         Ok(Attempt { of: NewShares { made: Some(Made { nonce, new }), .. }, term, .. }) => {
             replace_seal(core, unsealed, term, &new).await?;
-            Ok(json!({ "nonce": nonce, "complete": true }))
+            Ok(with_site_warning(core, json!({ "nonce": nonce, "complete": true })))
         }
         Ok(_) => Err(Error::Internal("an attempt without new shares was verified".into())),
     }
+}
+
+/// Adds a warning to the answer of a primary: the new shares reach its secondaries later, or never.
+fn with_site_warning(core: &Core, mut answer: Value) -> Value {
+    if core.replication.has_secondaries() {
+        answer["warnings"] = json!([
+            "a DR secondary needs the old shares until it has received the new ones: keep the \
+                                     old shares until the new ones have created a DR operation token at each secondary"
+        ]);
+    }
+    answer
 }
 
 /// Replaces the seal that the old shares belong to, in one commit. This also makes the cookies of joining nodes

@@ -228,6 +228,7 @@ impl Desk<'_> {
                 if context.format != Format::Table {
                     return output::structured(context, &given);
                 }
+                print_warnings(&given);
                 output::out(&wrap(way.verified, 0));
                 Ok(0)
             }
@@ -281,9 +282,7 @@ impl Desk<'_> {
             ),
         };
         let kind = if self.recovery { "recovery" } else { "unseal" };
-        for warning in list("warnings") {
-            output::err(&wrap(&format!("WARNING! {}", value::go_text(&warning)), 0));
-        }
+        print_warnings(made);
         if !verify {
             let made = self.way.made;
             let text = format!("Vault {kind} keys {made} to {shares} key shares and a key threshold of {threshold}.");
@@ -433,3 +432,9 @@ const NOT_VERIFIED: &str = "WARNING! If you lose the keys after they are returne
                             before they hold: cancel this operation and begin it with -verify.";
 const LOST: &str = "WARNING! If you lose the keys after they are returned and verified, there is no recovery.";
 const BACKUP: &str = "Backup Options";
+
+fn print_warnings(answer: &Map<String, Value>) {
+    for warning in answer.get("warnings").and_then(Value::as_array).into_iter().flatten() {
+        output::err(&wrap(&format!("WARNING! {}", value::go_text(warning)), 0));
+    }
+}

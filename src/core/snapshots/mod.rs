@@ -4,6 +4,7 @@
 
 pub(crate) mod at_start;
 pub(crate) mod changes;
+pub(crate) mod failback;
 pub(crate) mod records;
 pub(crate) mod restore;
 pub(crate) mod save;

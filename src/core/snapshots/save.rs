@@ -125,7 +125,7 @@ pub(crate) fn archive_meta(core: &Core, unsealed: &Unsealed, contents: &Contents
         size: extent.bytes,
         holdfast: Some(Own {
             format: FORMAT,
-            cluster_version: core.raft.cluster_version(),
+            cluster_version: core.replication.data_version(),
             cluster_id: unsealed.secrets.cluster.cluster_id.clone(),
             keys: extent.keys,
             kinds: schema::NAMES.iter().map(|(kind, name)| (*kind as u8, name.to_string())).collect(),

@@ -187,7 +187,7 @@ pub(crate) async fn check_directory(core: &Core, directory: &str) -> Result<()> 
     })
 }
 
-async fn write_snapshot(core: &Core, unsealed: &Unsealed, disk: &Disk, path: &Path) -> Result<u64> {
+pub(super) async fn write_snapshot(core: &Core, unsealed: &Unsealed, disk: &Disk, path: &Path) -> Result<u64> {
     let directory = path.parent().unwrap_or(path);
     disk.create_dir_all(directory).await?;
     let file = disk.open(path, Open { truncate: true, ..Open::WRITE }).await?;

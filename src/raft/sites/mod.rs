@@ -177,7 +177,7 @@ pub enum Change {
     Promote {
         reign: u64,
     },
-    /// Ends the reign of a primary. `reign` is the highest one that is known.
+    /// Ends the reign of a primary. `reign` is the highest one that is known. A secondary keeps its position.
     Demote {
         reign: u64,
     },
@@ -239,7 +239,7 @@ impl Standing {
     }
 
     /// Returns the standing of a secondary that has come this far.
-    pub(super) fn with(&self, followed: Followed) -> Standing {
+    pub(crate) fn with(&self, followed: Followed) -> Standing {
         let reign = self.reign.max(followed.position.reign);
         Standing { reign, has_copy: true, followed: Some(followed), ..self.clone() }
     }

@@ -50,7 +50,7 @@ pub enum Kind {
     Restore = 50,
     /// Requests between two sites.
     Replicate = 60,
-    /// Asks a member what it has seen of the other sites.
+    /// Asks a member what it has seen of the other sites, and may tell it of a later reign.
     Sites = 61,
 }
 

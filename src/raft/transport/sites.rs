@@ -27,6 +27,11 @@ const SILENCE: Duration = Duration::from_secs(3);
 pub struct SiteLine(Mux);
 
 impl SiteLine {
+    /// Returns the boot time at which the last bytes arrived.
+    pub fn heard_at(&self) -> Duration {
+        self.0.heard_boot()
+    }
+
     /// Sends a request and waits for its answer.
     ///
     /// # Errors

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdfast::config::Config;
 use holdfast::limits::Limits;
-use holdfast::logical::{Client, Error, Operation, Request, Response};
+use holdfast::logical::{Client, Error, Operation, Request, Response, Upload};
 use holdfast::raft::state::EngineKind;
 use holdfast::runtime::Runtime;
 use holdfast::secret::Secret;
@@ -37,23 +37,34 @@ impl Local {
 
     /// Does the same as [`Local::start_as`]. With `data`, the node keeps its files in that directory.
     pub async fn start_in(data: Option<&Path>, variables: &[(&str, &str)], limits: Limits) -> Arc<Local> {
+        Local::start_with(data, variables, limits, |_, _| {}).await
+    }
+
+    /// Does the same as [`Local::start_in`], after `adjust` has changed the node's settings.
+    pub async fn start_with(
+        data: Option<&Path>,
+        variables: &[(&str, &str)],
+        limits: Limits,
+        adjust: impl FnOnce(&mut Config, &mut Tuning),
+    ) -> Arc<Local> {
         let mut ports = Ports::reserve();
         // The cluster port is the next one after the API port.
         let (api, _cluster) = (ports.next(), ports.next());
         let listen = format!("127.0.0.1:{api}");
         let config = data.map_or_else(|| Config::dev(&listen), |data| Config::dev_member(&listen, "local", data, &[]));
-        let config = config.expect("a configuration");
+        let mut config = config.expect("a configuration");
         let variables = variables
             .iter()
             .chain(&super::NO_METADATA)
             .map(|(name, value)| (name.to_string(), value.to_string()))
             .collect();
-        let tuning = Tuning {
+        let mut tuning = Tuning {
             disk_engine: EngineKind::Memory,
             segment_bytes: 1 << 20,
             environment: Environment(Arc::new(variables)),
             ..Tuning::default()
         };
+        adjust(&mut config, &mut tuning);
         let runtime = Runtime { limits: Box::leak(Box::new(limits)), ..Runtime::real() };
         let node = Node::start(config, runtime, tuning).await.expect("the node starts");
         let mut local = Local { node, root: String::new(), share: String::new(), _ports: ports };
@@ -101,6 +112,23 @@ impl Local {
     ) -> Result<Response, Error> {
         let client = Client { address: address.into(), port: 1, ..Client::default() };
         holdfast::api::handle(self.node.core(), &Request { client, ..request(operation, path, token, data) }).await
+    }
+
+    /// Returns a snapshot.
+    pub async fn save(&self, token: &str) -> Result<Vec<u8>, Error> {
+        let response = self.call(Operation::Read, "sys/storage/raft/snapshot", token, json!({})).await?;
+        let (mut parts, mut archive) = (response.rest.expect("a body"), Vec::new());
+        while let Some(part) = parts.recv().await {
+            archive.extend_from_slice(&part);
+        }
+        Ok(archive)
+    }
+
+    /// Restores the snapshot of any cluster.
+    pub async fn restore(&self, archive: Vec<u8>) -> Result<Response, Error> {
+        let upload = Some(Upload::new(futures_util::stream::iter([Ok(archive.into())])));
+        let request = request(Operation::Update, "sys/storage/raft/snapshot-force", &self.root, json!({}));
+        holdfast::api::handle(self.node.core(), &Request { upload, ..request }).await
     }
 
     /// Sends a request with a wrapped answer and returns the wrapping token.

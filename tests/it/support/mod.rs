@@ -9,6 +9,7 @@ pub mod http;
 pub mod local;
 pub mod node;
 pub mod ports;
+pub mod relay;
 pub mod tls;
 
 use std::io::Write;

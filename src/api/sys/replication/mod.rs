@@ -33,8 +33,22 @@ const API_ADDR: Field = Field::new("primary_api_addr", Kind::Text, "Has no effec
 const CA_FILE: Field = Field::new("ca_file", Kind::Text, "Has no effect: the token contains the primary's keys.");
 const CA_PATH: Field = Field::new("ca_path", Kind::Text, "Has no effect: the token contains the primary's keys.");
 
+const IN_STEP: Field = Field::new(
+    "secondaries_in_step",
+    Kind::Flag,
+    "After a demotion: whether there is a secondary, and each has confirmed that it has all writes.",
+);
+const LAGGING: Field =
+    Field::new("lagging_secondaries", Kind::List, "After a demotion: ids of the secondaries that may lack writes.");
+const LAST_WAL: Field = Field::new("last_wal", Kind::Integer, "Position of a primary.");
+
+const REVOKED: &str = "The revoked site gets no more writes. It keeps the root key, the encryption keys and all secrets that \
+                       it has, and it can create batch tokens that this cluster accepts. If you do not trust it, call \
+                       sys/rotate/batch-token-key and sys/rotate, and replace those secrets.";
+
 const STATUS: &[Field] = &[
     Field::new("mode", Kind::Text, "`disabled`, `primary` or `secondary`."),
+    Field::new("role", Kind::Text, "The mode in detail, such as `following`, `final`, `demoted` or `superseded`."),
     Field::new("cluster_id", Kind::Text, "Id that a primary and its secondaries share."),
     Field::new(
         "state",
@@ -43,7 +57,9 @@ const STATUS: &[Field] = &[
     ),
     Field::new("reign", Kind::Integer, "Number of the primary; it rises with each promotion."),
     Field::new("merkle_root", Kind::Text, "Hash of the replicated data; equal at both sites at the same position."),
-    Field::new("last_wal", Kind::Integer, "Position of a primary."),
+    LAST_WAL,
+    IN_STEP,
+    LAGGING,
     Field::new("last_dr_wal", Kind::Integer, "The same as `last_wal`."),
     Field::new("last_remote_wal", Kind::Integer, "The primary's position that a secondary has reached."),
     Field::new("known_secondaries", Kind::List, "Ids of all activation tokens that are not revoked."),
@@ -67,8 +83,12 @@ const STATUS: &[Field] = &[
     Field::new("corrupted_merkle_tree", Kind::Flag, "The same as `diverged`."),
     Field::new("last_corruption_check_epoch", Kind::Text, "A constant: the sites compare their data all the time."),
     Field::new("last_reindex_epoch", Kind::Text, "Always 0."),
-    Field::new("promotable", Kind::Flag, "Whether the secondary could serve after a promotion."),
-    Field::new("not_promotable_reason", Kind::Text, "Why the secondary could not serve; empty if it could."),
+    Field::new(
+        "promotable",
+        Kind::Flag,
+        "Whether the secondary could take over without `force` if the primary were lost.",
+    ),
+    Field::new("not_promotable_reason", Kind::Text, "Why the secondary could not take over; empty if it could."),
 ];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
@@ -111,7 +131,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "replication/dr/primary/demote",
         about: "Demotion of the primary, before a secondary is promoted.",
         fields: &[],
-        verbs: &[update("Makes this cluster a secondary without a primary: it stops serving.", serve!(demote))],
+        verbs: &[update("Makes this cluster a secondary without a primary: it stops serving.", serve!(demote))
+            .answers(&[LAST_WAL, IN_STEP, LAGGING])],
     },
     Endpoint {
         path: "replication/dr/primary/secondary-token",
@@ -141,7 +162,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[
             OPERATION_TOKEN,
             CLUSTER_ADDR,
-            Field::new("force", Kind::Flag, "Whether to promote although the primary answers and is not demoted."),
+            Field::new(
+                "force",
+                Kind::Flag,
+                "Whether to promote although another site may serve, or writes are known to be missing.",
+            ),
         ],
         verbs: &[update("Makes this cluster the primary: it begins to serve.", serve!(promote)).for_dr_operators()],
     },
@@ -188,11 +213,18 @@ async fn status(core: &Core, _: &Request) -> Result<Response> {
 }
 
 async fn enable_primary(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    if core.settings.node.storage_type != "raft" {
-        return Err(Error::invalid("a primary needs the storage \"raft\": with others it has no cluster port"));
-    }
+    expect_cluster_port(core, Mode::Primary)?;
     core.replication.enable_primary(cluster_addr(ask.request)?).await?;
     Ok(Response::empty().warn("This cluster is now the DR primary. It keeps serving."))
+}
+
+/// A secondary needs the port too: after its promotion, the other site follows it.
+fn expect_cluster_port(core: &Core, mode: Mode) -> Result<()> {
+    if core.settings.node.storage_type != "raft" {
+        let mode = mode.name();
+        return Err(Error::invalid(format!("a {mode} needs the storage \"raft\": with others it has no cluster port")));
+    }
+    Ok(())
 }
 
 async fn disable(core: &Core, _: Ask<'_>, mode: Mode) -> Result<Response> {
@@ -201,9 +233,19 @@ async fn disable(core: &Core, _: Ask<'_>, mode: Mode) -> Result<Response> {
 }
 
 async fn demote(core: &Core, _: Ask<'_>) -> Result<Response> {
-    let last = core.replication.demote().await?;
-    Ok(Response::empty()
-        .warn(format!("This cluster is now a DR secondary and serves no clients. Its last_wal is {last}.")))
+    let demotion = core.replication.demote().await?;
+    let (last, lagging) = (demotion.last_wal, demotion.lagging);
+    let data = json!({ "last_wal": last, "secondaries_in_step": demotion.is_in_step, "lagging_secondaries": lagging });
+    let response = Response::data(data)
+        .warn(format!("This cluster is now a DR secondary and serves no clients. Its last_wal is {last}."));
+    Ok(match (demotion.is_in_step, lagging.join(", ")) {
+        (true, _) => response,
+        (false, ids) if ids.is_empty() => response.warn("It has no secondary, so no other site gets its writes."),
+        (false, ids) => response.warn(format!(
+            "These secondaries may lack its last writes: {ids}. Promote none of them while lagging_secondaries in \
+             sys/replication/dr/status of this cluster lists it."
+        )),
+    })
 }
 
 async fn secondary_token(core: &Core, ask: Ask<'_>) -> Result<Response> {
@@ -224,11 +266,12 @@ async fn secondary_token(core: &Core, ask: Ask<'_>) -> Result<Response> {
 }
 
 async fn revoke_secondary(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    core.replication.revoke(ask.txn, &id(ask.request)?)?;
-    Ok(Response::empty())
+    let had_copy = core.replication.revoke(ask.txn, &id(ask.request)?).await?;
+    Ok(if had_copy { Response::empty().warn(REVOKED) } else { Response::empty() })
 }
 
 async fn enable_secondary(core: &Core, ask: Ask<'_>) -> Result<Response> {
+    expect_cluster_port(core, Mode::Secondary)?;
     core.replication.join(ask.unsealed, Mode::Disabled, &ask.request.text("token")?.unwrap_or_default()).await?;
     Ok(Response::empty().warn(
         "This cluster is now a DR secondary and serves no clients. The first copy replaces its data, tokens and shares by \
@@ -238,9 +281,9 @@ async fn enable_secondary(core: &Core, ask: Ask<'_>) -> Result<Response> {
 
 async fn promote(core: &Core, ask: Ask<'_>) -> Result<Response> {
     let force = ask.request.flag("force")?.unwrap_or(false);
-    let loss = core.replication.promote(ask.unsealed, force, cluster_addr(ask.request)?).await?;
+    let warnings = core.replication.promote(ask.unsealed, force, cluster_addr(ask.request)?).await?;
     let mut response = Response::empty().warn("This cluster is now the DR primary and serves clients.");
-    response.warnings.extend(loss);
+    response.warnings.extend(warnings);
     Ok(response)
 }
 

@@ -1,0 +1,315 @@
+//! The roles of a site and the rules for changing them, without time, I/O or locks. Requests, `sys/health`, the status
+//! and the commands all ask here. [`Standing::after`] carries a change out; `docs/protocol.md` has a table of the roles.
+
+#[cfg(test)]
+mod tests;
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+
+use crate::raft::sites::{Mode, Standing};
+
+/// A primary that has sent nothing for this time counts as lost.
+pub(super) const SILENCE: Duration = Duration::from_secs(5);
+
+/// The role of a site, as far as one node knows.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Role {
+    /// The site does not replicate.
+    Disabled,
+    Primary,
+    /// A primary that has the proof of a later reign. Its demotion is not committed yet.
+    Overruled,
+    /// A former primary that knows of no later reign.
+    Demoted,
+    /// The site knows of a later reign than that of its data.
+    Superseded,
+    /// A secondary before its first copy.
+    Empty,
+    /// A secondary that has data from an earlier primary, and nothing from the present one.
+    Joining,
+    Following,
+    /// A secondary whose primary was demoted, and which lacks the last writes.
+    Draining,
+    /// A secondary with all writes of its demoted primary.
+    Final,
+    /// A secondary that has forgotten its primary.
+    Detached,
+}
+
+impl Role {
+    pub fn serves(self) -> bool {
+        matches!(self, Role::Disabled | Role::Primary)
+    }
+
+    /// Returns the role's name in the status.
+    pub fn name(self) -> &'static str {
+        match self {
+            Role::Disabled => "disabled",
+            Role::Primary => "primary",
+            Role::Overruled => "overruled",
+            Role::Demoted => "demoted",
+            Role::Superseded => "superseded",
+            Role::Empty => "empty",
+            Role::Joining => "joining",
+            Role::Following => "following",
+            Role::Draining => "draining",
+            Role::Final => "final",
+            Role::Detached => "detached",
+        }
+    }
+}
+
+/// A primary's report about the reigns. A later report is greater.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct News {
+    /// The highest reign that the primary knows.
+    pub reign: u64,
+    pub is_demoted: bool,
+}
+
+/// Whether a secondary has a primary.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Link {
+    #[default]
+    None,
+    Forgotten,
+    Known,
+}
+
+/// The experience of a secondary's leader with the primary.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Contact {
+    /// Time since the last bytes from a node that can send writes.
+    pub silence: Duration,
+    /// Whether the last node that answered has refused this secondary.
+    pub is_refused: bool,
+    pub news: Option<News>,
+}
+
+/// The faults of a secondary itself.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Faults {
+    /// The cluster version that the copy needs and the version of this cluster, if that is lower.
+    pub lacks_version: Option<(u32, u32)>,
+    pub lacks_leader: bool,
+    pub is_sealed: bool,
+    pub lacks_space: bool,
+    pub lacks_audit: bool,
+    /// Whether the primary has replaced the shares that still unseal this site.
+    pub has_retired_shares: bool,
+}
+
+/// The facts that decide about the role.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Facts<'a> {
+    pub standing: &'a Standing,
+    /// The later reign that a claim has proved to this node since the last change of the mode.
+    pub claimed: Option<u64>,
+    pub link: Link,
+    /// Whether this site was promoted, and the primary before it has not become its secondary.
+    pub has_former: bool,
+    pub contact: Contact,
+    pub faults: Faults,
+}
+
+/// The claim of another site, whose signature is checked separately.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rival {
+    pub reign: u64,
+    /// The present mode of that site.
+    pub mode: Mode,
+    /// Whether that site was a secondary of this one.
+    pub was_secondary: bool,
+}
+
+/// The answers of the other sites right before a promotion. The default stands for silence.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Others {
+    /// Whether any node has answered, with or without a quorum.
+    pub has_answer: bool,
+    /// Whether one of the sites is a primary with a quorum.
+    pub has_primary: bool,
+    /// Whether each site has confirmed its mode.
+    pub is_complete: bool,
+    /// The highest reign in which one of the sites was the primary, as far as their claims show.
+    pub claimed: u64,
+}
+
+/// The decision about a promotion. The texts are reasons for the operator.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// Not even `force` promotes the site.
+    Impossible(String),
+    NeedsForce(&'static str),
+    /// The missing writes are on their way. A promotion waits for them, also with `force`.
+    AwaitsWrites(&'static str),
+    /// A promotion without `force` waits until the primary is demoted or silent.
+    AwaitsSilence(&'static str),
+    Allowed,
+}
+
+/// The writes that a promotion may lose.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Loss {
+    /// The writes of the lag. The text says why they may be missing.
+    Lag(&'static str),
+    /// All writes of another reign. The text is the whole warning.
+    Reign(&'static str),
+}
+
+const PRIMARY_SERVES: &str = "the primary still answers and has not been demoted: demote it first";
+const SUPERSEDED: &str = "another promotion has begun a later reign, and this site lacks its writes: call \
+                          update-primary with a token of the present primary";
+pub(super) const RETIRED_SHARES: &str = "the primary has new recovery shares, and only the retired shares unseal this \
+                                         site: give it a KMS too (operator unseal -migrate)";
+
+impl<'a> Facts<'a> {
+    /// Returns the facts of a site that knows nothing about other sites and has no fault.
+    pub fn of(standing: &'a Standing, claimed: Option<u64>) -> Facts<'a> {
+        let (contact, faults) = (Contact::default(), Faults::default());
+        Facts { standing, claimed, link: Link::None, has_former: false, contact, faults }
+    }
+
+    pub fn role(&self) -> Role {
+        let standing = self.standing;
+        match (standing.mode, standing.source, standing.followed) {
+            (Mode::Disabled, ..) => Role::Disabled,
+            (Mode::Primary, ..) if self.claimed.is_some() => Role::Overruled,
+            (Mode::Primary, ..) => Role::Primary,
+            _ if !standing.has_copy => Role::Empty,
+            (_, Some(source), _) if self.latest_reign() > source.start.position.reign => Role::Superseded,
+            (_, Some(_), _) => Role::Demoted,
+            // The stored reign does not count here: after a rehearsal it is higher than that of the primary.
+            (_, None, Some(followed)) => match self.contact.news {
+                Some(news) if news.reign > followed.position.reign => Role::Superseded,
+                _ if followed.is_final => Role::Final,
+                Some(news) if news.reign == followed.position.reign && news.is_demoted => Role::Draining,
+                _ if self.link == Link::Known => Role::Following,
+                _ => Role::Detached,
+            },
+            // Release aafa7ad4 deleted the position together with the primary.
+            (_, None, None) if self.link == Link::None => Role::Detached,
+            (_, None, None) => Role::Joining,
+        }
+    }
+
+    /// Returns the highest reign that this node knows.
+    pub fn latest_reign(&self) -> u64 {
+        let heard = self.claimed.max(self.contact.news.map(|news| news.reign));
+        self.standing.reign.max(heard.unwrap_or(0))
+    }
+
+    /// Returns the later reign to which this site yields, if the claim of `rival` is news of one.
+    pub fn yields_to(&self, rival: Rival) -> Option<u64> {
+        // A site that was promoted and demoted again has rehearsed. If it stopped this one, no site would serve.
+        if rival.mode != Mode::Primary {
+            return None;
+        }
+        // Two sites that were promoted without knowing of each other have the same reign: the former secondary wins.
+        // The loser notes a higher reign, so that it still knows of its defeat after its demotion.
+        let own = self.latest_reign();
+        match self.role() {
+            Role::Disabled => None,
+            _ if rival.reign > own => Some(rival.reign),
+            Role::Primary | Role::Demoted if rival.was_secondary && rival.reign == own => Some(own + 1),
+            _ => None,
+        }
+    }
+
+    /// Returns the reason why this cluster would misread its copy.
+    pub fn version_obstacle(&self) -> Option<String> {
+        let (needed, version) = self.faults.lacks_version.filter(|_| self.standing.has_copy)?;
+        Some(format!(
+            "the primary's data needs version {needed} of the cluster, and this one has {version}: upgrade its nodes"
+        ))
+    }
+
+    /// Returns the reason why this secondary could not take over without `force` if all other sites were lost now.
+    pub fn obstacle(&self) -> Option<String> {
+        let alone = Facts { contact: Contact { silence: SILENCE, ..self.contact }, ..*self };
+        match alone.promotion(Others::default()) {
+            Verdict::Impossible(reason) => Some(reason),
+            Verdict::NeedsForce(reason) | Verdict::AwaitsWrites(reason) | Verdict::AwaitsSilence(reason) => {
+                Some(reason.to_string())
+            }
+            Verdict::Allowed => None,
+        }
+    }
+
+    pub fn promotion(&self, others: Others) -> Verdict {
+        if let Some(reason) = self.inability() {
+            return Verdict::Impossible(reason);
+        }
+        let is_receiving = self.link == Link::Known && self.contact.silence < SILENCE;
+        let lacks_writes = |reason| match is_receiving || others.has_answer {
+            true => Verdict::AwaitsWrites(reason),
+            false => Verdict::NeedsForce(reason),
+        };
+        match self.role() {
+            _ if others.has_primary => Verdict::NeedsForce(PRIMARY_SERVES),
+            _ if self.is_superseded(others) => Verdict::NeedsForce(SUPERSEDED),
+            Role::Joining => lacks_writes("this secondary has received nothing from its present primary yet"),
+            Role::Draining => lacks_writes("the last writes of the demoted primary have not arrived yet"),
+            Role::Following if self.contact.is_refused => {
+                Verdict::NeedsForce("the primary refuses this secondary, so it may still serve")
+            }
+            _ if self.standing.followed.is_some_and(|followed| followed.diverged) => {
+                Verdict::NeedsForce("its data differs from the primary's, and is not mended yet")
+            }
+            _ if self.faults.has_retired_shares => Verdict::NeedsForce(RETIRED_SHARES),
+            Role::Following if is_receiving => {
+                Verdict::AwaitsSilence("the primary still sends to this secondary and has not been demoted")
+            }
+            _ => Verdict::Allowed,
+        }
+    }
+
+    /// Returns what a promotion may lose now; `None` if it is proved that it loses nothing.
+    pub fn loss(&self, others: Others) -> Option<Loss> {
+        Some(match self.role() {
+            _ if self.is_superseded(others) => Loss::Reign(
+                "Another promotion had begun a later reign than that of this site's data. All writes of that reign \
+                 may be missing here.",
+            ),
+            Role::Joining => Loss::Reign(
+                "This site has received nothing from its last primary. All writes of that primary may be missing here.",
+            ),
+            Role::Draining => Loss::Lag("The last writes of the demoted primary have not arrived."),
+            Role::Final | Role::Demoted if others.is_complete && !others.has_primary && !self.has_former => {
+                return None;
+            }
+            Role::Final => Loss::Reign(
+                "The primary was demoted, and all its writes until then are here. It does not confirm that now: if it \
+                 was promoted again, its later writes are missing.",
+            ),
+            Role::Demoted => Loss::Reign(
+                "This site has all its own writes. If another site has served in the meantime, the writes of that \
+                 site may be missing here.",
+            ),
+            _ => Loss::Lag("The primary was not demoted."),
+        })
+    }
+
+    fn is_superseded(&self, others: Others) -> bool {
+        match self.role() {
+            Role::Demoted => others.claimed > self.standing.reign,
+            role => role == Role::Superseded,
+        }
+    }
+
+    /// Returns the reason why this site could not serve at all.
+    fn inability(&self) -> Option<String> {
+        let reason = match self.faults {
+            _ if self.role() == Role::Empty => "the first copy of the primary's data is not complete",
+            Faults { lacks_version: Some(_), .. } => return self.version_obstacle(),
+            Faults { lacks_leader: true, .. } => "this cluster has no leader",
+            Faults { is_sealed: true, .. } => "this cluster is sealed",
+            Faults { lacks_space: true, .. } => "the disk of its leader is nearly full: enlarge the disk",
+            Faults { lacks_audit: true, .. } => "no audit device of the primary accepts entries on this node",
+            _ => return None,
+        };
+        Some(reason.to_string())
+    }
+}

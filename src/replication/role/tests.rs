@@ -1,0 +1,282 @@
+//! Plays all orders of the events of three sites, up to a small depth. The model copies writes and delivers claims like
+//! the server, and leaves every decision to [`Facts`] and [`Standing::after`]. A line that is cut is an event that does
+//! not happen.
+
+use std::collections::BTreeSet;
+
+use super::*;
+use crate::raft::sites::{Change, Followed, Position};
+use crate::raft::state::SetHash;
+use crate::raft::types::LogId;
+
+const DEPTH: usize = 5;
+const SITES: [usize; 3] = [0, 1, 2];
+
+#[derive(Clone, Copy, Debug)]
+enum Event {
+    Write,
+    Demote,
+    /// The operator promotes the site, while the other sites answer or are all silent.
+    Promote {
+        force: bool,
+        is_cut: bool,
+    },
+    /// The site calls `update-primary` with a token of this site.
+    Join(usize),
+    Forget,
+    /// The site gets an answer of its primary, but not the writes.
+    Hear,
+    Pull,
+    /// The site exchanges claims with the sites that it knows, as after a promotion or a restart.
+    Exchange,
+}
+
+#[derive(Clone, Debug, Default)]
+struct Site {
+    standing: Standing,
+    /// One bit for each write that the site has.
+    writes: u8,
+    link: Link,
+    primary: usize,
+    former: Option<usize>,
+    secondaries: BTreeSet<usize>,
+    /// The reign of the site's own claim, or 0.
+    claim: u64,
+    news: Option<News>,
+    /// Whether the site was told of a demotion or a later reign, and has not received all writes since.
+    is_warned: bool,
+}
+
+impl Site {
+    fn facts(&self) -> Facts<'_> {
+        let contact = Contact { silence: SILENCE, is_refused: false, news: self.news };
+        Facts { link: self.link, has_former: self.former.is_some(), contact, ..Facts::of(&self.standing, None) }
+    }
+
+    fn serves(&self) -> bool {
+        self.facts().role().serves()
+    }
+
+    fn turn(&mut self, change: &Change) {
+        let id = LogId { leader_id: 1.into(), index: 1 };
+        self.standing = self.standing.after(change, id, SetHash::default()).expect("the mode allows the change");
+    }
+
+    fn own_reign(&self) -> Option<u64> {
+        self.standing.source.map(|source| source.start.position.reign)
+    }
+
+    fn report(&self) -> News {
+        News { reign: self.standing.reign, is_demoted: !self.serves() }
+    }
+
+    fn admits(&self, other: usize) -> bool {
+        self.secondaries.contains(&other) || self.former == Some(other)
+    }
+
+    fn peers(&self) -> Vec<usize> {
+        let primary = (self.link == Link::Known).then_some(self.primary);
+        self.secondaries.iter().copied().chain(self.former).chain(primary).collect()
+    }
+}
+
+#[derive(Clone, Debug)]
+struct World {
+    sites: [Site; 3],
+    written: u8,
+}
+
+impl World {
+    /// Returns a primary with two secondaries that are in step.
+    fn new() -> World {
+        let mut world = World { sites: Default::default(), written: 0 };
+        world.sites[0].turn(&Change::Enable { set: "set".into() });
+        for at in [1, 2] {
+            world.join(at, 0);
+            world.pull(at, true);
+        }
+        world
+    }
+
+    /// Returns the world after an event at a site; `None` if the event is not possible there.
+    fn after(&self, at: usize, event: Event) -> Option<World> {
+        let (mut world, site) = (self.clone(), &self.sites[at]);
+        let follows = site.link == Link::Known && self.sites[site.primary].secondaries.contains(&at);
+        match (event, site.serves()) {
+            (Event::Write, true) => {
+                world.sites[at].writes |= 1 << world.written;
+                world.written += 1;
+            }
+            (Event::Demote, true) => world.sites[at].turn(&Change::Demote { reign: site.standing.reign }),
+            (Event::Exchange, true) => world.exchange(at),
+            (Event::Promote { force, is_cut }, false) => world.promote(at, force, is_cut)?,
+            (Event::Join(primary), false) if self.sites[primary].serves() => world.join(at, primary),
+            (Event::Forget, false) if site.link == Link::Known => {
+                world.sites[at].turn(&Change::Demote { reign: site.standing.reign });
+                world.sites[at].link = Link::Forgotten;
+            }
+            (Event::Hear, false) if follows => world.pull(at, false),
+            (Event::Pull, false) if follows => world.pull(at, true),
+            _ => return None,
+        }
+        Some(world)
+    }
+
+    fn join(&mut self, at: usize, primary: usize) {
+        let reign = self.sites[primary].standing.reign;
+        self.sites[primary].secondaries.insert(at);
+        self.sites[primary].former.take_if(|former| *former == at);
+        let site = &mut self.sites[at];
+        site.turn(&Change::Join { set: "set".into(), reign, has_same_root: true });
+        let (standing, writes, is_warned) = (site.standing.clone(), site.writes, site.is_warned);
+        *site = Site { standing, writes, is_warned, link: Link::Known, primary, ..Site::default() };
+    }
+
+    fn pull(&mut self, at: usize, gets_writes: bool) {
+        let primary = self.sites[self.sites[at].primary].clone();
+        let (site, reign) = (&mut self.sites[at], primary.own_reign().expect("it has secondaries"));
+        let (news, is_replaced) = (primary.report(), primary.standing.reign > reign);
+        site.news = site.news.max(Some(news));
+        if gets_writes {
+            let (position, is_final) = (Position { reign, term: 1, index: 1 }, news.is_demoted && !is_replaced);
+            let followed = Followed { position, is_final, diverged: false, current_at: None };
+            (site.standing, site.writes, site.is_warned) = (site.standing.with(followed), primary.writes, false);
+        }
+        site.is_warned |= is_replaced || news.is_demoted && site.writes != primary.writes;
+    }
+
+    fn exchange(&mut self, at: usize) {
+        for other in self.sites[at].peers() {
+            if self.sites[other].admits(at) {
+                self.deliver(at, other);
+                self.deliver(other, at);
+            }
+        }
+    }
+
+    fn deliver(&mut self, from: usize, to: usize) {
+        let was_secondary = self.sites[to].secondaries.contains(&from);
+        let rival = Rival { reign: self.sites[from].claim, mode: self.sites[from].standing.mode, was_secondary };
+        if let Some(reign) = self.sites[to].facts().yields_to(rival) {
+            assert!(self.sites[from].serves(), "a site that does not serve stops another: {self:#?}");
+            self.sites[to].turn(&Change::Demote { reign });
+            self.sites[to].is_warned = true;
+        }
+    }
+
+    fn promote(&mut self, at: usize, force: bool, is_cut: bool) -> Option<()> {
+        let (mut site, mut others) = (self.sites[at].clone(), Others::default());
+        let is_promised = site.facts().obstacle().is_none();
+        let mut reign = 0;
+        others.is_complete = site.link == Link::Known || site.own_reign().is_some();
+        // The writes of the sites that could tell this one of them.
+        let mut known_writes = 0;
+        for (other, peer) in site.peers().into_iter().map(|other| (other, &self.sites[other])) {
+            let is_primary = site.link == Link::Known && other == site.primary;
+            others.is_complete &= !is_cut && peer.admits(at);
+            if !peer.admits(at) {
+                continue;
+            }
+            known_writes |= peer.writes;
+            if !is_cut {
+                (others.has_answer, others.claimed) = (true, others.claimed.max(peer.claim));
+                others.has_primary |= peer.serves();
+                reign = reign.max(peer.standing.reign);
+                site.news = site.news.max(is_primary.then(|| peer.report()));
+            }
+        }
+        let facts = site.facts();
+        let verdict = facts.promotion(others);
+        assert!(!is_cut || is_promised == (verdict == Verdict::Allowed), "the status is wrong: {self:#?}");
+        if matches!(verdict, Verdict::Impossible(_)) || force == (verdict == Verdict::Allowed) {
+            return None;
+        }
+        assert!(force || !site.is_warned, "site {at} knows that it lacks writes: {self:#?}");
+        let is_whole = known_writes & !site.writes == 0;
+        assert!(is_whole || facts.loss(others).is_some(), "site {at} loses writes without a warning: {self:#?}");
+        let reign = facts.latest_reign().max(reign) + 1;
+        site.turn(&Change::Promote { reign });
+        let former = (site.link == Link::Known).then_some(site.primary).or(site.former);
+        self.sites[at] = Site { former, claim: reign, link: Link::None, news: None, is_warned: false, ..site };
+        Some(())
+    }
+
+    /// Checks that of two sites that know each other at most one serves once all lines work, and that not all stop.
+    fn assert_settles(&self) {
+        let mut world = self.clone();
+        for at in SITES {
+            if world.sites[at].serves() {
+                world.exchange(at);
+            }
+        }
+        for (at, site) in world.sites.iter().enumerate().filter(|(_, site)| site.serves()) {
+            let is_rival = |other: &usize| world.sites[*other].serves() && world.sites[*other].admits(at);
+            assert!(!site.peers().iter().any(is_rival), "two sites serve: {self:#?}");
+        }
+        assert_eq!(world.sites.iter().any(Site::serves), self.sites.iter().any(Site::serves), "{self:#?}");
+    }
+}
+
+#[test]
+fn all_orders_of_events_keep_the_rules() {
+    let promotions = [(false, false), (false, true), (true, false), (true, true)];
+    let mut events = vec![Event::Write, Event::Demote, Event::Forget, Event::Hear, Event::Pull, Event::Exchange];
+    events.extend(SITES.map(Event::Join));
+    events.extend(promotions.map(|(force, is_cut)| Event::Promote { force, is_cut }));
+    let (mut worlds, mut seen, mut roles) = (vec![World::new()], BTreeSet::new(), BTreeSet::new());
+    for _ in 0..DEPTH {
+        let mut next = Vec::new();
+        for (world, at) in worlds.iter().flat_map(|world| SITES.map(|at| (world, at))) {
+            let after = events.iter().filter_map(|event| world.after(at, *event));
+            next.extend(after.filter(|world| seen.insert(*blake3::hash(format!("{world:?}").as_bytes()).as_bytes())));
+        }
+        next.iter().for_each(World::assert_settles);
+        roles.extend(next.iter().flat_map(|world| &world.sites).map(|site| site.facts().role().name()));
+        worlds = next;
+    }
+    let reached = ["demoted", "detached", "draining", "final", "following", "joining", "primary", "superseded"];
+    assert_eq!(Vec::from_iter(roles), reached);
+}
+
+#[test]
+fn a_secondary_that_still_receives_waits_for_silence() {
+    let world = World::new();
+    let verdict = |silence| {
+        let contact = Contact { silence, ..Contact::default() };
+        Facts { contact, ..world.sites[1].facts() }.promotion(Others::default())
+    };
+    assert!(matches!(verdict(SILENCE - Duration::from_millis(1)), Verdict::AwaitsSilence(_)));
+    assert_eq!(verdict(SILENCE), Verdict::Allowed);
+}
+
+#[test]
+fn a_secondary_that_heard_of_a_demotion_waits_for_the_last_writes() {
+    let events = [(0, Event::Write), (0, Event::Demote), (1, Event::Hear)];
+    let world = events.into_iter().try_fold(World::new(), |world, (at, event)| world.after(at, event)).unwrap();
+    let facts = world.sites[1].facts();
+    assert!(matches!(facts.promotion(Others { has_answer: true, ..Others::default() }), Verdict::AwaitsWrites(_)));
+    assert!(matches!(facts.promotion(Others::default()), Verdict::NeedsForce(_)));
+}
+
+#[test]
+fn the_status_names_each_fault() {
+    let (world, none) = (World::new(), Faults::default());
+    for (faults, words) in [
+        (Faults { lacks_version: Some((4, 3)), ..none }, "needs version 4"),
+        (Faults { lacks_leader: true, ..none }, "no leader"),
+        (Faults { is_sealed: true, ..none }, "sealed"),
+        (Faults { lacks_space: true, ..none }, "disk"),
+        (Faults { lacks_audit: true, ..none }, "audit"),
+        (Faults { has_retired_shares: true, ..none }, "retired shares"),
+    ] {
+        let reason = Facts { faults, ..world.sites[1].facts() }.obstacle().unwrap_or_default();
+        assert!(reason.contains(words), "{words}: {reason}");
+    }
+}
+
+#[test]
+fn a_claim_stops_a_node_before_the_demotion_is_committed() {
+    let world = World::new();
+    assert_eq!(Facts::of(&world.sites[0].standing, Some(2)).role(), Role::Overruled);
+    assert!(!Role::Overruled.serves());
+}
