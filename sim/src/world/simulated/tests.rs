@@ -18,6 +18,7 @@ fn world(limit: Duration, latency_max: Duration) -> World {
         performance_multiplier: 1,
         audit: Vec::new(),
         old_release: false,
+        old_version: 1,
         kms: Some(Stanza::First),
         dr_kms: None,
         accounts: false,
