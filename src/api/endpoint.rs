@@ -7,7 +7,7 @@ use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::core::request::authorize::Authorized;
 use crate::logical::endpoint::{self, Served};
-use crate::logical::{Error, Operation, Request, Response, Result};
+use crate::logical::{Error, Request, Response, Result};
 use crate::state::Unsealed;
 
 pub(crate) use crate::logical::endpoint::{delete, list, patch, read, update};
@@ -132,8 +132,7 @@ pub(crate) fn function<'a, F: Copy>(
     authorized: &'a Authorized,
 ) -> Result<(&'static endpoint::Endpoint<F>, F, Params<'a>)> {
     let (path, operation) = (authorized.rest.as_str(), authorized.operation);
-    let writes = matches!(operation, Operation::Create | Operation::Update | Operation::Patch);
-    if writes && path.ends_with('/') {
+    if operation.writes() && path.ends_with('/') {
         return Err(Error::invalid("cannot write to a path ending in '/'"));
     }
     let endpoint = endpoint.ok_or_else(Error::unsupported_path)?;

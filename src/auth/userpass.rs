@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 
 use super::roles::{self, Role};
 use crate::backend::endpoint::{Endpoint, serve};
-use crate::backend::token_params::{FIELDS, OLDER, TokenParams, with_token_fields};
+use crate::backend::token_params::{FIELDS, OLDER, OLDER_FIELDS, TokenParams, with_token_fields};
 use crate::backend::{Alias, Backend, Call, Effect, Login, MountTxn, Renewal, fields};
 use crate::limits;
 use crate::logical::endpoint::{delete, list, read, update};
@@ -56,7 +56,7 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "users/{username}/policies",
         about: "The policies of a user.",
-        fields: &[NAME, Field::new("token_policies", Kind::List, "Policies of the user's tokens.")],
+        fields: &[NAME, Field::new("token_policies", Kind::List, "Policies of the user's tokens."), OLDER_FIELDS[4]],
         verbs: &[update("Changes the policies.", serve!(change_policies, 0))],
     },
     Endpoint {
@@ -148,7 +148,7 @@ async fn change_password(call: Call<'_>, name: &str) -> Result<Response> {
 async fn change_policies(call: Call<'_>, name: &str) -> Result<Response> {
     let name = name.to_lowercase();
     let mut user = existing(call.txn, &name).await?;
-    user.token.take_by_either_name(call.request, &OLDER)?;
+    user.token.take_by_either_name(&call.request.only(&["token_policies", "policies"]), &OLDER)?;
     roles::put(call.txn, &name, &user);
     Ok(Response::empty())
 }

@@ -77,6 +77,16 @@ pub const FIELDS: [Field; 11] = [
 /// Fields that most auth methods also accept without the prefix `token_`.
 pub const OLDER: [&str; 6] = ["bound_cidrs", "max_ttl", "num_uses", "period", "policies", "ttl"];
 
+/// The fields with the names of [`OLDER`], in the same order.
+pub const OLDER_FIELDS: [Field; 6] = [
+    Field::new("bound_cidrs", Kind::List, "The older name of token_bound_cidrs."),
+    Field::new("max_ttl", Kind::Duration, "The older name of token_max_ttl."),
+    Field::new("num_uses", Kind::Integer, "The older name of token_num_uses."),
+    Field::new("period", Kind::Duration, "The older name of token_period."),
+    Field::new("policies", Kind::List, "The older name of token_policies."),
+    Field::new("ttl", Kind::Duration, "The older name of token_ttl."),
+];
+
 /// Returns the fields of an auth method, followed by the `token_*` fields.
 macro_rules! with_token_fields {
     ($($own:expr),* $(,)?) => {{

@@ -34,6 +34,13 @@ pub enum Operation {
     Help,
 }
 
+impl Operation {
+    /// Returns whether the operation is a create, an update or a patch.
+    pub fn writes(self) -> bool {
+        matches!(self, Operation::Create | Operation::Update | Operation::Patch)
+    }
+}
+
 /// The client that sent the request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Client {
@@ -91,6 +98,12 @@ impl Request {
             headers: BTreeMap::new(),
             upload: None,
         }
+    }
+
+    /// Returns a request of the server itself that has only these fields of this request.
+    pub fn only(&self, names: &[&str]) -> Request {
+        let given = names.iter().filter_map(|name| Some((name.to_string(), self.data.get(*name)?.clone())));
+        Request { data: given.collect(), ..Request::internal(&self.path) }
     }
 
     /// Returns the TTL for the wrapped answer, or `None` if it is not wrapped.

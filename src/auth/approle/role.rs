@@ -55,7 +55,8 @@ impl roles::Role for Role {
     }
 
     async fn write(call: Call<'_>, name: &str, found: Option<Role>) -> Result<Effect> {
-        write(call, name, found).await
+        let request = call.request;
+        write(call, request, name, found).await
     }
 
     /// The role's secret ids are invalid from now on. The periodic work deletes their records.
@@ -87,15 +88,19 @@ pub(super) async fn read_setting(call: Call<'_>, name: &str, field: &str) -> Res
     Ok(Response { data: Some(data), ..Response::default() })
 }
 
-/// Changes the given fields of a role that exists.
-pub(super) async fn write_setting(call: Call<'_>, name: &str) -> Result<Effect> {
+/// Changes one setting of a role that exists. `names` are the names of its field. No other field counts, because a
+/// policy may allow the path of one setting without the path of the role.
+pub(super) async fn write_setting(call: Call<'_>, name: &str, names: &[&str]) -> Result<Effect> {
     let name = name.to_lowercase();
     let role = existing(call.txn, &name).await?;
-    write(call, &name, Some(role)).await
+    let setting = call.request.only(names);
+    if setting.data.is_empty() {
+        return Err(Error::invalid(format!("missing {}", names.join(" or "))));
+    }
+    write(call, &setting, &name, Some(role)).await
 }
 
-async fn write(call: Call<'_>, name: &str, found: Option<Role>) -> Result<Effect> {
-    let request = call.request;
+async fn write(call: Call<'_>, request: &Request, name: &str, found: Option<Role>) -> Result<Effect> {
     let is_new = found.is_none();
     let mut role = found.unwrap_or_else(|| Role {
         uuid: call.entropy.uuid(),

@@ -6,25 +6,25 @@ use super::secret_id::{self, By};
 use crate::auth::roles;
 use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::fields::{AFTER, KEYS, LIMIT};
-use crate::backend::token_params::with_token_fields;
+use crate::backend::token_params::{FIELDS as TOKEN, OLDER_FIELDS, with_token_fields};
 use crate::logical::endpoint::{delete, list, read, update};
 use crate::logical::route::{Field, Kind};
 
-/// The endpoint of one setting of a role: the end of its path, and the setting's field.
+/// The endpoint of one setting of a role: the end of its path, the setting's field, and another name of that field.
 macro_rules! setting {
-    ($end:literal, $field:literal) => {
+    ($end:literal, $field:expr $(, $other:expr)?) => {
         Endpoint {
             path: concat!("role/{role_name}/", $end),
             about: "One setting of a role.",
-            fields: ROLE_FIELDS,
+            fields: &[NAME, $field $(, $other)?],
             verbs: &[
-                read("Returns the setting.", serve!(role::read_setting, 0, ($field))).answers(&[Field::new(
+                read("Returns the setting.", serve!(role::read_setting, 0, ($field.name))).answers(&[Field::new(
                     "*",
                     Kind::Any,
                     "The setting under its name.",
                 )]),
-                update("Changes the setting.", serve!(role::write_setting, 0)),
-                delete("Resets the setting to its default.", serve!(role::reset_setting, 0, ($field))),
+                update("Changes the setting.", serve!(role::write_setting, 0, (&[$field.name $(, $other.name)?]))),
+                delete("Resets the setting to its default.", serve!(role::reset_setting, 0, ($field.name))),
             ],
         }
     };
@@ -40,6 +40,9 @@ const OWN: [Field; 5] = [
     Field::new("secret_id_ttl", Kind::Duration, "Lifetime of a secret id; 0 is forever."),
     Field::new("local_secret_ids", Kind::Flag, "Accepted for a new role, without effect: there are no replicas."),
 ];
+const OLDER_CIDRS: Field = Field::new("bound_cidr_list", Kind::List, "The older name of secret_id_bound_cidrs.");
+const OLDER_PERIOD: Field = OLDER_FIELDS[3];
+const OLDER_POLICIES: Field = OLDER_FIELDS[4];
 const ROLE_FIELDS: &[Field] = with_token_fields![
     NAME,
     OWN[0],
@@ -48,9 +51,9 @@ const ROLE_FIELDS: &[Field] = with_token_fields![
     OWN[3],
     OWN[4],
     ROLE_ID,
-    Field::new("bound_cidr_list", Kind::List, "The older name of secret_id_bound_cidrs."),
-    Field::new("policies", Kind::List, "The older name of token_policies."),
-    Field::new("period", Kind::Duration, "The older name of token_period."),
+    OLDER_CIDRS,
+    OLDER_POLICIES,
+    OLDER_PERIOD
 ];
 const ROLE_SHOWN: &[Field] = with_token_fields![OWN[0], OWN[1], OWN[2], OWN[3], OWN[4]];
 
@@ -106,7 +109,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[NAME, ROLE_ID],
         verbs: &[
             read("Returns the role id.", serve!(role::read_role_id, 0)).answers(&[ROLE_ID]),
-            update("Changes the role id.", serve!(role::write_setting, 0)),
+            update("Changes the role id.", serve!(role::write_setting, 0, (&[ROLE_ID.name]))),
         ],
     },
     Endpoint {
@@ -166,18 +169,18 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             .frees_space()
             .begins()],
     },
-    setting!("policies", "token_policies"),
-    setting!("local-secret-ids", "local_secret_ids"),
-    setting!("bound-cidr-list", "bound_cidr_list"),
-    setting!("secret-id-bound-cidrs", "secret_id_bound_cidrs"),
-    setting!("token-bound-cidrs", "token_bound_cidrs"),
-    setting!("bind-secret-id", "bind_secret_id"),
-    setting!("secret-id-num-uses", "secret_id_num_uses"),
-    setting!("secret-id-ttl", "secret_id_ttl"),
-    setting!("period", "token_period"),
-    setting!("token-num-uses", "token_num_uses"),
-    setting!("token-ttl", "token_ttl"),
-    setting!("token-max-ttl", "token_max_ttl"),
-    setting!("token-period", "token_period"),
-    setting!("token-no-default-policy", "token_no_default_policy"),
+    setting!("policies", TOKEN[6], OLDER_POLICIES),
+    setting!("local-secret-ids", OWN[4]),
+    setting!("bound-cidr-list", OLDER_CIDRS, OWN[1]),
+    setting!("secret-id-bound-cidrs", OWN[1], OLDER_CIDRS),
+    setting!("token-bound-cidrs", TOKEN[0]),
+    setting!("bind-secret-id", OWN[0]),
+    setting!("secret-id-num-uses", OWN[2]),
+    setting!("secret-id-ttl", OWN[3]),
+    setting!("period", TOKEN[5], OLDER_PERIOD),
+    setting!("token-num-uses", TOKEN[4]),
+    setting!("token-ttl", TOKEN[7]),
+    setting!("token-max-ttl", TOKEN[2]),
+    setting!("token-period", TOKEN[5], OLDER_PERIOD),
+    setting!("token-no-default-policy", TOKEN[3]),
 ];

@@ -122,3 +122,49 @@ fn a_deny_holds_for_old_paths_other_letters_and_values_in_lists() {
     let text = "path \"a\" { capabilities = [\"read\"] }";
     assert_eq!(ask("sys/policies/acl/other", json!({ "policy": text })), 204);
 }
+
+const SECRET_ID_RULES: &str = r#"
+path "auth/approle/role/*"           { capabilities = ["update"] }
+path "auth/approle/role/+/secret-id" { capabilities = ["deny"] }
+"#;
+
+#[test]
+fn a_slash_does_not_avoid_a_deny_on_secret_ids() {
+    let cluster = Cluster::formed(1);
+    let (node, root) = (&cluster.nodes[0], cluster.root.as_str());
+    assert_eq!(node.http("POST", "sys/auth/approle", root, &json!({ "type": "approle" })).status, 204);
+    assert_eq!(node.http("POST", "auth/approle/role/web", root, &json!({})).status, 204);
+    let token = token_with(node, root, "roles", SECRET_ID_RULES);
+    assert_eq!(node.http("POST", "auth/approle/role/web/secret-id", &token, &json!({})).status, 403);
+    assert!([400, 403].contains(&node.http("POST", "auth/approle/role/web/secret-id/", &token, &json!({})).status));
+    assert_eq!(node.http("POST", "auth/approle/role/web/secret-id/", root, &json!({})).status, 400);
+    assert_eq!(node.http("LIST", "auth/approle/role/web/secret-id", root, &json!({})).status, 404);
+}
+
+#[test]
+fn the_path_of_one_setting_changes_no_other_setting() {
+    let cluster = Cluster::formed(1);
+    let (node, root) = (&cluster.nodes[0], cluster.root.as_str());
+    let write = |path: &str, body: serde_json::Value| node.http("POST", path, root, &body).status;
+    let read = |path: &str| node.http("GET", path, root, &json!({})).ok()["data"].clone();
+    for kind in ["approle", "userpass"] {
+        assert_eq!(write(&format!("sys/auth/{kind}"), json!({ "type": kind })), 204);
+    }
+    assert_eq!(write("auth/approle/role/web", json!({ "token_policies": "web" })), 204);
+    let mut role = read("auth/approle/role/web");
+    let body = json!({ "role_id": "mine", "token_policies": "admin", "token_ttl": 60 });
+    assert_eq!(write("auth/approle/role/web/role-id", body.clone()), 204);
+    assert_eq!(read("auth/approle/role/web/role-id")["role_id"], "mine");
+    assert_eq!(read("auth/approle/role/web"), role);
+    assert_eq!(write("auth/approle/role/web/token-max-ttl", body.clone()), 400);
+    assert_eq!(write("auth/approle/role/web/token-ttl", body), 204);
+    role["token_ttl"] = json!(60);
+    assert_eq!(read("auth/approle/role/web"), role);
+
+    assert_eq!(write("auth/userpass/users/ann", json!({ "password": "p", "token_bound_cidrs": "10.0.0.0/8" })), 204);
+    let mut user = read("auth/userpass/users/ann");
+    let body = json!({ "token_policies": "dev", "token_bound_cidrs": "", "token_period": 60 });
+    assert_eq!(write("auth/userpass/users/ann/policies", body), 204);
+    user["token_policies"] = json!(["dev"]);
+    assert_eq!(read("auth/userpass/users/ann"), user);
+}
