@@ -7,6 +7,7 @@ mod admission;
 pub(crate) mod endpoint;
 pub(crate) mod identity;
 pub(crate) mod pipeline;
+mod spelling;
 mod standby;
 pub(crate) mod sys;
 pub(crate) mod token;
@@ -16,6 +17,8 @@ pub use pipeline::handle;
 
 use crate::logical::Operation;
 
+use crate::logical::contract::Contract;
+use crate::logical::endpoint::Row;
 use crate::logical::route::Verb;
 
 /// The endpoint of a request to one of the server's own mounts; `None` if the mount has no such path.
@@ -41,7 +44,24 @@ pub(crate) fn find(path: &str) -> Option<Found> {
     }
 }
 
+/// Returns the server's own mounts: the path of each, with its endpoints.
+pub fn rows() -> [(&'static str, Vec<Row>); 3] {
+    [
+        ("sys/", sys::rows().collect()),
+        ("auth/token/", token::rows().collect()),
+        ("identity/", identity::rows().collect()),
+    ]
+}
+
 impl Found {
+    pub fn contract(self) -> Option<Contract> {
+        match self {
+            Found::System(endpoint) => Some(endpoint?.contract()),
+            Found::Token(endpoint) => Some(endpoint?.contract()),
+            Found::Identity(endpoint) => Some(endpoint?.contract()),
+        }
+    }
+
     /// Returns the properties of an operation on the endpoint, if the endpoint has this operation.
     pub fn verb(self, operation: Operation) -> Option<&'static Verb> {
         match self {

@@ -10,7 +10,7 @@ use crate::api::admission::keep_to_rate;
 use crate::api::endpoint::{Door, Open, is_for_all};
 use crate::api::standby::{leave_to_active, serve_as_standby};
 use crate::api::sys::help::help;
-use crate::api::{self, Found, identity, sys, token};
+use crate::api::{self, Found, identity, spelling, sys, token};
 use crate::backend::view::MountView;
 use crate::backend::{Call, Effect, endpoint};
 use crate::barrier::BarrierTxn;
@@ -439,8 +439,13 @@ async fn check(
     };
     let authorized = match operation {
         Ok(operation) => {
-            let asked =
-                AccessRequest { request, operation, verb: progress.verb, wrapping: progress.wrapping(), routed };
+            let contract = progress.endpoint.map_or(progress.row.map(|row| row.contract()), Found::contract);
+            let caseless = match routed.filter(|_| caller.is_some()) {
+                Some(Routed { mount, rest, .. }) => spelling::caseless_segments(txn, contract, mount, rest).await?,
+                None => Vec::new(),
+            };
+            let (verb, wrapping) = (progress.verb, progress.wrapping());
+            let asked = AccessRequest { request, operation, verb, wrapping, routed, contract, caseless: &caseless };
             core.access.authorize(unsealed, txn, caller.clone(), asked).await
         }
         Err(error) => Err(error),
@@ -461,6 +466,7 @@ async fn create_or_update(
     let Some(Routed { mount, rest, .. }) = routed.filter(|_| creates) else { return Ok(request.operation) };
     let exists = match (progress.endpoint, progress.row) {
         (Some(Found::Token(Some(endpoint))), _) => token::role_exists(endpoint, txn, rest).await?,
+        (Some(Found::Identity(_)), _) => identity::oidc::exists(txn, mount, rest).await?,
         (None, Some(row)) => {
             let kept = core.mounts.kept(mount);
             let mut view = MountView::new(txn, mount.namespace, &mount.uuid);

@@ -14,7 +14,7 @@ use crate::backend::token_params::{OLDER, with_token_fields};
 use crate::backend::{Alias, Backend, Call, Effect, Login, Outside, Renewal, TokenParams, json as record, jws};
 use crate::limits;
 use crate::logical::endpoint::{read, update};
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, Kind, joined};
 use crate::logical::{Error, Request, Response, Result};
 use crate::outbound::{self, Http};
 
@@ -125,7 +125,7 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "role/{name}",
         about: "A role: which service accounts may log in, and the settings of their tokens.",
-        fields: ROLE_FIELDS,
+        fields: joined![ROLE_FIELDS, &[roles::NAME]],
         verbs: &roles::verbs::<Role>(ROLE_FIELDS),
     },
 ];

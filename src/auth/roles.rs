@@ -12,7 +12,7 @@ use crate::backend::endpoint::{Endpoint, Serve, serve};
 use crate::backend::{Call, Effect, MountTxn, TokenParams, fields, json as record};
 use crate::limits;
 use crate::logical::endpoint::{self, Served, update};
-use crate::logical::route::Field;
+use crate::logical::route::{Field, Kind};
 use crate::logical::{Error, Response, Result};
 
 /// A role of an auth method, stored as JSON.
@@ -37,6 +37,10 @@ pub(super) trait Role: Serialize + DeserializeOwned + Send + Sync + 'static {
         }
     }
 }
+
+/// The parameter `{name}` in the path of a role.
+pub(super) const NAME: Field =
+    Field::new("name", Kind::Text, "The name; upper and lower case are the same.").ignores_case();
 
 /// The endpoint that lists all roles.
 pub(super) const fn list_of<R: Role>(path: &'static str) -> Endpoint {

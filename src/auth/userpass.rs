@@ -21,7 +21,8 @@ use crate::runtime::{Entropy, Offload, Pool};
 
 pub struct Userpass;
 
-const NAME: Field = Field::new("username", Kind::Text, "The user's name; upper and lower case are the same.");
+const NAME: Field =
+    Field::new("username", Kind::Text, "The user's name; upper and lower case are the same.").ignores_case();
 const PASSWORD: Field = Field::new("password", Kind::Text, "The user's password.").secret();
 
 static ENDPOINTS: &[Endpoint] = &[

@@ -76,7 +76,7 @@ pub async fn run(endpoint: &'static Endpoint, call: Call<'_>) -> Result<Effect> 
     let request = call.request;
     let served = endpoint.verb(request.operation).ok_or(Error::Unsupported)?;
     // A row with a list also matches its path with a slash. A rule for the path without the slash would miss this write.
-    if request.operation.writes() && call.path.ends_with('/') && !endpoint.path.ends_with("...}") {
+    if request.operation.writes() && endpoint.contract().ignores_slash(call.path) {
         return Err(Error::invalid("cannot write to a path ending in '/'"));
     }
     let params = endpoint.params(call.path).ok_or_else(Error::unsupported_path)?;

@@ -276,6 +276,13 @@ pub trait Backend: Send + Sync + 'static {
         Err(Error::unsupported_path())
     }
 
+    /// Returns whether the settings of the mount make upper and lower case differ in parameters whose rows say that they
+    /// ignore case.
+    fn keeps_case<'a>(&'a self, txn: &'a mut dyn MountTxn) -> BoxFuture<'a, Result<bool>> {
+        let _ = txn;
+        Box::pin(std::future::ready(Ok(false)))
+    }
+
     /// Returns all endpoints without their functions.
     fn rows(&self) -> Vec<Row> {
         self.endpoints().iter().map(Endpoint::row).collect()

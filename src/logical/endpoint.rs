@@ -8,6 +8,7 @@ use std::ops::Deref;
 
 use crate::telemetry::Metric;
 
+use super::contract::Contract;
 use super::pattern::{self, Params};
 use super::route::{Access, Audit, Field, Node, Shape, Verb, Wrapping};
 use super::{Operation, Request, Response};
@@ -223,6 +224,10 @@ impl<F> Endpoint<F> {
     pub fn params<'a>(&self, path: &'a str) -> Option<Params<'a>> {
         let lists = self.verbs.iter().any(|served| served.operation == Operation::List);
         pattern::begins(self.path, path).then(|| pattern::params(self.path, lists, path)).flatten()
+    }
+
+    pub fn contract(&self) -> Contract {
+        Contract { path: self.path, fields: self.fields }
     }
 
     /// Returns the first endpoint that matches `path`.

@@ -1,6 +1,7 @@
 //! Requests and answers as plain values, without HTTP and without the state of a running node. Policies, engines and
 //! the core use them.
 
+pub mod contract;
 pub mod endpoint;
 pub mod envelope;
 pub mod error;

@@ -127,6 +127,8 @@ pub struct Field {
     pub secret: bool,
     /// The allowed values; empty if there is no fixed list.
     pub values: &'static [&'static str],
+    /// Whether upper and lower case are the same in the parameter of the path that has this name.
+    pub ignores_case: bool,
 }
 
 /// Type of a field's value.
@@ -179,7 +181,7 @@ impl Verb {
 
 impl Field {
     pub const fn new(name: &'static str, kind: Kind, about: &'static str) -> Field {
-        Field { name, kind, about, required: false, secret: false, values: &[] }
+        Field { name, kind, about, required: false, secret: false, values: &[], ignores_case: false }
     }
 
     /// Makes the field required for each create or update.
@@ -194,11 +196,51 @@ impl Field {
         self
     }
 
+    /// Marks a parameter of the path that the function reads in lower case. Policies then ignore its case too.
+    pub const fn ignores_case(mut self) -> Field {
+        self.ignores_case = true;
+        self
+    }
+
     /// Sets the allowed values.
     pub const fn one_of(mut self, values: &'static [&'static str]) -> Field {
         self.values = values;
         self
     }
+}
+
+/// Joins lists of fields into one list, at compile time.
+macro_rules! joined {
+    ($($fields:expr),+ $(,)?) => {{
+        const LISTS: &[&[$crate::logical::route::Field]] = &[$($fields),+];
+        const ALL: [$crate::logical::route::Field; $crate::logical::route::count(LISTS)] =
+            $crate::logical::route::join(LISTS);
+        &ALL
+    }};
+}
+pub(crate) use joined;
+
+/// Returns the number of fields in all lists.
+pub(crate) const fn count(lists: &[&[Field]]) -> usize {
+    match lists {
+        [] => 0,
+        [first, rest @ ..] => first.len() + count(rest),
+    }
+}
+
+/// Returns the fields of all lists. `N` is their [`count`].
+pub(crate) const fn join<const N: usize>(lists: &[&[Field]]) -> [Field; N] {
+    let mut all = [Field::new("", Kind::Any, ""); N];
+    let (mut list, mut done) = (0, 0);
+    while list < lists.len() {
+        let mut at = 0;
+        while at < lists[list].len() {
+            all[done + at] = lists[list][at];
+            at += 1;
+        }
+        (list, done) = (list + 1, done + at);
+    }
+    all
 }
 
 /// Adds the warnings about fields that the endpoint ignores, and about fields that the path replaces. An empty answer

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use serde_json::{Map, Value};
 use super::capability::{Capabilities, Capability};
 use super::parameters::Parameters;
 use super::parse::{PathRule, Policy};
-use super::path::with_policy_folded;
+use super::path::{lower_case, with_policy_folded};
 use super::pattern::Pattern;
 use super::{name, root_paths, template};
 use crate::logical::Operation;
@@ -30,6 +31,8 @@ pub struct Acl {
     patterns: Vec<(Pattern, Rule)>,
     /// Time at which the next rule expires; then the ACL has to be built again.
     until: Option<UnixTime>,
+    /// Whether the path of a rule would change in lower case.
+    has_capitals: bool,
 }
 
 /// The parts of a request that policies check.
@@ -74,37 +77,47 @@ impl Acl {
         value: &dyn Fn(&str) -> Option<String>,
     ) -> Acl {
         let mut acl = Acl::default();
-        let mut rules: BTreeMap<Cow<'_, str>, Rule> = BTreeMap::new();
+        let mut patterns: BTreeMap<Pattern, Rule> = BTreeMap::new();
         for policy in policies {
             acl.root |= policy.name == name::ROOT;
-            for rule in &policy.rules {
-                let Some(path) = path_for(policy, rule, value) else { continue };
-                if let Some(end) = rule.expires {
-                    if end <= now {
-                        continue;
-                    }
-                    acl.until = Some(acl.until.map_or(end, |until| until.min(end)));
-                }
-                match rules.get_mut(&path) {
-                    Some(merged) => merged.merge(rule.capabilities, &rule.parameters),
-                    None => {
-                        let mut merged = Rule { capabilities: rule.capabilities, parameters: None };
-                        merged.merge(rule.capabilities, &rule.parameters);
-                        rules.insert(path, merged);
-                    }
+            for rule in policy.rules.iter().filter(|rule| rule.expires.is_none_or(|end| end > now)) {
+                for (path, pattern) in paths_for(policy, rule, value) {
+                    acl.until = acl.until.into_iter().chain(rule.expires).min();
+                    acl.has_capitals |= !path.chars().flat_map(char::to_lowercase).eq(path.chars());
+                    let merged = match pattern {
+                        Some(pattern) => patterns.entry(pattern).or_default(),
+                        None => acl.exact.entry(path.into()).or_default(),
+                    };
+                    merged.merge(rule.capabilities, Some(&rule.parameters));
                 }
             }
         }
-        for (path, rule) in rules {
-            match Pattern::parse(&path) {
-                Some(pattern) => acl.patterns.push((pattern, rule)),
-                None => {
-                    acl.exact.insert(path.into_owned().into(), rule);
-                }
+        Acl { patterns: by_priority(patterns), ..acl }
+    }
+
+    /// Returns the rules and the path for a request to an endpoint that ignores the case of these segments, in rising
+    /// order. Both have the segments in lower case, and rules that then have the same path are merged. The rules are
+    /// valid only for this path, with or without a slash at its end.
+    pub fn ignoring_case<'a>(&'a self, path: &'a str, segments: &[usize]) -> (Cow<'a, Acl>, Cow<'a, str>) {
+        let Some(first) = segments.first() else { return (Cow::Borrowed(self), Cow::Borrowed(path)) };
+        let lowered = Cow::Owned(lower_case(path, segments));
+        if self.root || !self.has_capitals {
+            return (Cow::Borrowed(self), lowered);
+        }
+        let prefix: String = path.split_inclusive('/').take(*first).collect();
+        let mut exact: BTreeMap<Box<str>, Rule> = BTreeMap::new();
+        let later = self.exact.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
+        for (path, rule) in later.take_while(|(path, _)| path.starts_with(&prefix)) {
+            let merged = exact.entry(lower_case(path, segments).into()).or_default();
+            merged.merge(rule.capabilities, rule.parameters.as_deref());
+        }
+        let mut patterns: BTreeMap<Pattern, Rule> = BTreeMap::new();
+        for (pattern, rule) in self.patterns.iter().filter(|(pattern, _)| pattern.reaches(&prefix)) {
+            for pattern in pattern.in_lower_case(segments) {
+                patterns.entry(pattern).or_default().merge(rule.capabilities, rule.parameters.as_deref());
             }
         }
-        acl.patterns.sort_by(|(a, _), (b, _)| b.priority(a));
-        acl
+        (Cow::Owned(Acl { exact, patterns: by_priority(patterns), ..Acl::default() }), lowered)
     }
 
     pub fn root() -> Acl {
@@ -179,33 +192,58 @@ impl Acl {
 
     fn obeyed(&self, path: &str, list: bool) -> Option<&Rule> {
         let bare = if list { path.strip_suffix('/') } else { None };
-        self.exact
-            .get(path)
-            .or_else(|| self.exact.get(bare?))
-            .or_else(|| self.matching(path))
-            .or_else(|| self.matching(bare?))
-    }
-
-    fn matching(&self, path: &str) -> Option<&Rule> {
-        self.patterns.iter().find(|(pattern, _)| pattern.matches(path)).map(|(_, rule)| rule)
+        if let Some(rule) = self.exact.get(path).or_else(|| self.exact.get(bare?)) {
+            return Some(rule);
+        }
+        let found = self.patterns.iter().find(|(pattern, _)| pattern.matches(path));
+        let of_bare = bare.and_then(|bare| self.patterns.iter().find(|(pattern, _)| pattern.matches(bare)));
+        match (found, of_bare) {
+            // Otherwise a list of `a/b/` would avoid a `deny` on `a/+` that restricts `a/*`.
+            (Some((pattern, _)), Some((other, rule)))
+                if rule.capabilities.has(Capability::Deny) && other.priority(pattern).is_gt() =>
+            {
+                Some(rule)
+            }
+            _ => found.or(of_bare).map(|(_, rule)| rule),
+        }
     }
 }
 
-/// Returns the path of a rule for this caller; `None` if the rule does not apply to the caller.
-fn path_for<'a>(policy: &Policy, rule: &'a PathRule, value: &dyn Fn(&str) -> Option<String>) -> Option<Cow<'a, str>> {
+fn by_priority(patterns: BTreeMap<Pattern, Rule>) -> Vec<(Pattern, Rule)> {
+    let mut patterns: Vec<(Pattern, Rule)> = patterns.into_iter().collect();
+    patterns.sort_by(|(a, _), (b, _)| b.priority(a));
+    patterns
+}
+
+/// Returns the paths of a rule for this caller, each with its pattern unless it is exact. There are none if the rule
+/// does not apply to the caller.
+fn paths_for(
+    policy: &Policy,
+    rule: &PathRule,
+    value: &dyn Fn(&str) -> Option<String>,
+) -> Vec<(String, Option<Pattern>)> {
     if !rule.templated {
-        return Some(Cow::Borrowed(&rule.path));
+        return vec![(rule.path.to_string(), Pattern::parse(&rule.path))];
     }
-    let filled = template::fill(&rule.path, policy.in_templates, value)?;
+    let Some(filled) = template::fill(&rule.path, policy.in_templates, value) else { return Vec::new() };
+    let (path, denies) = (with_policy_folded(&filled.path), rule.capabilities.has(Capability::Deny));
+    let mut paths = Vec::new();
     // A caller with a name such as `*` must not get more rights, and must not escape a rule that denies.
-    let holds = !filled.reaches_further || rule.capabilities.has(Capability::Deny);
-    (holds && !filled.path.contains("+*")).then(|| Cow::Owned(with_policy_folded(&filled.path)))
+    if (denies || !filled.reaches_further) && !path.contains("+*") {
+        paths.push((path.clone(), Pattern::parse(&path)));
+    }
+    // As a wildcard, such a name lowers the priority of the rule. So the rule also denies the name as plain text.
+    let plain = |name: &str| value(name).map(|value| value.replace(['*', '+'], "x"));
+    if denies && let Some(shape) = template::fill(&rule.path, policy.in_templates, &plain) {
+        paths.push((path.clone(), Pattern::parse_as(&path, &with_policy_folded(&shape.path))));
+    }
+    paths
 }
 
 impl Rule {
-    fn merge(&mut self, capabilities: Capabilities, parameters: &Parameters) {
+    fn merge(&mut self, capabilities: Capabilities, parameters: Option<&Parameters>) {
         self.capabilities.merge(capabilities);
-        if !parameters.is_empty() {
+        if let Some(parameters) = parameters.filter(|parameters| !parameters.is_empty()) {
             self.parameters.get_or_insert_default().merge(parameters);
         }
     }

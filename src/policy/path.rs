@@ -53,6 +53,15 @@ pub fn with_policy_folded(path: &str) -> String {
 
 const POLICIES: [&str; 2] = ["sys/policies/acl/", "sys/policy/"];
 
+/// Returns the path with these segments in lower case. The first segment has the position 0.
+pub(super) fn lower_case(path: &str, segments: &[usize]) -> String {
+    let spelled = |(at, segment): (usize, &str)| match segments.binary_search(&at) {
+        Ok(_) => segment.to_lowercase(),
+        Err(_) => segment.to_string(),
+    };
+    path.split('/').enumerate().map(spelled).collect::<Vec<_>>().join("/")
+}
+
 /// Returns the canonical path in the form for lists: with a trailing slash.
 pub fn listed(mut canonical: String) -> String {
     if !canonical.is_empty() && !canonical.ends_with('/') {

@@ -2,15 +2,17 @@
 
 use std::cmp::Ordering;
 
+use super::path::lower_case;
 use crate::runtime::point::mutant;
 
 /// A path of a policy that ends with `*` (any rest), has `+` segments (any one segment), or both.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Pattern {
     /// Without the final `*`.
     body: Box<str>,
     glob: bool,
-    wildcards: usize,
+    /// Positions of the `+` segments that are wildcards, in rising order.
+    wildcards: Box<[usize]>,
     /// Byte offset of the first `+` segment, or of the final `*`.
     first: usize,
 }
@@ -25,34 +27,51 @@ impl Pattern {
     /// Parses a pattern; `None` if the text is an exact path. A `*` that is not last and a `+` that is not a whole
     /// segment are ordinary characters.
     pub fn parse(text: &str) -> Option<Pattern> {
-        let (body, glob) = text.strip_suffix('*').map_or((text, false), |body| (body, true));
-        let mut wildcards = 0;
-        let mut first = body.len();
-        let mut offset = 0;
-        for segment in body.split('/') {
-            if segment == "+" {
-                wildcards += 1;
-                first = first.min(offset);
-            }
-            offset += segment.len() + 1;
-        }
-        (glob || wildcards > 0).then(|| Pattern { body: body.into(), glob, wildcards, first })
+        Pattern::parse_as(text, text)
+    }
+
+    /// Like [`Pattern::parse`], but `+` and `*` are wildcards only where `shape` has them too. `shape` has as many
+    /// segments as `text`.
+    pub(super) fn parse_as(text: &str, shape: &str) -> Option<Pattern> {
+        let (shape, glob) = shape.strip_suffix('*').map_or((shape, false), |shape| (shape, true));
+        let body = text.strip_suffix('*').filter(|_| glob).unwrap_or(text);
+        let wildcards: Box<[usize]> =
+            shape.split('/').enumerate().filter(|(_, segment)| *segment == "+").map(|(at, _)| at).collect();
+        (glob || !wildcards.is_empty()).then(|| Pattern::new(body, glob, wildcards))
+    }
+
+    fn new(body: &str, glob: bool, wildcards: Box<[usize]>) -> Pattern {
+        let offset = |at: &usize| body.split('/').take(*at).map(|segment| segment.len() + 1).sum();
+        Pattern { body: body.into(), glob, first: wildcards.first().map_or(body.len(), offset), wildcards }
+    }
+
+    /// Returns the pattern with these segments in lower case. The two results differ only if a capital sigma stands
+    /// before the `*`: its small letter depends on whether the name ends there.
+    pub(super) fn in_lower_case(&self, segments: &[usize]) -> [Pattern; 2] {
+        let ends = lower_case(&self.body, segments);
+        let continued = lower_case(&format!("{}a", self.body), segments);
+        let continued = continued.strip_suffix('a').filter(|_| self.glob).unwrap_or(&ends);
+        [ends.as_str(), continued].map(|body| Pattern::new(body, self.glob, self.wildcards.clone()))
+    }
+
+    fn is_wildcard(&self, segment: usize) -> bool {
+        self.wildcards.binary_search(&segment).is_ok()
     }
 
     /// Returns whether the pattern matches the path. A `+` also matches an empty segment.
     pub fn matches(&self, path: &str) -> bool {
-        if self.wildcards == 0 {
+        if self.wildcards.is_empty() {
             return path.starts_with(&*self.body);
         }
-        let mut wanted = self.body.split('/').peekable();
+        let mut wanted = self.body.split('/').enumerate().peekable();
         let mut segments = path.split('/');
-        while let Some(want) = wanted.next() {
+        while let Some((at, want)) = wanted.next() {
             let Some(segment) = segments.next() else { return false };
             if self.glob && wanted.peek().is_none() {
                 // The parser refuses `+*`, so this is plain text.
                 return segment.starts_with(want);
             }
-            if want != "+" && want != segment {
+            if want != segment && !self.is_wildcard(at) {
                 return false;
             }
         }
@@ -61,14 +80,16 @@ impl Pattern {
 
     /// Returns whether the pattern can match a path that begins with `prefix`, which ends with `/`.
     pub fn reaches(&self, prefix: &str) -> bool {
-        if self.wildcards == 0 {
+        if self.wildcards.is_empty() {
             return prefix.starts_with(&*self.body) || self.body.starts_with(prefix);
         }
         let given: Vec<&str> = prefix.strip_suffix('/').unwrap_or(prefix).split('/').collect();
         let wanted: Vec<&str> = self.body.split('/').collect();
         // The last part before a `*` is a prefix of its segment.
         let fits = |(index, (want, segment)): (usize, (&&str, &&str))| {
-            *want == "+" || want == segment || (self.glob && index + 1 == wanted.len() && segment.starts_with(*want))
+            self.is_wildcard(index)
+                || want == segment
+                || (self.glob && index + 1 == wanted.len() && segment.starts_with(*want))
         };
         (self.glob || wanted.len() > given.len()) && wanted.iter().zip(&given).enumerate().all(fits)
     }
@@ -85,7 +106,7 @@ impl Pattern {
         by_length
             .then(self.first.cmp(&other.first))
             .then(other.glob.cmp(&self.glob))
-            .then(other.wildcards.cmp(&self.wildcards))
+            .then(other.wildcards.len().cmp(&self.wildcards.len()))
             .then(self.body.len().cmp(&other.body.len()))
             .then_with(|| self.body.cmp(&other.body))
     }

@@ -7,7 +7,7 @@ use crate::logical::endpoint::Served;
 use crate::logical::route::{Field, Kind};
 
 const ID: Field = Field::new("id", Kind::Text, "Id of the entity, group or alias.");
-const NAME: Field = Field::new("name", Kind::Text, "Name of the entity, group or alias.");
+const NAME: Field = Field::new("name", Kind::Text, "Name of the entity, group or alias.").ignores_case();
 const METADATA: Field = Field::new("metadata", Kind::Map, "Metadata of the entity or group.");
 const POLICIES: Field =
     Field::new("policies", Kind::List, "Policies that tokens of the entity or group have in addition to their own.");

@@ -78,7 +78,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "config/auditing/request-headers/{header}",
         about: "One request header that audit entries contain.",
-        fields: &[Field::new("header", Kind::Text, "Name of the header."), HMAC],
+        fields: &[Field::new("header", Kind::Text, "Name of the header.").ignores_case(), HMAC],
         verbs: &[
             read("Returns whether the header's values are hashed.", serve!(read_header))
                 .answers(&[Field::new("*", Kind::Any, "The header under its requested name.")])

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use serde_json::{Map, json};
 
 use crate::api::endpoint::{Ask, Endpoint, Serve, serve, update};
+use crate::api::spelling;
 use crate::core::Core;
 use crate::core::request::authorize::together;
 use crate::logical::endpoint::Served;
@@ -89,14 +90,24 @@ async fn capabilities(core: &Core, ask: Ask<'_>, paths: &[String], entry: &Entry
     let Ask { unsealed, txn, .. } = ask;
     let identity = core.access.identity_of(unsealed, txn, entry).await?.ok_or_else(invalid)?;
     let acl = core.access.acl(unsealed, &together(&entry.policies, &identity.policies), &identity).await?;
-    // Paths that users copy from a browser begin with a slash.
-    let capabilities = |path: &str| acl.capabilities(path.trim_start_matches('/'));
+    let router = core.mounts.table(unsealed).await?;
     let mut data = Map::new();
-    for path in paths {
-        data.insert(path.clone(), json!(capabilities(path)));
-    }
-    if let [only] = paths {
-        data.insert("capabilities".into(), json!(capabilities(only)));
+    for given in paths {
+        // Paths that users copy from a browser begin with a slash.
+        let path = given.trim_start_matches('/');
+        let caseless = match router.route(path) {
+            Some((found, rest)) => {
+                let contract = spelling::contract_of(path, &found.record, rest);
+                spelling::caseless_segments(txn, contract, &found.record, rest).await?
+            }
+            None => Vec::new(),
+        };
+        let (rules, path) = acl.ignoring_case(path, &caseless);
+        let capabilities = json!(rules.capabilities(&path));
+        if paths.len() == 1 {
+            data.insert("capabilities".into(), capabilities.clone());
+        }
+        data.insert(given.clone(), capabilities);
     }
     Ok(Response { data: Some(data), ..Response::default() }.flat())
 }

@@ -29,7 +29,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "config/ui/headers/{header}",
         about: "One HTTP header for the user interface.",
         fields: &[
-            Field::new("header", Kind::Text, "Name of the header."),
+            Field::new("header", Kind::Text, "Name of the header.").ignores_case(),
             Field::new("values", Kind::List, "Values of the header.").required(),
             Field::new("multivalue", Kind::Flag, "Whether to return all values."),
         ],

@@ -29,7 +29,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "policies/acl/{name...}",
         about: "A policy, which grants capabilities to tokens.",
-        fields: &[TEXT.required(), CAS, CAS_REQUIRED, TTL, EXPIRATION, SLASHES, WILDCARDS],
+        fields: &[NAME, TEXT.required(), CAS, CAS_REQUIRED, TTL, EXPIRATION, SLASHES, WILDCARDS],
         verbs: &[
             read(READS, serve!(read_policy, "policy")).timed(&[Metric::PolicyGet]).answers(SHOWN),
             update("Writes the policy. It applies to all requests after the answer.", serve!(write_policy))
@@ -61,7 +61,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "policy/{name...}",
         about: "Older form of `policies/acl/{name}`.",
-        fields: &[TEXT, RULES, CAS, CAS_REQUIRED, TTL, EXPIRATION, SLASHES, WILDCARDS],
+        fields: &[NAME, TEXT, RULES, CAS, CAS_REQUIRED, TTL, EXPIRATION, SLASHES, WILDCARDS],
         verbs: &[
             read("Returns the policy; its text is called \"rules\".", serve!(read_policy, "rules"))
                 .timed(&[Metric::PolicyGet])
@@ -79,7 +79,7 @@ const READS: &str = "Returns the policy: only its name and text if it never expi
 
 const SHOWN: &[Field] = &[NAME, TEXT, COUNT, MODIFIED, CAS_REQUIRED, EXPIRATION, SLASHES, WILDCARDS];
 const OLD_SHOWN: &[Field] = &[NAME, RULES, COUNT, MODIFIED, CAS_REQUIRED, EXPIRATION, SLASHES, WILDCARDS];
-pub(crate) const NAME: Field = Field::new("name", Kind::Text, "Name of the policy, in lower case.");
+pub(crate) const NAME: Field = Field::new("name", Kind::Text, "Name of the policy, in lower case.").ignores_case();
 const COUNT: Field = Field::new("version", Kind::Integer, "Version of the policy, which each write increases by one.");
 const MODIFIED: Field = Field::new("modified", Kind::Text, "When the policy was last written (RFC 3339).");
 const NAMES: Field = Field::new("policies", Kind::List, "The same names as in `keys`.");

@@ -30,7 +30,8 @@ macro_rules! setting {
     };
 }
 
-const NAME: Field = Field::new("role_name", Kind::Text, "The role's name; upper and lower case are the same.");
+const NAME: Field =
+    Field::new("role_name", Kind::Text, "The role's name; upper and lower case are the same.").ignores_case();
 const ROLE_ID: Field =
     Field::new("role_id", Kind::Text, "The id that identifies the role in a login; the server makes one by default.");
 const OWN: [Field; 5] = [

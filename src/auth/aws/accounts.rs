@@ -1,5 +1,6 @@
 //! Other accounts of AWS: the IAM role that this server assumes in each, to ask IAM there.
 
+use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -22,6 +23,11 @@ struct Account {
 
 pub(super) async fn list(call: Call<'_>) -> Result<Response> {
     fields::answer_list(call, ACCOUNTS, "").await
+}
+
+pub(super) fn exists(call: Call<'_>) -> BoxFuture<'_, Result<bool>> {
+    let key = key(call.params.first().copied().unwrap_or_default());
+    Box::pin(async move { Ok(call.txn.get(&key).await?.is_some()) })
 }
 
 pub(super) async fn read(call: Call<'_>, number: &str) -> Result<Response> {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -12,7 +13,7 @@ use crate::outbound::Address;
 
 const KEY: &str = "config";
 
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Config {
     pub access_key: String,
@@ -105,6 +106,12 @@ impl Config {
         }
     }
 
+    /// Returns the settings with the defaults for those of `config/client`.
+    fn without_client(self) -> Config {
+        let Config { iam_alias, iam_metadata, ec2_alias, ec2_metadata, .. } = self;
+        Config { iam_alias, iam_metadata, ec2_alias, ec2_metadata, ..Config::default() }
+    }
+
     /// Whether there is an access key for questions to IAM.
     pub(super) fn has_key(&self) -> bool {
         !self.access_key.is_empty() && !self.secret_key.is_empty()
@@ -113,6 +120,14 @@ impl Config {
 
 pub(super) async fn get(txn: &mut dyn MountTxn) -> Result<Config> {
     Ok(record::get(txn, KEY).await?.unwrap_or_default())
+}
+
+/// The record also has the settings of `config/identity`, so the client exists if one of its own settings is set.
+pub(super) fn client_exists(call: Call<'_>) -> BoxFuture<'_, Result<bool>> {
+    Box::pin(async move {
+        let config = get(call.txn).await?;
+        Ok(config.clone().without_client() != config)
+    })
 }
 
 pub(super) async fn read_client(call: Call<'_>) -> Result<Response> {
@@ -167,8 +182,8 @@ pub(super) async fn write_client(call: Call<'_>) -> Result<Response> {
 }
 
 pub(super) async fn delete_client(call: Call<'_>) -> Result<Response> {
-    let Config { iam_alias, iam_metadata, ec2_alias, ec2_metadata, .. } = get(call.txn).await?;
-    record::put(call.txn, KEY, &Config { iam_alias, iam_metadata, ec2_alias, ec2_metadata, ..Config::default() });
+    let config = get(call.txn).await?.without_client();
+    record::put(call.txn, KEY, &config);
     Ok(Response::empty())
 }
 

@@ -8,7 +8,7 @@ use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::fields::{AFTER, KEYS, LIMIT};
 use crate::backend::token_params::with_token_fields;
 use crate::logical::endpoint::{delete, list, read, update};
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, Kind, joined};
 
 const CLIENT_FIELDS: &[Field] = &[
     Field::new(
@@ -109,7 +109,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: CLIENT_FIELDS,
         verbs: &[
             read("Returns the settings.", serve!(config::read_client)).answers(CLIENT_FIELDS),
-            update("Changes the given settings.", serve!(config::write_client)),
+            update("Changes the given settings.", serve!(config::write_client)).creates_unless(config::client_exists),
             delete("Resets the settings to their defaults.", serve!(config::delete_client)),
         ],
     },
@@ -134,7 +134,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: ACCOUNT_FIELDS,
         verbs: &[
             read("Returns the settings of the account.", serve!(accounts::read, 0)).answers(ACCOUNT_FIELDS),
-            update("Adds an account, or changes the given settings.", serve!(accounts::write, 0)),
+            update("Adds an account, or changes the given settings.", serve!(accounts::write, 0))
+                .creates_unless(accounts::exists),
             delete("Deletes the settings of the account.", serve!(accounts::delete, 0)),
         ],
     },
@@ -143,7 +144,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "role/{role}",
         about: "A role: which IAM users and roles may log in, and the settings of their tokens.",
-        fields: ROLE_FIELDS,
+        fields: joined![ROLE_FIELDS, &[Field { name: "role", ..roles::NAME }]],
         verbs: &roles::verbs::<Role>(ROLE_FIELDS),
     },
 ];

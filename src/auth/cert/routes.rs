@@ -4,11 +4,11 @@ use super::login::log_in;
 use super::role::Role;
 use super::{config, crl};
 use crate::auth::roles;
-use crate::backend::endpoint::{Endpoint, serve};
+use crate::backend::endpoint::{Endpoint, Serve, serve};
 use crate::backend::fields::{AFTER, KEYS, LIMIT};
 use crate::backend::token_params::with_token_fields;
-use crate::logical::endpoint::{delete, list, read, update};
-use crate::logical::route::{Field, Kind};
+use crate::logical::endpoint::{Served, delete, list, read, update};
+use crate::logical::route::{Field, Kind, joined};
 
 const OWN: [Field; 17] = [
     Field::new(
@@ -90,6 +90,8 @@ const CONFIG_FIELDS: &[Field] = &[
     ),
 ];
 
+const ROLE_VERBS: [Served<Serve>; 3] = roles::verbs::<Role>(ROLE_SHOWN);
+
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "login",
@@ -114,8 +116,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "certs/{name}",
         about: "A role: which certificates may log in, and the settings of their tokens.",
-        fields: ROLE_FIELDS,
-        verbs: &roles::verbs::<Role>(ROLE_SHOWN),
+        fields: joined![ROLE_FIELDS, &[roles::NAME]],
+        // As in Vault, policies know only `update` here, also for a new role.
+        verbs: &[ROLE_VERBS[0], update(ROLE_VERBS[1].verb.about, serve!(roles::write::<Role>, 0)), ROLE_VERBS[2]],
     },
     Endpoint {
         path: "crls",
@@ -127,6 +130,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "crls/{name}",
         about: "A list of revoked certificates. It holds for the certificates of the CA that signed the list.",
         fields: &[
+            roles::NAME,
             Field::new("crl", Kind::Text, "The list in PEM."),
             Field::new(
                 "url",

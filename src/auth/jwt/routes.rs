@@ -7,7 +7,7 @@ use crate::auth::roles;
 use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::token_params::with_token_fields;
 use crate::logical::endpoint::{read, update};
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, Kind, joined};
 
 const CONFIG_FIELDS: &[Field] = &[
     Field::new("jwks_url", Kind::Text, "The URL of the issuer's keys (a JWK set)."),
@@ -165,7 +165,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "role/{name}",
         about: "A role: which tokens of the issuer may log in, and the settings of the tokens that they get.",
-        fields: ROLE_FIELDS,
+        fields: joined![ROLE_FIELDS, &[roles::NAME]],
         verbs: &roles::verbs::<Role>(ROLE_FIELDS),
     },
 ];

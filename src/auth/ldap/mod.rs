@@ -14,7 +14,7 @@ use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use crate::backend::endpoint::Endpoint;
-use crate::backend::{Backend, Call, Outside, Renewal};
+use crate::backend::{Backend, Call, MountTxn, Outside, Renewal};
 use crate::logical::Result;
 
 pub struct Ldap;
@@ -26,6 +26,10 @@ impl Backend for Ldap {
 
     fn endpoints(&self) -> &'static [Endpoint] {
         routes::ENDPOINTS
+    }
+
+    fn keeps_case<'a>(&'a self, txn: &'a mut dyn MountTxn) -> BoxFuture<'a, Result<bool>> {
+        Box::pin(async move { Ok(config::get(txn).await?.is_some_and(|config| config.case_sensitive_names)) })
     }
 
     fn ask<'a>(&'a self, question: &'a Value, outside: Outside<'a>) -> BoxFuture<'a, Result<Value>> {

@@ -1,6 +1,5 @@
 //! Users and groups of the directory to which this server gives policies.
 
-use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -43,20 +42,6 @@ pub(super) async fn get(txn: &mut dyn MountTxn, kind: Kind, name: &str) -> Resul
 async fn key(txn: &mut dyn MountTxn, kind: Kind, name: &str) -> Result<String> {
     let config = config::get(txn).await?.unwrap_or_default();
     Ok(format!("{}{}", kind.folder(), config.folded(name)))
-}
-
-pub(super) fn user_exists(call: Call<'_>) -> BoxFuture<'_, Result<bool>> {
-    Box::pin(exists(call, Kind::User))
-}
-
-pub(super) fn group_exists(call: Call<'_>) -> BoxFuture<'_, Result<bool>> {
-    Box::pin(exists(call, Kind::Group))
-}
-
-async fn exists(call: Call<'_>, kind: Kind) -> Result<bool> {
-    let name = call.params.first().copied().unwrap_or_default();
-    let key = key(call.txn, kind, name).await?;
-    Ok(call.txn.get(&key).await?.is_some())
 }
 
 pub(super) async fn list(call: Call<'_>, kind: Kind) -> Result<Response> {

@@ -89,6 +89,9 @@ const CONFIG_FIELDS: &[Field] = with_token_fields![
     Field::new("tls_max_version", Kind::Text, "Accepted, without effect: the server uses TLS 1.2 and 1.3.")
         .one_of(&config::TLS_VERSIONS),
 ];
+const NAME: Field =
+    Field::new("name", Kind::Text, "The name; upper and lower case are the same, unless case_sensitive_names is set.")
+        .ignores_case();
 const POLICIES: Field = Field::new("policies", Kind::List, "Policies of the tokens.");
 const USER_FIELDS: &[Field] =
     &[POLICIES, Field::new("groups", Kind::Text, "Groups in addition to those in the directory, separated by commas.")];
@@ -118,11 +121,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "users/{name}",
         about: "Policies and further groups of a user.",
-        fields: USER_FIELDS,
+        fields: &[NAME, USER_FIELDS[0], USER_FIELDS[1]],
         verbs: &[
             read("Returns the policies and groups.", serve!(names::read, 0, (names::Kind::User))).answers(USER_FIELDS),
-            update("Adds a user, or changes the given fields.", serve!(names::write, 0, (names::Kind::User)))
-                .creates_unless(names::user_exists),
+            update("Adds a user, or changes the given fields.", serve!(names::write, 0, (names::Kind::User))),
             delete("Deletes the policies and groups.", serve!(names::delete, 0, (names::Kind::User))),
         ],
     },
@@ -135,11 +137,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "groups/{name}",
         about: "Policies of a group.",
-        fields: &[POLICIES],
+        fields: &[NAME, POLICIES],
         verbs: &[
             read("Returns the policies.", serve!(names::read, 0, (names::Kind::Group))).answers(&[POLICIES]),
-            update("Adds a group, or changes its policies.", serve!(names::write, 0, (names::Kind::Group)))
-                .creates_unless(names::group_exists),
+            update("Adds a group, or changes its policies.", serve!(names::write, 0, (names::Kind::Group))),
             delete("Deletes the policies.", serve!(names::delete, 0, (names::Kind::Group))),
         ],
     },

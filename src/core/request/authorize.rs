@@ -10,6 +10,7 @@ use crate::core::request::batch_key::{self, BatchKeyView};
 use crate::core::request::cors::{self, CorsView};
 use crate::core::request::wrap;
 use crate::limits;
+use crate::logical::contract::Contract;
 use crate::logical::route::{Access, Verb, Wrapping};
 use crate::logical::{Error, Operation, Request, Result};
 use crate::policy::{Acl, Ask, Policy, Verdict};
@@ -23,7 +24,7 @@ use crate::state::views::View;
 use crate::state::{SharedState, Unsealed};
 use crate::token::{self, Entry, Hash, batch, cidr, keys};
 
-pub(crate) use crate::mounts::table::{Class, Mount, Routed};
+pub(crate) use crate::mounts::table::{Mount, Routed};
 
 /// The valid token of a request.
 #[derive(Clone)]
@@ -95,6 +96,10 @@ pub(crate) struct AccessRequest<'a> {
     pub verb: Option<&'static Verb>,
     pub wrapping: Wrapping,
     pub routed: Option<&'a Routed>,
+    /// Row of the path, if it has one.
+    pub contract: Option<Contract>,
+    /// Positions of the path's segments whose case the endpoint ignores.
+    pub caseless: &'a [usize],
 }
 
 /// Checks tokens and their permissions. Tokens, policies and entities are cached in memory, and each write to the state
@@ -286,7 +291,7 @@ impl AccessControl {
         caller: Option<Caller>,
         asked: AccessRequest<'_>,
     ) -> Result<Authorized> {
-        let AccessRequest { request, operation, verb, wrapping, routed } = asked;
+        let AccessRequest { request, operation, verb, wrapping, routed, contract, caseless } = asked;
         let caller = caller.ok_or_else(|| match wrapping {
             Wrapping::Unwraps => wrap::not_opened(request),
             // Clients recognise these words and log in again.
@@ -297,15 +302,12 @@ impl AccessControl {
             true => self.acl(unsealed, &caller.entry.policies, &caller.identity).await?,
             false => self.acl(unsealed, &caller.policies(), &caller.identity).await?,
         };
-        let ask = Ask { operation, path: &request.path, data: &request.data, wrap_ttl: request.wrap_ttl };
-        let verdict = match routed.is_some_and(|routed| passes_over_slash(&routed.mount)) {
-            true => verdict_without_slash(&acl, &ask),
-            false => acl.check(&ask),
-        };
-        let is_denied_there = |path: String| acl.denies(&path);
-        if present_path(&request.path).is_some_and(is_denied_there)
-            || routed.and_then(in_small_letters).is_some_and(is_denied_there)
-        {
+        let (rules, path) = acl.ignoring_case(&request.path, caseless);
+        let ask = Ask { operation, path: &path, data: &request.data, wrap_ttl: request.wrap_ttl };
+        let ignores_slash = contract.is_some_and(|contract| contract.ignores_slash(&path))
+            || routed.is_some_and(|routed| passes_over_slash(&routed.mount));
+        let verdict = if ignores_slash { verdict_without_slash(&rules, &ask) } else { rules.check(&ask) };
+        if present_path(&request.path).is_some_and(|path| acl.denies(&path)) {
             return Err(Error::denied());
         }
         let is_allowed = match verb.map_or(Access::Policy, |verb| verb.access) {
@@ -370,7 +372,7 @@ fn passes_over_slash(mount: &Mount) -> bool {
     matches!(mount.kind.as_str(), "system" | "token") || mount.is_versioned_kv()
 }
 
-/// Checks a request to a mount that ignores a slash at the end. The policies must allow the path with and without the
+/// Checks a request to a path that ignores a slash at the end. The policies must allow the path with and without the
 /// slash; otherwise a rule that denies `sys/mounts/a` would not protect `sys/mounts/a/`. For lists, the policies
 /// themselves handle the slash.
 fn verdict_without_slash(acl: &Acl, ask: &Ask<'_>) -> Verdict {
@@ -399,14 +401,6 @@ fn present_path(path: &str) -> Option<String> {
         ) if !of.is_empty() => Some(format!("auth/token/{verb}")),
         _ => None,
     }
-}
-
-/// Returns the path in lower case, if it differs. Auth methods treat `users/Ann` and `users/ann` as the same, so a rule
-/// that denies one must deny both.
-fn in_small_letters(routed: &Routed) -> Option<String> {
-    let (mount, folded) = (&routed.mount, routed.rest.to_lowercase());
-    let is_other = mount.class == Class::Auth && mount.kind != "token" && folded != routed.rest;
-    is_other.then(|| format!("{}{folded}", mount.path))
 }
 
 /// Cache of combined rules, by the names of their policies.

@@ -107,6 +107,60 @@ fn templates_are_filled_for_each_caller() {
 }
 
 #[test]
+fn a_templated_deny_holds_for_values_that_look_like_wildcards() {
+    let text = rule("kv/open/*", "read") + &rule("kv/open/{{team}}/*", "deny") + &rule("kv/open/x/{{team}}", "deny");
+    let policy = Arc::new(Policy::parse("p", &text).unwrap());
+    for team in ["a", "+", "a+*", "+*", "*", "+/+", "a/+"] {
+        let acl = Acl::with_templates([&policy], UnixTime(0), &|_| Some(team.to_string()));
+        for path in [format!("kv/open/{team}/secret"), format!("kv/open/x/{team}")] {
+            assert!(!allowed(&acl, Operation::Read, &path), "{path}");
+        }
+        assert!(allowed(&acl, Operation::Read, "kv/open/other/secret"), "{team}");
+    }
+}
+
+#[test]
+fn a_list_obeys_a_more_exact_deny_without_the_slash() {
+    let lists = |allow: &str, deny: &str| {
+        allowed(&acl(&[&rule(allow, "list"), &rule(deny, "deny")]), Operation::List, "role/web/ids/")
+    };
+    assert!(!lists("role/*", "role/+/ids"));
+    assert!(lists("role/web/*", "role/+/ids") && lists("role/+/ids/", "role/+/ids") && lists("role/*", "role/+/other"));
+}
+
+#[test]
+fn rules_ignore_case_only_in_the_given_segments() {
+    let rules = [
+        ("users/*", "read update"),
+        ("users/admin", "read"),
+        ("users/Chief", "deny"),
+        ("users/Ann", "read"),
+        ("users/ANN", "delete"),
+        ("+/Bob", "deny"),
+        ("users/Team*", "read"),
+        ("users/ΑΣ*", "deny"),
+        ("users/eve/Keys", "deny"),
+    ];
+    let acl = acl(&[&rules.map(|(path, capabilities)| rule(path, capabilities)).concat()]);
+    for (path, expected) in [
+        ("users/Admin", &["read"][..]),
+        ("users/chief", &["deny"]),
+        ("users/aNn", &["delete", "read"]),
+        ("others/BOB", &["deny"]),
+        ("users/tEAM-1", &["read"]),
+        ("users/ΑΣ", &["deny"]),
+        ("users/ΑΣΑ", &["deny"]),
+        ("users/EVE/Keys", &["deny"]),
+        ("users/EVE/keys", &["read", "update"]),
+        ("Users/ann", &["deny"]),
+    ] {
+        let (rules, lowered) = acl.ignoring_case(path, &[1]);
+        assert_eq!(rules.capabilities(&lowered), expected, "{path}");
+    }
+    assert_eq!(acl.capabilities("users/chief"), ["read", "update"]);
+}
+
+#[test]
 fn root_allows_all_and_no_policy_allows_nothing() {
     let data = Map::new();
     let ask = Ask { operation: Operation::Update, path: "sys/seal", data: &data, wrap_ttl: None };

@@ -15,7 +15,9 @@ use serde_json::json;
 use crate::api::identity::Identities;
 use crate::backend::view::MountView;
 use crate::backend::{MountTxn, json};
+use crate::barrier::BarrierTxn;
 use crate::logical::{Error, Response, Result};
+use crate::mounts::table::Mount;
 use crate::node::seal::bare;
 
 pub(super) use provider::ENDPOINTS as PROVIDER_ENDPOINTS;
@@ -23,6 +25,9 @@ pub(super) use routes::ENDPOINTS;
 
 const CONFIG: &str = "oidc/config";
 const ROLES: &str = "oidc/role/";
+
+/// Objects that exist without a record.
+const BUILT_IN: [&str; 3] = ["oidc/key/default", "oidc/provider/default", "oidc/assignment/allow_all"];
 
 /// Default TTL of tokens and of keys.
 const DAY: Duration = Duration::from_secs(24 * 3600);
@@ -41,6 +46,11 @@ struct Role {
     client_id: String,
     template: String,
     ttl: Duration,
+}
+
+/// Returns whether the object that a write names exists. The path of each object is also the key of its record.
+pub(crate) async fn exists(txn: &mut BarrierTxn, mount: &Mount, path: &str) -> Result<bool> {
+    Ok(BUILT_IN.contains(&path) || MountView::new(txn, mount.namespace, &mount.uuid).get(path).await?.is_some())
 }
 
 impl Identities<'_> {

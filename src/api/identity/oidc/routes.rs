@@ -38,7 +38,7 @@ const ROLE_FIELDS: &[Field] = &[
 pub(super) const fn verbs(answer: &'static [Field], show: Serve, write: Serve, remove: Serve) -> [Served<Serve>; 3] {
     [
         read("Returns the object.", show).answers(answer),
-        update("Creates the object, or changes its given fields.", write),
+        update("Creates the object, or changes its given fields.", write).creates(),
         delete("Deletes the object.", remove),
     ]
 }

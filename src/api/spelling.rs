@@ -1,0 +1,35 @@
+//! Finds the segments of a path whose case its endpoint ignores, so that policies decide on the object that the
+//! endpoint will use.
+
+use crate::api;
+use crate::backend::view::MountView;
+use crate::barrier::BarrierTxn;
+use crate::catalog;
+use crate::logical::Result;
+use crate::logical::contract::Contract;
+use crate::mounts::table::Mount;
+
+/// Returns the row for the whole `path`. `rest` is the part of the path behind its mount.
+pub(super) fn contract_of(path: &str, mount: &Mount, rest: &str) -> Option<Contract> {
+    match api::find(path) {
+        Some(found) => found.contract(),
+        None => Some(catalog::find(&mount.kind, &mount.options)?.find(rest)?.contract()),
+    }
+}
+
+/// Returns the positions of the segments whose case the endpoint ignores, with the present settings of its mount.
+pub(super) async fn caseless_segments(
+    txn: &mut BarrierTxn,
+    contract: Option<Contract>,
+    mount: &Mount,
+    rest: &str,
+) -> Result<Vec<usize>> {
+    let segments = contract.map(|contract| contract.caseless_segments(&mount.path, rest)).unwrap_or_default();
+    if !segments.is_empty()
+        && let Some(backend) = catalog::find(&mount.kind, &mount.options)
+        && backend.keeps_case(&mut MountView::new(txn, mount.namespace, &mount.uuid)).await?
+    {
+        return Ok(Vec::new());
+    }
+    Ok(segments)
+}
