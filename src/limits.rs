@@ -1,6 +1,7 @@
 //! All limits of the server. Unless it says otherwise, each is a maximum.
 
 pub mod agent;
+pub mod fields;
 pub mod http;
 
 use std::time::Duration;

@@ -51,6 +51,13 @@ pub(crate) enum Door {
 }
 
 impl Open {
+    /// Runs the function with the fields that its endpoint declares.
+    pub async fn run(self, endpoint: Option<&Endpoint>, core: &Core, request: &Request) -> Result<Option<Response>> {
+        let contract = endpoint.ok_or_else(Error::unsupported_path)?.contract();
+        let admitted = contract.admit(request)?;
+        contract.watch(&admitted, (self.serve)(core, &admitted)).await
+    }
+
     /// Returns whether the function serves the request.
     pub fn lets(&self, request: &Request) -> bool {
         match self.door {

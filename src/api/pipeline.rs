@@ -228,7 +228,7 @@ async fn serve(core: &Core, request: &Request, progress: &mut Progress) -> Resul
             Some(Err(core.node.unsealed().await.err().unwrap_or(Error::Standby)))
         }
         Some(_) if !core.replication.serves_now() && !progress.is_for_secondary(request) => Some(Err(refusal())),
-        Some(open) => (open.serve)(core, request).await.transpose(),
+        Some(open) => Box::pin(open.run(progress.system_endpoint(), core, request)).await.transpose(),
         None if progress.verb.is_none() && progress.is_for_all(request) => Some(Err(Error::Unsupported)),
         None => None,
     };

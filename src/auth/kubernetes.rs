@@ -32,7 +32,8 @@ const CONFIG_FIELDS: &[Field] = &[
         "kubernetes_ca_cert",
         Kind::Text,
         "The API server's CA certificate in PEM; by default that of this server's own pod.",
-    ),
+    )
+    .user_data(),
     Field::new(
         "token_reviewer_jwt",
         Kind::Text,
@@ -125,7 +126,7 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "role/{name}",
         about: "A role: which service accounts may log in, and the settings of their tokens.",
-        fields: joined![ROLE_FIELDS, &[roles::NAME]],
+        fields: joined![ROLE_FIELDS, &[roles::NAME], &crate::backend::token_params::OLDER_FIELDS],
         verbs: &roles::verbs::<Role>(ROLE_FIELDS),
     },
 ];

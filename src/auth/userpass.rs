@@ -15,7 +15,7 @@ use crate::backend::token_params::{FIELDS, OLDER, OLDER_FIELDS, TokenParams, wit
 use crate::backend::{Alias, Backend, Call, Effect, Login, MountTxn, Renewal, fields};
 use crate::limits;
 use crate::logical::endpoint::{delete, list, read, update};
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, Kind, joined};
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::{Entropy, Offload, Pool};
 
@@ -35,11 +35,14 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "users/{username}",
         about: "A user: the password, and the settings of the user's tokens.",
-        fields: with_token_fields![
-            NAME,
-            PASSWORD,
-            Field::new("password_hash", Kind::Text, "An argon2 hash of the password, instead of the password.")
-                .secret(),
+        fields: joined![
+            with_token_fields![
+                NAME,
+                PASSWORD,
+                Field::new("password_hash", Kind::Text, "An argon2 hash of the password, instead of the password.")
+                    .secret(),
+            ],
+            &OLDER_FIELDS
         ],
         verbs: &[
             read("Returns the user without the password.", serve!(roles::read::<User>, 0)).answers(&FIELDS),

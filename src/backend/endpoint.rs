@@ -80,7 +80,10 @@ pub async fn run(endpoint: &'static Endpoint, call: Call<'_>) -> Result<Effect> 
         return Err(Error::invalid("cannot write to a path ending in '/'"));
     }
     let params = endpoint.params(call.path).ok_or_else(Error::unsupported_path)?;
-    Ok(match (served.serve.run)(Call { params, ..call }).await? {
+    let contract = endpoint.contract();
+    let admitted = contract.admit(request)?;
+    let call = Call { request: &admitted, txn: &mut *call.txn, params, ..call };
+    Ok(match contract.watch(&admitted, (served.serve.run)(call)).await? {
         Effect::Answer(response) => endpoint.warn(request, response).into(),
         Effect::Lease(response, lease) => Effect::Lease(endpoint.warn(request, response), lease),
         effect => effect,

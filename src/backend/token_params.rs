@@ -108,7 +108,7 @@ impl TokenParams {
     /// # Errors
     /// See [`TokenParams::take`].
     pub fn take_by_either_name(&mut self, request: &Request, older: &[&str]) -> Result<()> {
-        let mut request = request.clone();
+        let mut request = request.only(&[&FIELDS.map(|field| field.name)[..], older].concat());
         for name in older {
             let newer = format!("token_{name}");
             let given = request.data.get(*name).filter(|value| !value.is_null()).cloned();

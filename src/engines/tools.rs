@@ -21,7 +21,7 @@ pub(crate) const COUNT: Field = Field::new("urlbytes", Kind::Text, "Number of ra
 pub(crate) const SUM: &[Field] = &[Field::new("sum", Kind::Text, "The hash.")];
 pub(crate) const RANDOM: &[Field] =
     &[Field::new("random_bytes", Kind::Text, "The random bytes in the chosen encoding.")];
-pub(crate) const HASHED: Field = Field::new("input", Kind::Text, "Data to hash, base64-encoded.");
+pub(crate) const HASHED: Field = Field::new("input", Kind::Text, "Data to hash, base64-encoded.").user_data();
 pub(crate) const ALGORITHM: Field = Field::new("algorithm", Kind::Text, "Hash algorithm; default `sha2-256`.")
     .one_of(&["sha2-224", "sha2-256", "sha2-384", "sha2-512", "sha3-224", "sha3-256", "sha3-384", "sha3-512"]);
 

@@ -1,6 +1,16 @@
-//! The part of a row that the pipeline enforces for every endpoint: how its path may be spelled.
+//! The part of a row that the pipeline enforces for every endpoint: how its path may be spelled, which fields its
+//! function sees, and how large they may be.
 
-use super::route::Field;
+use std::borrow::Cow;
+use std::cell::Cell;
+use std::future::poll_fn;
+use std::pin::pin;
+
+use serde_json::Value;
+
+use super::route::{Field, Kind, SELECTORS};
+use super::{Error, Request, Result};
+use crate::limits::fields::{self as limits, Size};
 
 /// The path and the fields of a row.
 #[derive(Clone, Copy, Debug)]
@@ -38,12 +48,201 @@ impl Contract {
         }
         segments
     }
+
+    /// Returns the request as the function may see it: without the fields that the row does not declare.
+    ///
+    /// # Errors
+    /// 400 if a field exceeds the limit of its kind, or if a write sets a field that is not supported.
+    pub fn admit(self, request: &Request) -> Result<Cow<'_, Request>> {
+        if request.data.is_empty() || self.field("*").is_some() {
+            return Ok(Cow::Borrowed(request));
+        }
+        let mut has_others = false;
+        for (name, value) in &request.data {
+            match self.field(name) {
+                Some(Field { unsupported: Some(default), about, .. }) => {
+                    if request.operation.writes() && !is_default(value, default) {
+                        return Err(Error::field(name, about));
+                    }
+                }
+                Some(field) => check_size(field, value)?,
+                None => has_others |= !self.declares(name),
+            }
+        }
+        if !has_others {
+            return Ok(Cow::Borrowed(request));
+        }
+        let declared = request.data.iter().filter(|(name, _)| self.declares(name));
+        Ok(Cow::Owned(request.with_data(declared.map(|(name, value)| (name.clone(), value.clone())).collect())))
+    }
+
+    /// Runs the function that serves `request`. A debug build reports if the function asks `request` for a field that
+    /// the row does not declare, because the function would never get its value.
+    pub async fn watch<T>(self, request: &Request, function: impl Future<Output = T>) -> T {
+        if !cfg!(debug_assertions) {
+            return function.await;
+        }
+        let mut function = pin!(function);
+        poll_fn(|context| {
+            let outer = WATCHED.replace(Some((std::ptr::from_ref(request).addr(), self)));
+            let polled = function.as_mut().poll(context);
+            WATCHED.set(outer);
+            polled
+        })
+        .await
+    }
+
+    fn field(self, name: &str) -> Option<&'static Field> {
+        self.fields.iter().find(|field| field.name == name)
+    }
+
+    fn declares(self, name: &str) -> bool {
+        self.field(name).or_else(|| self.field("*")).is_some() || SELECTORS.contains(&name)
+    }
+}
+
+thread_local! {
+    /// The address of the request whose function this thread polls, and its row.
+    static WATCHED: Cell<Option<(usize, Contract)>> = const { Cell::new(None) };
+}
+
+/// Begins the log line of [`report_undeclared`]. Tests search for it.
+pub const UNDECLARED: &str = "a function asked for a field that its row does not declare";
+
+/// Logs an error, and fails a unit test, if `request` is watched and its row lacks the field.
+pub(super) fn report_undeclared(request: &Request, field: &str) {
+    if cfg!(debug_assertions)
+        && let Some((address, row)) = WATCHED.get()
+        && address == std::ptr::from_ref(request).addr()
+        && !row.declares(field)
+    {
+        tracing::error!(row = row.path, field, "{UNDECLARED}: the field counts as missing");
+        if cfg!(test) {
+            panic!("{UNDECLARED}: {field} of {}", row.path);
+        }
+    }
+}
+
+impl Kind {
+    /// Returns the limit for a field of this kind.
+    pub fn limit(self) -> Size {
+        match self {
+            Kind::Integer | Kind::Flag | Kind::Duration | Kind::Moment => limits::SCALAR,
+            Kind::Text => limits::TEXT,
+            Kind::List | Kind::Map | Kind::Any => limits::COLLECTION,
+        }
+    }
+}
+
+fn check_size(field: &Field, value: &Value) -> Result<()> {
+    if field.user_data {
+        return Ok(());
+    }
+    let (limit, mut size) = (field.kind.limit(), Size::default());
+    measure(value, &mut size);
+    if let (Kind::List, Value::String(text)) = (field.kind, value) {
+        size.entries = text.split(',').take(limit.entries + 1).count();
+    }
+    if size.bytes > limit.bytes {
+        return Err(Error::field(field.name, &format!("exceeds the limit of {} bytes", limit.bytes)));
+    }
+    if size.entries > limit.entries {
+        return Err(Error::field(field.name, &format!("exceeds the limit of {} entries", limit.entries)));
+    }
+    Ok(())
+}
+
+/// Adds the size of a value. The parser of the body has limited its depth.
+fn measure(value: &Value, size: &mut Size) {
+    match value {
+        Value::Null | Value::Bool(_) => {}
+        Value::Number(number) => size.bytes += number.as_str().len(),
+        Value::String(text) => size.bytes += text.len(),
+        Value::Array(values) => {
+            size.entries += values.len();
+            values.iter().for_each(|value| measure(value, size));
+        }
+        Value::Object(object) => {
+            size.entries += object.len();
+            for (name, value) in object {
+                size.bytes += name.len();
+                measure(value, size);
+            }
+        }
+    }
+}
+
+/// Returns whether a value is empty or equals `default`. Tools such as Terraform send empty values for unused fields.
+fn is_default(value: &Value, default: &str) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(flag) => !flag,
+        Value::Number(number) => number.as_u64() == Some(0),
+        Value::String(text) => {
+            [default, "", "0", "0s"].contains(&text.as_str()) || crate::flag::parse(text) == Some(false)
+        }
+        Value::Array(values) => values.is_empty(),
+        Value::Object(object) => object.is_empty(),
+    }
 }
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt;
+    use serde_json::json;
+
     use super::*;
-    use crate::logical::route::Kind;
+
+    const ROW: Contract = Contract {
+        path: "row",
+        fields: &[
+            Field::new("names", Kind::List, ""),
+            Field::new("paths", Kind::List, "").user_data(),
+            Field::unsupported("padding", "is not supported").unless("oaep"),
+        ],
+    };
+
+    fn admitted(data: Value) -> Result<Request> {
+        let Value::Object(data) = data else { panic!("not an object") };
+        ROW.admit(&Request::internal("row").with_data(data)).map(Cow::into_owned)
+    }
+
+    #[test]
+    fn a_function_sees_only_declared_fields() {
+        let seen = admitted(json!({"names": "a", "other": "b", "list": "true"})).unwrap();
+        assert_eq!(Value::Object(seen.data), json!({"names": "a", "list": "true"}));
+    }
+
+    #[test]
+    #[should_panic(expected = "does not declare: other of row")]
+    fn asking_for_another_field_fails_a_test() {
+        let request = Request::internal("row");
+        let _ = ROW.watch(&request, async { request.text("other") }).now_or_never();
+    }
+
+    #[test]
+    fn a_text_with_commas_has_the_limit_of_a_list() {
+        let text = |count: usize| vec!["a"; count].join(",");
+        assert!(admitted(json!({"names": text(10_000)})).is_ok());
+        let refused = admitted(json!({"names": text(10_001)})).unwrap_err();
+        assert_eq!(refused, Error::field("names", "exceeds the limit of 10000 entries"));
+        let listed =
+            |count| admitted(json!({"paths": text(count)})).unwrap().list("paths").map(|list| list.unwrap().len());
+        assert_eq!(listed(100_000), Ok(100_000));
+        assert_eq!(listed(100_001), Err(Error::field("paths", "exceeds the limit of 100000 entries")));
+    }
+
+    #[test]
+    fn an_unsupported_field_takes_only_its_default() {
+        for empty in
+            [json!("oaep"), json!(""), json!(0), json!("0s"), json!(false), json!("false"), json!([]), json!(null)]
+        {
+            assert!(admitted(json!({"padding": empty})).is_ok(), "{empty}");
+        }
+        for set in [json!("pkcs1v15"), json!(1), json!(true), json!(["a"])] {
+            assert_eq!(admitted(json!({"padding": set})).unwrap_err(), Error::field("padding", "is not supported"));
+        }
+    }
 
     #[test]
     fn caseless_segments_follow_the_mount() {

@@ -19,7 +19,8 @@ pub struct Endpoint<F: 'static> {
     pub path: &'static str,
     /// Purpose of the path, in one or more sentences.
     pub about: &'static str,
-    /// Fields that requests may have in the body or the query. The name `*` stands for any field.
+    /// Fields that requests may have in the body or the query. The function sees no others. The name `*` stands
+    /// for any field.
     pub fields: &'static [Field],
     /// Operations that the path supports.
     pub verbs: &'static [Served<F>],

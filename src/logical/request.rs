@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 
 use crate::cidr::Cidr;
+use crate::limits::http::JSON_VALUES;
 use crate::secret::Secret;
 use crate::text::json::{JsonError, parse_field};
 
@@ -100,9 +101,30 @@ impl Request {
         }
     }
 
+    /// Returns the same request with other fields.
+    pub fn with_data(&self, data: Map<String, Value>) -> Request {
+        Request {
+            id: self.id.clone(),
+            operation: self.operation,
+            path: self.path.clone(),
+            data,
+            token: self.token.clone(),
+            wrap_ttl: self.wrap_ttl,
+            client: self.client.clone(),
+            headers: self.headers.clone(),
+            upload: self.upload.clone(),
+        }
+    }
+
+    /// Returns a field as the client sent it. The row of the endpoint must declare the field.
+    pub fn field(&self, name: &str) -> Option<&Value> {
+        super::contract::report_undeclared(self, name);
+        self.data.get(name)
+    }
+
     /// Returns a request of the server itself that has only these fields of this request.
     pub fn only(&self, names: &[&str]) -> Request {
-        let given = names.iter().filter_map(|name| Some((name.to_string(), self.data.get(*name)?.clone())));
+        let given = names.iter().filter_map(|name| Some((name.to_string(), self.field(name)?.clone())));
         Request { data: given.collect(), ..Request::internal(&self.path) }
     }
 
@@ -116,7 +138,7 @@ impl Request {
     /// # Errors
     /// If the field is neither a string nor a number or boolean. The error names the field.
     pub fn text(&self, field: &str) -> Result<Option<String>, super::Error> {
-        match self.data.get(field) {
+        match self.field(field) {
             None | Some(Value::Null) => Ok(None),
             Some(Value::String(text)) => Ok(Some(text.clone())),
             Some(Value::Number(number)) => Ok(Some(number.to_string())),
@@ -130,7 +152,7 @@ impl Request {
     /// # Errors
     /// If the value is of another kind. The error names the field.
     pub fn flag(&self, field: &str) -> Result<Option<bool>, super::Error> {
-        let text = match self.data.get(field) {
+        let text = match self.field(field) {
             None | Some(Value::Null) => return Ok(None),
             Some(Value::Bool(value)) => return Ok(Some(*value)),
             Some(Value::String(text)) => text.clone(),
@@ -149,7 +171,7 @@ impl Request {
     /// # Errors
     /// If the value is of another kind. The error names the field.
     pub fn integer(&self, field: &str) -> Result<Option<i64>, super::Error> {
-        let text = match self.data.get(field) {
+        let text = match self.field(field) {
             None | Some(Value::Null) => return Ok(None),
             Some(Value::String(text)) if text.is_empty() => return Ok(None),
             Some(Value::String(text)) => text.clone(),
@@ -179,9 +201,12 @@ impl Request {
     /// # Errors
     /// If the value is of another kind. The error names the field.
     pub fn list(&self, field: &str) -> Result<Option<Vec<String>>, super::Error> {
-        match self.data.get(field) {
+        match self.field(field) {
             None | Some(Value::Null) => Ok(None),
             Some(Value::Number(number)) => Ok(Some(vec![number.to_string()])),
+            Some(Value::String(text)) if text.split(',').nth(JSON_VALUES).is_some() => {
+                Err(super::Error::field(field, &format!("exceeds the limit of {JSON_VALUES} entries")))
+            }
             Some(Value::String(text)) => {
                 Ok(Some(text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(String::from).collect()))
             }
@@ -216,7 +241,7 @@ impl Request {
     /// If the value is of another kind. The error names the field.
     pub fn map(&self, field: &str) -> Result<Option<Map<String, Value>>, super::Error> {
         let pair = |text: &str| text.split_once('=').map(|(key, value)| (key.to_string(), Value::from(value)));
-        let given = match self.data.get(field) {
+        let given = match self.field(field) {
             None | Some(Value::Null) => return Ok(None),
             Some(Value::String(text)) if text.trim().is_empty() => Some(Map::new()),
             Some(Value::String(text)) if text.trim_start().starts_with('{') => match parse_field(text) {

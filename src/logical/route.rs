@@ -129,6 +129,11 @@ pub struct Field {
     pub values: &'static [&'static str],
     /// Whether upper and lower case are the same in the parameter of the path that has this name.
     pub ignores_case: bool,
+    /// Whether the field carries the user's data, so that the limit of its kind does not apply.
+    pub user_data: bool,
+    /// `Some` for a field of Vault that is not supported, with Vault's default. A write may only leave the field empty
+    /// or give it this default. [`Field::about`] is then the message for other values.
+    pub unsupported: Option<&'static str>,
 }
 
 /// Type of a field's value.
@@ -181,7 +186,35 @@ impl Verb {
 
 impl Field {
     pub const fn new(name: &'static str, kind: Kind, about: &'static str) -> Field {
-        Field { name, kind, about, required: false, secret: false, values: &[], ignores_case: false }
+        Field {
+            name,
+            kind,
+            about,
+            required: false,
+            secret: false,
+            values: &[],
+            ignores_case: false,
+            user_data: false,
+            unsupported: None,
+        }
+    }
+
+    /// Returns a field of Vault that a write must not set, because ignoring it would drop a restriction or change a
+    /// result. Help and the OpenAPI document leave it out.
+    pub const fn unsupported(name: &'static str, message: &'static str) -> Field {
+        Field { unsupported: Some(""), ..Field::new(name, Kind::Any, message) }
+    }
+
+    /// Lets a write give an unsupported field this value, which is Vault's default.
+    pub const fn unless(mut self, default: &'static str) -> Field {
+        self.unsupported = Some(default);
+        self
+    }
+
+    /// Marks a field that carries the user's data. Only the limits of the body apply to it.
+    pub const fn user_data(mut self) -> Field {
+        self.user_data = true;
+        self
     }
 
     /// Makes the field required for each create or update.
@@ -279,7 +312,10 @@ fn has_no_room(response: &Response) -> bool {
     response.data.is_none() && response.auth.is_none() && response.warnings.is_empty()
 }
 
-/// Returns the names of the request's fields, except for `list`, `scan` and `help`, which select the operation.
+/// Returns the names of the request's fields, except for the [`SELECTORS`].
 fn names(request: &Request) -> impl Iterator<Item = &str> {
-    request.data.keys().map(String::as_str).filter(|name| !["list", "scan", "help"].contains(name))
+    request.data.keys().map(String::as_str).filter(|name| !SELECTORS.contains(name))
 }
+
+/// Parameters that select the operation. Every endpoint takes them.
+pub(super) const SELECTORS: [&str; 3] = ["list", "scan", "help"];

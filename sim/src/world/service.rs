@@ -11,6 +11,7 @@ use holdfast::backend::token_params::TokenParams;
 use holdfast::backend::{Alias, Backend, Call, Done, Effect, Intent, Login, NewLease, Outside, Write};
 use holdfast::catalog::Brought;
 use holdfast::logical::endpoint::{read, update};
+use holdfast::logical::route::{Field, Kind};
 use holdfast::logical::{Error, Result};
 use holdfast::outbound::{Http, HttpOptions, Request};
 use holdfast::runtime::Runtime;
@@ -139,7 +140,10 @@ struct Method;
 static METHOD_ENDPOINTS: &[Endpoint] = &[Endpoint {
     path: "login",
     about: "Logs in with an account of the service.",
-    fields: &[],
+    fields: &[
+        Field::new("name", Kind::Text, "Name of the account."),
+        Field::new("password", Kind::Text, "Its password."),
+    ],
     verbs: &[update("Returns a token.", Serve { run: log_in, exists: None }).open()],
 }];
 

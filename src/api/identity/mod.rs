@@ -84,8 +84,9 @@ pub(crate) async fn serve_request(
     let (endpoint, serve, params) = function(endpoint, authorized)?;
     let param = params.first().copied().unwrap_or_default();
     let now = core.runtime.clock.now();
-    let mut identities = Identities { core, unsealed, txn, request, authorized, param, now };
-    let response = serve(&mut identities).await?;
+    let admitted = endpoint.contract().admit(request)?;
+    let mut identities = Identities { core, unsealed, txn, request: &admitted, authorized, param, now };
+    let response = endpoint.contract().watch(&admitted, serve(&mut identities)).await?;
     Ok(endpoint.warn(request, response))
 }
 

@@ -65,7 +65,7 @@ const GROUP: &[Field] = &[
     POLICIES,
     Field::new("type", Kind::Text, "`internal`, or `external` if an auth method decides who is a member.")
         .one_of(&["internal", "external"]),
-    Field::new("member_entity_ids", Kind::List, "Ids of the entities in the group."),
+    Field::new("member_entity_ids", Kind::List, "Ids of the entities in the group.").user_data(),
     Field::new("member_group_ids", Kind::List, "Ids of the groups in the group."),
 ];
 const GROUP_SHOWN: &[Field] = &[
@@ -150,7 +150,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "entity/batch-delete",
         about: "Deletion of several entities.",
-        fields: &[Field::new("entity_ids", Kind::List, "Ids of the entities.").required()],
+        fields: &[Field::new("entity_ids", Kind::List, "Ids of the entities.").user_data().required()],
         verbs: &[update("Deletes the entities.", serve!(delete_entities))],
     },
     Endpoint {

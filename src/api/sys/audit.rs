@@ -61,7 +61,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Hash of a text, as an audit device writes it.",
         fields: &[
             Field::new("path", Kind::Text, "Path of the audit device."),
-            Field::new("input", Kind::Text, "The text to hash.").required(),
+            Field::new("input", Kind::Text, "The text to hash.").user_data().required(),
         ],
         verbs: &[update("Returns the hash of the text.", serve!(audit_hash))
             .answers(&[Field::new("hash", Kind::Text, "The hash as it is in the audit log.")])

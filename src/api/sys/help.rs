@@ -42,7 +42,8 @@ fn of_mount(mount: &Mount, rows: &[Row]) -> String {
 fn of_row(row: &Row, path: &str) -> String {
     let expression = describe::expression(row.path);
     let mut text = format!("Request:        {path}\nMatching Route: {expression}\n\n{}\n", row.about);
-    let mut fields: Vec<&Field> = row.fields.iter().filter(|field| field.name != "*").collect();
+    let mut fields: Vec<&Field> =
+        row.fields.iter().filter(|field| field.name != "*" && field.unsupported.is_none()).collect();
     fields.sort_by_key(|field| field.name);
     if !fields.is_empty() {
         text.push_str("\n## PARAMETERS\n");

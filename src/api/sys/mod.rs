@@ -101,7 +101,9 @@ pub(crate) async fn serve_request(
 ) -> Result<Response> {
     let (endpoint, serve, params) = function(endpoint, authorized)?;
     let serve = serve.checked.ok_or(Error::Unsupported)?;
-    let response = serve(core, Ask { unsealed, txn, authorized, request, params }).await?;
+    let admitted = endpoint.contract().admit(request)?;
+    let ask = Ask { unsealed, txn, authorized, request: &admitted, params };
+    let response = endpoint.contract().watch(&admitted, serve(core, ask)).await?;
     Ok(endpoint.warn(request, response))
 }
 

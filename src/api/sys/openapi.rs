@@ -499,7 +499,7 @@ fn query(row: &Row, verb: &Verb, both: bool) -> Vec<Value> {
 fn object<'a>(fields: impl Iterator<Item = &'a Field>, answer: bool) -> Value {
     let mut properties = Map::new();
     let mut any = false;
-    for field in fields {
+    for field in fields.filter(|field| field.unsupported.is_none()) {
         if field.name == "*" {
             any = true;
             continue;

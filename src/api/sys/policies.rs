@@ -83,8 +83,9 @@ pub(crate) const NAME: Field = Field::new("name", Kind::Text, "Name of the polic
 const COUNT: Field = Field::new("version", Kind::Integer, "Version of the policy, which each write increases by one.");
 const MODIFIED: Field = Field::new("modified", Kind::Text, "When the policy was last written (RFC 3339).");
 const NAMES: Field = Field::new("policies", Kind::List, "The same names as in `keys`.");
-const TEXT: Field = Field::new("policy", Kind::Text, "The policy in HCL or JSON, optionally encoded in base64.");
-const RULES: Field = Field::new("rules", Kind::Text, "Older name of \"policy\".");
+const TEXT: Field =
+    Field::new("policy", Kind::Text, "The policy in HCL or JSON, optionally encoded in base64.").user_data();
+const RULES: Field = Field::new("rules", Kind::Text, "Older name of \"policy\".").user_data();
 const CAS: Field =
     Field::new("cas", Kind::Integer, "Version that the policy must have before the write; -1 if it must not exist.");
 const CAS_REQUIRED: Field = Field::new("cas_required", Kind::Flag, "Whether each write needs \"cas\".");

@@ -191,10 +191,17 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Join of a new node to a cluster.",
         fields: &[
             Field::new("leader_api_addr", Kind::Text, "API address of a member of the cluster."),
-            Field::new("leader_ca_cert", Kind::Text, "CA certificate for the member's API, in PEM."),
+            Field::new("leader_ca_cert", Kind::Text, "CA certificate for the member's API, in PEM.").user_data(),
             Field::new("leader_client_cert", Kind::Text, "Client certificate for the member's API, in PEM."),
             Field::new("leader_client_key", Kind::Text, "Private key of the client certificate, in PEM.").secret(),
             Field::new("retry", Kind::Flag, "Whether to retry until the node has joined."),
+            Field::new(
+                "leader_tls_servername",
+                Kind::Text,
+                "Expected name in the member's certificate; by default its host.",
+            ),
+            Field::new("non_voter", Kind::Flag, "Whether the node joins without a vote."),
+            Field::new("auto_join", Kind::Text, "Refused: name the nodes by leader_api_addr."),
         ],
         verbs: &[update("Joins the cluster of the given member.", serve!(openly join))
             .on_secondary()

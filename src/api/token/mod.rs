@@ -87,8 +87,9 @@ pub(crate) async fn serve_request(
         Error::Unsupported if authorized.operation == Operation::List => Error::unsupported_path(),
         error => error,
     })?;
-    let mut tokens = Tokens { core, unsealed, txn, authorized, request, params, told, question: None };
-    let response = serve(&mut tokens).await?;
+    let admitted = endpoint.contract().admit(request)?;
+    let mut tokens = Tokens { core, unsealed, txn, authorized, request: &admitted, params, told, question: None };
+    let response = endpoint.contract().watch(&admitted, serve(&mut tokens)).await?;
     Ok(match tokens.question {
         Some((mount, question)) => Next::Ask(mount, question),
         None => Next::Answer(endpoint.warn(request, response)),

@@ -39,20 +39,6 @@ pub(super) struct Caller<'a> {
 /// Name of the ARNs in the question for unique ids.
 pub(super) const RESOLVE: &str = "resolve";
 
-/// Limits for EC2 instances. A role that ignored them would allow more callers than its fields say.
-const OF_INSTANCES: [&str; 10] = [
-    "bound_account_id",
-    "bound_ami_id",
-    "bound_ec2_instance_id",
-    "bound_iam_instance_profile_arn",
-    "bound_iam_role_arn",
-    "bound_region",
-    "bound_subnet_id",
-    "bound_vpc_id",
-    "inferred_entity_type",
-    "role_tag",
-];
-
 impl Role {
     /// Whether the caller may log in with the role.
     pub(super) fn allows(&self, caller: &Caller<'_>) -> bool {
@@ -119,14 +105,6 @@ async fn write(call: Call<'_>, name: &str, found: Option<Role>) -> Result<Effect
     match request.text("auth_type")?.as_deref() {
         None | Some("" | "iam") => {}
         Some(_) => return Err(Error::field("auth_type", "only \"iam\" is supported")),
-    }
-    for field in OF_INSTANCES {
-        if request.list(field)?.is_some_and(|values| !values.is_empty()) {
-            return Err(Error::field(
-                field,
-                "limits for EC2 instances are not supported: bind the role to IAM principals",
-            ));
-        }
     }
     match request.flag("resolve_aws_unique_ids")? {
         Some(false) if was_resolved => {

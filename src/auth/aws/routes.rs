@@ -6,7 +6,7 @@ use super::{accounts, config};
 use crate::auth::roles;
 use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::fields::{AFTER, KEYS, LIMIT};
-use crate::backend::token_params::with_token_fields;
+use crate::backend::token_params::{OLDER_FIELDS, with_token_fields};
 use crate::logical::endpoint::{delete, list, read, update};
 use crate::logical::route::{Field, Kind, joined};
 
@@ -83,6 +83,34 @@ const ROLE_FIELDS: &[Field] = with_token_fields![
     Field::new("role_id", Kind::Text, "The id of the role. Set by the server."),
 ];
 
+/// Limits for EC2 instances. A role that ignored them would allow more callers than its fields say.
+const OF_INSTANCES: &[Field] = &[
+    Field::unsupported("bound_account_id", NO_INSTANCES),
+    Field::unsupported("bound_ami_id", NO_INSTANCES),
+    Field::unsupported("bound_ec2_instance_id", NO_INSTANCES),
+    Field::unsupported("bound_iam_instance_profile_arn", NO_INSTANCES),
+    Field::unsupported("bound_iam_role_arn", NO_INSTANCES),
+    Field::unsupported("bound_region", NO_INSTANCES),
+    Field::unsupported("bound_subnet_id", NO_INSTANCES),
+    Field::unsupported("bound_vpc_id", NO_INSTANCES),
+    Field::unsupported("inferred_entity_type", NO_INSTANCES),
+    Field::unsupported("inferred_aws_region", NO_INSTANCES),
+    Field::unsupported("role_tag", NO_INSTANCES),
+    Field::unsupported("allow_instance_migration", NO_INSTANCES),
+    Field::unsupported("disallow_reauthentication", NO_INSTANCES),
+];
+const NO_INSTANCES: &str = "limits for EC2 instances are not supported: bind the role to IAM principals";
+const EC2_LOGIN: &str = "Refused: EC2 instances cannot log in by their identity.";
+const NO_ROTATION: &[Field] = &[
+    Field::unsupported("rotation_period", NOT_ROTATED),
+    Field::unsupported("rotation_policy", NOT_ROTATED),
+    Field::unsupported("rotation_schedule", NOT_ROTATED),
+];
+const NOT_ROTATED: &str = "this key cannot be rotated automatically: leave the field out";
+const WORKLOAD_IDENTITY: &[Field] =
+    &[Field::unsupported("role_arn", NO_FEDERATION), Field::unsupported("identity_token_audience", NO_FEDERATION)];
+const NO_FEDERATION: &str = "is not supported: give an access key, or give the server its own identity at AWS";
+
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "login",
@@ -100,13 +128,16 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
                 "The headers of the signed request: an object, or its base64. POST needs this.",
             )
             .secret(),
+            Field::new("pkcs7", Kind::Text, EC2_LOGIN),
+            Field::new("identity", Kind::Text, EC2_LOGIN),
+            Field::new("signature", Kind::Text, EC2_LOGIN),
         ],
         verbs: &[update("Returns a token.", serve!(log_in)).open()],
     },
     Endpoint {
         path: "config/client",
         about: "How the server asks AWS.",
-        fields: CLIENT_FIELDS,
+        fields: joined![CLIENT_FIELDS, NO_ROTATION, WORKLOAD_IDENTITY],
         verbs: &[
             read("Returns the settings.", serve!(config::read_client)).answers(CLIENT_FIELDS),
             update("Changes the given settings.", serve!(config::write_client)).creates_unless(config::client_exists),
@@ -144,7 +175,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "role/{role}",
         about: "A role: which IAM users and roles may log in, and the settings of their tokens.",
-        fields: joined![ROLE_FIELDS, &[Field { name: "role", ..roles::NAME }]],
+        fields: joined![ROLE_FIELDS, &[Field { name: "role", ..roles::NAME }], &OLDER_FIELDS, OF_INSTANCES],
         verbs: &roles::verbs::<Role>(ROLE_FIELDS),
     },
 ];

@@ -6,7 +6,7 @@ use super::{config, crl};
 use crate::auth::roles;
 use crate::backend::endpoint::{Endpoint, Serve, serve};
 use crate::backend::fields::{AFTER, KEYS, LIMIT};
-use crate::backend::token_params::with_token_fields;
+use crate::backend::token_params::{OLDER_FIELDS as OLDER, with_token_fields};
 use crate::logical::endpoint::{Served, delete, list, read, update};
 use crate::logical::route::{Field, Kind, joined};
 
@@ -15,7 +15,8 @@ const OWN: [Field; 17] = [
         "certificate",
         Kind::Text,
         "In PEM: CAs whose certificates may log in, or single certificates that may log in. A new role needs this.",
-    ),
+    )
+    .user_data(),
     Field::new("display_name", Kind::Text, "The display name of the tokens; by default the role's name."),
     Field::new(
         "allowed_names",
@@ -42,7 +43,8 @@ const OWN: [Field; 17] = [
         "ocsp_ca_certificates",
         Kind::Text,
         "Further certificates that may sign answers of the OCSP service, in PEM or base64 of PEM.",
-    ),
+    )
+    .user_data(),
     Field::new(
         "ocsp_servers_override",
         Kind::List,
@@ -116,7 +118,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "certs/{name}",
         about: "A role: which certificates may log in, and the settings of their tokens.",
-        fields: joined![ROLE_FIELDS, &[roles::NAME]],
+        fields: joined![ROLE_FIELDS, &[roles::NAME, OLDER[0], OLDER[1], OLDER[2], OLDER[3], OLDER[5]]],
         // As in Vault, policies know only `update` here, also for a new role.
         verbs: &[ROLE_VERBS[0], update(ROLE_VERBS[1].verb.about, serve!(roles::write::<Role>, 0)), ROLE_VERBS[2]],
     },
@@ -131,7 +133,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "A list of revoked certificates. It holds for the certificates of the CA that signed the list.",
         fields: &[
             roles::NAME,
-            Field::new("crl", Kind::Text, "The list in PEM."),
+            Field::new("crl", Kind::Text, "The list in PEM.").user_data(),
             Field::new(
                 "url",
                 Kind::Text,

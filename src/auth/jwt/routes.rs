@@ -5,18 +5,20 @@ use super::role::Role;
 use super::{browser, config, keys};
 use crate::auth::roles;
 use crate::backend::endpoint::{Endpoint, serve};
-use crate::backend::token_params::with_token_fields;
+use crate::backend::token_params::{OLDER_FIELDS, with_token_fields};
 use crate::logical::endpoint::{read, update};
 use crate::logical::route::{Field, Kind, joined};
 
 const CONFIG_FIELDS: &[Field] = &[
     Field::new("jwks_url", Kind::Text, "The URL of the issuer's keys (a JWK set)."),
-    Field::new("jwks_ca_pem", Kind::Text, "The CA certificate of jwks_url in PEM; by default the CAs of the system."),
+    Field::new("jwks_ca_pem", Kind::Text, "The CA certificate of jwks_url in PEM; by default the CAs of the system.")
+        .user_data(),
     Field::new(
         "jwks_pairs",
         Kind::Any,
         "Several issuers, instead of jwks_url: a list of objects with a `jwks_url` and, if needed, its `jwks_ca_pem`.",
-    ),
+    )
+    .user_data(),
     Field::new("jwt_validation_pubkeys", Kind::List, "The issuer's public keys in PEM, instead of a URL."),
     Field::new(
         "oidc_discovery_url",
@@ -27,7 +29,8 @@ const CONFIG_FIELDS: &[Field] = &[
         "oidc_discovery_ca_pem",
         Kind::Text,
         "The CA certificate of oidc_discovery_url in PEM; by default the CAs of the system.",
-    ),
+    )
+    .user_data(),
     Field::new("bound_issuer", Kind::Text, "The issuer that tokens must name in `iss`."),
     Field::new(
         "jwt_supported_algs",
@@ -165,7 +168,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "role/{name}",
         about: "A role: which tokens of the issuer may log in, and the settings of the tokens that they get.",
-        fields: joined![ROLE_FIELDS, &[roles::NAME]],
+        fields: joined![ROLE_FIELDS, &[roles::NAME], &OLDER_FIELDS],
         verbs: &roles::verbs::<Role>(ROLE_FIELDS),
     },
 ];

@@ -6,7 +6,7 @@ use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::fields::{AFTER, KEYS, LIMIT};
 use crate::backend::token_params::with_token_fields;
 use crate::logical::endpoint::{delete, list, read, update};
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, Kind, joined};
 
 const CONFIG_FIELDS: &[Field] = with_token_fields![
     Field::new(
@@ -66,7 +66,8 @@ const CONFIG_FIELDS: &[Field] = with_token_fields![
         "certificate",
         Kind::Text,
         "The CA certificate of the directory in PEM; by default the CAs of the system."
-    ),
+    )
+    .user_data(),
     Field::new("client_tls_cert", Kind::Text, "The client certificate for the directory in PEM."),
     Field::new("client_tls_key", Kind::Text, "The private key of client_tls_cert in PEM. Never returned.").secret(),
     Field::new("dereference_aliases", Kind::Text, "When searches follow aliases of the directory; `never` by default.")
@@ -89,6 +90,12 @@ const CONFIG_FIELDS: &[Field] = with_token_fields![
     Field::new("tls_max_version", Kind::Text, "Accepted, without effect: the server uses TLS 1.2 and 1.3.")
         .one_of(&config::TLS_VERSIONS),
 ];
+const ROTATION_POLICY: Field =
+    Field::unsupported("rotation_policy", "this password cannot be rotated automatically: leave the field out");
+const OLD_GROUP_NAMES: Field = Field::unsupported(
+    "use_pre111_group_cn_behavior",
+    "is not supported: `cn` and `CN` both begin the name of a group",
+);
 const NAME: Field =
     Field::new("name", Kind::Text, "The name; upper and lower case are the same, unless case_sensitive_names is set.")
         .ignores_case();
@@ -106,7 +113,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "config",
         about: "The LDAP directory, and the settings of the tokens.",
-        fields: CONFIG_FIELDS,
+        fields: joined![CONFIG_FIELDS, &[OLD_GROUP_NAMES, ROTATION_POLICY]],
         verbs: &[
             read("Returns the configuration without passwords.", serve!(config::read)).answers(CONFIG_FIELDS),
             update("Changes the given settings.", serve!(config::write)),

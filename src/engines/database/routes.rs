@@ -40,6 +40,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "A connection to a database. Its user must have the right to create users.",
         fields: &[
             NAME,
+            Field::unsupported("rotation_policy", "this password cannot be rotated automatically: leave the field out"),
             Field::new("plugin_name", Kind::Text, "`postgresql-database-plugin` or `mysql-database-plugin`.").one_of(
                 &[
                     "postgresql-database-plugin",
@@ -197,6 +198,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "A static role: an existing database user whose password this server rotates.",
         fields: &[
             NAME,
+            Field::unsupported("self_managed_password", "is not supported: the connection's user changes the password"),
             DB_NAME,
             USERNAME,
             Field::new(

@@ -23,7 +23,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "data/{path...}",
         about: "Versions of a secret's data.",
         fields: &[
-            Field::new("data", Kind::Any, "The object to store, or the JSON merge patch.").required(),
+            Field::new("data", Kind::Any, "The object to store, or the JSON merge patch.").user_data().required(),
             Field::new(
                 "options",
                 Kind::Any,

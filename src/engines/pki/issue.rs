@@ -248,7 +248,7 @@ async fn finish(mut call: Call<'_>, wanted: Wanted<'_>) -> Result<Response> {
         urls: authority.urls_of(id, Some(issuer))?,
         more,
     };
-    let asked = request.integer("signature_bits")?.filter(|_| is_verbatim).unwrap_or(role.signature_bits);
+    let asked = if is_verbatim { request.integer("signature_bits")? } else { None }.unwrap_or(role.signature_bits);
     let bits = u32::try_from(asked).map_err(|_| Error::invalid("unsupported signature_bits"))?;
     let certificate = signed(&mut call, issuer, key, content, Form { bits, pss: role.use_pss }).await?;
     names::check(role, &certificate.to_der().map_err(unwritable)?)?;

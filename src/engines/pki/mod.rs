@@ -17,6 +17,7 @@ mod policy;
 mod requested;
 mod role;
 mod routes;
+mod setting_fields;
 mod shown;
 mod store;
 mod subject;

@@ -2,13 +2,28 @@
 
 use super::authority::USAGES;
 use super::crl::Which;
-use super::{acme, config, foreign, issue, issuers, shown, store, tidy};
+use super::{acme, config, foreign, issue, issuers, setting_fields, shown, store, tidy};
 use crate::backend::endpoint::{Endpoint, Serve, serve};
 use crate::backend::fields::{AFTER, KEYS as NAMES, LIMIT};
 use crate::logical::endpoint::{Served, delete, list, patch, read, update};
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, Kind, joined};
 
 pub(super) static ENDPOINTS: &[Endpoint] = &acme::with_endpoints::<{ OWN.len() + acme::COUNT }>(OWN);
+
+/// The endpoint of one group of the mount's settings.
+macro_rules! settings {
+    ($what:literal, $about:literal, $fields:expr) => {
+        Endpoint {
+            path: concat!("config/", $what),
+            about: $about,
+            fields: $fields,
+            verbs: &[
+                read("Returns the settings.", serve!(super::settings, ($what))).answers(ANY),
+                update("Changes the given settings.", serve!(super::settings, ($what))).answers(ANY),
+            ],
+        }
+    };
+}
 
 /// All endpoints except ACME's. Paths with a fixed last part come before those with a placeholder.
 const OWN: &[Endpoint] = &[
@@ -45,7 +60,7 @@ const OWN: &[Endpoint] = &[
     Endpoint {
         path: "intermediate/set-signed",
         about: "Imports the certificate that another CA signed for an intermediate CA.",
-        fields: &[Field::new("certificate", Kind::Text, "The certificate and its chain, PEM.").required()],
+        fields: &[Field::new("certificate", Kind::Text, "The certificate and its chain, PEM.").required().user_data()],
         verbs: &answers("Imports the CA certificates.", serve!(super::import, ("certificate"), (false))),
     },
     Endpoint {
@@ -69,7 +84,7 @@ const OWN: &[Endpoint] = &[
     Endpoint {
         path: "root/sign-intermediate",
         about: SIGNS_AUTHORITY,
-        fields: SIGNING_AUTHORITY,
+        fields: joined![SIGNING_AUTHORITY, &[ONLY_DEFAULT_ISSUER]],
         verbs: &answers(
             "Issues the certificate of an intermediate CA.",
             serve!(issuers::sign_intermediate, ("default")),
@@ -84,7 +99,7 @@ const OWN: &[Endpoint] = &[
     Endpoint {
         path: "root/sign-self-issued",
         about: SIGNS_ROOT,
-        fields: SIGNING_ROOT,
+        fields: joined![SIGNING_ROOT, &[ONLY_DEFAULT_ISSUER]],
         verbs: &[answers("Cross-signs a root certificate.", serve!(foreign::sign_self_issued, ("default")))[0].sudo()],
     },
     Endpoint {
@@ -190,7 +205,13 @@ const OWN: &[Endpoint] = &[
     Endpoint {
         path: "issuer/{issuer_ref}/resign-crls",
         about: "Merges several CRLs of this issuer, which other servers made, into one.",
-        fields: &[Field::new("crls", Kind::List, "The CRLs, each in PEM."), NUMBER, BASE, NEXT, LIST_FORMAT],
+        fields: &[
+            Field::new("crls", Kind::List, "The CRLs, each in PEM.").user_data(),
+            NUMBER,
+            BASE,
+            NEXT,
+            LIST_FORMAT,
+        ],
         verbs: &signs_list(serve!(foreign::resign_lists, 0)),
     },
     Endpoint {
@@ -201,7 +222,8 @@ const OWN: &[Endpoint] = &[
                 "revoked_certs",
                 Kind::Any,
                 "Objects with serial_number, revocation_time and optional extensions.",
-            ),
+            )
+            .user_data(),
             Field::new("extensions", Kind::Any, "Objects with id, critical, and value in base64."),
             NUMBER,
             BASE,
@@ -316,15 +338,21 @@ const OWN: &[Endpoint] = &[
             delete("Deletes the key, unless an issuer uses it.", serve!(issuers::delete_key, 0)),
         ],
     },
-    Endpoint {
-        path: "config/{what}",
-        about: "Settings of the mount: `issuers`, `keys`, `urls`, `crl`, `cluster`, `acme` or `auto-tidy`.",
-        fields: &[Field::new("*", Kind::Any, "The settings, with the names that reading returns.")],
-        verbs: &[
-            read("Returns the settings of the mount.", serve!(super::settings, 0)).answers(ANY),
-            update("Changes the settings of the mount.", serve!(super::settings, 0)).answers(ANY),
-        ],
-    },
+    settings!("issuers", "The default issuer.", setting_fields::ISSUERS),
+    settings!("keys", "The default key.", setting_fields::KEYS),
+    settings!(
+        "urls",
+        "URLs that new certificates contain.",
+        &[ISSUING_URLS, CRL_URLS, DELTA_URLS, OCSP_URLS, setting_fields::TEMPLATING]
+    ),
+    settings!("crl", "Settings of the CRLs and of OCSP.", setting_fields::CRL),
+    settings!("cluster", "URLs of this mount.", setting_fields::CLUSTER),
+    settings!("acme", "Settings of all ACME directories of the mount.", setting_fields::ACME),
+    settings!(
+        "auto-tidy",
+        "Periodic removal of expired certificates.",
+        joined![setting_fields::TIDY, setting_fields::AUTO_TIDY]
+    ),
     Endpoint {
         path: "roles",
         about: "Roles for issuing certificates.",
@@ -334,7 +362,7 @@ const OWN: &[Endpoint] = &[
     Endpoint {
         path: "roles/{name}",
         about: "A role: the rules for its certificates.",
-        fields: &[Field::new("*", Kind::Any, "The rules, with the names that reading returns.")],
+        fields: setting_fields::ROLE,
         verbs: &[
             read("Returns the role.", serve!(super::read_role, 0)).answers(ANY),
             update("Creates or replaces the role.", serve!(super::write_role, 0)).answers(ANY),
@@ -518,33 +546,9 @@ const OWN: &[Endpoint] = &[
     Endpoint {
         path: "tidy",
         about: "Removes expired certificates and revocations.",
-        fields: &[
-            Field::new("tidy_cert_store", Kind::Flag, "Whether to remove expired certificates."),
-            Field::new("tidy_revoked_certs", Kind::Flag, "Whether to remove revocations of expired certificates."),
-            Field::new("tidy_revocation_list", Kind::Flag, "Old name of tidy_revoked_certs."),
-            Field::new("tidy_expired_issuers", Kind::Flag, "Whether to remove expired issuers. Their keys are kept."),
-            Field::new("tidy_acme", Kind::Flag, "Whether to remove ACME accounts without orders."),
-            Field::new("tidy_invalid_certs", Kind::Flag, "Has no effect: no invalid certificates are stored."),
-            Field::new("tidy_move_legacy_ca_bundle", Kind::Flag, "Has no effect: there is no legacy bundle."),
-            Field::new(
-                "tidy_revoked_cert_issuer_associations",
-                Kind::Flag,
-                "Has no effect: the issuers of revoked certificates are always stored.",
-            ),
-            Field::new("safety_buffer", Kind::Duration, "Time after a certificate's end before removal; default 72h."),
-            Field::new(
-                "revoked_safety_buffer",
-                Kind::Duration,
-                "The same time for revocations; default safety_buffer.",
-            ),
-            Field::new("issuer_safety_buffer", Kind::Duration, "The same time for issuers; default one year."),
-            Field::new(
-                "acme_account_safety_buffer",
-                Kind::Duration,
-                "Time before an unused ACME account is removed; default 30 days.",
-            ),
-            Field::new("page_size", Kind::Integer, "Has no effect: the page size is fixed."),
-            Field::new("pause_duration", Kind::Text, "Has no effect: other requests run between the pages."),
+        fields: joined![
+            setting_fields::TIDY,
+            &[Field::new("tidy_revocation_list", Kind::Flag, "Old name of tidy_revoked_certs.")]
         ],
         verbs: &[update("Starts to remove expired certificates in the background.", serve!(tidy::begin))
             .frees_space()
@@ -621,7 +625,7 @@ const REVOCATION: &[Field] = &[
 
 const INFO: Field = Field::new("key_info", Kind::Any, "Details of each entry.");
 const BUNDLE: Field =
-    Field::new("pem_bundle", Kind::Text, "Certificates or keys, PEM, one after the other.").required();
+    Field::new("pem_bundle", Kind::Text, "Certificates or keys, PEM, one after the other.").user_data().required();
 const KEY_NAME: Field = Field::new("key_name", Kind::Text, "Name of the key.");
 const KEY_TYPE: Field = Field::new("key_type", Kind::Text, "Type of the key: rsa (the default), ec or ed25519.")
     .one_of(&["rsa", "ec", "ed25519"]);
@@ -656,6 +660,8 @@ const WITHOUT_ROOTS: Field =
     Field::new("remove_roots_from_chain", Kind::Flag, "Whether to leave root certificates out of the chain.");
 const CSR: Field = Field::new("csr", Kind::Text, "The CSR, PEM.").required();
 const ISSUER_REF: Field = Field::new("issuer_ref", Kind::Text, "Issuer that signs, if the path has none.");
+const ONLY_DEFAULT_ISSUER: Field =
+    Field::unsupported("issuer_ref", "is not supported here: use the path below issuer/NAME/").unless("default");
 const SIGNATURE_BITS: Field =
     Field::new("signature_bits", Kind::Integer, "Bits of the hash, with RSA: 256, 384 or 512.");
 const USE_PSS: Field = Field::new("use_pss", Kind::Flag, "Whether an RSA key signs with PSS instead of PKCS #1 v1.5.");

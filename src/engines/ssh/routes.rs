@@ -4,13 +4,19 @@ use super::{certificate, otp};
 use crate::backend::endpoint::{Endpoint, Serve, serve};
 use crate::backend::fields::KEYS as NAMES;
 use crate::logical::endpoint::{Served, delete, list, read, update};
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, Kind, joined};
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "config/ca",
         about: "The default issuer: the key that signs certificates.",
-        fields: KEY,
+        fields: joined![
+            KEY,
+            &[
+                Field::unsupported("managed_key_name", NO_MANAGED_KEYS),
+                Field::unsupported("managed_key_id", NO_MANAGED_KEYS)
+            ]
+        ],
         verbs: &[
             read("Returns the public key of the default issuer.", serve!(super::show, ("default"))).answers(ISSUER),
             update("Creates or imports the key of the default issuer.", serve!(super::set_ca)).answers(ISSUER),
@@ -82,7 +88,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "roles/{role}",
         about: "A role: rules for certificates or for one-time passwords.",
-        fields: &[Field::new("*", Kind::Any, "The rules, with the names that reading returns.")],
+        fields: ROLE,
         verbs: &[
             read("Returns the role.", serve!(super::read_role, 0)).answers(&[Field::new(
                 "*",
@@ -191,3 +197,62 @@ const EXTENSIONS: Field = Field::new("extensions", Kind::Map, "Permissions for t
 const ROLES: Field = Field::new("roles", Kind::List, "Names of roles.");
 const IP: Field = Field::new("ip", Kind::Text, "IP address of the host.");
 const USER: Field = Field::new("username", Kind::Text, "User on the host; default: the role's default user.");
+
+const NO_MANAGED_KEYS: &str = "is not supported: the server keeps the key itself";
+
+const ROLE: &[Field] = &[
+    Field::new(
+        "key_type",
+        Kind::Text,
+        "`ca` for certificates, or `otp` for one-time passwords. Each write needs this.",
+    ),
+    Field::new("default_user", Kind::Text, "User if the client names none."),
+    Field::new(
+        "default_user_template",
+        Kind::Flag,
+        "Whether default_user contains templates of the client's identity.",
+    ),
+    Field::new("allowed_users", Kind::List, "Users that a client may name; `*` for all."),
+    Field::new(
+        "allowed_users_template",
+        Kind::Flag,
+        "Whether allowed_users contains templates of the client's identity.",
+    ),
+    Field::new("cidr_list", Kind::List, "For `otp`: blocks of the addresses of hosts."),
+    Field::new("exclude_cidr_list", Kind::List, "For `otp`: blocks that are left out of cidr_list."),
+    Field::new("port", Kind::Integer, "For `otp`: port of the hosts; default 22."),
+    Field::new("algorithm_signer", Kind::Text, "Signature algorithm of an RSA issuer."),
+    Field::new("allow_user_certificates", Kind::Flag, "Whether the role signs certificates of users."),
+    Field::new("allow_host_certificates", Kind::Flag, "Whether the role signs certificates of hosts."),
+    Field::new("allowed_domains", Kind::List, "Domains of hosts; `*` for all."),
+    Field::new(
+        "allowed_domains_template",
+        Kind::Flag,
+        "Whether allowed_domains contains templates of the client's identity.",
+    ),
+    Field::new("allow_bare_domains", Kind::Flag, "Whether a host may have the name of an allowed domain itself."),
+    Field::new("allow_subdomains", Kind::Flag, "Whether a host may have a name below an allowed domain."),
+    Field::new(
+        "allow_empty_principals",
+        Kind::Flag,
+        "Whether a certificate may have no names, which makes it valid for all.",
+    ),
+    Field::new("allow_user_key_ids", Kind::Flag, "Whether a client may choose the key id."),
+    Field::new("key_id_format", Kind::Text, "Template for the key id."),
+    Field::new("allow_commas_in_identity_templates", Kind::Flag, "Whether the value of a template may contain commas."),
+    Field::new("allow_wildcards_in_identity_templates", Kind::Flag, "Whether the value of a template may contain `*`."),
+    Field::new("allowed_critical_options", Kind::List, "Critical options that a client may set."),
+    Field::new("allowed_extensions", Kind::List, "Extensions that a client may set; `*` for all."),
+    Field::new("allowed_user_key_lengths", Kind::Any, "Allowed key types, each with a length or a list of lengths."),
+    Field::new("default_critical_options", Kind::Map, "Critical options if the client sets none."),
+    Field::new("default_extensions", Kind::Map, "Extensions if the client sets none."),
+    Field::new(
+        "default_extensions_template",
+        Kind::Flag,
+        "Whether default_extensions contains templates of the client's identity.",
+    ),
+    Field::new("issuer_ref", Kind::Text, "Issuer that signs; by default the mount's default issuer."),
+    Field::new("ttl", Kind::Duration, "Validity if the client sets none; by default that of the mount."),
+    Field::new("max_ttl", Kind::Duration, "Maximum validity; by default that of the mount."),
+    Field::new("not_before_duration", Kind::Duration, "How long before now the validity starts; default 30s."),
+];

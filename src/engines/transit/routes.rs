@@ -184,7 +184,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "encrypt/{name}",
         about: "Encrypts texts with a key.",
         fields: &[
-            Field::new("plaintext", Kind::Text, "Text to encrypt, base64.").secret(),
+            Field::new("plaintext", Kind::Text, "Text to encrypt, base64.").user_data().secret(),
             CONTEXT,
             ASSOCIATED,
             VERSION,
@@ -192,6 +192,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             CONVERGENT,
             BATCH,
             PARTIAL,
+            PADDING,
         ],
         verbs: &[update("Encrypts the text. Creates the key if it does not exist.", serve!(data::encrypt, 0))
             .creates_unless(keys::exists)
@@ -201,7 +202,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "decrypt/{name}",
         about: "Decrypts ciphertexts with a key.",
-        fields: &[CIPHERTEXT, CONTEXT, ASSOCIATED, BATCH, PARTIAL],
+        fields: &[CIPHERTEXT, CONTEXT, ASSOCIATED, BATCH, PARTIAL, PADDING],
         verbs: &[update("Decrypts the text.", serve!(data::decrypt, 0))
             .answers(&[Field::new("plaintext", Kind::Text, "The text, base64."), RESULTS])
             .any_node()],
@@ -209,7 +210,16 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "rewrap/{name}",
         about: "Updates ciphertexts to a newer version of the key.",
-        fields: &[CIPHERTEXT, CONTEXT, ASSOCIATED, VERSION, BATCH],
+        fields: &[
+            CIPHERTEXT,
+            CONTEXT,
+            ASSOCIATED,
+            VERSION,
+            BATCH,
+            PARTIAL,
+            Field { name: "decrypt_padding_scheme", ..PADDING },
+            Field { name: "encrypt_padding_scheme", ..PADDING },
+        ],
         verbs: &[update(
             "Encrypts the text again with the latest version, without returning it.",
             serve!(data::rewrap, 0),
@@ -225,6 +235,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             ASSOCIATED,
             VERSION,
             Field::new("bits", Kind::Integer, "Length of the data key: 128, 256 (the default) or 512."),
+            PADDING,
         ],
         verbs: &[update(
             "Returns a new data key, encrypted; with `plaintext` also unencrypted.",
@@ -427,30 +438,35 @@ const WRAPPED: Field = Field::new(
     Kind::Text,
     "The wrapped key, base64: an AES-256 key encrypted for `wrapping_key` with RSA-OAEP, then the key wrapped with \
      that AES key (RFC 5649). Asymmetric keys must be in PKCS #8.",
-);
+)
+.user_data();
 const HASH_FUNCTION: Field =
     Field::new("hash_function", Kind::Text, "Hash function of RSA-OAEP: SHA1, SHA256 (the default), SHA384 or SHA512.")
         .one_of(&["SHA1", "SHA256", "SHA384", "SHA512"]);
 const PUBLIC_KEY: Field =
     Field::new("public_key", Kind::Text, "Public key in PEM, instead of `ciphertext`. It can only verify and encrypt.");
-const CONTEXT: Field = Field::new("context", Kind::Text, "Context for key derivation, base64.");
+const CONTEXT: Field = Field::new("context", Kind::Text, "Context for key derivation, base64.").user_data();
 const ASSOCIATED: Field =
-    Field::new("associated_data", Kind::Text, "Data that is not encrypted, but required again for decryption; base64.");
+    Field::new("associated_data", Kind::Text, "Data that is not encrypted, but required again for decryption; base64.")
+        .user_data();
 const VERSION: Field = Field::new("key_version", Kind::Integer, "Version of the key; 0, the default, is the latest.");
 const KEY_VERSION: Field = Field::new("key_version", Kind::Integer, "Version of the key that was used.");
-const CIPHERTEXT: Field = Field::new("ciphertext", Kind::Text, "The ciphertext, with the version of the key in front.");
+const CIPHERTEXT: Field =
+    Field::new("ciphertext", Kind::Text, "The ciphertext, with the version of the key in front.").user_data();
 const BATCH: Field = Field::new(
     "batch_input",
     Kind::Any,
     "Several inputs: a list of objects with these fields. The result of each returns its field `reference`.",
-);
+)
+.user_data();
+const PADDING: Field = Field::unsupported("padding_scheme", "only oaep is supported").unless("oaep");
 const PARTIAL: Field = Field::new(
     "partial_failure_response_code",
     Kind::Integer,
     "HTTP status if only some items of a batch failed; default 400.",
 );
 const RESULTS: Field = Field::new("batch_results", Kind::Any, "Results of a batch, in the order of its items.");
-const INPUT: Field = Field::new("input", Kind::Text, "The input, base64.");
+const INPUT: Field = Field::new("input", Kind::Text, "The input, base64.").user_data();
 const HASH_ALGORITHM: Field = Field::new(
     "hash_algorithm",
     Kind::Text,
@@ -475,8 +491,9 @@ const NAME: Field = Field::new("name", Kind::Text, "Name of the key.");
 const KIND: Field = Field::new("type", Kind::Text, "Type of the key.");
 const CSR_TEXT: Field = Field::new("csr", Kind::Text, "The CSR, PEM.");
 const CHAIN: Field =
-    Field::new("certificate_chain", Kind::Text, "Certificate chain in PEM, starting with the key's own certificate.");
-const BACKED_UP: Field = Field::new("backup", Kind::Text, "The backup text.").secret();
+    Field::new("certificate_chain", Kind::Text, "Certificate chain in PEM, starting with the key's own certificate.")
+        .user_data();
+const BACKED_UP: Field = Field::new("backup", Kind::Text, "The backup text.").user_data().secret();
 const FORCE: Field = Field::new("force", Kind::Flag, "Whether to replace an existing key of that name.");
 const UPSERT: Field = Field::new(
     "disable_upsert",

@@ -49,7 +49,7 @@ const CLIENT_SHOWN: &[Field] = &[
     Field::new("client_secret", Kind::Text, "Secret of the client; missing for a public client."),
 ];
 const ASSIGNMENT_FIELDS: &[Field] = &[
-    Field::new("entity_ids", Kind::List, "Ids of the entities that may log in."),
+    Field::new("entity_ids", Kind::List, "Ids of the entities that may log in.").user_data(),
     Field::new("group_ids", Kind::List, "Ids of the groups whose members may log in."),
 ];
 const SCOPE_FIELDS: &[Field] = &[
@@ -67,8 +67,8 @@ const AUTHORIZE_FIELDS: &[Field] = &[
     Field::new("code_challenge", Kind::Text, "Code challenge of PKCE."),
     Field::new("code_challenge_method", Kind::Text, "Method of the code challenge: `S256` or `plain` (the default).")
         .one_of(&["S256", "plain"]),
-    // Browsers may send other parameters, which are ignored.
-    Field::new("*", Kind::Any, "Other parameters of OpenID Connect are ignored."),
+    Field::new("request", Kind::Text, "Refused with the error `request_not_supported`."),
+    Field::new("request_uri", Kind::Text, "Refused with the error `request_uri_not_supported`."),
 ];
 const GRANTED: &[Field] = &[
     Field::new("code", Kind::Text, "The code, which can be used once within five minutes."),
@@ -85,7 +85,6 @@ const TOKEN_FIELDS: &[Field] = &[
     ),
     Field::new("client_secret", Kind::Text, "Secret of the client.").secret(),
     Field::new("code_verifier", Kind::Text, "Code verifier of PKCE.").secret(),
-    Field::new("*", Kind::Any, "Other parameters of OpenID Connect are ignored."),
 ];
 const TOKENS: &[Field] = &[
     Field::new("id_token", Kind::Text, "ID token (JWT) with the identity of the user."),

@@ -1,0 +1,152 @@
+//! Fields of the roles and of the mount's settings.
+
+use crate::logical::route::{Field, Kind};
+
+pub(super) const ROLE: &[Field] = &[
+    Field::new("issuer_ref", Kind::Text, "Issuer that signs; by default the mount's default issuer."),
+    Field::new("ttl", Kind::Duration, "Validity if the client sets none; by default that of the mount."),
+    Field::new("max_ttl", Kind::Duration, "Maximum validity; by default that of the mount."),
+    Field::new("not_after", Kind::Text, "End time of the certificates (RFC 3339)."),
+    Field::new("not_after_bound", Kind::Text, "Whether a client may set not_after; default `permit`."),
+    Field::new("not_before", Kind::Text, "Start time of the certificates (RFC 3339)."),
+    Field::new("not_before_bound", Kind::Text, "Whether a client may set not_before; default `permit`."),
+    Field::new("not_before_duration", Kind::Duration, "How long before now the validity starts; default 30s."),
+    Field::new("allow_any_name", Kind::Flag, "Whether every name is allowed."),
+    Field::new("allowed_domains", Kind::List, "Domains of the allowed names."),
+    Field::new(
+        "allowed_domains_template",
+        Kind::Flag,
+        "Whether allowed_domains contains templates of the client's identity.",
+    ),
+    Field::new("allow_bare_domains", Kind::Flag, "Whether the name of an allowed domain itself is allowed."),
+    Field::new("allow_subdomains", Kind::Flag, "Whether names below an allowed domain are allowed."),
+    Field::new("allow_glob_domains", Kind::Flag, "Whether `*` in allowed_domains stands for any text."),
+    Field::new("allow_globs_in_identity_templates", Kind::Flag, "Whether the value of a template may contain `*`."),
+    Field::new("allow_localhost", Kind::Flag, "Whether `localhost` is allowed; default true."),
+    Field::new("allow_token_displayname", Kind::Flag, "Whether the display name of the client's token is allowed."),
+    Field::new("allow_wildcard_certificates", Kind::Flag, "Whether names may contain `*`; default true."),
+    Field::new("enforce_hostnames", Kind::Flag, "Whether names must be valid host names; default true."),
+    Field::new("cn_validations", Kind::List, "Forms of the common name: `email`, `hostname` or both, or `disabled`."),
+    Field::new("require_cn", Kind::Flag, "Whether a certificate needs a common name; default true."),
+    Field::new("allow_ip_sans", Kind::Flag, "Whether IP addresses are allowed; default true."),
+    Field::new("allowed_ip_sans_cidr", Kind::List, "Blocks of the allowed IP addresses; default: all."),
+    Field::new("allowed_uri_sans", Kind::List, "Allowed URIs; `*` is any text."),
+    Field::new(
+        "allowed_uri_sans_template",
+        Kind::Flag,
+        "Whether allowed_uri_sans contains templates of the client's identity.",
+    ),
+    Field::new("allowed_other_sans", Kind::List, "Allowed other names: OID;UTF8:TEXT, or `*` for all."),
+    Field::new("allowed_serial_numbers", Kind::List, "Allowed serial numbers of the subject."),
+    Field::new(
+        "serial_number_source",
+        Kind::Text,
+        "Source of the subject's serial number: `json-csr` (the default) or `json`.",
+    ),
+    Field::new("allowed_user_ids", Kind::List, "Allowed user ids of the subject."),
+    Field::new("use_csr_common_name", Kind::Flag, "Whether the common name comes from the CSR; default true."),
+    Field::new("use_csr_sans", Kind::Flag, "Whether the alternative names come from the CSR; default true."),
+    Field::new("key_type", Kind::Text, "Type of the keys: rsa (the default), ec, ed25519 or any."),
+    Field::new("key_bits", Kind::Integer, "Size of the keys; 0 for the default of their type."),
+    Field::new("signature_bits", Kind::Integer, "Bits of the hash, with RSA: 256, 384 or 512."),
+    Field::new("use_pss", Kind::Flag, "Whether an RSA key signs with PSS instead of PKCS #1 v1.5."),
+    Field::new("key_usage", Kind::List, "Allowed uses of the key."),
+    Field::new("ext_key_usage", Kind::List, "Allowed uses of the certificate."),
+    Field::new("ext_key_usage_oids", Kind::List, "Allowed uses of the certificate, as object identifiers."),
+    Field::new("server_flag", Kind::Flag, "Whether certificates are valid for servers; default true."),
+    Field::new("client_flag", Kind::Flag, "Whether certificates are valid for clients; default true."),
+    Field::new("code_signing_flag", Kind::Flag, "Whether certificates are valid for signing code."),
+    Field::new("email_protection_flag", Kind::Flag, "Whether certificates are valid for protecting email."),
+    Field::new("basic_constraints_valid_for_non_ca", Kind::Flag, "Whether a certificate states that it is no CA."),
+    Field::new("policy_identifiers", Kind::List, "Certificate policies: object identifiers, or objects in JSON."),
+    Field::new("country", Kind::List, "Countries of the subject."),
+    Field::new("organization", Kind::List, "Organizations of the subject."),
+    Field::new("ou", Kind::List, "Organizational units of the subject."),
+    Field::new("locality", Kind::List, "Cities of the subject."),
+    Field::new("province", Kind::List, "States or provinces of the subject."),
+    Field::new("street_address", Kind::List, "Street addresses of the subject."),
+    Field::new("postal_code", Kind::List, "Postal codes of the subject."),
+    Field::new("generate_lease", Kind::Flag, "Whether each certificate gets a lease, whose end revokes it."),
+    Field::new("no_store", Kind::Flag, "Whether the server does not store the certificates."),
+];
+
+pub(super) const ISSUERS: &[Field] = &[
+    Field::new("default", Kind::Text, "Id or name of the default issuer."),
+    Field::new("default_follows_latest_issuer", Kind::Flag, "Whether each new issuer becomes the default."),
+];
+
+pub(super) const KEYS: &[Field] = &[Field::new("default", Kind::Text, "Id or name of the default key.")];
+
+pub(super) const TEMPLATING: Field =
+    Field::new("enable_templating", Kind::Flag, "Whether the URLs contain placeholders such as {{issuer_id}}.");
+
+pub(super) const CRL: &[Field] = &[
+    Field::new("disable", Kind::Flag, "Whether the CRLs are empty."),
+    Field::new("expiry", Kind::Text, "Validity of a CRL, such as `72h`."),
+    Field::new("auto_rebuild", Kind::Flag, "Whether a CRL is rebuilt before its end, instead of at each revocation."),
+    Field::new("auto_rebuild_grace_period", Kind::Text, "How long before its end a CRL is rebuilt."),
+    Field::new("enable_delta", Kind::Flag, "Whether there are delta CRLs. They need auto_rebuild."),
+    Field::new("delta_rebuild_interval", Kind::Text, "Time between two delta CRLs."),
+    Field::new("max_crl_entries", Kind::Integer, "Maximum number of certificates in a CRL; -1 for the server's limit."),
+    Field::new("allow_expired_cert_revocation", Kind::Flag, "Whether an expired certificate can be revoked."),
+    Field::new("ocsp_disable", Kind::Flag, "Whether OCSP requests are refused."),
+    Field::new("ocsp_expiry", Kind::Text, "Validity of an OCSP answer."),
+    Field::unsupported("cross_cluster_revocation", ONE_CLUSTER),
+    Field::unsupported("unified_crl", ONE_CLUSTER),
+    Field::unsupported("unified_crl_on_existing_paths", ONE_CLUSTER),
+];
+const ONE_CLUSTER: &str = "is not supported: a CRL has the revocations of one cluster";
+
+pub(super) const CLUSTER: &[Field] = &[
+    Field::new("path", Kind::Text, "URL at which clients reach this mount."),
+    Field::new("aia_path", Kind::Text, "URL for the placeholder {{cluster_aia_path}}."),
+];
+
+pub(super) const ACME: &[Field] = &[
+    Field::new("enabled", Kind::Flag, "Whether the mount serves ACME."),
+    Field::new("allowed_issuers", Kind::List, "Issuers that a directory may name; `*` for all."),
+    Field::new("allowed_roles", Kind::List, "Roles that a directory may name; `*` for all."),
+    Field::new("allow_role_ext_key_usage", Kind::Flag, "Whether certificates get the uses of their role."),
+    Field::new(
+        "default_directory_policy",
+        Kind::Text,
+        "Rules of the directory without a role: `sign-verbatim`, `forbid` or `role:NAME`.",
+    ),
+    Field::new("dns_resolver", Kind::Text, "Address and port of the DNS server for challenges."),
+    Field::new("eab_policy", Kind::Text, "Which accounts need an external account binding."),
+    Field::new("max_ttl", Kind::Duration, "Maximum validity of certificates."),
+    Field::new("challenge_permitted_ip_ranges", Kind::List, "Blocks of addresses to which challenges may connect."),
+    Field::new("challenge_excluded_ip_ranges", Kind::List, "Blocks of addresses to which challenges must not connect."),
+];
+
+/// Fields that a single tidy operation and the periodic one have in common.
+pub(super) const TIDY: &[Field] = &[
+    Field::new("tidy_cert_store", Kind::Flag, "Whether to remove expired certificates."),
+    Field::new("tidy_revoked_certs", Kind::Flag, "Whether to remove revocations of expired certificates."),
+    Field::new("tidy_expired_issuers", Kind::Flag, "Whether to remove expired issuers. Their keys are kept."),
+    Field::new("tidy_acme", Kind::Flag, "Whether to remove ACME accounts without orders."),
+    Field::new("tidy_invalid_certs", Kind::Flag, "Has no effect: no invalid certificates are stored."),
+    Field::new("tidy_move_legacy_ca_bundle", Kind::Flag, "Has no effect: there is no legacy bundle."),
+    Field::new(
+        "tidy_revoked_cert_issuer_associations",
+        Kind::Flag,
+        "Has no effect: the issuers of revoked certificates are always stored.",
+    ),
+    Field::new("safety_buffer", Kind::Duration, "Time after a certificate's end before removal; default 72h."),
+    Field::new("revoked_safety_buffer", Kind::Duration, "The same time for revocations; default safety_buffer."),
+    Field::new("issuer_safety_buffer", Kind::Duration, "The same time for issuers; default one year."),
+    Field::new(
+        "acme_account_safety_buffer",
+        Kind::Duration,
+        "Time before an unused ACME account is removed; default 30 days.",
+    ),
+    Field::new("page_size", Kind::Integer, "Has no effect: the page size is fixed."),
+    Field::new("pause_duration", Kind::Text, "Has no effect: other requests run between the pages."),
+];
+
+pub(super) const AUTO_TIDY: &[Field] = &[
+    Field::new("enabled", Kind::Flag, "Whether the server tidies by itself."),
+    Field::new("interval_duration", Kind::Duration, "Time between two tidy operations."),
+    Field::new("maintain_stored_certificate_counts", Kind::Flag, "Must be false: certificates are not counted."),
+    Field::new("publish_stored_certificate_count_metrics", Kind::Flag, "Must be false: certificates are not counted."),
+];
