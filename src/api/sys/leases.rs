@@ -351,6 +351,10 @@ fn lease_id(ask: &Ask<'_>) -> Result<String> {
     match (ask.param(), in_body) {
         ("", "") => Err(Error::invalid("lease_id must be specified")),
         (in_path, "") => Ok(in_path.to_string()),
+        // Policies have checked the path, so the body must not name another lease.
+        (in_path, in_body) if !in_path.is_empty() && in_path != in_body => {
+            Err(Error::field("lease_id", "differs from the lease in the path"))
+        }
         (_, in_body) => Ok(in_body.to_string()),
     }
 }

@@ -168,3 +168,13 @@ fn the_path_of_one_setting_changes_no_other_setting() {
     user["token_policies"] = json!(["dev"]);
     assert_eq!(read("auth/userpass/users/ann"), user);
 }
+
+#[test]
+fn the_body_names_no_other_lease_than_the_path() {
+    let cluster = Cluster::formed(1);
+    let (node, root) = (&cluster.nodes[0], cluster.root.as_str());
+    let token = token_with(node, root, "own", "path \"sys/leases/revoke/own/*\" { capabilities = [\"update\"] }");
+    let revoke =
+        |id: &str| node.http("POST", "sys/leases/revoke/own/creds/a", &token, &json!({ "lease_id": id })).status;
+    assert_eq!((revoke("other/creds/b"), revoke("own/creds/a")), (400, 204));
+}
