@@ -45,6 +45,7 @@ mod process;
 mod recovery;
 mod rekey;
 mod releases;
+mod rows;
 mod schedules;
 mod sealed_members;
 mod sealing;

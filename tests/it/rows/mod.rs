@@ -1,0 +1,309 @@
+//! Tests that are made from the rows of all endpoints, so that a new endpoint gets them without a line of its own.
+//! `tests/it/fixtures/row-samples.toml` has the values that their requests need.
+
+mod fields;
+mod rights;
+mod vault;
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::path::Path;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use holdfast::catalog;
+use holdfast::config::Config;
+use holdfast::logical::contract::UNDECLARED;
+use holdfast::logical::endpoint::Row;
+use holdfast::logical::route::{Field, Kind};
+use holdfast::logical::{Error, Operation, Request, Response, pattern};
+use holdfast::policy::path::{canonical, listed};
+use holdfast::raft::state::EngineKind;
+use holdfast::runtime::net::{NetworkSource, SocketFile};
+use holdfast::runtime::{Listener, Network, Runtime, Stream};
+use holdfast::secret::Secret;
+use holdfast::server::{Environment, Node, Tuning};
+use serde_json::{Map, Value, json};
+use tracing_subscriber::filter::Targets;
+use tracing_subscriber::prelude::*;
+
+use crate::support::NO_METADATA;
+use crate::support::ports::Ports;
+
+/// The name of the objects that the tests create.
+const NAME: &str = "thing";
+
+/// A row in a mount.
+struct Place {
+    mount: String,
+    row: Row,
+}
+
+impl Place {
+    /// Returns the whole path with the names of its parameters.
+    fn pattern(&self) -> String {
+        format!("{}{}", self.mount, self.row.path)
+    }
+
+    fn has(&self, operation: Operation) -> bool {
+        self.row.verb(operation).is_some()
+    }
+
+    /// Returns the fields that the body may have.
+    fn fields(&self) -> impl Iterator<Item = &'static Field> {
+        let path = self.row.path;
+        let is_in_body = move |field: &&Field| field.name != "*" && pattern::names(path).all(|name| name != field.name);
+        self.row.fields.iter().filter(|field| field.unsupported.is_none()).filter(is_in_body)
+    }
+
+    /// Returns whether the path names an object that can be written and read.
+    fn is_object(&self) -> bool {
+        self.row.path.ends_with('}') && self.has(Operation::Update) && self.has(Operation::Read)
+    }
+
+    fn is_below(&self, object: &Place) -> bool {
+        self.mount == object.mount && self.row.path.starts_with(&format!("{}/", object.row.path))
+    }
+}
+
+/// Returns the path of each type of mount, with the body that mounts it.
+fn mounts() -> Vec<(String, Value)> {
+    let engines = catalog::KINDS.iter().map(|kind| (format!("{kind}/"), json!({ "type": kind })));
+    let methods = catalog::AUTH_KINDS.iter().map(|kind| (format!("auth/{kind}/"), json!({ "type": kind })));
+    let versioned = ("kv2/".to_string(), json!({ "type": "kv", "options": { "version": "2" } }));
+    engines.chain(methods).chain([versioned]).collect()
+}
+
+/// Returns the path that enables a mount.
+fn enabling(mount: &str) -> String {
+    let folder = if mount.starts_with("auth/") { "sys" } else { "sys/mounts" };
+    format!("{folder}/{}", mount.trim_end_matches('/'))
+}
+
+fn places() -> Vec<Place> {
+    let mut all: Vec<(String, Vec<Row>)> = holdfast::api::rows().map(|(mount, rows)| (mount.to_string(), rows)).into();
+    for (mount, body) in mounts().into_iter().chain([("cubbyhole/".to_string(), json!({ "type": "cubbyhole" }))]) {
+        let options: BTreeMap<String, String> = serde_json::from_value(body["options"].clone()).unwrap_or_default();
+        let backend = catalog::find(body["type"].as_str().expect("a type"), &options).expect("a backend");
+        all.push((mount, backend.rows()));
+    }
+    let in_mount =
+        |(mount, rows): (String, Vec<Row>)| rows.into_iter().map(move |row| Place { mount: mount.clone(), row });
+    all.into_iter().flat_map(in_mount).collect()
+}
+
+fn fixture(name: &str) -> Value {
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/it/fixtures").join(name);
+    toml::from_str(&std::fs::read_to_string(file).expect("the fixture")).expect("TOML")
+}
+
+/// Returns whether a list of a fixture has this text.
+fn lists(list: &Value, text: &str) -> bool {
+    list.as_array().is_some_and(|list| list.iter().any(|entry| entry == text))
+}
+
+/// Returns a valid value of the field's kind.
+fn usual(field: &Field) -> Value {
+    match (field.kind, field.values.last()) {
+        (_, Some(value)) => json!(value),
+        (Kind::Flag, _) => json!(true),
+        (Kind::Integer | Kind::Duration, _) => json!(7),
+        (Kind::List, _) => json!(["10.7.0.0/16"]),
+        (Kind::Map | Kind::Any, _) => json!({ "other": "7" }),
+        (Kind::Text | Kind::Moment, _) => json!("other"),
+    }
+}
+
+#[track_caller]
+fn assert_none(faults: &[String]) {
+    assert!(faults.is_empty(), "{} faults:\n{}", faults.len(), faults.join("\n"));
+}
+
+/// A node with a mount of each type. It cannot connect to anything, whatever a request or a default names.
+struct Server {
+    node: Node,
+    root: String,
+    samples: Value,
+    /// Certificate of the CA at `pki/`.
+    certificate: Value,
+    /// Number of policies that the test has written.
+    policies: AtomicUsize,
+    _ports: Ports,
+}
+
+impl Server {
+    async fn start() -> Server {
+        let own = Targets::new().with_target("holdfast", tracing::Level::TRACE);
+        let _ = tracing_subscriber::registry()
+            .with(tracing_subscriber::fmt::layer().with_writer(|| Log))
+            .with(own)
+            .try_init();
+        let real = Runtime::real();
+        let runtime = Runtime { net: Network::new(OnlyListens(real.net.clone())), ..real };
+        let mut ports = Ports::reserve();
+        // The cluster port is the next one after the API port.
+        let (api, _cluster) = (ports.next(), ports.next());
+        let config = Config::dev(&format!("127.0.0.1:{api}")).expect("a configuration");
+        let environment = Environment(Arc::new(
+            NO_METADATA.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect(),
+        ));
+        let tuning =
+            Tuning { disk_engine: EngineKind::Memory, segment_bytes: 1 << 20, environment, ..Tuning::default() };
+        let mut server = Server {
+            node: Node::start(config, runtime, tuning).await.expect("the node starts"),
+            root: String::new(),
+            samples: fixture("row-samples.toml"),
+            certificate: Value::Null,
+            policies: AtomicUsize::new(0),
+            _ports: ports,
+        };
+        let made = server.written("sys/init", json!({ "secret_shares": 1, "secret_threshold": 1 })).await;
+        server.written("sys/unseal", json!({ "key": made["keys"][0] })).await;
+        while !server.node.core().node.is_active() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+        server.root = made["root_token"].as_str().expect("a token").to_string();
+        for (mount, body) in mounts() {
+            server.written(&enabling(&mount), body).await;
+        }
+        let ca = server.written("pki/root/generate/internal", json!({ "common_name": "root", "key_type": "ec" })).await;
+        server.certificate = ca["certificate"].clone();
+        server
+    }
+
+    /// Returns the sample for a field or a parameter. The longest matching beginning of the path decides.
+    fn sample(&self, place: &Place, name: &str) -> Option<Value> {
+        let (pattern, tables) = (place.pattern(), self.samples["values"].as_object().expect("tables"));
+        let matching = tables.iter().filter(|(begin, table)| pattern.starts_with(*begin) && table.get(name).is_some());
+        let value = &matching.max_by_key(|(begin, _)| begin.len())?.1[name];
+        Some(if value == "CERTIFICATE" { self.certificate.clone() } else { value.clone() })
+    }
+
+    /// Returns the path of the row. Parameters without a sample get `name`.
+    fn path(&self, place: &Place, name: &str) -> String {
+        pattern::names(place.row.path).fold(place.pattern().replace("...}", "}"), |path, parameter| {
+            let sample = self.sample(place, &format!("{{{parameter}}}"));
+            path.replace(&format!("{{{parameter}}}"), sample.as_ref().and_then(Value::as_str).unwrap_or(name))
+        })
+    }
+
+    /// Returns a body with the fields that have a sample or are required.
+    fn body(&self, place: &Place) -> Value {
+        let value = |field: &Field| self.sample(place, field.name).or_else(|| field.required.then(|| usual(field)));
+        let mut body: Map<String, Value> =
+            place.fields().filter_map(|field| Some((field.name.to_string(), value(field)?))).collect();
+        if place.row.fields.iter().any(|field| field.name == "*") {
+            body.insert("any".into(), json!("value"));
+        }
+        body.into()
+    }
+
+    async fn send(&self, operation: Operation, path: &str, token: &str, body: Value) -> Result<Response, Error> {
+        let path = canonical(path).expect("a path");
+        let path = if operation == Operation::List { listed(path) } else { path };
+        let token = Some(token).filter(|token| !token.is_empty()).map(Secret::from);
+        let data = body.as_object().cloned().expect("an object");
+        holdfast::api::handle(self.node.core(), &Request { operation, token, data, ..Request::internal(&path) }).await
+    }
+
+    /// Sends a write with the root token, which must succeed, and returns the answer's data.
+    async fn written(&self, path: &str, body: Value) -> Value {
+        let response = self.write(path, body).await.unwrap_or_else(|error| panic!("{path}: {error}"));
+        match response.raw {
+            Some(raw) => serde_json::from_slice(&raw.body).expect("JSON"),
+            None => response.data.map_or(Value::Null, Value::Object),
+        }
+    }
+
+    async fn write(&self, path: &str, body: Value) -> Result<Response, Error> {
+        self.send(Operation::Update, path, &self.root, body).await
+    }
+
+    async fn read(&self, path: &str) -> Option<Value> {
+        let response = self.send(Operation::Read, path, &self.root, json!({})).await.ok()?;
+        response.data.map(Value::Object)
+    }
+
+    /// Creates an object with this name in each row that has objects, and returns those rows.
+    async fn create_objects<'a>(&self, places: &'a [Place], name: &str) -> Vec<&'a Place> {
+        let (mut created, mut faults) = (Vec::new(), Vec::new());
+        for place in places.iter().filter(|place| place.is_object()) {
+            if lists(&self.samples["without_object"], &place.pattern()) {
+                continue;
+            }
+            match self.write(&self.path(place, name), self.body(place)).await {
+                Ok(_) => created.push(place),
+                Err(error) => faults.push(format!("row-samples.toml lacks a value for {}: {error}", place.pattern())),
+            }
+        }
+        assert_none(&faults);
+        created
+    }
+
+    /// Returns a token whose only policy has these paths, each with its capabilities.
+    async fn token(&self, rules: &[(&str, &str)]) -> String {
+        let rule = |(path, capabilities): &(&str, &str)| {
+            format!("path {path:?} {{ capabilities = {:?} }}\n", capabilities.split(' ').collect::<Vec<_>>())
+        };
+        let name = format!("rules-{}", self.policies.fetch_add(1, Ordering::Relaxed));
+        let text: String = rules.iter().map(rule).collect();
+        self.written(&format!("sys/policies/acl/{name}"), json!({ "policy": text })).await;
+        let made = self.write("auth/token/create", json!({ "policies": [name], "no_default_policy": true })).await;
+        made.expect("an answer").auth.expect("a token").client_token
+    }
+}
+
+/// Each of these tests also checks that no function has asked for a field outside of its row.
+impl Drop for Server {
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            assert_none(&Log::lines_with(UNDECLARED));
+        }
+    }
+}
+
+/// The log of the node, at all levels.
+struct Log;
+
+static LOG: Mutex<Vec<u8>> = Mutex::new(Vec::new());
+
+impl Log {
+    fn lines_with(text: &str) -> Vec<String> {
+        let log = LOG.lock().expect("the log");
+        String::from_utf8_lossy(&log).lines().filter(|line| line.contains(text)).map(String::from).collect()
+    }
+}
+
+impl Write for Log {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        LOG.lock().expect("the log").write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// A network that refuses all outgoing connections.
+struct OnlyListens(Network);
+
+impl NetworkSource for OnlyListens {
+    fn connect(&self, _: String) -> BoxFuture<'static, io::Result<Stream>> {
+        Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) })
+    }
+
+    fn listen(&self, address: String) -> BoxFuture<'static, io::Result<Listener>> {
+        let real = self.0.clone();
+        Box::pin(async move { real.listen(&address).await })
+    }
+
+    fn listen_unix(&self, file: &SocketFile) -> io::Result<Listener> {
+        self.0.listen_unix(file)
+    }
+
+    fn connect_unix(&self, _: &Path) -> BoxFuture<'static, io::Result<Stream>> {
+        Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) })
+    }
+}
