@@ -61,6 +61,36 @@ pub trait MountTxn: Send {
     fn list<'a>(&'a mut self, prefix: &'a str, after: &'a str, limit: usize) -> BoxFuture<'a, Result<Vec<String>>>;
     /// Returns the text of a password policy. These policies are the same for all mounts.
     fn password_policy<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<Option<String>>>;
+
+    /// Returns at most `limit` records of a folder without subfolders, by their names after `after`. Like a list, they do
+    /// not join the read set, which has no space for many thousand keys. The transaction's own writes may be missing.
+    fn records<'a>(
+        &'a mut self,
+        folder: &'a str,
+        after: &'a str,
+        limit: usize,
+    ) -> BoxFuture<'a, Result<Vec<(String, Bytes)>>> {
+        Box::pin(async move {
+            let mut records = Vec::new();
+            for name in self.list(folder, after, limit).await? {
+                let value = self.get(&format!("{folder}{name}")).await?;
+                records.extend(value.map(|value| (name, value)));
+            }
+            Ok(records)
+        })
+    }
+
+    /// Sets a new key in a separate commit before the transaction's, for data that does not fit into one log entry. The
+    /// transaction must also write a record that refers to the key, and must not read the key. If the transaction fails,
+    /// the key may stay: the backend must delete keys to which no record refers.
+    fn put_ahead(&mut self, key: &str, value: &[u8]) {
+        self.put(key, value);
+    }
+
+    /// Makes the commit fail until the cluster has this version, because older nodes would misread what it writes.
+    fn need_version(&mut self, version: u32) {
+        let _ = version;
+    }
 }
 
 /// Memory of a backend for one mount: connection pools, key sets and decoded records by name. It is cleared when the

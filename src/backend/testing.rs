@@ -37,9 +37,9 @@ pub struct Mount<B> {
     kept: Kept,
 }
 
-/// A transaction on a map, which writes directly to the map.
+/// A transaction on a map, which writes directly to the map. The number is the cluster version that the writes need.
 #[derive(Clone, Default)]
-struct MemTxn(BTreeMap<String, Bytes>);
+struct MemTxn(BTreeMap<String, Bytes>, u32);
 
 impl<B: Backend> Mount<B> {
     pub fn new(backend: B) -> Mount<B> {
@@ -174,6 +174,16 @@ impl<B: Backend> Mount<B> {
         self.data.put(key, value);
     }
 
+    /// Returns the cluster version that the writes so far need; 0 for any.
+    pub fn needed_version(&self) -> u32 {
+        self.data.1
+    }
+
+    /// Clears the backend's memory, like a change of the active node.
+    pub fn restart(&mut self) {
+        self.kept = Kept::default();
+    }
+
     /// Returns all keys of the mount.
     pub fn keys(&self) -> Vec<String> {
         self.data.0.keys().cloned().collect()
@@ -270,5 +280,20 @@ impl MountTxn for MemTxn {
     fn password_policy<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<Option<String>>> {
         let text = "length = 8\nrule \"charset\" { charset = \"'\\\\\" min-chars = 1 }";
         Box::pin(ready(Ok((name == "quotes").then(|| text.to_string()))))
+    }
+
+    fn records<'a>(
+        &'a mut self,
+        folder: &'a str,
+        after: &'a str,
+        limit: usize,
+    ) -> BoxFuture<'a, Result<Vec<(String, Bytes)>>> {
+        let records = (self.0.range(format!("{folder}{after}\0")..))
+            .map_while(|(key, value)| Some((key.strip_prefix(folder)?.to_string(), value.clone())));
+        Box::pin(ready(Ok(records.take(limit).collect())))
+    }
+
+    fn need_version(&mut self, version: u32) {
+        self.1 = self.1.max(version);
     }
 }

@@ -58,6 +58,28 @@ impl MountTxn for MountView<'_> {
             Ok(Some(codec::decode::<passwords::Stored>(&key, &stored)?.text))
         })
     }
+
+    fn records<'a>(
+        &'a mut self,
+        folder: &'a str,
+        after: &'a str,
+        limit: usize,
+    ) -> BoxFuture<'a, Result<Vec<(String, Bytes)>>> {
+        let (folder, from) = (self.key(folder), self.key(&format!("{folder}{after}\0")));
+        Box::pin(async move {
+            let records = self.txn.peek(&from, &schema::prefix_end(&folder), limit).await?;
+            let name = |key: &[u8]| String::from_utf8_lossy(&key[folder.len()..]).into_owned();
+            Ok(records.into_iter().map(|(key, value)| (name(&key), value)).collect())
+        })
+    }
+
+    fn put_ahead(&mut self, key: &str, value: &[u8]) {
+        self.txn.put_ahead(self.key(key), value);
+    }
+
+    fn need_version(&mut self, version: u32) {
+        self.txn.below().need_version(version);
+    }
 }
 
 #[cfg(test)]
@@ -186,6 +208,38 @@ mod tests {
         }
         assert_eq!(node.commit(first).await, DONE);
         assert!(matches!(node.commit(second).await, Outcome::Conflict { .. }));
+    }
+
+    #[tokio::test]
+    async fn records_of_a_folder_do_not_join_the_read_set() {
+        let mut node = Node::new().await;
+        let mut txn = node.txn();
+        for key in ["a", "b/x", "b/y", "b/z", "c"] {
+            view(&mut txn).put(key, key.as_bytes());
+        }
+        node.commit(txn).await;
+        let mut txn = node.txn();
+        assert_eq!(view(&mut txn).records("b/", "", 1).await.unwrap(), [("x".to_string(), Bytes::from("b/x"))]);
+        let rest = view(&mut txn).records("b/", "x", 9).await.unwrap();
+        assert_eq!(rest.iter().map(|(name, _)| name.as_str()).collect::<Vec<_>>(), ["y", "z"]);
+        let batch = txn.into_batch();
+        assert!(batch.checks.is_empty() && batch.ranges.is_empty());
+    }
+
+    #[tokio::test]
+    async fn a_write_ahead_has_the_conditions_of_its_transaction() {
+        let mut node = Node::new().await;
+        let mut txn = node.txn();
+        view(&mut txn).get("a").await.unwrap();
+        view(&mut txn).put_ahead("part/1", b"1");
+        view(&mut txn).put_ahead("part/2", b"2");
+        assert_eq!(node.apply(txn.take_batch_ahead().unwrap()).await, DONE);
+        let mut other = node.txn();
+        assert_eq!(view(&mut other).list("part/", "", 9).await.unwrap().len(), 1);
+        view(&mut other).put("a", b"1");
+        assert_eq!(node.commit(other).await, DONE);
+        assert!(matches!(node.apply(txn.take_batch_ahead().unwrap()).await, Outcome::Conflict { .. }));
+        assert!(txn.take_batch_ahead().is_none());
     }
 
     #[tokio::test]

@@ -22,6 +22,8 @@ pub struct BarrierTxn {
     keyring: Arc<Keyring>,
     entropy: Entropy,
     known: BTreeMap<Bytes, Known>,
+    /// Keys and plain values of [`BarrierTxn::put_ahead`].
+    ahead: Vec<(Bytes, Bytes)>,
     /// Measures reads of the store; `None` if the times are not needed.
     clock: Option<Clock>,
     took: Vec<Duration>,
@@ -42,6 +44,7 @@ impl BarrierTxn {
             keyring,
             entropy,
             known: BTreeMap::new(),
+            ahead: Vec::new(),
             clock: None,
             took: Vec::new(),
             lists_took: Vec::new(),
@@ -114,6 +117,21 @@ impl BarrierTxn {
         self.known.insert(key, Known::Written(Some(value)));
     }
 
+    /// Writes a value in a separate commit before this transaction's, and on the same conditions. The value stays if
+    /// this transaction fails afterwards. Reads of this transaction do not return it.
+    pub fn put_ahead(&mut self, key: Bytes, value: &[u8]) {
+        assert!(schema::is_sealed(&key), "a value to be sealed under a plain key");
+        self.ahead.push((key, Bytes::from_owner(zeroize::Zeroizing::new(value.to_vec()))));
+    }
+
+    /// Removes one value of [`BarrierTxn::put_ahead`], and returns the batch that writes it.
+    pub fn take_batch_ahead(&mut self) -> Option<Batch> {
+        let (key, value) = self.ahead.pop()?;
+        let mut txn = self.txn.fork();
+        txn.put(key.clone(), self.keyring.seal(&self.entropy, &key, &value));
+        Some(txn.into_batch())
+    }
+
     /// Writes a record. `key` must be of an encrypted kind.
     pub fn put_record<T: Record>(&mut self, key: Bytes, record: &T) {
         self.txn.need_version(codec::cluster_version(record));
@@ -175,6 +193,20 @@ impl BarrierTxn {
         let open = |(key, found): (Bytes, Versioned)| {
             let plain = self.keyring.open(&key, &found.value)?;
             Ok((key, found.revision, Bytes::from_owner(plain)))
+        };
+        pairs.into_iter().map(open).collect()
+    }
+
+    /// Returns at most `limit` keys of `from..to` in order, with their plain values, without this transaction's own
+    /// writes. Nothing becomes part of the read set, and the transaction keeps no copy.
+    ///
+    /// # Errors
+    /// Like [`BarrierTxn::get`].
+    pub async fn peek(&mut self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>, BarrierError> {
+        let pairs = self.txn.state().scan(from, to, limit).await?;
+        let open = |(key, found): (Bytes, Versioned)| {
+            let plain = self.keyring.open(&key, &found.value)?;
+            Ok((key, Bytes::from_owner(plain)))
         };
         pairs.into_iter().map(open).collect()
     }

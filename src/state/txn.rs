@@ -39,6 +39,9 @@ impl SharedState {
                 self.raft.what_raises_to(needed)
             )));
         }
+        while let Some(batch) = txn.take_batch_ahead() {
+            self.propose_by(Body::Batch(batch), false).await?;
+        }
         let deletion = txn.deletes().then(|| self.runtime.clock.boot());
         let uses_reserve = txn.below().uses_reserve();
         let body = Body::Batch(txn.into_batch());

@@ -46,6 +46,12 @@ impl Txn {
         }
     }
 
+    /// Returns a transaction without writes whose commit has the same conditions as this one's.
+    pub fn fork(&self) -> Txn {
+        let (epoch, term) = (self.epoch, self.term);
+        Txn { epoch, term, checks: self.checks.clone(), ranges: self.ranges.clone(), ..Txn::new(self.state.clone()) }
+    }
+
     /// Returns the state, for reads that are not part of the read set.
     pub fn state(&self) -> &State {
         &self.state
