@@ -263,8 +263,11 @@ pub const TRANSIT_KEYS_KEPT: usize = 1000;
 /// Number of issuers, and of keys, in one PKI mount: they are stored in one record.
 pub const PKI_ISSUERS: usize = 100;
 
-/// Number of revoked certificates in the revocation lists of one PKI mount.
-pub const PKI_REVOKED: usize = 10_000;
+/// Number of revoked certificates in the CRL of one PKI issuer: the highest `max_crl_entries`.
+pub const PKI_REVOKED: usize = 500_000;
+
+/// Size of a revocation list of the auth method `cert` in DER, in bytes: about 400,000 entries.
+pub const CERT_CRL_BYTES: usize = 16 * 1024 * 1024;
 
 /// Number of names in one ACME order.
 pub const ACME_NAMES: usize = 100;

@@ -40,6 +40,12 @@ pub(super) fn client(outside: &Outside<'_>, ca: Option<Vec<u8>>) -> Http {
     http
 }
 
+/// Returns a client for a single download of at most `bytes_max` bytes. It trusts the CAs of the system.
+pub(super) fn downloader(outside: &Outside<'_>, bytes_max: usize) -> Http {
+    let options = HttpOptions { proxies: proxies(outside), answer_bytes_max: bytes_max, ..HttpOptions::default() };
+    Http::new(outside.runtime.clone(), options)
+}
+
 fn proxies(outside: &Outside<'_>) -> Proxies {
     let mut proxies = Proxies::from_env(|name| outside.environment.get(name).cloned());
     proxies.except = format!("{},{OF_CLUSTER}", proxies.except);

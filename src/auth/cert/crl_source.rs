@@ -1,8 +1,8 @@
 //! Keeps the revocation lists current that were given by URL. The active node fetches them again before their CA's next
 //! list is due, and warns of lists that have ended.
 //!
-//! A new list is first stored beside the old one. The next periodic work takes it over, unless the list was written or
-//! deleted in the meantime.
+//! A new list first waits in memory. The next periodic work stores it, unless the list was written or deleted in the
+//! meantime. If that fails, the list is fetched again after a pause.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -11,27 +11,29 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::crl::{self, LISTS_MAX, Period};
-use crate::auth::web;
+use super::crl::{self, Received};
+use super::crl_store::{self, LISTS_MAX, Lists};
 use crate::backend::{Call, Intent, MountTxn, Outside, Write, json as record};
-use crate::limits;
-use crate::logical::{Error, Result};
+use crate::logical::Result;
 use crate::runtime::UnixTime;
 
 /// Folder of the sources, by the names of their lists.
 const SOURCES: &str = "crl-source/";
 
-/// Folder of the new lists, by the ids of their sources. The values are in DER.
-const FETCHED: &str = "crl-fetched/";
+/// Folder in which earlier releases stored new lists until they took them over.
+const LEFTOVERS: &str = "crl-fetched/";
+
+/// Name of [`Fetched`] in the mount's memory.
+const FETCHED: &str = "crls-fetched";
+
+/// The new lists by their names, each with the id of its source.
+type Fetched = Mutex<BTreeMap<String, (String, Received)>>;
 
 /// Maximum time between two fetches. A CA may revoke certificates and issue a list long before the old list ends.
 const FRESH: Duration = Duration::from_secs(24 * 3600);
 
 /// Time until the next attempt, if there is no newer list yet.
 const PAUSE: Duration = Duration::from_secs(15 * 60);
-
-/// Maximum size of a fetched list in bytes. It is stored in one entry of the log, together with some other data.
-const BYTES_MAX: usize = limits::ENTRY_BYTES_MAX - 64 * 1024;
 
 /// Name of the ended lists in the mount's memory.
 const ENDED: &str = "crls-ended";
@@ -48,8 +50,8 @@ pub(super) struct Source {
 }
 
 /// Remembers the URL of a list that was just fetched.
-pub(super) fn put(call: &mut Call<'_>, name: &str, url: &str, period: &Period) {
-    let source = Source { id: call.entropy.uuid(), url: url.to_string(), next: next(period, call.now) };
+pub(super) fn put(call: &mut Call<'_>, name: &str, url: &str, ends: Option<i64>) {
+    let source = Source { id: call.entropy.uuid(), url: url.to_string(), next: next(ends, call.now) };
     record::put(call.txn, &format!("{SOURCES}{name}"), &source);
 }
 
@@ -62,9 +64,10 @@ pub(super) fn forget(txn: &mut dyn MountTxn, name: &str) {
     txn.delete(&format!("{SOURCES}{name}"));
 }
 
-fn next(period: &Period, now: UnixTime) -> i64 {
+/// The time of the next fetch, for a list that `ends` at this second since 1970.
+fn next(ends: Option<i64>, now: UnixTime) -> i64 {
     let latest = now.plus(FRESH).0;
-    let ends = period.ends.map_or(latest, |ends| ends.saturating_mul(1_000_000_000));
+    let ends = ends.map_or(latest, |ends| ends.saturating_mul(1_000_000_000));
     // The CA has not replaced the list yet.
     let earliest = now.plus(PAUSE).0;
     if ends <= now.0 { earliest } else { ends.min(latest) }
@@ -84,64 +87,59 @@ pub(super) async fn due(call: Call<'_>) -> Result<Vec<Intent>> {
 
 /// Fetches the list of an intent. A failure is only logged, since another intent follows: with an error, this one would be
 /// repeated, and a mount with intents cannot be disabled.
-pub(super) async fn fetch(intent: &Value, outside: Outside<'_>) -> Result<Vec<Write>> {
+pub(super) async fn fetch(intent: &Value, mut outside: Outside<'_>) -> Result<Vec<Write>> {
     let text = |name: &str| intent[name].as_str().unwrap_or_default();
-    match crl::get(text("url"), &web::client(&outside, None)).await.and_then(crl::der_of).and_then(storable) {
-        Ok(der) => Ok(vec![Write { key: format!("{FETCHED}{}", text("id")), value: Some(der) }]),
-        Err(error) => {
-            tracing::warn!(
-                mount = outside.mount,
-                list = text("list"),
-                %error,
-                "cannot fetch the revocation list again, will retry: certificates that the CA has revoked since the last \
-                 fetch can still log in"
-            );
-            Ok(Vec::new())
+    let list = match crl::download(text("url"), &mut outside).await {
+        Ok(bytes) => Received::read(bytes, &outside.runtime.offload).await,
+        Err(error) => Err(error),
+    };
+    match list {
+        Ok(list) => {
+            let fetched = outside.kept.keep::<Fetched>(FETCHED);
+            let mut fetched = fetched.lock().unwrap_or_else(PoisonError::into_inner);
+            fetched.insert(text("list").to_string(), (text("id").to_string(), list));
         }
+        Err(error) => tracing::warn!(
+            mount = outside.mount,
+            list = text("list"),
+            %error,
+            "cannot fetch the revocation list again, will retry: certificates that the CA has revoked since the last \
+             fetch can still log in"
+        ),
     }
+    Ok(Vec::new())
 }
 
-/// Returns the list if it can be stored.
-pub(super) fn storable(der: Vec<u8>) -> Result<Vec<u8>> {
-    match der.len() <= BYTES_MAX {
-        true => Ok(der),
-        false => Err(Error::invalid(format!("the revocation list has more than {BYTES_MAX} bytes"))),
-    }
-}
-
-/// Replaces a list by a newer one that was fetched. Returns whether there are more. After the last one, it warns once of
-/// each list that has ended.
+/// Replaces a list by a newer one that was fetched. Returns whether there are more. If there is none, it deletes unused
+/// records, and warns once of each list that has ended.
 pub(super) async fn take(mut call: Call<'_>) -> Result<bool> {
-    // All writes of a step are in one entry of the log, which has no space for several long lists.
-    let fetched = call.txn.list(FETCHED, "", 2).await?;
-    if let Some(id) = fetched.first() {
-        take_one(&mut call, id).await?;
-        call.txn.delete(&format!("{FETCHED}{id}"));
+    // All writes of a step are in one entry of the log, which has no space for several lists.
+    let (first, has_more) = {
+        let fetched = call.kept.keep::<Fetched>(FETCHED);
+        let mut fetched = fetched.lock().unwrap_or_else(PoisonError::into_inner);
+        (fetched.pop_first(), !fetched.is_empty())
+    };
+    if let Some((name, (id, list))) = first {
+        if let Some(mut source) = get(call.txn, &name).await?.filter(|source| source.id == id) {
+            source.next = next(crl::replace(&mut call, &name, list).await?, call.now);
+            record::put(call.txn, &format!("{SOURCES}{name}"), &source);
+        }
+        return Ok(has_more);
     }
-    if fetched.len() > 1 {
-        return Ok(true);
+    for id in call.txn.list(LEFTOVERS, "", LISTS_MAX).await? {
+        call.txn.delete(&format!("{LEFTOVERS}{id}"));
     }
-    warn_of_ended(call).await?;
+    let lists = crl_store::all(&mut call).await?;
+    crl_store::delete_unused_parts(&mut call, &lists).await?;
+    warn_of_ended(&call, &lists);
     Ok(false)
 }
 
-async fn take_one(call: &mut Call<'_>, id: &str) -> Result<()> {
-    let Some(der) = call.txn.get(&format!("{FETCHED}{id}")).await? else { return Ok(()) };
-    for name in call.txn.list(SOURCES, "", LISTS_MAX).await? {
-        let Some(mut source) = get(call.txn, &name).await?.filter(|source| source.id == id) else { continue };
-        if let Some(period) = crl::replace(call, &name, &der).await? {
-            source.next = next(&period, call.now);
-            record::put(call.txn, &format!("{SOURCES}{name}"), &source);
-        }
-    }
-    Ok(())
-}
-
-async fn warn_of_ended(call: Call<'_>) -> Result<()> {
-    let lists = crl::all(call.txn, call.kept).await?;
+fn warn_of_ended(call: &Call<'_>, lists: &Lists) {
     let now = call.now.seconds();
-    let ended: BTreeMap<String, i64> =
-        lists.ends.iter().filter(|(_, ends)| **ends < now).map(|(name, ends)| (name.clone(), *ends)).collect();
+    let ended: BTreeMap<String, i64> = (lists.by_name.iter())
+        .filter_map(|(name, crl)| Some((name.clone(), crl.ends.filter(|ends| *ends < now)?)))
+        .collect();
     let known = call.kept.keep::<Mutex<BTreeMap<String, i64>>>(ENDED);
     let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
     for (list, ends) in ended.iter().filter(|(list, ends)| known.get(*list) != Some(*ends)) {
@@ -154,5 +152,4 @@ async fn warn_of_ended(call: Call<'_>) -> Result<()> {
         );
     }
     *known = ended;
-    Ok(())
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::role::Role;
 use super::shown::Shown;
-use super::{config, crl, ocsp, trust};
+use super::{config, crl_store, ocsp, trust};
 use crate::auth::roles;
 use crate::backend::{Alias, Call, Effect, Login, Renewal};
 use crate::limits;
@@ -48,7 +48,7 @@ pub(super) async fn log_in(mut call: Call<'_>) -> Result<Effect> {
 
 /// The first role, in the order of names, that trusts the certificate and whose conditions the certificate fulfils.
 async fn matching(call: &mut Call<'_>, shown: &Shown<'_>, wanted: Option<String>) -> Result<Option<(String, Role)>> {
-    let lists = crl::all(call.txn, call.kept).await?;
+    let lists = crl_store::all(call).await?;
     let only_one = wanted.is_some();
     let mut names: Vec<String> = match wanted {
         Some(name) => vec![name],

@@ -2,7 +2,9 @@
 
 mod config;
 mod crl;
+mod crl_der;
 mod crl_source;
+mod crl_store;
 mod login;
 mod ocsp;
 mod role;
@@ -18,6 +20,10 @@ use serde_json::Value;
 use crate::backend::endpoint::Endpoint;
 use crate::backend::{Backend, Call, Intent, Outside, Renewal, Write};
 use crate::logical::Result;
+
+/// The first cluster version whose nodes all read long lists, delta lists and lists of version 1, and know
+/// `allowed_organizations`.
+const CLUSTER_VERSION: u32 = 4;
 
 pub struct Cert;
 

@@ -7,6 +7,7 @@ use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::prelude::{FromDer, X509Certificate};
 use x509_parser::x509::AttributeTypeAndValue;
 
+use super::crl_der::{authority_key_id, subject_key_id};
 use super::role::Role;
 use crate::logical::{Error, Result};
 use crate::token::role::glob;
@@ -137,30 +138,15 @@ impl<'a> Shown<'a> {
 
     /// The metadata of the token, which audit entries contain too.
     pub(super) fn metadata(&self, name: &str, role: &Role) -> BTreeMap<String, String> {
-        let key_id = |of: &dyn Fn(&ParsedExtension<'a>) -> Option<&'a [u8]>| {
-            let found = self.read.extensions().iter().find_map(|extension| of(extension.parsed_extension()));
-            found
-                .map(|id| id.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(":"))
-                .unwrap_or_default()
+        let text = |id: Option<&[u8]>| {
+            id.unwrap_or_default().iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(":")
         };
         let mut metadata = BTreeMap::from([
             ("cert_name".to_string(), name.to_string()),
             ("common_name".to_string(), self.common_name()),
             ("serial_number".to_string(), self.read.tbs_certificate.serial.to_string()),
-            (
-                "subject_key_id".to_string(),
-                key_id(&|extension| match extension {
-                    ParsedExtension::SubjectKeyIdentifier(id) => Some(id.0),
-                    _ => None,
-                }),
-            ),
-            (
-                "authority_key_id".to_string(),
-                key_id(&|extension| match extension {
-                    ParsedExtension::AuthorityKeyIdentifier(id) => id.key_identifier.as_ref().map(|id| id.0),
-                    _ => None,
-                }),
-            ),
+            ("subject_key_id".to_string(), text(subject_key_id(self.read.extensions()))),
+            ("authority_key_id".to_string(), text(authority_key_id(self.read.extensions()))),
         ]);
         for oid in &role.allowed_metadata_extensions {
             if let Some(value) = self.extension(oid).and_then(string) {

@@ -25,11 +25,21 @@ use crate::outbound::testing::{Web, answer};
 use crate::runtime::UnixTime;
 
 fn authority(name: &str) -> CertifiedIssuer<'static, KeyPair> {
+    CertifiedIssuer::self_signed(authority_params(name), KeyPair::generate().unwrap()).unwrap()
+}
+
+fn intermediate(name: &str, serial: u64, ca: &CertifiedIssuer<'static, KeyPair>) -> CertifiedIssuer<'static, KeyPair> {
+    let mut params = authority_params(name);
+    params.serial_number = Some(serial.into());
+    CertifiedIssuer::signed_by(params, KeyPair::generate().unwrap(), ca).unwrap()
+}
+
+fn authority_params(name: &str) -> CertificateParams {
     let mut params = CertificateParams::new(Vec::new()).unwrap();
     params.distinguished_name.push(DnType::CommonName, name);
     params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap()
+    params
 }
 
 fn client(name: &str) -> CertificateParams {
@@ -111,21 +121,24 @@ fn with_serial(serial: u64) -> CertificateParams {
 
 /// A revocation list in PEM for the years from `begins` to `ends`.
 fn revocations(ca: &CertifiedIssuer<'static, KeyPair>, serials: &[u64], begins: i32, ends: i32) -> String {
+    list_params(serials, begins, ends).signed_by(ca).unwrap().pem().unwrap()
+}
+
+fn list_params(serials: &[u64], begins: i32, ends: i32) -> CertificateRevocationListParams {
     let revoked = |serial: &u64| RevokedCertParams {
         serial_number: (*serial).into(),
         revocation_time: date_time_ymd(begins, 1, 1),
         reason_code: None,
         invalidity_date: None,
     };
-    let params = CertificateRevocationListParams {
+    CertificateRevocationListParams {
         this_update: date_time_ymd(begins, 1, 1),
         next_update: date_time_ymd(ends, 1, 1),
         crl_number: 1_u64.into(),
         issuing_distribution_point: None,
         revoked_certs: serials.iter().map(revoked).collect(),
         key_identifier_method: rcgen::KeyIdMethod::Sha256,
-    };
-    params.signed_by(ca).unwrap().pem().unwrap()
+    }
 }
 
 /// A CA revokes certificates after the server has fetched its list.
@@ -204,8 +217,6 @@ async fn fetched_lists_are_taken_over_one_by_one() {
             .map(|name| mount.read(&format!("crls/{name}"), json!({})).unwrap().data.unwrap()["serials"].clone());
         assert_eq!(serials.iter().filter(|serials| **serials == json!({"13": {}})).count(), taken);
     }
-    assert!(crl_source::storable(vec![0; 900 * 1024]).is_ok());
-    assert!(crl_source::storable(vec![0; crate::limits::ENTRY_BYTES_MAX]).is_err());
 }
 
 #[test]
@@ -224,6 +235,143 @@ fn a_revoked_certificate_does_not_log_in() {
     assert_eq!(shown["serials"], json!({"13": {}}));
     mount.run(Operation::Delete, "crls/own", json!({})).unwrap();
     assert!(log_in(&mut mount, &ca, with_serial(13)).is_ok());
+}
+
+#[test]
+fn every_list_of_a_ca_counts() {
+    let ca = authority("ca");
+    let mut mount = mount(&ca, json!({}));
+    mount.update("crls/a", json!({"crl": revocations(&ca, &[], 2023, 2033)})).unwrap();
+    mount.update("crls/b", json!({"crl": revocations(&ca, &[200], 2023, 2033)})).unwrap();
+    assert!(log_in(&mut mount, &ca, with_serial(200)).is_err());
+    // A list whose distribution point is not the certificate's.
+    let point = |url: &str| rcgen::CrlDistributionPoint { uris: vec![url.to_string()] };
+    let mut list = list_params(&[14], 2023, 2033);
+    list.issuing_distribution_point =
+        Some(rcgen::CrlIssuingDistributionPoint { distribution_point: point("http://a.test"), scope: None });
+    mount.update("crls/a", json!({"crl": list.signed_by(&ca).unwrap().pem().unwrap()})).unwrap();
+    let mut params = with_serial(14);
+    params.crl_distribution_points = vec![point("http://b.test")];
+    assert!(log_in(&mut mount, &ca, params).is_err());
+    assert!(log_in(&mut mount, &ca, with_serial(15)).is_ok());
+    assert_eq!(mount.needed_version(), 0, "older nodes read these lists");
+}
+
+#[test]
+fn clients_of_a_revoked_ca_do_not_log_in() {
+    let root = authority("root");
+    let upper = intermediate("upper", 7, &root);
+    let lower = intermediate("lower", 8, &upper);
+    let leaf = client("a").signed_by(&KeyPair::generate().unwrap(), &lower).unwrap();
+    for trusted in [root.pem(), upper.pem(), lower.pem() + &upper.pem(), lower.pem() + &upper.pem() + &root.pem()] {
+        let mut mount = Mount::new(Cert);
+        mount.update("certs/a", json!({"certificate": trusted})).unwrap();
+        mount.client.certificates = Arc::new([leaf.der(), lower.der(), upper.der()].map(|der| der.to_vec()));
+        // The root's number 8 is another certificate than `lower`.
+        mount.update("crls/root", json!({"crl": revocations(&root, &[8], 2023, 2033)})).unwrap();
+        assert!(mount.login("login", json!({})).is_ok());
+        mount.update("crls/root", json!({"crl": revocations(&root, &[7], 2023, 2033)})).unwrap();
+        assert!(mount.login("login", json!({})).is_err());
+    }
+}
+
+#[test]
+fn a_list_of_a_former_key_does_not_shut_out_the_new_one() {
+    let (old, new) = (authority("ca"), authority("ca"));
+    let mut mount = Mount::new(Cert);
+    mount.update("certs/a", json!({"certificate": old.pem() + &new.pem()})).unwrap();
+    let issued = |serial: u64, year: i32| {
+        let mut params = with_serial(serial);
+        (params.not_before, params.use_authority_key_identifier_extension) = (date_time_ymd(year, 1, 1), true);
+        params
+    };
+    mount.update("crls/old", json!({"crl": revocations(&old, &[13], 2021, 2033)})).unwrap();
+    assert!(log_in(&mut mount, &old, issued(13, 2020)).is_err());
+    assert!(log_in(&mut mount, &new, issued(14, 2022)).is_ok());
+    assert!(log_in(&mut mount, &new, issued(13, 2022)).is_ok(), "the new key uses the number again");
+    // The new key may revoke certificates of the old one.
+    mount.update("crls/new", json!({"crl": revocations(&new, &[12], 2023, 2033)})).unwrap();
+    assert!(log_in(&mut mount, &old, issued(12, 2020)).is_err());
+}
+
+/// Changes a list in PEM. Its signature is wrong afterwards.
+fn changed(list: &str, change: impl FnOnce(&mut x509_cert::crl::TbsCertList)) -> String {
+    let mut list = x509_cert::crl::CertificateList::from_der(pem::parse(list).unwrap().contents()).unwrap();
+    change(&mut list.tbs_cert_list);
+    pem::encode(&pem::Pem::new("X509 CRL", list.to_der().unwrap()))
+}
+
+fn critical(oid: &str, value: &[u8]) -> x509_cert::ext::Extension {
+    let extn_value = OctetString::new(value).unwrap();
+    x509_cert::ext::Extension { extn_id: ObjectIdentifier::new_unwrap(oid), critical: true, extn_value }
+}
+
+#[test]
+fn delta_lists_count_and_indirect_lists_are_refused() {
+    let ca = authority("ca");
+    let mut mount = mount(&ca, json!({}));
+    let mut list = list_params(&[13, 14], 2023, 2033);
+    list.revoked_certs[1].reason_code = Some(rcgen::RevocationReason::RemoveFromCrl);
+    let list = list.signed_by(&ca).unwrap().pem().unwrap();
+    let delta = changed(&list, |list| list.crl_extensions.as_mut().unwrap().push(critical("2.5.29.27", &[2, 1, 1])));
+    mount.update("crls/delta", json!({"crl": delta})).unwrap();
+    assert!(log_in(&mut mount, &ca, with_serial(13)).is_err() && log_in(&mut mount, &ca, with_serial(14)).is_ok());
+    assert_eq!(mount.needed_version(), 4, "older nodes would refuse all logins");
+    let indirect = changed(&list, |list| {
+        let other_issuer = critical("2.5.29.29", &[0x30, 3, 0x82, 1, b'a']);
+        list.revoked_certificates.as_mut().unwrap()[0].crl_entry_extensions = Some(vec![other_issuer]);
+    });
+    assert!(mount.update("crls/a", json!({"crl": indirect})).unwrap_err().to_string().contains("indirect"));
+}
+
+/// A damaged entry must not hide the entries behind it.
+#[test]
+fn a_damaged_list_is_refused() {
+    let der = list_params(&[13, 14], 2023, 2033).signed_by(&authority("ca")).unwrap().der().to_vec();
+    assert_eq!(crl_der::Crl::parse(&der).unwrap().revoked.len(), 2);
+    let entry = der.windows(4).position(|bytes| bytes == [2, 1, 13, 0x17]).unwrap();
+    for at in [entry - 2, entry - 1, entry, entry + 1, entry + 3, entry + 5] {
+        let mut damaged = der.clone();
+        damaged[at] ^= 0x40;
+        assert!(crl_der::Crl::parse(&damaged).is_err(), "{at}");
+    }
+    assert!((0..der.len()).all(|end| crl_der::Crl::parse(&der[..end]).is_err()));
+}
+
+#[tokio::test]
+async fn a_list_of_100_000_entries_is_fetched_and_stored_in_parts() {
+    let ca = authority("ca");
+    let mut mount = mount(&ca, json!({}));
+    let long = |last: u64, begins: i32| revocations(&ca, &(1..=last).collect::<Vec<_>>(), begins, 2033);
+    let served = Arc::new(Mutex::new(long(100_000, 2022)));
+    let answered = Arc::clone(&served);
+    let runtime = Web::new(move |_| answer(200, answered.lock().unwrap().clone())).runtime();
+    let asked = json!({"url": "http://ca.test/list"});
+    mount.told = Some(mount.ask(&asked, &runtime).await.unwrap());
+    mount.update("crls/ca", asked).unwrap();
+    mount.told = None;
+    assert_eq!(mount.needed_version(), 4);
+    assert!(mount.keys().iter().all(|key| mount.stored(key).unwrap().len() < crate::limits::ENTRY_BYTES_MAX));
+    assert!(log_in(&mut mount, &ca, with_serial(100_000)).is_err());
+    assert!(log_in(&mut mount, &ca, with_serial(100_001)).is_ok());
+
+    let parts = |mount: &Mount<Cert>| mount.keys().iter().filter(|key| key.starts_with("crl-part/")).count();
+    let count = parts(&mount);
+    *served.lock().unwrap() = long(100_001, 2023);
+    mount.now = mount.now.plus(Duration::from_secs(25 * 3600));
+    let due = mount.due().unwrap();
+    mount.undo(&due[0], &runtime).await.unwrap();
+    mount.tick().unwrap();
+    // A write that failed has left a part.
+    mount.store("crl-part/failed/0", b"x");
+    mount.tick().unwrap();
+    assert_eq!(parts(&mount), count);
+    mount.restart();
+    assert!(log_in(&mut mount, &ca, with_serial(100_001)).is_err());
+    mount.run(Operation::Delete, "crls/ca", json!({})).unwrap();
+    assert_eq!(parts(&mount), 0);
+    let refused = mount.update("crls/a", json!({"crl": "x".repeat(crate::limits::CERT_CRL_BYTES + 1)})).unwrap_err();
+    assert!(refused.to_string().contains("more than 16777216 bytes"), "{refused}");
 }
 
 #[test]

@@ -5,28 +5,26 @@ use std::time::Duration;
 
 use rustls::RootCertStore;
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, Der, TrustAnchor, UnixTime as Moment};
+use rustls::pki_types::{CertificateDer, UnixTime as Moment};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use sha2::{Digest, Sha256};
-use x509_cert::der::Decode;
-use x509_cert::der::asn1::ObjectIdentifier;
-use x509_cert::spki::SubjectPublicKeyInfoOwned;
-use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
+use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::crl::Lists;
+use super::crl_der::{Signed, authority_key_id, subject_key_id};
+use super::crl_store::Lists;
 use super::shown::Shown;
 use crate::backend::Kept;
-use crate::backend::signature::is_signed;
 use crate::logical::{Error, Result};
 use crate::runtime::UnixTime;
 
-/// Maximum number of verifiers in memory. Each contains the revocation lists.
+/// Maximum number of verifiers in memory.
 const KEPT_MAX: usize = 64;
 
-/// The certificates of a role, ready to verify others.
+/// The certificates of a role, ready to verify others. The verifier gets no revocation lists, because it would ask only
+/// one list for each CA, and none about the trusted CAs. Instead, it never gets a revoked certificate.
 struct Trust {
-    /// Version of the revocation lists in the verifier.
+    /// Version of the revocation lists by which revoked certificates were left out.
     lists: String,
     trusted: Vec<CertificateDer<'static>>,
     /// Verifies certificates of the trusted CAs; `None` if no trusted certificate is a CA.
@@ -39,40 +37,43 @@ pub(super) fn check(pem: &str) -> Result<()> {
     Trust::new(pem, &Lists::default()).map(drop)
 }
 
-/// # Errors
-/// If verifiers cannot use the list, such as a list of version 1: with that list every login would fail.
-pub(super) fn check_list(der: &[u8]) -> Result<()> {
-    let nothing = || Der::from_slice(&[]);
-    let nobody = TrustAnchor { subject: nothing(), subject_public_key_info: nothing(), name_constraints: None };
-    let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let roots = Arc::new(RootCertStore { roots: vec![nobody] });
-    let list = CertificateRevocationListDer::from(der.to_vec());
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider).with_crls([list]).build();
-    verifier.map(drop).map_err(|error| Error::field("crl", &error.to_string()))
-}
-
 /// Whether a certificate belongs to a CA. Certificates of version 1 do not say it.
 fn is_authority(read: &X509Certificate<'_>) -> bool {
     read.is_ca() || read.version().0 == 0 && read.subject().as_raw() == read.issuer().as_raw()
 }
 
-/// Whether a CA in `pem` signed the list; `None` if no CA there has the name of the list's issuer.
-pub(super) fn has_signed(pem: &str, list: &CertificateRevocationList<'_>) -> Option<bool> {
-    let algorithm = ObjectIdentifier::from_bytes(list.signature_algorithm.algorithm.as_bytes()).ok();
-    let signs = |read: &X509Certificate<'_>| {
-        let public = SubjectPublicKeyInfoOwned::from_der(read.public_key().raw).ok();
-        public.zip(algorithm).is_some_and(|(public, algorithm)| {
-            is_signed(&public, algorithm, list.tbs_cert_list.as_ref(), &list.signature_value.data)
-        })
-    };
+/// Whether a CA in `pem` signed a list; `None` if no CA there has the name of the list's `issuer`.
+pub(super) fn has_signed(pem: &str, issuer: &[u8], list: &Signed<'_>) -> Option<bool> {
     let mut has_signed = None;
     for der in CertificateDer::pem_slice_iter(pem.as_bytes()).flatten() {
         let Ok((_, read)) = X509Certificate::from_der(&der) else { continue };
-        if is_authority(&read) && read.subject().as_raw() == list.issuer().as_raw() {
-            has_signed = Some(has_signed == Some(true) || signs(&read));
+        if is_authority(&read) && read.subject().as_raw() == issuer {
+            has_signed = Some(has_signed == Some(true) || list.is_by(&read));
         }
     }
     has_signed
+}
+
+/// Returns for each certificate of a role whether it is revoked: a list names it, or all its issuers among these
+/// certificates are revoked.
+fn revoked(certificates: &[X509Certificate<'_>], lists: &Lists) -> Vec<bool> {
+    let mut revoked: Vec<bool> = certificates.iter().map(|read| lists.revoke(read)).collect();
+    while revoked.contains(&true) {
+        let is_below_revoked = |read: &X509Certificate<'_>| {
+            let mut issuers = certificates.iter().zip(&revoked).filter(|(ca, _)| names_as_issuer(read, ca)).peekable();
+            issuers.peek().is_some() && issuers.all(|(_, is_revoked)| *is_revoked)
+        };
+        match (0..revoked.len()).find(|at| !revoked[*at] && is_below_revoked(&certificates[*at])) {
+            Some(at) => revoked[at] = true,
+            None => break,
+        }
+    }
+    revoked
+}
+
+fn names_as_issuer(read: &X509Certificate<'_>, ca: &X509Certificate<'_>) -> bool {
+    let key_ids = subject_key_id(ca.extensions()).zip(authority_key_id(read.extensions()));
+    read.issuer().as_raw() == ca.subject().as_raw() && key_ids.is_none_or(|(own, named)| own == named)
 }
 
 /// Whether a role with the certificates in `pem` trusts the client's certificate. `chain` has the certificates that the
@@ -102,16 +103,19 @@ pub(super) fn holds(
 impl Trust {
     fn new(pem: &str, lists: &Lists) -> Result<Trust> {
         let unfit = |what: String| Error::field("certificate", &what);
-        let trusted: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(pem.as_bytes())
+        let given: Vec<CertificateDer<'static>> = CertificateDer::pem_slice_iter(pem.as_bytes())
             .collect::<Result<_, _>>()
             .map_err(|error| unfit(format!("failed to parse certificate: {error}")))?;
-        if trusted.is_empty() {
+        if given.is_empty() {
             return Err(unfit("failed to parse certificate: the text has no certificate in PEM".into()));
         }
-        let mut roots = RootCertStore::empty();
-        for der in &trusted {
-            let (_, read) = X509Certificate::from_der(der).map_err(|_| unfit("failed to parse certificate".into()))?;
-            if is_authority(&read) {
+        let all: Option<Vec<X509Certificate<'_>>> =
+            given.iter().map(|der| Some(X509Certificate::from_der(der).ok()?.1)).collect();
+        let all = all.ok_or_else(|| unfit("failed to parse certificate".into()))?;
+        let (mut trusted, mut roots) = (Vec::new(), RootCertStore::empty());
+        for ((der, read), _) in given.iter().zip(&all).zip(revoked(&all, lists)).filter(|(_, is_revoked)| !is_revoked) {
+            trusted.push(der.clone());
+            if is_authority(read) {
                 roots.add(der.clone()).map_err(|error| unfit(error.to_string()))?;
             }
         }
@@ -119,11 +123,7 @@ impl Trust {
             true => None,
             false => {
                 let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-                let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider)
-                    .with_crls(lists.ders.iter().cloned())
-                    // A CA without a list has no revoked certificates.
-                    .allow_unknown_revocation_status()
-                    .build();
+                let verifier = WebPkiClientVerifier::builder_with_provider(Arc::new(roots), provider).build();
                 Some(verifier.map_err(|error| unfit(error.to_string()))?)
             }
         };
@@ -132,17 +132,18 @@ impl Trust {
 
     fn holds(&self, lists: &Lists, shown: &Shown<'_>, chain: &[Vec<u8>], now: UnixTime) -> bool {
         // The verifier of Web PKI accepts certificates without an extended key usage, and ignores the plain key usage.
-        if !shown.is_for_clients() {
+        if !shown.is_for_clients() || lists.revoke(&shown.read) {
             return false;
         }
         if self.trusted.iter().any(|trusted| **trusted == *shown.der) {
             let validity = shown.read.validity();
             let seconds = now.seconds();
-            let is_valid = validity.not_before.timestamp() <= seconds && seconds <= validity.not_after.timestamp();
-            return is_valid && !lists.revoke(&shown.read);
+            return validity.not_before.timestamp() <= seconds && seconds <= validity.not_after.timestamp();
         }
         let Some(authority) = &self.authority else { return false };
-        let others: Vec<CertificateDer<'_>> = chain.iter().skip(1).map(|der| CertificateDer::from(&der[..])).collect();
+        let is_usable = |der: &&Vec<u8>| X509Certificate::from_der(der).is_ok_and(|(_, read)| !lists.revoke(&read));
+        let others: Vec<CertificateDer<'_>> =
+            chain.iter().skip(1).filter(is_usable).map(|der| CertificateDer::from(&der[..])).collect();
         let now = Moment::since_unix_epoch(Duration::from_secs(now.seconds().max(0).unsigned_abs()));
         authority.verify_client_cert(&CertificateDer::from(shown.der), &others, now).is_ok()
     }
