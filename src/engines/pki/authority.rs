@@ -70,7 +70,7 @@ pub(super) struct Key {
 pub(super) struct CrlSettings {
     pub disable: bool,
     pub expiry: String,
-    /// Maximum number of certificates in a CRL; -1 for as many as the server supports.
+    /// Number of certificates in a CRL at which further revocations are refused; -1 for [`limits::PKI_REVOKED`].
     pub max_crl_entries: i64,
     pub auto_rebuild: bool,
     pub auto_rebuild_grace_period: String,
@@ -86,7 +86,7 @@ impl Default for CrlSettings {
         CrlSettings {
             disable: false,
             expiry: "72h".into(),
-            max_crl_entries: limits::PKI_REVOKED as i64,
+            max_crl_entries: 100_000,
             auto_rebuild: false,
             auto_rebuild_grace_period: "12h".into(),
             enable_delta: false,

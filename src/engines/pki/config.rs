@@ -6,6 +6,7 @@ use super::authority::Authority;
 use super::issuers::urls;
 use super::role::merge;
 use crate::backend::Call;
+use crate::limits;
 use crate::logical::{Error, Operation, Response, Result};
 
 /// Changes the default issuer to the given one, or else to the issuer named `next`.
@@ -63,8 +64,11 @@ pub(super) async fn serve(call: Call<'_>, what: &str) -> Result<Response> {
                 }
                 authority.crl = serde_json::from_value(Value::Object(fields))
                     .map_err(|error| Error::invalid(format!("invalid settings: {error}")))?;
-                if authority.crl.max_crl_entries < -1 || authority.crl.max_crl_entries == 0 {
-                    return Err(Error::field("max_crl_entries", "expected a number from 1, or -1 for no limit"));
+                let most = limits::PKI_REVOKED as i64;
+                if request.integer("max_crl_entries")?.is_some_and(|given| given != -1 && !(1..=most).contains(&given))
+                {
+                    let expected = format!("expected a number from 1 to {most}, or -1 for {most}");
+                    return Err(Error::field("max_crl_entries", &expected));
                 }
                 if authority.crl.enable_delta && !authority.crl.auto_rebuild {
                     let text = "Delta CRLs cannot be enabled when auto rebuilding is disabled as the complete CRL is \

@@ -1,9 +1,12 @@
 //! CRLs (certificate revocation lists): a complete and a delta CRL per issuer. A revocation marks both as outdated, and
-//! the next request rebuilds them.
+//! the next request rebuilds them. A long CRL does not fit into a log entry, so it is only in the memory of the active
+//! node. The next active node builds it again, with the next number.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
+use tokio::sync::Mutex;
 use x509_cert::Certificate;
 use x509_cert::crl::{CertificateList, RevokedCert, TbsCertList};
 use x509_cert::der::Encode;
@@ -20,6 +23,9 @@ use crate::limits;
 use crate::logical::{Error, Result};
 use crate::runtime::UnixTime;
 
+/// Maximum size of a stored CRL in bytes: about 1,500 entries. `crl/rotate` stores the CRLs of all issuers together.
+const STORED_BYTES_MAX: usize = 64 * 1024;
+
 /// State of an issuer's complete and delta CRL.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
@@ -27,6 +33,8 @@ struct Lists {
     /// Number of revocations. Each revocation changes this record, so that a CRL that is built at the same
     /// time cannot miss it.
     revocations: u64,
+    /// Number of revocations that tidy had removed when they were last counted.
+    removed: u64,
     /// Number of the latest CRL. Both kinds share the counter.
     number: u64,
     complete: List,
@@ -36,7 +44,7 @@ struct Lists {
 }
 
 /// A CRL that was built. Its bytes are a separate record, so that a revocation does not rewrite them.
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 struct List {
     /// Number of the CRL; 0 if none was built yet.
     number: u64,
@@ -44,6 +52,19 @@ struct List {
     next: i64,
     /// Number of revocations when the CRL was built.
     seen: u64,
+    /// Hash of a CRL that is only in memory; empty for a stored one.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    hash: String,
+}
+
+/// The last long CRL of one kind that this node has built for an issuer. Its commit may have failed.
+struct Built {
+    list: List,
+    der: Vec<u8>,
+    /// The issuer, the settings and the base with which it was built.
+    inputs: String,
+    /// Id of the request that built it.
+    request: String,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -69,6 +90,34 @@ impl Which {
         let name = if self == Which::Delta { "delta" } else { "complete" };
         format!("{TEXTS}{issuer}/{name}")
     }
+
+    /// Returns the long CRL in memory. Its lock makes requests wait for one build, instead of each starting its own.
+    fn memory(self, call: &Call<'_>, issuer: &str) -> Arc<Mutex<Option<Built>>> {
+        call.kept.keep(&self.place(issuer))
+    }
+}
+
+/// Checks that the CRL of an issuer has space for another entry; `issuer` is the id from [`Authority::lists_of`].
+///
+/// # Errors
+/// 400 if the CRL has `max_crl_entries`.
+pub(super) async fn check_space(txn: &mut dyn MountTxn, authority: &Authority, issuer: &str) -> Result<()> {
+    let path = format!("{LISTS}{issuer}");
+    let mut lists: Lists = json::get(txn, &path).await?.unwrap_or_default();
+    let most = u64::try_from(authority.crl.max_crl_entries).unwrap_or(u64::MAX).min(limits::PKI_REVOKED as u64);
+    if authority.crl.disable || lists.revocations.saturating_sub(lists.removed) < most {
+        return Ok(());
+    }
+    let count = entries(txn, authority, issuer, 0).await?.len() as u64;
+    if count >= most {
+        return Err(Error::invalid(format!(
+            "the certificate was not revoked: the CRL has {count} entries, and max_crl_entries of config/crl allows \
+             {most}. Raise it, or run tidy with tidy_revoked_certs"
+        )));
+    }
+    lists.removed = lists.revocations.saturating_sub(count);
+    json::put(txn, &path, &lists);
+    Ok(())
 }
 
 /// Stores a revocation; `issuer` is the id from [`Authority::lists_of`].
@@ -127,12 +176,16 @@ pub(super) async fn current(call: &mut Call<'_>, reference: &str, which: Which, 
     // With `auto_rebuild`, the complete CRL stays until it expires, and the delta CRL has the new revocations.
     let has_new = complete.seen != lists.revocations && !settings.auto_rebuild;
     let mut text = call.txn.get(&which.place(&own)).await?.map(Vec::from);
+    if text.is_none() {
+        let hash = if which == Which::Delta { &lists.delta.hash } else { &complete.hash };
+        let memory = which.memory(call, &own);
+        let built = memory.lock().await;
+        text = built.as_ref().filter(|built| built.list.hash == *hash).map(|built| built.der.clone());
+    }
     let mut is_changed = false;
     let is_missing = complete.number == 0 || which == Which::Complete && text.is_none();
     if is_missing || has_new || soon >= complete.next || is_forced && which == Which::Complete {
-        let revoked = if settings.disable { Vec::new() } else { entries(call.txn, &authority, &own, 0).await? };
-        let (list, made) = make(&authority, id, issuer, &lists, None, revoked, call.now)?;
-        call.txn.put(&Which::Complete.place(&own), &made);
+        let (list, made) = build(call, &authority, id, issuer, &lists, Which::Complete).await?;
         (lists.number, lists.complete) = (list.number, list);
         if which == Which::Complete {
             text = Some(made);
@@ -142,10 +195,7 @@ pub(super) async fn current(call: &mut Call<'_>, reference: &str, which: Which, 
     let (delta, base) = (&lists.delta, &lists.complete);
     let is_over = text.is_none() || delta.seen != lists.revocations || call.now.seconds() >= delta.next;
     if which == Which::Delta && (is_over || lists.base != base.number || is_forced) {
-        let revoked =
-            if settings.disable { Vec::new() } else { entries(call.txn, &authority, &own, base.seen).await? };
-        let (list, made) = make(&authority, id, issuer, &lists, Some(base.number), revoked, call.now)?;
-        call.txn.put(&Which::Delta.place(&own), &made);
+        let (list, made) = build(call, &authority, id, issuer, &lists, Which::Delta).await?;
         (lists.number, lists.base, lists.delta) = (list.number, lists.complete.number, list);
         text = Some(made);
         is_changed = true;
@@ -168,20 +218,52 @@ pub(super) struct Content {
     pub more: Vec<Extension>,
 }
 
-/// Builds and signs a CRL, and returns it with its DER. `base` is the number of the CRL that a delta CRL extends.
-fn make(
+/// Builds and signs the next CRL, stores it or keeps it in memory, and returns it with its DER.
+async fn build(
+    call: &mut Call<'_>,
     authority: &Authority,
     id: &str,
     issuer: &Issuer,
     lists: &Lists,
-    base: Option<u64>,
-    revoked: Vec<RevokedCert>,
-    now: UnixTime,
+    which: Which,
 ) -> Result<(List, Vec<u8>)> {
-    let life = crate::duration::parse(&authority.crl.expiry).unwrap_or(Duration::from_secs(72 * 3600));
-    let (number, next) = (lists.number + 1, now.plus(life));
-    let text = sign(authority, id, issuer, Content { number, base, revoked, now, next, more: Vec::new() })?;
-    Ok((List { number, next: next.seconds(), seen: lists.revocations }, text))
+    let (own, settings, now) = (authority.lists_of(id)?, &authority.crl, call.now);
+    let (base, after) = match which {
+        Which::Complete => (None, 0),
+        Which::Delta => (Some(lists.complete.number), lists.complete.seen),
+    };
+    let number = lists.number + 1;
+    let inputs = format!("{id} {settings:?} {base:?} {after}");
+    let memory = which.memory(call, &own);
+    let mut built = memory.lock().await;
+    // A request that runs again after a conflict with a revocation keeps its CRL, which has all revocations from before
+    // the request. Otherwise, frequent revocations would let no long CRL be committed.
+    let is_own = |built: &Built| !built.request.is_empty() && built.request == call.request.id;
+    let is_current =
+        |built: &Built| (built.list.seen == lists.revocations || is_own(built)) && now.seconds() < built.list.next;
+    if let Some(built) =
+        built.as_ref().filter(|built| built.list.number == number && built.inputs == inputs && is_current(built))
+    {
+        call.txn.delete(&which.place(&own));
+        return Ok((built.list.clone(), built.der.clone()));
+    }
+    *built = None;
+    let revoked = if settings.disable { Vec::new() } else { entries(call.txn, authority, &own, after).await? };
+    let next = now.plus(crate::duration::parse(&settings.expiry).unwrap_or(Duration::from_secs(72 * 3600)));
+    let mut signed = Ok(Vec::new());
+    call.offload.in_place(revoked.len() > 1000, || {
+        signed = sign(authority, id, issuer, Content { number, base, revoked, now, next, more: Vec::new() });
+    });
+    let der = signed?;
+    let mut list = List { number, next: next.seconds(), seen: lists.revocations, hash: String::new() };
+    if der.len() <= STORED_BYTES_MAX {
+        call.txn.put(&which.place(&own), &der);
+    } else {
+        call.txn.delete(&which.place(&own));
+        list.hash = blake3::hash(&der).to_string();
+        *built = Some(Built { list: list.clone(), der: der.clone(), inputs, request: call.request.id.clone() });
+    }
+    Ok((list, der))
 }
 
 /// Signs a CRL and returns it in DER.
@@ -221,37 +303,36 @@ pub(super) fn sign(authority: &Authority, id: &str, issuer: &Issuer, content: Co
     signed.to_der().map_err(unwritable)
 }
 
-/// Returns the revocations of an issuer, without the first `after`. `issuer` is the same id as in [`add`].
+/// Returns the revocations of an issuer, without the first `after`. `issuer` is the same id as in [`add`]. The records do
+/// not join the read set: the caller has read [`Lists`], which each revocation changes.
 async fn entries(txn: &mut dyn MountTxn, authority: &Authority, issuer: &str, after: u64) -> Result<Vec<RevokedCert>> {
-    let mut entries = Vec::new();
-    let serials = txn.list(REVOKED, "", limits::PKI_REVOKED + 1).await?;
-    if serials.len() > limits::PKI_REVOKED {
-        return Err(Error::invalid("too many revoked certificates for a CRL: run tidy, or use OCSP"));
-    }
-    let most = usize::try_from(authority.crl.max_crl_entries).unwrap_or(usize::MAX);
-    for serial in serials {
-        let revoked: Option<Revoked> = json::get(txn, &format!("{REVOKED}{serial}")).await?;
-        let Some(revoked) = revoked else { continue };
-        // The count of a revocation under a deleted issuer's id is not comparable, so every CRL has it.
-        let is_old = revoked.issuer == issuer && revoked.count <= after;
-        if is_old || lists_with(txn, authority, &serial, &revoked).await? != issuer {
-            continue;
+    let (mut entries, mut last) = (Vec::new(), String::new());
+    loop {
+        let page = txn.records(REVOKED, &last, limits::LIST_PAGE).await?;
+        for (serial, stored) in &page {
+            let revoked: Revoked = json::decode(REVOKED, stored)?;
+            // The count of a revocation under a deleted issuer's id is not comparable, so every CRL has it.
+            let is_old = revoked.issuer == issuer && revoked.count <= after;
+            if is_old || lists_with(txn, authority, serial, &revoked).await? != issuer {
+                continue;
+            }
+            let bytes = hex::decode(serial.replace(':', ""))
+                .map_err(|_| Error::Internal("the serial number of a revoked certificate is invalid".into()))?;
+            entries.push(RevokedCert {
+                serial_number: SerialNumber::new(&bytes).map_err(unwritable)?,
+                revocation_date: time(revoked.time)?,
+                crl_entry_extensions: None,
+            });
         }
-        let bytes = hex::decode(serial.replace(':', ""))
-            .map_err(|_| Error::Internal("the serial number of a revoked certificate is invalid".into()))?;
-        entries.push(RevokedCert {
-            serial_number: SerialNumber::new(&bytes).map_err(unwritable)?,
-            revocation_date: time(revoked.time)?,
-            crl_entry_extensions: None,
-        });
+        // Revocations have no limit while CRLs are disabled. Those of issuers never have one.
+        if entries.len() > limits::PKI_REVOKED + limits::PKI_ISSUERS {
+            return Err(Error::invalid("too many revoked certificates for a CRL: run tidy, or use OCSP"));
+        }
+        match page.into_iter().nth(limits::LIST_PAGE - 1) {
+            Some((serial, _)) => last = serial,
+            None => return Ok(entries),
+        }
     }
-    if entries.len() > most {
-        return Err(Error::invalid(format!(
-            "the CRL would have {} entries, more than max_crl_entries of config/crl: run tidy, or use OCSP",
-            entries.len()
-        )));
-    }
-    Ok(entries)
 }
 
 /// Returns whether the issuer signed the certificate.

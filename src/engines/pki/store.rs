@@ -230,6 +230,7 @@ pub(super) async fn end(
     if stored.revoked.is_none() && !is_over {
         let changed = Stored { revoked: Some(now), ..stored.clone() };
         let lists = authority.lists_of(changed.issuer_in(authority)?)?;
+        crl::check_space(txn, authority, &lists).await?;
         crl::add(txn, &lists, number, now, changed.not_after).await?;
         json::put(txn, &format!("{CERTS}{number}"), &changed);
     }

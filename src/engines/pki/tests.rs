@@ -610,21 +610,78 @@ fn a_root_names_its_own_key_as_that_of_its_issuer() {
     assert_eq!(issuers::authority_key_id(&der(&root["certificate"])), own);
 }
 
+/// Returns the number of the complete CRL, and the number of its entries.
+fn crl_numbers(mount: &mut Mount<Pki>) -> (String, usize) {
+    let raw = mount.read("crl", json!({})).expect("an answer").raw.expect("a file");
+    let (_, list) = x509_parser::revocation_list::CertificateRevocationList::from_der(&raw.body).expect("a list");
+    (list.crl_number().expect("a number").to_string(), list.iter_revoked_certificates().count())
+}
+
+fn revoke_new(mount: &mut Mount<Pki>) -> Result<Response> {
+    let issued = data(mount.update("issue/web", json!({ "common_name": "a.example.com", "ttl": "1h" })));
+    mount.update("revoke", json!({ "serial_number": issued["serial_number"] }))
+}
+
 #[test]
-fn a_crl_has_at_most_the_entries_that_the_settings_allow() {
+fn a_full_crl_refuses_revocations_and_is_still_served() {
     let mut mount = mount();
     data(mount.update("config/crl", json!({ "max_crl_entries": 1 })));
-    let revoke = |mount: &mut Mount<Pki>| {
-        let issued = data(mount.update("issue/web", json!({ "common_name": "a.example.com", "ttl": "1h" })));
-        data(mount.update("revoke", json!({ "serial_number": issued["serial_number"] })));
-    };
-    revoke(&mut mount);
-    mount.read("crl", json!({})).expect("one entry");
-    revoke(&mut mount);
-    assert!(refused(mount.read("crl", json!({}))).contains("max_crl_entries"));
+    data(revoke_new(&mut mount));
+    assert!(refused(revoke_new(&mut mount)).contains("max_crl_entries"));
+    assert_eq!(crl_numbers(&mut mount).1, 1);
     data(mount.update("config/crl", json!({ "max_crl_entries": -1 })));
-    mount.read("crl", json!({})).expect("no limit");
-    assert!(refused(mount.update("config/crl", json!({ "max_crl_entries": 0 }))).contains("max_crl_entries"));
+    data(revoke_new(&mut mount));
+    data(mount.update("config/crl", json!({ "max_crl_entries": 1 })));
+    assert_eq!(crl_numbers(&mut mount).1, 2, "a lower limit does not take the CRL away");
+    mount.now = mount.now.plus(std::time::Duration::from_secs(100 * 3600));
+    mount.update("tidy", json!({ "tidy_revoked_certs": true })).expect("a run");
+    data(revoke_new(&mut mount));
+    assert!(refused(revoke_new(&mut mount)).contains("max_crl_entries"));
+    data(mount.update("config/crl", json!({ "disable": true })));
+    data(revoke_new(&mut mount));
+    for wrong in [0, -2, 500_001] {
+        assert!(refused(mount.update("config/crl", json!({ "max_crl_entries": wrong }))).contains("max_crl_entries"));
+    }
+}
+
+/// Returns a mount with this number of revocations.
+fn mount_with_revocations(count: u32) -> Mount<Pki> {
+    let mut mount = mount();
+    data(revoke_new(&mut mount));
+    let key = mount.keys().into_iter().find(|key| key.starts_with(crl::REVOKED)).expect("a revocation");
+    let record = mount.stored(&key).expect("a record");
+    for number in 1..count {
+        mount.store(&format!("{}01:{}", crl::REVOKED, hex::encode(number.to_be_bytes())), &record);
+    }
+    mount
+}
+
+#[test]
+fn a_crl_has_100_000_entries() {
+    let mut mount = mount_with_revocations(100_000);
+    assert_eq!(crl_numbers(&mut mount), ("1".into(), 100_000));
+    assert!(mount.keys().iter().all(|key| mount.stored(key).expect("a value").len() < 64 * 1024));
+}
+
+#[test]
+fn a_long_crl_is_built_once_for_each_change() {
+    let mut mount = mount_with_revocations(4000);
+    assert_eq!([(); 2].map(|()| crl_numbers(&mut mount)), [("1".into(), 4000), ("1".into(), 4000)]);
+    data(revoke_new(&mut mount));
+    assert_eq!(crl_numbers(&mut mount), ("2".into(), 4001));
+    mount.restart();
+    assert_eq!(crl_numbers(&mut mount), ("3".into(), 4001));
+    // The commit of the next CRL conflicts with a revocation.
+    data(revoke_new(&mut mount));
+    let key = mount.keys().into_iter().find(|key| key.starts_with("crls/")).expect("the state of the CRLs");
+    let before = mount.stored(&key).expect("a record");
+    mount.request_id = "first".into();
+    assert_eq!(crl_numbers(&mut mount), ("4".into(), 4002));
+    mount.store(&key, &before);
+    data(revoke_new(&mut mount));
+    assert_eq!(crl_numbers(&mut mount), ("4".into(), 4002), "the repeated request keeps its CRL");
+    mount.request_id = "second".into();
+    assert_eq!(crl_numbers(&mut mount), ("5".into(), 4003));
 }
 
 #[test]
