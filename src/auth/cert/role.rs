@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::{ocsp, trust};
+use super::{CLUSTER_VERSION, ocsp, trust};
 use crate::auth::roles;
 use crate::backend::token_params::OLDER;
 use crate::backend::{Call, Effect, TokenParams};
@@ -22,6 +22,7 @@ pub(super) struct Role {
     pub allowed_email_sans: Vec<String>,
     pub allowed_uri_sans: Vec<String>,
     pub allowed_organizational_units: Vec<String>,
+    pub allowed_organizations: Vec<String>,
     /// `OID:pattern`, or `hex:OID:pattern`.
     pub required_extensions: Vec<String>,
     /// OIDs of the extensions that become metadata of the token.
@@ -31,7 +32,7 @@ pub(super) struct Role {
 }
 
 impl Role {
-    fn lists(&mut self) -> [(&'static str, &mut Vec<String>); 8] {
+    fn lists(&mut self) -> [(&'static str, &mut Vec<String>); 9] {
         [
             ("allowed_names", &mut self.allowed_names),
             ("allowed_common_names", &mut self.allowed_common_names),
@@ -39,6 +40,7 @@ impl Role {
             ("allowed_email_sans", &mut self.allowed_email_sans),
             ("allowed_uri_sans", &mut self.allowed_uri_sans),
             ("allowed_organizational_units", &mut self.allowed_organizational_units),
+            ("allowed_organizations", &mut self.allowed_organizations),
             ("required_extensions", &mut self.required_extensions),
             ("allowed_metadata_extensions", &mut self.allowed_metadata_extensions),
         ]
@@ -64,6 +66,9 @@ impl roles::Role for Role {
     async fn write(call: Call<'_>, name: &str, found: Option<Role>) -> Result<Effect> {
         let mut role = found.unwrap_or_default();
         take(&mut role, name, call.request)?;
+        if !role.allowed_organizations.is_empty() {
+            call.txn.need_version(CLUSTER_VERSION);
+        }
         roles::put(call.txn, name, &role);
         Ok(Response::empty().into())
     }
@@ -94,6 +99,9 @@ fn take(role: &mut Role, name: &str, request: &Request) -> Result<()> {
         return Err(Error::field("allowed_metadata_extensions", "expected OIDs such as 1.2.3.4"));
     }
     role.ocsp.take(request)?;
+    if let Some(ttl) = request.duration("lease")? {
+        role.token.ttl = ttl;
+    }
     role.token.take_by_either_name(request, &OLDER)?;
     if role.certificate.trim().is_empty() {
         return Err(Error::invalid("failed to parse certificate: the field \"certificate\" is missing"));

@@ -10,7 +10,7 @@ use crate::backend::token_params::{OLDER_FIELDS as OLDER, with_token_fields};
 use crate::logical::endpoint::{Served, delete, list, read, update};
 use crate::logical::route::{Field, Kind, joined};
 
-const OWN: [Field; 17] = [
+const OWN: [Field; 18] = [
     Field::new(
         "certificate",
         Kind::Text,
@@ -58,10 +58,11 @@ const OWN: [Field; 17] = [
         "Maximum age of an answer of the OCSP service; 0 is the age that the answer itself allows.",
     ),
     Field::new("ocsp_max_retries", Kind::Integer, "Accepted, without effect: each login asks a service once."),
+    Field::new("allowed_organizations", Kind::List, "Allowed organizations; one must match."),
 ];
 const ROLE_SHOWN: &[Field] = with_token_fields![
     OWN[0], OWN[1], OWN[2], OWN[3], OWN[4], OWN[5], OWN[6], OWN[7], OWN[8], OWN[9], OWN[10], OWN[11], OWN[12], OWN[13],
-    OWN[14], OWN[15], OWN[16],
+    OWN[14], OWN[15], OWN[16], OWN[17],
 ];
 const ROLE_FIELDS: &[Field] = with_token_fields![
     OWN[0],
@@ -81,6 +82,8 @@ const ROLE_FIELDS: &[Field] = with_token_fields![
     OWN[14],
     OWN[15],
     OWN[16],
+    OWN[17],
+    Field::new("lease", Kind::Duration, "The oldest name of token_ttl."),
     Field::new("policies", Kind::List, "The older name of token_policies."),
 ];
 const CONFIG_FIELDS: &[Field] = &[

@@ -24,6 +24,7 @@ pub(super) struct Shown<'a> {
 struct Names {
     common: Vec<String>,
     units: Vec<String>,
+    organizations: Vec<String>,
     dns: Vec<String>,
     emails: Vec<String>,
     uris: Vec<String>,
@@ -72,6 +73,7 @@ impl<'a> Shown<'a> {
         let mut names = Names {
             common: texts(subject.iter_common_name()),
             units: texts(subject.iter_organizational_unit()),
+            organizations: texts(subject.iter_organization()),
             ..Names::default()
         };
         if let Ok(Some(alternative)) = self.read.subject_alternative_name() {
@@ -100,6 +102,7 @@ impl<'a> Shown<'a> {
             && any(&role.allowed_email_sans, &[&names.emails])
             && any(&role.allowed_uri_sans, &[&names.uris])
             && any(&role.allowed_organizational_units, &[&names.units])
+            && any(&role.allowed_organizations, &[&names.organizations])
             && role.required_extensions.iter().all(|required| self.has_extension(required))
     }
 

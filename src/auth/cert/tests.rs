@@ -85,6 +85,22 @@ fn certificates_of_the_ca_log_in_and_no_others() {
     assert!(mount.login("login", json!({})).unwrap_err().to_string().contains("must be supplied"));
 }
 
+#[test]
+fn a_role_limits_organizations_and_takes_the_oldest_name_of_the_ttl() {
+    let ca = authority("ca");
+    let mut mount = mount(&ca, json!({"allowed_organizations": "Shop*", "lease": 60}));
+    assert_eq!(mount.needed_version(), 4, "older nodes would ignore the limit");
+    let of = |organization: &str| {
+        let mut params = client("a");
+        params.distinguished_name.push(DnType::OrganizationName, organization);
+        params
+    };
+    assert!(log_in(&mut mount, &ca, of("Other")).is_err() && log_in(&mut mount, &ca, client("a")).is_err());
+    assert_eq!(log_in(&mut mount, &ca, of("Shop Ltd")).unwrap().token.ttl.as_secs(), 60);
+    mount.update("certs/web", json!({"lease": 5, "token_ttl": 90})).unwrap();
+    assert_eq!(log_in(&mut mount, &ca, of("Shop Ltd")).unwrap().token.ttl.as_secs(), 90);
+}
+
 /// The key usages of a certificate must allow a client to log in.
 #[test]
 fn a_certificate_for_another_use_does_not_log_in() {
