@@ -198,7 +198,7 @@ impl Backend for Kubernetes {
 
 async fn read_config(call: Call<'_>) -> Result<Response> {
     let config: Config = record::get(call.txn, CONFIG).await?.ok_or(Error::Absent)?;
-    Ok(Response::data(json!({
+    Ok(Response::data(super::private_keys::without(json!({
         "kubernetes_host": config.kubernetes_host,
         "kubernetes_ca_cert": config.kubernetes_ca_cert,
         "token_reviewer_jwt_set": !config.token_reviewer_jwt.is_empty(),
@@ -207,7 +207,7 @@ async fn read_config(call: Call<'_>) -> Result<Response> {
         "issuer": config.issuer,
         "pem_keys": config.pem_keys,
         "use_annotations_as_alias_metadata": config.use_annotations_as_alias_metadata,
-    })))
+    }))))
 }
 
 async fn write_config(call: Call<'_>) -> Result<Response> {

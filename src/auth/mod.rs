@@ -6,6 +6,7 @@ pub mod cert;
 pub mod jwt;
 pub mod kubernetes;
 pub mod ldap;
+mod private_keys;
 mod roles;
 pub mod userpass;
 mod web;

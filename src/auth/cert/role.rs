@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::{CLUSTER_VERSION, ocsp, trust};
-use crate::auth::roles;
+use crate::auth::{private_keys, roles};
 use crate::backend::token_params::OLDER;
 use crate::backend::{Call, Effect, TokenParams};
 use crate::logical::{Error, Request, Response, Result};
@@ -57,6 +57,7 @@ impl roles::Role for Role {
             data.insert(field.into(), if list.is_empty() { Value::Null } else { json!(list) });
         }
         self.ocsp.show(data);
+        data.values_mut().for_each(private_keys::remove_below);
     }
 
     fn token(&self) -> &TokenParams {
@@ -69,8 +70,12 @@ impl roles::Role for Role {
         if !role.allowed_organizations.is_empty() {
             call.txn.need_version(CLUSTER_VERSION);
         }
+        let mut response = Response::empty();
+        if private_keys::remove(&mut role.certificate) {
+            response = response.warn("the field certificate has a private key, which was not stored");
+        }
         roles::put(call.txn, name, &role);
-        Ok(Response::empty().into())
+        Ok(response.into())
     }
 }
 

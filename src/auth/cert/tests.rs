@@ -101,6 +101,22 @@ fn a_role_limits_organizations_and_takes_the_oldest_name_of_the_ttl() {
     assert_eq!(log_in(&mut mount, &ca, of("Shop Ltd")).unwrap().token.ttl.as_secs(), 90);
 }
 
+#[test]
+fn a_pasted_private_key_is_not_returned() {
+    let ca = authority("ca");
+    let bundle = ca.key().serialize_pem() + &ca.pem();
+    let mut mount = Mount::new(Cert);
+    let written = mount.update("certs/a", json!({"certificate": bundle})).unwrap();
+    assert!(written.warnings[0].contains("private key"));
+    assert!(!String::from_utf8_lossy(&mount.stored("cert/a").unwrap()).contains("PRIVATE"));
+    assert!(log_in(&mut mount, &ca, client("a")).is_ok());
+    // A role that an earlier release has stored.
+    let stored = json!({"certificate": bundle, "ocsp": {"ca_certificates": bundle}});
+    mount.store("cert/b", &crate::backend::json::encode(&stored));
+    let shown = mount.read("certs/b", json!({})).unwrap().data.unwrap();
+    assert_eq!((&shown["certificate"], &shown["ocsp_ca_certificates"]), (&json!(ca.pem()), &json!(ca.pem())));
+}
+
 /// The key usages of a certificate must allow a client to log in.
 #[test]
 fn a_certificate_for_another_use_does_not_log_in() {

@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::{CONFIG, keys, workspace};
+use crate::auth::private_keys;
 use crate::backend::{Call, Effect, json as record};
 use crate::logical::{Error, Request, Response, Result};
 
@@ -58,7 +59,7 @@ pub(super) async fn read(call: Call<'_>) -> Result<Response> {
         }
         shown.insert("namespace_in_state".into(), config.namespace_in_state.unwrap_or(true).into());
     }
-    Ok(Response::data(shown))
+    Ok(Response::data(private_keys::without(shown)))
 }
 
 pub(super) async fn write(call: Call<'_>) -> Result<Effect> {

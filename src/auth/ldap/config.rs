@@ -6,6 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, json};
 
 use super::{directory, filter};
+use crate::auth::private_keys;
 use crate::backend::{Call, MountTxn, TokenParams, json as record};
 use crate::logical::{Error, Response, Result};
 use crate::template::{Function, Template};
@@ -238,6 +239,7 @@ pub(super) async fn read(call: Call<'_>) -> Result<Response> {
     data.insert("request_timeout".into(), json!(config.request_timeout.as_secs()));
     data.insert("max_page_size".into(), config.max_page_size.into());
     config.token.show(&mut data);
+    data.values_mut().for_each(private_keys::remove_below);
     Ok(Response { data: Some(data), ..Response::default() })
 }
 

@@ -46,7 +46,9 @@ fn an_empty_password_is_never_sent() {
 #[test]
 fn passwords_of_the_configuration_are_not_shown() {
     let mut mount = Mount::new(Ldap);
-    let secret = json!({"bindpass": "sesame", "client_tls_cert": "x", "client_tls_key": "sesame", "token_ttl": "1h"});
+    let bundle = "x-----BEGIN PRIVATE KEY-----sesame-----END PRIVATE KEY-----";
+    let secret =
+        json!({"bindpass": "sesame", "client_tls_cert": bundle, "client_tls_key": "sesame", "token_ttl": "1h"});
     mount.update("config", secret).unwrap();
     let shown = mount.read("config", json!({})).unwrap().data.unwrap();
     assert!(!Value::from(shown.clone()).to_string().contains("sesame"));
