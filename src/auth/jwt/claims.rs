@@ -69,6 +69,9 @@ fn check_time(claims: &Map<String, Value>, role: &Role, now: UnixTime) -> Result
     if begins.is_some_and(|begins| begins.saturating_sub(skew) > now) {
         return Err(refused("token is not yet valid (nbf)"));
     }
+    if issued.is_some_and(|issued| issued.saturating_sub(earlier).saturating_sub(skew) > now) {
+        return Err(refused("token was issued in the future (iat)"));
+    }
     Ok(())
 }
 

@@ -52,12 +52,6 @@ pub(super) async fn log_in(call: Call<'_>) -> Result<Effect> {
         },
     };
     config.tidy_groups(&mut claims, &role.groups_claim, &Value::Null);
-    let has_groups = role.groups_claim.is_empty() || claims::at(&claims, &role.groups_claim).is_some();
-    if !has_groups && !config.provider().is_empty() {
-        // This provider reports groups only for logins by browser. A login without groups would remove the caller from
-        // them.
-        return Err(refused(&format!("claim {:?} not found in token", role.groups_claim)));
-    }
     claims::check(&claims, &role, &config.bound_issuer, call.now)?;
     answer(&claims, role, name)
 }
@@ -104,7 +98,12 @@ pub(super) fn answer(claims: &Map<String, Value>, role: Role, name: String) -> R
     };
     let groups = match role.groups_claim.as_str() {
         "" => Vec::new(),
-        claim => claims::list(claims::at(claims, claim)),
+        // Some providers send the claim only for members of chosen groups, and operators rely on that.
+        claim => match claims::at(claims, claim) {
+            None | Some(Value::Null) => return Err(refused(&format!("claim {claim:?} not found in token"))),
+            found @ Some(Value::String(_) | Value::Array(_)) => claims::list(found),
+            Some(_) => return Err(refused(&format!("claim {claim:?} is neither a text nor a list"))),
+        },
     };
     let mut metadata = claims::metadata(claims, &role)?;
     metadata.insert("role".into(), name.clone());

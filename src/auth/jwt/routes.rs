@@ -82,7 +82,7 @@ const ROLE_FIELDS: &[Field] = with_token_fields![
         Kind::Map,
         "Claims that become metadata of the token: an object with the name in the metadata of each claim.",
     ),
-    Field::new("groups_claim", Kind::Text, "The claim with the caller's groups."),
+    Field::new("groups_claim", Kind::Text, "The claim with the caller's groups. A token without it is refused."),
     Field::new(
         "clock_skew_leeway",
         Kind::Duration,

@@ -116,6 +116,21 @@ fn claims_that_do_not_match_the_role_are_refused() {
     assert!(log_in(&mut mount, &others).unwrap_err().contains("no known key"));
 }
 
+#[test]
+fn a_token_without_groups_or_from_the_future_is_refused() {
+    let issuer = Issuer::new();
+    let mut mount = mount(&issuer, role());
+    let mut changed = claims(&mount);
+    changed.as_object_mut().unwrap().remove("groups");
+    assert!(log_in(&mut mount, &issuer.sign(changed.clone())).unwrap_err().contains("\"groups\" not found"));
+    for (groups, is_accepted) in [(json!(null), false), (json!(false), false), (json!([]), true)] {
+        changed["groups"] = groups;
+        assert_eq!(log_in(&mut mount, &issuer.sign(changed.clone())).is_ok(), is_accepted, "{changed}");
+    }
+    (changed["nbf"], changed["iat"]) = (json!(mount.now.seconds()), json!(mount.now.seconds() + 3000));
+    assert!(log_in(&mut mount, &issuer.sign(changed)).unwrap_err().contains("(iat)"));
+}
+
 /// Everybody knows the public key, so everybody could sign a token with it by HMAC.
 #[test]
 fn a_public_key_is_never_taken_for_a_shared_secret() {
@@ -280,11 +295,12 @@ async fn a_token_of_an_issuer_without_known_keys_can_be_sent_again() {
 async fn an_outage_of_userinfo_takes_nobody_out_of_groups() {
     let issuer = Issuer::new();
     for (status, is_in_token, groups) in [
-        (200, false, Some(1)),
-        (503, false, None),
-        (503, true, Some(1)),
+        (200, false, Ok(1)),
+        (503, false, Err("unavailable")),
+        (503, true, Ok(1)),
         // This provider never returns userinfo.
-        (403, false, Some(0)),
+        (403, true, Ok(1)),
+        (403, false, Err("refused")),
     ] {
         let mut mount = Mount::new(Jwt);
         mount.told = Some(json!({"keys": []}));
@@ -329,8 +345,9 @@ async fn an_outage_of_userinfo_takes_nobody_out_of_groups() {
         };
         mount.told = Some(mount.ask(&question, &web.runtime()).await.unwrap());
         let found = match mount.effect(Operation::Read, "oidc/callback", ended) {
-            Ok(Effect::Login(login)) => Some(login.groups.len()),
-            Err(Error::Unavailable(_)) => None,
+            Ok(Effect::Login(login)) => Ok(login.groups.len()),
+            Err(Error::Unavailable(_)) => Err("unavailable"),
+            Err(Error::Invalid(reasons)) if reasons[0].contains("\"groups\" not found") => Err("refused"),
             other => panic!("{status}: {other:?}"),
         };
         assert_eq!(found, groups, "{status} {is_in_token}");
