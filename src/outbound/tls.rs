@@ -99,9 +99,28 @@ pub async fn config(runtime: &Runtime, files: &TlsFiles) -> Result<Arc<rustls::C
 
 /// Performs the handshake. The errors have the words of Go's TLS client where users know them.
 pub async fn connect(config: Arc<rustls::ClientConfig>, name: &str, stream: Stream) -> Result<Stream, String> {
+    Ok(handshake(config, name, stream).await?.stream)
+}
+
+/// A connection after its handshake.
+pub struct Secured {
+    pub stream: Stream,
+    pub is_tls13: bool,
+    /// The server's certificate in DER.
+    pub certificate: Vec<u8>,
+}
+
+/// Like [`connect`], for callers that have further conditions for the connection.
+pub async fn handshake(config: Arc<rustls::ClientConfig>, name: &str, stream: Stream) -> Result<Secured, String> {
     let server_name = ServerName::try_from(name.to_string()).map_err(|_| format!("invalid server name {name:?}"))?;
     match tokio_rustls::TlsConnector::from(config).connect(server_name, stream).await {
-        Ok(stream) => Ok(Box::new(stream)),
+        Ok(stream) => {
+            let session = stream.get_ref().1;
+            let is_tls13 = session.protocol_version() == Some(rustls::ProtocolVersion::TLSv1_3);
+            let certificate = session.peer_certificates().and_then(|chain| chain.first());
+            let certificate = certificate.map(|der| der.to_vec()).unwrap_or_default();
+            Ok(Secured { stream: Box::new(stream), is_tls13, certificate })
+        }
         Err(error) => match error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
             Some(tls) => Err(describe(tls, name)),
             None => Err(match error.kind() {

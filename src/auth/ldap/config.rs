@@ -45,9 +45,8 @@ pub(super) struct Config {
     pub client_tls_cert: String,
     pub client_tls_key: String,
     pub dereference_aliases: String,
-    /// The next three have no effect. They are returned as they were written, since tools such as Terraform compare
-    /// both.
     pub tls_min_version: String,
+    /// The next two have no effect. They are returned as they were written, since tools such as Terraform compare both.
     pub tls_max_version: String,
     pub deny_null_bind: bool,
     /// Number of entries in a page of a search; 0 for pages only if the directory does not return all entries at once.

@@ -123,8 +123,11 @@ impl Directory {
             ..TlsFiles::default()
         };
         let settings = tls::config(runtime, &files).await?;
-        let stream = tls::connect(settings, host.trim_matches(['[', ']']), directory.stream).await?;
-        Ok(Directory { stream, ..directory })
+        let secured = tls::handshake(settings, host.trim_matches(['[', ']']), directory.stream).await?;
+        if config.tls_min_version == "tls13" && !secured.is_tls13 {
+            return Err("the server does not support TLS 1.3, which tls_min_version requires".into());
+        }
+        Ok(Directory { stream: secured.stream, ..directory })
     }
 
     /// Logs in at the directory. Returns whether the password is right. An empty password is never sent: a directory

@@ -85,7 +85,7 @@ const CONFIG_FIELDS: &[Field] = with_token_fields![
         "Number of entries in a page of a search; by default there are pages only if the directory does not return all \
          entries at once.",
     ),
-    Field::new("tls_min_version", Kind::Text, "Accepted, without effect: the server uses TLS 1.2 and 1.3.")
+    Field::new("tls_min_version", Kind::Text, "`tls13` refuses TLS 1.2. Older versions are never used.")
         .one_of(&config::TLS_VERSIONS),
     Field::new("tls_max_version", Kind::Text, "Accepted, without effect: the server uses TLS 1.2 and 1.3.")
         .one_of(&config::TLS_VERSIONS),

@@ -30,11 +30,26 @@ impl Asked {
 /// Returns the answers to a request; each may have controls at its end.
 type Answers = dyn Fn(&Asked) -> Vec<Vec<u8>> + Send + Sync;
 
-struct Fake(Arc<Answers>);
+/// A directory, and its TLS if connections begin with it.
+struct Fake(Arc<Answers>, Option<tokio_rustls::TlsAcceptor>);
 
 /// A runtime in which every address leads to a directory with these answers.
 pub(super) fn directory(answers: impl Fn(&Asked) -> Vec<Vec<u8>> + Send + Sync + 'static) -> Runtime {
-    Runtime { net: Network::new(Fake(Arc::new(answers))), ..Runtime::real() }
+    Runtime { net: Network::new(Fake(Arc::new(answers), None)), ..Runtime::real() }
+}
+
+/// A runtime whose directory has only this version of TLS, and accepts every request.
+pub(super) fn directory_with_tls(version: &'static rustls::SupportedProtocolVersion) -> Runtime {
+    let made = rcgen::generate_simple_self_signed(["directory.test".to_string()]).expect("a certificate");
+    let key = rustls::pki_types::PrivateKeyDer::Pkcs8(made.signing_key.serialize_der().into());
+    let config = rustls::ServerConfig::builder_with_provider(Arc::new(rustls::crypto::aws_lc_rs::default_provider()))
+        .with_protocol_versions(&[version])
+        .expect("a known version")
+        .with_no_client_auth()
+        .with_single_cert(vec![made.cert.der().clone()], key)
+        .expect("a matching key");
+    let fake = Fake(Arc::new(|asked: &Asked| vec![done(asked, 0)]), Some(Arc::new(config).into()));
+    Runtime { net: Network::new(fake), ..Runtime::real() }
 }
 
 /// The end of a bind or a search.
@@ -50,7 +65,7 @@ pub(super) fn found(dn: &str, attribute: &str, text: &str) -> Vec<u8> {
     group(0x64, &[value(4, dn.as_bytes()), attributes])
 }
 
-async fn speak(mut stream: tokio::io::DuplexStream, answers: Arc<Answers>) -> io::Result<()> {
+async fn speak(mut stream: Stream, answers: Arc<Answers>) -> io::Result<()> {
     let mut unread = Vec::new();
     while stream.read_buf(&mut unread).await? > 0 {
         while let Some(length) = ber::length(&unread).expect("BER").filter(|length| *length <= unread.len()) {
@@ -70,7 +85,13 @@ async fn speak(mut stream: tokio::io::DuplexStream, answers: Arc<Answers>) -> io
 impl NetworkSource for Fake {
     fn connect(&self, _address: String) -> BoxFuture<'static, io::Result<Stream>> {
         let (client, server) = tokio::io::duplex(64 * 1024);
-        tokio::spawn(speak(server, Arc::clone(&self.0)));
+        let (answers, tls) = (Arc::clone(&self.0), self.1.clone());
+        tokio::spawn(async move {
+            match tls {
+                Some(tls) => speak(Box::new(tls.accept(server).await?), answers).await,
+                None => speak(Box::new(server), answers).await,
+            }
+        });
         Box::pin(ready(Ok(Box::new(client) as Stream)))
     }
 

@@ -117,6 +117,23 @@ fn a_renewal_without_binddn_uses_the_password() {
     assert!(mount.renew(&remembered).unwrap_err().to_string().contains("log in again"));
 }
 
+#[tokio::test]
+async fn the_lowest_version_of_tls_is_kept() {
+    use rustls::version::{TLS12, TLS13};
+    for (lowest, offered, is_accepted) in [("tls12", &TLS12, true), ("tls13", &TLS12, false), ("tls13", &TLS13, true)] {
+        let mut mount = Mount::new(Ldap);
+        let config = json!({
+            "url": "ldaps://directory.test", "userdn": "ou=people", "insecure_tls": true,
+            "tls_min_version": lowest, "tls_max_version": "tls13",
+        });
+        mount.update("config", config).unwrap();
+        match log_in(&mut mount, &super::testing::directory_with_tls(offered)).await {
+            Ok(_) => assert!(is_accepted, "{lowest}"),
+            Err(error) => assert!(!is_accepted && error.to_string().contains("tls_min_version"), "{lowest}: {error}"),
+        }
+    }
+}
+
 /// Terraform compares what it wrote with what it reads.
 #[test]
 fn a_read_returns_the_written_settings() {
