@@ -454,6 +454,11 @@ async fn databases_are_reached_over_tls_and_users_are_made_by_policy_and_templat
             node.call(Operation::Update, "database/config/main", &node.root, config(url(mode), &stranger)).await;
         assert!(refused.expect_err("another CA signed the certificate").to_string().contains("certificate"));
     }
+    let only_md5 = config(url("require&require_auth=md5"), "");
+    let refused = node.call(Operation::Update, "database/config/main", &node.root, only_md5).await;
+    assert!(refused.expect_err("the server asks for SCRAM").to_string().contains("require_auth"));
+    let strict = url("verify-full&channel_binding=require&require_auth=scram-sha-256&ssl_min_protocol_version=TLSv1.3");
+    node.write("database/config/main", config(strict, &server.ca())).await;
     node.write("database/config/main", config(url("verify-full"), &server.ca())).await;
     let policy =
         "length = 30\nrule \"charset\" { charset = \"abc'\\\\\" }\nrule \"charset\" { charset = \"'\" min-chars = 2 }";
@@ -481,6 +486,7 @@ async fn databases_are_reached_over_tls_and_users_are_made_by_policy_and_templat
         let refused = node.call(Operation::Update, "database/config/other", &node.root, refused).await;
         assert!(refused.is_err(), "{refused:?}");
     }
+    node.write("database/config/other", config(url("false"), &ca)).await;
     node.write("database/config/other", config(url("true"), &ca)).await;
     let create = "CREATE USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'";
     node.write("database/roles/theirs", json!({ "db_name": "other", "creation_statements": create })).await;

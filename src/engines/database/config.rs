@@ -5,7 +5,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::{nothing, server, text};
+use super::server::{self, Protocol};
+use super::{mysql, nothing, postgres_url, text};
 use crate::backend::{Call, Effect, MountTxn, json, passwords};
 use crate::duration;
 use crate::logical::{Error, Response, Result};
@@ -130,6 +131,24 @@ impl Connection {
         }
     }
 
+    /// Returns whether a field has a certificate or a server's name. The connection then needs TLS, whatever its
+    /// connection string says.
+    pub fn demands_tls(&self) -> bool {
+        [&self.tls_ca, &self.tls_certificate, &self.private_key, &self.tls_certificate_key, &self.tls_server_name]
+            .iter()
+            .any(|text| !text.is_empty())
+    }
+
+    /// Returns a message if the connection string has restrictions that this server cannot keep. Writes refuse them, but
+    /// earlier releases stored them.
+    pub fn unsupported(&self) -> Option<String> {
+        let keys = match server::kind(&self.kind).ok()?.protocol {
+            Protocol::Postgres => postgres_url::parse(&self.url).ok()?.unsupported,
+            Protocol::Mysql => mysql::unsupported(&self.url),
+        };
+        (!keys.is_empty()).then(|| format!("these parameters are not supported, remove them: {}", keys.join(", ")))
+    }
+
     /// Returns whether the connection string contains `{{password}}`, which a rotation needs.
     pub fn takes_password(&self) -> bool {
         self.url.contains("{{password}}")
@@ -138,6 +157,7 @@ impl Connection {
 
 pub(super) async fn read(call: Call<'_>, name: &str) -> Result<Response> {
     let found: Connection = json::get(call.txn, &key(name)).await?.ok_or(Error::Absent)?;
+    let warnings = found.unsupported().map(|message| format!("connection_url: {message}")).into_iter().collect();
     let mut details = found.other;
     details.insert("connection_url".into(), json!(text::without_password(&found.url)));
     let texts = [
@@ -156,14 +176,15 @@ pub(super) async fn read(call: Call<'_>, name: &str) -> Result<Response> {
     if found.hashes_passwords {
         details.insert(AUTHENTICATION.into(), json!(HASHED));
     }
-    Ok(Response::data(json!({
+    let response = Response::data(json!({
         "plugin_name": found.kind,
         "plugin_version": "",
         "allowed_roles": found.allowed_roles,
         "connection_details": details,
         "password_policy": found.password_policy,
         "root_credentials_rotate_statements": found.root_rotation,
-    })))
+    }));
+    Ok(Response { warnings, ..response })
 }
 
 /// Deletes a connection. Its users stay until their leases end; removing them then needs a connection of the same name.
@@ -227,6 +248,9 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
         other,
         sends_settings: true,
     };
+    if let Some(message) = connection.unsupported().filter(|_| connection.url != before.url) {
+        return Err(Error::field("connection_url", &message));
+    }
     // Check the template and the password policy now, not when a client requests credentials.
     let example = || text::username(kind, &connection.username_template, call.entropy, "token", "role", call.now);
     if example()? == example()? {

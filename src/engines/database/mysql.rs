@@ -73,9 +73,13 @@ struct Place {
     tls: String,
     /// System variables for the session, with values in SQL.
     settings: Vec<(String, String)>,
+    /// Parameters that restrict the login in a way that is not supported.
+    unsupported: Vec<&'static str>,
 }
 
-/// Parameters for clients (documentation of go-sql-driver, "Parameters"). All others are system variables.
+/// Parameters for clients (documentation of go-sql-driver, "Parameters"). All others are system variables. Apart from
+/// `tls`, `serverPubKey` and `allowNativePasswords`, they may be ignored: they allow more than this server does, or they
+/// concern times and the values of results.
 const OF_CLIENTS: [&str; 25] = [
     "allowAllFiles",
     "allowCleartextPasswords",
@@ -211,14 +215,7 @@ async fn log_in(
         | CapabilityFlags::CLIENT_LONG_PASSWORD
         | CapabilityFlags::CLIENT_TRANSACTIONS;
     let can_tls = hello.capabilities().contains(CapabilityFlags::CLIENT_SSL);
-    let wants_tls = match place.tls.as_str() {
-        "false" => false,
-        "" if connection.tls_ca.is_empty() && !connection.tls_skip_verify => false,
-        "preferred" => can_tls,
-        _ if can_tls => true,
-        _ => return Err(Failure::Away("the server does not support TLS".into())),
-    };
-    let wants_tls = wants_tls && !place.is_socket;
+    let wants_tls = !place.is_socket && wants_tls(connection, &place.tls, can_tls)?;
     if wants_tls {
         flags |= CapabilityFlags::CLIENT_SSL;
         wire.write(&serialized(&SslRequest::new(flags, PACKET_MAX as u32, COLLATION))).await?;
@@ -280,6 +277,23 @@ async fn log_in(
     }
 }
 
+/// Returns whether to start TLS. `tls` is the parameter of the connection string.
+fn wants_tls(connection: &Connection, tls: &str, can_tls: bool) -> Result<bool, Failure> {
+    let may_be_plain = !connection.demands_tls();
+    match tls {
+        "false" | "0" if may_be_plain => Ok(false),
+        "" if may_be_plain && !connection.tls_skip_verify => Ok(false),
+        "preferred" if may_be_plain => Ok(can_tls),
+        _ if can_tls => Ok(true),
+        _ => Err(Failure::Away("the server does not support TLS".into())),
+    }
+}
+
+/// Returns the parameters of a connection string that restrict the login in a way that is not supported.
+pub(super) fn unsupported(url: &str) -> Vec<&'static str> {
+    parse(url).map(|place| place.unsupported).unwrap_or_default()
+}
+
 /// Reads the server's request for another login plugin. Returns the plugin and its nonce.
 fn wanted(packet: &[u8]) -> Result<(AuthPlugin<'static>, Vec<u8>), Failure> {
     let wanted: AuthSwitchRequest<'_> = ParseBuf(packet).parse(()).map_err(away)?;
@@ -322,7 +336,13 @@ fn parse(url: &str) -> Result<Place, String> {
     };
     let (database, settings) = rest.split_once('?').unwrap_or((rest, ""));
     let settings = settings.split('&').filter_map(|setting| setting.split_once('='));
-    let tls = settings.clone().find_map(|(name, value)| (name == "tls").then_some(value)).unwrap_or_default();
+    let last = |wanted: &str| settings.clone().rfind(|(name, _)| *name == wanted).map(|(_, value)| value);
+    let tls = last("tls").unwrap_or_default();
+    let mut unsupported = Vec::new();
+    unsupported.extend(last("serverPubKey").map(|_| "serverPubKey"));
+    if last("allowNativePasswords").and_then(crate::flag::parse) == Some(false) {
+        unsupported.push("allowNativePasswords");
+    }
     let decoded = |text: &str| percent_decode_str(&text.replace('+', " ")).decode_utf8_lossy().into_owned();
     let settings = settings.filter(|(name, _)| !OF_CLIENTS.contains(name));
     let settings = settings.map(|(name, value)| (name.to_string(), decoded(value))).collect();
@@ -336,7 +356,16 @@ fn parse(url: &str) -> Result<Place, String> {
         _ => return Err(wrong()),
     };
     let (user, password, database) = (user.to_string(), password.to_string(), database.to_string());
-    Ok(Place { address, is_socket: kind == "unix", user, password, database, tls: tls.to_lowercase(), settings })
+    Ok(Place {
+        address,
+        is_socket: kind == "unix",
+        user,
+        password,
+        database,
+        tls: tls.to_lowercase(),
+        settings,
+        unsupported,
+    })
 }
 
 /// Splits the text at semicolons outside of quotes.
@@ -424,6 +453,20 @@ mod tests {
         // The other plugins' nonces have a terminator.
         let packet = [b"\xfemysql_native_password\0", &[7; 20][..], &[0]].concat();
         assert_eq!(wanted(&packet).unwrap(), (AuthPlugin::MysqlNativePassword, vec![7; 20]));
+    }
+
+    #[test]
+    fn a_certificate_demands_tls() {
+        let with_key = Connection { tls_certificate_key: "a key".into(), ..Connection::default() };
+        let with_ca = Connection { tls_ca: "a certificate".into(), ..Connection::default() };
+        for tls in ["", "false", "0", "preferred"] {
+            assert!(matches!(wants_tls(&Connection::default(), tls, false), Ok(false)), "{tls}");
+            for connection in [&with_key, &with_ca] {
+                assert!(matches!(wants_tls(connection, tls, true), Ok(true)), "{tls}");
+                assert!(wants_tls(connection, tls, false).is_err(), "{tls}");
+            }
+        }
+        assert_eq!(parse("a:b@tcp(db)/?tls=false&tls=true").unwrap().tls, "true");
     }
 
     #[test]

@@ -6,13 +6,16 @@ use std::time::Duration;
 use bytes::BytesMut;
 use fallible_iterator::FallibleIterator;
 use postgres_protocol::authentication::md5_hash;
-use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, ScramSha256};
+use postgres_protocol::authentication::sasl::{ChannelBinding, SCRAM_SHA_256, SCRAM_SHA_256_PLUS, ScramSha256};
 use postgres_protocol::message::backend::{ErrorFields, Message};
 use postgres_protocol::message::frontend;
+use sha2::{Digest, Sha256, Sha384, Sha512};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use x509_parser::prelude::{FromDer, X509Certificate};
+use x509_parser::signature_algorithm::SignatureAlgorithm;
 
 use super::config::Connection;
-use super::postgres_url::{Mode, Target, parse};
+use super::postgres_url::{Mode, SCRAM, Target, parse};
 use super::server::{Failure, Kind, Protocol, tls_files};
 use crate::outbound::{TlsFiles, tls};
 use crate::runtime::{Runtime, Stream};
@@ -94,9 +97,14 @@ impl Session {
         host: &str,
         port: u16,
     ) -> Result<Session, Failure> {
-        let stream = connect(runtime, connection, target, host, port).await?;
+        let (stream, certificate) = connect(runtime, connection, target, host, port).await?;
+        let binding = match (target.binds_channel, certificate) {
+            (false, _) => ChannelBinding::unsupported(),
+            (true, Some(certificate)) => ChannelBinding::tls_server_end_point(end_point(&certificate)),
+            (true, None) => return Err(Failure::Refused("channel_binding=require needs a connection with TLS".into())),
+        };
         let mut session = Session { stream, read: BytesMut::new() };
-        session.log_in(target).await?;
+        session.log_in(target, binding).await?;
         if let Some((query, expected)) = target.writable
             && session.ask(query).await? != expected
         {
@@ -136,17 +144,35 @@ impl Session {
         self.until_ready().await
     }
 
-    async fn log_in(&mut self, target: &Target) -> Result<(), Failure> {
+    async fn log_in(&mut self, target: &Target, binding: ChannelBinding) -> Result<(), Failure> {
         let mut message = BytesMut::new();
         let database = if target.database.is_empty() { &target.user } else { &target.database };
         let settings = [("user", target.user.as_str()), ("database", database), ("client_encoding", "UTF8")];
         let more = target.settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
         frontend::startup_message(settings.into_iter().chain(more), &mut message).map_err(away)?;
         self.write(&message).await?;
-        let mut scram = ScramSha256::new(target.password.as_bytes(), ChannelBinding::unsupported());
+        let mut scram = ScramSha256::new(target.password.as_bytes(), binding);
+        let first = scram.message().to_vec();
+        let mechanism = if target.binds_channel { SCRAM_SHA_256_PLUS } else { SCRAM_SHA_256 };
+        // The method that is complete. SCRAM is complete only after the server's proof.
+        let mut complete = "none";
         loop {
             let mut answer = BytesMut::new();
-            match self.next().await? {
+            let message = self.next().await?;
+            let method = match &message {
+                Message::AuthenticationOk => Some(complete),
+                Message::AuthenticationCleartextPassword => Some("password"),
+                Message::AuthenticationMd5Password(_) => Some("md5"),
+                Message::AuthenticationSasl(_) | Message::AuthenticationSaslContinue(_) => Some(SCRAM),
+                _ => None,
+            };
+            if let Some(method) = method.filter(|method| !target.allows_method(method)) {
+                return Err(Failure::Refused(format!(
+                    "the server uses the login method {method:?}, which require_auth or channel_binding forbids"
+                )));
+            }
+            complete = method.filter(|method| *method != SCRAM).unwrap_or(complete);
+            match message {
                 Message::AuthenticationOk => return self.until_ready().await.map(drop),
                 Message::AuthenticationCleartextPassword => {
                     frontend::password_message(target.password.as_bytes(), &mut answer)
@@ -155,9 +181,7 @@ impl Session {
                     let hash = md5_hash(target.user.as_bytes(), target.password.as_bytes(), asked.salt());
                     frontend::password_message(hash.as_bytes(), &mut answer)
                 }
-                Message::AuthenticationSasl(_) => {
-                    frontend::sasl_initial_response(SCRAM_SHA_256, scram.message(), &mut answer)
-                }
+                Message::AuthenticationSasl(_) => frontend::sasl_initial_response(mechanism, &first, &mut answer),
                 Message::AuthenticationSaslContinue(said) => {
                     scram.update(said.data()).map_err(away)?;
                     frontend::sasl_response(scram.message(), &mut answer)
@@ -165,6 +189,7 @@ impl Session {
                 // The server proves that it knows the password too.
                 Message::AuthenticationSaslFinal(said) => {
                     scram.finish(said.data()).map_err(away)?;
+                    complete = SCRAM;
                     continue;
                 }
                 Message::ErrorResponse(error) => return Err(refusal(error.fields())),
@@ -222,17 +247,39 @@ impl Session {
     }
 }
 
+/// Returns the hash of the server's certificate for channel binding: by the hash function of its signature, but at least
+/// SHA-256 (RFC 5929, section 4.1).
+fn end_point(certificate: &[u8]) -> Vec<u8> {
+    let hash = X509Certificate::from_der(certificate).ok().map(|(_, read)| {
+        match SignatureAlgorithm::try_from(&read.signature_algorithm) {
+            Ok(SignatureAlgorithm::RSASSA_PSS(parameters)) => parameters.hash_algorithm_oid().to_id_string(),
+            _ => read.signature_algorithm.algorithm.to_id_string(),
+        }
+    });
+    // With RSA, with ECDSA, and the hash function itself.
+    match hash.as_deref() {
+        Some("1.2.840.113549.1.1.12" | "1.2.840.10045.4.3.3" | "2.16.840.1.101.3.4.2.2") => {
+            Sha384::digest(certificate).to_vec()
+        }
+        Some("1.2.840.113549.1.1.13" | "1.2.840.10045.4.3.4" | "2.16.840.1.101.3.4.2.3") => {
+            Sha512::digest(certificate).to_vec()
+        }
+        _ => Sha256::digest(certificate).to_vec(),
+    }
+}
+
+/// Returns the connection, and the server's certificate if the connection has TLS.
 async fn connect(
     runtime: &Runtime,
     connection: &Connection,
     target: &Target,
     host: &str,
     port: u16,
-) -> Result<Stream, Failure> {
+) -> Result<(Stream, Option<Vec<u8>>), Failure> {
     let failed = |address: &str, error: std::io::Error| Failure::Away(format!("{address}: {error}"));
     if host.starts_with('/') {
         let path = format!("{host}/.s.PGSQL.{port}");
-        return runtime.net.connect_unix(path.as_ref()).await.map_err(|error| failed(&path, error));
+        return Ok((runtime.net.connect_unix(path.as_ref()).await.map_err(|error| failed(&path, error))?, None));
     }
     let is_bare = host.contains(':') && !host.starts_with('[');
     let address = if is_bare { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
@@ -246,9 +293,9 @@ async fn encrypt(
     target: &Target,
     mut stream: Stream,
     host: &str,
-) -> Result<Stream, Failure> {
-    if target.mode == Mode::Never {
-        return Ok(stream);
+) -> Result<(Stream, Option<Vec<u8>>), Failure> {
+    if target.mode == Mode::Never && !connection.demands_tls() {
+        return Ok((stream, None));
     }
     let mut asked = BytesMut::new();
     frontend::ssl_request(&mut asked);
@@ -256,18 +303,26 @@ async fn encrypt(
     stream.flush().await.map_err(away)?;
     match stream.read_u8().await.map_err(away)? {
         b'S' => {}
-        b'N' if target.mode == Mode::Prefer => return Ok(stream),
+        b'N' if target.mode == Mode::Prefer && !connection.demands_tls() => return Ok((stream, None)),
         _ => return Err(Failure::Away("the server does not support TLS".into())),
     }
     let config = tls::config(runtime, &files(connection, target)).await.map_err(Failure::Refused)?;
     let name = if connection.tls_server_name.is_empty() { host } else { &connection.tls_server_name };
-    tls::connect(config, name.trim_matches(['[', ']']), stream).await.map_err(Failure::Away)
+    let secured = tls::handshake(config, name.trim_matches(['[', ']']), stream).await.map_err(Failure::Away)?;
+    if target.needs_tls13 && !secured.is_tls13 {
+        return Err(Failure::Away(
+            "the server does not support TLS 1.3, which ssl_min_protocol_version requires".into(),
+        ));
+    }
+    Ok((secured.stream, Some(secured.certificate)))
 }
 
 /// Returns the certificates of a connection, and how to verify the server's.
 fn files(connection: &Connection, target: &Target) -> TlsFiles {
     let knows_whom_to_trust = target.ca_cert.is_some() || !connection.tls_ca.is_empty();
-    let is_lax = matches!(target.mode, Mode::Prefer | Mode::Require) && !knows_whom_to_trust;
+    let is_lax = matches!(target.mode, Mode::Prefer | Mode::Require)
+        && !knows_whom_to_trust
+        && connection.tls_server_name.is_empty();
     let ignores_name = matches!(target.mode, Mode::Require | Mode::VerifyAuthority);
     TlsFiles {
         ca_cert: target.ca_cert.clone(),
@@ -322,6 +377,7 @@ mod tests {
         for (connection, url, any_name) in [
             (Connection::default(), "host=db sslmode=verify-ca", false),
             (Connection::default(), "host=db sslmode=verify-ca sslrootcert=/ca.pem", true),
+            (Connection { tls_server_name: "db".into(), ..Connection::default() }, "host=db sslmode=require", false),
             (own, "host=db sslmode=verify-ca", true),
             (Connection::default(), "host=db sslmode=verify-full sslrootcert=/ca.pem", false),
         ] {

@@ -22,7 +22,25 @@ pub(super) struct Target {
     pub writable: Option<(&'static str, &'static str)>,
     /// Settings for the session, such as `search_path`.
     pub settings: BTreeMap<String, String>,
+    /// Login methods that the server may ask for, or with `!` those that it may not (`require_auth`); empty for all.
+    methods: Vec<String>,
+    /// Whether the login must prove that nobody is between both ends of TLS (`channel_binding=require`).
+    pub binds_channel: bool,
+    pub needs_tls13: bool,
+    /// Names of the given parameters of [`UNSUPPORTED`].
+    pub unsupported: Vec<&'static str>,
 }
+
+impl Target {
+    /// Returns whether the server may ask for a login method, by its name in `require_auth`.
+    pub fn allows_method(&self, method: &str) -> bool {
+        let is_listed = self.methods.iter().any(|listed| listed == method);
+        let is_not_excluded = |listed: &String| listed.strip_prefix('!').is_some_and(|excluded| excluded != method);
+        (is_listed || self.methods.iter().all(is_not_excluded)) && (!self.binds_channel || method == SCRAM)
+    }
+}
+
+pub(super) const SCRAM: &str = "scram-sha-256";
 
 /// Encryption and verification of a connection (`sslmode`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +69,8 @@ pub(super) fn parse(text: &str) -> Result<Target, String> {
     let ca_cert = take("sslrootcert");
     let trusts_system = ca_cert.as_deref() == Some("system");
     let mode = take("sslmode");
-    let mode = match mode.as_deref().unwrap_or("prefer") {
+    let usual = if take("requiressl").as_deref() == Some("1") { "require" } else { "prefer" };
+    let mode = match mode.as_deref().unwrap_or(usual) {
         // Anybody can get a certificate from a public CA, so its name must be right.
         _ if trusts_system => Mode::Verify,
         "disable" => Mode::Never,
@@ -72,11 +91,22 @@ pub(super) fn parse(text: &str) -> Result<Target, String> {
         }
         hosts.push((host.to_string(), port));
     }
+    let unsupported = (UNSUPPORTED.iter())
+        .filter(|(name, harmless)| take(name).is_some_and(|value| !harmless.contains(&value.as_str())))
+        .map(|(name, _)| *name)
+        .collect();
+    let methods = take("require_auth");
+    let (database, dbname) = (take("database"), take("dbname"));
     Ok(Target {
+        unsupported,
+        methods: methods.iter().flat_map(|list| list.split(',')).map(|method| method.trim().to_string()).collect(),
+        binds_channel: take("channel_binding").as_deref() == Some("require"),
+        needs_tls13: take("ssl_min_protocol_version").is_some_and(|lowest| lowest.eq_ignore_ascii_case("TLSv1.3")),
         hosts,
         user: take("user").unwrap_or_default(),
         password: take("password").unwrap_or_default(),
-        database: take("dbname").unwrap_or_default(),
+        // `database` is the name in pgx.
+        database: database.or(dbname).unwrap_or_default(),
         mode,
         ca_cert: ca_cert.filter(|_| !trusts_system).map(PathBuf::from),
         client_cert: take("sslcert").map(PathBuf::from),
@@ -87,66 +117,70 @@ pub(super) fn parse(text: &str) -> Result<Target, String> {
             // The other values choose servers that may refuse every change, so they have no effect.
             _ => None,
         },
-        settings: words.into_iter().filter(|(name, _)| !OF_CLIENTS.contains(&name.as_str())).collect(),
+        settings: words.into_iter().filter(|(name, _)| !HARMLESS.contains(&name.as_str())).collect(),
     })
 }
 
-/// Parameters for clients (libpq's documentation, "Parameter Key Words", and those of pgx). The server receives all others.
-const OF_CLIENTS: [&str; 54] = [
-    "channel_binding",
-    "client_encoding",
+/// Parameters that restrict the server or the connection in a way that is not supported, each with the values that
+/// restrict nothing.
+const UNSUPPORTED: [(&str, &[&str]); 8] = [
+    ("gssencmode", &["disable", "prefer"]),
+    ("hostaddr", &[]),
+    ("requirepeer", &[]),
+    ("service", &[]),
+    ("servicefile", &[]),
+    ("sslcertmode", &["allow"]),
+    ("sslcrl", &[]),
+    ("sslcrldir", &[]),
+];
+
+/// The other parameters for clients (libpq's documentation, "Parameter Key Words", and those of pgx), with the reasons why
+/// they may be ignored. The server receives all parameters that are in neither list and that [`parse`] does not read.
+const HARMLESS: &[&str] = &[
+    // Times, pools and caches: this server has its own.
     "connect_timeout",
-    "database",
-    "default_query_exec_mode",
     "description_cache_capacity",
-    "fallback_application_name",
-    "gssdelegation",
-    "gssencmode",
-    "gsslib",
-    "hostaddr",
     "keepalives",
     "keepalives_count",
     "keepalives_idle",
     "keepalives_interval",
-    "krbspn",
-    "krbsrvname",
     "load_balance_hosts",
-    "max_protocol_version",
-    "min_protocol_version",
     "min_read_buffer_size",
-    "oauth_client_id",
-    "oauth_client_secret",
-    "oauth_issuer",
-    "oauth_scope",
-    "passfile",
     "pool_health_check_period",
     "pool_max_conn_idle_time",
     "pool_max_conn_lifetime",
     "pool_max_conn_lifetime_jitter",
     "pool_max_conns",
     "pool_min_conns",
-    "prefer_simple_protocol",
-    "replication",
-    "require_auth",
-    "requirepeer",
-    "requiressl",
-    "scram_client_key",
-    "scram_server_key",
-    "service",
-    "servicefile",
-    "ssl_max_protocol_version",
-    "ssl_min_protocol_version",
-    "sslcertmode",
-    "sslcompression",
-    "sslcrl",
-    "sslcrldir",
-    "sslinline",
-    "sslkeylogfile",
-    "sslnegotiation",
-    "sslpassword",
-    "sslsni",
     "statement_cache_capacity",
     "statement_cache_mode",
+    // Variants of the protocol, which protect nothing.
+    "client_encoding",
+    "default_query_exec_mode",
+    "fallback_application_name",
+    "max_protocol_version",
+    "min_protocol_version",
+    "prefer_simple_protocol",
+    "replication",
+    "ssl_max_protocol_version",
+    "sslcompression",
+    "sslkeylogfile",
+    "sslnegotiation",
+    "sslsni",
+    // Other credentials: a login that needs them fails.
+    "gssdelegation",
+    "gsslib",
+    "krbspn",
+    "krbsrvname",
+    "oauth_client_id",
+    "oauth_client_secret",
+    "oauth_issuer",
+    "oauth_scope",
+    "passfile",
+    "scram_client_key",
+    "scram_server_key",
+    "sslinline",
+    "sslpassword",
 ];
 
 /// Returns the parts of a URL by the names of the matching keywords.
@@ -245,6 +279,25 @@ mod tests {
         assert_eq!(parse(r"host=a password='it\'s a \\'").unwrap().password, r"it's a \");
         for wrong in ["db", "host=a port=x", "host=a sslmode=maybe"] {
             assert!(parse(wrong).is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn restrictions_are_read() {
+        let target = parse("host=a database=app requiressl=1 ssl_min_protocol_version=TLSv1.3").unwrap();
+        assert_eq!((target.database.as_str(), target.mode, target.needs_tls13), ("app", Mode::Require, true));
+        let target = parse("host=a sslcrl=/a gssencmode=require sslcertmode=allow").unwrap();
+        assert_eq!((target.unsupported, target.settings.len()), (vec!["gssencmode", "sslcrl"], 0));
+        for (restriction, allowed) in [
+            ("", vec!["none", "password", "md5", SCRAM]),
+            ("require_auth=md5,scram-sha-256", vec!["md5", SCRAM]),
+            ("require_auth=!password,!none", vec!["md5", SCRAM]),
+            ("require_auth=gss", vec![]),
+            ("channel_binding=require", vec![SCRAM]),
+        ] {
+            let target = parse(&format!("host=a {restriction}")).unwrap();
+            let methods = ["none", "password", "md5", SCRAM].into_iter().filter(|method| target.allows_method(method));
+            assert_eq!(methods.collect::<Vec<_>>(), allowed, "{restriction}");
         }
     }
 }

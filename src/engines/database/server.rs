@@ -230,6 +230,14 @@ pub(super) async fn run(
     }
     let kept = outside.kept.get::<Sessions>(database).filter(|kept| kept.connection == opening.connection);
     let sessions = kept.unwrap_or_else(|| {
+        if let Some(reason) = opening.connection.unsupported() {
+            tracing::warn!(
+                mount = outside.mount,
+                database,
+                reason,
+                "cannot keep a restriction in connection_url: connecting without it"
+            );
+        }
         let sessions = Arc::new(Sessions::new(opening.connection.clone()));
         outside.kept.put(database, Arc::clone(&sessions));
         sessions
@@ -318,7 +326,13 @@ mod tests {
                 [&[kind][..], &length, body].concat()
             };
             let ready = message(b'Z', b"I");
-            let length = stream.read_u32().await? as usize;
+            let mut length = stream.read_u32().await? as usize;
+            // The request for TLS, which this server declines.
+            if length == 8 {
+                stream.read_u32().await?;
+                stream.write_all(b"N").await?;
+                length = stream.read_u32().await? as usize;
+            }
             let mut startup = vec![0; length - 4];
             stream.read_exact(&mut startup).await?;
             *self.startup.lock().unwrap() = startup;
@@ -401,6 +415,26 @@ mod tests {
             let startup = String::from_utf8_lossy(&server.startup.lock().unwrap()).into_owned();
             assert_eq!(startup.contains("search_path\0app\0"), sends_settings, "{startup}");
             assert!(startup.contains("application_name\0holdfast\0"), "{startup}");
+        }
+    }
+
+    /// The server has no TLS, and asks for no password.
+    #[tokio::test]
+    async fn a_server_that_breaks_a_restriction_is_refused() {
+        let (runtime, server) = (Runtime::real(), Server::default());
+        let port = server.start(&runtime).await;
+        for (parameters, tls_ca, reason) in [
+            ("", "", ""),
+            ("", "a certificate", "does not support TLS"),
+            ("sslmode=disable", "a certificate", "does not support TLS"),
+            ("requiressl=1", "", "does not support TLS"),
+            ("channel_binding=require", "", "needs a connection with TLS"),
+            ("require_auth=scram-sha-256", "", "login method \"none\""),
+        ] {
+            let mut opening = opening(format!("postgresql://root@127.0.0.1:{port}/app?{parameters}"), json!({}));
+            opening.connection.tls_ca = tls_ca.into();
+            let refusal = verify(&runtime, &opening).await.err().map(|error| error.to_string()).unwrap_or_default();
+            assert!(refusal.contains(reason) && refusal.is_empty() == reason.is_empty(), "{parameters}: {refusal}");
         }
     }
 

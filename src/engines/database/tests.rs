@@ -195,3 +195,20 @@ fn names_and_passwords_follow_the_settings() {
     assert_eq!((server::kind("postgresql-database-plugin").unwrap().quote)(r"a'\b"), r"a''\b");
     assert_eq!((server::kind("mysql-database-plugin").unwrap().quote)(r"a'\b"), r"a''\\b");
 }
+
+#[test]
+fn unsupported_restrictions_are_refused_and_stored_ones_get_a_warning() {
+    let mut mount = mount();
+    for (kind, url, key) in [
+        ("postgresql", "postgresql://db/app?sslcrl=/list.pem", "sslcrl"),
+        ("mysql", "a:{{password}}@tcp(db)/?serverPubKey=own", "serverPubKey"),
+    ] {
+        let kind = format!("{kind}-database-plugin");
+        let given = json!({"plugin_name": kind, "connection_url": url, "verify_connection": false});
+        assert!(mount.update("config/new", given.clone()).unwrap_err().to_string().contains(key), "{key}");
+        let stored = config::Connection { kind, url: url.into(), ..Default::default() };
+        mount.store("config/old", &json::encode(&stored));
+        mount.update("config/old", given).unwrap();
+        assert!(mount.read("config/old", json!({})).unwrap().warnings[0].contains(key), "{key}");
+    }
+}
