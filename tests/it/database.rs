@@ -441,6 +441,31 @@ async fn a_mariadb_user_exists_as_long_as_its_lease() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn the_name_of_a_static_role_is_no_sql_and_errors_have_no_password() {
+    let server = Postgres::start();
+    let node = engine(&server).await;
+    server.sql("root", "first", r#"CREATE ROLE app LOGIN; CREATE ROLE "we""ird" LOGIN"#).expect("two users");
+    let write = async |username: &str, statement: &str| {
+        let role = json!({
+            "db_name": "main", "username": username, "rotation_period": "1h", "rotation_statements": statement,
+            "credential_config": { "password_policy": "marked" },
+        });
+        node.call(Operation::Update, "database/static-roles/a", &node.root, role)
+            .await
+            .map_err(|error| error.to_string())
+    };
+    let policy = "length = 20\nrule \"charset\" { charset = \"qz\" }";
+    node.write("sys/policies/password/marked", json!({ "policy": policy })).await;
+    for statement in ["", r#"ALTER ROLE "{{name}}" PASSWORD '{{password}}'"#] {
+        write(r#"app" SUPERUSER; ALTER ROLE "app"#, statement).await.expect_err("there is no such user");
+    }
+    assert_eq!(server.sql("root", "first", "SELECT rolsuper FROM pg_roles WHERE rolname = 'app'").as_deref(), Ok("f"));
+    let refused = write("app", "ALTER ROLE app '{{password}}'").await.expect_err("the statement is wrong");
+    assert!(refused.contains("near \"'********************'\""), "{refused}");
+    write("we\"ird", "").await.expect("the user exists");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn databases_are_reached_over_tls_and_users_are_made_by_policy_and_template() {
     let server = Postgres::start();
     let node = engine(&server).await;

@@ -190,13 +190,10 @@ impl Task {
             Task::Create { user, password, creation, ttl, max_ttl, until } => {
                 let (name, until) = (user.username.clone(), until.plus(GRACE).rfc3339());
                 let connection = config::load(outside.data, &user.database).await?.connection;
-                server::run(outside, &user.database, |kind| {
-                    let told = told(kind, &connection, &password);
-                    let values =
-                        [("name", &*name), ("username", &*name), ("password", &*told), ("expiration", &*until)];
-                    text::fill(&creation, &values)
-                })
-                .await?;
+                let told = told(server::kind(&connection.kind)?, &connection, &password);
+                let values = [("name", &*name), ("username", &*name), ("password", &*told), ("expiration", &*until)];
+                let done = server::run(outside, &user.database, |_| text::fill(&creation, &values)).await;
+                done.map_err(|failure| without_password(failure, &told))?;
                 let data = json!({ "username": name, "password": password }).as_object().cloned();
                 let lease = NewLease { secret: value(&user)?, ttl, max_ttl, renewable: true };
                 Ok(Done { data, lease: Some(lease), ..Done::default() })
@@ -352,11 +349,25 @@ async fn set_password(
     own: &[String],
     password: &str,
 ) -> Result<()> {
-    let statements = |kind: &Kind| {
-        let told = told(kind, connection, password);
-        text::fill_or(own, kind.set_password, &[("name", username), ("username", username), ("password", &*told)])
-    };
-    Ok(server::run(outside, database, statements).await?)
+    let kind = server::kind(&connection.kind)?;
+    let (name, told) = (text::existing_name(kind, username, own)?, told(kind, connection, password));
+    let values = [("name", &*name), ("username", &*name), ("password", &*told)];
+    let done = server::run(outside, database, |kind| text::fill_or(own, kind.set_password, &values)).await;
+    done.map_err(|failure| without_password(failure, &told))
+}
+
+/// Returns the error for a failure of statements with this password. The error goes to the client and into the log.
+fn without_password(failure: Failure, password: &str) -> Error {
+    let hide = |reason: String| text::without_parts_of(password, &reason);
+    Error::from(match failure {
+        Failure::Refused(reason) => Failure::Refused(hide(reason)),
+        Failure::Missing(reason) => Failure::Missing(hide(reason)),
+        Failure::Overtaken(reason) => Failure::Overtaken(hide(reason)),
+        Failure::ReadOnly(reason) => Failure::ReadOnly(hide(reason)),
+        Failure::Lost(reason) => Failure::Lost(hide(reason)),
+        // No statement was sent.
+        failure @ (Failure::Login(_) | Failure::Away(_) | Failure::Unasked(_)) => failure,
+    })
 }
 
 fn write<T: Serialize>(key: String, record: &T) -> Write {

@@ -26,8 +26,13 @@ pub(super) const KIND: Kind = Kind {
     set_password: "ALTER USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'",
     drop_user: "DROP USER IF EXISTS '{{name}}'@'%'",
     close_sessions: "/*M! KILL USER '{{name}}'@'%' */",
-    quote: |text| text.replace('\\', r"\\").replace('\'', "''"),
+    quote,
+    quote_name: quote,
 };
+
+fn quote(text: &str) -> String {
+    text.replace('\\', r"\\").replace('\'', "''")
+}
 
 /// The same defaults under Vault's plugin names for servers with short user names.
 pub(super) const fn with_short_names(name: &'static str) -> Kind {

@@ -41,6 +41,7 @@ pub(super) const KIND: Kind = Kind {
                 EXECUTE format('DROP ROLE %I', who); END IF; END $holdfast$",
     close_sessions: "",
     quote: |text| text.replace('\'', "''"),
+    quote_name: |name| name.replace('"', "\"\""),
 };
 
 /// Makes the server give up a statement after 30 seconds, so that it cannot take effect after this

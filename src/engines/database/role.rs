@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::schedule::Schedule;
-use super::{config, creds, nothing, text};
+use super::{config, creds, nothing, server, text};
 use crate::backend::{Call, Effect, json};
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::UnixTime;
@@ -246,7 +246,9 @@ pub(super) async fn write_static(mut call: Call<'_>, name: &str) -> Result<Effec
         return Err(Error::invalid("cannot update static account username"));
     }
     role.take_times(request)?;
-    config::load(call.txn, &role.database).await?.connection.check_allows(name)?;
+    let connection = config::load(call.txn, &role.database).await?.connection;
+    connection.check_allows(name)?;
+    text::existing_name(server::kind(&connection.kind)?, &role.username, &role.rotation)?;
     json::put(call.txn, &static_key(name), &role);
     match is_new {
         false => Ok(nothing()),

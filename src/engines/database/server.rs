@@ -33,6 +33,8 @@ pub(super) struct Kind {
     pub close_sessions: &'static str,
     /// Escapes a text for use within single quotes.
     pub quote: fn(&str) -> String,
+    /// Escapes a user name for use in `set_password`.
+    pub quote_name: fn(&str) -> String,
 }
 
 /// Wire protocol of a database.

@@ -1,5 +1,8 @@
 //! Texts for statements: user names, passwords and their placeholders; and the request fields that hold them.
 
+use std::collections::BTreeSet;
+use std::ops::Range;
+
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
@@ -37,6 +40,43 @@ pub(super) fn username(
         return Err(unfit(format!("the name is longer than {} bytes: shorten it with | truncate", kind.username_max)));
     }
     Ok(name)
+}
+
+/// Returns the name of an existing user for the statements that change its password: `own`, or else the default one.
+///
+/// # Errors
+/// If the name could become SQL. It cannot be escaped for own statements, because their quoting is unknown.
+pub(super) fn existing_name(kind: &Kind, name: &str, own: &[String]) -> Result<String> {
+    if name.contains(char::is_control) {
+        return Err(Error::field("username", "it contains a control character"));
+    }
+    if own.is_empty() {
+        return Ok((kind.quote_name)(name));
+    }
+    let marked = fill(own, &[("name", "\0"), ("username", "\0")]);
+    let is_quoted = marked.match_indices('\0').all(|(at, _)| marked[..at].ends_with(['\'', '"', '`']));
+    let is_safe = |c: char| c.is_alphanumeric() || "_-.@$".contains(c) || is_quoted && !"'\"`\\;".contains(c);
+    // Two dollar signs can end a quoted block of PostgreSQL.
+    match name.chars().all(is_safe) && name.matches('$').count() < 2 {
+        true => Ok(name.to_string()),
+        false => Err(Error::field(
+            "username",
+            "the rotation statements would read a part of it as SQL: use the default statement for this name",
+        )),
+    }
+}
+
+/// Hides a password in the error text of a database. The text may quote only a part of a statement, so each run of four
+/// characters of the password is hidden.
+pub(super) fn without_parts_of(password: &str, text: &str) -> String {
+    let (password, text): (Vec<char>, Vec<char>) = (password.chars().collect(), text.chars().collect());
+    let length = password.len().clamp(1, 4);
+    let parts: BTreeSet<&[char]> = password.windows(length).collect();
+    let mut hidden = text.clone();
+    for (at, _) in text.windows(length).enumerate().filter(|(_, part)| parts.contains(part)) {
+        hidden[at..at + length].fill('*');
+    }
+    hidden.into_iter().collect()
 }
 
 /// Joins the statements to one text, with placeholders replaced by their values.
@@ -106,33 +146,49 @@ pub(super) fn password_policy(request: &Request, before: String) -> Result<Strin
     }
 }
 
-/// Returns the connection string with its password hidden.
+/// Ends of the names of parameters whose values are secret.
+const SECRET_PARAMETERS: [&str; 4] = ["password", "oauth_client_secret", "scram_client_key", "scram_server_key"];
+
+/// Returns the connection string with its passwords hidden.
 pub(super) fn without_password(url: &str) -> String {
-    const HIDDEN: &str = "xxxxx";
-    let hide = |password: &str| if password.contains("{{") { password.to_string() } else { HIDDEN.to_string() };
-    let (scheme, rest) = url.split_once("://").map_or(("", url), |(scheme, rest)| (scheme, rest));
-    let scheme = if scheme.is_empty() { String::new() } else { format!("{scheme}://") };
-    let mut shown = match rest.rsplit_once('@') {
-        Some((login, place)) => match login.split_once(':') {
-            Some((user, password)) => format!("{scheme}{user}:{}@{place}", hide(password)),
-            None => url.to_string(),
-        },
-        None => url.to_string(),
-    };
-    // `password=...` among the keywords, or among the parameters of a URL.
-    if let Some(at) = shown.find("password") {
-        let begin = at + "password".len();
-        if let Some(value) = shown[begin..].trim_start().strip_prefix('=').map(str::trim_start) {
-            let begin = shown.len() - value.len();
-            let end = match value.strip_prefix('\'') {
-                Some(quoted) => quoted.find("' ").map_or(value.len(), |end| end + 2),
-                None => value.find([' ', '&']).unwrap_or(value.len()),
-            };
-            let hidden = hide(&value[..end]);
-            shown.replace_range(begin..begin + end, &hidden);
-        }
+    let names = SECRET_PARAMETERS.iter().flat_map(|name| url.match_indices(name).map(|(at, name)| at + name.len()));
+    let mut secrets: Vec<Range<usize>> = names.filter_map(|end| value_after(url, end)).collect();
+    let login = url.find("://").map_or(0, |at| at + 3);
+    if let Some(end) = url.rfind('@').filter(|end| *end > login)
+        && let Some(colon) = url[login..end].find(':')
+    {
+        secrets.push(login + colon + 1..end);
     }
-    shown
+    secrets.retain(|range| !["{{password}}", "{{username}}"].iter().any(|name| url[range.clone()].contains(name)));
+    secrets.sort_by_key(|range| range.start);
+    let (mut shown, mut end) = (String::new(), 0);
+    for range in secrets {
+        if range.start >= end {
+            shown.push_str(&url[end..range.start]);
+            shown.push_str("xxxxx");
+        }
+        end = end.max(range.end);
+    }
+    shown + &url[end..]
+}
+
+/// Returns the place of a parameter's value, if the name of a parameter ends at `end`.
+fn value_after(url: &str, end: usize) -> Option<Range<usize>> {
+    let value = url[end..].trim_start().strip_prefix('=')?.trim_start();
+    let is_of_url = url[..end].trim_end_matches(|c: char| c.is_ascii_lowercase() || c == '_').ends_with(['?', '&']);
+    let (is_quoted, mut is_escaped) = (!is_of_url && value.starts_with('\''), false);
+    let mut characters = value.char_indices().skip(usize::from(is_quoted));
+    let length = characters.find_map(|(at, c)| match c {
+        _ if is_of_url => (c == '&').then_some(at),
+        _ if is_escaped || c == '\\' => {
+            is_escaped = !is_escaped;
+            None
+        }
+        _ if is_quoted => (c == '\'').then_some(at + 1),
+        _ => c.is_whitespace().then_some(at),
+    });
+    let begin = url.len() - value.len();
+    Some(begin..begin + length.unwrap_or(value.len()))
 }
 
 #[cfg(test)]
@@ -150,8 +206,28 @@ mod tests {
             ("host=db password = 'se same' user=root", "host=db password = xxxxx user=root"),
             ("host=db user=root password='{{password}}'", "host=db user=root password='{{password}}'"),
             ("postgresql://db/app?user=a&password=sesame&x=1", "postgresql://db/app?user=a&password=xxxxx&x=1"),
+            ("host=db dbname=passwords password=sesame", "host=db dbname=passwords password=xxxxx"),
+            ("password=se&same sslpassword=se\\ same host=db", "password=xxxxx sslpassword=xxxxx host=db"),
+            (r"password='se\' same' password=se{{same host=db", "password=xxxxx password=xxxxx host=db"),
+            ("postgresql://db:5432/app?password=se@same&x=1", "postgresql://db:xxxxx&x=1"),
         ] {
             assert_eq!(without_password(url), shown);
+        }
+    }
+
+    #[test]
+    fn the_name_of_an_existing_user_stays_a_name() {
+        let (postgres, mysql) = (&crate::engines::database::postgres::KIND, &crate::engines::database::mysql::KIND);
+        assert_eq!(existing_name(postgres, "we\"ird", &[]).unwrap(), "we\"\"ird");
+        assert_eq!(existing_name(mysql, r"o'a\", &[]).unwrap(), r"o''a\\");
+        for (statement, name, is_safe) in [
+            ("ALTER ROLE \"{{name}}\"", "app one", true),
+            ("ALTER ROLE \"{{name}}\"", "app\" SUPERUSER --", false),
+            ("ALTER ROLE {{ username }}", "app_1@shop", true),
+            ("ALTER ROLE {{ username }}", "app SUPERUSER", false),
+            ("DO $$ ALTER ROLE \"{{name}}\" $$", "app$$", false),
+        ] {
+            assert_eq!(existing_name(postgres, name, &[statement.into()]).is_ok(), is_safe, "{name}");
         }
     }
 
