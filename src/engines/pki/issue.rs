@@ -71,6 +71,9 @@ pub(super) async fn sign(mut call: Call<'_>, role: &str, issuer: Option<&str>) -
 /// Creates a certificate with all names and extensions of a CSR, but never for a CA.
 pub(super) async fn sign_verbatim(mut call: Call<'_>, role: Option<&str>, issuer: Option<&str>) -> Result<Issued> {
     let (request, now) = (call.request, call.now);
+    // A right on a role is no right on other issuers than the role's.
+    let asked = request.text("issuer_ref")?.filter(|reference| !reference.is_empty() && role.is_none());
+    let issuer = issuer.or(asked.as_deref());
     let role = match role {
         Some(role) => load(&mut call, role).await?,
         None => Role { server_flag: false, client_flag: false, ..Role::default() },
@@ -120,6 +123,8 @@ fn open(request: &Request, role: Role) -> Result<Role> {
         no_store: role.no_store,
         generate_lease: role.generate_lease,
         not_before_duration: role.not_before_duration,
+        not_before_bound: role.not_before_bound,
+        not_after_bound: role.not_after_bound,
         ..read
     })
 }
@@ -150,7 +155,7 @@ async fn leaf(call: Call<'_>, role: &Role, issuer: Option<&str>, public: Public)
 
 struct Wanted<'a> {
     role: &'a Role,
-    /// Issuer from the path.
+    /// Issuer instead of the role's.
     issuer: Option<&'a str>,
     public: Public,
     verbatim: Option<Verbatim>,
@@ -162,9 +167,7 @@ async fn finish(mut call: Call<'_>, wanted: Wanted<'_>) -> Result<Response> {
     let Wanted { role, issuer, public, verbatim, cuts } = wanted;
     let request = call.request;
     let authority = Authority::load(call.txn).await?;
-    let asked = request.text("issuer_ref")?.filter(|reference| !reference.is_empty() && verbatim.is_some());
-    let reference = issuer.map(String::from).or(asked).unwrap_or_else(|| role.issuer_ref.clone());
-    let (id, issuer, key) = signing(&authority, &reference)?;
+    let (id, issuer, key) = signing(&authority, issuer.unwrap_or(&role.issuer_ref))?;
     let bounds = Bounds {
         default: if role.ttl > 0 { Duration::from_secs(role.ttl) } else { call.default_lease },
         longest: if role.max_ttl > 0 { Duration::from_secs(role.max_ttl) } else { call.max_lease },
@@ -183,7 +186,9 @@ async fn finish(mut call: Call<'_>, wanted: Wanted<'_>) -> Result<Response> {
         warning = Some("The certificate ends with its lease, after the mount's max_lease_ttl.".into());
     }
     let fixed = subject::moment("not_before", &role.not_before).ok();
-    let fixed = fixed.filter(|_| !request.data.contains_key("not_before"));
+    // A request may begin later than the role says, but not earlier.
+    let is_asked = request.text("not_before")?.is_some_and(|text| !text.is_empty());
+    let fixed = fixed.filter(|fixed| !is_asked || *fixed > life.from);
     let life = Span { from: fixed.unwrap_or(life.from), ..life };
     let life = within(issuer, life, cuts)?;
     let csr = match &public {

@@ -25,7 +25,7 @@ pub(super) fn check(role: &Role, der: &[u8]) -> Result<()> {
     }
     for name in certificate.subject().iter_common_name() {
         let name = name.as_str().map_err(|_| unread())?;
-        if !role.cn_validations.iter().any(|way| way == "disabled") && !allows(role, name) {
+        if !allows_common_name(role, name) {
             return Err(Error::invalid(format!("common name {name} not allowed by this role")));
         }
     }
@@ -34,6 +34,13 @@ pub(super) fn check(role: &Role, der: &[u8]) -> Result<()> {
         names.general_names.iter().try_for_each(|name| check_alternative(role, name))?;
     }
     Ok(())
+}
+
+fn allows_common_name(role: &Role, name: &str) -> bool {
+    let has = |way: &str| role.cn_validations.iter().any(|given| given.eq_ignore_ascii_case(way));
+    // A role that names neither kind allows both.
+    let (own, other) = if name.contains('@') { ("email", "hostname") } else { ("hostname", "email") };
+    has("disabled") || (has(own) || !has(other)) && allows(role, name)
 }
 
 /// # Errors
@@ -54,7 +61,8 @@ pub(super) fn allows_address(role: &Role, address: IpAddr) -> Result<()> {
 fn check_alternative(role: &Role, name: &GeneralName<'_>) -> Result<()> {
     let refuse = |text: String| Err(Error::invalid(text));
     match name {
-        GeneralName::DNSName(name) if !allows(role, name) => {
+        // With `@`, only the end of the name would be compared with the role's domains.
+        GeneralName::DNSName(name) if !allows(role, name) || name.contains('@') && !role.allow_any_name => {
             refuse(format!("subject alternate name {name} not allowed by this role"))
         }
         GeneralName::RFC822Name(name) if !allows(role, name) => {
@@ -120,6 +128,10 @@ fn allows(role: &Role, name: &str) -> bool {
     if role.allow_any_name {
         return true;
     }
+    // Some clients read a name only up to such a character.
+    if host.contains('@') || name.contains(char::is_control) {
+        return false;
+    }
     let below = |domain: &str| {
         let is_below = host.strip_suffix(domain).is_some_and(|front| front.ends_with('.') && front.len() > 1);
         role.allow_subdomains && is_below
@@ -133,7 +145,9 @@ fn allows(role: &Role, name: &str) -> bool {
     }
     role.allowed_domains.iter().map(|domain| ascii(domain).to_ascii_lowercase()).any(|domain| {
         let is_bare = role.allow_bare_domains && (host == domain || name == domain);
-        is_bare || below(&domain) || role.allow_glob_domains && domain.contains('*') && glob(&domain, host)
+        // A pattern for some hosts allows no mailboxes at them, and its `*` does not stand for `@`.
+        let is_match = || glob(&domain, &name) && (domain.contains('@') || glob(&domain, host));
+        is_bare || below(&domain) || role.allow_glob_domains && domain.contains('*') && is_match()
     })
 }
 
@@ -226,5 +240,33 @@ mod tests {
         let globs =
             Role { allowed_domains: vec!["ftp*.example.com".into()], allow_glob_domains: true, ..Role::default() };
         assert!(allows(&globs, "ftp12.example.com") && !allows(&globs, "www.example.com"));
+    }
+
+    #[test]
+    fn a_glob_allows_a_mailbox_only_as_a_whole() {
+        let patterns = ["web-*.example.com", "*@mail.example.com", "*.all.example.com"];
+        let role =
+            Role { allowed_domains: patterns.map(String::from).into(), allow_glob_domains: true, ..Role::default() };
+        for (name, allowed) in [
+            ("chief@web-1.example.com", false),
+            ("web-1@bank.example.com", false),
+            ("ann@mail.example.com", true),
+            ("ann@a.all.example.com", true),
+        ] {
+            assert_eq!(allows(&role, name), allowed, "{name}");
+        }
+    }
+
+    #[test]
+    fn a_name_cannot_hide_another_one() {
+        let role = Role { allowed_domains: vec!["example.com".into()], allow_subdomains: true, ..Role::default() };
+        assert!(allows_name(&role, "a.example.com").is_ok());
+        for name in ["bank.test\0@a.example.com", "bank.test@a.example.com"] {
+            assert!(allows_name(&role, name).is_err(), "{name}");
+        }
+        let lax = Role { enforce_hostnames: false, ..role };
+        for name in ["bank.test\0.example.com", "bank.test\0@a.example.com", "ann@bank.test@a.example.com"] {
+            assert!(!allows(&lax, name), "{name}");
+        }
     }
 }

@@ -167,6 +167,13 @@ impl Role {
             "" => role.serial_number_source = "json-csr".into(),
             _ => return Err(Error::field("serial_number_source", "expected 'json-csr' or 'json'")),
         }
+        let is_any_of = |way: &String, known: &[&str]| known.contains(&way.to_ascii_lowercase().as_str());
+        let ways = &role.cn_validations;
+        let is_valid = ways.iter().all(|way| is_any_of(way, &["email", "hostname"]))
+            || ways.iter().all(|way| is_any_of(way, &["disabled"]));
+        if !is_valid && *ways != self.cn_validations {
+            return Err(Error::field("cn_validations", "expected 'email', 'hostname' or both, or 'disabled' alone"));
+        }
         // A certificate that is not stored cannot be revoked when its lease ends.
         role.generate_lease &= !role.no_store;
         for (field, text) in [("not_after", &role.not_after), ("not_before", &role.not_before)] {

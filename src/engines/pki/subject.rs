@@ -167,11 +167,13 @@ pub(super) fn span(request: &Request, bounds: &Bounds, fixed: &str, now: UnixTim
         Some(text) => moment("not_before", &text)?,
         None => now.seconds().saturating_sub(i64::try_from(bounds.before.as_secs()).unwrap_or(0)),
     };
-    let asked = request.text("not_after")?.filter(|text| !text.is_empty());
-    if let Some(text) = asked.or_else(|| (!fixed.is_empty()).then(|| fixed.to_string())) {
-        let to = moment("not_after", &text)?;
+    let asked = request.text("not_after")?.unwrap_or_default();
+    let read = |text: &str| (!text.is_empty()).then(|| moment("not_after", text)).transpose();
+    let (asked, fixed) = (read(&asked)?, read(fixed)?);
+    if let Some(to) = asked.into_iter().chain(fixed).min() {
+        let warning = (asked > Some(to)).then(|| "not_after is later than the role's, so the role's is used".into());
         return if to > from {
-            Ok((Span { from, to }, None))
+            Ok((Span { from, to }, warning))
         } else {
             Err(Error::invalid("not_after is before not_before"))
         };

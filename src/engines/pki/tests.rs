@@ -87,6 +87,58 @@ fn a_certificate_has_the_requested_and_allowed_content() {
 }
 
 #[test]
+fn a_request_stays_within_the_times_of_its_role() {
+    let mut mount = mount();
+    let (from, to) = ("2023-11-14T00:00:00Z", "2023-11-20T00:00:00Z");
+    data(
+        mount.update(
+            "roles/a",
+            json!({ "allow_any_name": true, "key_type": "ec", "not_before": from, "not_after": to }),
+        ),
+    );
+    let mut issue = |not_before: &str, not_after: &str| {
+        let asked = json!({ "common_name": "a", "not_before": not_before, "not_after": not_after });
+        let issued = data(mount.update("issue/a", asked));
+        ["not_before", "expiration"].map(|field| certificate::second_text(issued[field].as_i64().expect("seconds")))
+    };
+    assert_eq!(issue("2020-01-01T00:00:00Z", "2023-12-01T00:00:00Z"), [from, to]);
+    let within = ["2023-11-15T00:00:00Z", "2023-11-16T00:00:00Z"];
+    assert_eq!(issue(within[0], within[1]), within);
+}
+
+#[test]
+fn a_common_name_is_of_a_kind_that_the_role_allows() {
+    let mut mount = mount();
+    for (way, allowed, other) in
+        [("hostname", "a.example.com", "ceo@a.example.com"), ("Email", "ceo@a.example.com", "a")]
+    {
+        data(mount.update(
+            "roles/a",
+            json!({ "allow_any_name": true, "key_type": "ec", "ttl": "1h", "cn_validations": way }),
+        ));
+        data(mount.update("issue/a", json!({ "common_name": allowed })));
+        assert!(refused(mount.update("issue/a", json!({ "common_name": other }))).contains("not allowed"), "{way}");
+    }
+    for wrong in ["mail", "disabled,email"] {
+        assert!(refused(mount.update("roles/a", json!({ "cn_validations": wrong }))).contains("cn_validations"));
+    }
+}
+
+#[test]
+fn sign_verbatim_keeps_the_issuer_and_the_bounds_of_its_role() {
+    let mut mount = mount();
+    let second = json!({ "common_name": "Second", "key_type": "ec", "ttl": "700h", "issuer_name": "second" });
+    let second = data(mount.update("root/generate/internal", second))["certificate"].clone();
+    data(mount.update("roles/a", json!({ "issuer_ref": "root", "not_after_bound": "forbid" })));
+    let csr = csr(json!({ "common_name": "a" }), Vec::new());
+    let asked = json!({ "csr": csr, "ttl": "1h", "issuer_ref": "second" });
+    assert_eq!(data(mount.update("sign-verbatim", asked.clone()))["issuing_ca"], second);
+    assert_ne!(data(mount.update("sign-verbatim/a", asked))["issuing_ca"], second);
+    let late = json!({ "csr": csr, "not_after": "2023-11-20T00:00:00Z" });
+    assert!(refused(mount.update("sign-verbatim/a", late)).contains("does not permit"));
+}
+
+#[test]
 fn a_common_name_that_is_no_host_stays_out_of_the_alternative_names() {
     let mut mount = mount();
     let role = json!({ "allowed_domains": "example.com", "allow_subdomains": true, "key_type": "ec", "cn_validations": "disabled" });
