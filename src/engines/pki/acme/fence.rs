@@ -15,7 +15,7 @@ use crate::runtime::{Listener, Network, Runtime, Stream};
 /// get another address at any time.
 struct Fence {
     net: Network,
-    /// Permitted blocks; empty for all addresses.
+    /// Permitted blocks; empty for all addresses except [`LOCAL`] ones.
     permitted: Vec<String>,
     excluded: Vec<String>,
 }
@@ -26,20 +26,21 @@ pub(super) fn around(runtime: &Runtime, permitted: &Value, excluded: &Value) -> 
         let texts = value.as_array().into_iter().flatten().filter_map(Value::as_str);
         texts.map(String::from).collect::<Vec<_>>()
     };
-    let (permitted, excluded) = (listed(permitted), listed(excluded));
-    match permitted.is_empty() && excluded.is_empty() {
-        true => runtime.clone(),
-        false => {
-            let net = Network::new(Fence { net: runtime.net.clone(), permitted, excluded });
-            Runtime { net, ..runtime.clone() }
-        }
-    }
+    let net =
+        Network::new(Fence { net: runtime.net.clone(), permitted: listed(permitted), excluded: listed(excluded) });
+    Runtime { net, ..runtime.clone() }
 }
+
+/// Addresses of this machine and of its link, and the metadata services of clouds. Other private addresses are permitted,
+/// because the clients of a private CA have them.
+const LOCAL: [&str; 8] =
+    ["0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "100.100.100.200", "::", "::1", "fe80::/10", "fd00:ec2::/32"];
 
 impl Fence {
     fn permits(&self, address: IpAddr) -> bool {
         let is_in = |ranges: &[String]| ranges.iter().any(|range| cidr::holds(range, address));
-        (self.permitted.is_empty() || is_in(&self.permitted)) && !is_in(&self.excluded)
+        let is_local = LOCAL.iter().any(|range| cidr::holds(range, address));
+        (self.permitted.is_empty() && !is_local || is_in(&self.permitted)) && !is_in(&self.excluded)
     }
 }
 
@@ -49,7 +50,7 @@ impl NetworkSource for Fence {
         Box::pin(async move {
             let mut failed = io::Error::new(
                 io::ErrorKind::PermissionDenied,
-                "config/acme does not permit challenges at the addresses of this name",
+                "config/acme does not permit challenges at the addresses of this name: see challenge_permitted_ip_ranges",
             );
             for found in fence.net.lookup(&address).await? {
                 if fence.permits(found.ip()) {
@@ -82,13 +83,22 @@ mod tests {
 
     use super::*;
 
+    /// This test opens no connection.
+    #[test]
+    fn local_addresses_are_not_permitted_by_default() {
+        let fence = Fence { net: Runtime::real().net, permitted: Vec::new(), excluded: Vec::new() };
+        let permits = |address: &&str| fence.permits(address.parse().expect("an address"));
+        assert!(["10.0.0.1", "192.0.2.1", "fd12::1"].iter().all(permits));
+        assert!(!["0.0.0.0", "127.0.0.2", "::ffff:127.0.0.1", "::1", "169.254.1.1", "fe80::1"].iter().any(permits));
+    }
+
     #[tokio::test]
     async fn only_permitted_addresses_are_reached() {
         let runtime = Runtime::real();
         let server = runtime.net.listen("127.0.0.1:0").await.expect("a free port");
         let port = server.local().expect("an address").port();
         for (permitted, excluded, is_reached) in [
-            (json!([]), json!([]), true),
+            (json!([]), json!([]), false),
             (json!(["127.0.0.0/8"]), json!([]), true),
             (json!(["10.0.0.0/8"]), json!([]), false),
             (json!([]), json!(["127.0.0.1"]), false),

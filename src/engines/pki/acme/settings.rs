@@ -23,7 +23,7 @@ pub(super) struct Settings {
     pub eab_policy: String,
     /// Maximum validity of certificates, in seconds. It can be short, because ACME clients renew automatically.
     pub max_ttl: u64,
-    /// Addresses to which challenges may connect; empty for all.
+    /// Addresses to which challenges may connect; empty for all except local ones.
     pub challenge_permitted_ip_ranges: Vec<String>,
     /// Addresses to which challenges must not connect.
     pub challenge_excluded_ip_ranges: Vec<String>,
