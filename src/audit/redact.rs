@@ -1,7 +1,7 @@
 //! Decides which parts of an entry are readable and which are hashed. No other file does.
 //!
-//! All strings in the data of requests and responses are hashed. Field names, numbers and booleans are not. A hash is
-//! an HMAC with the device's own salt, so that equal values have equal hashes within one log.
+//! All strings in the data of requests and responses are hashed. Field names are not, and numbers and booleans only in
+//! secret fields. A hash is an HMAC with the device's own salt, so that equal values have equal hashes within one log.
 
 use std::borrow::Cow;
 
@@ -12,6 +12,7 @@ use sha2::Sha256;
 use super::options::Options;
 use crate::logical::Error;
 use crate::logical::envelope::write_json;
+use crate::telemetry::log::IN_PATH;
 
 /// Prefix of each hash.
 pub const HASH_PREFIX: &str = "hmac-sha256:";
@@ -65,9 +66,11 @@ impl Redactor {
 
     /// Appends an object as JSON. Strings in the fields named in `plain` stay readable.
     pub(super) fn data(&self, out: &mut Vec<u8>, data: &Map<String, Value>, plain: &[String]) {
-        if self.raw {
-            return write_json(out, data);
-        }
+        if self.raw { write_json(out, data) } else { self.object(out, data, false, plain) }
+    }
+
+    /// `is_secret` says whether the object is within a field of [`SECRET_FIELDS`].
+    fn object(&self, out: &mut Vec<u8>, data: &Map<String, Value>, is_secret: bool, plain: &[String]) {
         out.push(b'{');
         for (index, (name, value)) in data.iter().enumerate() {
             if index > 0 {
@@ -75,24 +78,26 @@ impl Redactor {
             }
             write_json(out, name);
             out.push(b':');
-            self.value(out, value, plain.iter().any(|known| known == name), plain);
+            let is_secret = is_secret || !value.is_string() && SECRET_FIELDS.contains(&name.as_str());
+            self.value(out, value, plain.iter().any(|known| known == name), is_secret, plain);
         }
         out.push(b'}');
     }
 
-    fn value(&self, out: &mut Vec<u8>, value: &Value, is_plain: bool, plain: &[String]) {
+    fn value(&self, out: &mut Vec<u8>, value: &Value, is_plain: bool, is_secret: bool, plain: &[String]) {
         match value {
             Value::String(text) if !is_plain && !crate::runtime::point::mutant("audit-in-the-clear") => {
                 self.secret(out, text)
             }
-            Value::Object(object) => self.data(out, object, plain),
+            Value::Number(_) | Value::Bool(_) if is_secret && !is_plain => self.secret(out, &value.to_string()),
+            Value::Object(object) => self.object(out, object, is_secret, plain),
             Value::Array(values) => {
                 out.push(b'[');
                 for (index, value) in values.iter().enumerate() {
                     if index > 0 {
                         out.push(b',');
                     }
-                    self.value(out, value, is_plain, plain);
+                    self.value(out, value, is_plain, is_secret, plain);
                 }
                 out.push(b']');
             }
@@ -160,15 +165,40 @@ impl std::fmt::Debug for Redactor {
     }
 }
 
-/// Paths that end with a token or an accessor. `api::token` has a test that no endpoint is missing here.
-pub(crate) const IN_PATH: [&str; 7] = [
-    "auth/token/lookup/",
-    "auth/token/lookup-accessor/",
-    "auth/token/renew/",
-    "auth/token/renew-accessor/",
-    "auth/token/revoke/",
-    "auth/token/revoke-accessor/",
-    "auth/token/revoke-orphan/",
+/// Names of the fields that hold secrets. Endpoints take a number or a boolean there as its text, so it is hashed like
+/// that text. `api::sys::audit` has a test that no secret field of an endpoint is missing here.
+pub(crate) const SECRET_FIELDS: &[&str] = &[
+    "aws_secret_access_key",
+    "aws_session_token",
+    "azure_account_key",
+    "backup",
+    "bindpass",
+    "client_secret",
+    "client_tls_key",
+    "code",
+    "code_verifier",
+    "dr_operation_token",
+    "google_service_account_key",
+    "iam_request_headers",
+    "iam_request_url",
+    "id",
+    "jwt",
+    "key",
+    "leader_client_key",
+    "mfa_payload",
+    "oidc_client_secret",
+    "otp",
+    "password",
+    "password_hash",
+    "plaintext",
+    "private_key",
+    "secret_id",
+    "secret_key",
+    "tls_certificate",
+    "tls_certificate_key",
+    "token",
+    "token_reviewer_jwt",
+    "url",
 ];
 
 const TOKENS: [&str; 3] = ["hvs.", "hvb.", "hvr."];

@@ -498,6 +498,17 @@ fn marked() -> impl Strategy<Value = Value> {
     })
 }
 
+#[test]
+fn numbers_in_secret_fields_are_hashed_like_their_texts() {
+    let redactor = redact::Redactor::new(&[1; 32], &file("file/", &[]).options);
+    let data = json!({ "password": 1234, "mfa_payload": { "method": [1234] }, "ttl": 1234 });
+    let mut out = Vec::new();
+    redactor.data(&mut out, data.as_object().unwrap(), &[]);
+    let hash = redactor.hash(b"1234");
+    let expected = json!({ "password": hash, "mfa_payload": { "method": [hash] }, "ttl": 1234 });
+    assert_eq!(serde_json::from_slice::<Value>(&out).unwrap(), expected);
+}
+
 proptest! {
     #[test]
     fn no_string_of_a_request_or_an_answer_can_be_read(sent in marked(), answered in marked(), path in "MARK[a-z]{4}") {

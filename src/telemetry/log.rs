@@ -363,10 +363,10 @@ fn write_escaped(line: &mut String, text: &str) {
 }
 
 /// Removes tokens from a text for others, such as a log line or a path. No code should put a token there; if it happens
-/// anyway, the token's prefix reveals it.
+/// anyway, the token's prefix or its place in a path reveals it.
 pub fn without_tokens(text: String) -> String {
     let mut from = 0;
-    let mut text = text;
+    let mut text = without_token_in_path(text);
     while let Some(found) = text[from..].find("hv") {
         let start = from + found;
         from = start + 2;
@@ -382,6 +382,30 @@ pub fn without_tokens(text: String) -> String {
     }
     text
 }
+
+/// Hides the end of a path of [`IN_PATH`], also within a longer text. A token with a chosen id has no known prefix.
+pub(crate) fn without_token_in_path(mut text: String) -> String {
+    let Some(begin) = text.find("auth/token/") else { return text };
+    let Some(family) = IN_PATH.iter().find(|family| text[begin..].starts_with(**family)) else { return text };
+    let from = begin + family.len();
+    // The id in a text that is only a path may contain any character.
+    let length = text[from..].find(": ").filter(|_| begin > 0).unwrap_or(text.len() - from);
+    if length > 0 {
+        text.replace_range(from..from + length, "[hidden]");
+    }
+    text
+}
+
+/// Paths that end with a token or an accessor. `api::token` has a test that no endpoint is missing here.
+pub(crate) const IN_PATH: [&str; 7] = [
+    "auth/token/lookup/",
+    "auth/token/lookup-accessor/",
+    "auth/token/renew/",
+    "auth/token/renew-accessor/",
+    "auth/token/revoke/",
+    "auth/token/revoke-accessor/",
+    "auth/token/revoke-orphan/",
+];
 
 const TOKEN_PREFIXES: [&str; 3] = ["hvs.", "hvb.", "hvr."];
 

@@ -164,4 +164,7 @@ fn tokens_are_removed() {
         "x hvs.[redacted] y hvb.[redacted]"
     );
     assert_eq!(cut("hv hvs. hvs.short hvé"), "hv hvs. hvs.short hvé");
+    assert_eq!(cut("auth/token/renew/my own id"), "auth/token/renew/[hidden]");
+    assert_eq!(cut("at auth/token/lookup/mine: too slow"), "at auth/token/lookup/[hidden]: too slow");
+    assert_eq!(cut("auth/token/lookup-self"), "auth/token/lookup-self");
 }

@@ -185,7 +185,7 @@ const ACCESSOR_IN_PATH: &str = "Using an accessor in the path is unsafe as the a
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::audit::redact::IN_PATH;
+    use crate::telemetry::log::IN_PATH;
 
     /// Otherwise the audit log would have the token or accessor in plain text.
     #[test]
@@ -194,7 +194,7 @@ mod tests {
         for row in rows() {
             if let Some((begin, _)) = row.path.split_once("{token}").or(row.path.split_once("{accessor}")) {
                 let path = format!("auth/token/{begin}");
-                assert!(IN_PATH.contains(&path.as_str()), "audit::redact::IN_PATH lacks {path}");
+                assert!(IN_PATH.contains(&path.as_str()), "telemetry::log::IN_PATH lacks {path}");
                 found += 1;
             }
         }

@@ -170,10 +170,12 @@ impl Core {
         let entropy = &self.runtime.entropy;
         let (id, accessor) = (token::id::service(entropy), token::id::accessor(entropy));
         let hash = unsealed.secrets.salt.hash(&id);
+        // Lists of leases and lookups of the wrapping token show its path.
+        let stored_path = crate::telemetry::log::without_token_in_path(path.to_string());
         let entry = Entry {
             accessor: accessor.clone(),
             policies: vec![POLICY.to_string()],
-            path: path.to_string(),
+            path: stored_path.clone(),
             display_name: "token".to_string(),
             created: now,
             creation_ttl: ttl,
@@ -181,7 +183,7 @@ impl Core {
             explicit_max_ttl: ttl,
             num_uses: 1,
             namespace: crate::records::schema::NAMESPACE_ROOT,
-            wraps: Some(path.to_string()),
+            wraps: Some(stored_path),
             ..Entry::default()
         };
         token::store::create(txn, &unsealed.secrets.salt, &hash, &entry);

@@ -10,6 +10,17 @@ use crate::support::{Cluster, Node, Shape, until};
 /// A text in each secret of this test.
 const MARK: &str = "canary7f3a9e";
 
+#[tokio::test]
+async fn the_lease_of_a_wrapped_lookup_does_not_name_the_token() {
+    use holdfast::logical::Operation::{List, Read};
+    let node = crate::support::local::Local::start().await;
+    let (token, _) = node.token(&node.root, json!({})).await;
+    let wrapping = node.wrapped(Read, &format!("auth/token/lookup/{token}"), &node.root, json!({})).await;
+    let listed = node.call(List, "sys/leases/lookup/auth/token/lookup/", &node.root, json!({})).await;
+    assert_eq!(listed.expect("a list").data.expect("its names")["keys"], json!(["[hidden]/"]));
+    assert!(!node.write("sys/wrapping/lookup", json!({ "token": wrapping })).await.to_string().contains(&token));
+}
+
 #[test]
 fn marked_secrets_do_not_leak() {
     let shape = Shape {
