@@ -43,6 +43,8 @@ pub struct Listener {
     pub disable_replication_status_endpoints: bool,
     /// True if `sys/generate-root/*` without a token answers 405.
     pub disable_unauthed_generate_root_endpoints: bool,
+    /// True if `sys/replication/dr/secondary/generate-operation-token/*` answers 405.
+    pub disable_unauthed_operation_token_endpoints: bool,
     /// Proxies whose header `X-Forwarded-For` is trusted.
     pub forwarded_for: ForwardedFor,
     /// Load balancers whose PROXY protocol header is trusted; `None` if no header is expected.
@@ -175,6 +177,7 @@ impl Listener {
             disable_unauthed_rekey_endpoints: false,
             disable_replication_status_endpoints: false,
             disable_unauthed_generate_root_endpoints: false,
+            disable_unauthed_operation_token_endpoints: false,
             forwarded_for: ForwardedFor {
                 authorized: Vec::new(),
                 hop_skips: 0,
@@ -222,6 +225,7 @@ pub(super) fn read(
     listener.disable_replication_status_endpoints = flag("disable_replication_status_endpoints")?;
     listener.disable_unauthed_rekey_endpoints = flag("disable_unauthed_rekey_endpoints")?;
     listener.disable_unauthed_generate_root_endpoints = flag("disable_unauthed_generate_root_endpoints")?;
+    listener.disable_unauthed_operation_token_endpoints = listener.disable_unauthed_generate_root_endpoints;
     for &(key, fields) in REDACTIONS {
         if flag(key)? {
             listener.hidden.extend(fields);

@@ -434,10 +434,32 @@ fn read_listeners(top: &Section<'_>, notes: &mut Notes) -> Result<Vec<Listener>,
     for (label, section) in top.labelled("listener")? {
         listeners.push(listener::read(label, section, default_duration, notes)?);
     }
+    close_unlisted(top, &mut listeners, notes)?;
     if listeners.is_empty() {
         return Err(ConfigError::Whole("no listener stanza: add listener \"tcp\" { address = \"...\" }".to_string()));
     }
     Ok(listeners)
+}
+
+/// Reads `enable_unauthenticated_access`. If it is set, all listeners refuse the endpoints that it does not name.
+fn close_unlisted(top: &Section<'_>, listeners: &mut [Listener], notes: &mut Notes) -> Result<(), ConfigError> {
+    const KEY: &str = "enable_unauthenticated_access";
+    const NAMES: [&str; 3] = ["rekey", "generate-root", "generate-operation-token"];
+    if top.get(KEY).is_none() {
+        return Ok(());
+    }
+    let open = top.list(KEY)?;
+    for unknown in open.iter().filter(|name| !NAMES.contains(&name.as_str())) {
+        let message = format!("{unknown:?} has no effect: expected one of {}", NAMES.join(", "));
+        notes.warnings.push(top.fault(KEY, &message).to_string());
+    }
+    let [rekey, root, operation_token] = NAMES.map(|name| !open.iter().any(|given| given == name));
+    for listener in listeners {
+        listener.disable_unauthed_rekey_endpoints |= rekey;
+        listener.disable_unauthed_generate_root_endpoints |= root;
+        listener.disable_unauthed_operation_token_endpoints |= operation_token;
+    }
+    Ok(())
 }
 
 /// Returns the address of the first TCP listener with the API, as this machine can reach it.

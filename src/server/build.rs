@@ -297,7 +297,7 @@ pub(super) fn listener(listener: &Listener, console: bool) -> ListenerOptions {
 fn closed(listener: &Listener) -> Vec<&'static str> {
     let families = [
         (listener.disable_unauthed_generate_root_endpoints, "sys/generate-root/"),
-        (listener.disable_unauthed_generate_root_endpoints, "sys/replication/dr/secondary/generate-operation-token/"),
+        (listener.disable_unauthed_operation_token_endpoints, "sys/replication/dr/secondary/generate-operation-token/"),
         (listener.disable_unauthed_rekey_endpoints, "sys/rekey/"),
         (listener.disable_unauthed_rekey_endpoints, "sys/rekey-recovery-key/"),
         (listener.disable_replication_status_endpoints, "sys/replication/status/"),

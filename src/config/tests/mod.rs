@@ -30,6 +30,27 @@ fn error(text: &str) -> String {
 const INMEM: &str = "storage \"inmem\" {}\nlistener \"tcp\" { tls_disable = true }\n";
 
 #[test]
+fn unauthenticated_access_is_open_unless_a_list_leaves_it_out() {
+    for (line, closed, warnings) in [
+        ("", [false, false, false], 0),
+        ("enable_unauthenticated_access = []", [true, true, true], 0),
+        (r#"enable_unauthenticated_access = ["rekey", "generate-root"]"#, [false, false, true], 0),
+        (r#"enable_unauthenticated_access = ["generate-operation-token", "root"]"#, [true, true, false], 1),
+    ] {
+        let config = parse(&format!("{INMEM}{line}")).unwrap();
+        let listener = &config.listeners[0];
+        let found = [
+            listener.disable_unauthed_rekey_endpoints,
+            listener.disable_unauthed_generate_root_endpoints,
+            listener.disable_unauthed_operation_token_endpoints,
+        ];
+        assert_eq!(found, closed, "{line}");
+        let about_it = config.warnings.iter().filter(|text| text.contains("enable_unauthenticated_access"));
+        assert_eq!(about_it.count(), warnings, "{line}");
+    }
+}
+
+#[test]
 fn the_configuration_in_the_guide_is_valid() {
     let config = parse(include_str!("../../../tests/it/fixtures/guide.hcl")).unwrap();
     let storage = &config.storage;

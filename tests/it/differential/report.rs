@@ -99,6 +99,8 @@ const VAULT: &str = "
 
 The test also sends all requests to Vault 2.0.1. Where Vault and OpenBao differ, Holdfast answers like Vault, except:
 
+- `sys/generate-root` and `sys/rekey` need no token unless `enable_unauthenticated_access` is set and leaves them out (ADR 11). Vault
+  needs a token by default; the test opens these paths there.
 ";
 
 const INTRODUCTION: &str = "\
