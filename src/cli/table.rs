@@ -32,14 +32,20 @@ pub fn columns(lines: &[Vec<String>]) -> String {
         "" => "n/a".to_string(),
         text => text.to_string(),
     };
-    let lines: Vec<Vec<String>> = lines.iter().map(|line| line.iter().map(|text| cell(text)).collect()).collect();
+    // Only a value at the end of a row may have several lines.
+    let row = |line: &Vec<String>| {
+        let one_line = |at: usize| at == 0 || at + 1 < line.len();
+        let cells = line.iter().map(|text| cell(text)).enumerate();
+        cells.map(|(at, text)| if one_line(at) { text.replace('\n', "\\n") } else { text }).collect()
+    };
+    let lines: Vec<Vec<String>> = lines.iter().map(row).collect();
     let width = |column: usize| lines.iter().filter_map(|line| line.get(column)).map(|c| c.chars().count()).max();
     let widths: Vec<usize> = (0..).map_while(width).collect();
     let mut out = Vec::new();
     for line in &lines {
         let mut text = String::new();
         for (at, cell) in line.iter().enumerate() {
-            text.push_str(cell);
+            text.push_str(&indented(cell, text.chars().count()));
             if at + 1 < line.len() {
                 text.push_str(&" ".repeat(widths[at] - cell.chars().count() + GAP));
             }
@@ -47,6 +53,16 @@ pub fn columns(lines: &[Vec<String>]) -> String {
         out.push(text);
     }
     out.join("\n")
+}
+
+/// Indents the further lines of a value to its column, if one of them could pass for a row. Lines of PEM cannot, and stay
+/// as they are for copying.
+fn indented(value: &str, column: usize) -> String {
+    let looks_like_row = |line: &str| line.trim().contains(char::is_whitespace) && !line.starts_with("-----");
+    match value.lines().skip(1).any(looks_like_row) {
+        true => value.replace('\n', &format!("\n{}", " ".repeat(column))),
+        false => value.to_string(),
+    }
 }
 
 /// Returns `=== Title ===`, as wide as a table of `data` would be if each value had five characters.
@@ -149,6 +165,15 @@ mod tests {
         let expected = "Node    Address            State     Voter\n----    -------            -----     -----\n\
                         n1      127.0.0.1:18401    leader    true";
         assert_eq!(table(&["Node", "Address", "State", "Voter"], &peers), expected);
+    }
+
+    #[test]
+    fn a_line_break_makes_no_row() {
+        let row = |key: &str, value: &str| columns(&[vec![key.to_string(), value.to_string()]]);
+        assert_eq!(row("note", "x\npolicies    [root]"), "note    x\n        policies    [root]");
+        assert_eq!(row("a\nb", "c"), "a\\nb    c");
+        let pem = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----";
+        assert_eq!(row("ca", pem), format!("ca    {pem}"));
     }
 
     #[test]
