@@ -18,6 +18,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 pub use keyring::{KeyInfo, Keyring};
 pub use root::RootKey;
 pub use txn::BarrierTxn;
+pub(crate) use txn::NameHashing;
 
 use crate::records::plain;
 use crate::runtime::{Entropy, UnixTime};

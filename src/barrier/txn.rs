@@ -24,10 +24,20 @@ pub struct BarrierTxn {
     known: BTreeMap<Bytes, Known>,
     /// Keys and plain values of [`BarrierTxn::put_ahead`].
     ahead: Vec<(Bytes, Bytes)>,
+    name_hashing: Option<NameHashing>,
     /// Measures reads of the store; `None` if the times are not needed.
     clock: Option<Clock>,
     took: Vec<Duration>,
     lists_took: Vec<Duration>,
+}
+
+/// How secret names are hashed in storage keys, which are not encrypted.
+#[derive(Clone, Copy)]
+pub(crate) struct NameHashing {
+    /// The cluster's salt.
+    pub salt: [u8; 32],
+    /// The cluster's version when the transaction began. Nodes of older versions do not find hashed names.
+    pub cluster_version: u32,
 }
 
 /// A plain value that this transaction has read or written. The bytes are wiped when the last handle is dropped.
@@ -45,6 +55,7 @@ impl BarrierTxn {
             entropy,
             known: BTreeMap::new(),
             ahead: Vec::new(),
+            name_hashing: None,
             clock: None,
             took: Vec::new(),
             lists_took: Vec::new(),
@@ -55,6 +66,15 @@ impl BarrierTxn {
     #[must_use]
     pub fn timed(self, clock: Clock) -> BarrierTxn {
         BarrierTxn { clock: Some(clock), ..self }
+    }
+
+    #[must_use]
+    pub(crate) fn hashing_names(self, hashing: NameHashing) -> BarrierTxn {
+        BarrierTxn { name_hashing: Some(hashing), ..self }
+    }
+
+    pub(crate) fn name_hashing(&self) -> Option<NameHashing> {
+        self.name_hashing
     }
 
     /// Returns the duration of each read since the last call.

@@ -1,15 +1,20 @@
 //! Comparison of names. No other file decides whether two names are equal.
 
 /// Prefixes of the accessors of mounts whose names are case-sensitive: subjects and groups of token issuers (OpenID
-/// Connect Core, section 2), and role ids. Names from directories, of local users and in certificates ignore case.
+/// Connect Core, section 2), and role ids. Names from directories and of local users ignore case. Names in certificates
+/// ignore it only in the plain index: see [`HASHED`].
 const WITH_CAPITALS: [&str; 3] = ["auth_approle_", "auth_jwt_", "auth_oidc_"];
+
+/// Prefixes of the accessors of mounts whose entity aliases are indexed by a hash of their exact names, from cluster
+/// version 4 on. A role id is a credential, and a CA may give `Admin` and `admin` to two owners.
+pub(super) const HASHED: [&str; 2] = ["auth_approle_", "auth_cert_"];
 
 /// Returns the name of an entity or a group in the form for comparisons.
 pub fn fold(name: &str) -> String {
     name.to_lowercase()
 }
 
-/// Returns the name of an alias in the form for comparisons at this mount. Names are equal here exactly if the auth
+/// Returns the name of an alias in the form of the plain index at this mount. Names must be equal exactly if the auth
 /// method treats them as equal, so that two users never share a name, and one user never has two.
 pub fn fold_at(accessor: &str, name: &str) -> String {
     match WITH_CAPITALS.iter().any(|kind| accessor.starts_with(kind)) {

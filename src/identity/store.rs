@@ -6,6 +6,10 @@ use super::{Alias, Entity, Group, alias};
 use crate::barrier::{BarrierError, BarrierTxn};
 use crate::records::codec::{self, Record};
 use crate::records::schema::{self, Kind};
+use crate::token::id::Salt;
+
+/// The first cluster version whose nodes all find aliases by hashes.
+const HASHES_SINCE: u32 = 4;
 
 /// Returns the key of an entity's record.
 pub fn entity_key(id: &str) -> Bytes {
@@ -28,6 +32,26 @@ fn group_name_key(name: &str) -> Bytes {
 /// Returns the index key of an alias, by mount and name.
 fn alias_key(kind: Kind, accessor: &str, name: &str) -> Bytes {
     schema::key(kind, format!("{accessor}\0{}", alias::fold_at(accessor, name)).as_bytes())
+}
+
+/// Returns the index key of an entity's alias at a mount of [`alias::HASHED`]; `None` for other mounts. No accessor begins
+/// with `#`.
+fn hashed_alias_key(txn: &BarrierTxn, accessor: &str, name: &str) -> Option<Bytes> {
+    let hashing = txn.name_hashing().filter(|_| alias::HASHED.iter().any(|kind| accessor.starts_with(kind)))?;
+    let hash = Salt(hashing.salt).hash(&format!("alias\n{accessor}\n{name}"));
+    Some(schema::key(Kind::EntityAlias, &[b"#".as_slice(), &hash].concat()))
+}
+
+fn writes_hashes(txn: &BarrierTxn) -> bool {
+    txn.name_hashing().is_some_and(|hashing| hashing.cluster_version >= HASHES_SINCE)
+}
+
+/// Returns the index key under which this transaction writes an alias. A plain key that a hashed one replaces is left to
+/// [`hash_alias_keys`]: it may belong to another alias, whose name differs only in case.
+fn written_alias_key(txn: &BarrierTxn, kind: Kind, alias: &Alias) -> Bytes {
+    let (accessor, name) = (&alias.mount_accessor, &alias.name);
+    let hashed = hashed_alias_key(txn, accessor, name).filter(|_| kind == Kind::EntityAlias && writes_hashes(txn));
+    hashed.unwrap_or_else(|| alias_key(kind, accessor, name))
 }
 
 /// Returns the index key for the id of an alias, or of an entity that was merged into another.
@@ -73,7 +97,46 @@ pub async fn entity_by_name(txn: &mut BarrierTxn, name: &str) -> Result<Option<E
 
 /// Returns the entity with this alias.
 pub async fn entity_by_alias(txn: &mut BarrierTxn, accessor: &str, name: &str) -> Result<Option<Entity>, BarrierError> {
-    led(txn, alias_key(Kind::EntityAlias, accessor, name), entity_key).await
+    let plain = alias_key(Kind::EntityAlias, accessor, name);
+    let Some(hashed) = hashed_alias_key(txn, accessor, name) else { return led(txn, plain, entity_key).await };
+    // Both keys are read in every version, because the version may rise during this transaction. Either may be outdated.
+    let is_exact = writes_hashes(txn);
+    let is_same = |alias: &Alias| match is_exact {
+        true => alias.name == name,
+        false => alias::fold_at(accessor, &alias.name) == alias::fold_at(accessor, name),
+    };
+    for index in [hashed, plain] {
+        let found: Option<Entity> = led(txn, index, entity_key).await?;
+        if found.as_ref().is_some_and(|entity| entity.alias_at(accessor).is_some_and(is_same)) {
+            return Ok(found);
+        }
+    }
+    Ok(None)
+}
+
+/// Replaces at most `page` plain index keys of aliases by hashed ones, if the cluster's version allows that. Returns
+/// whether there were any.
+pub(crate) async fn hash_alias_keys(txn: &mut BarrierTxn, page: usize) -> Result<bool, BarrierError> {
+    if !writes_hashes(txn) {
+        return Ok(false);
+    }
+    for kind in alias::HASHED {
+        let from = schema::key(Kind::EntityAlias, kind.as_bytes());
+        let plain = txn.scan(&from, &schema::prefix_end(&from), u32::try_from(page).unwrap_or(u32::MAX)).await?;
+        for (key, _, id) in &plain {
+            let aliases = entity(txn, &String::from_utf8_lossy(id)).await?.unwrap_or_default().aliases;
+            for alias in
+                aliases.iter().filter(|alias| alias_key(Kind::EntityAlias, &alias.mount_accessor, &alias.name) == *key)
+            {
+                txn.put(written_alias_key(txn, Kind::EntityAlias, alias), id);
+            }
+            txn.delete(key.clone());
+        }
+        if !plain.is_empty() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Returns the entity that has the alias with this id.
@@ -142,11 +205,66 @@ pub fn change_group(txn: &mut BarrierTxn, old: Option<&Group>, new: Option<&Grou
 }
 
 fn note_alias(txn: &mut BarrierTxn, kind: Kind, alias: &Alias, of: &str) {
-    txn.put(alias_key(kind, &alias.mount_accessor, &alias.name), of.as_bytes());
+    txn.put(written_alias_key(txn, kind, alias), of.as_bytes());
     txn.put(alias_id_key(&alias.id), of.as_bytes());
 }
 
 fn forget_alias(txn: &mut BarrierTxn, kind: Kind, alias: &Alias) {
-    txn.delete(alias_key(kind, &alias.mount_accessor, &alias.name));
+    txn.delete(written_alias_key(txn, kind, alias));
     txn.delete(alias_id_key(&alias.id));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::barrier::NameHashing;
+    use crate::barrier::testing::Store;
+
+    const CERT: &str = "auth_cert_0a1b2c3d";
+
+    fn begin(store: &Store, cluster_version: u32) -> BarrierTxn {
+        store.begin().hashing_names(NameHashing { salt: [7; 32], cluster_version })
+    }
+
+    fn named(id: &str, name: &str) -> Entity {
+        let alias =
+            Alias { id: format!("of {id}"), name: name.into(), mount_accessor: CERT.into(), ..Alias::default() };
+        Entity { id: id.into(), name: id.into(), aliases: vec![alias], ..Entity::default() }
+    }
+
+    async fn change(store: &mut Store, version: u32, old: Option<&Entity>, new: Option<&Entity>) {
+        let mut txn = begin(store, version);
+        change_entity(&mut txn, old, new);
+        store.commit(txn).await;
+    }
+
+    /// Returns the id of the alias's entity; empty if there is none.
+    async fn owner(store: &Store, version: u32, name: &str) -> String {
+        entity_by_alias(&mut begin(store, version), CERT, name).await.unwrap().unwrap_or_default().id
+    }
+
+    #[tokio::test]
+    async fn aliases_are_right_before_and_after_their_keys_are_hashed() {
+        let mut store = Store::new().await;
+        let (first, second, renamed) = (named("1", "Admin"), named("2", "admin"), named("3", "ann"));
+        for entity in [&first, &renamed] {
+            change(&mut store, 3, None, Some(entity)).await;
+        }
+        assert!(!hash_alias_keys(&mut begin(&store, 3), 1).await.unwrap());
+        assert_eq!(owner(&store, 4, "admin").await, "");
+        // Neither change may touch the plain key of `Admin`, or be undone by the plain key of `ann`.
+        change(&mut store, 4, None, Some(&second)).await;
+        change(&mut store, 4, Some(&second), Some(&second)).await;
+        change(&mut store, 4, Some(&renamed), Some(&named("3", "bob"))).await;
+        for is_left in [true, true, false] {
+            for (name, id) in [("Admin", "1"), ("admin", "2"), ("ADMIN", ""), ("ann", ""), ("bob", "3")] {
+                assert_eq!(owner(&store, 4, name).await, id, "{name}");
+            }
+            let mut txn = begin(&store, 4);
+            assert_eq!(hash_alias_keys(&mut txn, 1).await.unwrap(), is_left);
+            store.commit(txn).await;
+        }
+        assert!(store.keys().await.iter().all(|key| !String::from_utf8_lossy(key).contains(CERT)));
+        assert_eq!(owner(&store, 3, "Admin").await, "1", "a transaction that began before the version rose");
+    }
 }

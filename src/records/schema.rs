@@ -70,7 +70,7 @@ pub enum Kind {
     Entity = 0x60,
     /// Encrypted: name of an entity to its id.
     EntityName = 0x61,
-    /// Encrypted: accessor of an auth mount and name of the alias to the entity's id.
+    /// Encrypted: accessor of an auth mount and name of the alias, or `#` and their HMAC, to the entity's id.
     EntityAlias = 0x62,
     /// Encrypted: id of an alias to the id of its entity or group; id of a merged entity to the id of the remaining
     /// one.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::barrier::BarrierTxn;
+use crate::barrier::{BarrierTxn, NameHashing};
 use crate::logical::{Error, Result};
 use crate::raft::ProposeError;
 use crate::raft::command::{Body, Outcome};
@@ -19,6 +19,7 @@ impl SharedState {
         let txn = Txn::new(self.raft.state().clone());
         BarrierTxn::new(txn, Arc::clone(&unsealed.keyring), self.runtime.entropy.clone())
             .timed(self.runtime.clock.clone())
+            .hashing_names(NameHashing { salt: unsealed.secrets.salt.0, cluster_version: self.raft.cluster_version() })
     }
 
     /// Commits the transaction; does nothing if it wrote nothing.

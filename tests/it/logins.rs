@@ -7,6 +7,7 @@ mod provider;
 mod proxy;
 pub mod real;
 pub mod services;
+mod upgrades;
 mod weaknesses;
 
 use holdfast::logical::Operation::{Delete, List, Read, Update};

@@ -2,6 +2,7 @@
 //! is small, and its commit fails if the Raft term has changed. Unfinished work is marked in the state, so the next
 //! active node continues it.
 
+pub(crate) mod aliases;
 pub(crate) mod gauges;
 pub(crate) mod key_rotation;
 pub(crate) mod leases;
@@ -16,6 +17,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 
 use crate::core::Core;
+use crate::core::jobs::aliases::hash_alias_keys;
 use crate::core::jobs::key_rotation::rotate_if_worn;
 use crate::core::jobs::leases::{end_leases, finish_prefix_revocations};
 use crate::core::jobs::mounts::{delete_disabled_mounts, tick_backends, upgrade_mounts};
@@ -180,6 +182,7 @@ async fn work_once(core: &Core, term: u64, scope: Scope, version_noted: &mut boo
     tend_members(core, unsealed, term, round).await;
     round.add(rotate_if_worn(core, unsealed, term).await.map(|()| false));
     round.add(steps(core, term, 1, |_| upgrade_mounts(core, unsealed, term)).await);
+    round.add(steps(core, term, limits.tick_page, |page| hash_alias_keys(core, unsealed, term, page)).await);
     Ok(())
 }
 

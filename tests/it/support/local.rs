@@ -22,6 +22,8 @@ pub struct Local {
     pub root: String,
     /// The only unseal share.
     pub share: String,
+    config: Config,
+    tuning: Tuning,
     _ports: Ports,
 }
 
@@ -66,13 +68,30 @@ impl Local {
         };
         adjust(&mut config, &mut tuning);
         let runtime = Runtime { limits: Box::leak(Box::new(limits)), ..Runtime::real() };
-        let node = Node::start(config, runtime, tuning).await.expect("the node starts");
-        let mut local = Local { node, root: String::new(), share: String::new(), _ports: ports };
+        let node = Node::start(config.clone(), runtime, tuning.clone()).await.expect("the node starts");
+        let mut local = Local { node, root: String::new(), share: String::new(), config, tuning, _ports: ports };
         let made = local.raw("sys/init", json!({ "secret_shares": 1, "secret_threshold": 1 })).await;
         local.root = made["root_token"].as_str().expect("a token").to_string();
         local.share = made["keys"][0].as_str().expect("a share").to_string();
         local.unseal().await;
         Arc::new(local)
+    }
+
+    /// Starts a node with a data directory again, with all cluster versions, and unseals it.
+    pub async fn upgrade(self: Arc<Local>) -> Arc<Local> {
+        let old = Arc::into_inner(self).expect("nobody else has the node");
+        old.node.shutdown().await;
+        let tuning = Tuning { knows: Tuning::default().knows, ..old.tuning.clone() };
+        let node = Node::start(old.config.clone(), Runtime::real(), tuning).await.expect("the node starts");
+        let local = Local { node, ..old };
+        local.unseal().await;
+        Arc::new(local)
+    }
+
+    /// Returns whether a storage key contains this text.
+    pub async fn has_key_with(&self, text: &str) -> bool {
+        let keys = self.node.raft().state().keys(&[], &[0xff; 8], usize::MAX).await.expect("the keys");
+        keys.iter().any(|key| String::from_utf8_lossy(key).contains(text))
     }
 
     /// Enters the share and waits until the node is active.

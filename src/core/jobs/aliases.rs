@@ -1,0 +1,13 @@
+//! Migrates the index of aliases that earlier releases wrote, or that a restored snapshot has.
+
+use crate::core::Core;
+use crate::identity::store;
+use crate::logical::Result;
+use crate::state::Unsealed;
+
+/// Replaces a page of plain names in storage keys by their hashes. Returns whether there was any.
+pub(crate) async fn hash_alias_keys(core: &Core, unsealed: &Unsealed, term: u64, page: usize) -> Result<bool> {
+    let mut txn = core.state.begin_in(unsealed, term);
+    let is_busy = store::hash_alias_keys(&mut txn, page).await?;
+    core.state.commit(txn).await.map(|()| is_busy)
+}
