@@ -3,7 +3,7 @@
 use super::login::log_in;
 use super::{config, names};
 use crate::backend::endpoint::{Endpoint, serve};
-use crate::backend::fields::{AFTER, KEYS, LIMIT};
+use crate::backend::fields::{AFTER, KEYS, LIMIT, ROOT_ROTATION};
 use crate::backend::token_params::with_token_fields;
 use crate::logical::endpoint::{delete, list, read, update};
 use crate::logical::route::{Field, Kind, joined};
@@ -85,6 +85,9 @@ const CONFIG_FIELDS: &[Field] = with_token_fields![
         "Number of entries in a page of a search; by default there are pages only if the directory does not return all \
          entries at once.",
     ),
+    ROOT_ROTATION[0],
+    ROOT_ROTATION[1],
+    ROOT_ROTATION[2],
     Field::new("tls_min_version", Kind::Text, "`tls13` refuses TLS 1.2. Older versions are never used.")
         .one_of(&config::TLS_VERSIONS),
     Field::new("tls_max_version", Kind::Text, "Accepted, without effect: the server uses TLS 1.2 and 1.3.")

@@ -60,6 +60,7 @@ fn passwords_of_the_configuration_are_not_shown() {
         ("tls_min_version", "1.2"),
         ("tls_max_version", "tls11"),
         ("client_tls_cert", ""),
+        ("rotation_period", "1h"),
     ] {
         let refused = mount.update("config", json!({ field: value })).unwrap_err().to_string();
         assert!(refused.contains(field), "{refused}");

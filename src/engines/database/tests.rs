@@ -177,6 +177,8 @@ fn names_and_passwords_follow_the_settings() {
         ("username_template", "{{.DisplayName}}"),
         ("password_policy", "none"),
         ("plugin_name", "oracle"),
+        ("rotation_period", "1h"),
+        ("rotation_schedule", "0 3 * * *"),
     ] {
         assert!(mount.update("config/main", config(field, value)).is_err(), "{value}");
     }
