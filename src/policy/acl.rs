@@ -100,7 +100,7 @@ impl Acl {
     /// valid only for this path, with or without a slash at its end.
     pub fn ignoring_case<'a>(&'a self, path: &'a str, segments: &[usize]) -> (Cow<'a, Acl>, Cow<'a, str>) {
         let Some(first) = segments.first() else { return (Cow::Borrowed(self), Cow::Borrowed(path)) };
-        let lowered = Cow::Owned(lower_case(path, segments));
+        let lowered: Cow<'a, str> = Cow::Owned(lower_case(path, segments));
         if self.root || !self.has_capitals {
             return (Cow::Borrowed(self), lowered);
         }
@@ -108,6 +108,10 @@ impl Acl {
         let mut exact: BTreeMap<Box<str>, Rule> = BTreeMap::new();
         let later = self.exact.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
         for (path, rule) in later.take_while(|(path, _)| path.starts_with(&prefix)) {
+            // This test allocates nothing, and `sys/capabilities` may ask for thousands of paths.
+            if path.is_ascii() && !path.trim_end_matches('/').eq_ignore_ascii_case(lowered.trim_end_matches('/')) {
+                continue;
+            }
             let merged = exact.entry(lower_case(path, segments).into()).or_default();
             merged.merge(rule.capabilities, rule.parameters.as_deref());
         }
