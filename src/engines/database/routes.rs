@@ -68,7 +68,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             fields::ROOT_ROTATION[0],
             fields::ROOT_ROTATION[1],
             fields::ROOT_ROTATION[2],
-            Field::new("tls_ca", Kind::Text, "Trusted CA certificates, PEM."),
+            Field::new("tls_ca", Kind::Text, "Trusted CA certificates, PEM.").user_data(),
             Field::new("tls_certificate", Kind::Text, "Client certificate, PEM; may include its private key.").secret(),
             Field::new("private_key", Kind::Text, "Private key of the client certificate, PEM.").secret(),
             Field::new("tls_certificate_key", Kind::Text, "Client certificate and private key, PEM.").secret(),
