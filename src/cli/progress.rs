@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, interval_at};
 
-/// Counts the bytes that have been processed.
+/// Counts the bytes or steps that have been processed.
 #[derive(Clone, Debug, Default)]
 pub struct Progress(Arc<Counts>);
 

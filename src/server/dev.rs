@@ -150,17 +150,17 @@ async fn three_members(
     Ok(members)
 }
 
-struct Secrets {
-    share: String,
+pub(super) struct Secrets {
+    pub(super) share: String,
     root_token: String,
 }
 
-/// Initialises and unseals a node, mounts KV and creates the requested root token.
-async fn prepare(core: &Core, root_token_id: Option<&str>, kv_version: &str) -> Result<Secrets, String> {
+/// Initialises and unseals a node, and waits until it is active.
+pub(super) async fn initialize(core: &Core) -> Result<Secrets, String> {
     let body = json!({ "secret_shares": 1, "secret_threshold": 1 });
     let answer = call(core, Operation::Update, "sys/init", body, None).await?;
     let text = |value: &Value| value.as_str().map(String::from).ok_or("the initialization returned no keys");
-    let (share, mut root_token) = (text(&answer["keys_base64"][0])?, text(&answer["root_token"])?);
+    let (share, root_token) = (text(&answer["keys_base64"][0])?, text(&answer["root_token"])?);
     unseal(core, &share).await?;
     let mut changes = 0;
     while !core.node.is_active() {
@@ -170,6 +170,12 @@ async fn prepare(core: &Core, root_token_id: Option<&str>, kv_version: &str) -> 
         }
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
+    Ok(Secrets { share, root_token })
+}
+
+/// Initialises a node, mounts KV and creates the requested root token.
+async fn prepare(core: &Core, root_token_id: Option<&str>, kv_version: &str) -> Result<Secrets, String> {
+    let Secrets { share, mut root_token } = initialize(core).await?;
     let mount =
         json!({ "type": "kv", "options": { "version": kv_version }, "description": "key/value secret storage" });
     call(core, Operation::Update, "sys/mounts/secret", mount, Some(&root_token)).await?;
@@ -182,7 +188,7 @@ async fn prepare(core: &Core, root_token_id: Option<&str>, kv_version: &str) -> 
     Ok(Secrets { share, root_token })
 }
 
-async fn unseal(core: &Core, share: &str) -> Result<(), String> {
+pub(super) async fn unseal(core: &Core, share: &str) -> Result<(), String> {
     for _ in 0..1000 {
         match call(core, Operation::Update, "sys/unseal", json!({ "key": share }), None).await {
             Ok(status) if status["sealed"] == json!(false) => return Ok(()),
@@ -193,14 +199,16 @@ async fn unseal(core: &Core, share: &str) -> Result<(), String> {
     Err("a node did not unseal".into())
 }
 
-/// Waits until all nodes vote, so that the cluster survives the loss of a node from the start.
-async fn until_all_vote(nodes: &[Node]) {
-    for _ in 0..200 {
+/// Waits until all nodes vote, so that the cluster survives the loss of a node from the start. Returns false if they
+/// do not within a minute.
+pub(super) async fn until_all_vote(nodes: &[Node]) -> bool {
+    for _ in 0..1200 {
         if nodes[0].raft().members().iter().filter(|member| member.voter).count() >= nodes.len() {
-            return;
+            return true;
         }
         tokio::time::sleep(std::time::Duration::from_millis(50)).await;
     }
+    false
 }
 
 async fn call(

@@ -2,6 +2,7 @@
 
 pub mod args;
 pub mod audit_override;
+pub mod bench;
 mod build;
 mod dev;
 pub mod diagnose;

@@ -42,14 +42,18 @@ fn start(args: ServerArgs) -> Result<ExitCode, String> {
     }
     // The restriction applies only to threads that start later, so this must come before the runtime.
     let config = load_and_confine(&args)?;
-    // One thread for each processor. Syncs, RocksDB and long computations have their own threads.
-    let mut builder = tokio::runtime::Builder::new_multi_thread();
-    builder.enable_all().thread_stack_size(THREAD_STACK_BYTES);
-    let tokio = builder.build().map_err(|error| format!("the runtime cannot be started: {error}"))?;
+    let tokio = worker_threads()?;
     let outcome = tokio.block_on(serve(args, config));
     // Tasks that still wait for a disk end with the process.
     tokio.shutdown_background();
     outcome
+}
+
+/// Starts one thread for each processor. Syncs, RocksDB and long computations have their own threads.
+pub(super) fn worker_threads() -> Result<tokio::runtime::Runtime, String> {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    builder.enable_all().thread_stack_size(THREAD_STACK_BYTES);
+    builder.build().map_err(|error| format!("the runtime cannot be started: {error}"))
 }
 
 /// Reads the configuration, and prevents this process from writing outside of the server's own directories if the

@@ -12,6 +12,7 @@ mod audit;
 mod audit_guide;
 mod auto_unseal;
 mod aws;
+mod bench;
 mod chart;
 mod cli_commands;
 mod cli_servers;

@@ -8,6 +8,7 @@ pub mod audit_query;
 pub mod audit_verify;
 pub mod auth;
 pub mod autopilot;
+pub mod bench;
 pub mod data;
 pub mod debug;
 pub mod diagnose;

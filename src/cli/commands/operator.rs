@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{at_most_one, audit_override, diagnose, exactly, generate_root, raft, rekey, share, status};
+use super::{at_most_one, audit_override, bench, diagnose, exactly, generate_root, raft, rekey, share, status};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::{EXIT_SERVER, Failure, Outcome, data, prompt, table, value};
@@ -19,6 +19,8 @@ use crate::seal::pgp;
 pub enum Operator {
     /// Use an audit device on this node instead of the cluster's.
     AuditOverride(Box<audit_override::AuditOverride>),
+    /// Measure the latency of syncs and commits on a disk.
+    Bench(bench::Bench),
     /// Check whether a server can start with its configuration on this machine.
     Diagnose(diagnose::Diagnose),
     /// Generate a new root token.
@@ -106,6 +108,7 @@ pub struct Unseal {
 pub async fn run(context: &Context, operator: Operator) -> Outcome {
     match operator {
         Operator::AuditOverride(args) => audit_override::run(context, *args).await,
+        Operator::Bench(args) => bench::run(context, args).await,
         Operator::Diagnose(args) => diagnose::run(context, args).await,
         Operator::GenerateRoot(args) => generate_root::run(context, *args).await,
         Operator::Init(args) => init(context, *args).await,

@@ -192,6 +192,16 @@ pub(super) const OPERATOR: &[Text] = &[
         ],
     ),
     text(
+        "operator bench",
+        "Measures the disk of a directory: its syncs, and commits through Raft on one, three and five nodes, with one \
+         writer and with many. It needs no server and may run beside one, whose writes then share the disk with it. It \
+         needs 1 GiB of free space, and removes its files at the end, also after Ctrl-C.",
+        &[
+            ("Measure the disk of the data directory", "operator bench /opt/vault/data"),
+            ("Measure for longer, and print JSON", "operator bench -duration=10s -format=json /opt/vault/data"),
+        ],
+    ),
+    text(
         "operator diagnose",
         "Checks whether a server can start with its configuration on this machine, and says how to correct each problem. It \
          checks keys, limits, the data directory and its disk, audit devices, certificates, ports, and the nodes to join \
