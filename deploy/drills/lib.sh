@@ -1,5 +1,7 @@
 # What the drills have in common; sourced by each. Data is written before and compared afterwards.
+# shellcheck shell=bash
 set -euo pipefail
+# shellcheck source=/dev/null
 . "${DRILL:?name the file that describes the cluster: see example.conf}"
 : "${VAULT_TOKEN:?a token that may do everything}"
 export VAULT_TOKEN

@@ -12,15 +12,18 @@ from http import HTTPStatus
 FOLDER, ADDRESS, ROOT = sys.argv[1:]
 sys.path.insert(0, FOLDER)
 
-from generated import AuthenticatedClient, Client  # noqa: E402
-from generated import models  # noqa: E402
-from generated.api.auth import (  # noqa: E402
+from generated import (
+    AuthenticatedClient,
+    Client,
+    models,
+)
+from generated.api.auth import (
     auth_token_read_lookup_self,
     auth_token_write_create,
     auth_token_write_lookup,
     auth_token_write_revoke,
 )
-from generated.api.secrets import (  # noqa: E402
+from generated.api.secrets import (
     kv_v2_delete_data_path,
     kv_v2_delete_metadata_path,
     kv_v2_list_metadata_path,
@@ -30,7 +33,7 @@ from generated.api.secrets import (  # noqa: E402
     kv_v2_write_data_path,
     kv_v2_write_undelete_path,
 )
-from generated.api.system import (  # noqa: E402
+from generated.api.system import (
     sys_delete_policies_acl_name,
     sys_list_policies_acl,
     sys_read_health,

@@ -3,7 +3,14 @@
 issuer.py FILE URL CLAIMS, with the certificate FILE.crt and the key FILE.key
 """
 
-import base64, http.server, json, os, ssl, subprocess, sys, time
+import base64
+import http.server
+import json
+import os
+import ssl
+import subprocess
+import sys
+import time
 
 file, url, claims = sys.argv[1:]
 

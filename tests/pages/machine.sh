@@ -1,6 +1,7 @@
 # Functions for the machine on which the commands of a page run. The files `NAME.sh` use them.
 
 set -eE -o pipefail
+# shellcheck disable=SC2154 # the trap sets `code` itself
 trap 'code=$?; echo "${BASH_SOURCE[0]/\/page.sh/$PAGE}:$LINENO: failed with $code: $BASH_COMMAND" >&2' ERR
 
 # What the reader types when a command asks for something.

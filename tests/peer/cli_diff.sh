@@ -44,7 +44,7 @@ shape() {
     local file first
     for file in $(grep -lE '^[[{]' "$@"); do
         read -rN1 first <"$file"
-        if [[ $first = [\[{] ]] && jq -S . "$file" >"$file.json" 2>/dev/null; then cat "$file.json" >"$file"; fi
+        if [[ $first = [\[\{] ]] && jq -S . "$file" >"$file.json" 2>/dev/null; then cat "$file.json" >"$file"; fi
         rm -f "$file.json"
     done
     for file in $(grep -l '^curl ' "$@"); do
@@ -96,6 +96,7 @@ CONFIG
 
 # run FOLDER CLIENT AREA: runs the commands. The results of command N are in out/N.o, N.e and N.rc.
 run() (
+    # shellcheck disable=SC2034 # the commands of an area call the client as $C
     folder=$1 C=$2 at=0
     mkdir -p "$folder/home" "$folder/out"
     cd "$folder" || exit 1
@@ -134,7 +135,7 @@ compare() {
             differ=$((differ + 1)) failed=1
             echo "== DIFFERS: $line"
         fi
-        if [[ $different =~ /$n\.(o|e|rc)\  ]] && [ -z "$reason" -o -n "${VERBOSE:-}" ]; then
+        if [[ $different =~ /$n\.(o|e|rc)\  ]] && [[ -z $reason || -n ${VERBOSE:-} ]]; then
             for part in o e rc; do
                 diff -u --label "peer $part" --label "ours $part" "$work/$1-peer/out/$n.$part" "$work/$1-ours/out/$n.$part"
             done

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # The steps of tutorials on the KV engine, version 2. Needs a server with this engine at secret/.
 
 vault secrets enable -path=kv kv-v2
@@ -64,7 +65,7 @@ echo '{"user": "ann", "port": 5432, "tls": true}' | vault kv put secret/json -
 vault kv get secret/json
 vault kv get -field=port secret/json
 vault kv get -format=json secret/json | jq -S .data.data
-eval "$(vault kv get -format=json secret/json | jq -r '.data.data | to_entries | .[] | "APP_\(.key)=\(.value)"')"; echo "$APP_user:$APP_port"
+eval "$(vault kv get -format=json secret/json | jq -r '.data.data | to_entries | .[] | "APP_\(.key)=\(.value)"')"; echo "${APP_user:?}:${APP_port:?}"
 printf %s "$(vault kv get -field=user secret/json)" | wc -c
 
 # An upgrade from version 1 to version 2.

@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # The steps of production guides for policies, tokens, auth methods and leases.
 
 vault status -format=json | jq -r '.sealed, .initialized'

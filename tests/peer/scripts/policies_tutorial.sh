@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # The steps of tutorials on policies: write, format, read, test with a token, templates with + and *, parameters, and
 # paths that need sudo.
 

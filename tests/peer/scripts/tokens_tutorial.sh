@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # The steps of tutorials on tokens: TTLs and their limits, uses, periods, orphans, roles, accessors.
 
 vault token lookup | grep -E '^(display_name|orphan|path|policies|ttl) '

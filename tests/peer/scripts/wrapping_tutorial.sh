@@ -1,3 +1,4 @@
+# shellcheck shell=bash
 # The steps of tutorials on response wrapping and the cubbyhole: an admin passes a token or a secret to an application,
 # which unwraps it.
 
