@@ -3,10 +3,10 @@ install_package
 useradd --create-home reader
 vault() {
     runuser -u reader -- vault "$@" || return
-    # The second part of the page has a development server.
-    [ "$*" != "operator init" ] || {
-        pkill -u vault
-        until_ok eval '! pgrep -u vault'
-        develop
+    # The first part of the page has a development server, on the port that the service takes in the second part.
+    [ "$*" != "kv get secret/hello" ] || {
+        pkill -u reader
+        until_ok eval '! pgrep -u reader'
     }
 }
+develop
