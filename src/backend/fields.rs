@@ -20,23 +20,15 @@ pub(crate) const KEYS: Field =
 /// Any field, for writes that store the whole body.
 pub(crate) const FREE: Field = Field::new("*", Kind::Any, "Any fields to store.");
 
-/// Fields with which Vault Enterprise rotates a mount's own password by time; see [`refuse_root_rotation`].
-pub(crate) const ROOT_ROTATION: [Field; 3] = [
-    Field::new("rotation_period", Kind::Duration, "Not supported: only 0 is accepted."),
-    Field::new("rotation_schedule", Kind::Text, "Not supported: only an empty text is accepted."),
-    Field::new("disable_automated_rotation", Kind::Flag, "If true, rotation_period and rotation_schedule are ignored."),
-];
-
-/// Refuses a request that asks for the rotation of a mount's own password by time.
-pub(crate) fn refuse_root_rotation(request: &Request) -> Result<()> {
-    let has_period = request.duration("rotation_period")?.is_some_and(|period| !period.is_zero());
-    let has_schedule = request.text("rotation_schedule")?.is_some_and(|schedule| !schedule.is_empty());
-    if (has_period || has_schedule) && request.flag("disable_automated_rotation")? != Some(true) {
-        let field = if has_period { "rotation_period" } else { "rotation_schedule" };
-        return Err(Error::field(field, "this password cannot be rotated automatically: leave the field out"));
-    }
-    Ok(())
-}
+/// Fields with which Vault Enterprise rotates a mount's own password by time.
+pub(crate) const ROOT_ROTATION: [Field; 3] = {
+    const REFUSAL: &str = "this password cannot be rotated automatically: leave the field out";
+    [
+        Field::unsupported("rotation_period", REFUSAL),
+        Field::unsupported("rotation_schedule", REFUSAL),
+        Field::unsupported("rotation_policy", REFUSAL),
+    ]
+};
 
 /// Returns the path of a write, which must be neither empty nor a folder.
 pub(crate) fn writable(path: &str) -> Result<&str> {

@@ -7,7 +7,7 @@ use serde_json::{Map, json};
 
 use super::{directory, filter};
 use crate::auth::private_keys;
-use crate::backend::{Call, MountTxn, TokenParams, fields, json as record};
+use crate::backend::{Call, MountTxn, TokenParams, json as record};
 use crate::logical::{Error, Response, Result};
 use crate::template::{Function, Template};
 
@@ -244,7 +244,6 @@ pub(super) async fn read(call: Call<'_>) -> Result<Response> {
 
 pub(super) async fn write(call: Call<'_>) -> Result<Response> {
     let request = call.request;
-    fields::refuse_root_rotation(request)?;
     let mut config = get(call.txn).await?.unwrap_or_default();
     for (field, text) in config.texts() {
         if let Some(given) = request.text(field)? {

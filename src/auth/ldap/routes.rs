@@ -85,16 +85,11 @@ const CONFIG_FIELDS: &[Field] = with_token_fields![
         "Number of entries in a page of a search; by default there are pages only if the directory does not return all \
          entries at once.",
     ),
-    ROOT_ROTATION[0],
-    ROOT_ROTATION[1],
-    ROOT_ROTATION[2],
     Field::new("tls_min_version", Kind::Text, "`tls13` refuses TLS 1.2. Older versions are never used.")
         .one_of(&config::TLS_VERSIONS),
     Field::new("tls_max_version", Kind::Text, "Accepted, without effect: the server uses TLS 1.2 and 1.3.")
         .one_of(&config::TLS_VERSIONS),
 ];
-const ROTATION_POLICY: Field =
-    Field::unsupported("rotation_policy", "this password cannot be rotated automatically: leave the field out");
 const OLD_GROUP_NAMES: Field = Field::unsupported(
     "use_pre111_group_cn_behavior",
     "is not supported: `cn` and `CN` both begin the name of a group",
@@ -116,7 +111,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "config",
         about: "The LDAP directory, and the settings of the tokens.",
-        fields: joined![CONFIG_FIELDS, &[OLD_GROUP_NAMES, ROTATION_POLICY]],
+        fields: joined![CONFIG_FIELDS, &[OLD_GROUP_NAMES, ROOT_ROTATION[0], ROOT_ROTATION[1], ROOT_ROTATION[2]]],
         verbs: &[
             read("Returns the configuration without passwords.", serve!(config::read)).answers(CONFIG_FIELDS),
             update("Changes the given settings.", serve!(config::write)),

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 
 use super::server::{self, Protocol};
 use super::{mysql, nothing, postgres_url, text};
-use crate::backend::{Call, Effect, MountTxn, fields, json, passwords};
+use crate::backend::{Call, Effect, MountTxn, json, passwords};
 use crate::duration;
 use crate::logical::{Error, Response, Result};
 
@@ -204,7 +204,6 @@ pub(super) async fn reset(call: Call<'_>, name: &str) -> Result<Response> {
 /// Stores a connection. Logs in to the database first, unless `verify_connection` is false.
 pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     let request = call.request;
-    fields::refuse_root_rotation(request)?;
     let before: Connection = json::get(call.txn, &key(name)).await?.unwrap_or_default();
     let mut root: Root = json::get(call.txn, &root_key(name)).await?.unwrap_or_default();
     let kind = text::needed(request, "plugin_name", &before.kind)?;

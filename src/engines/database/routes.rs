@@ -40,7 +40,6 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "A connection to a database. Its user must have the right to create users.",
         fields: &[
             NAME,
-            Field::unsupported("rotation_policy", "this password cannot be rotated automatically: leave the field out"),
             Field::new("plugin_name", Kind::Text, "`postgresql-database-plugin` or `mysql-database-plugin`.").one_of(
                 &[
                     "postgresql-database-plugin",
