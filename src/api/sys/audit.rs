@@ -326,8 +326,9 @@ async fn write_header(_: &Core, ask: Ask<'_>) -> Result<Response> {
 mod tests {
     use std::collections::{BTreeMap, BTreeSet};
 
+    use crate::api;
     use crate::audit::redact::SECRET_FIELDS;
-    use crate::{api, catalog};
+    use crate::catalog;
 
     /// Otherwise the audit log would have a secret that a client sends as a number.
     #[test]
