@@ -42,8 +42,7 @@ pub async fn run(scenario: &Scenario, seed: u64, program: &Path, folder: &Path, 
     };
     let took = trace.now();
     violations.sort_by_key(|violation| violation.class);
-    violations.iter().for_each(|violation| trace.event("world", "violation", format_args!("{violation}")));
-    trace.flush();
+    trace.finish(&violations);
     add_logs(&trace_path, &logs, began);
     Ended { took, violations }
 }

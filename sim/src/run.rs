@@ -57,10 +57,7 @@ pub fn run(
         Err(error) => vec![Violation::harness(error)],
     };
     violations.sort_by_key(|violation| violation.class);
-    for violation in &violations {
-        trace.event("world", "violation", format_args!("{violation}"));
-    }
-    trace.flush();
+    trace.finish(&violations);
     let (events, digest) = trace.digest();
     let sim_seconds = trace.now().as_secs_f64();
     let reached = trace.look(reached);
@@ -131,8 +128,8 @@ fn watch_time(scenario: String, seed: u64, trace: TraceLog) {
             } else if spun > STANDS_STILL || seen.1.elapsed() > STUCK {
                 let what = format!("simulated time stands still at {now:?}: a task runs without waiting");
                 let violations = vec![Violation::liveness("bounded-run", what)];
+                trace.finish(&violations);
                 let (sim_seconds, (events, digest)) = (now.as_secs_f64(), trace.digest());
-                trace.flush();
                 println!("{}", Outcome { scenario, seed, sim_seconds, events, digest, violations });
                 std::process::exit(crate::outcome::Class::Liveness as i32);
             }

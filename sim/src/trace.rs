@@ -162,6 +162,15 @@ impl TraceLog {
         }
     }
 
+    /// Ends the trace with the violations and a last event, by which a reader knows that the trace is complete.
+    pub fn finish(&self, violations: &[impl fmt::Display]) {
+        for violation in violations {
+            self.event("world", "violation", format_args!("{violation}"));
+        }
+        self.event("world", "verdict", format_args!("violations={}", violations.len()));
+        self.flush();
+    }
+
     /// Returns the events that checkers read, in order.
     pub fn kept(&self) -> Vec<Event> {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner).kept.clone()

@@ -28,6 +28,8 @@ pub struct Story {
     pub calls: Vec<Call>,
     /// Violations, as the trace has them.
     pub violations: Vec<String>,
+    /// Whether the trace has the run's last event. Without it, violations may be missing.
+    pub is_complete: bool,
     /// Time at which the first violation is visible: the end of the last call that it names.
     pub first_violation: Option<u64>,
 }
@@ -137,6 +139,7 @@ impl Reader {
         match (line.node, line.kind) {
             ("world", "world") => self.world(line),
             ("world", "violation") => self.story.violations.push(line.text.to_string()),
+            ("world", "verdict") => self.story.is_complete = true,
             ("load", "op" | "act") => self.call(line),
             ("load", _) => {}
             (node, "kms") => self.mark(node, line.at, line.text),
@@ -393,5 +396,13 @@ mod tests {
         assert_eq!(outcomes, [("done", true, 8_000_000), ("unknown", false, 12_000_000), ("done", true, 39_000_000)]);
         assert_eq!(story.first_violation, Some(40_000_000));
         assert!(Story::read("nothing\n").is_err());
+    }
+
+    #[test]
+    fn only_a_complete_trace_says_that_all_properties_hold() {
+        let (cut, _) = TRACE.split_once("[    50000000]").unwrap();
+        assert!(timeline(&Story::read(cut).unwrap()).ends_with("no verdict: the trace ends before the run did\n"));
+        let complete = format!("{cut}[    50000000] world verdict violations=0\n");
+        assert!(timeline(&Story::read(&complete).unwrap()).ends_with("all properties hold\n"));
     }
 }

@@ -45,7 +45,8 @@ pub fn timeline(story: &Story) -> String {
     }
     out += &calls_line(&calls[told..]);
     match story.violations.is_empty() {
-        true => out += "all properties hold\n",
+        true if story.is_complete => out += "all properties hold\n",
+        true => out += "no verdict: the trace ends before the run did\n",
         false => story.violations.iter().for_each(|violation| out += &format!("VIOLATION {violation}\n")),
     }
     out
