@@ -40,14 +40,23 @@ impl Case {
             text("seed").and_then(|seed| seed.parse().ok()).ok_or_else(|| failed("seed: expected a number as text"))?;
         let scenario =
             text("scenario").ok_or_else(|| failed("scenario: expected the name of a file in the same folder"))?;
-        let extra = table.get("extra").and_then(Value::as_array).into_iter().flatten();
+        let extra = table.get("extra").cloned().map(Value::try_into::<Vec<String>>).transpose();
+        let extra = extra.map_err(|_| failed("extra: expected a list of texts"))?.unwrap_or_default();
         Ok(Case {
             scenario: folder.join(scenario).display().to_string(),
             seed,
-            extra: extra.filter_map(|word| Some(word.as_str()?.to_string())).collect(),
+            extra,
             said: text("said"),
             program: text("program"),
         })
+    }
+
+    /// Checks the scenario and the planted bug. In the process of the run, such an error would look like a violation.
+    pub fn check(&self) -> Result<(), String> {
+        let value_of = |flag: &str| self.extra.iter().skip_while(|word| *word != flag).nth(1).map(String::as_str);
+        program::check_mutant(value_of("--mutant"))?;
+        let nodes = value_of("--nodes").and_then(|nodes| nodes.parse().ok());
+        scenario::load_for(&self.scenario, self.seed, nodes).map(drop).map_err(|ScenarioError(error)| error)
     }
 
     /// Returns the arguments for `run`.

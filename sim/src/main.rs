@@ -260,6 +260,9 @@ fn sweep_all(arguments: SweepArguments) -> Result<i32, String> {
     let range = range.filter(|range: &std::ops::Range<u64>| lasts.is_some() || !range.is_empty());
     let seeds = range.ok_or_else(|| format!("--seeds {seeds}: expected a range such as 1..21, which excludes 21"))?;
     let lasts = lasts.map(|text| scenario::duration(&text).map_err(|error| format!("--for: {error}"))).transpose()?;
+    if lasts.is_some_and(|lasts| lasts.is_zero()) {
+        return Err("--for: must be more than 0".into());
+    }
     let scenarios = match scenarios {
         _ if swarm => vec![SWARM.to_string()],
         none if none.is_empty() => scenario::all().iter().map(|path| path.display().to_string()).collect(),
@@ -267,6 +270,9 @@ fn sweep_all(arguments: SweepArguments) -> Result<i32, String> {
     };
     for name in &scenarios {
         scenario::load_for(name, seeds.start, nodes).map_err(|error| error.to_string())?;
+        if let Some(path) = scenario::replacement(name) {
+            eprintln!("note: {} runs instead of the built-in scenario of that name", path.display());
+        }
     }
     let extra = extra(mutant.as_deref(), stand_in, nodes);
     let with = extra.clone();
@@ -286,7 +292,7 @@ fn replay(folder: &Path, trace: Option<String>) -> Result<i32, String> {
     if let Some(other) = case.program.as_ref().filter(|other| **other != own) {
         println!("another program wrote this folder, so the run may differ: it was {other}, and this is {own}");
     }
-    program::check_mutant(case.extra.iter().skip_while(|word| *word != "--mutant").nth(1).map(String::as_str))?;
+    case.check()?;
     let trace = trace.into_iter().flat_map(|file| ["--trace".to_string(), file]);
     let ran = child::run(&case.arguments().into_iter().chain(trace).collect::<Vec<_>>(), None);
     println!("{}", ran.last_line);
@@ -300,11 +306,14 @@ fn replay(folder: &Path, trace: Option<String>) -> Result<i32, String> {
 
 /// Returns the case for a command: the one in a failure's folder, or a scenario with a seed.
 fn case_of(what: &str, seed: Option<u64>, mutant: Option<String>) -> Result<Case, String> {
-    if Path::new(what).is_dir() {
-        return Case::open(Path::new(what));
-    }
-    let seed = seed.ok_or_else(|| format!("{what}: a scenario needs --seed"))?;
-    Ok(Case::new(what, seed, extra(mutant.as_deref(), false, None)))
+    let case = if Path::new(what).is_dir() {
+        Case::open(Path::new(what))?
+    } else {
+        let seed = seed.ok_or_else(|| format!("{what}: a scenario needs --seed"))?;
+        Case::new(what, seed, extra(mutant.as_deref(), false, None))
+    };
+    case.check()?;
+    Ok(case)
 }
 
 fn explain(what: &str, seed: Option<u64>, mutant: Option<String>, html: Option<PathBuf>) -> Result<i32, String> {
@@ -361,12 +370,17 @@ fn new(name: Option<String>, from_logs: Option<&Path>, from_config: Option<&Path
         }
         return Ok(0);
     }
-    let name = name.ok_or("the name of the scenario is missing, such as `leader-crash`")?;
+    let name = name.ok_or("the name of the scenario is missing, such as `my-incident`")?;
     let path = match name.ends_with(".toml") {
         true => PathBuf::from(&name),
         false => scenario::folder().join(format!("{name}.toml")),
     };
     let stem = path.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
+    if path.starts_with(scenario::folder()) && scenario::is_built_in(&stem) {
+        return Err(format!(
+            "a scenario `{stem}` exists in this program, and the draft would replace it: choose another name"
+        ));
+    }
     let entries = from_logs.map(logs::read).transpose()?;
     let text = match (from_config.map(Deployment::read).transpose()?, &entries) {
         (Some(deployment), _) => draft::of_deployment(&stem, &deployment, entries.as_deref()),

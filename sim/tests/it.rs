@@ -126,10 +126,44 @@ fn scenarios_are_built_in_and_own_files_come_first() {
     assert_eq!(here(&run), sim(&run));
 
     assert_eq!(here(&["new", "mine"]).1, "scenarios/mine.toml\n");
-    assert_eq!(here(&["new", "power-loss"]).0, 0);
+    let (code, _, err) = here(&["new", "power-loss"]);
+    assert!(code == 14 && err.contains("choose another name"), "{err}");
+    assert_eq!(here(&["new", "power-loss.toml"]).0, 0);
+    std::fs::rename(folder.path().join("power-loss.toml"), folder.path().join("scenarios/power-loss.toml")).unwrap();
     let (_, out, _) = here(&["list"]);
     assert_eq!(out.lines().count(), built_in.1.lines().count() + 1);
     assert_eq!(out.matches("Describe the fault").count(), 2, "{out}");
+    let (_, _, err) = here(&["sweep", "power-loss", "--seeds=1..2", "--stand-in"]);
+    assert!(err.contains("scenarios/power-loss.toml runs instead of the built-in scenario"), "{err}");
+}
+
+#[test]
+fn of_two_files_with_one_name_none_is_dropped() {
+    let folder = tempfile::tempdir().unwrap();
+    let here = |arguments: &[&str]| sim_in(folder.path(), arguments);
+    assert_eq!((here(&["new", "scenarios/a/x.toml"]).0, here(&["new", "scenarios/b/x.toml"]).0), (0, 0));
+    std::fs::write(folder.path().join("scenarios/a/x.toml"), "broken").unwrap();
+    let (code, _, err) = here(&["list"]);
+    assert!(code == 14 && err.contains("scenarios/a/x.toml"), "{err}");
+    let (code, _, err) = here(&["run", "x", "--seed=1"]);
+    assert!(code == 14 && err.contains("have the same name"), "{err}");
+}
+
+#[test]
+fn wrong_input_is_not_reported_as_a_violation() {
+    let folder = tempfile::tempdir().unwrap();
+    let refused = |arguments: &[&str], words: &str| {
+        let (code, out, err) = sim_in(folder.path(), arguments);
+        assert!(code == 14 && err.contains(words) && !format!("{out}{err}").contains("VIOLATION"), "{out}{err}");
+    };
+    refused(&["explain", "no-such", "--seed=1"], "no scenario `no-such`");
+    refused(&["shrink", "no-such", "--seed=1"], "no scenario `no-such`");
+    refused(&["sweep", "power-loss", "--for=0s"], "--for");
+    let case = "scenario = \"lost.toml\"\nseed = \"1\"\n";
+    std::fs::write(folder.path().join("case.toml"), case).unwrap();
+    refused(&["replay", "."], "lost.toml");
+    std::fs::write(folder.path().join("case.toml"), format!("{case}extra = \"--stand-in\"\n")).unwrap();
+    refused(&["replay", "."], "extra: expected a list");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Finds scenarios: by their path, by their name in the folder `scenarios/` of the present directory, or by their name
 //! among those that are built in.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use super::{Scenario, ScenarioError, parse_sized};
@@ -58,7 +58,7 @@ pub fn points() -> BTreeSet<String> {
 /// a file, or the name of a built-in scenario.
 pub fn all() -> Vec<PathBuf> {
     let is_negative = |source: &Source| source.path.components().any(|part| part.as_os_str() == "negative");
-    let sources = sources().into_values().filter(|source| !is_negative(source));
+    let sources = sources().into_iter().filter(|source| !is_negative(source));
     sources.map(|source| if source.built_in.is_some() { source.name().into() } else { source.path }).collect()
 }
 
@@ -73,17 +73,43 @@ fn find(name: &str) -> Result<Source, ScenarioError> {
         return Ok(Source { path, built_in: None });
     }
     let missing = || format!("no scenario `{name}` is built in or in scenarios/; `holdfast-sim list` shows all names");
-    sources().remove(name).ok_or_else(|| ScenarioError(missing()))
+    let mut found = sources().into_iter().filter(|source| source.name() == name);
+    match (found.next(), found.next()) {
+        (None, _) => Err(ScenarioError(missing())),
+        (Some(source), None) => Ok(source),
+        (Some(first), Some(second)) => {
+            let (first, second) = (first.path.display(), second.path.display());
+            Err(ScenarioError(format!("{first} and {second} have the same name: rename one, or give its path")))
+        }
+    }
 }
 
-/// Returns all scenarios by their names. A file replaces the built-in scenario of the same name.
-fn sources() -> BTreeMap<String, Source> {
-    let built_in = BUILT_IN.iter().map(|(path, text)| Source { path: path.into(), built_in: Some(text) });
+/// Returns whether the program itself has a scenario with this name.
+pub fn is_built_in(name: &str) -> bool {
+    name == swarm::SWARM || built_in().any(|source| source.name() == name)
+}
+
+/// Returns the path of the scenario `name` if it has the name of a built-in scenario, but another text.
+pub fn replacement(name: &str) -> Option<PathBuf> {
+    let source = find(name).ok()?;
+    let original = built_in().find(|original| original.name() == source.name())?;
+    (original.text().ok()? != source.text().ok()?).then_some(source.path)
+}
+
+fn built_in() -> impl Iterator<Item = Source> {
+    BUILT_IN.iter().map(|(path, text)| Source { path: path.into(), built_in: Some(text) })
+}
+
+/// Returns all scenarios in the order of their names. A file replaces the built-in scenario of the same name.
+fn sources() -> Vec<Source> {
     let mut files = Vec::new();
     collect(&folder(), &mut files);
     files.sort();
-    let files = files.into_iter().map(|path| Source { path, built_in: None });
-    built_in.chain(files).map(|source| (source.name(), source)).collect()
+    let mut sources: Vec<Source> = files.into_iter().map(|path| Source { path, built_in: None }).collect();
+    let replaced: BTreeSet<String> = sources.iter().map(Source::name).collect();
+    sources.extend(built_in().filter(|source| !replaced.contains(&source.name())));
+    sources.sort_by_cached_key(Source::name);
+    sources
 }
 
 fn collect(folder: &Path, found: &mut Vec<PathBuf>) {

@@ -10,7 +10,7 @@ pub mod write;
 use std::ops::Range;
 use std::time::Duration;
 
-pub use files::{all, folder, load, load_for, points, text};
+pub use files::{all, folder, is_built_in, load, load_for, points, replacement, text};
 pub use schema::{parse, parse_sized};
 pub use span::duration;
 
