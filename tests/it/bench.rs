@@ -27,7 +27,7 @@ fn bench_measures_the_disk_of_a_running_server() {
         let quantiles = ["p50_us", "p90_us", "p99_us", "p999_us", "max_us"].map(|field| number(&latencies[field]));
         assert!(quantiles.is_sorted() && quantiles[4] > 0, "{latencies}");
     }
-    assert_has(report["summary"].as_str().expect("a text"), &["This disk is", "vault.raft.commitTime"]);
+    assert_has(report["summary"].as_str().expect("a text"), &["on three nodes", "vault.raft.commitTime"]);
 
     assert!(names(&node.data()).iter().all(|name| !name.contains("bench")));
     node.http("PUT", "cubbyhole/after", &cluster.root, &json!({ "the": "benchmark" })).ok();

@@ -95,9 +95,14 @@ fn verdict(report: &Report) -> (&'static str, String) {
     } else {
         ("ok", "fast enough", format!("within the warning threshold of {warning} ms"))
     };
+    // A commit waits for three syncs at most. If it takes ten times as long as one, the disk is not the reason.
+    let subject = match p99 > COMMIT_WARNING && p99 > report.syncs.p99() * 10 {
+        true => format!("The disk syncs quickly, but this machine is {judgement}, probably because it is busy"),
+        false => format!("This disk is {judgement}"),
+    };
     let p99 = milliseconds(p99);
     let sentence = format!(
-        "This disk is {judgement}: on three nodes, 99 % of the commits took at most {p99} ms, which is {comparison} \
+        "{subject}: on three nodes with one writer, 99 % of the commits took at most {p99} ms, which is {comparison} \
          for vault.raft.commitTime."
     );
     (word, sentence)
@@ -200,7 +205,7 @@ mod tests {
 
     fn report(p99_of_three: u64) -> Report {
         let commits =
-            [(1, 1, 900), (3, 1, 900), (3, 64, p99_of_three), (5, 64, 900_000)].map(|(nodes, writers, p99)| {
+            [(1, 1, 900), (3, 1, p99_of_three), (3, 64, 900_000), (5, 64, 900_000)].map(|(nodes, writers, p99)| {
                 let (leader_sync, round_trip) = (Duration::from_micros(210), Duration::from_micros(60));
                 Commits { nodes, writers, latencies: latencies(p99), leader_sync, round_trip }
             });
@@ -208,10 +213,16 @@ mod tests {
     }
 
     #[test]
-    fn the_verdict_follows_the_slower_measurement_of_three_nodes() {
+    fn the_verdict_follows_three_nodes_with_one_writer() {
         let words = [25_000, 25_001, 100_000, 100_001].map(|p99| verdict(&report(p99)).0);
         assert_eq!(words, ["ok", "warning", "warning", "critical"]);
         assert!(verdict(&report(30_000)).1.contains("at most 30.00 ms, which is above the warning threshold of 25 ms"));
+    }
+
+    #[test]
+    fn a_disk_is_blamed_only_if_its_syncs_are_slow() {
+        assert!(verdict(&report(30_000)).1.starts_with("The disk syncs quickly, but this machine is slow"));
+        assert!(verdict(&Report { syncs: latencies(12_000), ..report(30_000) }).1.starts_with("This disk is slow"));
     }
 
     #[test]
@@ -231,6 +242,6 @@ mod tests {
         let rows: Vec<String> =
             text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
         assert_eq!(rows[2], "disk sync 100 0.40 0.40 0.45 0.45 0.45 0.40");
-        assert_eq!(rows[5], "3 nodes, 64 writers 100 0.40 0.40 2.00 2.00 2.00 0.43 0.21 0.06");
+        assert_eq!(rows[4], "3 nodes, 1 writer 100 0.40 0.40 2.00 2.00 2.00 0.43 0.21 0.06");
     }
 }

@@ -87,10 +87,10 @@ pub struct Commits {
 }
 
 impl Report {
-    /// Returns the measurement that the verdict is about: the slower one of three nodes, the smallest cluster for
-    /// production.
+    /// Returns the measurement that the verdict is about: three nodes, the smallest cluster for production, with one
+    /// writer. Many writers mostly wait for the processors, which all nodes share here.
     pub fn decisive(&self) -> Option<&Commits> {
-        self.commits.iter().filter(|commits| commits.nodes == 3).max_by_key(|commits| commits.latencies.p99())
+        self.commits.iter().find(|commits| (commits.nodes, commits.writers) == (3, 1))
     }
 }
 
