@@ -135,10 +135,7 @@ fn run(seed: u64, output: Option<&str>) -> i32 {
     let (evidence, mut violations) = drive::play(seed, &trace);
     violations.extend(check::check_all(&evidence));
     violations.sort_by_key(|violation: &Violation| violation.class);
-    for violation in &violations {
-        trace.event("world", "violation", format_args!("{violation}"));
-    }
-    trace.flush();
+    trace.finish(&violations);
     let (events, digest) = trace.digest();
     let sim_seconds = trace.step_time().as_secs_f64();
     let outcome = Outcome { scenario: SCENARIO.into(), seed, sim_seconds, events, digest, violations };
