@@ -19,6 +19,9 @@ use crate::telemetry::LogThrottle;
 /// connected.
 const UNFIT_PATIENCE: u32 = 6;
 
+/// Number of different waits before an unfit node's election, one heartbeat apart.
+const TURNS: u64 = 12;
+
 /// Maximum number of entries that the next leader may lack when the hand-over begins. It receives them while new
 /// proposals wait.
 const LAG_MAX: u64 = 1000;
@@ -191,6 +194,7 @@ impl Raft {
     pub async fn mind_leadership(self) {
         let timing = self.inner().options.timing;
         let mut leaderless = Duration::ZERO;
+        let mut turn = self.draw_turn();
         let stood = LogThrottle::default();
         loop {
             tokio::time::sleep(timing.heartbeat).await;
@@ -204,7 +208,7 @@ impl Raft {
                 }
             } else if !fit && self.fault().is_none() && self.is_voter() && !self.transport().is_removed() {
                 leaderless = self.leaderless(leaderless).await;
-                if leaderless > self.patience() {
+                if leaderless > self.patience(turn) {
                     if stood.allows(&self.inner().runtime.clock, "") {
                         tracing::info!(
                             "no leader for {leaderless:?}: this sealed node starts an election, to lead until an unsealed \
@@ -215,9 +219,17 @@ impl Raft {
                     // Wait until this election has ended before starting another one.
                     tokio::time::sleep(timing.without_leader()).await;
                     leaderless = Duration::ZERO;
+                    turn = self.draw_turn();
                 }
             }
         }
+    }
+
+    /// Returns a random addition to the wait for one election. Two voters that always waited equally long could split
+    /// the votes in every term.
+    fn draw_turn(&self) -> Duration {
+        let heartbeat = self.inner().options.timing.heartbeat;
+        heartbeat * u32::try_from(self.inner().runtime.entropy.below(TURNS)).unwrap_or(0)
     }
 
     async fn hand_over_if_possible(&self) {
@@ -240,7 +252,7 @@ impl Raft {
         }
     }
 
-    fn patience(&self) -> Duration {
+    fn patience(&self, turn: Duration) -> Duration {
         let timeout = self.inner().options.timing.without_leader();
         let own = self.inner().identity.incarnation();
         let peers = self.inner().transport.peers();
@@ -248,9 +260,7 @@ impl Raft {
             self.members().iter().filter(|member| member.voter && member.incarnation != own).any(|member| {
                 peers.iter().any(|peer| peer.incarnation == member.incarnation && peer.connected && peer.fit)
             });
-        // A sole voter need not wait for others. Several voters wait for different times, which depend on their
-        // random incarnations.
-        let turn = timeout / 8 * u32::try_from(own % 8).unwrap_or(0);
+        // A sole voter need not wait for others.
         match (fit_is_near, self.is_alone()) {
             (_, true) => Duration::ZERO,
             (false, _) => timeout + turn,
@@ -265,7 +275,7 @@ mod tests {
     use crate::raft::command::Body;
     #[cfg(feature = "mutants")]
     use crate::raft::node::ProposeError;
-    use crate::raft::testing::{cluster, setup, until};
+    use crate::raft::testing::{cluster, seeded_cluster, setup, until};
     use crate::runtime::Runtime;
     use crate::runtime::mem_disk::MemDisk;
 
@@ -323,8 +333,29 @@ mod tests {
     async fn one_fit_voter_makes_an_unfit_node_wait_longer() {
         let [a, _b, c] = cluster().await;
         let timeout = c.setup.options.timing.without_leader();
-        assert!(c.raft.patience() >= timeout * UNFIT_PATIENCE, "{:?}", c.raft.patience());
+        assert!(c.raft.patience(Duration::ZERO) >= timeout * UNFIT_PATIENCE, "{:?}", c.raft.patience(Duration::ZERO));
         a.raft.set_fit(false, true);
-        until("it waits less when no voter is fit", || c.raft.patience() < timeout * 2).await;
+        until("it waits less when no voter is fit", || c.raft.patience(Duration::ZERO) < timeout * 2).await;
+    }
+
+    /// After a power cut, all nodes start at the same moment.
+    #[tokio::test(start_paused = true)]
+    async fn sealed_voters_that_start_together_elect_a_leader() {
+        for seed in 0..24 {
+            let voters = seeded_cluster::<2>(seed).await;
+            for voter in &voters {
+                voter.raft.stop().await;
+            }
+            let mut rafts = Vec::new();
+            for voter in &voters {
+                rafts.push(Raft::start(&voter.runtime, voter.setup.clone()).await.unwrap());
+            }
+            let tasks: Vec<_> = rafts.iter().map(|raft| tokio::spawn(raft.clone().mind_leadership())).collect();
+            until(&format!("a node leads with seed {seed}"), || rafts.iter().any(Raft::leads)).await;
+            for (task, raft) in tasks.iter().zip(&rafts) {
+                task.abort();
+                raft.stop().await;
+            }
+        }
     }
 }

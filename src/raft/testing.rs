@@ -66,9 +66,13 @@ pub(super) struct Voter {
 }
 
 impl Voter {
-    async fn start(shared: &Runtime, number: u8) -> Voter {
+    async fn start(shared: &Runtime, number: u8, seed: u64) -> Voter {
         let (memory, label) = (MemDisk::new(), char::from(b'a' + number).to_string());
-        let runtime = Runtime { disk: memory.disk(), entropy: Entropy::seeded_u64(number.into()), ..shared.clone() };
+        let runtime = Runtime {
+            disk: memory.disk(),
+            entropy: Entropy::seeded_u64(seed << 8 | u64::from(number)),
+            ..shared.clone()
+        };
         let setup = setup_at(&label, &label);
         let raft = Raft::start(&runtime, setup.clone()).await.expect("it starts");
         enter(raft.identity()).await;
@@ -83,10 +87,15 @@ impl Voter {
 /// Returns the voters `a`, `b`, and so on, with equal logs and at the latest version. Only `a` is fit, and it leads.
 /// The test must pause the time.
 pub(super) async fn cluster<const N: usize>() -> [Voter; N] {
+    seeded_cluster(0).await
+}
+
+/// Like [`cluster`], with other incarnations and random numbers for each seed.
+pub(super) async fn seeded_cluster<const N: usize>(seed: u64) -> [Voter; N] {
     let shared = paused_runtime(&TestNet::default());
     let mut voters = Vec::new();
     for number in (0..).take(N) {
-        voters.push(Voter::start(&shared, number).await);
+        voters.push(Voter::start(&shared, number, seed).await);
     }
     let leader = voters[0].raft.clone();
     leader.initialize(&voters[0].setup.advertise).await.expect("a cluster of one");
