@@ -176,6 +176,9 @@ pub trait Cluster: Send + Sync + 'static {
         None
     }
 
+    /// Lets tasks of the nodes stall for longer than an election, or ends that. Only simulated tasks can stall.
+    fn allow_stalls(&self, _allowed: bool) {}
+
     /// Makes a change and returns when it has taken effect.
     ///
     /// The error is a text. It means that the harness failed, not the server.

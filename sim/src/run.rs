@@ -15,6 +15,7 @@ use crate::said::{LevelFilter, ServersLog};
 use crate::scenario::Scenario;
 use crate::trace::{Event, TraceLog};
 use crate::world::World;
+use crate::world::delays::Level;
 use crate::world::installation::audit_log;
 use crate::world::node::Node;
 use crate::world::simulated::Settings;
@@ -51,6 +52,7 @@ pub fn run(
         dr_kms,
         accounts,
         stand_in,
+        delays: Level::of(scenario.stalls),
     };
     let mut violations = match World::new(settings, trace.clone()) {
         Ok(world) => play(world, scenario, &trace, &log),

@@ -23,6 +23,11 @@ pub fn speaks(name: &Arc<str>) {
     SPEAKERS.with_borrow_mut(|speakers| speakers.insert(Handle::current().id(), Arc::clone(name)));
 }
 
+/// Returns the name of the host that runs now.
+pub fn speaker() -> Option<Arc<str>> {
+    SPEAKERS.with_borrow(|speakers| speakers.get(&Handle::try_current().ok()?.id()).cloned())
+}
+
 /// The log of all servers in this process. Clones share it.
 #[derive(Clone, Default)]
 pub struct ServersLog(Arc<Mutex<Vec<u8>>>);
@@ -54,10 +59,7 @@ struct Lines {
 
 impl Write for Lines {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let line = SPEAKERS.with_borrow(|speakers| {
-            let name = Handle::try_current().ok().and_then(|runtime| speakers.get(&runtime.id()));
-            [name.map_or("world", |name| &**name).as_bytes(), b" ", bytes].concat()
-        });
+        let line = [speaker().as_deref().unwrap_or("world").as_bytes(), b" ", bytes].concat();
         self.log.0.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(&line);
         if self.shown {
             io::stderr().write_all(&line)?;

@@ -320,7 +320,8 @@ async fn attempt(core: &Core, request: &Request, progress: &mut Progress) -> Res
         // new state.
         return Err(Error::Conflict);
     }
-    if done.is_err() || txn.is_read_only() {
+    let skips_proof = done.is_err() && crate::runtime::point::mutant("refusal-without-proof");
+    if (done.is_err() || txn.is_read_only()) && !skips_proof {
         let proven = prove(core, &mut proof).await;
         spent(core, progress, Part::Quorum);
         proven?;

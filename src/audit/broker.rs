@@ -15,6 +15,7 @@ use super::entry::{self, Event, Logged, Outcome};
 use super::options::Options;
 use super::redact::Redactor;
 use crate::limits;
+use crate::runtime::delay::{Wait, delay};
 use crate::runtime::{Offload, Runtime};
 use crate::telemetry::{Metric, Metrics};
 
@@ -189,7 +190,9 @@ impl Broker {
         if crate::runtime::point::mutant("audit-not-awaited") {
             return Ok(());
         }
-        let Err(reasons) = accepted.await.unwrap_or_else(|_| Err(Reasons::new())) else { return Ok(()) };
+        let accepted = accepted.await;
+        delay(Wait::Audit).await;
+        let Err(reasons) = accepted.unwrap_or_else(|_| Err(Reasons::new())) else { return Ok(()) };
         let Refused(why) = refused(devices, &reasons);
         // If a device works, only this entry was refused.
         let remedy = if devices.iter().any(|device| device.works()) { "" } else { REMEDY };

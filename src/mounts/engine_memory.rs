@@ -13,6 +13,7 @@ use crate::limits;
 use crate::logical::{Error, Request, Result};
 use crate::mounts::Mounts;
 use crate::mounts::table::Mount;
+use crate::runtime::delay::{Wait, delay};
 use crate::state::Unsealed;
 use crate::token::ttl::Bounds;
 
@@ -44,7 +45,10 @@ impl EngineMemory {
 
 /// Runs a backend's work with another service, with a timeout.
 pub(crate) async fn in_time<T>(mount: &Mount, work: impl Future<Output = Result<T>>) -> Result<T> {
-    match tokio::time::timeout(limits::OUTSIDE, work).await {
+    delay(Wait::Outside).await;
+    let done = tokio::time::timeout(limits::OUTSIDE, work).await;
+    delay(Wait::Outside).await;
+    match done {
         Ok(done) => done,
         Err(_) => Err(Error::Unavailable(format!("{} got no answer in time", mount.path))),
     }

@@ -15,6 +15,7 @@ use crate::node::seal::bare;
 use crate::policy::builtin;
 use crate::records::schema::{self, Kind};
 use crate::records::{codec, plain};
+use crate::runtime::TaskLock;
 use crate::runtime::{Pool, UnixTime};
 use crate::seal::auto::SealKeyCopy;
 use crate::seal::init::{AutoInit, share_texts};
@@ -30,7 +31,7 @@ pub(crate) const INIT_WAIT: Duration = Duration::from_secs(10);
 /// Lock for the check of PGP keys. Any client can send keys that take seconds to check, so they are checked one at a
 /// time: other work needs the same threads.
 #[derive(Default)]
-pub(crate) struct PgpChecks(tokio::sync::Mutex<()>);
+pub(crate) struct PgpChecks(TaskLock);
 
 /// Returns the record of a new root token.
 pub(crate) fn root_entry(accessor: String, now: UnixTime) -> token::Entry {

@@ -8,6 +8,7 @@ use crate::logical::{Error, Result};
 use crate::node::Node;
 use crate::records::plain;
 use crate::records::schema::{self, Kind};
+use crate::runtime::TaskLock;
 use crate::seal::{self, ChallengeKey, ClusterKey};
 use crate::state::{Secrets, Unsealed};
 use crate::telemetry::Metric;
@@ -21,7 +22,7 @@ pub(crate) struct Keys {
     /// Value of `written` at the last check.
     checked: AtomicU64,
     /// Locked while the keys of a copied state are loaded.
-    pub(super) loading: tokio::sync::Mutex<()>,
+    pub(super) loading: TaskLock,
 }
 
 impl Default for Keys {
@@ -30,7 +31,7 @@ impl Default for Keys {
             secrets: RwLock::default(),
             written: AtomicU64::new(1),
             checked: AtomicU64::new(0),
-            loading: tokio::sync::Mutex::default(),
+            loading: TaskLock::default(),
         }
     }
 }

@@ -19,6 +19,7 @@ use crate::raft::{MemberStatus, ProposeError};
 use crate::records::codec::{self, Record};
 use crate::records::plain;
 use crate::records::schema::{self, Kind};
+use crate::runtime::TaskLock;
 use crate::runtime::point::mutant;
 use crate::state::Unsealed;
 
@@ -50,7 +51,7 @@ pub(crate) struct Members {
     removed_is_stale: AtomicBool,
     pub(crate) watch: autopilot::Watch,
     /// Lock for removals: whether a member may be removed depends on earlier removals.
-    removing: tokio::sync::Mutex<()>,
+    removing: TaskLock,
 }
 
 impl Members {

@@ -19,6 +19,7 @@ use super::address::{Address, Target};
 use super::body::Body;
 use super::proxy::{Proxies, Proxy};
 use super::tls::{self, Material, TlsFiles};
+use crate::runtime::delay::{Wait, delay};
 use crate::runtime::{Runtime, Stream};
 
 /// The reason why there is no complete answer.
@@ -102,6 +103,7 @@ impl Pool {
         address: &Address,
         request: Outgoing,
     ) -> Result<(Sender, http::Response<Incoming>), Broken> {
+        delay(Wait::Outside).await;
         let proxy = self.proxies.of(address).map_err(|reason| Broken { reason, sent: false })?;
         let mut http = into_http(address, request, proxy.as_ref())?;
         while let Some(mut sender) = self.take(address) {
@@ -139,6 +141,7 @@ impl Pool {
             Err(error) => return Err(Broken { reason: format!("reading the response: {error}"), sent: true }),
         };
         self.keep(address, sender);
+        delay(Wait::Outside).await;
         Ok(Answer { status: head.status, headers: head.headers, body })
     }
 

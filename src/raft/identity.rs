@@ -22,6 +22,7 @@ use super::node_file::{self, NodeFileError};
 use super::types::Incarnation;
 use super::version::{FIRST, KNOWN};
 use crate::runtime::Runtime;
+use crate::runtime::TaskLock;
 use crate::runtime::point::mutant;
 
 /// The identity of a data directory in this process. Cheap to clone.
@@ -35,7 +36,7 @@ struct Shared {
     nonce: u64,
     facts: RwLock<Facts>,
     /// This lock is held while the files are written, so that two changes do not mix.
-    writing: tokio::sync::Mutex<()>,
+    writing: TaskLock,
 }
 
 #[derive(Clone)]
@@ -85,7 +86,7 @@ impl Identity {
             key_path,
             nonce: runtime.entropy.next_u64(),
             facts: RwLock::new(facts),
-            writing: tokio::sync::Mutex::new(()),
+            writing: TaskLock::default(),
         }));
         identity.change(|stored| stored.counter += 1).await?;
         Ok(identity)

@@ -24,6 +24,8 @@ use super::transport::raft_server::Served;
 use super::transport::{Fitness, Transport};
 use super::types::{Incarnation, LogId, Member, TypeConfig};
 use crate::limits;
+use crate::runtime::TaskLock;
+use crate::runtime::delay::{Wait, delay};
 use crate::runtime::disk::Lock;
 use crate::runtime::{Runtime, UnixTime};
 
@@ -58,11 +60,11 @@ pub(super) struct Inner {
 #[derive(Default)]
 pub(super) struct Locks {
     /// Locked during a change of the membership, which takes two entries.
-    pub(super) changing: tokio::sync::Mutex<()>,
+    pub(super) changing: TaskLock,
     /// This lock is held during a restore. Meanwhile no file of a restore is removed.
-    pub(super) restoring: tokio::sync::Mutex<()>,
+    pub(super) restoring: TaskLock,
     /// This lock is held while a file is fetched for another member: two fetches would write to the same file.
-    pub(super) fetching: tokio::sync::Mutex<()>,
+    pub(super) fetching: TaskLock,
 }
 
 /// What the node releases when it stops.
@@ -224,8 +226,12 @@ impl Raft {
         if !may_fill_disk && !has_reserve || self.fault().is_some() {
             self.can_write()?;
         }
-        let _passed = self.0.gate.pass(bytes).await?;
-        match tokio::time::timeout(deadline, self.0.openraft.client_write(command)).await {
+        delay(Wait::Proposal).await;
+        let passed = self.0.gate.pass(bytes).await?;
+        let written = tokio::time::timeout(deadline, self.0.openraft.client_write(command)).await;
+        drop(passed);
+        delay(Wait::Proposal).await;
+        match written {
             Ok(Ok(written)) => Ok(written.data),
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => Err(ProposeError::NotLeader),
             Ok(Err(error)) => {

@@ -9,6 +9,7 @@ use super::Raft;
 use super::batcher::Batcher;
 use super::transport::Kind;
 use super::types::TypeConfig;
+use crate::runtime::delay::{Wait, delay};
 
 /// The reason why there is no read index.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -32,7 +33,9 @@ impl Raft {
     /// If no leader can confirm this before a deadline.
     pub async fn read_index(&self) -> Result<u64, ReadIndexError> {
         let raft = self.clone();
+        delay(Wait::ReadIndex).await;
         let index = self.inner().reads.batcher.get(move || raft.clone().confirm()).await?;
+        delay(Wait::ReadIndex).await;
         let wait =
             tokio::time::timeout(self.inner().options.timing.without_leader(), self.inner().state.wait_applied(index));
         match wait.await {

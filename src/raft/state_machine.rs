@@ -31,6 +31,7 @@ use super::state::shared::Shared;
 use super::state::{OpenError, Site, State};
 use super::types::{Entry, Incarnation, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::limits::Limits;
+use crate::runtime::delay::{Wait, delay};
 use crate::runtime::disk::{Disk, Open};
 use crate::runtime::point::mutant;
 use crate::runtime::{Pool, Runtime, Trace};
@@ -166,6 +167,7 @@ impl StateMachine {
     /// # Errors
     /// An I/O error; the state is then faulted.
     pub async fn apply_entries(&mut self, entries: Vec<Entry>) -> io::Result<Vec<Applied>> {
+        delay(Wait::Apply).await;
         self.shared.check()?;
         let (engine, meta) = (self.engine.clone(), self.meta.clone());
         let (node, limits) = ((self.options.incarnation, self.options.knows), self.shared.limits);
@@ -186,6 +188,7 @@ impl StateMachine {
             }
             applied => applied,
         };
+        delay(Wait::Apply).await;
         let Commit { meta, site, changes, answers, grown, notes } =
             applied.map_err(|error| self.shared.faulted(error))?;
         self.unflushed = self.unflushed.saturating_add(written(&changes, answers.len()));

@@ -45,6 +45,7 @@ use crate::raft::sites::{Mode, REFUSAL};
 use crate::raft::state::Site;
 use crate::raft::transport::{Kind, PeerInfo};
 use crate::runtime::Runtime;
+use crate::runtime::TaskLock;
 use crate::state::SharedState;
 use crate::telemetry::{LogThrottle, Metrics};
 
@@ -73,7 +74,7 @@ pub struct Parts {
     /// Limits the log lines that other sites can cause.
     throttle: LogThrottle,
     /// A copy may replace the keyring. So work that encrypts records of a secondary holds this lock.
-    pub(crate) keys_stay: tokio::sync::Mutex<()>,
+    pub(crate) keys_stay: TaskLock,
 }
 
 impl std::ops::Deref for Replication {
@@ -97,7 +98,7 @@ impl Replication {
             fence: fence::Fence::default(),
             keep_snapshot,
             throttle: LogThrottle::default(),
-            keys_stay: tokio::sync::Mutex::default(),
+            keys_stay: TaskLock::default(),
         }))
     }
 

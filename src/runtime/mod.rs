@@ -7,8 +7,10 @@
 #[cfg(not(madsim))]
 pub mod child;
 pub mod clock;
+pub mod delay;
 pub mod disk;
 pub mod entropy;
+mod lock;
 pub mod mem_disk;
 pub mod net;
 pub mod offload;
@@ -20,6 +22,7 @@ pub mod trace;
 pub use clock::{Clock, UnixTime};
 pub use disk::{Disk, File};
 pub use entropy::Entropy;
+pub use lock::TaskLock;
 pub use net::{Listener, Network, Stream};
 pub use offload::{Offload, Pool};
 pub use trace::Trace;

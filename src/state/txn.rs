@@ -8,6 +8,7 @@ use crate::raft::ProposeError;
 use crate::raft::command::{Body, Outcome};
 use crate::records::codec;
 use crate::records::schema::{self, Kind};
+use crate::runtime::TaskLock;
 use crate::state::SharedState;
 use crate::state::Unsealed;
 use crate::storage::Txn;
@@ -114,13 +115,8 @@ impl From<ProposeError> for Error {
 }
 
 /// A queue for requests that had too many conflicts. It has several mutexes, and the path of a request selects one.
-pub(crate) struct ConflictQueue([tokio::sync::Mutex<()>; 16]);
-
-impl Default for ConflictQueue {
-    fn default() -> ConflictQueue {
-        ConflictQueue(std::array::from_fn(|_| tokio::sync::Mutex::new(())))
-    }
-}
+#[derive(Default)]
+pub(crate) struct ConflictQueue([TaskLock; 16]);
 
 impl ConflictQueue {
     /// Locks the mutex for `path`.

@@ -11,6 +11,8 @@ use crate::barrier::{BarrierTxn, Keyring};
 use crate::logical::Result;
 use crate::raft::state::State;
 use crate::records::schema;
+use crate::runtime::delay::{Wait, delay, misses_cache};
+use crate::runtime::point::mutant;
 use crate::state::cache::WeightedCache;
 
 /// A decoded record and the revision it was decoded from.
@@ -58,16 +60,20 @@ impl<T: Send + Sync + 'static> View<T> {
     pub async fn get(&self, state: &State, keyring: &Keyring, key: &Bytes) -> Result<Option<Found<T>>> {
         {
             let mut cache = self.lock();
+            if misses_cache() {
+                cache.found.remove(key);
+            }
             if let Some(found) = cache.found.get(key) {
                 return Ok(Some(found.clone()));
             }
             cache.loading.entry(key.clone()).or_insert((0, false)).0 += 1;
         }
         let loaded = self.load(state, keyring, key).await;
+        delay(Wait::View).await;
         let mut cache = self.lock();
         let stale = cache.finish_load(key);
         let Some((found, bytes)) = loaded? else { return Ok(None) };
-        if !stale {
+        if !stale || mutant("cache-stale-load") {
             cache.found.insert(key.clone(), found.clone(), bytes);
         }
         Ok(Some(found))
@@ -153,6 +159,7 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
             cache.writes
         };
         let built = Arc::new((self.build)(self.load(state, keyring).await?));
+        delay(Wait::View).await;
         let mut cache = self.lock();
         if cache.writes == writes {
             cache.built = Some(Arc::clone(&built));

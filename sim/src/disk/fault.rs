@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use holdfast::runtime::delay::{Wait, delay};
 use holdfast::runtime::disk::{DiskSource, Entry, File, FileSource, Open};
 use holdfast::runtime::{Disk, Trace};
 
@@ -144,6 +145,7 @@ enum Call {
 impl Layer {
     /// Runs `call` with the latency and the faults of this moment.
     async fn run<T>(&self, call: Call, what: &str, run: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+        delay(Wait::Disk).await;
         self.gate.pass().await;
         let faults = self.faults.now();
         let latency = if call == Call::Sync { &faults.sync_latency } else { &faults.latency };
@@ -165,6 +167,7 @@ impl Layer {
                 Err(io::Error::from_raw_os_error(errno))
             }
         };
+        delay(Wait::Disk).await;
         self.gate.pass().await;
         result
     }

@@ -143,7 +143,9 @@ impl Driver {
             self.set_up().await?;
         }
         let steps = self.scenario.steps.clone();
+        self.hands.allow_stalls(true);
         self.steps(&steps).await?;
+        self.hands.allow_stalls(false);
         self.finale().await
     }
 

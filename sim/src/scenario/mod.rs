@@ -49,6 +49,8 @@ pub struct Scenario {
     pub old_release: bool,
     /// The latest cluster version that the older release knows.
     pub old_version: u32,
+    /// Whether every seed has many delays and stalls of tasks, or no seed has any. If missing, the seed decides.
+    pub stalls: Option<bool>,
     pub load: crate::workload::kv::Shape,
     /// The load on tokens, policies, mounts and wrapped answers, if there is one.
     pub access: Option<crate::workload::access::Shape>,

@@ -52,6 +52,7 @@ struct RawScenario {
     #[serde(default)]
     old_release: bool,
     old_version: Option<Spanned<u32>>,
+    stalls: Option<bool>,
     #[serde(default)]
     load: RawLoad,
     access: Option<RawAccess>,
@@ -203,6 +204,7 @@ impl Parser<'_> {
             audit: raw.audit.map(Spanned::into_inner).unwrap_or_default(),
             old_release: raw.old_release,
             old_version: raw.old_version.map_or(1, Spanned::into_inner),
+            stalls: raw.stalls,
             load,
             access,
             leases,

@@ -234,6 +234,7 @@ pub fn schema() -> Value {
             "audit": { "type": "array", "items": { "enum": AUDIT_DEVICES }, "description": "each node's audit devices" },
             "old_release": { "type": "boolean", "default": false, "description": "the nodes start as programs of an older release" },
             "old_version": { "enum": [1, 3], "default": 1, "description": "the cluster version of that older release" },
+            "stalls": { "type": "boolean", "description": "true: every seed has many delays and stalls of tasks; false: no seed has any; without this key the seed decides" },
             "load": {
                 "type": "object",
                 "additionalProperties": false,

@@ -83,6 +83,7 @@ const HEAD: &[&str] = &[
     "audit",
     "old_release",
     "old_version",
+    "stalls",
 ];
 const LOAD: &[&str] = &["clients", "keys", "policies", "mounts", "newest", "read_percent", "cas_percent"];
 const STEP: &[&str] = &["do", "times", "site", "who", "from", "to", "image", "for", "within", "steps", "as"];

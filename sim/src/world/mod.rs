@@ -2,6 +2,7 @@
 
 pub mod accounts;
 pub mod clock;
+pub mod delays;
 pub mod gate;
 pub mod host;
 pub mod installation;

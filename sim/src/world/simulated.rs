@@ -8,12 +8,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, UNIX_EPOCH};
 
 use futures_util::future::BoxFuture;
+use holdfast::raft::settings::Timing;
 use holdfast::raft::version::KNOWN;
 use holdfast::runtime::{Clock, Entropy, Network, Offload, Runtime, raft_rt};
 use tokio::sync::oneshot;
 
 use super::accounts::{self, Accounts};
 use super::clock::{EPOCH, SimClock, Skew};
+use super::delays::{Delays, Level};
 use super::gate::Gate;
 use super::host;
 use super::installation::{AUDIT, address_of, addresses};
@@ -60,6 +62,7 @@ pub struct Settings {
     pub accounts: bool,
     /// Whether the toy server of [`super::stand_in`] runs on the nodes instead of Holdfast.
     pub stand_in: bool,
+    pub delays: Level,
 }
 
 impl Settings {
@@ -114,6 +117,7 @@ struct Inner {
     tls: Option<Arc<Tls>>,
     kms: Vec<Kms>,
     accounts: Accounts,
+    delays: Delays,
     orders: Mutex<VecDeque<(Order, oneshot::Sender<()>)>>,
     faults: Mutex<LinkFaults>,
     /// Searches for secrets in all bytes that leave a machine.
@@ -174,7 +178,13 @@ impl World {
         }
         let accounts = Accounts::new(settings.seed, trace.clone());
         let (sim, stanzas) = (builder(&settings).build(), [settings.kms, settings.dr_kms]);
-        let inner = Inner { nodes, names, trace, tls, kms, accounts, orders, faults, wire, images, settings };
+        let gates = nodes.iter().map(|node| (node.name.clone(), node.gate.clone())).collect();
+        let timing = Timing::new(settings.performance_multiplier);
+        let delays = Delays::new(settings.seed, settings.delays, timing, gates, trace.clone());
+        if settings.delays != Level::None {
+            holdfast::runtime::delay::install(delays.clone());
+        }
+        let inner = Inner { nodes, names, trace, tls, kms, accounts, delays, orders, faults, wire, images, settings };
         let hands = Simulated(Arc::new(inner));
         let mut world = World { sim, hosts: Vec::new(), hands: hands.clone() };
         holdfast::catalog::bring(service::BACKENDS);
@@ -485,6 +495,10 @@ impl Cluster for Simulated {
 
     fn accounts(&self) -> Option<&Accounts> {
         self.0.settings.accounts.then_some(&self.0.accounts)
+    }
+
+    fn allow_stalls(&self, allowed: bool) {
+        self.0.delays.allow_stalls(allowed);
     }
 
     fn change(&self, change: Change) -> BoxFuture<'_, Result<(), String>> {

@@ -232,7 +232,7 @@ async fn end_page(core: &Core, term: u64, mount: &MountId, behind: [Option<Bytes
         if !claims.contains_key(id) {
             claims.insert(id.to_string(), core.leases.claims.take(id));
         }
-        claims[id].is_some()
+        claims[id].is_some() || mutant("revoke-during-renewal")
     });
     // The records are read again for the commit, because the engine may take long until then.
     let mut reads = core.state.begin(&unsealed);

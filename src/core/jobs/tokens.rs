@@ -10,6 +10,7 @@ use crate::engines::cubbyhole;
 use crate::lease;
 use crate::logical::{Error, Result};
 use crate::records::schema::{self, Kind};
+use crate::runtime::point::mutant;
 use crate::state::Unsealed;
 use crate::token::{self, Hash, keys};
 
@@ -54,7 +55,9 @@ pub(crate) async fn finish_revocations(core: &Core, unsealed: &Unsealed, term: u
         // Starts after the last child, so that the store need not skip deleted keys each time.
         let from = if last.is_empty() { all.to_vec() } else { schema::after(&last) };
         if last.is_empty() {
-            end_leases_of_token(core, unsealed, term, &hash).await?;
+            if !mutant("token-keeps-leases") {
+                end_leases_of_token(core, unsealed, term, &hash).await?;
+            }
             empty(core, cubbyholes.of(&hash)).await?;
         }
         // The search for children does not join the read set, because then every node would repeat it in `apply`. This

@@ -25,6 +25,7 @@ use crate::mounts::engine_memory::in_time;
 use crate::mounts::intents::{StoredIntent, UnderWay, encode, write};
 use crate::mounts::table::Mount;
 use crate::records::codec;
+use crate::runtime::delay::{Wait, delay};
 use crate::state::Unsealed;
 
 /// Next step of a request after its backend was called.
@@ -63,6 +64,7 @@ impl Core {
         self.state.commit(txn).await?;
         self.runtime.trace.event("outside", format_args!("intent committed"));
         crate::runtime::point::panic_at("intent committed");
+        delay(Wait::Outside).await;
         let done = {
             let (backend, kept, mut txn) = self.mounts.open_outside(unsealed, mount)?;
             let mut view = MountView::new(&mut txn, mount.namespace, &mount.uuid);
@@ -72,6 +74,7 @@ impl Core {
         };
         self.runtime.trace.event("outside", format_args!("intent carried out"));
         crate::runtime::point::panic_at("intent carried out");
+        delay(Wait::Outside).await;
         let (error, is_over) = match done {
             Ok(done) => match self.commit_done(request, authorized, &key, done).await {
                 Ok(answer) => return Ok(answer),

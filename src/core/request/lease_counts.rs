@@ -15,6 +15,7 @@ use crate::logical::{Error, Result};
 use crate::mounts::table::Mount;
 use crate::records::codec::Record;
 use crate::records::schema::Kind;
+use crate::runtime::TaskLock;
 use crate::state::Unsealed;
 use crate::token::{Entry, entry};
 
@@ -60,7 +61,7 @@ pub(crate) struct Given<'a> {
 pub(crate) struct Counters {
     known: Mutex<BTreeMap<u64, Counter>>,
     /// This lock is held during a count. Other requests wait for it and use its result.
-    counting: tokio::sync::Mutex<()>,
+    counting: TaskLock,
 }
 
 #[derive(Clone, Copy)]

@@ -7,7 +7,6 @@ use postgres_protocol::password::scram_sha_256;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use tokio::sync::Mutex;
 
 use super::config::{self, Connection, Root};
 use super::role::{self, Role, StaticPassword, StaticRole};
@@ -15,6 +14,7 @@ use super::server::{self, Failure, Kind};
 use super::{mysql, text};
 use crate::backend::{Call, Done, Effect, Intent, NewLease, Outside, Write, json, passwords};
 use crate::logical::{Error, Response, Result};
+use crate::runtime::TaskLock;
 use crate::runtime::UnixTime;
 use crate::token::ttl::lesser;
 
@@ -303,7 +303,7 @@ fn told(kind: &Kind, connection: &Connection, password: &str) -> String {
 /// Changes the password of a connection's user to the stored next password.
 async fn set_root(outside: &mut Outside<'_>, database: &str) -> Result<Vec<Write>> {
     // One change at a time, so that the database and the record end with the same password.
-    let line: Arc<Mutex<()>> = outside.kept.keep(&format!("line/{database}"));
+    let line: Arc<TaskLock> = outside.kept.keep(&format!("line/{database}"));
     let _turn = line.lock().await;
     let config::Opening { connection, root, .. } = config::load(outside.data, database).await?;
     let Some(next) = root.next else { return Ok(Vec::new()) };
@@ -316,7 +316,7 @@ async fn set_root(outside: &mut Outside<'_>, database: &str) -> Result<Vec<Write
 /// because an older statement may have reached the database late. If the role's window has passed (`is_late`), drops
 /// the next password until the next scheduled time.
 async fn set_static(outside: &mut Outside<'_>, name: &str, is_late: bool) -> Result<Vec<Write>> {
-    let line: Arc<Mutex<()>> = outside.kept.keep(&format!("line/static/{name}"));
+    let line: Arc<TaskLock> = outside.kept.keep(&format!("line/static/{name}"));
     let _turn = line.lock().await;
     let role: Option<StaticRole> = json::get(outside.data, &role::static_key(name)).await?;
     let held: Option<StaticPassword> = json::get(outside.data, &role::password_key(name)).await?;

@@ -38,6 +38,7 @@ use crate::limits::Limits;
 use crate::raft::sites::Mode;
 use crate::records::schema;
 use crate::runtime::Pool;
+use crate::runtime::delay::{Wait, delay, misses_cache};
 use engine::Engine;
 use shared::Shared;
 
@@ -68,9 +69,8 @@ impl State {
         if let Some(found) = self.get_now(key) {
             return found;
         }
-        let (engine, key) = (self.shared.engine(), Bytes::copy_from_slice(key));
-        let found = self.shared.offload.run(Pool::State, move || engine.get(&key)).await;
-        found.map_err(|error| self.shared.faulted(error))
+        let key = Bytes::copy_from_slice(key);
+        self.read(move |engine| engine.get(&key)).await
     }
 
     /// Returns the values of several keys, read together.
@@ -81,6 +81,9 @@ impl State {
     /// Returns the value of `key`, if no disk access is needed: returns at once, on any thread. `None` means that only
     /// [`State::get`] can answer.
     pub fn get_now(&self, key: &[u8]) -> Option<io::Result<Option<Versioned>>> {
+        if misses_cache() {
+            return None;
+        }
         let found = self.shared.engine().get_now(key)?;
         Some(found.map_err(|error| self.shared.faulted(error)))
     }
@@ -144,17 +147,19 @@ impl State {
         self.shared.leases.known()
     }
 
-    /// Reads ranges of the engine: on this thread if the engine never waits for a disk, otherwise on a thread that
+    /// Reads from the engine: on this thread if the engine never waits for a disk, otherwise on a thread that
     /// may block.
     async fn read<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Engine) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
+        delay(Wait::Read).await;
         let engine = self.shared.engine();
         let found = match engine.never_blocks() {
             true => work(&engine),
             false => self.shared.offload.run(Pool::State, move || work(&engine)).await,
         };
+        delay(Wait::Read).await;
         found.map_err(|error| self.shared.faulted(error))
     }
 

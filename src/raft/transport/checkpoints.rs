@@ -6,7 +6,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use tokio::sync::Mutex;
 
 use super::Transport;
 use super::network::NetworkFactory;
@@ -18,6 +17,7 @@ use crate::raft::state::EngineKind;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::TypeConfig;
 use crate::runtime::Runtime;
+use crate::runtime::TaskLock;
 use crate::telemetry::LogThrottle;
 
 impl Transport {
@@ -43,7 +43,7 @@ impl Transport {
                 runtime,
                 data_dir,
                 engine,
-                staging: Mutex::new(None),
+                staging: TaskLock::default(),
                 throttle: LogThrottle::default(),
             }),
         )
@@ -68,7 +68,7 @@ struct Receiver {
     runtime: Runtime,
     data_dir: PathBuf,
     engine: EngineKind,
-    staging: Mutex<Option<Staging>>,
+    staging: TaskLock<Option<Staging>>,
     throttle: LogThrottle,
 }
 

@@ -18,6 +18,7 @@ use super::{Handler, Kind, PeerInfo, Transport};
 use crate::raft::log::Log;
 use crate::raft::types::{LogId, TypeConfig, Vote};
 use crate::runtime::Clock;
+use crate::runtime::TaskLock;
 
 /// Data about answered RPCs that openraft's metrics do not contain.
 #[derive(Clone, Debug, Default)]
@@ -154,7 +155,7 @@ fn serve_snapshots<SM>(
 ) where
     SM: RaftStateMachine<TypeConfig>,
 {
-    let receiving = Arc::new(Receiving { sink, current: Mutex::new(None), installing: tokio::sync::Mutex::new(()) });
+    let receiving = Arc::new(Receiving { sink, current: Mutex::new(None), installing: TaskLock::default() });
     let (begin, asked) = (Arc::clone(&receiving), raft.clone());
     handle(transport, Kind::SnapshotBegin, move |peer, body| {
         let (receiving, raft) = (Arc::clone(&begin), asked.clone());
@@ -205,7 +206,7 @@ fn serve_snapshots<SM>(
 struct Receiving<D> {
     sink: Arc<dyn SnapshotSink<D>>,
     current: Mutex<Option<TransferId>>,
-    installing: tokio::sync::Mutex<()>,
+    installing: TaskLock,
 }
 
 impl<D> Receiving<D> {

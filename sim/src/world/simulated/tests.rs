@@ -23,6 +23,7 @@ fn world(limit: Duration, latency_max: Duration) -> World {
         dr_kms: None,
         accounts: false,
         stand_in: true,
+        delays: Level::None,
     };
     World::new(settings, TraceLog::new(None)).unwrap()
 }

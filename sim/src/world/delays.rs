@@ -1,0 +1,161 @@
+//! Draws how long the tasks of the nodes wait where production can suspend them (`holdfast::runtime::delay`).
+//!
+//! A *delay* is shorter than an election, and is no fault: delays never end. A *stall* is longer than an election. It
+//! holds one task while its node goes on, and is a fault: stalls begin with the first step, and end with the finale.
+//! Each seed delays and stalls other kinds of waits, because a race often needs one slow task among quick ones.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use holdfast::raft::settings::Timing;
+use holdfast::runtime::delay::{DelaySource, Wait};
+
+use super::gate::Gate;
+use crate::draw::Draw;
+use crate::said;
+use crate::trace::TraceLog;
+
+/// The delays of all nodes. Clones share them.
+#[derive(Clone)]
+pub struct Delays(Arc<Inner>);
+
+struct Inner {
+    seed: u64,
+    level: Level,
+    /// Duration of a stall.
+    stall: Range<Duration>,
+    /// The gate of each node. Other hosts get no delays.
+    gates: BTreeMap<String, Gate>,
+    trace: TraceLog,
+    draw: Draw,
+    /// One of this number of reads misses its cache; 0 is none.
+    misses: u64,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    may_stall: bool,
+    habits: BTreeMap<Wait, Habit>,
+}
+
+/// How much a run is delayed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Level {
+    None,
+    /// Some kinds of waits have delays.
+    Delays,
+    /// Some kinds of waits have delays, and some have stalls.
+    Stalls,
+    /// All kinds of waits have delays, and many have stalls.
+    Races,
+}
+
+impl Level {
+    /// Returns the level of a run. `stalls` is the key of the scenario.
+    pub fn of(stalls: Option<bool>) -> Level {
+        match stalls {
+            Some(true) => Level::Races,
+            Some(false) | None => Level::None,
+        }
+    }
+}
+
+/// The behaviour of one kind of wait in a run.
+struct Habit {
+    /// One of this number of waits is delayed; 0 is none.
+    one_in: u64,
+    /// Earliest time of the next stall, if this kind has stalls.
+    next_stall: Option<Duration>,
+}
+
+impl Delays {
+    /// Creates the delays of the nodes that have these names and gates.
+    pub fn new(seed: u64, level: Level, timing: Timing, gates: BTreeMap<String, Gate>, trace: TraceLog) -> Delays {
+        let draw = Draw::new(seed, "delays");
+        let misses = if level == Level::Races { 8 } else { [0, 4, 32][draw.index(3)] };
+        let stall = timing.without_leader()..3 * timing.without_leader();
+        Delays(Arc::new(Inner { seed, level, stall, gates, trace, draw, misses, state: Mutex::default() }))
+    }
+
+    /// Lets stalls begin, or ends that. Stalls that have begun continue.
+    pub fn allow_stalls(&self, allowed: bool) {
+        self.state().may_stall = allowed;
+    }
+
+    /// Draws the time of one wait.
+    fn draw(&self, wait: Wait) -> Option<Duration> {
+        let Inner { draw, trace, stall, .. } = &*self.0;
+        let State { may_stall, habits } = &mut *self.state();
+        let habit = habits.entry(wait).or_insert_with(|| self.habit(wait));
+        // A stall finds most if the cluster changes meanwhile, and the driver ends the calm shortly before each step.
+        let chance = if trace.calm_for() < BEFORE_A_STEP { 4 } else { 64 };
+        if *may_stall && habit.next_stall.is_some_and(|next| next <= trace.now()) && draw.one_in(chance) {
+            let time = draw.duration(stall);
+            habit.next_stall = Some(trace.now() + time + draw.duration(&BETWEEN_STALLS));
+            return Some(time);
+        }
+        draw.one_in(habit.one_in).then(|| {
+            let longest = match draw.below(32) {
+                0 => LONGEST_DELAY_MS,
+                1..8 => 30,
+                _ => 3,
+            };
+            Duration::from_millis(1 + draw.below(longest))
+        })
+    }
+
+    fn habit(&self, wait: Wait) -> Habit {
+        let Inner { seed, level, .. } = *self.0;
+        let draw = Draw::new(seed, &format!("habit {wait:?}"));
+        // A request passes the frequent waits many times, and the cluster must still keep up with its clients.
+        let often = match wait {
+            Wait::View => 1,
+            Wait::Lock | Wait::Outside => 2,
+            Wait::Proposal | Wait::ReadIndex | Wait::Audit => 4,
+            Wait::Read | Wait::Apply | Wait::Pool => 16,
+            Wait::Disk => 64,
+        };
+        let (is_delayed, stalls) = match level {
+            Level::None => (false, false),
+            Level::Delays => (draw.one_in(2), false),
+            Level::Stalls => (draw.one_in(2), draw.one_in(3)),
+            Level::Races => (true, draw.one_in(2)),
+        };
+        let one_in = if is_delayed { often << (2 * draw.below(2)) } else { 0 };
+        Habit {
+            one_in,
+            next_stall: stalls.then(|| self.0.trace.now() + draw.duration(&(Duration::ZERO..BETWEEN_STALLS.end))),
+        }
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl DelaySource for Delays {
+    fn delay(&self, wait: Wait) -> Option<BoxFuture<'static, ()>> {
+        let time = self.draw(wait)?;
+        let node = said::speaker()?;
+        let gate = self.0.gates.get(&*node)?.clone();
+        let word = if time < self.0.stall.start { "delay" } else { "stall" };
+        self.0.trace.event(&node, "wait", format_args!("{word} {wait:?} {}ms", time.as_millis()));
+        Some(Box::pin(async move {
+            tokio::time::sleep(time).await;
+            gate.pass().await;
+        }))
+    }
+
+    fn misses_cache(&self) -> bool {
+        self.0.draw.one_in(self.0.misses)
+    }
+}
+
+const LONGEST_DELAY_MS: u64 = 120;
+/// Time between two stalls of one kind of wait, on any nodes.
+const BETWEEN_STALLS: Range<Duration> = Duration::from_secs(2)..Duration::from_secs(10);
+const BEFORE_A_STEP: Duration = Duration::from_millis(600);

@@ -1,0 +1,79 @@
+//! Places where production can suspend a task for any time, although a simulation would answer at once: a cold cache, a
+//! busy pool, a thread that gets no processor. The simulator decides from its seed how long a task waits there, like
+//! FoundationDB's `BUGGIFY`. Without the feature `mutants` these functions are constants.
+
+#[cfg(feature = "mutants")]
+pub use simulated::{DelaySource, delay, install, misses_cache};
+
+/// The thing that a task waits for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Wait {
+    /// A read of the state.
+    Read,
+    /// A record that was read for a view, before it is cached.
+    View,
+    /// Entries that are applied. The engine has their writes before readers see their index.
+    Apply,
+    Proposal,
+    ReadIndex,
+    Lock,
+    Audit,
+    /// A call to another service, such as a database or a KMS.
+    Outside,
+    /// A job of a thread pool.
+    Pool,
+    Disk,
+}
+
+/// Returns at once: only simulations delay tasks.
+#[cfg(not(feature = "mutants"))]
+#[inline(always)]
+pub fn delay(_wait: Wait) -> std::future::Ready<()> {
+    std::future::ready(())
+}
+
+/// Returns false: only simulations make caches miss.
+#[cfg(not(feature = "mutants"))]
+#[inline(always)]
+pub const fn misses_cache() -> bool {
+    false
+}
+
+#[cfg(feature = "mutants")]
+mod simulated {
+    use std::cell::RefCell;
+
+    use futures_util::future::BoxFuture;
+
+    use super::Wait;
+
+    /// Decides on the delays of all nodes of a simulation.
+    pub trait DelaySource {
+        /// Returns the delay of the present task, if it gets one.
+        fn delay(&self, wait: Wait) -> Option<BoxFuture<'static, ()>>;
+        /// Returns whether a cache has lost the record that the present task asks for.
+        fn misses_cache(&self) -> bool;
+    }
+
+    thread_local! {
+        static SOURCE: RefCell<Option<Box<dyn DelaySource>>> = const { RefCell::new(None) };
+    }
+
+    /// Sets the source of the delays of all tasks in this thread.
+    pub fn install(source: impl DelaySource + 'static) {
+        SOURCE.set(Some(Box::new(source)));
+    }
+
+    /// Waits as long as the simulation wants. Call this before and after the work, so that its result may be from any
+    /// moment of the wait.
+    pub async fn delay(wait: Wait) {
+        if let Some(delay) = SOURCE.with_borrow(|source| source.as_ref()?.delay(wait)) {
+            delay.await;
+        }
+    }
+
+    /// Returns whether the caller must act as if its cache did not have the record.
+    pub fn misses_cache() -> bool {
+        SOURCE.with_borrow(|source| source.as_ref().is_some_and(|source| source.misses_cache()))
+    }
+}

@@ -1,0 +1,24 @@
+//! A lock that a task may hold while it waits.
+
+use tokio::sync::{Mutex, MutexGuard, TryLockError};
+
+use super::delay::{Wait, delay};
+
+/// tokio's mutex. In a simulation a task may come late to it, and may be slow to continue once it has the lock.
+#[derive(Debug, Default)]
+pub struct TaskLock<T = ()>(Mutex<T>);
+
+impl<T> TaskLock<T> {
+    pub async fn lock(&self) -> MutexGuard<'_, T> {
+        delay(Wait::Lock).await;
+        let guard = self.0.lock().await;
+        delay(Wait::Lock).await;
+        guard
+    }
+
+    /// # Errors
+    /// If another task has the lock.
+    pub fn try_lock(&self) -> Result<MutexGuard<'_, T>, TryLockError> {
+        self.0.try_lock()
+    }
+}
