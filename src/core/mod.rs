@@ -201,7 +201,10 @@ impl node::Above for AboveNode {
     }
 
     fn serves_clients(&self) -> bool {
-        self.0.upgrade().is_none_or(|core| core.replication.serves_now())
+        self.0.upgrade().is_none_or(|core| match crate::runtime::point::mutant("claim-stays-on-standby") {
+            true => !core.replication.is_secondary(),
+            false => core.replication.serves_now(),
+        })
     }
 
     fn forget_decrypted(&self) {

@@ -211,8 +211,8 @@ impl StateMachine {
             Note::Followed { reign, index, content } => {
                 tell(format_args!("follow reign={reign} index={index} content={content}"))
             }
-            Note::Turned { mode, reign, index } => {
-                tell(format_args!("turn mode={} reign={reign} index={index}", mode.name()))
+            Note::Turned { change, mode, reign, index } => {
+                tell(format_args!("turn mode={} reign={reign} index={index} change={change}", mode.name()))
             }
         }
     }

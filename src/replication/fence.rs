@@ -19,6 +19,7 @@ use crate::logical::Error;
 use crate::raft::sites::{Change, Mode};
 use crate::raft::state::Site;
 use crate::raft::transport::Kind;
+use crate::runtime::point::mutant;
 
 /// Time that a primary's node waits for its secondaries before it serves its first request.
 const FIRST_ASK: Duration = Duration::from_secs(1);
@@ -139,7 +140,8 @@ impl Replication {
         let Some(reign) = self.later_reign(&site) else { return };
         if self.raft.leading().is_none() {
             let (transport, later) = (self.raft.transport(), LaterReign { turn: site.standing.turn, reign });
-            let members = transport.peers().into_iter().filter(|peer| peer.connected);
+            let members =
+                transport.peers().into_iter().filter(|peer| peer.connected && !mutant("claim-stays-on-standby"));
             let tell = |member| transport.call(member, Kind::Sites, messages::encode(&later), MEMBER_WAIT);
             // The next round repeats the calls that fail.
             join_all(members.map(|peer| tell(peer.incarnation)).collect::<Vec<_>>()).await;

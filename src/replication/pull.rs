@@ -16,6 +16,7 @@ use crate::raft::sites::{Follow, Mode, Steps};
 use crate::raft::state::Site;
 use crate::records::schema;
 use crate::runtime::UnixTime;
+use crate::runtime::point::mutant;
 use crate::telemetry::LogThrottle;
 
 /// Shortest time between two requests of a secondary that is in step. Each answer then has the entries of this time,
@@ -165,7 +166,7 @@ impl Replication {
         self.learn(&about, pulling).await?;
         let Some(steps) = steps.filter(|_| site.standing.has_copy) else { return Ok(None) };
         // The head of a primary that was replaced is not the present.
-        let is_replaced = about.reign > head.reign;
+        let is_replaced = about.reign > head.reign && !mutant("follows-replaced-primary");
         if !is_replaced {
             lock(&self.progress).hear(&line.address, Phase::Streaming, self.runtime.clock.now());
         }

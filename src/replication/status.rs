@@ -19,6 +19,7 @@ use crate::raft::sites::{Mark, Mode};
 use crate::raft::state::Site;
 use crate::raft::transport::Kind;
 use crate::runtime::UnixTime;
+use crate::runtime::point::mutant;
 use crate::telemetry::Metric;
 
 /// Allowance for the difference between the clocks of two members. Without it, a lag could look shorter than it is.
@@ -168,7 +169,8 @@ impl Demotion {
         for (name, peer) in records::secondaries(site).filter_map(|(name, known)| Some((name, known.peer?))) {
             has_secondary = true;
             let mut reached = members.iter().flat_map(|seen| &seen.report.reached);
-            if !reached.any(|(cluster_id, mark)| *cluster_id == peer.cluster_id && Some(*mark) == head) {
+            let has_all = reached.any(|(cluster_id, mark)| *cluster_id == peer.cluster_id && Some(*mark) == head);
+            if !has_all && !mutant("switch-does-not-wait") {
                 lagging.push(name);
             }
         }

@@ -192,6 +192,19 @@ pub enum Change {
     Disable,
 }
 
+impl Change {
+    /// Returns the change's name in the trace.
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            Change::Enable { .. } => "enable",
+            Change::Promote { .. } => "promote",
+            Change::Demote { .. } => "demote",
+            Change::Join { .. } => "join",
+            Change::Disable => "disable",
+        }
+    }
+}
+
 impl Standing {
     pub fn position(&self) -> Option<Position> {
         self.followed.map(|followed| followed.position)

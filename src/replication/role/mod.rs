@@ -9,6 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::raft::sites::{Mode, Standing};
+use crate::runtime::point::mutant;
 
 /// A primary that has sent nothing for this time counts as lost.
 pub(super) const SILENCE: Duration = Duration::from_secs(5);
@@ -179,11 +180,14 @@ impl<'a> Facts<'a> {
             (Mode::Primary, ..) if self.claimed.is_some() => Role::Overruled,
             (Mode::Primary, ..) => Role::Primary,
             _ if !standing.has_copy => Role::Empty,
+            (_, Some(_), _) if mutant("overruled-site-promotable") => Role::Demoted,
             (_, Some(source), _) if self.latest_reign() > source.start.position.reign => Role::Superseded,
             (_, Some(_), _) => Role::Demoted,
             // The stored reign does not count here: after a rehearsal it is higher than that of the primary.
             (_, None, Some(followed)) => match self.contact.news {
-                Some(news) if news.reign > followed.position.reign => Role::Superseded,
+                Some(news) if news.reign > followed.position.reign && !mutant("follows-replaced-primary") => {
+                    Role::Superseded
+                }
                 _ if followed.is_final => Role::Final,
                 Some(news) if news.reign == followed.position.reign && news.is_demoted => Role::Draining,
                 _ if self.link == Link::Known => Role::Following,
@@ -204,7 +208,7 @@ impl<'a> Facts<'a> {
     /// Returns the later reign to which this site yields, if the claim of `rival` is news of one.
     pub fn yields_to(&self, rival: Rival) -> Option<u64> {
         // A site that was promoted and demoted again has rehearsed. If it stopped this one, no site would serve.
-        if rival.mode != Mode::Primary {
+        if rival.mode != Mode::Primary && !mutant("rehearsal-stops-primary") {
             return None;
         }
         // Two sites that were promoted without knowing of each other have the same reign: the former secondary wins.
@@ -259,7 +263,7 @@ impl<'a> Facts<'a> {
                 Verdict::NeedsForce("its data differs from the primary's, and is not mended yet")
             }
             _ if self.faults.has_retired_shares => Verdict::NeedsForce(RETIRED_SHARES),
-            Role::Following if is_receiving => {
+            Role::Following if is_receiving && !mutant("switch-does-not-wait") => {
                 Verdict::AwaitsSilence("the primary still sends to this secondary and has not been demoted")
             }
             _ => Verdict::Allowed,
@@ -269,6 +273,7 @@ impl<'a> Facts<'a> {
     /// Returns what a promotion may lose now; `None` if it is proved that it loses nothing.
     pub fn loss(&self, others: Others) -> Option<Loss> {
         Some(match self.role() {
+            Role::Demoted if mutant("overruled-site-promotable") => return None,
             _ if self.is_superseded(others) => Loss::Reign(
                 "Another promotion had begun a later reign than that of this site's data. All writes of that reign \
                  may be missing here.",

@@ -32,6 +32,7 @@ pub(crate) enum Note {
         content: SetHash,
     },
     Turned {
+        change: &'static str,
         mode: Mode,
         reign: u64,
         index: u64,
@@ -64,7 +65,8 @@ impl Applier<'_> {
             Err(reason) => return Ok(refused(reason)),
         };
         self.write(id.index, &turn.writes, &[])?;
-        self.notes.push(Note::Turned { mode: standing.mode, reign: standing.reign, index: id.index });
+        let change = turn.change.name();
+        self.notes.push(Note::Turned { change, mode: standing.mode, reign: standing.reign, index: id.index });
         self.stand(id, &standing)
     }
 
