@@ -335,7 +335,7 @@ impl Processes {
                 self.configure(node)?;
                 nodes[node].hang_up()?;
             }
-            Change::Services(_) | Change::MoveClock { .. } | Change::Upgrade(_) => {
+            Change::Services(_) | Change::MoveClock { .. } | Change::Upgrade(_) | Change::Routes(_) => {
                 return Err("only the simulator supports this step".into());
             }
         }

@@ -17,6 +17,7 @@ use crate::workload::http::Http;
 use crate::world::accounts::{self, Accounts};
 use crate::world::installation::DATA;
 use crate::world::kms::{Mood, Stanza};
+use crate::world::routes::Routes;
 
 /// State of a node's process.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +45,8 @@ pub enum Change {
     Cut { from: Vec<usize>, to: Vec<usize> },
     /// Ends cuts, loss and latency of all links.
     HealLinks,
+    /// Replaces the firewalls and balancers between sites. Only the simulator has them.
+    Routes(Routes),
     /// Sets the loss and the maximum latency on all links of these nodes.
     Degrade {
         nodes: Vec<usize>,
@@ -104,6 +107,7 @@ impl fmt::Display for Change {
             Change::Resume(nodes) => write!(f, "resume {}", names_of(nodes)),
             Change::Cut { from, to } => write!(f, "cut {} -> {}", names_of(from), names_of(to)),
             Change::HealLinks => f.write_str("heal links"),
+            Change::Routes(routes) => write!(f, "routes {routes}"),
             Change::Degrade { nodes, loss_millionths, latency_max } => {
                 write!(f, "degrade {} loss={loss_millionths} latency={latency_max:?}", names_of(nodes))
             }

@@ -9,27 +9,31 @@ pub enum Site {
     Main,
     /// The site for disaster recovery.
     Dr,
+    /// A second secondary, which only the free operator uses.
+    Dr2,
 }
 
 impl Site {
+    /// The sites that the steps of the runbook know.
     pub const ALL: [Site; 2] = [Site::Main, Site::Dr];
 
     /// Returns the site with this name in scenarios and traces.
     pub fn named(name: &str) -> Option<Site> {
-        Site::ALL.into_iter().find(|site| site.name() == name)
+        Site::ALL.into_iter().chain([Site::Dr2]).find(|site| site.name() == name)
     }
 
     pub fn name(self) -> &'static str {
         match self {
             Site::Main => "main",
             Site::Dr => "dr",
+            Site::Dr2 => "dr2",
         }
     }
 
     pub fn other(self) -> Site {
         match self {
             Site::Main => Site::Dr,
-            Site::Dr => Site::Main,
+            Site::Dr | Site::Dr2 => Site::Main,
         }
     }
 }
@@ -40,37 +44,46 @@ impl fmt::Display for Site {
     }
 }
 
-/// Number of nodes at each site. Node numbers run through both sites, those of `main` first.
+/// Number of nodes at each site. Node numbers run through all sites, those of `main` first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sites {
     pub main: usize,
     /// 0 if there is no second site.
     pub dr: usize,
+    /// 0 if there is no third site.
+    pub dr2: usize,
 }
 
 impl Sites {
     pub fn one(nodes: usize) -> Sites {
-        Sites { main: nodes, dr: 0 }
+        Sites { main: nodes, dr: 0, dr2: 0 }
     }
 
+    /// Returns whether there are two sites or more.
     pub fn are_two(self) -> bool {
         self.dr > 0
     }
 
-    /// Returns the number of nodes at both sites together.
+    /// Returns the sites that have nodes.
+    pub fn all(self) -> impl Iterator<Item = Site> {
+        [Site::Main, Site::Dr, Site::Dr2].into_iter().filter(move |site| !self.nodes(*site).is_empty())
+    }
+
+    /// Returns the number of nodes at all sites together.
     pub fn size(self) -> usize {
-        self.main + self.dr
+        self.main + self.dr + self.dr2
     }
 
     pub fn nodes(self, site: Site) -> Range<usize> {
         match site {
             Site::Main => 0..self.main,
-            Site::Dr => self.main..self.size(),
+            Site::Dr => self.main..self.main + self.dr,
+            Site::Dr2 => self.main + self.dr..self.size(),
         }
     }
 
     pub fn of(self, node: usize) -> Site {
-        if self.nodes(Site::Dr).contains(&node) { Site::Dr } else { Site::Main }
+        self.all().find(|site| self.nodes(*site).contains(&node)).unwrap_or(Site::Main)
     }
 
     /// Returns the site of the node with this name (`n4`). All other names count as `main`.

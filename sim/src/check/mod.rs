@@ -25,6 +25,11 @@
 //! | `one-history` | both sites have the same content at the same position | TigerBeetle's state checker | [`one_history`] |
 //! | `one-primary` | one site acknowledges the writes of a reign; a secondary answers no client | Raft's election safety | [`one_primary`] |
 //! | `recovery-point` | a promotion loses only the last writes, within the reported lag; a planned one loses none | NIST SP 800-34 | [`recovery_point`] |
+//! | `planned-switch` | a secondary that a demoted site has reported as in step has all its writes | `docs/protocol.md` | [`operator::planned_switch`] |
+//! | `announced-loss` | a promotion loses no write, or warns | `docs/protocol.md` | [`operator::announced_loss`] |
+//! | `honest-status` | the status promises no more than a promotion delivers | `docs/protocol.md` | [`operator::honest_status`] |
+//! | `one-site-serves` | of two sites that know each other at most one serves, on all its nodes; a rehearsal stops none | `docs/protocol.md` | [`operator::one_site_serves`] |
+//! | `honest-readiness` | a node that refuses clients is not ready | `docs/protocol.md` | [`operator::honest_readiness`] |
 //! | `serves-again` | L1, L2: after all faults end, the cluster converges and accepts new writes | TigerBeetle's liveness mode, openraft's `liveness.rs` | [`liveness`] |
 //! | `answers-in-time` | L3: each call on a healthy cluster gets an answer within its deadline | `docs/protocol.md` | [`liveness`] |
 
@@ -42,6 +47,7 @@ pub mod mounts;
 pub mod once;
 pub mod one_history;
 pub mod one_primary;
+pub mod operator;
 pub mod phantom;
 pub mod raft;
 pub mod recovery;
@@ -51,7 +57,7 @@ pub mod replica;
 pub mod tokens;
 
 use crate::outcome::Violation;
-use crate::sites::{Site, Sites};
+use crate::sites::Sites;
 use crate::trace::Event;
 use crate::workload::acts::Act;
 use crate::workload::history::Op;
@@ -94,6 +100,10 @@ pub const PROPERTIES: &[Property] = &[
     Property { name: "one-history", check: one_history::check },
     Property { name: "one-primary", check: one_primary::check },
     Property { name: "recovery-point", check: recovery_point::check },
+    Property { name: "planned-switch", check: operator::planned_switch::check },
+    Property { name: "announced-loss", check: operator::announced_loss::check },
+    Property { name: "honest-status", check: operator::honest_status::check },
+    Property { name: "one-site-serves", check: operator::one_site_serves::check },
     Property { name: "durable", check: durable::check },
     Property { name: "phantom", check: phantom::check },
     Property { name: "linearizable", check: linearizable::check },
@@ -146,7 +156,8 @@ pub fn check_all(evidence: &Evidence) -> Vec<Violation> {
 fn clusters(evidence: &Evidence) -> Vec<Evidence> {
     if evidence.sites.are_two() {
         let at = |site| evidence.events.iter().filter(move |event| evidence.sites.of_name(&event.node) == site);
-        return Site::ALL.map(|site| Evidence { events: at(site).cloned().collect(), ..Evidence::default() }).into();
+        let cluster = |site| Evidence { events: at(site).cloned().collect(), ..Evidence::default() };
+        return evidence.sites.all().map(cluster).collect();
     }
     if !evidence.events.iter().any(|event| event.text.starts_with(NEW_CLUSTER)) {
         return Vec::new();
@@ -196,7 +207,7 @@ mod tests {
         assert_eq!((found("new cluster on n2", "n2"), found("new cluster on n2", "n3")), (0, 0));
         assert_eq!(found("new cluster on n3", "n2"), 1, "n3 has its old data");
         let two = events(&[("n1", "raft", leader), ("n2", "raft", leader)]);
-        let at = |main| check_all(&Evidence { sites: Sites { main, dr: 1 }, ..two.clone() }).len();
+        let at = |main| check_all(&Evidence { sites: Sites { main, dr: 1, dr2: 0 }, ..two.clone() }).len();
         assert_eq!((at(1), at(2)), (0, 1));
     }
 }

@@ -4,20 +4,30 @@
 use std::collections::BTreeMap;
 
 use super::Evidence;
-use super::raft::events_of;
-use super::reigns::{REPLICATION, position};
+use super::raft::{RaftEvent, events_of};
+use super::reigns::{Position, REPLICATION, position};
 use crate::outcome::Violation;
+use crate::sites::Site;
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
-    let mut first = BTreeMap::new();
+    // The free operator promotes sites that cannot know of each other, and these may begin the same reign.
+    let is_free = super::operator::is_free(evidence);
+    let site = |event: &RaftEvent<'_>| is_free.then(|| evidence.sites.of_name(&event.event.node));
+    let mut shared: BTreeMap<Position, BTreeMap<Option<Site>, RaftEvent<'_>>> = BTreeMap::new();
     let mut found = Vec::new();
     for event in events_of(REPLICATION, &evidence.events).filter(|event| matches!(event.name, "shared" | "follow")) {
         let Some(position) = position(&event) else { continue };
-        match first.get(&position) {
-            None if event.name == "follow" => found.push(format!("no primary was at this position: {event}")),
-            None => drop(first.insert(position, event)),
-            Some(first) if first.text("content") != event.text("content") => {
-                found.push(format!("two contents at one position: {first}, and {event}"));
+        let (firsts, is_equal) = (shared.entry(position).or_default(), |first: &&RaftEvent<'_>| {
+            first.text("content") == event.text("content")
+        });
+        let first = match event.name {
+            "shared" => Some(&*firsts.entry(site(&event)).or_insert_with(|| event.clone())),
+            _ => firsts.values().find(is_equal).or(firsts.values().next()),
+        };
+        match first {
+            None => found.push(format!("no primary was at this position: {event}")),
+            Some(first) if !is_equal(&first) => {
+                found.push(format!("two contents at one position: {first}, and {event}"))
             }
             Some(_) => {}
         }

@@ -9,7 +9,8 @@ use crate::outcome::Violation;
 use crate::workload::history::{Op, Outcome};
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
-    let turns = turns(evidence);
+    // The free operator promotes sites that cannot know of each other, and these may begin the same reign.
+    let (turns, are_reigns_unique) = (turns(evidence), !super::operator::is_free(evidence));
     let mut writers: BTreeMap<u64, &Op> = BTreeMap::new();
     let mut found = Vec::new();
     for op in evidence.ops.iter().filter(|op| op.witness().is_some()) {
@@ -26,7 +27,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
             continue;
         };
         let writer = *writers.entry(reign).or_insert(op);
-        if evidence.sites.of(writer.node) != site {
+        if are_reigns_unique && evidence.sites.of(writer.node) != site {
             found.push(format!("two sites acknowledged writes in reign {reign}: {writer} and {op}"));
         }
     }

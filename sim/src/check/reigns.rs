@@ -42,6 +42,11 @@ impl Turn<'_> {
         self.event.event.ns
     }
 
+    /// Returns `enable`, `promote`, `demote`, `join` or `disable`.
+    pub fn change(&self) -> &str {
+        self.event.text("change")
+    }
+
     pub fn is_to(&self, mode: &str) -> bool {
         self.event.text("mode") == mode
     }
@@ -186,7 +191,7 @@ pub(crate) mod sample {
         };
         let in_seconds = |op: Op| Op { start_ns: op.start_ns * SECOND, end_ns: op.end_ns.saturating_mul(SECOND), ..op };
         let (events, ops) = (lines.iter().map(event).collect(), ops.into_iter().map(in_seconds).collect());
-        Evidence { events, ops, sites: Sites { main: 1, dr: 1 }, ..Evidence::default() }
+        Evidence { events, ops, sites: Sites { main: 1, dr: 1, dr2: 0 }, ..Evidence::default() }
     }
 
     /// The secondary copies the entry of second 11, but not those of seconds 21 and 31, and is promoted in second 41.

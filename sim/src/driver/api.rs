@@ -76,7 +76,7 @@ impl Driver {
 
     /// Returns the keys that may be valid on a node. During the first copy, `dr` changes from its own to those of `main`.
     fn keys_of(&self, node: usize) -> Vec<&Keys> {
-        match self.operator.own_keys.as_ref().filter(|_| self.scenario.sites.of(node) == Site::Dr) {
+        match self.operator.own_keys.get(&self.scenario.sites.of(node)) {
             None => vec![&self.keys],
             Some(own) if self.operator.is_replicated => vec![&self.keys, own],
             Some(own) => vec![own],
@@ -101,7 +101,7 @@ impl Driver {
                         self.keys = keys;
                     } else {
                         self.operator.secrets.extend(keys.shares.iter().chain([&keys.token]).cloned());
-                        self.operator.own_keys = Some(keys);
+                        self.operator.own_keys.insert(site, keys);
                     }
                     return Ok(());
                 }

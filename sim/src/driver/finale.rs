@@ -26,7 +26,7 @@ impl Driver {
         }
         self.heal_all().await?;
         let failed = |what: String| Violation::liveness("serves-again", what);
-        for node in Site::ALL.into_iter().flat_map(|site| self.members_at(site)) {
+        for node in self.scenario.sites.all().flat_map(|site| self.members_at(site)) {
             self.unseal(node, SERVE_WITHIN).await.map_err(failed)?;
         }
         self.wait_active(ACTIVE_WITHIN).await.map_err(failed)?;

@@ -2,6 +2,7 @@
 
 mod api;
 mod finale;
+mod free;
 mod rekey;
 mod replication;
 mod seals;
@@ -156,9 +157,9 @@ impl Driver {
         self.mount().await.map_err(failed)?;
         self.wait_all_serve(Duration::from_secs(20)).await.map_err(failed)?;
         self.wait_voters(Site::Main, Duration::from_secs(20)).await.map_err(failed)?;
-        if self.scenario.sites.are_two() {
-            self.found(Site::Dr).await.map_err(failed)?;
-            self.wait_voters(Site::Dr, Duration::from_secs(20)).await.map_err(failed)?;
+        for site in self.scenario.sites.all().skip(1) {
+            self.found(site).await.map_err(failed)?;
+            self.wait_voters(site, Duration::from_secs(20)).await.map_err(failed)?;
         }
         self.start_load().await
     }

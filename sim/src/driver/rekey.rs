@@ -17,7 +17,7 @@ use crate::workload::http::Answer;
 const DYING: Range<Duration> = Duration::ZERO..Duration::from_millis(20);
 
 /// Result of an attempt to create new shares with the present ones.
-enum Made {
+pub(super) enum Made {
     /// New shares, which become valid once they are verified.
     New(Vec<String>),
     /// The present shares are invalid: the new ones have become valid.
@@ -45,17 +45,38 @@ impl Driver {
     async fn made_from(&self, shares: &[String]) -> Result<Made, Violation> {
         let active = self.wait_active(Duration::from_secs(30)).await;
         let active = active.map_err(|what| Violation::liveness("serves-again", what))?;
+        Ok(self.made_at(active, shares).await)
+    }
+
+    pub(super) async fn made_at(&self, active: usize, shares: &[String]) -> Made {
         let path = "/v1/sys/rekey/init";
         let _ = self.call(active, Method::DELETE, path, None).await;
         let wanted = json!({"secret_shares": SHARES, "secret_threshold": THRESHOLD, "require_verification": true});
         let begun = self.call(active, Method::PUT, path, Some(wanted)).await;
         let nonce = begun.map_or(Value::Null, |answer| answer.body["nonce"].clone());
         let last = self.give(active, "/v1/sys/rekey/update", shares, &nonce).await;
-        Ok(match last {
+        match last {
             Some(answer) if answer.body["complete"] == json!(true) => Made::New(texts(&answer.body["keys"])),
             Some(answer) if answer.status == 400 && answer.body.to_string().contains("invalid key") => Made::Void,
             _ => Made::Gone,
-        })
+        }
+    }
+
+    /// Finds out which of these sets of shares is valid at the primary, and keeps that one.
+    pub(super) async fn keep_valid_shares(&mut self, sets: &[Vec<String>]) -> Carried {
+        for shares in sets.iter().rev() {
+            for _ in 0..100 {
+                match self.made_from(shares).await? {
+                    Made::New(void) => {
+                        (self.keys.shares, self.keys.void) = (shares.clone(), void);
+                        return Ok(());
+                    }
+                    Made::Void => break,
+                    Made::Gone => tokio::time::sleep(PAUSE).await,
+                }
+            }
+        }
+        Err(Violation::safety("one-set-of-shares", "the primary accepts none of the shares that the operator got"))
     }
 
     /// Verifies the new shares, which makes them valid. The nodes `dying` are killed meanwhile.

@@ -1,5 +1,6 @@
 //! The operator's steps for two sites, which follow the runbook: set up replication, switch, fail over and fail back.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use base64::Engine;
@@ -19,10 +20,12 @@ use crate::workload::http::Answer;
 /// The operator's knowledge of the two sites.
 #[derive(Default)]
 pub(super) struct Operator {
-    /// The keys of `dr`'s own `operator init`, until all its nodes have the first copy.
-    pub own_keys: Option<Keys>,
+    /// The keys of a secondary's own `operator init`, until all its nodes have the first copy.
+    pub own_keys: BTreeMap<Site, Keys>,
     /// Whether `dr` was made a secondary.
     pub is_replicated: bool,
+    /// Whether the free operator has acted. The checks of the runbook's steps cannot follow its history.
+    pub is_free: bool,
     /// Whether the site of the clients was demoted, so that there is no primary.
     pub is_demoted: bool,
     /// The name under which the primary knows its secondary, while it has one.
@@ -33,10 +36,10 @@ pub(super) struct Operator {
     tokens: usize,
 }
 
-const DR: &str = "/v1/sys/replication/dr";
+pub(super) const DR: &str = "/v1/sys/replication/dr";
 
 /// Time after which the operator gives up a step.
-const PATIENCE: Duration = Duration::from_secs(30);
+pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Time that the operator waits for one answer. `promote` may wait 10 s for the last entries.
 const DEADLINE: Duration = Duration::from_secs(15);
@@ -44,6 +47,10 @@ const DEADLINE: Duration = Duration::from_secs(15);
 impl Driver {
     pub(super) async fn sites(&mut self, action: &SiteAction) -> Carried {
         match *action {
+            _ if self.operator.is_free => Err(Violation::harness("no step for two sites may follow `operate-freely`")),
+            SiteAction::OperateFreely { least, most } => {
+                self.operate_freely(least + self.draw.below(most - least + 1)).await
+            }
             SiteAction::Replicate => self.replicate().await,
             SiteAction::Demote(site) => self.demote(site).await,
             SiteAction::Promote { site, force } => self.promote(site, force).await,
@@ -68,7 +75,7 @@ impl Driver {
         let root = self.keys.token.clone();
         self.turn(Site::Main, "primary/enable", &root, json!({}), "primary").await?;
         let token = self.activation_token().await?;
-        let own = self.operator.own_keys.clone().unwrap_or_default().token;
+        let own = self.operator.own_keys.get(&Site::Dr).cloned().unwrap_or_default().token;
         self.turn(Site::Dr, "secondary/enable", &own, json!({ "token": token }), "secondary").await?;
         self.operator.is_replicated = true;
         Ok(())

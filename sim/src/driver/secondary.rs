@@ -35,7 +35,7 @@ impl Driver {
             }
         }
         if nodes.len() == self.scenario.sites.nodes(site).len() {
-            self.operator.own_keys = None;
+            self.operator.own_keys.clear();
         }
         Ok(())
     }

@@ -75,7 +75,7 @@ impl Driver {
     }
 
     /// Returns the running node of a site that leads in the highest term, according to its events.
-    fn raft_leader(&self, site: Site) -> Option<usize> {
+    pub(super) fn raft_leader(&self, site: Site) -> Option<usize> {
         let term = |node: usize| {
             let name = name_of(node);
             self.hands.trace().look(|events| {

@@ -78,7 +78,7 @@ mod tests {
 
     #[test]
     fn each_site_has_its_own_bound() {
-        let mut two = Atlas::new(Sites { main: 3, dr: 3 });
+        let mut two = Atlas::new(Sites { main: 3, dr: 3, dr2: 0 });
         two.damage(2).unwrap();
         two.damage(3).unwrap();
         assert!(two.damage(5).unwrap_err().contains("to n4, n6 at once"));

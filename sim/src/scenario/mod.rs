@@ -353,6 +353,11 @@ pub enum SiteAction {
     },
     /// Checks that a promotion without `force` is refused.
     ExpectNoPromotion(Site),
+    /// Connects the sites, and lets the free operator play a number of rounds between these two.
+    OperateFreely {
+        least: u64,
+        most: u64,
+    },
 }
 
 /// Fault of a disk.

@@ -227,8 +227,10 @@ impl Parser<'_> {
                 wrong("this key gives the number of nodes: leave out `nodes`")
             }
             _ if raw.bare => wrong("a scenario with two sites cannot be `bare`"),
-            [main @ 1..=8, dr @ 1..=8] if main + dr <= 9 => Ok(Sites { main, dr }),
-            _ => wrong("expected two numbers of nodes, together at most 9, like [3, 3]"),
+            [main @ 1..=8, dr @ 1..=8] if main + dr <= 9 => Ok(Sites { main, dr, dr2: 0 }),
+            [_, _, _] if raw.kms.is_some() || raw.dr_kms.is_some() => wrong("three sites cannot have a KMS"),
+            [main @ 1..=7, dr @ 1..=7, dr2 @ 1..=7] if main + dr + dr2 <= 9 => Ok(Sites { main, dr, dr2 }),
+            _ => wrong("expected two or three numbers of nodes, together at most 9, like [3, 3]"),
         }
     }
 
@@ -422,6 +424,14 @@ impl Parser<'_> {
                 fields.of_sites(|it| Ok(SiteAction::ExpectFenced { site: it.site()?, within: it.within()? }))?
             }
             "expect-no-promotion" => fields.of_sites(|it| Ok(SiteAction::ExpectNoPromotion(it.site()?)))?,
+            "operate-freely" => fields.of_sites(|it| {
+                let times = it.take("times", |raw| raw.times.take())?;
+                let rounds = self.with(&times, "times", numbers)?;
+                Ok(SiteAction::OperateFreely {
+                    least: rounds.start,
+                    most: rounds.end.saturating_sub(1).max(rounds.start),
+                })
+            })?,
             "choose" => Action::Choose(fields.who()?),
             "abandon" => Action::Abandon(fields.who()?),
             _ => {
@@ -503,12 +513,15 @@ impl Fields<'_, '_> {
         if !self.sites.are_two() {
             return Err(self.parser.error(&self.raw.kind, "do", NEEDS_SITES));
         }
+        if self.sites.dr2 > 0 && self.raw.kind.get_ref() != "operate-freely" {
+            return Err(self.parser.error(&self.raw.kind, "do", "this step works only with two sites, not with three"));
+        }
         read(self).map(Action::Sites)
     }
 
     fn site(&mut self) -> Parsed<Site> {
         let text = self.take("site", |raw| raw.site.take())?;
-        self.parser.with(&text, "site", site)
+        self.parser.with(&text, "site", |text| site(text, self.sites))
     }
 
     fn force(&mut self) -> bool {
@@ -635,14 +648,16 @@ impl Fields<'_, '_> {
             None => who(text),
             Some((nodes, at)) => match who(nodes)? {
                 Who::Node(_) | Who::Bound(_) => Err(format!("`{nodes}` names its nodes without a site")),
-                who => Ok(Who::At(Box::new(who), site(at)?)),
+                who => Ok(Who::At(Box::new(who), site(at, self.sites)?)),
             },
         })
     }
 }
 
-fn site(text: &str) -> Result<Site, String> {
-    Site::named(text).ok_or_else(|| format!("there is no site `{text}`: expected main or dr"))
+fn site(text: &str, sites: Sites) -> Result<Site, String> {
+    let names: Vec<&str> = sites.all().map(Site::name).collect();
+    let site = sites.all().find(|site| site.name() == text);
+    site.ok_or_else(|| format!("there is no site `{text}`: expected {}", names.join(" or ")))
 }
 
 const NEEDS_SITES: &str = "this needs two sites, like `sites = [3, 3]`";
@@ -694,10 +709,19 @@ mod tests {
         assert!(matches!(&two.steps[0].action, Action::Crash(Who::At(who, Site::Dr)) if **who == Who::Leader));
         assert_eq!(error(&crash("all@moon")), "x.toml:7: who: there is no site `moon`: expected main or dr");
         assert_eq!(error(&crash("n1@dr")), "x.toml:7: who: `n1` names its nodes without a site");
-        for sites in ["[3]", "[3, 0]", "[5, 5]", "[1, 1, 1]", "[3, 3]\nnodes = 6", "[3, 3]\nbare = true"] {
+        for sites in [
+            "[3]",
+            "[3, 0]",
+            "[5, 5]",
+            "[1, 1, 1, 1]",
+            "[1, 1, 1]\nkms = \"first\"",
+            "[3, 3]\nnodes = 6",
+            "[3, 3]\nbare = true",
+        ] {
             assert!(error(&format!("sites = {sites}\n")).starts_with("x.toml:3: sites: "), "{sites}");
         }
         assert_eq!(error("[[step]]\ndo = \"replicate\"\n"), format!("x.toml:4: do: {NEEDS_SITES}"));
+        assert!(error("sites = [1, 1, 1]\n[[step]]\ndo = \"replicate\"\n").ends_with("not with three"));
         assert_eq!(error("dr_kms = \"first\"\n"), format!("x.toml:3: dr_kms: {NEEDS_SITES}"));
     }
 

@@ -199,6 +199,12 @@ pub const STEPS: &[StepKind] = &[
         "waits until a former primary refuses clients, and checks that it serves none before",
     ),
     kind("expect-no-promotion", &["site"], &[], "checks that a promotion without `force` is refused"),
+    kind(
+        "operate-freely",
+        &["times"],
+        &[],
+        "connects the sites, and lets the free operator play this number of rounds",
+    ),
 ];
 
 /// Returns the kind with the most similar name, if one is similar.
@@ -223,7 +229,7 @@ pub fn schema() -> Value {
             "name": { "type": "string", "description": "the file's name without .toml" },
             "about": { "type": "string", "description": "one sentence: the fault, and what the cluster must do" },
             "nodes": { "type": "integer", "minimum": 1, "maximum": 9, "default": 3 },
-            "sites": { "type": "array", "items": { "type": "integer", "minimum": 1, "maximum": 8 }, "minItems": 2, "maxItems": 2, "description": "instead of `nodes`: the number of nodes at the sites main and dr, together at most 9" },
+            "sites": { "type": "array", "items": { "type": "integer", "minimum": 1, "maximum": 8 }, "minItems": 2, "maxItems": 3, "description": "instead of `nodes`: the number of nodes at the sites main, dr and perhaps dr2, together at most 9" },
             "bare": { "type": "boolean", "default": false, "description": "the steps initialise and unseal the cluster, mount the secrets and start the load" },
             "kms": { "$ref": "#/$defs/seal", "description": "the seals in the first configurations; without this key there is no KMS" },
             "dr_kms": { "$ref": "#/$defs/seal", "description": "the same for the site dr; without this key `second` if main has a KMS" },

@@ -98,7 +98,7 @@ pub fn addresses(nodes: usize) -> Vec<IpAddr> {
 /// Maximum number of addresses of a node.
 const GENERATIONS: u8 = 12;
 pub const API_PORT: u16 = 8200;
-const CLUSTER_PORT: u16 = 8201;
+pub const CLUSTER_PORT: u16 = 8201;
 /// Folder of a node's configuration and certificates.
 pub const ETC: &str = "/etc/holdfast";
 /// Name of the configuration file in that folder.

@@ -11,6 +11,7 @@ pub mod net;
 pub mod node;
 pub mod offload;
 pub mod postgres;
+pub mod routes;
 pub mod service;
 pub mod simulated;
 pub mod stand_in;

@@ -18,6 +18,7 @@ use turmoil::net::{TcpListener, TcpStream};
 
 use super::gate::Gate;
 use super::host::COLLECTOR_PORT;
+use super::routes::Routes;
 use crate::check::marked::Search;
 
 /// The virtual address of each host. Clones share the table.
@@ -32,6 +33,9 @@ struct Table {
     refusing: BTreeSet<String>,
     /// Cuts in one direction, as (from, to).
     cut: BTreeSet<(String, String)>,
+    routes: Routes,
+    /// Number of connections to each address.
+    turns: BTreeMap<IpAddr, usize>,
 }
 
 impl Names {
@@ -62,6 +66,18 @@ impl Names {
     /// Sets the present cuts. A refusal does not pass a cut.
     pub fn set_cuts(&self, cut: BTreeSet<(String, String)>) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).cut = cut;
+    }
+
+    pub fn set_routes(&self, routes: Routes) {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).routes = routes;
+    }
+
+    /// Returns the address at which a connection of the host `from` ends, unless a firewall or a balancer refuses it.
+    fn destination(&self, from: &str, to: IpAddr) -> Option<IpAddr> {
+        let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let Some(from) = table.address_of.get(from).copied() else { return Some(to) };
+        let turn = *table.turns.entry(to).and_modify(|turn| *turn += 1).or_default();
+        table.routes.destination(from, to, turn)
     }
 
     fn refuses(&self, from: &str, to: &str) -> bool {
@@ -128,6 +144,7 @@ impl NetworkSource for SimNetwork {
                 return Ok(collect(collector));
             }
             let (ip, port) = parse(&address)?;
+            let Some(ip) = names.destination(&me, ip) else { return refuse(&trace, &address).await };
             let target = if ip.is_loopback() { Some(me.clone()) } else { names.host(ip) };
             let Some(target) = target else {
                 trace.event("net", format_args!("connect {address} nobody"));
@@ -136,9 +153,7 @@ impl NetworkSource for SimNetwork {
             };
             // In turmoil a connect to a crashed host waits forever, but a real machine refuses it at once.
             if names.refuses(&me, &target) {
-                trace.event("net", format_args!("connect {address} refused"));
-                tokio::time::sleep(Duration::from_millis(1)).await;
-                return Err(io::ErrorKind::ConnectionRefused.into());
+                return refuse(&trace, &address).await;
             }
             let result = TcpStream::connect((target.as_str(), port)).await;
             gate.pass().await;
@@ -174,6 +189,12 @@ impl NetworkSource for SimNetwork {
     fn connect_unix(&self, _path: &Path) -> BoxFuture<'static, io::Result<Stream>> {
         Box::pin(std::future::ready(Err(io::ErrorKind::Unsupported.into())))
     }
+}
+
+async fn refuse(trace: &Trace, address: &str) -> io::Result<Stream> {
+    trace.event("net", format_args!("connect {address} refused"));
+    tokio::time::sleep(Duration::from_millis(1)).await;
+    Err(io::ErrorKind::ConnectionRefused.into())
 }
 
 /// Time after which a connection to an unused address fails.

@@ -513,6 +513,7 @@ impl Cluster for Simulated {
                 Change::Resume(paused) => paused.iter().for_each(|node| nodes[*node].gate.open()),
                 Change::Cut { from, to } => self.change_links(|links| links.cut.extend(pairs(&from, &to))).await,
                 Change::HealLinks => self.change_links(|links| *links = LinkFaults::default()).await,
+                Change::Routes(routes) => self.0.names.set_routes(routes),
                 Change::Degrade { nodes, loss_millionths, latency_max } => {
                     self.degrade(&nodes, loss_millionths, latency_max).await;
                 }

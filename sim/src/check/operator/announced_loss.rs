@@ -1,0 +1,50 @@
+//! A promotion loses no write of which the promoted site can know, or its answer warns that writes may be missing.
+
+use super::{Journal, Promotion, span};
+use crate::check::Evidence;
+use crate::outcome::Violation;
+
+pub fn check(evidence: &Evidence) -> Vec<Violation> {
+    let journal = Journal::of(evidence);
+    let found = journal.promotions().into_iter().filter_map(|promotion| judge(&journal, &promotion));
+    found.map(|what| Violation::safety("announced-loss", what)).collect()
+}
+
+fn judge(journal: &Journal<'_>, promotion: &Promotion<'_>) -> Option<String> {
+    let call = promotion.call.as_ref().filter(|call| call.text("warns") != "true")?;
+    // The server begins the promotion again if the site changes its role during the call.
+    let turned = journal.turns_of(promotion.site).rfind(|turn| turn.ns() < promotion.ns())?.ns();
+    let lost = promotion.lacks(&journal.at_stake(promotion.site, turned.max(*span(call).start())))?;
+    Some(format!("{lost}, and the answer has no warning: {call}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::sample::run;
+    use super::*;
+
+    /// `dr` is promoted and gets write 2, `main` is demoted with this reign, and then the site of `node` is promoted.
+    fn found(reign: u64, node: &str, site: &str, answer: &str, writes: &str) -> usize {
+        let demotion = format!("turn mode=secondary reign={reign} index=9 change=demote");
+        let (call, list) =
+            (format!("promote site={site} status=200 {answer}"), format!("list site={site} writes={writes}"));
+        let lines = [
+            (20, "n2", "turn mode=primary reign=2 index=5 change=promote"),
+            (21, "n1", &demotion),
+            (30, node, "turn mode=primary reign=3 index=12 change=promote"),
+            (30, "load", &call),
+            (31, "load", &list),
+        ];
+        check(&run(&lines, &[(1, 0, 10), (2, 1, 25)])).len()
+    }
+
+    #[test]
+    fn a_site_warns_of_the_writes_that_it_can_know_of() {
+        assert_eq!(found(1, "n3", "dr2", "warns=false", ""), 1, "a write of its primary");
+        assert_eq!(found(1, "n3", "dr2", "warns=true", ""), 0);
+        assert_eq!(found(2, "n3", "dr2", "warns=false", "1"), 1, "its primary knows of the later reign");
+        assert_eq!(found(1, "n3", "dr2", "warns=false", "1"), 0, "no site that it knows has heard of that reign");
+        assert_eq!(found(1, "n1", "main", "warns=false", "1"), 1, "a write of its secondary");
+        assert_eq!(found(2, "n1", "main", "warns=false", "1,2"), 0);
+    }
+}
