@@ -404,7 +404,7 @@ tests:
           - exp_labels: { severity: critical, instance: "dr-1:8200", job: vault }
             exp_annotations:
               summary: "Two sites are DR primaries"
-              description: "dr-1:8200 knows of another primary. Writes to the older one will be lost."
+              description: "dr-1:8200 knows of two primaries. The writes to one of them will be lost."
 
   - name: a secondary takes no snapshots
     interval: 5m

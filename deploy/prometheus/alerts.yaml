@@ -277,4 +277,4 @@ groups:
           severity: critical
         annotations:
           summary: "Two sites are DR primaries"
-          description: "{{ $labels.instance }} knows of another primary. Writes to the older one will be lost."
+          description: "{{ $labels.instance }} knows of two primaries. The writes to one of them will be lost."

@@ -215,6 +215,23 @@ impl Broker {
         }
     }
 
+    /// Writes an entry of type `kind` to all devices, about an event at `path` that no client has asked for.
+    ///
+    /// # Errors
+    /// If no device has accepted the entry.
+    pub async fn event(&self, kind: &str, path: &str, said: &Value) -> Result<(), Refused> {
+        let devices = self.devices();
+        if devices.is_empty() {
+            return Ok(());
+        }
+        let (vote, accepted) = Vote::new();
+        for device in devices.iter() {
+            device.offer(entry::notice(self.runtime.clock.now(), kind, path, Some(said)), Some(&vote));
+        }
+        drop(vote);
+        self.wait(&devices, accepted).await
+    }
+
     /// Returns whether the devices would accept all entries, judged by their last writes. If not, tells the
     /// devices to retry soon.
     pub fn can_audit(&self) -> bool {

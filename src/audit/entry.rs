@@ -161,7 +161,7 @@ pub(super) fn response_line(event: &Event<'_>, outcome: Outcome<'_>, common: &[u
     out
 }
 
-/// Returns an entry about the audit log itself. Its content is in a field with the name of its type. Includes the
+/// Returns an entry that belongs to no request. Its content is in a field with the name of its type. Includes the
 /// fields that queries expect in every entry.
 pub(super) fn notice(time: UnixTime, kind: &str, path: &str, said: Option<&Value>) -> Vec<u8> {
     let mut out = begin(time, kind, br#""auth":{"policies":[]},"request":{"#);

@@ -34,7 +34,7 @@ use crate::mounts::Mounts;
 use crate::node::{self, Node};
 use crate::raft::Raft;
 use crate::raft::sites::Mode;
-use crate::replication::{KeepSnapshot, Replication};
+use crate::replication::{self, KeepSnapshot, Replication};
 use crate::runtime::Runtime;
 use crate::runtime::point::mutant;
 use crate::state::SharedState;
@@ -130,7 +130,13 @@ impl Core {
         let inner = Arc::new_cyclic(|core| {
             let node = Node::new(below, Box::new(AboveNode(Weak::clone(core))), work_came);
             Inner {
-                replication: Replication::new(node.clone(), state.clone(), metrics.clone(), keep_snapshot(core)),
+                replication: Replication::new(
+                    node.clone(),
+                    state.clone(),
+                    metrics.clone(),
+                    keep_snapshot(core),
+                    audit_replication(core),
+                ),
                 node,
                 auditing,
                 state,
@@ -178,6 +184,20 @@ fn keep_snapshot(core: &Weak<Inner>) -> KeepSnapshot {
     Box::new(move |path| {
         let core = core.upgrade().map(Core);
         Box::pin(async move { snapshots::failback::keep_snapshot(&core.ok_or(Error::Sealed)?, &path).await })
+    })
+}
+
+/// Returns the function with which `replication` writes the audit entries of events that no client has asked for.
+fn audit_replication(core: &Weak<Inner>) -> replication::Audit {
+    let core = Weak::clone(core);
+    Box::new(move |event| {
+        let core = core.upgrade().map(Core);
+        Box::pin(async move {
+            let core = core.ok_or(Error::Sealed)?;
+            core.follow_audit(Some(&core.node.unsealed().await?)).await?;
+            let written = core.auditing.broker.event("replication", "sys/replication/dr", &event).await;
+            written.map_err(|refused| Error::Unavailable(refused.to_string()))
+        })
     })
 }
 

@@ -8,6 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use zeroize::Zeroizing;
 
 use super::Replication;
@@ -163,7 +164,7 @@ impl Replication {
 
     /// On a primary: answers a [`Redeem`].
     pub(super) async fn answer_activation(&self, from: &PeerInfo, body: &[u8]) -> Result<Bytes, String> {
-        let answer = match self.admit(decode(body)?, from.public_key).await {
+        let answer = match self.admit(decode(body)?, from).await {
             Ok(welcome) => Redeemed::Welcome(welcome),
             Err(error @ (Error::Invalid(_) | Error::Internal(_))) => {
                 let reason = error.to_string();
@@ -179,8 +180,8 @@ impl Replication {
         Ok(encode(&answer))
     }
 
-    async fn admit(&self, redeem: Redeem, proven: PublicKey) -> Result<Vec<u8>> {
-        let Redeem { name, secondary, grant, proof: given } = redeem;
+    async fn admit(&self, redeem: Redeem, from: &PeerInfo) -> Result<Vec<u8>> {
+        let (Redeem { name, secondary, grant, proof: given }, proven) = (redeem, from.public_key);
         let unsealed = self.node.unsealed().await?;
         let mut txn = self.state.begin_in(&unsealed, self.node.active_in().ok_or(Error::Standby)?);
         let (key, site) = (records::secondary_key(&name), self.site());
@@ -216,6 +217,19 @@ impl Replication {
         if records::former(&site).is_some_and(|former| former.peer.cluster_id == secondary.cluster_id) {
             txn.below().delete(records::key(records::FORMER));
         }
+        if records::predecessors(&site).iter().any(|known| known.peer.cluster_id == secondary.cluster_id) {
+            txn.below().delete(records::key(&records::predecessor_name(&secondary.cluster_id)));
+        }
+        let entry = json!({
+            "event": "root-key-handover",
+            "id": name,
+            "cluster_id": secondary.cluster_id,
+            "remote_address": from.remote,
+        });
+        // As an invalid request, the failure reaches the operator of the secondary with its reason.
+        (self.audit)(entry)
+            .await
+            .map_err(|error| Error::invalid(format!("the primary admits no secondary: {error}")))?;
         record.peer = Some(secondary);
         txn.below().put_plain(key, codec::encode(&record));
         self.state.commit(txn).await?;

@@ -1,6 +1,7 @@
 //! Ends the reign of a primary when a later one exists. The proof is the claim of a secondary that this primary has
 //! admitted itself and has not revoked, or of the primary before it.
 
+use std::collections::BTreeMap;
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -8,10 +9,11 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use tokio::sync::OnceCell;
 
-use super::messages::{self, Ask};
-use super::records::{self, Claim, Peer};
+use super::messages::{self, About, Ask};
+use super::records::{self, Claim, Peer, Predecessor};
 use super::role::{Facts, Rival};
 use super::status::MEMBER_WAIT;
 use super::{Replication, lock};
@@ -31,7 +33,7 @@ const LEADER_WAIT: Duration = Duration::from_millis(200);
 const CALL_WAIT: Duration = Duration::from_secs(3);
 const CALL_PAUSE: Duration = Duration::from_millis(500);
 
-/// Pause between two calls to a former primary that has yielded. Operators may promote it again.
+/// Pause between two calls to a site that does not serve, but that operators may promote.
 const WATCH_PAUSE: Duration = Duration::from_secs(5);
 
 /// Pause after the former primary has refused the connection: it has revoked this cluster, or left the set.
@@ -53,6 +55,10 @@ pub(super) struct Fence {
     later: Mutex<Option<LaterReign>>,
     /// Whether the former primary called itself the primary at the last call.
     former_reigns: AtomicBool,
+    /// Whether several secondaries of this site were primaries at the last call. They do not know each other.
+    has_rival_successors: AtomicBool,
+    /// The audit entry about a claim that has stopped this node. A sealed node lacks the cluster's audit devices.
+    unaudited: Mutex<Option<Value>>,
 }
 
 impl Replication {
@@ -82,8 +88,11 @@ impl Replication {
 
     /// Returns whether this node knows that two sites are primaries.
     pub(super) fn sees_two_primaries(&self, site: &Site) -> bool {
-        let former_reigns = self.fence.former_reigns.load(Ordering::SeqCst) && self.raft.leading().is_some();
-        site.standing.mode == Mode::Primary && (former_reigns || self.later_reign(site).is_some())
+        let has_seen = |flag: &AtomicBool| flag.load(Ordering::SeqCst) && self.raft.leading().is_some();
+        match site.standing.mode {
+            Mode::Primary => has_seen(&self.fence.former_reigns) || self.later_reign(site).is_some(),
+            _ => has_seen(&self.fence.has_rival_successors),
+        }
     }
 
     pub(super) fn later_reign(&self, site: &Site) -> Option<u64> {
@@ -91,16 +100,29 @@ impl Replication {
         later.filter(|later| later.turn == site.standing.turn).map(|later| later.reign)
     }
 
-    /// Stops serving if `peer`, which has this mode now, proves a later reign.
-    pub(super) fn take_claim(&self, peer: &Peer, mode: Mode, claim: &Claim) {
+    /// Stops serving if `peer` proves a later reign. See [`Rival::is_serving`].
+    pub(super) fn take_claim(&self, peer: &Peer, is_serving: bool, claim: &Claim) {
         let site = self.site();
         let was_secondary = records::secondary(&site, &peer.cluster_id).is_some();
         let facts = Facts::of(&site.standing, self.later_reign(&site));
-        if let Some(reign) = facts.yields_to(Rival { reign: claim.reign, mode, was_secondary })
+        if let Some(reign) = facts.yields_to(Rival { reign: claim.reign, is_serving, was_secondary })
             && claim.is_of(peer, &site.standing.set)
         {
             tracing::warn!(cluster = peer.cluster_id, reign = claim.reign, "replication: another site was promoted");
+            if facts.role().serves() {
+                let entry = json!({ "event": "demotion", "cluster_id": peer.cluster_id, "reign": claim.reign });
+                *lock(&self.fence.unaudited) = Some(entry);
+            }
             self.note_later_reign(LaterReign { turn: site.standing.turn, reign });
+        }
+    }
+
+    /// Writes the audit entry about a claim that has stopped this node, as soon as the node is unsealed. The demotion
+    /// does not wait for it, and a device that fails keeps the entry in its queue.
+    pub(super) fn audit_demotion(&self) {
+        let entry = lock(&self.fence.unaudited).take_if(|_| self.node.secrets_now().is_some());
+        if let Some(entry) = entry {
+            tokio::spawn((self.audit)(entry));
         }
     }
 
@@ -120,12 +142,37 @@ impl Replication {
     }
 
     async fn ask_for_claims(&self) {
-        let (peers, ask) = (records::rivals(&self.site()), Ask::About { confirmed: false });
-        let mut answers = self.ask_all(&peers, &ask, FIRST_ASK);
+        self.find_primaries(&records::rivals(&self.site()), FIRST_ASK).await;
+    }
+
+    /// Asks these sites, and takes their claims. Returns the reigns of those that are primaries now, by cluster id.
+    async fn find_primaries(&self, peers: &[Peer], within: Duration) -> BTreeMap<String, u64> {
+        let (ask, mut primaries) = (Ask::About { confirmed: true }, BTreeMap::new());
+        let mut answers = self.ask_all::<About>(peers, &ask, within);
         while let Some((peer, answer)) = answers.next().await {
             let Ok(about) = answer else { continue };
             if let Some(claim) = &about.claim {
-                self.take_claim(peer, about.mode, claim);
+                self.take_claim(peer, about.is_serving(), claim);
+            }
+            primaries.extend(about.is_serving().then(|| (peer.cluster_id.clone(), about.reign)));
+        }
+        primaries
+    }
+
+    /// On the leader of a primary or a demoted one: asks the silent secondaries whether they were promoted. Their own
+    /// calls may not reach this site.
+    pub(super) async fn watch_secondaries(&self) {
+        self.fence.has_rival_successors.store(false, Ordering::SeqCst);
+        while self.site().standing.source.is_some() {
+            tokio::time::sleep(WATCH_PAUSE).await;
+            let primaries = self.find_primaries(&self.silent_secondaries(WATCH_PAUSE).await, CALL_WAIT).await;
+            let are_rivals = primaries.len() > 1;
+            if !self.fence.has_rival_successors.swap(are_rivals, Ordering::SeqCst) && are_rivals {
+                tracing::error!(
+                    clusters = ?primaries.keys(),
+                    "replication: several secondaries of this site were promoted, and all serve until an operator \
+                     demotes all but one"
+                );
             }
         }
     }
@@ -155,26 +202,89 @@ impl Replication {
     pub(super) async fn call_former_primary(&self) {
         self.fence.former_reigns.store(false, Ordering::SeqCst);
         while let (Some(former), Some(claim)) = (records::former(&self.site()), records::claim(&self.site())) {
-            let (reign, peers, ask) = (claim.reign, [former.peer], Ask::Claim(claim));
-            let mut answers = self.ask_all(&peers, &ask, CALL_WAIT);
-            let (mut reigns, mut has_yielded, mut refusals) = (false, false, 0);
-            while let Some((peer, answer)) = answers.next().await {
-                refusals += usize::from(matches!(answer, Err(Error::Forbidden(_))));
-                let Ok(about) = answer else { continue };
-                has_yielded |= about.reign >= reign && about.mode != Mode::Primary;
-                reigns |= about.mode == Mode::Primary;
-                if let Some(claim) = &about.claim {
-                    self.take_claim(peer, about.mode, claim);
-                }
+            // A leader that is new or was replaced may not have applied this site's demotion.
+            if self.raft.read_index().await.is_err() || self.raft.state().mode() != Mode::Primary {
+                tokio::time::sleep(CALL_PAUSE).await;
+                continue;
             }
-            self.fence.former_reigns.store(reigns && !has_yielded, Ordering::SeqCst);
-            let pause = match () {
-                () if refusals == peers[0].addresses.len() => REFUSED_PAUSE,
-                () if has_yielded => WATCH_PAUSE,
-                () => CALL_PAUSE,
-            };
-            tokio::time::sleep(pause).await;
+            let reign = claim.reign;
+            let reply = self.call(&former.peer, &Ask::Claim(claim), reign).await;
+            self.fence.former_reigns.store(reply == Reply::Reigns, Ordering::SeqCst);
+            tokio::time::sleep(reply.pause()).await;
         }
         self.fence.former_reigns.store(false, Ordering::SeqCst);
+    }
+
+    /// On the leader: stops the primaries that this site has replaced before its demotion, if one of them returns. Only
+    /// this site has a claim that they accept.
+    pub(super) async fn call_predecessors(&self) {
+        loop {
+            let predecessors = records::predecessors(&self.site());
+            let calls: Vec<_> = predecessors.iter().map(|predecessor| self.call_predecessor(predecessor)).collect();
+            let Some(pause) = join_all(calls).await.into_iter().min() else { return };
+            tokio::time::sleep(pause).await;
+        }
+    }
+
+    /// Returns the pause before the next call.
+    async fn call_predecessor(&self, Predecessor { peer, claim }: &Predecessor) -> Duration {
+        let reply = self.call(peer, &Ask::About { confirmed: false }, claim.reign).await;
+        if reply != Reply::Reigns || self.raft.read_index().await.is_err() {
+            return reply.pause();
+        }
+        let site = self.site();
+        let primary = records::primary(&site).ok().flatten().map(|primary| primary.reachable());
+        let successors: Vec<Peer> = records::secondary_peers(&site).chain(primary).collect();
+        let successor = self.find_primaries(&successors, CALL_WAIT).await.into_values().max();
+        let site = self.site();
+        if Facts::of(&site.standing, self.later_reign(&site)).presses_claim(claim.reign, successor) {
+            let latest = records::claim(&site).unwrap_or_else(|| claim.clone());
+            self.call(peer, &Ask::Claim(latest), claim.reign).await;
+        }
+        reply.pause()
+    }
+
+    /// Sends a request to all nodes of a primary that this site has replaced with `reign`. Takes the claim of that
+    /// primary if it was promoted again.
+    async fn call(&self, replaced: &Peer, ask: &Ask, reign: u64) -> Reply {
+        let peers = std::slice::from_ref(replaced);
+        let mut answers = self.ask_all::<About>(peers, ask, CALL_WAIT);
+        let (mut reigns, mut has_yielded, mut refusals) = (false, false, 0);
+        while let Some((_, answer)) = answers.next().await {
+            refusals += usize::from(matches!(answer, Err(Error::Forbidden(_))));
+            let Ok(about) = answer else { continue };
+            has_yielded |= about.reign >= reign && about.mode != Mode::Primary;
+            let is_first = about.mode == Mode::Primary && !std::mem::replace(&mut reigns, true);
+            // No quorum has confirmed this answer, so its claim does not count yet.
+            if is_first && self.serves_now() && about.claim.is_some_and(|claim| claim.reign > reign) {
+                self.find_primaries(peers, CALL_WAIT).await;
+            }
+        }
+        match () {
+            () if refusals == replaced.addresses.len() => Reply::Refuses,
+            () if has_yielded => Reply::HasYielded,
+            () if reigns => Reply::Reigns,
+            () => Reply::Unclear,
+        }
+    }
+}
+
+/// The reply of a replaced primary, from the answers of all its nodes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Reply {
+    Refuses,
+    HasYielded,
+    Reigns,
+    /// It is silent, or was demoted and does not know of the later reign.
+    Unclear,
+}
+
+impl Reply {
+    fn pause(self) -> Duration {
+        match self {
+            Reply::Refuses => REFUSED_PAUSE,
+            Reply::HasYielded => WATCH_PAUSE,
+            Reply::Reigns | Reply::Unclear => CALL_PAUSE,
+        }
     }
 }

@@ -6,7 +6,7 @@ use futures_util::stream::FuturesUnordered;
 use serde::de::DeserializeOwned;
 
 use super::Replication;
-use super::messages::{self, About, Ask};
+use super::messages::{self, Ask};
 use super::records::Peer;
 use crate::logical::{Error, Result};
 use crate::raft::transport::{DialError, SiteLine};
@@ -47,12 +47,12 @@ impl Replication {
     }
 
     /// Sends a request to all nodes of these clusters at once. The stream has each node's cluster and answer.
-    pub(super) fn ask_all<'a>(
+    pub(super) fn ask_all<'a, T: DeserializeOwned>(
         &'a self,
         peers: &'a [Peer],
         ask: &'a Ask,
         within: Duration,
-    ) -> FuturesUnordered<impl Future<Output = (&'a Peer, Result<About>)> + use<'a>> {
+    ) -> FuturesUnordered<impl Future<Output = (&'a Peer, Result<T>)> + use<'a, T>> {
         let asked = FuturesUnordered::new();
         for peer in peers {
             for address in &peer.addresses {

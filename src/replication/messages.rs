@@ -28,7 +28,12 @@ pub(super) enum Ask {
     Ranges { at: Position, from: Bytes },
     /// Returns the records of a range, as they stand in a file to restore.
     Fetch { at: Position, from: Bytes, to: Option<Bytes> },
+    /// Returns whether another secondary has stopped asking, so that it may have been promoted.
+    Siblings,
 }
+
+/// The first cluster version in which all members answer [`Ask::Siblings`].
+pub(super) const SIBLINGS_VERSION: u32 = 4;
 
 /// A node's view of its cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -48,6 +53,11 @@ pub(super) struct About {
 impl About {
     pub fn news(&self) -> News {
         News { reign: self.reign, is_demoted: self.mode != Mode::Primary }
+    }
+
+    /// Returns whether the cluster is a primary now. A node without a quorum may have missed a demotion.
+    pub fn is_serving(&self) -> bool {
+        self.is_confirmed && self.mode == Mode::Primary
     }
 }
 

@@ -36,7 +36,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, join3};
 
 use crate::logical::Error;
 use crate::node::Node;
@@ -55,6 +55,9 @@ const LOOK: Duration = Duration::from_millis(100);
 /// Writes a snapshot of the present state to a file.
 pub(crate) type KeepSnapshot = Box<dyn Fn(PathBuf) -> BoxFuture<'static, Result<(), Error>> + Send + Sync>;
 
+/// Writes an entry to the audit log, and waits until a device has accepted it.
+pub(crate) type Audit = Box<dyn Fn(serde_json::Value) -> BoxFuture<'static, Result<(), Error>> + Send + Sync>;
+
 /// This node's part in replication. Cheap to clone.
 #[derive(Clone)]
 pub struct Replication(Arc<Parts>);
@@ -71,6 +74,7 @@ pub struct Parts {
     progress: Mutex<status::Progress>,
     fence: fence::Fence,
     keep_snapshot: KeepSnapshot,
+    audit: Audit,
     /// Limits the log lines that other sites can cause.
     throttle: LogThrottle,
     /// A copy may replace the keyring. So work that encrypts records of a secondary holds this lock.
@@ -86,7 +90,13 @@ impl std::ops::Deref for Replication {
 }
 
 impl Replication {
-    pub(crate) fn new(node: Node, state: SharedState, metrics: Metrics, keep_snapshot: KeepSnapshot) -> Replication {
+    pub(crate) fn new(
+        node: Node,
+        state: SharedState,
+        metrics: Metrics,
+        keep_snapshot: KeepSnapshot,
+        audit: Audit,
+    ) -> Replication {
         Replication(Arc::new(Parts {
             runtime: node.runtime.clone(),
             raft: node.raft.clone(),
@@ -97,6 +107,7 @@ impl Replication {
             progress: Mutex::default(),
             fence: fence::Fence::default(),
             keep_snapshot,
+            audit,
             throttle: LogThrottle::default(),
             keys_stay: TaskLock::default(),
         }))
@@ -152,11 +163,13 @@ impl Replication {
                     Mode::Secondary => Box::pin(self.pull()),
                     _ => Box::pin(self.call_former_primary()),
                 };
+                let watch: BoxFuture<'_, ()> = Box::pin(self.watch_secondaries());
+                let call: BoxFuture<'_, ()> = Box::pin(self.call_predecessors());
                 // A copy may take long, so it continues while the quorum is only slow.
                 tokio::select! {
                     biased;
                     () = until(|| !leads()) => {}
-                    () = duty => until(|| !leads()).await,
+                    _ = join3(duty, watch, call) => until(|| !leads()).await,
                 }
                 *lock(&self.progress) = status::Progress::default();
             }
@@ -164,6 +177,7 @@ impl Replication {
         let tend = async {
             loop {
                 self.let_go();
+                self.audit_demotion();
                 self.yield_to_later_reign().await;
                 tokio::time::sleep(2 * LOOK).await;
             }
@@ -181,7 +195,7 @@ impl Replication {
 
     /// Returns whether another cluster has redeemed an activation token, and was not revoked.
     pub(crate) fn has_secondaries(&self) -> bool {
-        records::secondaries(&self.site()).any(|(_, secondary)| secondary.peer.is_some())
+        records::secondary_peers(&self.site()).next().is_some()
     }
 
     /// Returns the cluster version that the present records may need. A secondary's copy needs that of its primary.

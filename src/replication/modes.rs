@@ -72,9 +72,18 @@ impl Replication {
         if let Some(reason) = self.facts(&now, &self.seen(), true)?.version_obstacle().filter(|_| !keeps_copy) {
             return Err(Error::invalid(format!("this secondary cannot change to a primary with other data: {reason}")));
         }
-        let stays =
-            |name: &[u8]| name.starts_with(schema::OPERATION_TOKENS) || keeps_copy && name == records::NEW_SHARES;
+        // The operation tokens from shares end too: the holders of the new primary's shares have not created them.
+        let joined = records::predecessor_name(&token.primary.cluster_id);
+        let keeps_predecessor = |name: &[u8]| is_same_set && name.starts_with(records::PREDECESSORS) && name != joined;
+        let stays = |name: &[u8]| keeps_predecessor(name) || keeps_copy && name == records::NEW_SHARES;
         let mut writes = records::delete(&now, |name| !stays(name));
+        if let Some(predecessor) = records::last_predecessor(&now)
+            && let name = records::predecessor_name(&predecessor.peer.cluster_id)
+            && keeps_predecessor(&name)
+            && self.raft.cluster_version() >= records::NOTES_VERSION
+        {
+            writes.push(records::put(&name, &predecessor));
+        }
         if !has_same_root {
             if lacks_kms {
                 return Err(Error::invalid(NEEDS_KMS));
@@ -102,7 +111,8 @@ impl Replication {
     pub(crate) async fn forget_primary(&self) -> Result<()> {
         let site = self.site();
         self.expect_mode(&site, Mode::Secondary)?;
-        let mut writes = records::delete(&site, |name| name == records::FORMER);
+        let mut writes =
+            records::delete(&site, |name| name == records::FORMER || name.starts_with(records::PREDECESSORS));
         writes.extend(records::primary(&site)?.map(|primary| records::put(records::PRIMARY, &primary.forgotten())));
         self.turn(&site, Change::Demote { reign: site.standing.reign }, writes).await
     }

@@ -6,10 +6,11 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use tokio::time::Instant;
 
-use super::messages::Ask;
+use super::messages::{About, Ask, SIBLINGS_VERSION};
 use super::modes::{ENTRANCE, Entrance};
 use super::records::{self, Claim, Former, Peer};
 use super::role::{Facts, Faults, Loss, News, Others, Verdict};
+use super::serve::SIBLING_WAIT;
 use super::{LOOK, Replication};
 use crate::logical::{Error, Result};
 use crate::raft::sites::{Change, Mode};
@@ -34,6 +35,8 @@ pub(crate) struct Demotion {
     pub is_in_step: bool,
     /// Ids of the secondaries that have not confirmed it.
     pub lagging: Vec<String>,
+    /// Whether the primary before this one has not become its secondary.
+    pub has_former: bool,
 }
 
 /// The answers of the other sites before a promotion.
@@ -86,7 +89,8 @@ impl Replication {
             tokio::time::sleep(LOOK).await;
         };
         // A demoted primary that is promoted again keeps its secondaries, and still has to stop its former primary.
-        let stays = |name: &[u8]| name.starts_with(records::SECONDARIES) || name == records::FORMER;
+        let kept = [records::SECONDARIES, records::FORMER, records::PREDECESSORS];
+        let stays = |name: &[u8]| kept.iter().any(|prefix| name.starts_with(prefix));
         let mut writes = records::delete(&self.site(), |name| !stays(name));
         let claim = Claim::sign(unsealed.secrets.cluster_key.signing_key(), &site.standing.set, reign);
         writes.push(records::put(records::CLAIM, &claim));
@@ -139,17 +143,17 @@ impl Replication {
         peers.extend(records::rivals(site));
         let mut open: Vec<&str> = peers.iter().map(|peer| peer.cluster_id.as_str()).collect();
         let (ask, mut found, mut has_refusal) = (Ask::About { confirmed: true }, Answers::default(), false);
-        let mut answers = self.ask_all(&peers, &ask, ASK_WAIT);
+        let (mut answers, mut version) = (self.ask_all::<About>(&peers, &ask, ASK_WAIT), 0);
         // One confirmed answer speaks for its whole cluster.
         while !open.is_empty()
             && let Some((peer, answer)) = answers.next().await
         {
             let is_settled = match answer {
                 Ok(about) => {
-                    found.reign = found.reign.max(about.reign);
+                    (found.reign, version) = (found.reign.max(about.reign), version.max(about.version));
                     found.news = found.news.max(followed.map(|_| about.news()));
                     found.others.has_answer = true;
-                    found.others.has_primary |= about.is_confirmed && about.mode == Mode::Primary;
+                    found.others.has_primary |= about.is_serving();
                     found.others.claimed = found.others.claimed.max(about.claim.map_or(0, |claim| claim.reign));
                     about.is_confirmed
                 }
@@ -162,6 +166,23 @@ impl Replication {
         }
         found.is_refused = followed.is_some() && has_refusal && !found.others.has_answer;
         found.others.is_complete = open.is_empty() && (followed.is_some() || site.standing.source.is_some());
+        let is_demoted = found.others.is_complete && !found.others.has_primary;
+        if let Some(primary) = followed.filter(|_| is_demoted && version >= SIBLINGS_VERSION) {
+            let answer = self.ask_about_siblings(primary).await;
+            (found.others.is_complete, found.others.has_silent_sibling) = (answer.is_some(), answer == Some(true));
+        }
         found
+    }
+
+    /// Returns the first answer to [`Ask::Siblings`].
+    async fn ask_about_siblings(&self, primary: &Peer) -> Option<bool> {
+        let ask = Ask::Siblings;
+        let mut answers = self.ask_all(std::slice::from_ref(primary), &ask, SIBLING_WAIT + ASK_WAIT);
+        while let Some((_, answer)) = answers.next().await {
+            if let Ok(is_silent) = answer {
+                return Some(is_silent);
+            }
+        }
+        None
     }
 }

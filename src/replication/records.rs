@@ -8,6 +8,7 @@ use super::role::News;
 use crate::logical::Result;
 use crate::raft::command::Write;
 use crate::raft::grant::{PublicKey, SignatureBytes};
+use crate::raft::sites::Mode;
 use crate::raft::state::Site;
 use crate::records::codec::{self, Record};
 use crate::records::schema::{self, Kind};
@@ -22,6 +23,9 @@ pub(super) const PRIMARY: &[u8] = b"primary";
 /// Name of the [`Former`] record.
 pub(super) const FORMER: &[u8] = b"former-primary";
 
+/// Prefix of the names of [`Predecessor`] records. The id of the cluster follows.
+pub(super) const PREDECESSORS: &[u8] = b"predecessor/";
+
 /// Name of the [`Claim`] record of a promoted cluster.
 pub(super) const CLAIM: &[u8] = b"claim";
 
@@ -31,7 +35,7 @@ pub(super) const NEWS: &[u8] = b"news";
 /// Name of the [`NewShares`] record.
 pub(super) const NEW_SHARES: &[u8] = b"new-shares";
 
-/// The first cluster version in which a secondary stores [`News`] and [`NewShares`].
+/// The first cluster version in which a secondary stores [`News`], [`NewShares`] and [`Predecessor`].
 pub(super) const NOTES_VERSION: u32 = 4;
 
 impl Record for News {
@@ -121,6 +125,20 @@ impl Record for Former {
     const NAME: &'static str = "record of the former primary";
 }
 
+/// A former primary that had not become this cluster's secondary when this cluster began to follow a third one. It may
+/// return and serve, and the third cluster does not know it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Predecessor {
+    pub peer: Peer,
+    /// The claim with which this cluster has replaced it.
+    pub claim: Claim,
+}
+
+impl Record for Predecessor {
+    const NAME: &'static str = "record of a replaced primary";
+    const SINCE: u32 = NOTES_VERSION;
+}
+
 /// Proof that a cluster was promoted, signed by its cluster key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Claim {
@@ -154,6 +172,10 @@ pub(super) fn secondary_key(name: &str) -> Bytes {
     key(&[SECONDARIES, name.as_bytes()].concat())
 }
 
+pub(super) fn predecessor_name(cluster_id: &str) -> Vec<u8> {
+    [PREDECESSORS, cluster_id.as_bytes()].concat()
+}
+
 pub(super) fn put(name: &[u8], record: &impl Record) -> Write {
     Write::Put { key: key(name), value: codec::encode(record) }
 }
@@ -182,8 +204,20 @@ pub(super) fn new_shares(site: &Site) -> Option<NewShares> {
 
 /// Returns the sites that could be promoted against this one: its secondaries and its former primary.
 pub(super) fn rivals(site: &Site) -> Vec<Peer> {
-    let secondaries = secondaries(site).filter_map(|(_, secondary)| secondary.peer);
-    secondaries.chain(former(site).map(|former| former.peer)).collect()
+    secondary_peers(site).chain(former(site).map(|former| former.peer)).collect()
+}
+
+/// Returns the former primary of a demoted site, with the claim that has replaced it.
+pub(super) fn last_predecessor(site: &Site) -> Option<Predecessor> {
+    let former = former(site).filter(|_| site.standing.mode == Mode::Secondary)?;
+    Some(Predecessor { peer: former.peer, claim: claim(site)? })
+}
+
+/// Returns the primaries that this site has replaced before its last demotion, and that do not follow it.
+pub(super) fn predecessors(site: &Site) -> Vec<Predecessor> {
+    let stored =
+        site.names().filter(|name| name.starts_with(PREDECESSORS)).filter_map(|name| site.record(name).ok()?);
+    stored.chain(last_predecessor(site)).collect()
 }
 
 pub(super) fn former(site: &Site) -> Option<Former> {
@@ -202,9 +236,14 @@ pub(super) fn secondaries(site: &Site) -> impl Iterator<Item = (String, Secondar
     })
 }
 
+/// Returns the clusters that have redeemed an activation token, and were not revoked.
+pub(super) fn secondary_peers(site: &Site) -> impl Iterator<Item = Peer> {
+    secondaries(site).filter_map(|(_, secondary)| secondary.peer)
+}
+
 /// Returns the secondary with this cluster id, unless it was revoked.
 pub(super) fn secondary(site: &Site, cluster_id: &str) -> Option<Peer> {
-    secondaries(site).filter_map(|(_, secondary)| secondary.peer).find(|peer| peer.cluster_id == cluster_id)
+    secondary_peers(site).find(|peer| peer.cluster_id == cluster_id)
 }
 
 /// Returns the cluster with this id if it may connect: a secondary, or the former primary.
@@ -231,6 +270,9 @@ mod tests {
         codec::assert_stored_as(&primary, &format!("01{of_peer}016e00030102"));
         codec::assert_stored_as(&News { reign: 2, is_demoted: true }, "010201");
         codec::assert_stored_as(&NewShares(vec![("k".into(), "v".into())]), "0101016b0176");
+        let claim = Claim::sign(&SigningKey::from_bytes(&[1; 32]), "set", 2);
+        let signature = hex::encode(postcard::to_allocvec(&claim.signature).unwrap());
+        codec::assert_stored_as(&Predecessor { peer: peer([7; 32]), claim }, &format!("01{of_peer}02{signature}"));
     }
 
     #[test]

@@ -9,10 +9,10 @@ use bytes::Bytes;
 
 use super::messages::{self, About, Ask, Opened, Pulled, encode};
 use super::role::Facts;
-use super::{Replication, lock, ranges, records, seals};
+use super::{LOOK, Replication, lock, ranges, records, seals};
 use crate::limits;
 use crate::logical::{Error, Result};
-use crate::raft::sites::{Mark, Mode, Position, Source};
+use crate::raft::sites::{Mark, Position, Source};
 use crate::raft::snapshot::Contents;
 use crate::raft::state::{SetHash, Site};
 use crate::records::schema::{self, Kind};
@@ -20,6 +20,9 @@ use crate::runtime::point::mutant;
 
 /// Time that a request for steps waits for new entries. The lag of an idle secondary stays below it.
 const NEWS_WAIT: Duration = Duration::from_millis(400);
+
+/// Time within which each secondary that is in step asks again.
+pub(super) const SIBLING_WAIT: Duration = Duration::from_millis(1500);
 
 /// Time after which the checkpoint of a silent secondary is given up.
 const COPY_SILENCE: Duration = Duration::from_secs(120);
@@ -71,8 +74,8 @@ impl Replication {
         let answer = match ask {
             Ask::About { .. } => Ok(encode(&self.about(&site, false))),
             Ask::Claim(claim) => {
-                // Only a primary sends its claim.
-                self.take_claim(&peer, Mode::Primary, &claim);
+                // A site sends its claim only while it or its successor serves.
+                self.take_claim(&peer, true, &claim);
                 Ok(encode(&self.about(&site, false)))
             }
             Ask::Steps { after, content } => self.steps(cluster_id, after, content).await.map(|steps| encode(&steps)),
@@ -81,8 +84,23 @@ impl Replication {
             Ask::Fetch { at, from, to } => {
                 self.read_range(cluster_id, at, (from, to)).await.map(|bytes| encode(&bytes))
             }
+            Ask::Siblings => Ok(encode(&self.has_silent_sibling(cluster_id).await)),
         };
         answer.map_err(|error| error.to_string())
+    }
+
+    /// Waits for the next request of each secondary but `asker`, which proves that it was not promoted before this call.
+    /// Returns whether one of the requests is missing.
+    async fn has_silent_sibling(&self, asker: &str) -> bool {
+        let began = self.runtime.clock.boot();
+        loop {
+            let waited = self.runtime.clock.boot().saturating_sub(began);
+            let is_silent = self.silent_secondaries(waited).await.iter().any(|peer| peer.cluster_id != asker);
+            if !is_silent || waited >= SIBLING_WAIT {
+                return is_silent;
+            }
+            tokio::time::sleep(LOOK).await;
+        }
     }
 
     /// Closes the connections of revoked secondaries, and frees the checkpoints that no secondary reads any more.

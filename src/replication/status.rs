@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::promotion::Demotion;
-use super::records::{self, Primary};
+use super::records::{self, Peer, Primary};
 use super::role::{Contact, Facts, Faults, Link, News};
 use super::{Replication, lock, messages, modes};
 use crate::logical::{Error, Result};
@@ -175,7 +175,8 @@ impl Demotion {
             }
         }
         let last_wal = head.map_or(0, |head| head.position.index);
-        Demotion { last_wal, is_in_step: has_secondary && lagging.is_empty(), lagging }
+        let has_former = records::former(site).is_some();
+        Demotion { last_wal, is_in_step: has_secondary && lagging.is_empty(), lagging, has_former }
     }
 }
 
@@ -272,12 +273,21 @@ impl Replication {
         std::iter::once(self.seen()).chain(others).collect()
     }
 
+    /// Returns the secondaries that have asked no member within this time.
+    pub(super) async fn silent_secondaries(&self, time: Duration) -> Vec<Peer> {
+        let mut peers: Vec<Peer> = records::secondary_peers(&self.site()).collect();
+        if !peers.is_empty() {
+            let members = self.seen_by_members().await;
+            peers.retain(|peer| silence_of(peer, &members).is_none_or(|silence| silence >= time));
+        }
+        peers
+    }
+
     fn of_primary(&self, site: &Site, members: &[Seen]) -> Result<Value> {
         let now = self.runtime.clock.boot();
         let mut secondaries = Vec::new();
         for (name, peer) in records::secondaries(site).filter_map(|(name, known)| Some((name, known.peer?))) {
-            let silences = members.iter().flat_map(|seen| &seen.silences);
-            let silence = silences.filter(|(id, _)| *id == peer.cluster_id).map(|(_, silence)| *silence).min();
+            let silence = silence_of(&peer, members);
             secondaries.push(json!({
                 "node_id": name,
                 "api_address": peer.api_address,
@@ -333,6 +343,12 @@ impl Replication {
             }
         }
     }
+}
+
+/// Returns the time since the last request of a secondary to any of the members.
+fn silence_of(secondary: &Peer, members: &[Seen]) -> Option<Duration> {
+    let silences = members.iter().flat_map(|seen| &seen.silences);
+    silences.filter(|(id, _)| *id == secondary.cluster_id).map(|(_, silence)| *silence).min()
 }
 
 fn of_secondary(site: &Site, leader: &Seen, facts: &Facts<'_>) -> Result<Value> {

@@ -119,7 +119,7 @@ figures! {
     ReplicationCopying       Gauge     "vault.replication.copying" "1 while this secondary compares all records with the primary; only on its leader.";
     ReplicationPromotable    Gauge     "vault.replication.promotable" "1 if this secondary could serve after a promotion; only on its leader.";
     ReplicationDiverged      Gauge     "vault.replication.diverged" "1 while this secondary's data differs from the primary's at the same position.";
-    ReplicationTwoPrimaries  Gauge     "vault.replication.two_primaries" "1 while this node of a primary knows of another primary.";
+    ReplicationTwoPrimaries  Gauge     "vault.replication.two_primaries" "1 while this node knows that two sites are primaries.";
     ReplicationCopyTime      Summary   "vault.replication.merkleSync" "Time to compare all records with the primary and fetch those that differ.";
     ReplicationComparedBytes Counter   "vault.replication.compared_bytes" "Bytes of records that this secondary has compared with the primary.";
     ReplicationFetchedBytes  Counter   "vault.replication.fetched_bytes" "Bytes of records that differed, and that this secondary has fetched.";

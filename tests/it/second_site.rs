@@ -93,6 +93,7 @@ fn follow_the_guide(client: &Path, with_nonce: bool) {
     let path = "sys/replication/dr/secondary/update-primary";
     at_a.run(&format!("write {path} dr_operation_token={operation} token={activation}")).ok();
     wait_in_step(&a, &b);
+    assert_eq!(a.nodes[0].get("sys/ha-status", &operation).status, 403, "a new primary ends the token");
 }
 
 #[test]
@@ -194,6 +195,67 @@ fn a_rehearsal_does_not_stop_the_primary() {
     wait_in_step(&b, &a);
     assert_eq!((&status(second)["role"], &status(second)["promotable"]), (&json!("following"), &json!(true)));
     assert_eq!(a.read(0, "after").as_deref(), Some("kept"));
+}
+
+#[test]
+fn a_node_that_missed_the_end_of_a_rehearsal_does_not_stop_the_primary() {
+    let (mut a, mut b) = connected(Path::new(OURS), 3, &Shape::default());
+    a.nodes[0].kill();
+    operate(&b.nodes[0], &a.shares[..2], "promote", &json!({ "force": true })).ok();
+    until("all nodes know of the promotion", 60, || b.nodes.iter().all(|node| node.health() != 472).then_some(()));
+    let (active, stale) = (b.active_index(), b.standby_index());
+    b.nodes[stale].terminate();
+    b.nodes[active].http("POST", "sys/replication/dr/primary/demote", &a.root, &json!({})).ok();
+    b.nodes.iter_mut().for_each(Node::kill);
+    b.nodes[stale].start();
+    assert_eq!(status(&b.nodes[stale])["mode"], "primary");
+    a.nodes[0].start();
+    a.unseal(&a.nodes[0]);
+    assert!(a.put(a.active_index(), "after", "kept"));
+}
+
+#[test]
+fn the_handover_of_the_root_key_and_a_demotion_by_a_claim_are_audited() {
+    let (a, b) = (Cluster::formed(1), Cluster::formed(1));
+    let log = a.folder.path().join("audit.log");
+    a.bao(0).run(&format!("audit enable file file_path={}", log.display())).ok();
+    let (mut a, b) = connect(Path::new(OURS), a, b);
+    let event = |name: &str| {
+        let text = std::fs::read_to_string(&log).expect("an audit log");
+        let mut entries = text.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        entries.find(|entry| entry["replication"]["event"] == name).map(|mut entry| entry["replication"].take())
+    };
+    let handover = event("root-key-handover").expect("an entry");
+    assert_eq!(handover["id"], "dr-secondary");
+
+    // The claim reaches the old primary while it is sealed.
+    a.nodes[0].kill();
+    operate(&b.nodes[0], &a.shares[..2], "promote", &json!({ "force": true })).ok();
+    a.nodes[0].start();
+    until("the old primary yields", 60, || (status(&a.nodes[0])["role"] == "superseded").then_some(()));
+    a.unseal(&a.nodes[0]);
+    let demotion = until("the demotion is audited", 60, || event("demotion"));
+    assert_eq!((&demotion["cluster_id"], &demotion["reign"]), (&handover["cluster_id"], &json!(2)));
+}
+
+#[test]
+fn an_old_primary_reports_that_two_of_its_secondaries_serve() {
+    let ((mut a, b), c) = (connected(Path::new(OURS), 1, &Shape::default()), Cluster::formed(1));
+    let made = a.nodes[0].http("POST", "sys/replication/dr/primary/secondary-token", &a.root, &json!({ "id": "c" }));
+    let activation = json!({ "token": made.ok()["wrap_info"]["token"] });
+    c.nodes[0].http("POST", "sys/replication/dr/secondary/enable", &c.root, &activation).ok();
+    wait_in_step(&c, &a);
+    a.nodes[0].kill();
+    for site in [&b, &c] {
+        operate(&site.nodes[0], &a.shares[..2], "promote", &json!({ "force": true })).ok();
+    }
+    a.nodes[0].start();
+    a.unseal(&a.nodes[0]);
+    until("the old primary raises the alert", 60, || {
+        let metrics = a.nodes[0].get("sys/metrics?format=prometheus", &a.root).text();
+        let is_raised = |line: &str| line.starts_with("vault_replication_two_primaries") && line.ends_with(" 1");
+        (a.nodes[0].log().contains("several secondaries") && metrics.lines().any(is_raised)).then_some(())
+    });
 }
 
 #[test]

@@ -116,7 +116,11 @@ impl Site {
 
 /// Returns a primary with the secret `before`, its secondary, and a batch token for the secondary's endpoints.
 async fn sites() -> (Site, Site, String) {
-    let (a, b) = tokio::join!(Site::start(), Site::start());
+    sites_of_version(KNOWN).await
+}
+
+async fn sites_of_version(version: u32) -> (Site, Site, String) {
+    let (a, b) = tokio::join!(Site::of_version(version), Site::of_version(version));
     a.post("sys/mounts/kv", json!({ "type": "kv" })).await.expect("a mount");
     a.write("before").await;
     let policy = r#"path "sys/replication/dr/secondary/*" { capabilities = ["update"] }
@@ -303,6 +307,70 @@ async fn the_secondary_of_an_overruled_primary_asks_for_the_new_one() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_primary_finds_the_promoted_site_that_cannot_reach_it() {
+    let (a, b, token) = sites().await;
+    a.cut_off(&b).await;
+    b.operate("promote", json!({}), &token).await.expect("a promotion");
+    a.until(async |status| status["role"] == "superseded").await;
+    b.write("at-b").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_primary_that_returns_yields_to_the_successor_of_its_successor() {
+    let (a, b, token) = sites().await;
+    a.cut_off(&b).await;
+    // The first site knows only the old address of the second.
+    b.relay.allow(Passage::Nothing);
+    let entrance = Relay::start().await;
+    entrance.lead_to(b.relay.target());
+    let promotion = json!({ "primary_cluster_addr": format!("127.0.0.1:{}", entrance.port) });
+    b.operate("promote", promotion, &token).await.expect("a promotion");
+    let c = Site::start().await.follow(&b, "c").await;
+    let demoted = b.dr("primary/demote", json!({})).await.expect("a demotion");
+    assert!(demoted.warnings[1].contains("does not follow it"), "{:?}", demoted.warnings);
+    c.operate("promote", json!({}), &token).await.expect("a promotion");
+    b.operate("update-primary", json!({ "token": c.token_for("b").await }), &token).await.expect("a new primary");
+    a.write("unaware").await;
+    a.relay.allow(Passage::All);
+    a.until(async |status| status["role"] == "superseded").await;
+    c.write("at-c").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_promotion_warns_if_another_secondary_may_serve() {
+    let (a, b, token) = sites().await;
+    let c = Site::start().await.follow(&a, "c").await;
+    a.dr("primary/demote", json!({})).await.expect("a demotion");
+    a.cut_off(&b).await;
+    b.relay.allow(Passage::Nothing);
+    b.operate("update-primary", json!({ "token": "" }), &token).await.expect("no primary");
+    b.operate("promote", json!({}), &token).await.expect("a promotion");
+    a.relay.allow(Passage::All);
+    let promoted = c.operate("promote", json!({}), &token).await.expect("a promotion");
+    assert!(promoted.warnings.concat().contains("another of its secondaries"), "{:?}", promoted.warnings);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn another_secondary_that_follows_causes_no_warning() {
+    let (a, b, token) = sites().await;
+    let _c = Site::start().await.follow(&a, "c").await;
+    a.dr("primary/demote", json!({})).await.expect("a demotion");
+    let promoted = b.operate("promote", json!({}), &token).await.expect("a promotion");
+    assert_eq!(promoted.warnings.len(), 1, "{:?}", promoted.warnings);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_secondary_with_a_nearly_full_disk_is_not_promotable() {
+    let (a, mut b, token) = sites().await;
+    a.cut_off(&b).await;
+    std::sync::Arc::get_mut(&mut b.node).expect("nobody else has the node").share.clone_from(&a.node.share);
+    b.node = b.node.restart_with(|tuning| tuning.reserve_bytes = u64::MAX / 2).await;
+    b.assert_not_promotable(&token, "the disk of its leader is nearly full").await;
+    b.node = b.node.restart_with(|_| {}).await;
+    b.operate("promote", json!({}), &token).await.expect("a promotion");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_new_key_ends_the_batch_tokens_of_a_revoked_secondary() {
     let (a, b, token) = sites().await;
     assert_refused(a.dr("primary/revoke-secondary", json!({ "id": "typo" })).await, "no secondary has this id");
@@ -345,8 +413,9 @@ async fn an_operator_saves_and_seals_a_secondary() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_older_secondary_never_serves_a_newer_copy() {
-    let (a, _b, token) = sites().await;
-    let old = Site::of_version(3).await.follow(&a, "old").await;
+    // A primary of version 4 admits no older secondary, so the sites connect before its upgrade.
+    let (mut a, old, token) = sites_of_version(3).await;
+    a.node = a.node.upgrade().await;
     for _ in ["with its primary", "without it"] {
         old.assert_not_promotable(&token, "needs version 4").await;
         assert_refused(old.operate("promote", json!({ "force": true }), &token).await, "needs version 4");

@@ -123,9 +123,16 @@ impl Driver {
                 "{site} has the clients, so it cannot follow: promote the other site"
             )));
         }
-        let token = self.activation_token().await?;
-        let body = json!({ "dr_operation_token": self.operation_token(site).await?, "token": token });
-        self.insist(site, "secondary/update-primary", "", &body).await
+        let (token, end) = (self.activation_token().await?, tokio::time::Instant::now() + PATIENCE);
+        loop {
+            // A call whose answer was lost has ended its operation token.
+            let body = json!({ "dr_operation_token": self.operation_token(site).await?, "token": token });
+            let answer = self.post(site, "secondary/update-primary", "", &body).await?;
+            if is_done(answer.as_ref()) {
+                return Ok(());
+            }
+            pause(end, || format!("secondary/update-primary failed at {site}: {answer:?}")).await?;
+        }
     }
 
     async fn revoke_secondary(&mut self) -> Carried {

@@ -1,8 +1,9 @@
 //! DR operation tokens, which let an operator act on a disaster recovery secondary.
 //!
 //! There are two kinds. The shares of the primary create a token that only this site knows, and that ends with the
-//! promotion. A batch token of the primary works with its policies until it expires. Service tokens do not work: they
-//! are in the hands of many programs, and a secondary can neither count their uses nor revoke them.
+//! promotion, with new shares, or with a new primary. A batch token of the primary works with its policies until it
+//! expires. Service tokens do not work: they are in the hands of many programs, and a secondary can neither count their
+//! uses nor revoke them.
 
 use std::sync::Arc;
 

@@ -119,8 +119,8 @@ pub(super) struct Facts<'a> {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Rival {
     pub reign: u64,
-    /// The present mode of that site.
-    pub mode: Mode,
+    /// Whether a quorum of that site has confirmed that it is a primary now, or that its successor is.
+    pub is_serving: bool,
     /// Whether that site was a secondary of this one.
     pub was_secondary: bool,
 }
@@ -136,6 +136,8 @@ pub(super) struct Others {
     pub is_complete: bool,
     /// The highest reign in which one of the sites was the primary, as far as their claims show.
     pub claimed: u64,
+    /// Whether the demoted primary has another secondary that no longer asks it for writes.
+    pub has_silent_sibling: bool,
 }
 
 /// The decision about a promotion. The texts are reasons for the operator.
@@ -208,7 +210,7 @@ impl<'a> Facts<'a> {
     /// Returns the later reign to which this site yields, if the claim of `rival` is news of one.
     pub fn yields_to(&self, rival: Rival) -> Option<u64> {
         // A site that was promoted and demoted again has rehearsed. If it stopped this one, no site would serve.
-        if rival.mode != Mode::Primary && !mutant("rehearsal-stops-primary") {
+        if !rival.is_serving && !mutant("rehearsal-stops-primary") {
             return None;
         }
         // Two sites that were promoted without knowing of each other have the same reign: the former secondary wins.
@@ -220,6 +222,12 @@ impl<'a> Facts<'a> {
             Role::Primary | Role::Demoted if rival.was_secondary && rival.reign == own => Some(own + 1),
             _ => None,
         }
+    }
+
+    /// Returns whether this site sends its claim of `reign` to a primary that it has replaced. `successor` is the reign of
+    /// another site that serves now. Without such a site, the claim of a demoted site would leave no site that serves.
+    pub fn presses_claim(&self, reign: u64, successor: Option<u64>) -> bool {
+        self.role() == Role::Primary || successor > Some(reign)
     }
 
     /// Returns the reason why this cluster would misread its copy.
@@ -282,6 +290,10 @@ impl<'a> Facts<'a> {
                 "This site has received nothing from its last primary. All writes of that primary may be missing here.",
             ),
             Role::Draining => Loss::Lag("The last writes of the demoted primary have not arrived."),
+            Role::Final if others.has_silent_sibling => Loss::Reign(
+                "The primary was demoted, and all its writes are here. It does not hear from another of its \
+                 secondaries: if that site was promoted, both sites serve now, and its writes are missing here.",
+            ),
             Role::Final | Role::Demoted if others.is_complete && !others.has_primary && !self.has_former => {
                 return None;
             }

@@ -2,7 +2,7 @@
 //! the server, and leaves every decision to [`Facts`] and [`Standing::after`]. A line that is cut is an event that does
 //! not happen.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::*;
 use crate::raft::sites::{Change, Followed, Position};
@@ -27,7 +27,7 @@ enum Event {
     /// The site gets an answer of its primary, but not the writes.
     Hear,
     Pull,
-    /// The site exchanges claims with the sites that it knows, as after a promotion or a restart.
+    /// The site exchanges claims with the sites that it knows.
     Exchange,
 }
 
@@ -39,6 +39,8 @@ struct Site {
     link: Link,
     primary: usize,
     former: Option<usize>,
+    /// The primaries that the site had replaced before it began to follow, with the reigns of its claims.
+    predecessors: BTreeMap<usize, u64>,
     secondaries: BTreeSet<usize>,
     /// The reign of the site's own claim, or 0.
     claim: u64,
@@ -72,6 +74,11 @@ impl Site {
 
     fn admits(&self, other: usize) -> bool {
         self.secondaries.contains(&other) || self.former == Some(other)
+    }
+
+    /// Returns the primaries that the site has replaced and that do not follow it, with the reigns of its claims.
+    fn replaced(&self) -> BTreeMap<usize, u64> {
+        self.predecessors.clone().into_iter().chain(self.former.map(|former| (former, self.claim))).collect()
     }
 
     fn peers(&self) -> Vec<usize> {
@@ -108,12 +115,13 @@ impl World {
                 world.written += 1;
             }
             (Event::Demote, true) => world.sites[at].turn(&Change::Demote { reign: site.standing.reign }),
-            (Event::Exchange, true) => world.exchange(at),
+            (Event::Exchange, _) => world.exchange(at),
             (Event::Promote { force, is_cut }, false) => world.promote(at, force, is_cut)?,
             (Event::Join(primary), false) if self.sites[primary].serves() => world.join(at, primary),
             (Event::Forget, false) if site.link == Link::Known => {
                 world.sites[at].turn(&Change::Demote { reign: site.standing.reign });
                 world.sites[at].link = Link::Forgotten;
+                world.sites[at].predecessors.clear();
             }
             (Event::Hear, false) if follows => world.pull(at, false),
             (Event::Pull, false) if follows => world.pull(at, true),
@@ -126,10 +134,13 @@ impl World {
         let reign = self.sites[primary].standing.reign;
         self.sites[primary].secondaries.insert(at);
         self.sites[primary].former.take_if(|former| *former == at);
+        self.sites[primary].predecessors.remove(&at);
         let site = &mut self.sites[at];
+        let mut predecessors = site.replaced();
+        predecessors.remove(&primary);
         site.turn(&Change::Join { set: "set".into(), reign, has_same_root: true });
         let (standing, writes, is_warned) = (site.standing.clone(), site.writes, site.is_warned);
-        *site = Site { standing, writes, is_warned, link: Link::Known, primary, ..Site::default() };
+        *site = Site { standing, writes, is_warned, link: Link::Known, primary, predecessors, ..Site::default() };
     }
 
     fn pull(&mut self, at: usize, gets_writes: bool) {
@@ -147,18 +158,27 @@ impl World {
 
     fn exchange(&mut self, at: usize) {
         for other in self.sites[at].peers() {
-            if self.sites[other].admits(at) {
-                self.deliver(at, other);
-                self.deliver(other, at);
+            if self.sites[at].serves() && self.sites[other].admits(at) {
+                for (from, to) in [(at, other), (other, at)] {
+                    self.deliver(from, to, self.sites[from].claim, self.sites[from].serves());
+                }
+            }
+        }
+        for (replaced, reign) in self.sites[at].replaced() {
+            let others = self.sites[at].peers().into_iter().filter(|other| *other != replaced);
+            let serving = others.map(|other| &self.sites[other]).filter(|peer| peer.serves() && peer.admits(at));
+            let presses = self.sites[at].facts().presses_claim(reign, serving.map(|peer| peer.standing.reign).max());
+            if presses && self.sites[replaced].serves() && self.sites[replaced].secondaries.contains(&at) {
+                self.deliver(at, replaced, reign.max(self.sites[at].claim), true);
             }
         }
     }
 
-    fn deliver(&mut self, from: usize, to: usize) {
+    fn deliver(&mut self, from: usize, to: usize, reign: u64, is_serving: bool) {
         let was_secondary = self.sites[to].secondaries.contains(&from);
-        let rival = Rival { reign: self.sites[from].claim, mode: self.sites[from].standing.mode, was_secondary };
-        if let Some(reign) = self.sites[to].facts().yields_to(rival) {
-            assert!(self.sites[from].serves(), "a site that does not serve stops another: {self:#?}");
+        if let Some(reign) = self.sites[to].facts().yields_to(Rival { reign, is_serving, was_secondary }) {
+            let has_successor = SITES.into_iter().any(|other| other != to && self.sites[other].serves());
+            assert!(has_successor, "a claim stops the last site that serves: {self:#?}");
             self.sites[to].turn(&Change::Demote { reign });
             self.sites[to].is_warned = true;
         }
@@ -178,6 +198,11 @@ impl World {
                 continue;
             }
             known_writes |= peer.writes;
+            let siblings = peer.secondaries.iter().filter(|sibling| is_primary && **sibling != at);
+            for sibling in siblings.map(|sibling| &self.sites[*sibling]) {
+                known_writes |= if sibling.serves() { sibling.writes } else { 0 };
+                others.has_silent_sibling |= !is_cut && (sibling.link, sibling.primary) != (Link::Known, other);
+            }
             if !is_cut {
                 (others.has_answer, others.claimed) = (true, others.claimed.max(peer.claim));
                 others.has_primary |= peer.serves();
@@ -205,9 +230,7 @@ impl World {
     fn assert_settles(&self) {
         let mut world = self.clone();
         for at in SITES {
-            if world.sites[at].serves() {
-                world.exchange(at);
-            }
+            world.exchange(at);
         }
         for (at, site) in world.sites.iter().enumerate().filter(|(_, site)| site.serves()) {
             let is_rival = |other: &usize| world.sites[*other].serves() && world.sites[*other].admits(at);
@@ -256,6 +279,20 @@ fn a_secondary_that_heard_of_a_demotion_waits_for_the_last_writes() {
     let facts = world.sites[1].facts();
     assert!(matches!(facts.promotion(Others { has_answer: true, ..Others::default() }), Verdict::AwaitsWrites(_)));
     assert!(matches!(facts.promotion(Others::default()), Verdict::NeedsForce(_)));
+}
+
+#[test]
+fn a_demoted_site_stops_its_former_primary_only_for_a_successor() {
+    let play = |world: World, events: &[(usize, Event)]| {
+        let world = events.iter().try_fold(world, |world, (at, event)| world.after(*at, *event)).unwrap();
+        (world.after(1, Event::Exchange).unwrap().sites[0].serves(), world)
+    };
+    let promote = |is_cut| Event::Promote { force: false, is_cut };
+    let (serves, world) =
+        play(World::new(), &[(1, promote(true)), (2, Event::Join(1)), (1, Event::Demote), (2, Event::Pull)]);
+    assert!(serves, "no other site serves");
+    let (serves, world) = play(world, &[(2, promote(false))]);
+    assert!(!serves && !play(world, &[(1, Event::Join(2))]).0);
 }
 
 #[test]

@@ -79,9 +79,15 @@ impl Local {
 
     /// Starts a node with a data directory again, with all cluster versions, and unseals it.
     pub async fn upgrade(self: Arc<Local>) -> Arc<Local> {
+        self.restart_with(|tuning| tuning.knows = Tuning::default().knows).await
+    }
+
+    /// Starts a node with a data directory again, after `adjust` has changed its settings, and unseals it.
+    pub async fn restart_with(self: Arc<Local>, adjust: impl FnOnce(&mut Tuning)) -> Arc<Local> {
         let old = Arc::into_inner(self).expect("nobody else has the node");
         old.node.shutdown().await;
-        let tuning = Tuning { knows: Tuning::default().knows, ..old.tuning.clone() };
+        let mut tuning = old.tuning.clone();
+        adjust(&mut tuning);
         let node = Node::start(old.config.clone(), Runtime::real(), tuning).await.expect("the node starts");
         let local = Local { node, ..old };
         local.unseal().await;

@@ -39,6 +39,10 @@ impl Relay {
         self.target.send_replace(address);
     }
 
+    pub fn target(&self) -> String {
+        self.target.borrow().clone()
+    }
+
     pub fn allow(&self, passage: Passage) {
         self.passage.send_replace(passage);
     }

@@ -46,6 +46,10 @@ const REVOKED: &str = "The revoked site gets no more writes. It keeps the root k
                        it has, and it can create batch tokens that this cluster accepts. If you do not trust it, call \
                        sys/rotate/batch-token-key and sys/rotate, and replace those secrets.";
 
+const FORMER_MAY_SERVE: &str = "The primary before this one does not follow it. If that site has not learned of the \
+                                promotion, it serves without this cluster's writes until a secondary of this cluster is \
+                                promoted.";
+
 const STATUS: &[Field] = &[
     Field::new("mode", Kind::Text, "`disabled`, `primary` or `secondary`."),
     Field::new("role", Kind::Text, "The mode in detail, such as `following`, `final`, `demoted` or `superseded`."),
@@ -236,8 +240,9 @@ async fn demote(core: &Core, _: Ask<'_>) -> Result<Response> {
     let demotion = core.replication.demote().await?;
     let (last, lagging) = (demotion.last_wal, demotion.lagging);
     let data = json!({ "last_wal": last, "secondaries_in_step": demotion.is_in_step, "lagging_secondaries": lagging });
-    let response = Response::data(data)
+    let mut response = Response::data(data)
         .warn(format!("This cluster is now a DR secondary and serves no clients. Its last_wal is {last}."));
+    response.warnings.extend(demotion.has_former.then(|| FORMER_MAY_SERVE.to_string()));
     Ok(match (demotion.is_in_step, lagging.join(", ")) {
         (true, _) => response,
         (false, ids) if ids.is_empty() => response.warn("It has no secondary, so no other site gets its writes."),
