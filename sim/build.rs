@@ -1,4 +1,4 @@
-//! Builds the scenarios, the names of the planted bugs and the commit into the simulator.
+//! Builds the scenarios, the names of the planted bugs and of the marks, and the commit into the simulator.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "outside the simulation: it reads the sources")]
 
 #[path = "src/program/checkout.rs"]
@@ -18,7 +18,8 @@ fn main() -> io::Result<()> {
     }
     let out = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
     fs::write(out.join("scenarios.rs"), scenarios()?)?;
-    fs::write(out.join("mutants.rs"), mutants()?)?;
+    fs::write(out.join("mutants.rs"), names(&["mutant("])?)?;
+    fs::write(out.join("marks.rs"), names(&["mark(", "marked("])?)?;
     // Cargo compiles the whole package again when this script runs. So only a release follows the commit.
     if env::var("PROFILE").is_ok_and(|profile| profile == "release") {
         commit();
@@ -36,12 +37,18 @@ fn scenarios() -> io::Result<String> {
     Ok(code + "]")
 }
 
-/// Returns Rust code for a list of all planted bugs. The sources also have those that `ci/plant` adds to its copy.
-fn mutants() -> io::Result<String> {
+/// Returns Rust code for a list of all names that the sources pass to these functions. The sources also have the bugs
+/// that `ci/plant` adds to its copy.
+fn names(calls: &[&str]) -> io::Result<String> {
     let mut names = BTreeSet::new();
     for path in [watched_files("../src", "rs")?, watched_files("src/world", "rs")?].concat() {
         let text = fs::read_to_string(path)?;
-        names.extend(text.split("mutant(\"").skip(1).filter_map(|rest| Some(rest.split_once('"')?.0.to_string())));
+        for (at, call) in calls.iter().flat_map(|call| text.match_indices(call)) {
+            let is_whole =
+                !text[..at].ends_with(|before: char| before.is_alphanumeric() || matches!(before, '_' | '.'));
+            let name = text[at + call.len()..].trim_start().strip_prefix('"').and_then(|rest| rest.split_once('"'));
+            names.extend(name.filter(|_| is_whole).map(|(name, _)| name.to_string()));
+        }
     }
     Ok(format!("&{:?}", Vec::from_iter(names)))
 }

@@ -34,24 +34,29 @@ pub struct Reached {
     pub steps: BTreeSet<String>,
     /// Named places in the server's code, and rare Raft events.
     pub points: BTreeSet<String>,
+    /// Branches for races and second pages.
+    pub marks: BTreeSet<String>,
 }
 
 impl Reached {
     /// Returns the line that a run prints.
     pub fn line(&self) -> String {
         let joined = |names: &BTreeSet<String>| names.iter().cloned().collect::<Vec<_>>().join(",");
-        format!("{REACHED}{} {}", joined(&self.steps), joined(&self.points))
+        format!("{REACHED}{} {} {}", joined(&self.steps), joined(&self.points), joined(&self.marks))
     }
 
     fn parse(text: &str) -> Reached {
-        let (steps, points) = text.split_once(' ').unwrap_or((text, ""));
-        let names = |text: &str| text.split(',').filter(|name| !name.is_empty()).map(str::to_string).collect();
-        Reached { steps: names(steps), points: names(points) }
+        let mut lists = text.split(' ');
+        let mut names = || {
+            lists.next().unwrap_or_default().split(',').filter(|name| !name.is_empty()).map(str::to_string).collect()
+        };
+        Reached { steps: names(), points: names(), marks: names() }
     }
 
     pub fn merge(&mut self, other: Reached) {
         self.steps.extend(other.steps);
         self.points.extend(other.points);
+        self.marks.extend(other.marks);
     }
 }
 
@@ -95,7 +100,8 @@ mod tests {
     #[test]
     fn the_line_of_reached_places_can_be_parsed() {
         let names = |names: &[&str]| names.iter().map(|name| name.to_string()).collect();
-        let reached = Reached { steps: names(&["crash", "start"]), points: names(&["skip-fsync"]) };
+        let reached =
+            Reached { steps: names(&["crash", "start"]), points: names(&["skip-fsync"]), marks: names(&["a", "b"]) };
         assert_eq!(Reached::parse(reached.line().strip_prefix(REACHED).unwrap()), reached);
         assert_eq!(Reached::parse(Reached::default().line().strip_prefix(REACHED).unwrap()), Reached::default());
     }

@@ -15,6 +15,7 @@ use crate::sites::{Site, Sites};
 use crate::trace::TraceLog;
 use crate::workload::http::Http;
 use crate::world::accounts::{self, Accounts};
+use crate::world::delays::Delays;
 use crate::world::installation::DATA;
 use crate::world::kms::{Mood, Stanza};
 use crate::world::routes::Routes;
@@ -180,8 +181,10 @@ pub trait Cluster: Send + Sync + 'static {
         None
     }
 
-    /// Lets tasks of the nodes stall for longer than an election, or ends that. Only simulated tasks can stall.
-    fn allow_stalls(&self, _allowed: bool) {}
+    /// Returns the delays and stalls of the nodes' tasks, if they are simulated.
+    fn delays(&self) -> Option<&Delays> {
+        None
+    }
 
     /// Makes a change and returns when it has taken effect.
     ///

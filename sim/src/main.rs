@@ -17,7 +17,7 @@ use holdfast_sim::outcome::Class;
 use holdfast_sim::said::LevelFilter;
 use holdfast_sim::scenario::{self, ScenarioError, table};
 use holdfast_sim::swarm::SWARM;
-use holdfast_sim::sweep::{Shard, Sweep};
+use holdfast_sim::sweep::{Marks, Shard, Sweep};
 use holdfast_sim::{draft, logs, program, run, shrink, sweep, verify};
 
 /// The server's allocator. It saves a fifth of a run's processor time.
@@ -141,6 +141,9 @@ struct SweepArguments {
     /// Write the results to this file in JUnit's XML format
     #[arg(long, value_name = "FILE")]
     junit: Option<PathBuf>,
+    /// Afterwards search for each mark that no run reached, in the scenario that this list names, and fail without it
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["lasts", "shard", "mutant", "stand_in", "nodes"])]
+    marks: Option<PathBuf>,
     /// Create a folder for each failure below this folder
     #[arg(long, value_name = "FOLDER", default_value = "failures")]
     into: PathBuf,
@@ -252,8 +255,25 @@ fn open(path: &str) -> std::io::Result<Box<dyn Write + Send>> {
 }
 
 fn sweep_all(arguments: SweepArguments) -> Result<i32, String> {
-    let SweepArguments { scenarios, swarm, seeds, lasts, jobs, twice, shard, junit, into, mutant, stand_in, nodes } =
-        arguments;
+    let SweepArguments {
+        scenarios,
+        swarm,
+        seeds,
+        lasts,
+        jobs,
+        twice,
+        shard,
+        junit,
+        marks,
+        into,
+        mutant,
+        stand_in,
+        nodes,
+    } = arguments;
+    // If this sweep is refused, CI must not show the results of an earlier one. The sweep reports a wrong path.
+    if let Some(earlier) = junit.as_ref().filter(|path| path.is_file()) {
+        std::fs::write(earlier, "").map_err(|error| format!("--junit {}: {error}", earlier.display()))?;
+    }
     let shard: Shard = shard.parse().map_err(|error| format!("--shard {shard}: {error}"))?;
     let range = seeds.split_once("..").and_then(|(a, b)| Some(a.parse().ok()?..b.parse().ok()?));
     // A sweep without runs would pass.
@@ -268,7 +288,17 @@ fn sweep_all(arguments: SweepArguments) -> Result<i32, String> {
         none if none.is_empty() => scenario::all().iter().map(|path| path.display().to_string()).collect(),
         scenarios => scenarios,
     };
-    for name in &scenarios {
+    let marks = match marks {
+        // The toy server has no marks.
+        None if stand_in => Marks::default(),
+        None => Marks::new(program::MARKS, None)?,
+        Some(path) => {
+            let list = std::fs::read_to_string(&path).map_err(|error| error.to_string());
+            let marks = list.and_then(|list| Marks::new(program::MARKS, Some(&list)));
+            marks.map_err(|error| format!("--marks {}: {error}", path.display()))?
+        }
+    };
+    for name in scenarios.iter().chain(marks.scenarios()) {
         scenario::load_for(name, seeds.start, nodes).map_err(|error| error.to_string())?;
         if let Some(path) = scenario::replacement(name) {
             eprintln!("note: {} runs instead of the built-in scenario of that name", path.display());
@@ -283,7 +313,7 @@ fn sweep_all(arguments: SweepArguments) -> Result<i32, String> {
     // The toy server has no places in its code to reach.
     let points = if stand_in { Default::default() } else { scenario::points() };
     let keep: Option<sweep::Keep> = Some(Box::new(keep));
-    Ok(sweep::sweep(&Sweep { scenarios, seeds, lasts, jobs, twice, extra, keep, points, shard, junit }))
+    Ok(sweep::sweep(&Sweep { scenarios, seeds, lasts, jobs, twice, extra, keep, points, marks, shard, junit }))
 }
 
 fn replay(folder: &Path, trace: Option<String>) -> Result<i32, String> {
@@ -293,8 +323,15 @@ fn replay(folder: &Path, trace: Option<String>) -> Result<i32, String> {
         println!("another program wrote this folder, so the run may differ: it was {other}, and this is {own}");
     }
     case.check()?;
+    // The standard output of the run is not that of this process, so its trace goes through a file.
+    let shown = (trace.as_deref() == Some("-")).then(tempfile::NamedTempFile::new).transpose();
+    let mut shown = shown.map_err(|error| format!("--trace -: {error}"))?;
+    let trace = shown.as_ref().map(|file| file.path().display().to_string()).or(trace);
     let trace = trace.into_iter().flat_map(|file| ["--trace".to_string(), file]);
     let ran = child::run(&case.arguments().into_iter().chain(trace).collect::<Vec<_>>(), None);
+    if let Some(file) = &mut shown {
+        std::io::copy(file, &mut std::io::stdout()).map_err(|error| format!("--trace -: {error}"))?;
+    }
     println!("{}", ran.last_line);
     match &case.said {
         Some(said) if *said == ran.last_line => println!("same result as before"),

@@ -12,10 +12,10 @@ use crate::cluster::Hands;
 use crate::driver::{Driver, Report, Seen};
 use crate::outcome::{Class, Outcome, Violation};
 use crate::said::{LevelFilter, ServersLog};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, extend_limits};
 use crate::trace::{Event, TraceLog};
 use crate::world::World;
-use crate::world::delays::Level;
+use crate::world::delays::{Delays, Level};
 use crate::world::installation::audit_log;
 use crate::world::node::Node;
 use crate::world::simulated::Settings;
@@ -52,7 +52,8 @@ pub fn run(
         dr_kms,
         accounts,
         stand_in,
-        delays: Level::of(scenario.stalls),
+        // The toy server has no places for delays.
+        delays: if stand_in { Level::None } else { Level::of(seed, scenario.stalls) },
     };
     let mut violations = match World::new(settings, trace.clone()) {
         Ok(world) => play(world, scenario, &trace, &log),
@@ -73,13 +74,16 @@ fn reached(events: &[Event]) -> Reached {
     let first = |event: &Event| event.text.split(' ').next().map(|name| format!("raft:{name}"));
     let of_raft = events.iter().filter(|event| event.kind == "raft").filter_map(first);
     let points = of_raft.chain(holdfast::runtime::point::reached().into_iter().map(str::to_string)).collect();
-    Reached { steps, points }
+    let marks = holdfast::runtime::point::marks().into_iter().map(str::to_string).collect();
+    Reached { steps, points, marks }
 }
 
 fn play(mut world: World, scenario: &Scenario, trace: &TraceLog, log: &ServersLog) -> Vec<Violation> {
     let report = Report::default();
     let cluster = world.cluster();
-    let driver = Driver::new(Hands::new(cluster.clone()), scenario.clone());
+    let (hands, mut patient) = (Hands::new(cluster.clone()), scenario.clone());
+    extend_limits(&mut patient.steps, hands.delays().map(Delays::allowance).unwrap_or_default());
+    let driver = Driver::new(hands, patient);
     let load = driver.run(report.clone());
     let end = catch_unwind(AssertUnwindSafe(|| world.run(load)));
     let Seen { mut violations, ops, acts, loans, secrets } = report.take();

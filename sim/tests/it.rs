@@ -63,6 +63,8 @@ fn a_failure_is_kept_replayed_explained_and_shrunk() {
 
     let (code, out, err) = sim(&["replay", &kept]);
     assert!(code == 11 && out.ends_with("same result as before\n"), "{out}{err}");
+    let (_, out, _) = sim(&["replay", &kept, "--trace", "-"]);
+    assert!(out.contains("world verdict violations=") && out.ends_with("same result as before\n"), "{out}");
     let (code, out, err) = sim(&["explain", &kept]);
     assert!(code == 0 && out.contains("== line") && out.contains("!! the first violation"), "{out}{err}");
     let (code, out, err) = sim(&["shrink", &kept, "--seeds", "3", "--into", &path("small")]);
@@ -182,6 +184,9 @@ fn shards_write_junit_files_and_keep_failures() {
     let junit = read("results/junit.xml");
     assert!(junit.contains("tests=\"2\" failures=\"2\"") && junit.contains("folder: failures/power-loss-3"), "{junit}");
 
+    let (code, ..) = here(&[&sweep[..], &["3/2"]].concat());
+    assert_eq!((code, read("results/junit.xml").as_str()), (14, ""), "a refused sweep leaves no earlier results");
+
     let (_, out, _) = here(&["replay", "failures/power-loss-3"]);
     assert!(!out.contains("another program"), "{out}");
     let case = read("failures/power-loss-3/case.toml");
@@ -193,7 +198,13 @@ fn shards_write_junit_files_and_keep_failures() {
 
 #[test]
 fn a_sweep_that_cannot_report_or_has_no_seeds_does_not_start() {
-    for wrong in [["--shard", "3/2"], ["--seeds", "5..5"], ["--junit", "Cargo.toml/junit.xml"]] {
+    for wrong in [
+        ["--shard", "3/2"],
+        ["--shard", "50/99"],
+        ["--seeds", "5..5"],
+        ["--marks", "Cargo.toml"],
+        ["--junit", "Cargo.toml/junit.xml"],
+    ] {
         let (code, out, err) = sim(&[&["sweep", "power-loss"], &wrong[..]].concat());
         assert!(code == 14 && out.is_empty() && err.contains(&wrong.join(" ")), "{out}{err}");
     }
@@ -228,6 +239,17 @@ fn a_draft_from_a_configuration_runs_and_has_no_secret() {
     assert!(text.contains("stands for the seal transit") && !text.contains("private"), "{text}");
     let (code, out, err) = sim_in(folder.path(), &["run", "ours", "--seed", "1"]);
     assert_eq!(code, 0, "{out}{err}");
+}
+
+#[test]
+fn every_mark_has_a_line_with_a_scenario_of_ci() {
+    let marks =
+        holdfast_sim::sweep::Marks::new(holdfast_sim::program::MARKS, Some(include_str!("../../scenarios/marks.txt")));
+    let (marks, of_ci) = (marks.unwrap(), include_str!("../../scenarios/ci.txt"));
+    assert!(marks.scenarios().count() > 20);
+    for scenario in marks.scenarios() {
+        assert!(of_ci.lines().any(|line| line == scenario), "{scenario} is not in scenarios/ci.txt");
+    }
 }
 
 #[test]

@@ -28,6 +28,7 @@ use crate::logical::route::{Access, Audit, Node, Verb, Wrapping};
 use crate::logical::{Error, Operation, Request, Response, Result};
 use crate::mounts::table::Mount;
 use crate::replication::refusal;
+use crate::runtime::point::{mark, marked};
 use crate::state::Unsealed;
 use crate::telemetry::{Metric, Part, Times};
 
@@ -267,7 +268,7 @@ async fn attempts(core: &Core, request: &Request, progress: &mut Progress) -> Re
     loop {
         match attempt(core, request, progress).await {
             Ok(None) => continue,
-            Err(Error::Standby) if progress.spent => {
+            Err(Error::Standby) if marked("deposed-after-use", progress.spent) => {
                 let text =
                     "this node lost its leadership: the request had no effect, but it counts as a use of its token";
                 return Err(Error::Unavailable(text.into()));
@@ -279,6 +280,7 @@ async fn attempts(core: &Core, request: &Request, progress: &mut Progress) -> Re
             }
             Err(Error::Conflict) if conflicts < retries => {}
             Err(Error::Conflict) if line.is_none() => {
+                mark("conflicts-queue");
                 line = Some(core.traffic.conflicts.wait(&request.path).await);
                 spent(core, progress, Part::Queue);
             }
@@ -315,9 +317,16 @@ async fn attempt(core: &Core, request: &Request, progress: &mut Progress) -> Res
     let epoch = txn.below().epoch();
     let done = carry_out(core, &unsealed, &mut txn, request, &mut proof, progress).await;
     let only_reads = matches!(request.operation, Operation::Read | Operation::List) && txn.is_read_only();
-    if only_reads && core.raft.state().is_replaced_since(epoch) {
+    if marked("restored-during-read", only_reads && core.raft.state().is_replaced_since(epoch)) {
         // A snapshot was restored during the request: the old state allowed the request, but the answer contains the
         // new state.
+        return Err(Error::Conflict);
+    }
+    // A record may name another one that a later commit has deleted. Writes to `sys/` may have had effects already.
+    if matches!(done, Err(Error::Internal(_)))
+        && (only_reads || commits(request, progress.endpoint))
+        && marked("torn-read", txn.below().has_outdated_keys().await?)
+    {
         return Err(Error::Conflict);
     }
     let skips_proof = done.is_err() && crate::runtime::point::mutant("refusal-without-proof");
@@ -378,7 +387,7 @@ pub(crate) async fn carry_out(
     progress: &mut Progress,
 ) -> Result<Carried> {
     // The read index may have brought a demotion.
-    if !core.replication.serves_now() && !progress.is_for_secondary(request) {
+    if marked("demoted-during-request", !core.replication.serves_now() && !progress.is_for_secondary(request)) {
         return Err(refusal());
     }
     let began = core.runtime.clock.boot();
@@ -539,7 +548,7 @@ async fn answer(
 async fn prove(core: &Core, proof: &mut Proof) -> Result<()> {
     let Proof::ByCommit { term } = *proof else { return Ok(()) };
     core.state.linearize().await?;
-    if core.node.active_in() != Some(term) {
+    if marked("term-changed-during-proof", core.node.active_in() != Some(term)) {
         return Err(Error::Conflict);
     }
     *proof = Proof::Given;

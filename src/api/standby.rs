@@ -11,7 +11,7 @@ use crate::core::Core;
 use crate::core::request::authorize::Authorized;
 use crate::core::request::external::Next;
 use crate::logical::{Error, Operation, Request, Response, Result};
-use crate::runtime::point::mutant;
+use crate::runtime::point::{marked, mutant};
 use crate::state::Unsealed;
 use crate::telemetry::Part;
 
@@ -47,12 +47,12 @@ pub(crate) async fn serve_as_standby(
     let mut txn = core.state.begin(&unsealed);
     let epoch = txn.below().epoch();
     let done = carry_out(core, &unsealed, &mut txn, request, &mut Proof::Given, progress).await;
-    if core.raft.state().is_replaced_since(epoch) {
+    if marked("restored-during-standby-read", core.raft.state().is_replaced_since(epoch)) {
         // A snapshot was restored during the request: the permission came from the old state, the answer from the new
         // one.
         return Err(Error::Conflict);
     }
-    if core.raft.state().seen() > index && !mutant("standbys-ahead") {
+    if marked("standby-ahead-of-read-index", core.raft.state().seen() > index) && !mutant("standbys-ahead") {
         // The answer may contain writes that the leader has not applied yet, so it must wait for the leader.
         core.state.linearize().await?;
         spent(core, progress, Part::Quorum);

@@ -21,6 +21,7 @@ pub use txn::BarrierTxn;
 pub(crate) use txn::NameHashing;
 
 use crate::records::plain;
+use crate::runtime::point::mark;
 use crate::runtime::{Entropy, UnixTime};
 
 /// The keyring of an unsealed node. Clones share the state.
@@ -71,7 +72,7 @@ impl Barrier {
             // The node was sealed while the keyring was being decrypted: it stays sealed.
             None => return Err(BarrierError::Sealed),
             // Another thread has already loaded a newer keyring: keep that.
-            Some(present) if present.active() >= newer.active() => {}
+            Some(present) if present.active() >= newer.active() => mark("newer-keyring-loaded-first"),
             Some(_) => *slot = Some(Arc::new(newer)),
         }
         Ok(())

@@ -12,6 +12,7 @@ use crate::raft::command::Batch;
 use crate::raft::state::Versioned;
 use crate::records::codec::{self, Record};
 use crate::records::schema;
+use crate::runtime::point::marked;
 use crate::runtime::{Clock, Entropy};
 use crate::storage::Txn;
 
@@ -176,7 +177,7 @@ impl BarrierTxn {
         while let Some((from, to)) = names.range() {
             let before = names.len();
             let page = self.txn.state().keys(&from, &to, size).await?;
-            let complete = page.len() < size;
+            let complete = !marked("list-second-page", page.len() >= size);
             names.feed(page.iter().map(AsRef::as_ref), complete, |key| {
                 matches!(self.known.get(key), Some(Known::Written(None)))
             });

@@ -107,7 +107,10 @@ impl From<crate::barrier::BarrierError> for Error {
         match error {
             BarrierError::Sealed => Error::Sealed,
             // The key was changed after the request began. The repeated request gets the new key.
-            BarrierError::UnknownTerm(_) => Error::Conflict,
+            BarrierError::UnknownTerm(_) => {
+                crate::runtime::point::mark("key-rotated-during-request");
+                Error::Conflict
+            }
             error => Error::Internal(error.to_string()),
         }
     }

@@ -23,7 +23,7 @@ use crate::mounts::table::Mount;
 use crate::records::codec::{self, Record};
 use crate::records::schema::{self, Kind};
 use crate::runtime::UnixTime;
-use crate::runtime::point::mutant;
+use crate::runtime::point::{mark, marked, mutant};
 use crate::state::Unsealed;
 
 /// Wait between the first two attempts to undo an intent. Each further wait is twice as long.
@@ -74,7 +74,10 @@ impl Intents {
         for key in keys {
             let is_due = match intents.get(key) {
                 None => true,
-                Some(Attempt::UnderWay) => false,
+                Some(Attempt::UnderWay) => {
+                    mark("rollback-meets-running-intent");
+                    false
+                }
                 Some(Attempt::Rests { until, .. }) => *until <= now,
             };
             if let Some(mount) = mount_in(key).filter(|_| is_due) {
@@ -163,7 +166,7 @@ impl Mounts {
             self.state.commit(txn).await?;
         }
         let mut txn = begin();
-        if read(&mut txn, key).await?.is_none() {
+        if marked("intent-undone-twice", read(&mut txn, key).await?.is_none()) {
             return Ok(());
         }
         let intent: Value =

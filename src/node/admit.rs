@@ -23,6 +23,7 @@ use crate::raft::types::{Incarnation, Member};
 use crate::records::plain;
 use crate::records::schema::Kind as Record;
 use crate::runtime::Entropy;
+use crate::runtime::point::mark;
 use crate::seal::{self, ChallengeKey};
 use crate::state::{Secrets, Unsealed};
 
@@ -68,6 +69,7 @@ pub async fn challenge(node: &Node) -> Result<Challenge> {
     let seal_config: Option<plain::SealConfig> = node.state.plain(Record::SealConfig).await?;
     let seal_config = seal_config.ok_or_else(|| Error::Internal("the seal's record is missing".into()))?;
     if seal::auto::opened_by(&seal_config)? != unsealed.secrets.check_key {
+        mark("join-during-rekey");
         return Err(Error::Unavailable("the unseal shares are being replaced: ask again".into()));
     }
     // Anybody can get a challenge, so it does not contain the encrypted root key. A joining node gets that with the
@@ -160,6 +162,7 @@ pub(crate) async fn promote_learners(node: &Node, unsealed: &Unsealed) -> Result
         other.voter && (other.incarnation == own || peer(other.incarnation).is_some_and(|peer| peer.is_recent(recent)))
     };
     if let Some(old) = replaced.iter().copied().find(is_back) {
+        mark("replaced-member-is-back");
         // If the old member was lost a moment ago, this node may not have noticed yet. So the old member must answer
         // now.
         if old.incarnation != own && !node.raft.answers(old.incarnation, recent).await {

@@ -6,6 +6,7 @@ use crate::logical::{Error, Result};
 use crate::node::Node;
 use crate::records::plain;
 use crate::records::schema::{self, Kind};
+use crate::runtime::point::marked;
 use crate::state::Secrets;
 
 impl Node {
@@ -24,7 +25,9 @@ impl Node {
             let epoch = self.raft.state().epoch();
             match self.read_keys().await {
                 // The records may be of two states.
-                _ if self.raft.state().is_replaced_since(epoch) => tokio::task::yield_now().await,
+                _ if marked("state-copied-while-keys-load", self.raft.state().is_replaced_since(epoch)) => {
+                    tokio::task::yield_now().await
+                }
                 Ok(Some((keyring, secrets))) => {
                     self.keys.replace(secrets);
                     self.barrier.replace(keyring);

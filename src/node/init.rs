@@ -16,6 +16,7 @@ use crate::policy::builtin;
 use crate::records::schema::{self, Kind};
 use crate::records::{codec, plain};
 use crate::runtime::TaskLock;
+use crate::runtime::point::mark;
 use crate::runtime::{Pool, UnixTime};
 use crate::seal::auto::SealKeyCopy;
 use crate::seal::init::{AutoInit, share_texts};
@@ -186,7 +187,10 @@ pub(crate) async fn commit_init(node: &Node, made: &seal::Init, root_holder: Opt
     let entry = root_entry(token::id::accessor(entropy), now);
     token::store::create(&mut txn, &salt, &salt.hash(&root_token), &entry);
     match node.state.commit(txn).await {
-        Err(Error::Conflict) => Err(Error::invalid("Vault is already initialized")),
+        Err(Error::Conflict) => {
+            mark("initialized-twice");
+            Err(Error::invalid("Vault is already initialized"))
+        }
         Err(error) => Err(error),
         Ok(()) => Ok(shown),
     }

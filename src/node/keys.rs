@@ -9,6 +9,7 @@ use crate::node::Node;
 use crate::records::plain;
 use crate::records::schema::{self, Kind};
 use crate::runtime::TaskLock;
+use crate::runtime::point::marked;
 use crate::seal::{self, ChallengeKey, ClusterKey};
 use crate::state::{Secrets, Unsealed};
 use crate::telemetry::Metric;
@@ -60,7 +61,7 @@ impl Keys {
     /// stored.
     pub(super) fn replace(&self, secrets: Secrets) -> bool {
         let mut held = self.secrets.write().unwrap_or_else(PoisonError::into_inner);
-        let is_unsealed = held.is_some();
+        let is_unsealed = !marked("sealed-while-keys-load", held.is_none());
         if is_unsealed {
             *held = Some(Arc::new(secrets));
         }

@@ -12,6 +12,7 @@ use crate::node::Node;
 use crate::node::node_info::HealthFacts;
 use crate::raft::types::Incarnation;
 use crate::runtime::UnixTime;
+use crate::runtime::point::{mark, marked};
 use crate::state::Unsealed;
 use crate::telemetry::Metric;
 
@@ -89,7 +90,7 @@ impl Node {
             match (self.raft.leading(), self.secrets_now().is_some()) {
                 (Some(term), true) if self.role.term() != term => self.activate(term).await,
                 // The jobs end if the leadership was uncertain for a moment, or if one of them panicked.
-                (Some(term), true) if self.role.work_has_ended() => self.begin_work(term),
+                (Some(term), true) if marked("jobs-started-again", self.role.work_has_ended()) => self.begin_work(term),
                 (None, _) | (_, false) => self.deactivate(),
                 _ => {}
             }
@@ -115,7 +116,7 @@ impl Node {
                 self.runtime.trace.event("core", format_args!("active term={term}"));
                 self.begin_work(term);
             }
-            Ok(Ok(_)) => {}
+            Ok(Ok(_)) => mark("deposed-during-activation"),
             Ok(Err(error)) => {
                 tracing::debug!(term, %error, "this node could not become active yet, will retry");
                 // The attempt changes Raft's metrics. Without a pause, this would start the next attempt at once,

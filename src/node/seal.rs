@@ -37,8 +37,8 @@ pub(crate) async fn seal_cluster(node: &Node, request: &Request) -> Result<Respo
             // The keys are deleted first, so that they are gone even if the disk fails.
             node.drop_keys("an operator sealed the cluster, which has no quorum");
             if let Err(error) = remember_pending_seal(node, &id).await {
-                // The file is not needed if the seal was committed and only the answer was lost.
-                tokio::time::timeout(SEAL_WAIT, wait_for_record(node, id)).await.map_err(|_| error)?;
+                // The file is not needed if the seal is committed after all.
+                tokio::time::timeout(3 * SEAL_WAIT, propose_until_sealed(node, id)).await.map_err(|_| error)?;
                 return Ok(unconfirmed_answer(wait_for_confirmations(node).await));
             }
             node.unsealing.wake();
@@ -53,6 +53,20 @@ pub(crate) async fn propose_seal(node: &Node, id: [u8; 16]) -> Result<()> {
         // A conflict means success only if there is a seal record.
         Err(Error::Conflict) if matches!(node.seal_record().await, Ok(Some(_))) => Ok(()),
         proposed => proposed,
+    }
+}
+
+/// Repeats a seal whose first proposal was late, or was committed without an answer.
+async fn propose_until_sealed(node: &Node, id: [u8; 16]) {
+    let repeated = async {
+        while propose_seal(node, id).await.is_err() {
+            tokio::time::sleep(PAUSE).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = wait_for_record(node, id) => {}
+        () = repeated => {}
     }
 }
 

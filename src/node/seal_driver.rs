@@ -14,6 +14,7 @@ use crate::node::seal_life::{Action, Event, Facts, KeySource, Life};
 use crate::node::unseal::open_seal;
 use crate::records::plain;
 use crate::records::schema::Kind;
+use crate::runtime::point::mark;
 use crate::seal::auto::AutoSeal;
 
 /// Pause between two attempts, if only an attempt can show whether the cluster has a leader again.
@@ -123,6 +124,7 @@ async fn seal_facts(node: &Node, may_ask_kms: bool) -> Result<Facts> {
             return Ok(Facts { is_open: true, ..Facts::default() });
         }
         // An operator sealed the cluster while this node was being unsealed.
+        mark("sealed-during-unseal");
         node.drop_keys("a seal of the cluster waits for a quorum");
     }
     let has_pending_seal = pending_seal(node).await?.is_some();

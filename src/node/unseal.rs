@@ -20,6 +20,7 @@ use crate::raft::types::LogId;
 use crate::records::schema::{self, Kind};
 use crate::records::{codec, plain};
 use crate::runtime::Entropy;
+use crate::runtime::point::{mark, marked};
 use crate::seal::auto::AutoSeal;
 use crate::seal::{SealKey, UnsealProgress};
 use crate::telemetry::Metric;
@@ -360,6 +361,7 @@ async fn finish_auto_unseal(node: &Node, config: &plain::SealConfig, auto: &Auto
                         key
                     }
                     None => {
+                        mark("kms-key-older-than-seal");
                         // The KMS gave this key before the node learned of the seal, so it must not lift the seal.
                         node.unsealing.drop_key();
                         return Ok(false);
@@ -374,7 +376,7 @@ async fn finish_auto_unseal(node: &Node, config: &plain::SealConfig, auto: &Auto
         node.seals.wake();
     }
     let Some(key) = node.unsealing.held_key() else { return Ok(false) };
-    if key.check_key() != auto.check_key {
+    if marked("seal-key-replaced-during-unseal", key.check_key() != auto.check_key) {
         // The seal key was replaced after the KMS gave this one.
         node.unsealing.drop_key();
         return Ok(false);
@@ -425,6 +427,7 @@ async fn lift_seal_record(node: &Node, key: &SealKey) -> Result<bool> {
     let known = node.unsealing.known();
     if stored.revision > known.committed && !node.raft.log_held(known.log, stored.revision) {
         node.unsealing.drop_key();
+        mark("sealed-after-shares");
         let text = "the cluster was sealed after these shares were entered: enter them again to lift the seal";
         return Err(Error::invalid(text));
     }

@@ -8,6 +8,7 @@ use tokio::sync::watch;
 
 use super::node::ProposeError;
 use crate::limits;
+use crate::runtime::point::mark;
 
 /// The gate; it is open except while a [`Closed`] exists.
 pub(super) struct Gate {
@@ -47,6 +48,7 @@ impl Gate {
             if !*self.closed.borrow() {
                 return Ok(passed);
             }
+            mark("proposal-during-hand-over");
             drop(passed);
             self.opened().await;
         }

@@ -13,6 +13,7 @@ use super::node::ProposeError;
 use super::types::{Incarnation, Member, TypeConfig};
 use super::{MemberStatus, Raft};
 use crate::limits;
+use crate::runtime::point::marked;
 
 /// Interval at which the leader looks for interrupted changes.
 const FINISH_PAUSE: Duration = Duration::from_secs(1);
@@ -101,7 +102,7 @@ impl Raft {
         loop {
             tokio::time::sleep(FINISH_PAUSE).await;
             let Ok(_nobody_changes) = self.inner().locks.changing.try_lock() else { continue };
-            if self.leads() && self.is_half_changed() {
+            if marked("membership-half-changed", self.leads() && self.is_half_changed()) {
                 match self.change_now(ChangeMembers::AddVoterIds(BTreeSet::new())).await {
                     Ok(()) => tracing::info!("finished an interrupted membership change"),
                     Err(error) => {

@@ -22,6 +22,7 @@ use super::types::Incarnation;
 use super::version::RESTORES;
 use crate::limits::DISK_RESERVE;
 use crate::runtime::disk::{Disk, File, Open};
+use crate::runtime::point::mark;
 
 /// A file of keys and values in the directory of restores. [`crate::archive::pairs`] writes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -319,7 +320,10 @@ impl Raft {
         let epoch = self.state().epoch();
         match self.propose_within(Body::Restore { epoch, file, foreign }, false, DEADLINE).await?.outcome {
             Outcome::Done { .. } => Ok(()),
-            Outcome::Conflict { .. } => Err(ProposeError::Refused("another restore finished first".into())),
+            Outcome::Conflict { .. } => {
+                mark("restored-twice");
+                Err(ProposeError::Refused("another restore finished first".into()))
+            }
             Outcome::Refused { reason } => Err(ProposeError::Refused(reason)),
         }
     }

@@ -26,7 +26,7 @@ use crate::records::key_text;
 use crate::records::schema::Kind;
 use crate::runtime::UnixTime;
 use crate::runtime::disk::Open;
-use crate::runtime::point::mutant;
+use crate::runtime::point::{mark, mutant};
 use crate::telemetry::Metric;
 
 /// Number of ranges that are compared and fetched at the same time.
@@ -132,6 +132,7 @@ impl Replication {
                 self.node.seals.wake();
                 return self.node.refresh_keys().await;
             }
+            mark("site-changed-during-copy");
             *partial = proposed;
         }
         Err(Error::Unavailable("the records of this site changed during each attempt to commit the copy".into()))
@@ -192,6 +193,7 @@ impl Copying<'_> {
             return Ok((range, own, None));
         }
         if let Some(kept) = self.kept(&range, length).await {
+            mark("copy-resumed");
             return Ok((range, kept, Some(bounds)));
         }
         let (from, to) = bounds.clone();

@@ -15,7 +15,7 @@ use super::{LOOK, Replication};
 use crate::logical::{Error, Result};
 use crate::raft::sites::{Change, Mode};
 use crate::raft::state::Site;
-use crate::runtime::point::mutant;
+use crate::runtime::point::{marked, mutant};
 use crate::state::Unsealed;
 
 /// Time that a promotion waits for the answers of the other sites.
@@ -109,7 +109,7 @@ impl Replication {
         is_late: bool,
     ) -> Result<Option<(u64, Vec<String>)>> {
         let (site, seen) = (self.site(), self.seen());
-        if site.standing.turn != before.standing.turn {
+        if marked("mode-changed-during-promotion", site.standing.turn != before.standing.turn) {
             return Err(Error::Conflict);
         }
         let facts = self.facts(&site, &seen, true)?;

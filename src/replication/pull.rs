@@ -16,7 +16,7 @@ use crate::raft::sites::{Follow, Mode, Steps};
 use crate::raft::state::Site;
 use crate::records::schema;
 use crate::runtime::UnixTime;
-use crate::runtime::point::mutant;
+use crate::runtime::point::{mark, mutant};
 use crate::telemetry::LogThrottle;
 
 /// Shortest time between two requests of a secondary that is in step. Each answer then has the entries of this time,
@@ -176,7 +176,10 @@ impl Replication {
         let is_final = is_at_head && about.mode == Mode::Secondary && !is_replaced;
         match self.commit_steps(&site, steps, is_final, current).await {
             // An entry of the leader before this one has moved the position meanwhile, or the site has changed.
-            Err(Error::Conflict) => return Ok(Some(true)),
+            Err(Error::Conflict) => {
+                mark("position-moved-during-pull");
+                return Ok(Some(true));
+            }
             committed => committed?,
         }
         if reached.is_some() || pulling.awaited.is_none() {
@@ -257,7 +260,10 @@ impl Replication {
             writes.extend(records::delete(&site, |name| name == schema::HANDED_ROOT_KEY));
         }
         match self.commit_unless_turned(&site, writes).await {
-            Err(Error::Conflict) => Ok(()),
+            Err(Error::Conflict) => {
+                mark("mode-changed-during-pull");
+                Ok(())
+            }
             committed => committed,
         }
     }

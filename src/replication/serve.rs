@@ -16,7 +16,7 @@ use crate::raft::sites::{Mark, Position, Source};
 use crate::raft::snapshot::Contents;
 use crate::raft::state::{SetHash, Site};
 use crate::records::schema::{self, Kind};
-use crate::runtime::point::mutant;
+use crate::runtime::point::{marked, mutant};
 
 /// Time that a request for steps waits for new entries. The lag of an idle secondary stays below it.
 const NEWS_WAIT: Duration = Duration::from_millis(400);
@@ -194,6 +194,7 @@ impl Replication {
             next = range.to.clone();
             page.push(range);
         }
+        marked("ranges-second-page", page.last().is_some_and(|range| range.to.is_some()));
         Ok(page)
     }
 

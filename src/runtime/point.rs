@@ -1,6 +1,9 @@
 //! Deliberate bugs for the simulator's build, of which one can be activated at run time (`--mutant NAME`). They check
 //! that the simulator finds bugs. The program `holdfast` does not compile as a release with the feature `mutants`
 //! (`src/main.rs`); without the feature every check is the constant `false`.
+//!
+//! Marks name the branches that exist only for a race or for a second page. The simulator reports those that no run
+//! reached, and each needs a line in `scenarios/marks.txt`. Without the feature a mark is empty.
 
 #[cfg(feature = "mutants")]
 static ACTIVE: std::sync::OnceLock<String> = std::sync::OnceLock::new();
@@ -43,6 +46,37 @@ static REACHED: std::sync::Mutex<std::collections::BTreeSet<&'static str>> =
 #[cfg(feature = "mutants")]
 pub fn reached() -> Vec<&'static str> {
     REACHED.lock().unwrap_or_else(std::sync::PoisonError::into_inner).iter().copied().collect()
+}
+
+/// Notes that the branch `name` was taken.
+#[cfg(feature = "mutants")]
+pub(crate) fn mark(name: &'static str) {
+    MARKS.with_borrow_mut(|marks| marks.insert(name));
+}
+
+/// Does nothing in this build.
+#[cfg(not(feature = "mutants"))]
+#[inline(always)]
+pub(crate) const fn mark(_name: &'static str) {}
+
+/// Returns `condition`, and notes the mark `name` if it is true.
+#[inline(always)]
+pub(crate) fn marked(name: &'static str, condition: bool) -> bool {
+    if condition {
+        mark(name);
+    }
+    condition
+}
+
+#[cfg(feature = "mutants")]
+thread_local! {
+    static MARKS: std::cell::RefCell<std::collections::BTreeSet<&'static str>> = std::cell::RefCell::default();
+}
+
+/// Returns the marks that the simulation in this thread has reached.
+#[cfg(feature = "mutants")]
+pub fn marks() -> Vec<&'static str> {
+    MARKS.with_borrow(|marks| marks.iter().copied().collect())
 }
 
 #[cfg(all(test, feature = "mutants"))]

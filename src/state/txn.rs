@@ -9,6 +9,7 @@ use crate::raft::command::{Body, Outcome};
 use crate::records::codec;
 use crate::records::schema::{self, Kind};
 use crate::runtime::TaskLock;
+use crate::runtime::point::marked;
 use crate::state::SharedState;
 use crate::state::Unsealed;
 use crate::storage::Txn;
@@ -137,7 +138,7 @@ impl SharedState {
 
     pub(crate) async fn delete_prefix(&self, prefix: Vec<u8>) -> Result<()> {
         let epoch = self.raft.state().epoch();
-        while self.delete_page(epoch, &prefix).await? {}
+        while marked("cubbyhole-second-page", self.delete_page(epoch, &prefix).await?) {}
         Ok(())
     }
 

@@ -12,7 +12,7 @@ use crate::logical::Result;
 use crate::raft::state::State;
 use crate::records::schema;
 use crate::runtime::delay::{Wait, delay, misses_cache};
-use crate::runtime::point::mutant;
+use crate::runtime::point::{marked, mutant};
 use crate::state::cache::WeightedCache;
 
 /// A decoded record and the revision it was decoded from.
@@ -71,7 +71,7 @@ impl<T: Send + Sync + 'static> View<T> {
         let loaded = self.load(state, keyring, key).await;
         delay(Wait::View).await;
         let mut cache = self.lock();
-        let stale = cache.finish_load(key);
+        let stale = marked("view-written-during-load", cache.finish_load(key));
         let Some((found, bytes)) = loaded? else { return Ok(None) };
         if !stale || mutant("cache-stale-load") {
             cache.found.insert(key.clone(), found.clone(), bytes);
@@ -161,7 +161,7 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
         let built = Arc::new((self.build)(self.load(state, keyring).await?));
         delay(Wait::View).await;
         let mut cache = self.lock();
-        if cache.writes == writes {
+        if !marked("table-written-during-load", cache.writes != writes) {
             cache.built = Some(Arc::clone(&built));
         }
         Ok(built)

@@ -116,6 +116,13 @@ impl Txn {
         self.checks.entry(Bytes::copy_from_slice(key)).or_insert(revision);
     }
 
+    /// Returns whether a key of the read set was written after it was read. Then the reads may not fit together.
+    pub async fn has_outdated_keys(&self) -> io::Result<bool> {
+        let found = self.state.get_all(self.checks.keys().cloned().collect()).await?;
+        let revisions = found.iter().map(|found| found.as_ref().map_or(0, |found| found.revision));
+        Ok(!revisions.eq(self.checks.values().copied()))
+    }
+
     /// Empties the read set. Only deliberate bugs of the simulator do that.
     pub fn forget_reads(&mut self) {
         self.checks.clear();

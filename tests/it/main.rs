@@ -30,6 +30,8 @@ mod figures;
 mod forwarding;
 mod hand_over;
 mod input;
+#[cfg(feature = "mutants")]
+mod interruptions;
 mod joining;
 mod kv;
 mod listener_limits;

@@ -57,6 +57,9 @@ const SAID_ONLY: &[&str] = &[
     "panic_at",
     "die_at",
     "point::",
+    "mark(\"",
+    "delay(Wait::",
+    "misses_cache",
     "syncs.",
 ];
 

@@ -67,8 +67,13 @@ impl Driver {
         path: &str,
         body: Option<&Value>,
     ) -> Option<Answer> {
-        let call = self.http.call(self.hands.address(node), method.clone(), path, token, body);
-        let answer = tokio::time::timeout(deadline, call).await.ok().and_then(Result::ok);
+        let began = self.hands.trace().now();
+        let mut call = Box::pin(self.http.call(self.hands.address(node), method.clone(), path, token, body));
+        let mut answer = tokio::time::timeout(deadline, &mut call).await;
+        if let Some(delays) = self.hands.delays().filter(|delays| answer.is_err() && delays.has_stalled_since(began)) {
+            answer = tokio::time::timeout(delays.allowance(), &mut call).await;
+        }
+        let answer = answer.ok().and_then(Result::ok);
         let status = answer.as_ref().map_or(0, |answer| answer.status);
         self.hands.trace().event("load", "api", format_args!("n{} {method} {path} {status}", node + 1));
         answer

@@ -144,9 +144,13 @@ impl Driver {
             self.set_up().await?;
         }
         let steps = self.scenario.steps.clone();
-        self.hands.allow_stalls(true);
+        if let Some(delays) = self.hands.delays() {
+            delays.begin_stalls();
+        }
         self.steps(&steps).await?;
-        self.hands.allow_stalls(false);
+        if let Some(delays) = self.hands.delays() {
+            delays.end_stalls().await;
+        }
         self.finale().await
     }
 

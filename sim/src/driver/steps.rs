@@ -470,10 +470,13 @@ impl Driver {
     async fn expect_reads(&self, node: usize, span: &Range<Duration>, within: Duration) -> Carried {
         let end = tokio::time::Instant::now() + self.draw.duration(span);
         while tokio::time::Instant::now() < end {
-            let began = tokio::time::Instant::now();
+            let (began, at) = (tokio::time::Instant::now(), self.hands.trace().now());
             let op = self.kv.call(&self.http, DRIVER, node, "probe", Ask::Get, Phase::Load).await;
             let is_read = matches!(op.outcome, Outcome::Read { .. } | Outcome::Missing);
-            if !is_read || began.elapsed() > within {
+            // The read may have waited for any delayed task, and a stall may have cost the leadership.
+            let delayed = self.hands.delays().map(|delays| delays.sum_since(at)).unwrap_or_default();
+            let has_stalled = self.hands.delays().is_some_and(|delays| delays.has_stalled_since(at));
+            if !is_read && !has_stalled || began.elapsed() > within + delayed {
                 let what = format!("a read through n{} took {:?}: {op}", node + 1, began.elapsed());
                 return Err(Violation::liveness("reads-go-on", what));
             }

@@ -111,6 +111,7 @@ fn main() {
                         extra,
                         keep,
                         points,
+                        marks: sweep::Marks::default(),
                         shard,
                         junit,
                     })

@@ -7,6 +7,9 @@ use std::path::Path;
 /// Names of all bugs that can be planted, from the build script.
 const MUTANTS: &[&str] = include!(concat!(env!("OUT_DIR"), "/mutants.rs"));
 
+/// Names of all marks in the server's code, from the build script.
+pub const MARKS: &[&str] = include!(concat!(env!("OUT_DIR"), "/marks.rs"));
+
 /// Returns the version and the commit. A seed repeats a run only with the same program.
 pub fn identity() -> String {
     let version = env!("CARGO_PKG_VERSION");

@@ -2,6 +2,7 @@
 //! choices are ranges from which the seed draws.
 
 mod files;
+mod patience;
 mod schema;
 mod span;
 pub mod table;
@@ -11,6 +12,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 pub use files::{all, folder, is_built_in, load, load_for, points, replacement, text};
+pub use patience::extend_limits;
 pub use schema::{parse, parse_sized};
 pub use span::duration;
 

@@ -1,5 +1,6 @@
 //! Runs many seeds of many scenarios in parallel, each in its own process.
 
+mod marks;
 mod report;
 mod shard;
 
@@ -11,6 +12,7 @@ use std::sync::{Mutex, PoisonError, mpsc};
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressStyle};
+pub use marks::Marks;
 use report::{Failure, Report, Run};
 pub use shard::Shard;
 
@@ -35,6 +37,7 @@ pub struct Sweep {
     pub keep: Option<Keep>,
     /// Places in the code that runs should reach.
     pub points: BTreeSet<String>,
+    pub marks: Marks,
     /// The part of the runs that this sweep makes.
     pub shard: Shard,
     /// File for the results in JUnit's format.
@@ -60,9 +63,15 @@ pub fn sweep(sweep: &Sweep) -> i32 {
     if !write_junit(sweep, "") {
         return Class::Harness as i32;
     }
+    if sweep.lasts.is_none() && planned(sweep, None) == 0 {
+        eprintln!("error: --shard {}: this part has no runs; use fewer parts or more seeds", sweep.shard);
+        return Class::Harness as i32;
+    }
     let mut report = Report::default();
     let begun = Instant::now();
-    let queue = Mutex::new(runs(sweep, begun));
+    let is_planned =
+        |scenario: &str, seed| sweep.seeds.contains(&seed) && sweep.scenarios.iter().any(|planned| planned == scenario);
+    let queue = Mutex::new(runs(sweep, begun).chain(sweep.marks.searches(is_planned)));
     let (sender, receiver) = mpsc::channel();
     let mut scenarios: BTreeMap<String, Tally> = BTreeMap::new();
     let mut progress = Progress::new(sweep, begun);
@@ -98,10 +107,15 @@ pub fn sweep(sweep: &Sweep) -> i32 {
     let mut all = Tally::default();
     scenarios.into_values().for_each(|tally| all.merge(tally));
     println!("{}", progress.reached(&sweep.points));
+    if let Some(line) = sweep.marks.summary() {
+        println!("{line}");
+    }
+    let lost = sweep.marks.errors();
+    lost.iter().for_each(|error| eprintln!("error: {error}"));
     println!("{}", report.summary());
     println!("{:<28} {all}, took {:.0} s", "all", begun.elapsed().as_secs_f64());
     let is_written = write_junit(sweep, &report.junit());
-    if all.code == 0 && !is_written { Class::Harness as i32 } else { all.code }
+    if all.code == 0 && (!is_written || !lost.is_empty()) { Class::Harness as i32 } else { all.code }
 }
 
 /// Writes the JUnit file, if the sweep has one. Prints the error and returns false if that fails.
@@ -176,7 +190,7 @@ impl Progress {
         self.failed += u64::from(ran.code != 0);
         self.reached.merge(ran.reached.clone());
         let rate = self.runs as f64 / self.begun.elapsed().as_secs_f64().max(0.001);
-        let Reached { steps, points } = &self.reached;
+        let Reached { steps, points, .. } = &self.reached;
         let text = format!(
             "{rate:.1} runs a second, {} failed; reached {} kinds of steps and {} places in the code",
             self.failed,
@@ -197,7 +211,7 @@ impl Progress {
 
     /// Returns the reached steps and places, and the `points` that no run reached.
     fn reached(&self, points: &BTreeSet<String>) -> String {
-        let Reached { steps, points: seen } = &self.reached;
+        let Reached { steps, points: seen, .. } = &self.reached;
         let list = |names: &mut dyn Iterator<Item = &String>| names.cloned().collect::<Vec<_>>().join(" ");
         let missed = list(&mut points.difference(seen));
         let missed = if missed.is_empty() { String::new() } else { format!("\nnot reached: {missed}") };
@@ -244,6 +258,7 @@ fn one(sweep: &Sweep, scenario: String, seed: u64) -> Done {
     let words = [scenario.clone(), "--seed".to_string(), seed.to_string()];
     let arguments: Vec<String> = words.into_iter().chain(sweep.extra.iter().cloned()).collect();
     let mut ran = child::run(&arguments, None);
+    sweep.marks.note(&ran.reached.marks);
     if sweep.twice {
         let second = child::run(&arguments, None);
         if ran.last_line != second.last_line {

@@ -40,6 +40,10 @@ struct Inner {
 struct State {
     may_stall: bool,
     habits: BTreeMap<Wait, Habit>,
+    /// The time for which each delay so far has held the cluster up. For a stall it includes an election.
+    past: Vec<Range<Duration>>,
+    /// The end of the last stall, and of the election that it may cause.
+    stalled_until: Duration,
 }
 
 /// How much a run is delayed.
@@ -56,10 +60,11 @@ pub enum Level {
 
 impl Level {
     /// Returns the level of a run. `stalls` is the key of the scenario.
-    pub fn of(stalls: Option<bool>) -> Level {
+    pub fn of(seed: u64, stalls: Option<bool>) -> Level {
         match stalls {
             Some(true) => Level::Races,
-            Some(false) | None => Level::None,
+            Some(false) => Level::None,
+            None => [Level::None, Level::Delays, Level::Stalls, Level::Stalls][Draw::new(seed, "level").index(4)],
         }
     }
 }
@@ -81,15 +86,48 @@ impl Delays {
         Delays(Arc::new(Inner { seed, level, stall, gates, trace, draw, misses, state: Mutex::default() }))
     }
 
-    /// Lets stalls begin, or ends that. Stalls that have begun continue.
-    pub fn allow_stalls(&self, allowed: bool) {
-        self.state().may_stall = allowed;
+    pub fn begin_stalls(&self) {
+        self.state().may_stall = true;
+    }
+
+    /// Ends the stalls, and waits until the last one is over.
+    pub async fn end_stalls(&self) {
+        self.state().may_stall = false;
+        let left = self.state().stalled_until.saturating_sub(self.0.trace.now());
+        if !left.is_zero() {
+            tokio::time::sleep(left).await;
+        }
+    }
+
+    /// Returns the time by which the delays of this run may prolong a step: that of two stalls in a row, each with an
+    /// election, or of several long delays.
+    pub fn allowance(&self) -> Duration {
+        match self.0.level {
+            Level::None => Duration::ZERO,
+            Level::Delays => Duration::from_millis(8 * LONGEST_DELAY_MS),
+            Level::Stalls | Level::Races => 2 * (self.0.stall.end + self.election()),
+        }
+    }
+
+    /// Returns the sum of all delays and stalls that may have held up a call that began at this time.
+    pub fn sum_since(&self, began: Duration) -> Duration {
+        self.state().past.iter().map(|held| held.end.saturating_sub(held.start.max(began))).sum()
+    }
+
+    /// Returns whether a stall may have held up a call that began at this time.
+    pub fn has_stalled_since(&self, began: Duration) -> bool {
+        self.state().stalled_until > began
+    }
+
+    /// Returns the time in which the cluster has an active node again, even after a split vote.
+    fn election(&self) -> Duration {
+        2 * self.0.stall.start
     }
 
     /// Draws the time of one wait.
     fn draw(&self, wait: Wait) -> Option<Duration> {
         let Inner { draw, trace, stall, .. } = &*self.0;
-        let State { may_stall, habits } = &mut *self.state();
+        let State { may_stall, habits, .. } = &mut *self.state();
         let habit = habits.entry(wait).or_insert_with(|| self.habit(wait));
         // A stall finds most if the cluster changes meanwhile, and the driver ends the calm shortly before each step.
         let chance = if trace.calm_for() < BEFORE_A_STEP { 4 } else { 64 };
@@ -142,7 +180,14 @@ impl DelaySource for Delays {
         let time = self.draw(wait)?;
         let node = said::speaker()?;
         let gate = self.0.gates.get(&*node)?.clone();
-        let word = if time < self.0.stall.start { "delay" } else { "stall" };
+        let (now, is_stall) = (self.0.trace.now(), time >= self.0.stall.start);
+        let mut state = self.state();
+        let until = now + time + if is_stall { self.election() } else { Duration::ZERO };
+        state.past.push(now..until);
+        if is_stall {
+            state.stalled_until = state.stalled_until.max(until);
+        }
+        let word = if is_stall { "stall" } else { "delay" };
         self.0.trace.event(&node, "wait", format_args!("{word} {wait:?} {}ms", time.as_millis()));
         Some(Box::pin(async move {
             tokio::time::sleep(time).await;
@@ -159,3 +204,37 @@ const LONGEST_DELAY_MS: u64 = 120;
 /// Time between two stalls of one kind of wait, on any nodes.
 const BETWEEN_STALLS: Range<Duration> = Duration::from_secs(2)..Duration::from_secs(10);
 const BEFORE_A_STEP: Duration = Duration::from_millis(600);
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn delays(seed: u64, level: Level) -> Delays {
+        Delays::new(seed, level, Timing::new(1), BTreeMap::new(), TraceLog::new(None))
+    }
+
+    /// Returns the longest of many waits during a minute.
+    fn longest(delays: &Delays) -> Duration {
+        let wait = |ms| {
+            delays.0.trace.set_now(Duration::from_millis(ms));
+            [Wait::Read, Wait::Lock, Wait::Disk].map(|wait| delays.draw(wait))
+        };
+        (0..6000).flat_map(|tick| wait(10 * tick)).flatten().max().unwrap_or_default()
+    }
+
+    #[test]
+    fn only_a_stall_outlasts_an_election() {
+        let election = Timing::new(1).without_leader();
+        let stalling = |seed, level| {
+            let delays = delays(seed, level);
+            delays.begin_stalls();
+            longest(&delays)
+        };
+        assert!((1..9).any(|seed| stalling(seed, Level::Races) >= election));
+        for seed in 1..9 {
+            assert!(stalling(seed, Level::None).is_zero() && stalling(seed, Level::Delays) < election);
+            let before_the_steps = longest(&delays(seed, Level::Races));
+            assert!(!before_the_steps.is_zero() && before_the_steps < election);
+        }
+    }
+}

@@ -497,8 +497,8 @@ impl Cluster for Simulated {
         self.0.settings.accounts.then_some(&self.0.accounts)
     }
 
-    fn allow_stalls(&self, allowed: bool) {
-        self.0.delays.allow_stalls(allowed);
+    fn delays(&self) -> Option<&Delays> {
+        Some(&self.0.delays)
     }
 
     fn change(&self, change: Change) -> BoxFuture<'_, Result<(), String>> {

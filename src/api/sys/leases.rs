@@ -19,6 +19,7 @@ use crate::logical::route::{Field, Kind};
 use crate::logical::{Error, Request, Response, Result};
 use crate::records::{codec, schema};
 use crate::runtime::UnixTime;
+use crate::runtime::point::marked;
 use crate::state::Unsealed;
 use crate::state::settings;
 use crate::telemetry::Metric;
@@ -262,7 +263,8 @@ async fn revoke_below(core: &Core, ask: Ask<'_>, force: bool) -> Result<Response
         |why: &dyn std::fmt::Display| Error::Unknown(format!("the revocation has started and continues: {why}"));
     while core.node.is_active_in(term) {
         match revoke_page(core, ask.unsealed, term, core.runtime.limits.revoke_page, &name).await {
-            Ok(true) | Err(Error::Conflict) => {}
+            Ok(true) => {}
+            Err(Error::Conflict) => crate::runtime::point::mark("prefix-revoked-by-job-too"),
             Ok(false) => return until_ended(core, ask.unsealed, &mark).await,
             Err(error) => return Err(goes_on(&error)),
         }
@@ -278,7 +280,7 @@ async fn until_ended(core: &Core, unsealed: &Unsealed, mark: &Mark) -> Result<Re
         // Skips leases that were created after the revocation started.
         while let Some((key, stored)) = core.raft.state().scan(&from, &schema::prefix_end(&all), 1).await?.pop() {
             let lease: Lease = codec::decode(&key, &unsealed.keyring.open(&key, &stored.value)?)?;
-            if lease.issued > mark.until {
+            if marked("lease-newer-than-revocation", lease.issued > mark.until) {
                 from = schema::after(&key);
             } else if lease.failures > 0 {
                 let (id, error) = (lease::keys::id_of(&key).unwrap_or_default(), &lease.error);

@@ -3,6 +3,7 @@
 
 use super::*;
 use crate::records::schema;
+use crate::runtime::point::marked;
 
 impl Tokens<'_> {
     /// Serves `revoke`.
@@ -45,7 +46,7 @@ impl Tokens<'_> {
         let from = keys::children(&hash);
         let most = self.core.runtime.limits.orphans;
         let children = self.txn.scan_keys(&from, &schema::prefix_end(&from), most + 1).await?;
-        if children.len() > most as usize {
+        if marked("orphans-second-page", children.len() > most as usize) {
             token::store::revoke_before_orphaning(self.txn, salt, &hash, &entry);
         } else {
             token::store::make_orphans(self.txn, &children).await?;

@@ -14,6 +14,7 @@ use crate::backend::{Call, MountTxn, fields, json as record};
 use crate::cidr::Cidr;
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::UnixTime;
+use crate::runtime::point::marked;
 
 /// Folder of an index: secret ids in the order in which they expire.
 const ENDS: &str = "ends/";
@@ -274,7 +275,7 @@ pub(super) async fn delete_expired(call: Call<'_>) -> Result<bool> {
         }
         txn.delete(&format!("{ENDS}{end}"));
     }
-    let mut busy = over.len() == page;
+    let mut busy = marked("secret-ids-second-page", over.len() == page);
     if let Some(role) = txn.list(DELETED_ROLES, "", 1).await?.first() {
         let left = txn.list(&key::secret_ids(role), "", page).await?;
         for hash in &left {

@@ -10,7 +10,7 @@ use crate::limits;
 use crate::logical::{Error, Request, Result};
 use crate::records::codec::{self, Record};
 use crate::records::{plain, schema};
-use crate::runtime::point::mutant;
+use crate::runtime::point::{marked, mutant};
 use crate::state::Unsealed;
 use crate::state::settings;
 use crate::telemetry::Metric;
@@ -26,7 +26,9 @@ pub(crate) async fn rotate(core: &Core, unsealed: &Unsealed, txn: &mut BarrierTx
     let present = present.map(|present| codec::decode::<plain::Keyring>(&keyring_key, &present.value)).transpose()?;
     // Another rotation was quicker. A keyring made from the older one would lose the key of that rotation, and with it
     // all values that the key has encrypted.
-    if present.is_none_or(|present| present.active != unsealed.keyring.active()) && !mutant("rotate-ignores-race") {
+    if marked("rotated-twice", present.is_none_or(|present| present.active != unsealed.keyring.active()))
+        && !mutant("rotate-ignores-race")
+    {
         return Err(Error::Conflict);
     }
     let (entropy, now) = (&core.runtime.entropy, core.runtime.clock.now());

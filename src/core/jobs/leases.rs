@@ -26,7 +26,7 @@ use crate::mounts::table::Mount;
 use crate::records::codec::{self, Added, Record};
 use crate::records::schema::{self, Kind};
 use crate::runtime::UnixTime;
-use crate::runtime::point::mutant;
+use crate::runtime::point::{marked, mutant};
 use crate::state::Unsealed;
 use crate::state::settings;
 use crate::token::{self, Entry, Hash};
@@ -222,7 +222,7 @@ async fn end_page(core: &Core, term: u64, mount: &MountId, behind: [Option<Bytes
             at_most = limits.leases_page;
             found = core.raft.state().keys(&from, &to, at_most).await?;
         }
-        page.behind[at] = found.last().filter(|_| found.len() == at_most).cloned();
+        page.behind[at] = found.last().filter(|_| marked("due-leases-second-page", found.len() == at_most)).cloned();
         places.extend(found);
     }
     // Leases that are being renewed are left for later.
@@ -232,7 +232,7 @@ async fn end_page(core: &Core, term: u64, mount: &MountId, behind: [Option<Bytes
         if !claims.contains_key(id) {
             claims.insert(id.to_string(), core.leases.claims.take(id));
         }
-        claims[id].is_some() || mutant("revoke-during-renewal")
+        !marked("due-lease-is-being-renewed", claims[id].is_none()) || mutant("revoke-during-renewal")
     });
     // The records are read again for the commit, because the engine may take long until then.
     let mut reads = core.state.begin(&unsealed);
@@ -243,7 +243,7 @@ async fn end_page(core: &Core, term: u64, mount: &MountId, behind: [Option<Bytes
         let Some((_, due, id)) = keys::parse_timed(place) else { continue };
         let Some(lease) = store::get(&mut reads, id).await? else { continue };
         let is_current = matches!(due, Due::Now | Due::Forced) || keys::place(&lease, id) == *place;
-        if is_current {
+        if !marked("lease-renewed-during-expiry", !is_current) {
             let ending = Ending { id: id.to_string(), lease, is_forced: false, failure: None };
             endings.entry(id.to_string()).or_insert(ending).is_forced |= due == Due::Forced;
         }
@@ -328,6 +328,7 @@ pub(crate) async fn end_leases_of_token(core: &Core, unsealed: &Unsealed, term: 
             return Ok(());
         }
         let mut txn = core.state.begin_in(unsealed, term);
+        marked("leases-of-token-second-page", found.len() == core.runtime.limits.leases_marked);
         for key in found {
             if let Some((mount, id)) = keys::parse_of_token(&key) {
                 store::end(&mut txn, &mount, id, Due::Now);
@@ -457,7 +458,10 @@ pub(crate) async fn revoke_tokens_below(
             token::store::revoke(txn, &unsealed.secrets.salt, &hash, &entry);
         }
     }
-    Ok(found.last().filter(|_| found.len() == page).map(|(last, _)| last.to_vec()))
+    Ok(found
+        .last()
+        .filter(|_| marked("tokens-of-prefix-second-page", found.len() == page))
+        .map(|(last, _)| last.to_vec()))
 }
 
 /// Marks a page of leases as due. Returns the last key of the page, or `None` after the last page.
@@ -481,7 +485,10 @@ pub(crate) async fn end_leases_below(
             lease::store::end(txn, &lease.mount, id, due);
         }
     }
-    Ok(found.last().filter(|_| found.len() == page).map(|(last, _)| last.to_vec()))
+    Ok(found
+        .last()
+        .filter(|_| marked("leases-of-prefix-second-page", found.len() == page))
+        .map(|(last, _)| last.to_vec()))
 }
 
 /// Returns a time that no existing token or lease was created after. Tokens are dated by the system clock, leases by a

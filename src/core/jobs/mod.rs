@@ -30,7 +30,7 @@ use crate::logical::{Error, Result};
 use crate::node::admit::promote_learners;
 use crate::node::autopilot::remove_dead;
 use crate::node::non_voters::keep_non_voters;
-use crate::runtime::point::mutant;
+use crate::runtime::point::{mark, mutant};
 use crate::state::Unsealed;
 use crate::telemetry::LogThrottle;
 
@@ -51,7 +51,10 @@ impl Round {
         match done {
             Ok(busy) => self.busy |= busy,
             // Another request changed the records in the meantime: the next round tries again.
-            Err(Error::Conflict) => self.busy = true,
+            Err(Error::Conflict) => {
+                mark("job-conflicts");
+                self.busy = true
+            }
             Err(error) => self.failures.push(error),
         }
     }

@@ -18,7 +18,7 @@ use crate::mounts::intents::{StoredIntent, encode};
 use crate::mounts::table::{Class, Mount};
 use crate::records::schema;
 use crate::runtime::UnixTime;
-use crate::runtime::point::mutant;
+use crate::runtime::point::{marked, mutant};
 use crate::state::Unsealed;
 use crate::state::views::Found;
 
@@ -53,7 +53,7 @@ async fn upgrade_page(core: &Core, unsealed: &Unsealed, term: u64, mount: &Found
         let Some(stored) = core.raft.state().get(key).await? else { continue };
         let is_large = stored.value.len() > limits.upgrade_page_bytes;
         bytes += 4 * key.len() + stored.value.len();
-        if bytes > limits.upgrade_page_bytes && key != &keys[0] {
+        if marked("upgrade-second-page", bytes > limits.upgrade_page_bytes && key != &keys[0]) {
             break;
         }
         let object = Bytes::from_owner(unsealed.keyring.open(key, &stored.value)?);
@@ -140,7 +140,7 @@ pub(crate) async fn delete_disabled_mounts(core: &Core, unsealed: &Unsealed, ter
         busy = true;
         crate::runtime::point::panic_at("data of a disabled mount");
         let more = core.state.delete_page(epoch, &schema::mount_prefix(mount.namespace, &mount.uuid)).await?;
-        if more && !mutant("deletes-one-page") {
+        if marked("mount-data-second-page", more) && !mutant("deletes-one-page") {
             continue;
         }
         let mut txn = core.state.begin_in(unsealed, term);

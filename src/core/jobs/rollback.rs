@@ -10,7 +10,7 @@ use crate::core::Core;
 use crate::lease::MountId;
 use crate::logical::Error;
 use crate::records::schema::Kind;
-use crate::runtime::point::mutant;
+use crate::runtime::point::{mark, mutant};
 
 /// Undoes unfinished external changes, of this node and of earlier active nodes, as long as this node is active in the
 /// term. Several mounts are processed at the same time: a service that is down does not delay the others.
@@ -54,7 +54,8 @@ pub(crate) async fn undo_all(core: &Core, term: u64, keys: &[Bytes]) {
             core.mounts.undo(&unsealed, Some(term), key, false).await
         };
         match undone.await {
-            Ok(()) | Err(Error::Conflict) => {}
+            Ok(()) => {}
+            Err(Error::Conflict) => mark("rollback-conflicts"),
             Err(error) => {
                 tracing::warn!(%error, "rollback of an external change failed, will retry");
                 core.mounts.intents.note_failure(key, core.runtime.clock.boot());

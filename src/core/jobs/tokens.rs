@@ -10,7 +10,7 @@ use crate::engines::cubbyhole;
 use crate::lease;
 use crate::logical::{Error, Result};
 use crate::records::schema::{self, Kind};
-use crate::runtime::point::mutant;
+use crate::runtime::point::{marked, mutant};
 use crate::state::Unsealed;
 use crate::token::{self, Hash, keys};
 
@@ -34,7 +34,10 @@ pub(crate) async fn expire_tokens(core: &Core, unsealed: &Unsealed, term: u64, p
                 token::store::revoke_whole(&mut txn, &unsealed.secrets.salt, hash, &entry, is_bare);
             }
             // The token was deleted or renewed: the index entry is outdated.
-            _ => txn.delete(keys::expiry(*at, hash)),
+            _ => {
+                crate::runtime::point::mark("token-changed-during-expiry");
+                txn.delete(keys::expiry(*at, hash))
+            }
         }
     }
     core.state.commit(txn).await?;
@@ -76,7 +79,7 @@ pub(crate) async fn finish_revocations(core: &Core, unsealed: &Unsealed, term: u
             }
         }
         match children.last() {
-            Some(last) if children.len() == left => txn.put(mark.clone(), last),
+            Some(last) if marked("children-second-page", children.len() == left) => txn.put(mark.clone(), last),
             _ => txn.delete(mark.clone()),
         }
         // A mark without children also costs a step, so it counts as one child.
@@ -122,7 +125,7 @@ pub(crate) async fn finish_tidying(core: &Core, unsealed: &Unsealed, term: u64, 
         });
     }
     match found.last() {
-        Some((last, _)) if found.len() == page => txn.put(keys::tidying(), last),
+        Some((last, _)) if marked("tidy-second-page", found.len() == page) => txn.put(keys::tidying(), last),
         _ => txn.delete(keys::tidying()),
     }
     core.state.commit(txn).await?;

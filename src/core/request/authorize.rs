@@ -15,7 +15,7 @@ use crate::logical::route::{Access, Verb, Wrapping};
 use crate::logical::{Error, Operation, Request, Result};
 use crate::policy::{Acl, Ask, Policy, Verdict};
 use crate::records::schema::Kind;
-use crate::runtime::point::mutant;
+use crate::runtime::point::{marked, mutant};
 use crate::runtime::{Runtime, UnixTime};
 use crate::secret::Secret;
 use crate::state::cache::WeightedCache;
@@ -273,7 +273,7 @@ impl AccessControl {
             }
             txn.below().expect(&key, found.revision);
             // If the parent was revoked without its children, they are orphans, even before their records say so.
-            next = found.record.parent.filter(|_| !found.record.orphaning);
+            next = found.record.parent.filter(|_| !marked("parent-being-orphaned", found.record.orphaning));
         }
         Ok(Some(depth))
     }

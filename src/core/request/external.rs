@@ -26,6 +26,7 @@ use crate::mounts::intents::{StoredIntent, UnderWay, encode, write};
 use crate::mounts::table::Mount;
 use crate::records::codec;
 use crate::runtime::delay::{Wait, delay};
+use crate::runtime::point::{mark, marked};
 use crate::state::Unsealed;
 
 /// Next step of a request after its backend was called.
@@ -102,6 +103,7 @@ impl Core {
         Err(match error {
             // These errors would run the request again, but its change was already carried out once.
             Error::Standby | Error::Conflict => {
+                mark("deposed-during-change");
                 Error::Unavailable("this node lost its leadership; the change is rolled back".into())
             }
             Error::Unknown(reason) => Error::Unavailable(format!("{reason}; the change is rolled back")),
@@ -122,7 +124,7 @@ impl Core {
             let unsealed = self.node.unsealed().await?;
             let mut txn = self.state.begin(&unsealed);
             let stored = txn.get(key).await?.map(|stored| codec::decode::<StoredIntent>(key, &stored)).transpose()?;
-            if stored.is_none_or(|stored| stored.given_up) {
+            if marked("intent-rolled-back-first", stored.is_none_or(|stored| stored.given_up)) {
                 return Err(Error::Unavailable("another node has rolled back this request".into()));
             }
             txn.delete(key.clone());
@@ -135,7 +137,7 @@ impl Core {
             }
             let answer = self.wrap_if_asked(&unsealed, &mut txn, request, answer).await?;
             match self.state.commit(txn).await {
-                Err(Error::Conflict) => {}
+                Err(Error::Conflict) => mark("result-of-change-conflicts"),
                 result => {
                     self.runtime.trace.event("outside", format_args!("result committed"));
                     return result.map(|()| answer);

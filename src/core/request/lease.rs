@@ -20,7 +20,7 @@ use crate::logical::{Error, Request, Response, Result};
 use crate::mounts::engine_memory::in_time;
 use crate::records::schema::Kind;
 use crate::runtime::UnixTime;
-use crate::runtime::point::mutant;
+use crate::runtime::point::{mark, mutant};
 use crate::state::Unsealed;
 use crate::token::ttl::{self, Asked, Bounds};
 
@@ -128,6 +128,7 @@ impl Core {
             return Err(Error::invalid("lease expired"));
         }
         if claim.is_none() {
+            mark("renewal-of-claimed-lease");
             return Err(Error::Conflict);
         }
         if !old.renewable {

@@ -19,6 +19,7 @@ use crate::node::init::root_entry;
 use crate::records::codec::{self, Record};
 use crate::records::schema;
 use crate::runtime::UnixTime;
+use crate::runtime::point::mark;
 use crate::secret::Secret;
 use crate::state::Unsealed;
 use crate::token::{Entry, Hash, batch};
@@ -75,6 +76,7 @@ impl Core {
     ) -> Result<Caller> {
         // A copy may have replaced the keys before the transaction began. A later copy fails its commit.
         if !Arc::ptr_eq(&self.node.unsealed().await?.keyring, &unsealed.keyring) {
+            mark("keys-copied-during-operation");
             return Err(Error::Conflict);
         }
         let in_field = request.text(FIELD.name)?.filter(|id| !id.is_empty()).map(|id| Secret::new(id.into_bytes()));

@@ -14,6 +14,7 @@ use crate::core::request::authorize::{Authorized, Caller};
 use crate::logical::envelope;
 use crate::logical::{Error, Raw, Request, Response, Result};
 use crate::mounts::table::Mount;
+use crate::runtime::point::mark;
 
 /// A list request whose next page can be read.
 struct LongList {
@@ -70,6 +71,7 @@ impl LongList {
 
     /// Returns the JSON text of the next names, and whether there are more.
     async fn page(&mut self) -> Result<(Vec<u8>, bool)> {
+        mark("streamed-list-second-page");
         if !self.core.still_lives(&self.caller).await {
             return Err(Error::denied());
         }

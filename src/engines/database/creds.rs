@@ -16,6 +16,7 @@ use crate::backend::{Call, Done, Effect, Intent, NewLease, Outside, Write, json,
 use crate::logical::{Error, Response, Result};
 use crate::runtime::TaskLock;
 use crate::runtime::UnixTime;
+use crate::runtime::point::marked;
 use crate::token::ttl::lesser;
 
 /// Extra time that a user may log in after the lease ends, because the database's clock may differ.
@@ -158,7 +159,7 @@ pub(super) async fn due(mut call: Call<'_>) -> Result<Vec<Intent>> {
                 }
                 Err(error) => return Err(error),
             }
-            if due.len() == call.limits.intents_page {
+            if marked("static-roles-second-page", due.len() == call.limits.intents_page) {
                 return Ok(due);
             }
         }

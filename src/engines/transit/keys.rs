@@ -10,6 +10,7 @@ use crate::backend::{Call, fields};
 use crate::engines::tools::base64;
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::Pool;
+use crate::runtime::point::marked;
 use futures_util::future::BoxFuture;
 
 /// Returns whether the key exists. A caller who may only use keys must not create one by an encryption.
@@ -198,6 +199,7 @@ pub(super) async fn rotate_due(mut call: Call<'_>) -> Result<bool> {
             return Ok(true);
         }
     }
+    marked("transit-keys-second-page", names.len() == call.limits.tick_page);
     match names.into_iter().nth(call.limits.tick_page - 1) {
         Some(last) => {
             call.kept.put(CURSOR, Arc::new(last));

@@ -12,6 +12,7 @@ use crate::node::Node;
 use crate::node::auto_unseal::{Migration, Waits, join, lock};
 use crate::node::seal::pending_seal;
 use crate::records::plain::SealConfig;
+use crate::runtime::point::marked;
 use crate::seal::SealKey;
 use crate::seal::auto::AutoSeal;
 use crate::seal::kms::{KmsError, Remedy};
@@ -87,7 +88,9 @@ pub(crate) fn take_kms_answer(node: &Node, answer: Result<SealKey, KmsError>, as
             node.seals.forget_failure();
             // If the node was unsealed with shares in the meantime, the key is not stored. Otherwise it would unseal
             // the node again after an operator seals it.
-            if node.secrets_now().is_none() && !node.seals.held_back.load(Ordering::SeqCst) {
+            if !marked("unsealed-before-kms-answer", node.secrets_now().is_some())
+                && !node.seals.held_back.load(Ordering::SeqCst)
+            {
                 node.unsealing.hold_key(Arc::new(key));
                 // A node that has not joined yet needs the key for its challenge.
                 node.joining.wake();

@@ -16,7 +16,7 @@ use crate::raft::command::{Body, Write};
 use crate::raft::state::SetHash;
 use crate::raft::types::Entry;
 use crate::records::schema;
-use crate::runtime::point::mutant;
+use crate::runtime::point::{mark, mutant};
 
 /// Maximum number of deletions by prefix in one answer: the secondary carries them out in one commit.
 const DELETIONS_MAX: usize = 8;
@@ -109,7 +109,10 @@ impl Raft {
             let continues = first.log_id.index == after.index + 1 && log.knows_term(after.index) == Some(after.term);
             // The voids are read after the log, so that a purge or a restore in between is noticed.
             let voids = self.state().voids(after.index, last.log_id.index).filter(|_| continues);
-            let Some(voids) = voids.or_else(|| mutant("log-gap-skipped").then(BTreeSet::new)) else { return Ok(None) };
+            let Some(voids) = voids.or_else(|| mutant("log-gap-skipped").then(BTreeSet::new)) else {
+                mark("log-purged-during-read");
+                return Ok(None);
+            };
             steps = Steps::of(after, &entries, &voids);
         }
         steps.content = (steps.upto == head.position).then_some(head.content);

@@ -12,6 +12,7 @@ use crate::raft::state::Meta;
 use crate::raft::state::engine::{Engine, checkpoint_meta, is_checkpoint_file, is_immutable};
 use crate::raft::state::extent::Counted;
 use crate::raft::state::home::Home;
+use crate::runtime::point::mark;
 
 /// The checkpoints of one node.
 pub(crate) struct Store {
@@ -135,6 +136,7 @@ impl Store {
         let index = checkpoint.manifest().meta.index();
         // A snapshot may have been installed in the meantime.
         if kept.newest.as_ref().is_some_and(|newest| newest.manifest().meta.index() > index) {
+            mark("snapshot-installed-during-checkpoint");
             kept.older.push(checkpoint.clone());
             return;
         }

@@ -25,7 +25,7 @@ use crate::raft::types::{Entry, Incarnation, LogId, StoredMembership};
 use crate::records::codec;
 use crate::records::plain::{self, ClusterVersion, Init, Lifted, SealConfig, SealRecord, SealedCount};
 use crate::records::schema::{self, Kind};
-use crate::runtime::point::mutant;
+use crate::runtime::point::{mark, marked, mutant};
 
 /// The result of applying some entries.
 pub(crate) struct Commit {
@@ -116,7 +116,7 @@ impl Applier<'_> {
     fn command(&mut self, id: LogId, command: &Command) -> io::Result<Outcome> {
         let body = command.decode();
         if let Ok(body) = &body
-            && body.epoch().is_some_and(|epoch| epoch != self.meta.epoch)
+            && marked("commit-of-earlier-epoch", body.epoch().is_some_and(|epoch| epoch != self.meta.epoch))
         {
             return Ok(Outcome::Conflict { key: Bytes::new() });
         }
@@ -184,11 +184,12 @@ impl Applier<'_> {
     /// Returns the outcome of a batch whose term, checks or ranges do not match, or `None` if all match.
     fn violated(&self, id: LogId, batch: &Batch) -> io::Result<Option<Outcome>> {
         let term = id.committed_leader_id().term;
-        if batch.term.is_some_and(|bound| bound != term) {
+        if marked("commit-of-earlier-term", batch.term.is_some_and(|bound| bound != term)) {
             return Ok(Some(Outcome::Conflict { key: Bytes::new() }));
         }
         for check in &batch.checks {
             if self.get(&check.key)?.map_or(0, |found| found.revision) != check.revision {
+                mark("read-key-changed");
                 return Ok(Some(Outcome::Conflict { key: check.key.clone() }));
             }
         }
@@ -197,6 +198,7 @@ impl Applier<'_> {
                 return Ok(Some(refused(format!("a range check of more than {MAX_RANGE} keys"))));
             }
             if !self.range_holds(range)? {
+                mark("read-range-changed");
                 return Ok(Some(Outcome::Conflict { key: range.from.clone() }));
             }
         }
@@ -220,6 +222,7 @@ impl Applier<'_> {
         let (mut keys, mut bytes, mut more) = (Vec::new(), 0, false);
         self.visit(prefix, &schema::prefix_end(prefix), &mut |key, _, value| {
             if keys.len() >= limit || bytes >= self.limits.deleted_bytes {
+                mark("deletion-second-page");
                 more = true;
                 return ControlFlow::Break(());
             }
@@ -236,10 +239,11 @@ impl Applier<'_> {
     fn seal(&mut self, id: LogId, record: [u8; 16]) -> io::Result<Outcome> {
         let key = schema::key(Kind::SealRecord, &[]);
         if self.get(&key)?.is_some() {
+            mark("sealed-twice");
             return Ok(Outcome::Conflict { key });
         }
         // A proposal with an unknown outcome may be repeated. It must not undo an unseal in between.
-        if self.lifted()?.0.contains(&record) && !mutant("seals-again") {
+        if marked("lifted-seal-repeated", self.lifted()?.0.contains(&record)) && !mutant("seals-again") {
             return Ok(Outcome::Done { more: false });
         }
         self.set(key, Some(codec::encode(&SealRecord { id: record })), id.index)?;

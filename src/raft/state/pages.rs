@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crate::raft::state::Pair;
 use crate::raft::state::State;
 use crate::records::schema;
+use crate::runtime::point::marked;
 
 /// The next page of a read, and its end. A page is from one commit; later pages may include later writes.
 pub struct Pages<'a> {
@@ -32,7 +33,10 @@ impl Pages<'_> {
         let Some(from) = self.next.take() else { return Ok(None) };
         let size = self.state.limits().scan_page;
         let page = self.state.scan(&from, &self.to, size).await?;
-        self.next = page.last().filter(|_| page.len() == size).map(|(last, _)| schema::after(last));
+        self.next = page
+            .last()
+            .filter(|_| marked("records-second-page", page.len() == size))
+            .map(|(last, _)| schema::after(last));
         Ok((!page.is_empty()).then_some(page))
     }
 
@@ -44,7 +48,8 @@ impl Pages<'_> {
         let Some(from) = self.next.take() else { return Ok(None) };
         let size = self.state.limits().scan_page;
         let page = self.state.keys(&from, &self.to, size).await?;
-        self.next = page.last().filter(|_| page.len() == size).map(|last| schema::after(last));
+        self.next =
+            page.last().filter(|_| marked("keys-second-page", page.len() == size)).map(|last| schema::after(last));
         Ok((!page.is_empty()).then_some(page))
     }
 

@@ -10,6 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 
 use crate::records::schema::{self, Kind};
+use crate::runtime::point::marked;
 
 /// Kinds with one key for each lease of a token, and of a secret; the lower number first.
 const KINDS: [Kind; 2] = [Kind::TokenExpiry, Kind::Lease];
@@ -83,8 +84,12 @@ impl Tally {
         if counting.counted_to > from {
             return;
         }
-        let end = if is_full { page.last().map_or(to, |last| schema::after(last)) } else { to };
-        let unnoted = page.iter().filter(|key| !notes.contains_key(*key)).count();
+        let end = if marked("lease-count-second-page", is_full) {
+            page.last().map_or(to, |last| schema::after(last))
+        } else {
+            to
+        };
+        let unnoted = page.iter().filter(|key| !marked("lease-written-during-count", notes.contains_key(*key))).count();
         let noted = notes.iter().filter(|(key, exists)| **exists && key[..] >= from[..] && key[..] < end[..]).count();
         counting.count += (unnoted + noted) as u64;
         counting.counted_to = end;

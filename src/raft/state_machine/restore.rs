@@ -22,7 +22,7 @@ use crate::raft::types::Entry;
 use crate::records::{codec, schema};
 use crate::runtime::Pool;
 use crate::runtime::disk::File;
-use crate::runtime::point::{die_at, mutant};
+use crate::runtime::point::{die_at, marked, mutant};
 
 /// Number of bytes that are read at once.
 const PIECE: usize = 1 << 20;
@@ -191,7 +191,7 @@ impl StateMachine {
                 changes.insert(Bytes::copy_from_slice(&key), Some(Versioned { revision, value }));
             }
             let at_end = offset >= len;
-            if bytes >= self.home.limits.restore_commit_bytes || at_end {
+            if at_end || marked("restore-second-commit", bytes >= self.home.limits.restore_commit_bytes) {
                 unflushed += self.commit_restored(engine, std::mem::take(&mut changes), meta).await?;
                 bytes = 0;
             }

@@ -19,6 +19,7 @@ use crate::raft::log::Log;
 use crate::raft::types::{LogId, TypeConfig, Vote};
 use crate::runtime::Clock;
 use crate::runtime::TaskLock;
+use crate::runtime::point::marked;
 
 /// Data about answered RPCs that openraft's metrics do not contain.
 #[derive(Clone, Debug, Default)]
@@ -164,7 +165,7 @@ fn serve_snapshots<SM>(
             is_own(&peer, &ask.vote)?;
             runs(&raft)?;
             let vote = WatchReceiver::borrow_watched(&raft.metrics()).vote;
-            if vote > ask.vote {
+            if marked("snapshot-of-deposed-leader", vote > ask.vote) {
                 return Ok(encode(&Begun::HigherVote(vote)));
             }
             // The next transfer must not remove files that are being installed.

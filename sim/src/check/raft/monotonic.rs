@@ -7,6 +7,8 @@ use crate::check::Evidence;
 use crate::outcome::Violation;
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
+    // A node takes a role before its vote is durable, so a slow disk may report a vote after the role of a later term.
+    let mut votes: BTreeMap<(&str, u64), u64> = BTreeMap::new();
     let mut terms: BTreeMap<(&str, u64), u64> = BTreeMap::new();
     let mut marks: BTreeMap<(&str, &str), u64> = BTreeMap::new();
     let mut violations = Vec::new();
@@ -21,6 +23,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
             "start" => {
                 marks.retain(|(of, _), _| *of != node);
                 terms.extend(event.number("term").map(|term| (event.who(), term)));
+                votes.extend(event.number("term").map(|term| (event.who(), term)));
             }
             "mark" => {
                 for mark in ["committed", "applied"] {
@@ -32,7 +35,10 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
             }
             "role" | "vote" => {
                 let Some(now) = event.number("term") else { continue };
-                if let Some(before) = terms.insert(event.who(), now).filter(|before| *before > now) {
+                let highest = terms.entry(event.who()).or_default();
+                let before = if event.name == "vote" { votes.insert(event.who(), now) } else { Some(*highest) };
+                *highest = now.max(*highest);
+                if let Some(before) = before.filter(|before| *before > now) {
                     falls("term", before, now);
                 }
             }
@@ -63,6 +69,13 @@ mod tests {
             found(&["vote incarnation=1 term=4", "start incarnation=2", "role incarnation=2 term=1 role=learner"]),
             0
         );
+    }
+
+    #[test]
+    fn a_vote_may_become_durable_after_a_later_role() {
+        assert_eq!(found(&["role incarnation=1 term=9", "vote incarnation=1 term=7", "vote incarnation=1 term=9"]), 0);
+        assert_eq!(found(&["vote incarnation=1 term=9", "vote incarnation=1 term=7"]), 1);
+        assert_eq!(found(&["role incarnation=1 term=9", "vote incarnation=1 term=7", "role incarnation=1 term=8"]), 1);
     }
 
     #[test]

@@ -12,7 +12,7 @@ use crate::raft::types::LogId;
 use crate::records::codec;
 use crate::records::plain::SealedCount;
 use crate::records::schema::{self, Kind};
-use crate::runtime::point::mutant;
+use crate::runtime::point::{mark, marked, mutant};
 
 /// A result of an entry that matters for replication.
 #[derive(Clone, Copy, Debug)]
@@ -54,7 +54,7 @@ impl Applier<'_> {
     }
 
     pub(super) fn turn(&mut self, id: LogId, turn: Turn) -> io::Result<Outcome> {
-        if turn.turn != self.site.standing.turn {
+        if marked("mode-changed-twice", turn.turn != self.site.standing.turn) {
             return Ok(conflict());
         }
         if !are_of_site(&turn.writes) {
@@ -75,6 +75,7 @@ impl Applier<'_> {
         let continues = standing.has_copy && (follow.from == standing.position() || mutant("follow-twice"));
         let is_site_changed = follow.site.as_ref().is_some_and(|site| site.before != self.site.own);
         if standing.mode != Mode::Secondary || follow.turn != standing.turn || !continues || is_site_changed {
+            mark("steps-outdated");
             return Ok(conflict());
         }
         if follow.steps.iter().any(touches_site) || follow.site.as_ref().is_some_and(|site| !are_of_site(&site.writes))

@@ -1,0 +1,82 @@
+//! Requests whose task is suspended at a chosen place.
+
+use std::cell::Cell;
+use std::rc::Rc;
+use std::sync::{Arc, Weak};
+
+use futures_util::future::BoxFuture;
+use holdfast::limits::Limits;
+use holdfast::logical::Operation;
+use holdfast::runtime::delay::{DelaySource, Wait, install};
+use serde_json::json;
+
+use crate::support::Local;
+
+/// Writes a new version of the secret when the test's own task has waited for this number of reads.
+struct Interruption {
+    node: Weak<Local>,
+    after: Rc<Cell<Option<usize>>>,
+}
+
+impl DelaySource for Interruption {
+    fn delay(&self, wait: Wait) -> Option<BoxFuture<'static, ()>> {
+        let left = self.after.get().filter(|_| wait == Wait::Read && tokio::task::try_id().is_none())?;
+        self.after.set(left.checked_sub(1));
+        if left > 0 {
+            return None;
+        }
+        let node = self.node.upgrade()?;
+        let write = tokio::spawn(async move { node.write("kv/data/a", json!({ "data": { "by": "another" } })).await });
+        Some(Box::pin(async move { drop(write.await.expect("the other request ends")) }))
+    }
+
+    fn misses_cache(&self) -> bool {
+        true
+    }
+}
+
+#[tokio::test]
+async fn a_request_starts_again_if_its_version_is_deleted_meanwhile() {
+    let node = Local::start().await;
+    node.write("sys/mounts/kv", json!({ "type": "kv", "options": { "version": "2" } })).await;
+    node.write("kv/config", json!({ "max_versions": 1 })).await;
+    node.write("kv/data/a", json!({ "data": { "by": "the first" } })).await;
+    let after = Rc::new(Cell::new(None));
+    install(Interruption { node: Arc::downgrade(&node), after: Rc::clone(&after) });
+    for (operation, data) in [(Operation::Read, json!({})), (Operation::Patch, json!({ "data": { "more": 1 } }))] {
+        for reads in 0.. {
+            after.set(Some(reads));
+            let answer = node.call(operation, "kv/data/a", &node.root, data.clone()).await;
+            answer.unwrap_or_else(|error| panic!("{operation:?}, interrupted after {reads} waits: {error}"));
+            if after.take().is_some() {
+                assert!(reads >= 4, "the request waits before and after it reads metadata and data");
+                break;
+            }
+        }
+    }
+}
+
+/// Holds the first proposal of the test's own task forever.
+struct LateProposal(Cell<bool>);
+
+impl DelaySource for LateProposal {
+    fn delay(&self, wait: Wait) -> Option<BoxFuture<'static, ()>> {
+        let is_first = wait == Wait::Proposal && tokio::task::try_id().is_none() && !self.0.replace(true);
+        is_first.then(|| Box::pin(std::future::pending()) as BoxFuture<'static, ()>)
+    }
+
+    fn misses_cache(&self) -> bool {
+        false
+    }
+}
+
+#[tokio::test]
+async fn a_late_seal_is_proposed_again_if_the_disk_cannot_keep_it() {
+    let data = tempfile::tempdir().expect("a directory");
+    let node = Local::start_in(Some(data.path()), &[], Limits::PRODUCTION).await;
+    // The file of a pending seal cannot be written, as on a full disk.
+    std::fs::create_dir(data.path().join("pending-seal.new")).expect("a directory");
+    install(LateProposal(Cell::new(false)));
+    node.write("sys/seal", json!({})).await;
+    assert!(node.call(Operation::Read, "sys/mounts", &node.root, json!({})).await.is_err(), "the node is not sealed");
+}
