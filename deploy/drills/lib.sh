@@ -37,7 +37,11 @@ active() {
 }
 serves() { [[ $(health "$1") == @(200|429) ]]; }
 is() { [ "$(health "$1")" = "$2" ]; }
-has_voters() { [ "$(at "$(active)" operator raft list-peers -format=json | jq '[.data.config.servers[] | select(.voter)] | length')" = "$1" ]; }
+# An emptied node is listed twice until it has caught up: as its lost voter, and as the learner that replaces it.
+has_voters() {
+    local voters='.data.config.servers | group_by(.node_id) | map(select(all(.voter))) | length'
+    [ "$(at "$(active)" operator raft list-peers -format=json | jq "$voters")" = "$1" ]
+}
 writes() { at "$(active)" kv put drill/alive at="$SECONDS"; }
 empty() { on "$1" <<<"rm -rf '$DATA'/*"; }
 
