@@ -85,7 +85,8 @@ fn follow_the_guide(client: &Path, with_nonce: bool) {
     a.nodes[0].start();
     a.unseal(&a.nodes[0]);
     assert!(!a.put(0, "late", "lost"));
-    until("the old primary is a secondary", 30, || (a.nodes[0].health() == 472).then_some(()));
+    until("the old primary is a secondary", 30, || (status(&a.nodes[0])["mode"] == "secondary").then_some(()));
+    assert_eq!(a.nodes[0].health(), 472);
     let at_a = a.nodes[0].bao().by(client);
     let invite = "write -field=wrapping_token sys/replication/dr/primary/secondary-token id=first";
     let activation = operator.token(&a.root).run(invite).ok().trim().to_string();
