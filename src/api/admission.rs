@@ -21,7 +21,7 @@ pub struct BodyLimit {
 }
 
 /// Decides whether the body of a request is read. `request` has no fields yet. `may_be_large` means that the body may
-/// be longer than [`limits::OPEN_BODY`].
+/// take much memory: then the result has a limit if the endpoint needs no token or the caller has no valid one.
 ///
 /// # Errors
 /// If the client has used up its rate limit.

@@ -15,33 +15,59 @@ use crate::logical::Error;
 use super::error::Refusal;
 use crate::limits::http as limits;
 
-/// Limits the bytes of all bodies in memory, on all listeners together. Small and large bodies have separate limits, so
-/// that a few slow clients with large bodies do not block all others.
+/// Limits the bytes of all bodies in memory, on all listeners together.
 #[derive(Clone, Debug)]
 pub struct Budget {
+    lanes: Arc<Lanes>,
+    /// The limits of [`Budget::anonymous`].
+    anonymous: Arc<Lanes>,
+    heads: Arc<Semaphore>,
+    wait: Duration,
+}
+
+/// Small and large bodies have separate limits, so that a few slow clients with large bodies do not block all others.
+#[derive(Debug)]
+struct Lanes {
     small: Arc<Semaphore>,
     large: Arc<Semaphore>,
-    heads: Arc<Semaphore>,
     small_parsed: Arc<Semaphore>,
     large_parsed: Arc<Semaphore>,
     large_total: u32,
-    wait: Duration,
+    large_parsed_total: usize,
+}
+
+impl Lanes {
+    /// Creates lanes with the limits divided by `divisor`.
+    fn new(small: usize, large: usize, divisor: usize) -> Arc<Lanes> {
+        let large_total = u32::try_from(large / divisor).unwrap_or(u32::MAX);
+        let large_parsed_total = limits::LARGE_PARSED_AT_ONCE / divisor;
+        Arc::new(Lanes {
+            small: Arc::new(Semaphore::new(small / divisor)),
+            large: Arc::new(Semaphore::new(large_total as usize)),
+            small_parsed: Arc::new(Semaphore::new(limits::SMALL_PARSED_AT_ONCE / divisor)),
+            large_parsed: Arc::new(Semaphore::new(large_parsed_total)),
+            large_total,
+            large_parsed_total,
+        })
+    }
 }
 
 impl Budget {
     /// Creates the budget. `small` and `large` are the limits in bytes, and `wait` is the maximum time that a body
     /// waits for its share.
     pub fn new(small: usize, large: usize, wait: Duration) -> Budget {
-        let large_total = u32::try_from(large).unwrap_or(u32::MAX);
         Budget {
-            small: Arc::new(Semaphore::new(small)),
-            large: Arc::new(Semaphore::new(large_total as usize)),
+            lanes: Lanes::new(small, large, 1),
+            anonymous: Lanes::new(small, large, limits::ANONYMOUS_DIVISOR),
             heads: Arc::new(Semaphore::new(limits::LONG_HEADS_AT_ONCE)),
-            small_parsed: Arc::new(Semaphore::new(limits::SMALL_PARSED_AT_ONCE)),
-            large_parsed: Arc::new(Semaphore::new(limits::LARGE_PARSED_AT_ONCE)),
-            large_total,
             wait,
         }
+    }
+
+    /// Returns the separate budget for logins and other requests without a valid token. Such a request keeps its share
+    /// while it waits for a thread or a directory, so strangers could otherwise stop the writes of all clients.
+    pub(super) fn anonymous(&self) -> Budget {
+        Budget { lanes: Arc::clone(&self.anonymous), ..self.clone() }
     }
 
     /// Waits for a share of `bytes`, for a body that has no share yet.
@@ -56,8 +82,8 @@ impl Budget {
     /// 503 if the values of other bodies take all memory for too long.
     pub(super) async fn reserve_parsed(&self, body: &mut Held, bytes: usize) -> Result<(), Refusal> {
         if bytes > limits::PARSED_FREE {
-            let lane = if bytes > limits::PARSED_SMALL { &self.large_parsed } else { &self.small_parsed };
-            let wanted = u32::try_from(bytes.min(limits::LARGE_PARSED_AT_ONCE)).unwrap_or(u32::MAX);
+            let lane = if bytes > limits::PARSED_SMALL { &self.lanes.large_parsed } else { &self.lanes.small_parsed };
+            let wanted = u32::try_from(bytes.min(self.lanes.large_parsed_total)).unwrap_or(u32::MAX);
             body._parsed = Some(self.wait_for(lane, wanted).await?);
         }
         Ok(())
@@ -72,7 +98,7 @@ impl Budget {
     }
 
     fn lane(&self, bytes: usize) -> &Arc<Semaphore> {
-        if bytes > limits::BODY_SMALL { &self.large } else { &self.small }
+        if bytes > limits::BODY_SMALL { &self.lanes.large } else { &self.lanes.small }
     }
 
     /// Takes a share for the headers of a request if they are long, because they stay in memory while the body is read.
@@ -113,7 +139,7 @@ impl Budget {
     }
 
     fn clamp(&self, bytes: usize) -> u32 {
-        u32::try_from(bytes).unwrap_or(u32::MAX).min(self.large_total)
+        u32::try_from(bytes).unwrap_or(u32::MAX).min(self.lanes.large_total)
     }
 }
 
@@ -308,7 +334,7 @@ mod tests {
     }
 
     fn free(budget: &Budget) -> (usize, usize) {
-        (budget.small.available_permits(), budget.large.available_permits())
+        (budget.lanes.small.available_permits(), budget.lanes.large.available_permits())
     }
 
     fn chunks(sizes: &[usize]) -> impl Body<Data = Bytes, Error = Infallible> + use<> {

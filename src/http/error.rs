@@ -1,4 +1,4 @@
-//! Maps errors to statuses and bodies. No other file chooses the status of an error.
+//! Maps errors to statuses and bodies. Only ACME and OIDC, whose standards have their own errors, do this themselves.
 
 use crate::logical::Error;
 use crate::logical::envelope;

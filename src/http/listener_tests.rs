@@ -13,6 +13,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
+use crate::api::BodyLimit;
 use crate::config::listener::ProxyBehavior;
 use crate::http::{ForwardedAnswer, ForwardedRequest, HealthFacts, Reply, forward, self_signed};
 use crate::logical::{Error, Operation, Request, Response};
@@ -36,6 +37,10 @@ impl Handler for Echo {
             }
             match request.path.as_str() {
                 "panic" => panic!("planted"),
+                "endless-login" => {
+                    finished.fetch_add(1, Ordering::Relaxed);
+                    std::future::pending().await
+                }
                 "slow" => {
                     tokio::time::sleep(Duration::from_millis(300)).await;
                     finished.fetch_add(1, Ordering::Relaxed);
@@ -55,6 +60,15 @@ impl Handler for Echo {
                 }))),
             }
         })
+    }
+
+    fn admit<'a>(
+        &'a self,
+        request: &'a Request,
+        may_be_large: bool,
+    ) -> BoxFuture<'a, crate::logical::Result<Option<BodyLimit>>> {
+        let limit = BodyLimit { bytes: limits::OPEN_BODY, refusal: Error::TooLarge };
+        Box::pin(std::future::ready(Ok((may_be_large && request.path == "endless-login").then_some(limit))))
     }
 
     fn takes_upload(&self, path: &str, operation: Operation) -> bool {
@@ -396,6 +410,19 @@ async fn a_client_that_does_not_read_its_answer_is_disconnected() {
         }
     };
     tokio::time::timeout(Duration::from_secs(20), gone).await.expect("its place is free again");
+}
+
+#[tokio::test]
+async fn a_waiting_login_holds_no_memory_of_other_clients() {
+    let world = World::start(|_| {}).await;
+    // Parsed, two such bodies exceed the limit.
+    let body = format!("{{\"a\":[{}]}}", vec!["[]"; 80_000].join(","));
+    let login = tokio::spawn(ask_on(world.connect().await, post("/v1/endless-login", body.clone())));
+    while world.handler.finished.load(Ordering::Relaxed) == 0 {
+        assert!(!login.is_finished(), "the login was refused");
+        tokio::task::yield_now().await;
+    }
+    assert_eq!(world.ask(post("/v1/secret/data/a", body)).await.0, 200);
 }
 
 #[tokio::test]

@@ -216,19 +216,21 @@ impl Service {
             return Ok(Held::default());
         }
         let size = body.size_hint();
-        let may_be_large = size.upper().is_none_or(|bytes| bytes > limits::OPEN_BODY as u64);
+        let may_be_large = size.upper().is_none_or(|bytes| bytes > limits::BODY_UNCHECKED as u64);
         let limit = match self.handler.admit(request, may_be_large).await {
-            // A body above the listener's limit gets the same error for all callers.
-            Ok(_) if size.lower() > self.max_request_size as u64 => None,
-            Ok(limit) => limit.filter(|limit| limit.bytes < self.max_request_size),
+            Ok(limit) => limit,
             Err(error) => {
                 super::body::discard(Pin::new(&mut body)).await;
                 return Err(error.into());
             }
         };
+        let mut anonymous = limit.is_some().then(|| self.budget.anonymous());
+        // A body above the listener's limit gets the same error for all callers.
+        let fits_listener = size.lower() <= self.max_request_size as u64;
+        let limit = limit.filter(|limit| fits_listener && limit.bytes < self.max_request_size);
         let BodyLimit { bytes, refusal } =
             limit.unwrap_or(BodyLimit { bytes: self.max_request_size, refusal: Error::TooLarge });
-        let mut held = match super::body::read(body, bytes, &self.budget).await {
+        let mut held = match super::body::read(body, bytes, anonymous.as_ref().unwrap_or(&self.budget)).await {
             Err(Refusal::Core(Error::TooLarge)) => return Err(self.handler.refuse(request, refusal).await.into()),
             held => held?,
         };
@@ -239,7 +241,11 @@ impl Service {
                 offload.run(Pool::Compute, move || fields::parsed_size(&bytes)).await
             }
         };
-        self.budget.reserve_parsed(&mut held, parsed).await?;
+        // A short text may have many values.
+        if !may_be_large && parsed > limits::PARSED_FREE {
+            anonymous = self.handler.admit(request, true).await?.map(|_| self.budget.anonymous());
+        }
+        anonymous.as_ref().unwrap_or(&self.budget).reserve_parsed(&mut held, parsed).await?;
         Ok(held)
     }
 

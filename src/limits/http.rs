@@ -32,6 +32,13 @@ pub const LARGE_BODIES_AT_ONCE: usize = 128 * 1024 * 1024;
 /// Size of all small bodies in memory, in bytes.
 pub const SMALL_BODIES_AT_ONCE: usize = 64 * 1024 * 1024;
 
+/// Requests without a valid token have their own four limits of memory: those above, divided by this number.
+pub const ANONYMOUS_DIVISOR: usize = 2;
+
+/// Size of a body in bytes up to which it is read before its token is checked. [`REQUESTS`] such bodies fit into
+/// [`SMALL_BODIES_AT_ONCE`].
+pub const BODY_UNCHECKED: usize = 4 * 1024;
+
 /// Size in bytes up to which a body is small. If its length is unknown, the bytes that have arrived count.
 pub const BODY_SMALL: usize = 64 * 1024;
 
