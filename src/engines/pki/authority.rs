@@ -70,7 +70,7 @@ pub(super) struct Key {
 pub(super) struct CrlSettings {
     pub disable: bool,
     pub expiry: String,
-    /// Number of certificates in a CRL at which further revocations are refused; -1 for [`limits::PKI_REVOKED`].
+    /// Number of certificates in a CRL above which the log warns; -1 for no warning.
     pub max_crl_entries: i64,
     pub auto_rebuild: bool,
     pub auto_rebuild_grace_period: String,

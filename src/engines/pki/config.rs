@@ -27,6 +27,7 @@ pub(super) async fn serve(call: Call<'_>, what: &str) -> Result<Response> {
     let request = call.request;
     let writes = request.operation != Operation::Read;
     let mut authority = Authority::load(call.txn).await?;
+    let mut warnings = Vec::new();
     if writes {
         match what {
             "issuers" => {
@@ -65,10 +66,16 @@ pub(super) async fn serve(call: Call<'_>, what: &str) -> Result<Response> {
                 authority.crl = serde_json::from_value(Value::Object(fields))
                     .map_err(|error| Error::invalid(format!("invalid settings: {error}")))?;
                 let most = limits::PKI_REVOKED as i64;
-                if request.integer("max_crl_entries")?.is_some_and(|given| given != -1 && !(1..=most).contains(&given))
-                {
-                    let expected = format!("expected a number from 1 to {most}, or -1 for {most}");
-                    return Err(Error::field("max_crl_entries", &expected));
+                match request.integer("max_crl_entries")? {
+                    Some(given) if given == 0 || given < -1 => {
+                        return Err(Error::field("max_crl_entries", "expected a number from 1, or -1"));
+                    }
+                    Some(given) if given > most => {
+                        warnings.push(format!(
+                            "max_crl_entries is above the server's limit: a CRL has at most {most} entries"
+                        ));
+                    }
+                    _ => {}
                 }
                 if authority.crl.enable_delta && !authority.crl.auto_rebuild {
                     let text = "Delta CRLs cannot be enabled when auto rebuilding is disabled as the complete CRL is \
@@ -92,7 +99,7 @@ pub(super) async fn serve(call: Call<'_>, what: &str) -> Result<Response> {
         "cluster" => json!({ "path": authority.cluster_path, "aia_path": authority.cluster_aia_path }),
         _ => Value::Object(crl_json(&authority)),
     };
-    Ok(Response::data(shown))
+    Ok(Response { warnings, ..Response::data(shown) })
 }
 
 fn crl_json(authority: &Authority) -> Map<String, Value> {

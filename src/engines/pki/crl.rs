@@ -97,22 +97,23 @@ impl Which {
     }
 }
 
-/// Checks that the CRL of an issuer has space for another entry; `issuer` is the id from [`Authority::lists_of`].
+/// Checks that the CRL of an issuer has space for another entry; `issuer` is the id from [`Authority::lists_of`]. Only
+/// the server's limit counts, not `max_crl_entries`: a refusal leaves the certificate valid for OCSP too.
 ///
 /// # Errors
-/// 400 if the CRL has `max_crl_entries`.
+/// 400 if the CRL has the maximum number of entries.
 pub(super) async fn check_space(txn: &mut dyn MountTxn, authority: &Authority, issuer: &str) -> Result<()> {
     let path = format!("{LISTS}{issuer}");
     let mut lists: Lists = json::get(txn, &path).await?.unwrap_or_default();
-    let most = u64::try_from(authority.crl.max_crl_entries).unwrap_or(u64::MAX).min(limits::PKI_REVOKED as u64);
+    let most = limits::PKI_REVOKED as u64;
     if authority.crl.disable || lists.revocations.saturating_sub(lists.removed) < most {
         return Ok(());
     }
     let count = entries(txn, authority, issuer, 0).await?.len() as u64;
     if count >= most {
         return Err(Error::invalid(format!(
-            "the certificate was not revoked: the CRL has {count} entries, and max_crl_entries of config/crl allows \
-             {most}. Raise it, or run tidy with tidy_revoked_certs"
+            "the certificate was not revoked: the CRL has {count} entries, and the limit is {most}. Run tidy with \
+             tidy_revoked_certs, or disable the CRL and use OCSP"
         )));
     }
     lists.removed = lists.revocations.saturating_sub(count);
@@ -249,6 +250,13 @@ async fn build(
     }
     *built = None;
     let revoked = if settings.disable { Vec::new() } else { entries(call.txn, authority, &own, after).await? };
+    if usize::try_from(settings.max_crl_entries).is_ok_and(|most| revoked.len() > most) {
+        tracing::warn!(
+            mount = call.mount,
+            entries = revoked.len(),
+            "the CRL has more entries than max_crl_entries: serving all of them. Run tidy, or raise the setting"
+        );
+    }
     let next = now.plus(crate::duration::parse(&settings.expiry).unwrap_or(Duration::from_secs(72 * 3600)));
     let mut signed = Ok(Vec::new());
     call.offload.in_place(revoked.len() > 1000, || {

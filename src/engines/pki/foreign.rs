@@ -25,6 +25,11 @@ use crate::engines::transit::pem_text;
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::{Pool, UnixTime};
 
+pub(super) async fn sign_self_issued_by_default(mut call: Call<'_>) -> Result<Response> {
+    super::issuers::check_default_issuer(&mut call).await?;
+    sign_self_issued(call, "default").await
+}
+
 /// Cross-signs a root certificate, so that clients that trust this issuer also trust that root. Only the issuer's name
 /// and extensions change: certificates below that root find it by its key, which stays the same.
 pub(super) async fn sign_self_issued(call: Call<'_>, reference: &str) -> Result<Response> {

@@ -139,6 +139,21 @@ pub(super) async fn import(call: Call<'_>, text: &str, with_keys: bool) -> Resul
     })))
 }
 
+/// Refuses an `issuer_ref` that is not the default issuer, because policies allow other issuers by their own paths.
+pub(super) async fn check_default_issuer(call: &mut Call<'_>) -> Result<()> {
+    let Some(reference) = call.request.text("issuer_ref")?.filter(|name| !name.is_empty()) else { return Ok(()) };
+    let authority = Authority::load(call.txn).await?;
+    match authority.issuer(&reference)?.0 == authority.default_issuer {
+        true => Ok(()),
+        false => Err(Error::field("issuer_ref", "is not the default issuer: use the path below issuer/NAME/")),
+    }
+}
+
+pub(super) async fn sign_intermediate_by_default(mut call: Call<'_>) -> Result<Response> {
+    check_default_issuer(&mut call).await?;
+    sign_intermediate(call, "default").await
+}
+
 /// Issues a certificate for an intermediate CA.
 pub(super) async fn sign_intermediate(mut call: Call<'_>, reference: &str) -> Result<Response> {
     let request = call.request;

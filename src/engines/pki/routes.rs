@@ -85,10 +85,7 @@ const OWN: &[Endpoint] = &[
         path: "root/sign-intermediate",
         about: SIGNS_AUTHORITY,
         fields: joined![SIGNING_AUTHORITY, &[ONLY_DEFAULT_ISSUER]],
-        verbs: &answers(
-            "Issues the certificate of an intermediate CA.",
-            serve!(issuers::sign_intermediate, ("default")),
-        ),
+        verbs: &answers("Issues the certificate of an intermediate CA.", serve!(issuers::sign_intermediate_by_default)),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/sign-intermediate",
@@ -100,7 +97,7 @@ const OWN: &[Endpoint] = &[
         path: "root/sign-self-issued",
         about: SIGNS_ROOT,
         fields: joined![SIGNING_ROOT, &[ONLY_DEFAULT_ISSUER]],
-        verbs: &[answers("Cross-signs a root certificate.", serve!(foreign::sign_self_issued, ("default")))[0].sudo()],
+        verbs: &[answers("Cross-signs a root certificate.", serve!(foreign::sign_self_issued_by_default))[0].sudo()],
     },
     Endpoint {
         path: "issuer/{issuer_ref}/sign-self-issued",
@@ -661,7 +658,7 @@ const WITHOUT_ROOTS: Field =
 const CSR: Field = Field::new("csr", Kind::Text, "The CSR, PEM.").required();
 const ISSUER_REF: Field = Field::new("issuer_ref", Kind::Text, "Issuer that signs, if the path has none.");
 const ONLY_DEFAULT_ISSUER: Field =
-    Field::unsupported("issuer_ref", "is not supported here: use the path below issuer/NAME/").unless("default");
+    Field::new("issuer_ref", Kind::Text, "Must name the default issuer. Other issuers sign below `issuer/NAME/`.");
 const SIGNATURE_BITS: Field =
     Field::new("signature_bits", Kind::Integer, "Bits of the hash, with RSA: 256, 384 or 512.");
 const USE_PSS: Field = Field::new("use_pss", Kind::Flag, "Whether an RSA key signs with PSS instead of PKCS #1 v1.5.");

@@ -87,7 +87,11 @@ pub(super) const CRL: &[Field] = &[
     Field::new("auto_rebuild_grace_period", Kind::Text, "How long before its end a CRL is rebuilt."),
     Field::new("enable_delta", Kind::Flag, "Whether there are delta CRLs. They need auto_rebuild."),
     Field::new("delta_rebuild_interval", Kind::Text, "Time between two delta CRLs."),
-    Field::new("max_crl_entries", Kind::Integer, "Maximum number of certificates in a CRL; -1 for the server's limit."),
+    Field::new(
+        "max_crl_entries",
+        Kind::Integer,
+        "Number of certificates in a CRL above which the log warns; -1 for no warning.",
+    ),
     Field::new("allow_expired_cert_revocation", Kind::Flag, "Whether an expired certificate can be revoked."),
     Field::new("ocsp_disable", Kind::Flag, "Whether OCSP requests are refused."),
     Field::new("ocsp_expiry", Kind::Text, "Validity of an OCSP answer."),

@@ -136,6 +136,9 @@ fn sign_verbatim_keeps_the_issuer_and_the_bounds_of_its_role() {
     assert_ne!(data(mount.update("sign-verbatim/a", asked))["issuing_ca"], second);
     let late = json!({ "csr": csr, "not_after": "2023-11-20T00:00:00Z" });
     assert!(refused(mount.update("sign-verbatim/a", late)).contains("does not permit"));
+    let by = |issuer: &str| json!({ "csr": csr, "common_name": "Sub CA", "ttl": "1h", "issuer_ref": issuer });
+    assert_ne!(data(mount.update("root/sign-intermediate", by("root")))["issuing_ca"], second);
+    assert!(refused(mount.update("root/sign-intermediate", by("second"))).contains("not the default issuer"));
 }
 
 #[test]
@@ -675,23 +678,16 @@ fn revoke_new(mount: &mut Mount<Pki>) -> Result<Response> {
 }
 
 #[test]
-fn a_full_crl_refuses_revocations_and_is_still_served() {
+fn a_crl_above_max_crl_entries_loses_no_revocation() {
     let mut mount = mount();
     data(mount.update("config/crl", json!({ "max_crl_entries": 1 })));
-    data(revoke_new(&mut mount));
-    assert!(refused(revoke_new(&mut mount)).contains("max_crl_entries"));
-    assert_eq!(crl_numbers(&mut mount).1, 1);
-    data(mount.update("config/crl", json!({ "max_crl_entries": -1 })));
-    data(revoke_new(&mut mount));
-    data(mount.update("config/crl", json!({ "max_crl_entries": 1 })));
-    assert_eq!(crl_numbers(&mut mount).1, 2, "a lower limit does not take the CRL away");
-    mount.now = mount.now.plus(std::time::Duration::from_secs(100 * 3600));
-    mount.update("tidy", json!({ "tidy_revoked_certs": true })).expect("a run");
-    data(revoke_new(&mut mount));
-    assert!(refused(revoke_new(&mut mount)).contains("max_crl_entries"));
-    data(mount.update("config/crl", json!({ "disable": true })));
-    data(revoke_new(&mut mount));
-    for wrong in [0, -2, 500_001] {
+    for entries in 1..=3 {
+        assert_eq!(data(revoke_new(&mut mount))["state"], "revoked");
+        assert_eq!(crl_numbers(&mut mount).1, entries);
+    }
+    let large = mount.update("config/crl", json!({ "max_crl_entries": 1_000_000 })).expect("earlier releases take it");
+    assert!(large.warnings[0].contains("at most 500000 entries"), "{:?}", large.warnings);
+    for wrong in [0, -2] {
         assert!(refused(mount.update("config/crl", json!({ "max_crl_entries": wrong }))).contains("max_crl_entries"));
     }
 }
