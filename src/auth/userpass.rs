@@ -54,7 +54,11 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "users/{username}/password",
         about: "The password of a user.",
-        fields: &[NAME, PASSWORD.required()],
+        fields: &[
+            NAME,
+            PASSWORD.required(),
+            Field::unsupported("password_hash", "is not supported here: write it to users/NAME"),
+        ],
         verbs: &[update("Changes the password.", serve!(change_password, 0))],
     },
     Endpoint {

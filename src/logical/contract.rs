@@ -60,9 +60,9 @@ impl Contract {
         let mut has_others = false;
         for (name, value) in &request.data {
             match self.field(name) {
-                Some(Field { unsupported: Some(default), about, .. }) => {
-                    if request.operation.writes() && !is_default(value, default) {
-                        return Err(Error::field(name, about));
+                Some(field @ Field { unsupported: Some(_), .. }) => {
+                    if request.operation.writes() {
+                        field.check_supported(value)?;
                     }
                 }
                 Some(field) => check_size(field, value)?,
@@ -119,6 +119,19 @@ pub(super) fn report_undeclared(request: &Request, field: &str) {
         tracing::error!(row = row.path, field, "{UNDECLARED}: the field counts as missing");
         if cfg!(test) {
             panic!("{UNDECLARED}: {field} of {}", row.path);
+        }
+    }
+}
+
+impl Field {
+    /// Checks a value that a write gives to this field.
+    ///
+    /// # Errors
+    /// 400 if the field is not supported and the value is not its default.
+    pub fn check_supported(&self, value: &Value) -> Result<()> {
+        match self.unsupported {
+            Some(default) if !is_default(value, default) => Err(Error::field(self.name, self.about)),
+            _ => Ok(()),
         }
     }
 }

@@ -4,6 +4,7 @@ use serde_json::{Map, Value, json};
 
 use super::key::Key;
 use super::kind::Kind;
+use super::routes::UNSUPPORTED_IN_ITEMS;
 use crate::engines::tools::base64;
 use crate::limits;
 use crate::logical::request::object;
@@ -28,7 +29,7 @@ impl Items {
     /// Reads the field `batch_input`, or else the request itself as a single item.
     ///
     /// # Errors
-    /// 400 if the batch is empty, too long or not a list of objects.
+    /// 400 if the batch is empty, too long or not a list of objects, or if an item asks for what is not supported.
     pub fn of(request: &Request, kind: Kind) -> Result<Items> {
         let batch = match request.data.get("batch_input") {
             None | Some(Value::Null) => {
@@ -50,7 +51,13 @@ impl Items {
             Some(item) => Ok(Item(item.into_owned())),
             None => Err(Error::invalid(format!("failed to parse batch input: [{number}] expected an object"))),
         };
-        let items = batch.iter().enumerate().map(read).collect::<Result<_>>()?;
+        let items: Vec<Item> = batch.iter().enumerate().map(read).collect::<Result<_>>()?;
+        for field in &UNSUPPORTED_IN_ITEMS {
+            items
+                .iter()
+                .filter_map(|item| item.0.get(field.name))
+                .try_for_each(|value| field.check_supported(value))?;
+        }
         let partial = request.integer("partial_failure_response_code")?;
         let partial =
             partial.and_then(|status| u16::try_from(status).ok()).filter(|status| (200..600).contains(status));

@@ -210,16 +210,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "rewrap/{name}",
         about: "Updates ciphertexts to a newer version of the key.",
-        fields: &[
-            CIPHERTEXT,
-            CONTEXT,
-            ASSOCIATED,
-            VERSION,
-            BATCH,
-            PARTIAL,
-            Field { name: "decrypt_padding_scheme", ..PADDING },
-            Field { name: "encrypt_padding_scheme", ..PADDING },
-        ],
+        fields: &[CIPHERTEXT, CONTEXT, ASSOCIATED, VERSION, BATCH, PARTIAL, DECRYPT_PADDING, ENCRYPT_PADDING],
         verbs: &[update(
             "Encrypts the text again with the latest version, without returning it.",
             serve!(data::rewrap, 0),
@@ -364,8 +355,19 @@ const SIGNS: &[Served<Serve>] = &[update("Signs the input.", serve!(signing::sig
         RESULTS,
     ])
     .any_node()];
-const SIGNING: &[Field] =
-    &[INPUT, CONTEXT, VERSION, BATCH, HASH_ALGORITHM, OLD_ALGORITHM, PREHASHED, SIGNATURE_ALGORITHM, MARSHALING, SALT];
+const SIGNING: &[Field] = &[
+    INPUT,
+    CONTEXT,
+    VERSION,
+    BATCH,
+    HASH_ALGORITHM,
+    OLD_ALGORITHM,
+    PREHASHED,
+    SIGNATURE_ALGORITHM,
+    MARSHALING,
+    SALT,
+    SIGNATURE_CONTEXT,
+];
 const VERIFIES: &[Served<Serve>] = &[update("Checks signatures or HMACs.", serve!(signing::verify, 0, [1]))
     .answers(&[Field::new("valid", Kind::Flag, "Whether the signature or HMAC is valid for this input."), RESULTS])
     .any_node()];
@@ -381,6 +383,7 @@ const VERIFYING: &[Field] = &[
     SIGNATURE_ALGORITHM,
     MARSHALING,
     SALT,
+    SIGNATURE_CONTEXT,
 ];
 const HMACS: &[Served<Serve>] = &[update("Returns the HMAC of the input.", serve!(signing::hmac, 0, [1]))
     .answers(&[Field::new("hmac", Kind::Text, "The HMAC, with the version of the key in front."), RESULTS])
@@ -460,6 +463,13 @@ const BATCH: Field = Field::new(
 )
 .user_data();
 const PADDING: Field = Field::unsupported("padding_scheme", "only oaep is supported").unless("oaep");
+const SIGNATURE_CONTEXT: Field = Field::unsupported("signature_context", "Ed25519ctx and Ed25519ph are not supported");
+const DECRYPT_PADDING: Field = Field { name: "decrypt_padding_scheme", ..PADDING };
+const ENCRYPT_PADDING: Field = Field { name: "encrypt_padding_scheme", ..PADDING };
+
+/// Fields that are refused in an item of a batch, as they are in a request.
+pub(super) const UNSUPPORTED_IN_ITEMS: [Field; 4] = [PADDING, DECRYPT_PADDING, ENCRYPT_PADDING, SIGNATURE_CONTEXT];
+
 const PARTIAL: Field = Field::new(
     "partial_failure_response_code",
     Kind::Integer,

@@ -205,6 +205,27 @@ fn keys_rotate_when_due() {
 }
 
 #[test]
+fn an_item_of_a_batch_cannot_choose_another_padding() {
+    let mut mount = mount();
+    let body = |padding: &str| json!({ "batch_input": [{ "plaintext": TEXT, "padding_scheme": padding }] });
+    data(mount.update("encrypt/k", body("oaep")));
+    assert!(refused(mount.update("encrypt/k", body("pkcs1v15"))).contains("padding_scheme"));
+}
+
+#[test]
+fn a_signature_context_is_refused() {
+    let mut mount = mount();
+    data(mount.update("keys/ed", json!({ "type": "ed25519" })));
+    let signature = data(mount.update("sign/ed", json!({ "input": TEXT })))["signature"].clone();
+    let item = json!({ "input": TEXT, "signature": signature, "signature_context": TEXT });
+    for path in ["sign/ed", "verify/ed"] {
+        for body in [item.clone(), json!({ "batch_input": [item] })] {
+            assert!(refused(mount.update(path, body)).contains("signature_context"), "{path}");
+        }
+    }
+}
+
+#[test]
 fn a_batch_reports_failed_items() {
     let mut mount = mount();
     let batch = json!([{ "plaintext": TEXT, "reference": "a" }, { "plaintext": "!" }]);
