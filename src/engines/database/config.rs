@@ -131,10 +131,10 @@ impl Connection {
         }
     }
 
-    /// Returns whether a field has a certificate or a server's name. The connection then needs TLS, whatever its
+    /// Returns whether a field has a certificate or a key. The connection then needs TLS, whatever its
     /// connection string says.
     pub fn demands_tls(&self) -> bool {
-        [&self.tls_ca, &self.tls_certificate, &self.private_key, &self.tls_certificate_key, &self.tls_server_name]
+        [&self.tls_ca, &self.tls_certificate, &self.private_key, &self.tls_certificate_key]
             .iter()
             .any(|text| !text.is_empty())
     }

@@ -321,9 +321,7 @@ async fn encrypt(
 /// Returns the certificates of a connection, and how to verify the server's.
 fn files(connection: &Connection, target: &Target) -> TlsFiles {
     let knows_whom_to_trust = target.ca_cert.is_some() || !connection.tls_ca.is_empty();
-    let is_lax = matches!(target.mode, Mode::Prefer | Mode::Require)
-        && !knows_whom_to_trust
-        && connection.tls_server_name.is_empty();
+    let is_lax = matches!(target.mode, Mode::Prefer | Mode::Require) && !knows_whom_to_trust;
     let ignores_name = matches!(target.mode, Mode::Require | Mode::VerifyAuthority);
     TlsFiles {
         ca_cert: target.ca_cert.clone(),
@@ -372,13 +370,22 @@ fn away(error: std::io::Error) -> Failure {
 mod tests {
     use super::*;
 
+    /// Connections of earlier releases rely on this, and their leases could not be revoked otherwise.
+    #[test]
+    fn a_server_name_alone_demands_no_verification() {
+        let named = Connection { tls_server_name: "db".into(), ..Connection::default() };
+        assert!(!named.demands_tls());
+        assert!(files(&named, &parse("host=db sslmode=require").unwrap()).skip_verify);
+        assert!(!files(&named, &parse("host=db sslmode=verify-full").unwrap()).skip_verify);
+    }
+
     #[test]
     fn any_name_is_accepted_only_from_a_given_authority() {
         let own = Connection { tls_ca: "a certificate".into(), ..Connection::default() };
         for (connection, url, any_name) in [
             (Connection::default(), "host=db sslmode=verify-ca", false),
             (Connection::default(), "host=db sslmode=verify-ca sslrootcert=/ca.pem", true),
-            (Connection { tls_server_name: "db".into(), ..Connection::default() }, "host=db sslmode=require", false),
+            (Connection { tls_server_name: "db".into(), ..own.clone() }, "host=db sslmode=require", false),
             (own, "host=db sslmode=verify-ca", true),
             (Connection::default(), "host=db sslmode=verify-full sslrootcert=/ca.pem", false),
         ] {

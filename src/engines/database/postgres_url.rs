@@ -27,7 +27,7 @@ pub(super) struct Target {
     /// Whether the login must prove that nobody is between both ends of TLS (`channel_binding=require`).
     pub binds_channel: bool,
     pub needs_tls13: bool,
-    /// Names of the given parameters of [`UNSUPPORTED`].
+    /// Names of the given parameters of [`UNSUPPORTED`], and of restrictions with an unknown value.
     pub unsupported: Vec<&'static str>,
 }
 
@@ -91,17 +91,27 @@ pub(super) fn parse(text: &str) -> Result<Target, String> {
         }
         hosts.push((host.to_string(), port));
     }
-    let unsupported = (UNSUPPORTED.iter())
+    let mut unsupported: Vec<_> = (UNSUPPORTED.iter())
         .filter(|(name, harmless)| take(name).is_some_and(|value| !harmless.contains(&value.as_str())))
         .map(|(name, _)| *name)
         .collect();
+    // A typing error in the value must not lift the restriction.
+    let mut is_strictest = |name: &'static str, strictest: &str, others: &[&str]| {
+        let value = take(name).unwrap_or_default().to_ascii_lowercase();
+        if !value.is_empty() && value != strictest && !others.contains(&value.as_str()) {
+            unsupported.push(name);
+        }
+        value == strictest
+    };
+    let binds_channel = is_strictest("channel_binding", "require", &["disable", "prefer"]);
+    let needs_tls13 = is_strictest("ssl_min_protocol_version", "tlsv1.3", &["tlsv1", "tlsv1.1", "tlsv1.2"]);
     let methods = take("require_auth");
     let (database, dbname) = (take("database"), take("dbname"));
     Ok(Target {
         unsupported,
         methods: methods.iter().flat_map(|list| list.split(',')).map(|method| method.trim().to_string()).collect(),
-        binds_channel: take("channel_binding").as_deref() == Some("require"),
-        needs_tls13: take("ssl_min_protocol_version").is_some_and(|lowest| lowest.eq_ignore_ascii_case("TLSv1.3")),
+        binds_channel,
+        needs_tls13,
         hosts,
         user: take("user").unwrap_or_default(),
         password: take("password").unwrap_or_default(),
@@ -288,6 +298,8 @@ mod tests {
         assert_eq!((target.database.as_str(), target.mode, target.needs_tls13), ("app", Mode::Require, true));
         let target = parse("host=a sslcrl=/a gssencmode=require sslcertmode=allow").unwrap();
         assert_eq!((target.unsupported, target.settings.len()), (vec!["gssencmode", "sslcrl"], 0));
+        let mistyped = parse("host=a channel_binding=required ssl_min_protocol_version=1.3").unwrap();
+        assert_eq!(mistyped.unsupported, ["channel_binding", "ssl_min_protocol_version"]);
         for (restriction, allowed) in [
             ("", vec!["none", "password", "md5", SCRAM]),
             ("require_auth=md5,scram-sha-256", vec!["md5", SCRAM]),

@@ -74,7 +74,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             Field::new(
                 "tls_server_name",
                 Kind::Text,
-                "Expected name in the server's certificate; default: the host name.",
+                "Expected name in the server's certificate, if that is verified; default: the host name.",
             ),
             Field::new("tls_skip_verify", Kind::Flag, "Whether to skip the check of the server's certificate."),
             Field::new("password_policy", Kind::Text, "Name of the password policy for new passwords."),

@@ -153,13 +153,8 @@ const SECRET_PARAMETERS: [&str; 4] = ["password", "oauth_client_secret", "scram_
 pub(super) fn without_password(url: &str) -> String {
     let names = SECRET_PARAMETERS.iter().flat_map(|name| url.match_indices(name).map(|(at, name)| at + name.len()));
     let mut secrets: Vec<Range<usize>> = names.filter_map(|end| value_after(url, end)).collect();
-    let login = url.find("://").map_or(0, |at| at + 3);
-    if let Some(end) = url.rfind('@').filter(|end| *end > login)
-        && let Some(colon) = url[login..end].find(':')
-    {
-        secrets.push(login + colon + 1..end);
-    }
-    secrets.retain(|range| !["{{password}}", "{{username}}"].iter().any(|name| url[range.clone()].contains(name)));
+    secrets.extend(password_of_login(url));
+    secrets.retain(|range| !PLACEHOLDERS.iter().any(|name| url[range.clone()].contains(name)));
     secrets.sort_by_key(|range| range.start);
     let (mut shown, mut end) = (String::new(), 0);
     for range in secrets {
@@ -170,6 +165,18 @@ pub(super) fn without_password(url: &str) -> String {
         end = end.max(range.end);
     }
     shown + &url[end..]
+}
+
+const PLACEHOLDERS: [&str; 2] = ["{{password}}", "{{username}}"];
+
+/// Returns the place of the password in `USER:PASSWORD@`. A password may contain `@`, and so may later parameters.
+fn password_of_login(url: &str) -> Option<Range<usize>> {
+    let is_scheme = |(scheme, _): &(&str, &str)| scheme.bytes().all(|byte| byte.is_ascii_alphanumeric());
+    let login = url.split_once("://").filter(is_scheme).map_or(0, |(scheme, _)| scheme.len() + 3);
+    let begin = login + url[login..].find(':')? + 1;
+    let rest = &url[begin..];
+    let placeholder = PLACEHOLDERS.iter().filter_map(|name| rest.find(name)).min();
+    Some(begin..begin + rest[..placeholder.unwrap_or(rest.len())].rfind('@')?)
 }
 
 /// Returns the place of a parameter's value, if the name of a parameter ends at `end`.
@@ -201,6 +208,11 @@ mod tests {
             ("postgresql://{{username}}:{{password}}@db/app", "postgresql://{{username}}:{{password}}@db/app"),
             ("postgresql://root:sesame@db/app", "postgresql://root:xxxxx@db/app"),
             ("postgresql://root:se:s@me@db/app?x=1", "postgresql://root:xxxxx@db/app?x=1"),
+            (
+                "postgresql://root:sesame@db/app?user={{username}}@a",
+                "postgresql://root:xxxxx@db/app?user={{username}}@a",
+            ),
+            ("root:se://same@tcp(db:3306)/?x=http://a", "root:xxxxx@tcp(db:3306)/?x=http://a"),
             ("root:sesame@tcp(db:3306)/", "root:xxxxx@tcp(db:3306)/"),
             ("host=db password=sesame user=root", "host=db password=xxxxx user=root"),
             ("host=db password = 'se same' user=root", "host=db password = xxxxx user=root"),
