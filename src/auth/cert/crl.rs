@@ -32,9 +32,11 @@ impl Received {
     pub(super) async fn read(bytes: Bytes, offload: &Offload) -> Result<Received> {
         let size = bytes.len();
         let read = move || {
-            let der = match CertificateRevocationListDer::from_pem_slice(&bytes) {
-                Ok(der) => Bytes::copy_from_slice(&der),
-                Err(_) => bytes,
+            let lists: Vec<_> = CertificateRevocationListDer::pem_slice_iter(&bytes).take(2).collect();
+            let der = match lists.as_slice() {
+                [Ok(der)] => Bytes::copy_from_slice(der),
+                [Ok(_), _] => return Err(Error::field("crl", "has several lists: write each under its own name")),
+                _ => bytes,
             };
             if der.len() > CERT_CRL_BYTES {
                 return Err(Error::field("crl", &format!("the list has more than {CERT_CRL_BYTES} bytes in DER")));

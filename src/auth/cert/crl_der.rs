@@ -8,7 +8,7 @@ use x509_cert::der::{Decode, Reader, SliceReader};
 use x509_cert::spki::{AlgorithmIdentifierRef, SubjectPublicKeyInfoOwned};
 use x509_parser::extensions::{ParsedExtension, X509Extension};
 use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate};
-use x509_parser::x509::ReasonCode;
+use x509_parser::x509::{ReasonCode, X509Name};
 
 use crate::backend::signature::is_signed;
 use crate::logical::{Error, Result};
@@ -87,7 +87,7 @@ impl Crl {
     /// Whether the list revokes the certificate. The signature is checked when a list is stored, not here.
     pub(super) fn revokes(&self, certificate: &X509Certificate<'_>) -> bool {
         let Some(time) = self.revoked.get(without_leading_zeros(certificate.raw_serial())) else { return false };
-        let has_name = self.issuer == certificate.issuer().as_raw();
+        let has_name = is_same_name(&self.issuer, certificate.issuer());
         match self.key_id.as_deref().zip(authority_key_id(certificate.extensions())) {
             None => has_name,
             Some((own, other)) if own == other => true,
@@ -96,6 +96,12 @@ impl Crl {
             Some(_) => has_name && *time >= certificate.validity().not_before.timestamp(),
         }
     }
+}
+
+/// Whether two names are equal, whatever their case and their types of strings are (RFC 5280, section 7.1).
+fn is_same_name(der: &[u8], other: &X509Name<'_>) -> bool {
+    let folded = |name: &X509Name<'_>| name.to_string().to_lowercase();
+    der == other.as_raw() || X509Name::from_der(der).is_ok_and(|(_, name)| folded(&name) == folded(other))
 }
 
 /// A list and its signature.

@@ -290,6 +290,25 @@ fn every_list_of_a_ca_counts() {
 }
 
 #[test]
+fn a_list_may_spell_its_ca_differently() {
+    let ca = authority("ca");
+    let mut mount = mount(&ca, json!({}));
+    let list = changed(&revocations(&ca, &[200], 2023, 2033), |list| {
+        (list.issuer, list.crl_extensions) = ("CN=CA".parse().unwrap(), None);
+    });
+    mount.update("crls/a", json!({"crl": list})).unwrap();
+    assert!(log_in(&mut mount, &ca, with_serial(200)).is_err());
+}
+
+#[test]
+fn a_text_with_two_lists_is_refused() {
+    let ca = authority("ca");
+    let both = revocations(&ca, &[], 2023, 2033) + &revocations(&ca, &[200], 2023, 2033);
+    let refusal = mount(&ca, json!({})).update("crls/a", json!({"crl": both})).unwrap_err();
+    assert!(refusal.to_string().contains("several lists"), "{refusal}");
+}
+
+#[test]
 fn clients_of_a_revoked_ca_do_not_log_in() {
     let root = authority("root");
     let upper = intermediate("upper", 7, &root);
