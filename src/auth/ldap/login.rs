@@ -41,6 +41,9 @@ struct Answer {
     /// The user's name in the directory, if it was searched before the password was checked. Failed logins are counted
     /// by this name, since a directory may accept other spellings of it.
     found: String,
+    /// Whether a search has shown that no single user has the name.
+    #[serde(default)]
+    is_unknown: bool,
     groups: Vec<String>,
 }
 
@@ -62,9 +65,10 @@ pub(super) async fn log_in(call: Call<'_>, name: &str) -> Result<Effect> {
     let answer = Answer::read(told)?;
     let tried = if answer.found.is_empty() { name.to_lowercase() } else { answer.found.to_lowercase() };
     if !answer.holds {
-        return Ok(Effect::Refuse {
-            name: tried,
-            error: Error::invalid("ldap operation failed: failed to bind as user"),
+        let error = Error::invalid("ldap operation failed: failed to bind as user");
+        return Ok(match answer.is_unknown {
+            true => Effect::RefuseUnknown { name: tried, error },
+            false => Effect::Refuse { name: tried, error },
         });
     }
     let mut remembered = BTreeMap::from([(USERNAME.to_string(), name.clone())]);
@@ -162,7 +166,7 @@ async fn check(config: &Config, username: &str, password: Option<&str>, outside:
         // If the search finds several users, it is not clear which one logs in.
         user = found.pop().filter(|_| found.is_empty());
         if user.is_none() {
-            return Ok(Answer::default());
+            return Ok(Answer { is_unknown: true, ..Answer::default() });
         }
     }
     let found = user.as_ref().and_then(|user| user.values.first().cloned()).unwrap_or_default();
@@ -208,7 +212,13 @@ async fn check(config: &Config, username: &str, password: Option<&str>, outside:
         directory.bind(&config.binddn, &config.bindpass).await?;
     }
     let groups = groups(config, &mut directory, username, &dn, dereference).await?;
-    Ok(Answer { holds: true, name: user.values.into_iter().next().unwrap_or_default(), found, groups })
+    Ok(Answer {
+        holds: true,
+        name: user.values.into_iter().next().unwrap_or_default(),
+        found,
+        is_unknown: false,
+        groups,
+    })
 }
 
 /// The search filter for a user: `userfilter`, which may keep out people who have a right password. If the user has

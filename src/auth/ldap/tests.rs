@@ -78,6 +78,17 @@ fn failed_logins_are_counted_by_the_name_in_the_directory() {
     }
 }
 
+/// The lockout counts a limited number of names that may exist, and then refuses all others.
+#[tokio::test]
+async fn a_name_that_the_directory_lacks_is_unknown() {
+    let (mut mount, runtime) = (mount_with_binddn(), directory(|asked| vec![done(asked, 0)]));
+    let log_in =
+        |mount: &mut Mount<Ldap>| mount.effect(Operation::Update, "login/ann", json!({"password": "x"})).unwrap();
+    let Effect::Ask(question) = log_in(&mut mount) else { panic!("no question") };
+    mount.told = Some(mount.ask(&question, &runtime).await.unwrap());
+    assert!(matches!(log_in(&mut mount), Effect::RefuseUnknown { name, .. } if name == "ann"));
+}
+
 /// A user who left a group or the directory keeps the policies only until the token ends.
 #[test]
 fn a_renewal_asks_the_directory_again() {
