@@ -116,7 +116,8 @@ impl Acl {
             merged.merge(rule.capabilities, rule.parameters.as_deref());
         }
         let mut patterns: BTreeMap<Pattern, Rule> = BTreeMap::new();
-        for (pattern, rule) in self.patterns.iter().filter(|(pattern, _)| pattern.reaches(&prefix)) {
+        let is_relevant = |pattern: &Pattern| pattern.may_match_ignoring_case(&lowered) && pattern.reaches(&prefix);
+        for (pattern, rule) in self.patterns.iter().filter(|(pattern, _)| is_relevant(pattern)) {
             for pattern in pattern.in_lower_case(segments) {
                 patterns.entry(pattern).or_default().merge(rule.capabilities, rule.parameters.as_deref());
             }

@@ -78,6 +78,16 @@ impl Pattern {
         segments.next().is_none()
     }
 
+    /// Returns false only if no spelling of the pattern matches `lowered`, with or without a slash at its end. Allocates
+    /// nothing.
+    pub(super) fn may_match_ignoring_case(&self, lowered: &str) -> bool {
+        let fits = |(at, (want, segment)): (usize, (&str, &str))| {
+            let beginning = segment.as_bytes().get(..want.len());
+            self.is_wildcard(at) || beginning.is_some_and(|beginning| beginning.eq_ignore_ascii_case(want.as_bytes()))
+        };
+        !self.body.is_ascii() || self.body.split('/').zip(lowered.split('/')).enumerate().all(fits)
+    }
+
     /// Returns whether the pattern can match a path that begins with `prefix`, which ends with `/`.
     pub fn reaches(&self, prefix: &str) -> bool {
         if self.wildcards.is_empty() {
