@@ -36,7 +36,7 @@
 //! | [`template`] | Go's template language: for the agent's files, names of database users, filters, addresses |
 //! | [`hcl`] | parses HCL to a tree with line numbers |
 //! | [`runtime`] | network, disk, clocks, entropy and blocking work, which a simulation can replace |
-//! | [`limits`] [`secret`] [`duration`] [`flag`] [`cidr`] [`text`] | all limits; bytes that are wiped and never printed; Go's durations and booleans; address blocks; text in any encoding |
+//! | [`limits`] [`secret`] [`duration`] [`flag`] [`cidr`] [`text`] | shared limits; bytes that are wiped and never printed; Go's durations and booleans; address blocks; text in any encoding |
 #![forbid(unsafe_code)]
 #![cfg_attr(madsim, allow(unused_imports, reason = "its Instant is std's own, which needs no trait"))]
 

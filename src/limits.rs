@@ -1,4 +1,4 @@
-//! All limits of the server. Unless it says otherwise, each is a maximum.
+//! The limits that several modules share. Unless it says otherwise, each is a maximum.
 
 pub mod agent;
 pub mod fields;
@@ -263,7 +263,7 @@ pub const TRANSIT_KEYS_KEPT: usize = 1000;
 /// Number of issuers, and of keys, in one PKI mount: they are stored in one record.
 pub const PKI_ISSUERS: usize = 100;
 
-/// Number of revoked certificates in the CRL of one PKI issuer: the highest `max_crl_entries`.
+/// Number of revoked certificates in the CRL of one PKI issuer.
 pub const PKI_REVOKED: usize = 500_000;
 
 /// Size of a revocation list of the auth method `cert` in DER, in bytes: about 400,000 entries.
