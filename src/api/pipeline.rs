@@ -75,6 +75,8 @@ pub(crate) struct Progress {
     told: Option<Value>,
     /// Number of questions to other services.
     questions: usize,
+    /// Number of attempts whose reads were outdated before their answer.
+    outdated: u32,
     /// Proof that an audit device has accepted the request's entry. This also happens only once.
     audited: Option<Audited>,
     /// Whether the request gets no further audit entry: no device has accepted the first one, or a rate limit without
@@ -322,12 +324,8 @@ async fn attempt(core: &Core, request: &Request, progress: &mut Progress) -> Res
         // new state.
         return Err(Error::Conflict);
     }
-    // A record may name another one that a later commit has deleted. Writes to `sys/` may have had effects already.
-    if matches!(done, Err(Error::Internal(_)))
-        && (only_reads || commits(request, progress.endpoint))
-        && marked("torn-read", txn.below().has_outdated_keys().await?)
-    {
-        return Err(Error::Conflict);
+    if has_no_effect(&txn, request, &done, progress) {
+        check_reads(core, &mut txn, matches!(done, Err(Error::Internal(_))), progress).await?;
     }
     let skips_proof = done.is_err() && crate::runtime::point::mutant("refusal-without-proof");
     if (done.is_err() || txn.is_read_only()) && !skips_proof {
@@ -365,6 +363,45 @@ async fn attempt(core: &Core, request: &Request, progress: &mut Progress) -> Res
         spent(core, progress, Part::Raft);
     }
     Ok(Some(response))
+}
+
+/// Returns whether an attempt ends without a commit, and has no other effect that a repetition would double.
+pub(crate) fn has_no_effect(txn: &BarrierTxn, request: &Request, done: &Result<Carried>, progress: &Progress) -> bool {
+    let reads = matches!(request.operation, Operation::Read | Operation::List);
+    match done {
+        // Failed logins are counted.
+        _ if progress.is_login(request) => false,
+        Ok(Carried { next: Next::Answer(_), .. }) => {
+            txn.is_read_only() && (reads || matches!(progress.endpoint, Some(Found::Token(_) | Found::Identity(_))))
+        }
+        Err(Error::Denied(_)) => true,
+        // Some writes to `sys/` have commits of their own before they fail.
+        Err(Error::Invalid(_) | Error::Forbidden(_) | Error::Absent | Error::Internal(_)) => {
+            reads || commits(request, progress.endpoint)
+        }
+        _ => false,
+    }
+}
+
+/// Checks the reads of an attempt without a commit. It has read its records one after the other, so a write in between
+/// can make a valid token look revoked, or a secret look damaged.
+///
+/// # Errors
+/// [`Error::Conflict`] if one of the records has changed.
+pub(crate) async fn check_reads(
+    core: &Core,
+    txn: &mut BarrierTxn,
+    has_failed: bool,
+    progress: &mut Progress,
+) -> Result<()> {
+    // A read of a record that changes all the time must get its answer in the end, unless that is an internal error.
+    let may_repeat = has_failed || progress.outdated < core.runtime.limits.conflict_retries;
+    if may_repeat && !crate::runtime::point::mutant("reads-not-checked") && txn.below().is_outdated().await? {
+        mark("torn-read");
+        progress.outdated += 1;
+        return Err(Error::Conflict);
+    }
+    Ok(())
 }
 
 /// Gets a read index before the request reads anything.

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use crate::api::pipeline::{Carried, Progress, Proof, carry_out, spent};
+use crate::api::pipeline::{Carried, Progress, Proof, carry_out, check_reads, has_no_effect, spent};
 use crate::core::Core;
 use crate::core::request::authorize::Authorized;
 use crate::core::request::external::Next;
@@ -51,6 +51,9 @@ pub(crate) async fn serve_as_standby(
         // A snapshot was restored during the request: the permission came from the old state, the answer from the new
         // one.
         return Err(Error::Conflict);
+    }
+    if has_no_effect(&txn, request, &done, progress) {
+        check_reads(core, &mut txn, matches!(done, Err(Error::Internal(_))), progress).await?;
     }
     if marked("standby-ahead-of-read-index", core.raft.state().seen() > index) && !mutant("standbys-ahead") {
         // The answer may contain writes that the leader has not applied yet, so it must wait for the leader.

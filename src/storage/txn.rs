@@ -21,6 +21,8 @@ pub struct Sealed {
 pub struct Txn {
     state: State,
     epoch: u64,
+    /// Index of the last applied entry when the transaction began.
+    began: u64,
     term: Option<u64>,
     checks: BTreeMap<Bytes, u64>,
     ranges: Vec<RangeCheck>,
@@ -32,10 +34,11 @@ pub struct Txn {
 
 impl Txn {
     pub fn new(state: State) -> Txn {
-        let epoch = state.epoch();
+        let now = state.fingerprint();
         Txn {
             state,
-            epoch,
+            epoch: now.epoch,
+            began: now.applied,
             term: None,
             checks: BTreeMap::new(),
             ranges: Vec::new(),
@@ -48,8 +51,15 @@ impl Txn {
 
     /// Returns a transaction without writes whose commit has the same conditions as this one's.
     pub fn fork(&self) -> Txn {
-        let (epoch, term) = (self.epoch, self.term);
-        Txn { epoch, term, checks: self.checks.clone(), ranges: self.ranges.clone(), ..Txn::new(self.state.clone()) }
+        let (epoch, began, term) = (self.epoch, self.began, self.term);
+        Txn {
+            epoch,
+            began,
+            term,
+            checks: self.checks.clone(),
+            ranges: self.ranges.clone(),
+            ..Txn::new(self.state.clone())
+        }
     }
 
     /// Returns the state, for reads that are not part of the read set.
@@ -116,11 +126,18 @@ impl Txn {
         self.checks.entry(Bytes::copy_from_slice(key)).or_insert(revision);
     }
 
-    /// Returns whether a key of the read set was written after it was read. Then the reads may not fit together.
-    pub async fn has_outdated_keys(&self) -> io::Result<bool> {
-        let found = self.state.get_all(self.checks.keys().cloned().collect()).await?;
-        let revisions = found.iter().map(|found| found.as_ref().map_or(0, |found| found.revision));
-        Ok(!revisions.eq(self.checks.values().copied()))
+    /// Returns whether a key of the read set has changed. If none has, all were read as they are at one moment. This
+    /// reads nothing if no entry was applied during the transaction.
+    pub async fn is_outdated(&mut self) -> io::Result<bool> {
+        if self.state.seen() <= self.began {
+            return Ok(false);
+        }
+        for (key, revision) in &self.checks {
+            if self.state.get(key).await?.map_or(0, |found| found.revision) != *revision {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// Empties the read set. Only deliberate bugs of the simulator do that.
