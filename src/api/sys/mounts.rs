@@ -3,9 +3,11 @@
 use std::collections::BTreeMap;
 
 use crate::api::endpoint::{Ask, Endpoint, delete, read, serve, update};
+use crate::api::sys::leases::end_all_below;
 use crate::api::sys::tune::tune_new;
 use crate::catalog;
 use crate::core::Core;
+use crate::core::jobs::leases::all_until_now;
 use crate::limits;
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Error, Request, Response, Result};
@@ -206,7 +208,7 @@ async fn read_mount(core: &Core, ask: Ask<'_>, class: Class) -> Result<Response>
 }
 
 /// Removes the mount from the table, which frees its path immediately. A background job then deletes its data in small
-/// steps.
+/// steps, and revokes the tokens of an auth method.
 async fn disable(core: &Core, ask: Ask<'_>, class: Class) -> Result<Response> {
     let (router, path) = (core.mounts.table(ask.unsealed).await?, full_path(class, ask.param()));
     let Some(found) = router.at(&path) else { return Ok(Response::empty()) };
@@ -219,6 +221,9 @@ async fn disable(core: &Core, ask: Ask<'_>, class: Class) -> Result<Response> {
     let disabled = Mount { disabling: true, ..Mount::clone(&found.record) };
     ask.txn.below().expect(&disabled.key(), found.revision);
     ask.txn.put(disabled.key(), &disabled.encode());
+    if class == Class::Auth && !crate::runtime::point::mutant("logins-outlive-their-mount") {
+        end_all_below(ask.txn, &core.runtime.entropy.uuid(), &path, all_until_now(core));
+    }
     Ok(Response::empty())
 }
 

@@ -451,7 +451,10 @@ pub(crate) async fn revoke_tokens_below(
     for (key, stored) in &found {
         let entry = Entry::decode(key, &unsealed.keyring.open(key, &stored.value)?)?;
         let Some(hash) = token::keys::token_of(key) else { continue };
-        if entry.orphaning || entry.created > mark.until || !lease_of(&entry.path, &hash).starts_with(&mark.prefix) {
+        if entry.orphaning || !lease_of(&entry.path, &hash).starts_with(&mark.prefix) {
+            continue;
+        }
+        if !mark.ends(txn, entry.created, entry.login.as_ref().map(|login| &login.mount), &entry.path).await? {
             continue;
         }
         if let Some(entry) = token::store::get(txn, &hash).await? {
@@ -481,7 +484,9 @@ pub(crate) async fn end_leases_below(
     let due = if mark.force { Due::Forced } else { Due::Now };
     for (key, stored) in &found {
         let lease: Lease = codec::decode(key, &unsealed.keyring.open(key, &stored.value)?)?;
-        if let Some(id) = lease::keys::id_of(key).filter(|_| lease.issued <= mark.until) {
+        if let Some(id) = lease::keys::id_of(key)
+            && mark.ends(txn, lease.issued, Some(&lease.mount), id).await?
+        {
             lease::store::end(txn, &lease.mount, id, due);
         }
     }
@@ -502,12 +507,25 @@ pub(crate) fn all_until_now(core: &Core) -> UnixTime {
 pub(crate) struct Mark {
     /// Beginning of the lease ids; it ends with a slash.
     pub(crate) prefix: String,
-    /// Tokens and leases that were created later are kept.
+    /// Tokens and leases that were created later are kept, if their mount is still there.
     pub(crate) until: UnixTime,
     /// Last key that was checked: first of the tokens, then of the leases.
     pub(crate) behind: Vec<u8>,
     /// Whether the record of a lease is deleted even if its engine cannot revoke the secret. Format 2.
     pub(crate) force: bool,
+}
+
+impl Mark {
+    /// Returns whether the mark ends a token or lease below its prefix, which `mount` has created at `path`. A mount may
+    /// create some between the time of the mark and the commit that moves or disables the mount. They end too.
+    async fn ends(&self, txn: &mut BarrierTxn, created: UnixTime, mount: Option<&MountId>, path: &str) -> Result<bool> {
+        let Some(mount) = mount.filter(|_| created > self.until && !mutant("late-leases-stay")) else {
+            return Ok(created <= self.until);
+        };
+        let key = schema::key(Kind::Mount, mount);
+        let mount = txn.get(&key).await?.map(|stored| Mount::decode(&key, &stored)).transpose()?;
+        Ok(mount.is_none_or(|mount| mount.disabling || !path.starts_with(&mount.path)))
+    }
 }
 
 impl Record for Mark {
