@@ -194,7 +194,8 @@ async fn revoke_now(core: &Core, unsealed: &Unsealed, id: &str, lease: &Lease) -
     // The revocation is committed, so the request must not be retried after this point.
     let ended = async {
         loop {
-            let found = lease::store::get(&mut core.state.begin(unsealed), id).await?;
+            let mut txn = core.state.begin(&core.node.unsealed().await?);
+            let found = lease::store::get(&mut txn, id).await?;
             match found {
                 None => return Ok(Response::empty()),
                 Some(now) if now.failures > lease.failures => {
@@ -205,8 +206,15 @@ async fn revoke_now(core: &Core, unsealed: &Unsealed, id: &str, lease: &Lease) -
             }
         }
     };
-    let late = || Ok(Response { accepted: true, ..Response::empty() }.warn(GOES_ON));
-    tokio::time::timeout(limits::OUTSIDE, ended).await.unwrap_or_else(|_| late())
+    await_end(ended).await
+}
+
+/// Waits for the end of a revocation that is committed. If the wait is too long or fails, the background job goes on.
+async fn await_end(ended: impl Future<Output = Result<Response>>) -> Result<Response> {
+    match tokio::time::timeout(limits::OUTSIDE, ended).await {
+        Ok(done @ (Ok(_) | Err(Error::Invalid(_) | Error::Internal(_)))) => done,
+        Ok(Err(_)) | Err(_) => Ok(Response { accepted: true, ..Response::empty() }.warn(GOES_ON)),
+    }
 }
 
 /// Returns the token that has the lease `id`.
@@ -262,10 +270,12 @@ async fn revoke_below(core: &Core, ask: Ask<'_>, force: bool) -> Result<Response
     let goes_on =
         |why: &dyn std::fmt::Display| Error::Unknown(format!("the revocation has started and continues: {why}"));
     while core.node.is_active_in(term) {
-        match revoke_page(core, ask.unsealed, term, core.runtime.limits.revoke_page, &name).await {
+        // With the keys from before a rotation, each page that has a newer record would conflict forever.
+        let unsealed = core.node.unsealed().await.map_err(|error| goes_on(&error))?;
+        match revoke_page(core, &unsealed, term, core.runtime.limits.revoke_page, &name).await {
             Ok(true) => {}
             Err(Error::Conflict) => crate::runtime::point::mark("prefix-revoked-by-job-too"),
-            Ok(false) => return until_ended(core, ask.unsealed, &mark).await,
+            Ok(false) => return until_ended(core, &mark).await,
             Err(error) => return Err(goes_on(&error)),
         }
     }
@@ -273,12 +283,13 @@ async fn revoke_below(core: &Core, ask: Ask<'_>, force: bool) -> Result<Response
 }
 
 /// Waits until all leases of a revocation by prefix are revoked.
-async fn until_ended(core: &Core, unsealed: &Unsealed, mark: &Mark) -> Result<Response> {
+async fn until_ended(core: &Core, mark: &Mark) -> Result<Response> {
     let ended = async {
         let all = lease::keys::record(&mark.prefix);
         let mut from = all.to_vec();
         // Skips leases that were created after the revocation started.
         while let Some((key, stored)) = core.raft.state().scan(&from, &schema::prefix_end(&all), 1).await?.pop() {
+            let unsealed = core.node.unsealed().await?;
             let lease: Lease = codec::decode(&key, &unsealed.keyring.open(&key, &stored.value)?)?;
             if marked("lease-newer-than-revocation", lease.issued > mark.until) {
                 from = schema::after(&key);
@@ -291,8 +302,7 @@ async fn until_ended(core: &Core, unsealed: &Unsealed, mark: &Mark) -> Result<Re
         }
         Ok(Response::empty())
     };
-    let late = || Ok(Response { accepted: true, ..Response::empty() }.warn(GOES_ON));
-    tokio::time::timeout(limits::OUTSIDE, ended).await.unwrap_or_else(|_| late())
+    await_end(ended).await
 }
 
 /// Returns the leases that repeatedly could not be revoked.
