@@ -94,7 +94,7 @@ impl Identities<'_> {
             (false, None) => return Err(Error::invalid(format!("there is no MFA method {id:?}"))),
         };
         if let Some(name) = self.given("method_name")? {
-            for other in self.data().list(METHODS, "", usize::MAX).await? {
+            for other in self.checked_names(METHODS).await? {
                 if other != id && self.method(&other).await?.is_some_and(|method| method.name == name) {
                     return Err(Error::invalid(format!("a method with the name {name:?} already exists")));
                 }

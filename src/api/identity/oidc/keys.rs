@@ -224,7 +224,7 @@ impl Identities<'_> {
         if !ALGORITHMS.contains(&algorithm.as_str()) {
             return Err(Error::invalid(format!("unknown signing algorithm {algorithm:?}")));
         }
-        if is_new && self.data().list(KEYS, "", KEYS_MAX).await?.len() == KEYS_MAX {
+        if is_new && self.checked_names(KEYS).await?.len() >= KEYS_MAX {
             return Err(Error::invalid(format!("there are already {KEYS_MAX} keys, which is the maximum")));
         }
         if algorithm != key.algorithm {
@@ -248,7 +248,7 @@ impl Identities<'_> {
 
     pub(super) async fn delete_key(&mut self) -> Result<Response> {
         let mut users = Vec::new();
-        for name in self.data().list(ROLES, "", usize::MAX).await? {
+        for name in self.checked_names(ROLES).await? {
             let role: Option<Role> = record::get(&mut self.data(), &format!("{ROLES}{name}")).await?;
             if role.is_some_and(|role| role.key == self.param) {
                 users.push(name);

@@ -16,15 +16,19 @@ use crate::api::identity::Identities;
 use crate::backend::view::MountView;
 use crate::backend::{MountTxn, json};
 use crate::barrier::BarrierTxn;
-use crate::logical::{Error, Response, Result};
+use crate::logical::{Error, Operation, Response, Result};
 use crate::mounts::table::Mount;
 use crate::node::seal::bare;
+use crate::records::schema;
+use crate::runtime::point::mutant;
 
 pub(super) use provider::ENDPOINTS as PROVIDER_ENDPOINTS;
 pub(super) use routes::ENDPOINTS;
 
 const CONFIG: &str = "oidc/config";
 const ROLES: &str = "oidc/role/";
+/// The most keys that a commit can check in one range.
+const CHECKED_NAMES_MAX: u32 = 65_536;
 
 /// Objects that exist without a record.
 const BUILT_IN: [&str; 3] = ["oidc/key/default", "oidc/provider/default", "oidc/assignment/allow_all"];
@@ -58,6 +62,17 @@ impl Identities<'_> {
     pub(crate) fn data(&mut self) -> MountView<'_> {
         let mount = &self.authorized.mount;
         MountView::new(self.txn, mount.namespace, &mount.uuid)
+    }
+
+    /// Returns the names in a folder. Unlike a list, this makes the commit fail if another request adds a name
+    /// meanwhile, so a write may depend on it.
+    pub(crate) async fn checked_names(&mut self, folder: &str) -> Result<Vec<String>> {
+        let mount = &self.authorized.mount;
+        let from = [schema::mount_prefix(mount.namespace, &mount.uuid).as_slice(), folder.as_bytes()].concat();
+        if self.request.operation != Operation::Read && !mutant("names-not-checked") {
+            self.txn.scan_keys(&from, &schema::prefix_end(&from), CHECKED_NAMES_MAX).await?;
+        }
+        self.data().list(folder, "", usize::MAX).await
     }
 
     pub(crate) async fn read_config(&mut self) -> Result<Response> {

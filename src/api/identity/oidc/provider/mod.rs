@@ -192,7 +192,7 @@ impl Identities<'_> {
     /// Returns all clients with their names.
     async fn clients(&mut self) -> Result<Vec<(String, Client)>> {
         let mut all = Vec::new();
-        for name in self.data().list(CLIENTS, "", usize::MAX).await? {
+        for name in self.checked_names(CLIENTS).await? {
             if let Some(client) = self.found(CLIENTS, &name).await? {
                 all.push((name, client));
             }
@@ -367,7 +367,7 @@ impl Identities<'_> {
 
     pub(super) async fn delete_scope(&mut self) -> Result<Response> {
         let mut users = Vec::new();
-        for name in self.data().list(PROVIDERS, "", usize::MAX).await? {
+        for name in self.checked_names(PROVIDERS).await? {
             let provider = self.provider(&name).await?;
             if provider.is_some_and(|provider| provider.scopes_supported.iter().any(|own| own == self.param)) {
                 users.push(name);
