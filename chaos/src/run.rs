@@ -64,7 +64,7 @@ async fn play(
     let limit = scenario.limit + GRACE;
     let in_time = tokio::time::timeout(limit, driver.run(report.clone())).await.is_ok();
     // There are no accounts to check: `limits::obstacle` excludes such scenarios.
-    let Seen { mut violations, ops, acts, secrets, .. } = report.take();
+    let Seen { mut violations, ops, acts, rounds, secrets, .. } = report.take();
     if !in_time {
         violations.push(Violation::liveness("bounded-run", format!("the run did not end within {limit:?}")));
     }
@@ -74,7 +74,7 @@ async fn play(
     processes.kill_all();
     let (audit, spilled) = (processes.audit_logs(), processes.spilled(&secrets));
     let end_ns = u64::try_from(trace.now().as_nanos()).unwrap_or(u64::MAX);
-    let evidence = Evidence { ops, acts, events: trace.kept(), end_ns, audit, spilled, ..Evidence::default() };
+    let evidence = Evidence { ops, acts, rounds, events: trace.kept(), end_ns, audit, spilled, ..Evidence::default() };
     violations.extend(check_all(&evidence));
     Ok((violations, processes.logs()))
 }

@@ -86,7 +86,7 @@ fn play(mut world: World, scenario: &Scenario, trace: &TraceLog, log: &ServersLo
     let driver = Driver::new(hands, patient);
     let load = driver.run(report.clone());
     let end = catch_unwind(AssertUnwindSafe(|| world.run(load)));
-    let Seen { mut violations, ops, acts, loans, secrets } = report.take();
+    let Seen { mut violations, ops, acts, rounds, loans, secrets } = report.take();
     match end {
         Ok(Ok(())) => drop(world),
         Ok(Err(violation)) => violations.push(violation),
@@ -116,7 +116,8 @@ fn play(mut world: World, scenario: &Scenario, trace: &TraceLog, log: &ServersLo
     let (accounts, outages) = (cluster.accounts().all(), cluster.accounts().outages());
     let end_ns = trace.now().as_nanos() as u64;
     let (events, sites) = (trace.kept(), scenario.sites);
-    let evidence = Evidence { ops, acts, events, loans, accounts, outages, end_ns, audit, collected, spilled, sites };
+    let evidence =
+        Evidence { ops, acts, rounds, events, loans, accounts, outages, end_ns, audit, collected, spilled, sites };
     violations.extend(check_all(&evidence));
     violations
 }

@@ -127,7 +127,7 @@ fn smaller(scenario: &Table) -> Vec<Table> {
             found.push(smaller);
         }
     }
-    for (section, key) in [("load", "clients"), ("load", "keys"), ("access", "clients")] {
+    for (section, key) in [("load", "clients"), ("load", "keys"), ("access", "clients"), ("objects", "clients")] {
         let value = scenario.get(section).and_then(|section| section.get(key)).and_then(Value::as_integer);
         if value.is_some_and(|value| value > 1) {
             let mut smaller = scenario.clone();

@@ -142,6 +142,10 @@ impl Swarm {
         if !self.leases && draw.one_in(5) {
             self.snapshot();
         }
+        if draw.percent(40) {
+            let objects = Table::from_iter([("clients".to_string(), number(1 + draw.below(4)))]);
+            scenario.insert("objects".into(), objects.into());
+        }
         scenario.insert("step".into(), Value::Array(std::mem::take(&mut self.steps)));
         scenario
     }

@@ -8,10 +8,10 @@ use holdfast::archive::pairs::Pairs;
 use holdfast::archive::{Part, Reader};
 use holdfast::lease;
 use holdfast::records::key_text;
-use holdfast::records::schema::Kind;
+use holdfast::records::schema::{Kind, REMOVALS};
 use holdfast::token;
 
-/// Returns the records in a saved snapshot whose mount, token or lease does not exist.
+/// Returns the records in a saved snapshot whose owner does not exist, and the marks of unfinished background work.
 ///
 /// # Errors
 /// If the snapshot cannot be read.
@@ -25,7 +25,8 @@ pub fn find(snapshot: &[u8]) -> Result<Vec<String>, String> {
     while let Some((key, _)) = pairs.next_pair().map_err(|error| error.to_string())? {
         keys.insert(key_text::parse(&key).ok_or("a malformed key")?);
     }
-    let lost = keys.iter().filter(|key| owner(key).is_some_and(|owner| !keys.contains(&owner)));
+    let is_lost = |key: &[u8]| owner(key).into_iter().chain(other_owner(key)).any(|owner| !keys.contains(&owner));
+    let lost = keys.iter().filter(|key| is_lost(key) || is_unfinished_work(key));
     Ok(lost.map(|key| format!("{:02x}:{}", key[0], key[1..].escape_ascii())).collect())
 }
 
@@ -53,7 +54,35 @@ fn owner(key: &[u8]) -> Option<Vec<u8>> {
     if is(Kind::LeaseOfToken) {
         return lease::keys::parse_of_token(key).map(|(_, id)| lease::keys::record(id).to_vec());
     }
+    if is(Kind::PolicyExpiry) {
+        return Some([&[Kind::Policy as u8], key.get(9..)?].concat());
+    }
+    if is(Kind::GroupMember) {
+        return Some([&[Kind::Entity as u8], key.rsplit(|byte| *byte == b'/').next()?].concat());
+    }
     None
+}
+
+/// Returns the key of the second record of an index entry that connects two: a parent token, or the token or mount of a
+/// lease.
+fn other_owner(key: &[u8]) -> Option<Vec<u8>> {
+    let is = |kind: Kind| key.first() == Some(&(kind as u8));
+    if is(Kind::TokenChild) || is(Kind::LeaseOfToken) {
+        return Some(token::keys::token(key.get(1..33)?.try_into().ok()?).to_vec());
+    }
+    if is(Kind::LeaseDue) || is(Kind::LeaseRetry) {
+        return lease::keys::parse_timed(key).map(|(mount, ..)| [&[Kind::Mount as u8][..], &mount].concat());
+    }
+    None
+}
+
+/// The removal of a member does not count: it may wait for nodes that a scenario leaves dead.
+fn is_unfinished_work(key: &[u8]) -> bool {
+    match key.split_first() {
+        Some((&kind, rest)) if kind == Kind::Pending as u8 => !rest.starts_with(REMOVALS),
+        Some((&kind, rest)) => kind == Kind::Setting as u8 && rest.starts_with(b"revoke-prefix/"),
+        None => false,
+    }
 }
 
 #[cfg(test)]
@@ -93,5 +122,8 @@ mod tests {
         assert_eq!(owner(&token), None);
         let lease = lease::keys::record("db/creds/1").to_vec();
         assert_eq!(owner(&lease::keys::of_token(&hash, &mount, "db/creds/1")), Some(lease));
+        assert_eq!(other_owner(&lease::keys::of_token(&hash, &mount, "db/creds/1")), Some(token.clone()));
+        assert_eq!(other_owner(&token::keys::child(&hash, &[1; 32])), Some(token.clone()));
+        assert!(is_unfinished_work(&token::keys::revoking(&hash)) && !is_unfinished_work(&token));
     }
 }

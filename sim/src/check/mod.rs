@@ -13,6 +13,8 @@
 //! | `leases` | I12: an account at an outside service exists as long as its lease | Gray and Cheriton 1989 | [`leases`] |
 //! | `leftovers` | I12, I13: the records of a deleted mount, token or lease are deleted too | `docs/protocol.md` | [`leftovers`] |
 //! | `mounts` | I5: a mount has exactly the data written since it was enabled | Herlihy and Wing 1990, section 3 | [`mounts`] |
+//! | `objects` | each object behaves like its model, also in refusals and empty answers | Herlihy and Wing 1990; Wing and Gong 1993 | [`objects`] |
+//! | `no-internal-error` | no call for an object ends with an internal error while disks and audit devices work | Yuan et al. 2014 | [`internal_errors`] |
 //! | `kept-secret` | I10: no file, log or traffic contains a marked secret in plain text | `docs/protocol.md` | [`marked`] |
 //! | `audited` | I11: an acknowledged call has its entries in an audit log; each stored write has an entry | `docs/protocol.md` | [`audited`] |
 //! | `election-safety` | I6: at most one leader a term | Ongaro and Ousterhout 2014, figure 3; TLA+ `OneLeaderPerTerm` | [`raft::election_safety`] |
@@ -37,6 +39,7 @@ pub mod audited;
 pub mod authority;
 pub mod cas;
 pub mod durable;
+pub mod internal_errors;
 pub mod leases;
 pub mod leftovers;
 pub mod lifetime;
@@ -44,6 +47,7 @@ pub mod linearizable;
 pub mod liveness;
 pub mod marked;
 pub mod mounts;
+pub mod objects;
 pub mod once;
 pub mod one_history;
 pub mod one_primary;
@@ -62,6 +66,7 @@ use crate::trace::Event;
 use crate::workload::acts::Act;
 use crate::workload::history::Op;
 use crate::workload::loans::{Account, Loan, Outage};
+use crate::workload::rounds::Round;
 
 /// Data of a run that the checkers judge.
 #[derive(Clone, Debug, Default)]
@@ -70,6 +75,8 @@ pub struct Evidence {
     pub ops: Vec<Op>,
     /// The clients' calls for tokens, policies, mounts and wrapped answers, in the order in which they began.
     pub acts: Vec<Act>,
+    /// The clients' calls for objects, by object.
+    pub rounds: Vec<Round>,
     /// The events of the nodes and of the world, in order.
     pub events: Vec<Event>,
     /// Accounts that clients got with a lease.
@@ -113,6 +120,8 @@ pub const PROPERTIES: &[Property] = &[
     Property { name: "leases", check: leases::check },
     Property { name: "once", check: once::check },
     Property { name: "mounts", check: mounts::check },
+    Property { name: "objects", check: objects::check },
+    Property { name: "no-internal-error", check: internal_errors::check },
     Property { name: "kept-secret", check: marked::check },
     Property { name: "audited", check: audited::check },
     Property { name: "election-safety", check: raft::election_safety::check },

@@ -36,8 +36,13 @@ impl Driver {
         self.atlas.whole();
         self.stop_load().await;
         self.final_calls().await;
+        if let Some(objects) = &self.objects {
+            let failed = objects.finale(&self.members()).await;
+            self.violations.extend(failed.into_iter().map(|what| Violation::liveness("serves-again", what)));
+        }
         if let Some(access) = &self.access {
-            let failed = access.finale(&self.http, &self.members()).await;
+            let is_alone = self.lending.is_none() && self.objects.is_none();
+            let failed = access.finale(&self.http, &self.members(), is_alone).await;
             self.violations.extend(failed.into_iter().map(|what| Violation::liveness("serves-again", what)));
         }
         if let Some(lending) = &self.lending {
@@ -45,7 +50,7 @@ impl Driver {
             self.violations.extend(failed.into_iter().map(|what| Violation::liveness("serves-again", what)));
         }
         // The load on secrets deletes nothing.
-        if self.access.is_some() || self.lending.is_some() {
+        if self.access.is_some() || self.lending.is_some() || self.objects.is_some() {
             self.expect_no_leftovers().await?;
         }
         if self.operator.secondary.is_some() {

@@ -36,6 +36,8 @@ use crate::workload::http::Http;
 use crate::workload::kv::Kv;
 use crate::workload::lending::Lending;
 use crate::workload::loans::Loan;
+use crate::workload::objects::Objects;
+use crate::workload::rounds::Round;
 
 /// Results of the driver. Clones share them.
 #[derive(Clone, Default)]
@@ -50,6 +52,8 @@ pub struct Seen {
     pub ops: Vec<Op>,
     /// The clients' calls for tokens, policies, mounts and wrapped answers.
     pub acts: Vec<Act>,
+    /// The clients' calls for objects.
+    pub rounds: Vec<Round>,
     /// Accounts that clients got with a lease.
     pub loans: Vec<Loan>,
     /// Texts that no file, log or traffic may contain: unseal shares, the root token, and the mark of all values.
@@ -78,6 +82,7 @@ pub struct Driver {
     kv: Kv,
     access: Option<Access>,
     lending: Option<Lending>,
+    objects: Option<Objects>,
     clients: Vec<JoinHandle<()>>,
     bound: BTreeMap<String, Vec<usize>>,
     /// The node of each copied disk.
@@ -113,6 +118,7 @@ impl Driver {
             kv,
             access: None,
             lending: None,
+            objects: None,
             keys: Keys::default(),
             operator: replication::Operator::default(),
             clients: Vec::new(),
@@ -134,9 +140,10 @@ impl Driver {
         self.kv.stop();
         let acts = self.access.as_ref().map(Access::acts).unwrap_or_default();
         let loans = self.lending.as_ref().map(Lending::loans).unwrap_or_default();
+        let rounds = self.objects.as_ref().map(Objects::rounds).unwrap_or_default();
         let Keys { shares, void, token } = self.keys;
         let secrets = [shares, void, vec![token, mark(self.hands.seed())], self.operator.secrets].concat();
-        report.put(Seen { violations: self.violations, ops: self.kv.history().ops(), acts, loans, secrets });
+        report.put(Seen { violations: self.violations, ops: self.kv.history().ops(), acts, rounds, loans, secrets });
     }
 
     async fn all(&mut self) -> Carried {
@@ -201,6 +208,8 @@ impl Driver {
             self.clients.extend(lending.start());
             self.lending = Some(lending);
         }
+        self.objects = self.scenario.objects.clone().map(|it| Objects::new(self.hands.clone(), it, &self.keys.token));
+        self.clients.extend(self.objects.iter().flat_map(Objects::start));
         Ok(())
     }
 
@@ -208,6 +217,7 @@ impl Driver {
         self.kv.stop();
         self.access.iter().for_each(Access::stop);
         self.lending.iter().for_each(Lending::stop);
+        self.objects.iter().for_each(Objects::stop);
         for client in std::mem::take(&mut self.clients) {
             if let Err(error) = client.await {
                 self.violations.push(Violation::harness(format!("a client failed: {error}")));

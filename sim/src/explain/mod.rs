@@ -140,7 +140,7 @@ impl Reader {
             ("world", "world") => self.world(line),
             ("world", "violation") => self.story.violations.push(line.text.to_string()),
             ("world", "verdict") => self.story.is_complete = true,
-            ("load", "op" | "act") => self.call(line),
+            ("load", "op" | "act" | "object") => self.call(line),
             ("load", _) => {}
             (node, "kms") => self.mark(node, line.at, line.text),
             (node, "node") => self.process(node, line),
@@ -290,6 +290,7 @@ impl Reader {
             client: match (line.kind, client) {
                 (_, "c99") => "driver".to_string(),
                 ("act", client) => format!("access {client}"),
+                ("object", client) => format!("objects {client}"),
                 (_, client) => client.to_string(),
             },
             from: line.at.saturating_sub(took.parse().unwrap_or(0)),

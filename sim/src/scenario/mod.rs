@@ -58,6 +58,8 @@ pub struct Scenario {
     pub access: Option<crate::workload::access::Shape>,
     /// The load on accounts with leases, if there is one.
     pub leases: Option<crate::workload::lending::Shape>,
+    /// The load on objects of all kinds, if there is one.
+    pub objects: Option<crate::workload::objects::Shape>,
     /// The steps, in order.
     pub steps: Vec<Step>,
 }

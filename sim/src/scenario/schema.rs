@@ -15,6 +15,7 @@ use crate::sites::{Site, Sites};
 use crate::workload::access::{self, Kind};
 use crate::workload::kv::Shape;
 use crate::workload::lending;
+use crate::workload::objects;
 use crate::world::accounts;
 use crate::world::installation::AUDIT_DEVICES;
 use crate::world::kms::{self, Mood, Stanza};
@@ -57,6 +58,7 @@ struct RawScenario {
     load: RawLoad,
     access: Option<RawAccess>,
     leases: Option<RawLeases>,
+    objects: Option<RawObjects>,
     #[serde(default)]
     step: Vec<Spanned<RawStep>>,
 }
@@ -95,6 +97,15 @@ struct RawLeases {
     deadline: Option<Spanned<String>>,
     renew_percent: Option<u64>,
     revoke_percent: Option<u64>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RawObjects {
+    clients: Option<usize>,
+    kinds: Option<Spanned<Vec<String>>>,
+    pause_max: Option<Spanned<String>>,
+    deadline: Option<Spanned<String>>,
 }
 
 #[derive(Deserialize)]
@@ -185,6 +196,7 @@ impl Parser<'_> {
             pause_max: or(&raw.load.pause_max, "pause_max", 80)?,
             deadline: or(&raw.load.deadline, "deadline", 6000)?,
         };
+        let objects = raw.objects.as_ref().map(|objects| self.objects(objects, &raw, sites)).transpose()?;
         let access = raw.access.map(|access| self.access(access)).transpose()?;
         let leases = raw.leases.map(|leases| self.leases(&leases)).transpose()?;
         let mut names = BTreeSet::new();
@@ -208,6 +220,7 @@ impl Parser<'_> {
             load,
             access,
             leases,
+            objects,
             steps,
         })
     }
@@ -286,6 +299,35 @@ impl Parser<'_> {
             deadline: or(&raw.deadline, "deadline", 15_000)?,
             renew_percent: raw.renew_percent.unwrap_or(20),
             revoke_percent: raw.revoke_percent.unwrap_or(10),
+        })
+    }
+
+    fn objects(&self, raw: &RawObjects, scenario: &RawScenario, sites: Sites) -> Parsed<objects::Shape> {
+        let or = |text: &Option<Spanned<String>>, key, default: u64| {
+            text.as_ref().map_or(Ok(Duration::from_millis(default)), |text| self.with(text, key, duration))
+        };
+        let has_audit = scenario.audit.as_ref().is_some_and(|devices| !devices.get_ref().is_empty());
+        let obstacle =
+            |kind: &objects::kinds::Kind| kind.obstacle(scenario.leases.is_some(), has_audit, sites.are_two());
+        let all = objects::kinds::KINDS.iter();
+        let kinds = match &raw.kinds {
+            None => all.filter(|kind| obstacle(kind).is_none()).collect(),
+            Some(names) if names.get_ref().is_empty() => return Err(self.error(names, "kinds", "expected a kind")),
+            Some(names) => {
+                let named = |name: &String| {
+                    let wrong = |why: &str| self.error(names, "kinds", &format!("`{name}` {why}"));
+                    let kind =
+                        all.clone().find(|kind| kind.name == name).ok_or_else(|| wrong("is no kind of object"))?;
+                    obstacle(kind).map_or(Ok(kind), |why| Err(wrong(why)))
+                };
+                names.get_ref().iter().map(named).collect::<Parsed<_>>()?
+            }
+        };
+        Ok(objects::Shape {
+            clients: raw.clients.unwrap_or(4),
+            kinds,
+            pause_max: or(&raw.pause_max, "pause_max", 100)?,
+            deadline: or(&raw.deadline, "deadline", 2000)?,
         })
     }
 

@@ -283,6 +283,7 @@ pub fn schema() -> Value {
                     "revoke_percent": { "type": "integer", "minimum": 0, "maximum": 100, "default": 10 }
                 }
             },
+            "objects": objects_schema(),
             "step": { "type": "array", "items": { "$ref": "#/$defs/step" } }
         },
         "$defs": {
@@ -295,6 +296,21 @@ pub fn schema() -> Value {
                 "description": "all, leader, follower, any, quorum (running nodes without which there is no majority), n1 to n9, a name that an earlier `as` gave, others:A,B (all nodes except these), other:A,B (one node that is none of these); with two sites, @main or @dr after it names the site (leader@dr)"
             },
             "step": { "oneOf": kinds }
+        }
+    })
+}
+
+fn objects_schema() -> Value {
+    let kinds: Vec<&str> = crate::workload::objects::kinds::KINDS.iter().map(|kind| kind.name).collect();
+    json!({
+        "type": "object",
+        "description": "clients that create objects of all kinds, and change each with several requests at the same time",
+        "additionalProperties": false,
+        "properties": {
+            "clients": { "type": "integer", "minimum": 0, "default": 4 },
+            "kinds": { "type": "array", "items": { "enum": kinds }, "minItems": 1, "description": "without this key all kinds that the scenario can have" },
+            "pause_max": { "$ref": "#/$defs/duration" },
+            "deadline": { "$ref": "#/$defs/duration" }
         }
     })
 }

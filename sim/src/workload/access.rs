@@ -346,8 +346,8 @@ impl Access {
 
     /// Checks on the healed cluster that each node accepts a new token, that no node accepts tokens after their
     /// ancestor was revoked, and that all their records are removed in the end. Returns the failures as texts. The
-    /// checkers judge the calls themselves.
-    pub async fn finale(&self, http: &Http, nodes: &[usize]) -> Vec<String> {
+    /// checkers judge the calls themselves. `is_alone` says that no other load creates tokens.
+    pub async fn finale(&self, http: &Http, nodes: &[usize], is_alone: bool) -> Vec<String> {
         let mut failed = Vec::new();
         let mut must = |act: Act| {
             if !act.is_done() {
@@ -378,14 +378,16 @@ impl Access {
             let node = nodes[at % nodes.len()];
             self.act(http, DRIVER, node, Deed::Use { token, policy }, Phase::Final).await;
         }
-        failed.extend(self.wait_for_revocations(http, nodes[0]).await.err());
+        if is_alone {
+            failed.extend(self.wait_for_revocations(http, nodes[0]).await.err());
+        }
         failed
     }
 
     /// Waits until only the root token is left. Returns at once if the load has wrapping tokens or logins: their tokens
     /// have no parent, so they stay.
     async fn wait_for_revocations(&self, http: &Http, node: usize) -> Result<(), String> {
-        if self.does(Kind::Wrap) || self.does(Kind::LogIn) || self.hands.accounts().is_some() {
+        if self.does(Kind::Wrap) || self.does(Kind::LogIn) {
             return Ok(());
         }
         let mut left = 0;

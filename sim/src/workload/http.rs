@@ -103,9 +103,13 @@ impl Http {
             Some(sender) => sender,
             None => self.connect(to).await?,
         };
+        let is_patch = method == Method::PATCH;
         let mut request = Request::builder().method(method).uri(path).header("Host", format!("{to}:{API_PORT}"));
         if !token.is_empty() {
             request = request.header("X-Vault-Token", token);
+        }
+        if is_patch {
+            request = request.header("Content-Type", "application/merge-patch+json");
         }
         if let Some(ttl) = wrap {
             request = request.header("X-Vault-Wrap-TTL", ttl);

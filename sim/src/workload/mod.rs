@@ -15,3 +15,7 @@ pub mod kv;
 #[cfg(not(madsim))]
 pub mod lending;
 pub mod loans;
+pub mod model;
+#[cfg(not(madsim))]
+pub mod objects;
+pub mod rounds;

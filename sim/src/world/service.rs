@@ -14,7 +14,7 @@ use holdfast::logical::endpoint::{read, update};
 use holdfast::logical::route::{Field, Kind};
 use holdfast::logical::{Error, Result};
 use holdfast::outbound::{Http, HttpOptions, Request};
-use holdfast::runtime::Runtime;
+use holdfast::runtime::{Runtime, UnixTime};
 use http_body_util::{BodyExt, Full};
 use hyper::Response;
 use hyper_util::rt::TokioIo;
@@ -69,6 +69,7 @@ async fn answer(
                 accounts.remove(&name);
                 204
             }
+            "renew" => 204,
             "login" if accounts.knows(&name, &password) => 204,
             "login" => 403,
             _ => 404,
@@ -127,6 +128,10 @@ impl Backend for Engine {
 
     fn undo<'a>(&'a self, intent: &'a Value, outside: Outside<'a>) -> BoxFuture<'a, Result<Vec<Write>>> {
         Box::pin(async move { ask(outside.runtime, "remove", intent).await.map(|_| Vec::new()) })
+    }
+
+    fn renew<'a>(&'a self, secret: &'a Value, _: UnixTime, outside: Outside<'a>) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move { ask(outside.runtime, "renew", secret).await.map(drop) })
     }
 
     fn revoke<'a>(&'a self, secret: &'a Value, outside: Outside<'a>) -> BoxFuture<'a, Result<()>> {

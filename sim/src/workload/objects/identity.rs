@@ -1,0 +1,211 @@
+//! Entities, groups and aliases, and records of `identity/` that refer to each other.
+
+use serde_json::{Value, json};
+
+use super::kinds::{LONG, Plan, Scene};
+use super::request::{Request, delete, get, post};
+use crate::workload::model::{Cells, need};
+
+/// An entity with a token. It gets a policy by itself, from its group, or from the group above. It may be merged into
+/// an heir.
+pub(super) fn entity(scene: &Scene) -> Plan {
+    const ENTITY: usize = 0;
+    const HEIR: usize = 1;
+    const MERGED: usize = 2;
+    const DISABLED: usize = 3;
+    const OWN_POLICY: usize = 4;
+    const GROUP: usize = 5;
+    const MEMBER: usize = 6;
+    const GROUP_POLICY: usize = 7;
+    /// Whether the group is a member of the upper group, which always has the policy.
+    const BELOW: usize = 8;
+    /// Whether the upper group is a member of the group.
+    const ABOVE: usize = 9;
+    let (name, is_on) = (&scene.name, !scene.part.is_multiple_of(3));
+    let (guarded, on) = (format!("auth/token/roles/{name}"), u64::from(is_on));
+    let if_on = |item: &str| if is_on { json!([item]) } else { json!([]) };
+    let policy = format!("path \"{guarded}\" {{ capabilities = [\"read\"] }}");
+    let token = json!({ "entity_alias": name, "policies": ["default"], "ttl": LONG.as_secs() });
+    let token = post(format!("auth/token/create/{name}"), token).noting("token", "/auth/client_token");
+    let group = json!({ "name": name, "member_entity_ids": ["<entity>"] });
+    let set_up = vec![
+        post(format!("sys/policies/acl/{name}"), json!({ "policy": policy })),
+        post(&guarded, json!({ "allowed_entity_aliases": [name] })),
+        token.noting("entity", "/auth/entity_id").sets(ENTITY, 1),
+        post("identity/entity", json!({ "name": name })).noting("heir", "/data/id").sets(HEIR, 1),
+        post("identity/group", json!({ "name": format!("{name}-upper"), "policies": [name] }))
+            .noting("upper", "/data/id"),
+        post("identity/group", group).noting("group", "/data/id").effect(|cells| {
+            cells.set(GROUP, 1);
+            cells.set(MEMBER, 1);
+        }),
+    ];
+    let (entity, group) = ("identity/entity/id/<entity>", "identity/group/id/<group>");
+    let nest = |path: &str, member: &str, cell: usize, reverse: usize| {
+        post(path, json!({ "member_group_ids": if_on(member) })).model(move |cells| {
+            need(cells.has(GROUP) || cell == BELOW && !is_on, 400)?;
+            need(!is_on || !cells.has(reverse), 400)?;
+            cells.set(cell, on);
+            Ok(())
+        })
+    };
+    let merge = json!({ "from_entity_ids": ["<entity>"], "to_entity_id": "<heir>" });
+    let acts = vec![
+        post(entity, json!({ "policies": if_on(name) })).sets_if([ENTITY], OWN_POLICY, on),
+        post(entity, json!({ "disabled": !is_on })).sets_if([ENTITY], DISABLED, 1 - on),
+        post(group, json!({ "policies": if_on(name) })).sets_if([GROUP], GROUP_POLICY, on),
+        post(group, json!({ "policies": if_on(name) })).sets_if([GROUP], GROUP_POLICY, on),
+        post(group, json!({ "member_entity_ids": if_on("<entity>") })).model(move |cells| {
+            need(cells.has(GROUP) && (!is_on || cells.has(ENTITY)), 400)?;
+            cells.set(MEMBER, on);
+            Ok(())
+        }),
+        nest("identity/group/id/<upper>", "<group>", BELOW, ABOVE),
+        nest("identity/group/id/<upper>", "<group>", BELOW, ABOVE),
+        nest(group, "<upper>", ABOVE, BELOW),
+        post("identity/entity/merge", merge).model(|cells| {
+            need(cells.has(ENTITY) && cells.has(HEIR), 400)?;
+            [ENTITY, DISABLED, OWN_POLICY].into_iter().for_each(|cell| cells.set(cell, 0));
+            cells.set(MERGED, 1);
+            Ok(())
+        }),
+        match scene.part % 3 {
+            0 => delete(entity).sets(ENTITY, 0),
+            1 => delete(group).sets(GROUP, 0),
+            _ => post("identity/entity/batch-delete", json!({ "entity_ids": ["<heir>"] })).sets(HEIR, 0),
+        },
+    ];
+    let exists = |cells: &mut Cells<'_>| cells.has(ENTITY) || cells.has(MERGED) && cells.has(HEIR);
+    let access = get(&guarded).by("<token>").model(move |cells| {
+        let by_group = cells.has(GROUP) && cells.has(MEMBER) && (cells.has(GROUP_POLICY) || cells.has(BELOW));
+        need(exists(cells) && !cells.has(DISABLED) && (cells.has(OWN_POLICY) || by_group), 403)
+    });
+    let probes = vec![
+        access.clone(),
+        access,
+        get(entity).showing("/data/disabled").model(|cells| {
+            cells.need(ENTITY, 404)?;
+            cells.show(cells.last(DISABLED))
+        }),
+        get(group).containing("/data/member_entity_ids", "-").model(move |cells| {
+            cells.need(GROUP, 404)?;
+            let has_member = exists(cells) && cells.has(MEMBER);
+            cells.show(has_member)
+        }),
+    ];
+    Plan { set_up, acts, probes, ..Plan::default() }
+}
+
+/// An alias that moves between two entities, or between two external groups. The cells 1 and 2 are these owners.
+pub(super) fn alias(scene: &Scene) -> Plan {
+    /// Number of the alias's owner.
+    const OWNER: usize = 0;
+    /// Whether the alias still has its first id.
+    const FIRST: usize = 3;
+    const NOTES: [&str; 3] = ["", "one", "two"];
+    let (name, is_group, owner) = (&scene.name, scene.variant == 1, 1 + scene.part % 2);
+    let kind = if is_group { "group" } else { "entity" };
+    let create = |owner: usize| {
+        let mut body = json!({ "name": format!("{name}-{owner}") });
+        if is_group {
+            body["type"] = "external".into();
+        }
+        post(format!("identity/{kind}"), body).noting(NOTES[owner], "/data/id").sets(owner, 1)
+    };
+    let body = |owner: usize| -> Value {
+        json!({ "name": name, "mount_accessor": "<mount>", "canonical_id": format!("<{}>", NOTES[owner]) })
+    };
+    let (by_name, by_id) = (format!("identity/{kind}-alias"), format!("identity/{kind}-alias/id/<alias>"));
+    let set_up = vec![
+        get("sys/auth/token").noting("mount", "/data/accessor"),
+        create(1),
+        create(2),
+        post(&by_name, body(1)).noting("alias", "/data/id").effect(|cells| {
+            cells.set(OWNER, 1);
+            cells.set(FIRST, 1);
+        }),
+    ];
+    let move_by_id = post(&by_id, body(owner)).sets_if([FIRST, owner], OWNER, owner as u64);
+    let acts = vec![
+        move_by_id.clone(),
+        move_by_id,
+        post(&by_name, body(owner)).model(move |cells| {
+            need(cells.has(owner) && !(is_group && cells.has(OWNER)), 400)?;
+            cells.set(OWNER, owner as u64);
+            Ok(())
+        }),
+        delete(&by_id).effect(|cells| {
+            if cells.has(FIRST) {
+                [OWNER, FIRST].into_iter().for_each(|cell| cells.set(cell, 0));
+            }
+        }),
+        delete(format!("identity/{kind}/name/{name}-{owner}")).effect(move |cells| {
+            if cells.last(OWNER) == owner as u64 {
+                [OWNER, FIRST].into_iter().for_each(|cell| cells.set(cell, 0));
+            }
+            cells.set(owner, 0);
+        }),
+    ];
+    let look_up =
+        post(format!("identity/lookup/{kind}"), json!({ "alias_name": name, "alias_mount_accessor": "<mount>" }));
+    let probes = vec![
+        look_up.showing("/data/name").model(|cells| cells.show(cells.last(OWNER))),
+        get(&by_id).model(|cells| cells.need(FIRST, 404)),
+    ];
+    Plan { set_up, acts, probes, ..Plan::default() }
+}
+
+/// A record that cannot be deleted while another record refers to it.
+const TARGET: usize = 0;
+const REFERRER: usize = 1;
+
+/// Returns the plan for a record at `target`, and for one at `referrer` whose `body` refers to it.
+fn reference(create: Request, target: &str, referrer: &str, body: Value) -> Plan {
+    let refer = post(referrer, body).sets_if([TARGET], REFERRER, 1);
+    let remove = delete(target).model(|cells| {
+        need(!cells.has(REFERRER), 400)?;
+        cells.set(TARGET, 0);
+        Ok(())
+    });
+    let probe = |path, cell| get(path).model(move |cells| cells.need(cell, 404));
+    Plan {
+        set_up: vec![create.sets(TARGET, 1)],
+        acts: vec![refer, remove, delete(referrer).sets(REFERRER, 0)],
+        probes: vec![probe(target, TARGET), probe(referrer, REFERRER)],
+        ..Plan::default()
+    }
+}
+
+/// A key for identity tokens, and a role or a client that uses it.
+pub(super) fn oidc_key(scene: &Scene) -> Plan {
+    let (name, user) = (&scene.name, ["role", "client"][scene.variant]);
+    let key = format!("identity/oidc/key/{name}");
+    // Keys of the other algorithms take long to make, or cannot get a seed.
+    let create = post(&key, json!({ "algorithm": "EdDSA" }));
+    let mut plan = reference(create.clone(), &key, &format!("identity/oidc/{user}/{name}"), json!({ "key": name }));
+    plan.acts.extend([create.sets(TARGET, 1), post(format!("{key}/rotate"), json!({})).sets_if([TARGET], TARGET, 1)]);
+    plan
+}
+
+/// A second factor, its enforcement, and the secret of an entity.
+pub(super) fn mfa(scene: &Scene) -> Plan {
+    const SECRET: usize = 2;
+    let (name, methods) = (&scene.name, "identity/mfa/method/totp");
+    let (method, settings) = (format!("{methods}/<method>"), json!({ "issuer": name, "qr_size": 0 }));
+    let create = post(methods, settings.clone()).noting("method", "/data/method_id");
+    let enforcement = json!({ "mfa_method_ids": ["<method>"], "identity_entity_ids": ["<entity>"] });
+    let mut plan = reference(create, &method, &format!("identity/mfa/login-enforcement/{name}"), enforcement);
+    plan.set_up.push(post("identity/entity", json!({ "name": name })).noting("entity", "/data/id"));
+    let ids = json!({ "method_id": "<method>", "entity_id": "<entity>" });
+    plan.acts.extend([
+        post(&method, settings).sets_if([TARGET], TARGET, 1),
+        post(format!("{methods}/admin-destroy"), ids.clone()).sets(SECRET, 0),
+        post(format!("{methods}/admin-generate"), ids).containing("/data/url", "otpauth").model(|cells| {
+            cells.need(TARGET, 400)?;
+            let is_new = !cells.has(SECRET);
+            cells.set(SECRET, 1);
+            cells.show(is_new)
+        }),
+    ]);
+    plan
+}

@@ -1,0 +1,98 @@
+//! The kinds of objects. A kind is a function that returns the requests for one object, each with its model.
+
+use std::time::Duration;
+
+use super::request::Request;
+use super::{identity, leases, mounts, policies, records, secrets, tokens};
+
+/// TTL of objects that must not expire during a run.
+pub const LONG: Duration = Duration::from_secs(36_000);
+
+pub struct Kind {
+    /// The name in scenarios.
+    pub name: &'static str,
+    /// Frequency of its rounds, relative to the other kinds.
+    pub weight: u64,
+    /// Number of different plans.
+    pub variants: usize,
+    /// Whether a cluster has only one object of each variant. Then a run has only one round for it.
+    pub is_single: bool,
+    pub(super) plan: fn(&Scene) -> Plan,
+}
+
+const fn kind(name: &'static str, weight: u64, variants: usize, plan: fn(&Scene) -> Plan) -> Kind {
+    Kind { name, weight, variants, is_single: false, plan }
+}
+
+const fn single(name: &'static str, weight: u64, variants: usize, plan: fn(&Scene) -> Plan) -> Kind {
+    Kind { is_single: true, ..kind(name, weight, variants, plan) }
+}
+
+pub static KINDS: &[Kind] = &[
+    kind("token", 8, 1, tokens::tree),
+    single("batch-token", 1, 1, tokens::batch),
+    kind("wrapping", 3, 1, tokens::wrapping),
+    kind("lease", 8, 3, leases::lease),
+    kind("login", 3, 1, leases::login),
+    kind("policy", 5, 1, policies::policy),
+    kind("mount", 5, 2, mounts::mount),
+    kind("secret", 2, 1, secrets::secret),
+    kind("keyring", 3, 1, secrets::keyring),
+    kind("seal-key", 1, 1, secrets::seal_key),
+    kind("entity", 4, 1, identity::entity),
+    kind("alias", 2, 2, identity::alias),
+    kind("oidc-key", 1, 2, identity::oidc_key),
+    single("mfa", 1, 1, identity::mfa),
+    kind("record", 4, records::NAMED.len(), records::named),
+    single("setting", 3, records::SETTINGS.len(), records::setting),
+    single("autopilot", 1, 1, records::autopilot),
+    single("audit-device", 1, 1, records::audit_device),
+];
+
+impl std::fmt::Debug for Kind {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(self.name)
+    }
+}
+
+impl Kind {
+    /// Returns the reason why a scenario cannot have this kind, if there is one.
+    pub fn obstacle(&self, has_leases: bool, has_audit: bool, has_two_sites: bool) -> Option<&'static str> {
+        match self.name {
+            "lease" if !has_leases => Some("needs the table [leases]"),
+            "audit-device" if has_audit => Some("would hide the failures of the devices in `audit`"),
+            "autopilot" if has_two_sites => Some("needs a single site: each site has its own configuration"),
+            _ => None,
+        }
+    }
+}
+
+/// The parameters of a plan.
+#[derive(Clone)]
+pub(super) struct Scene {
+    /// Name of the object. No other round uses it.
+    pub name: String,
+    pub variant: usize,
+    /// TTL of the object: a second or two, or [`LONG`].
+    pub ttl: Duration,
+    /// A value that no other act writes. It is above a million, which some settings require.
+    pub serial: u64,
+    /// A random number that selects the part of the object for an act.
+    pub part: usize,
+}
+
+/// The requests for one object.
+#[derive(Default)]
+pub(super) struct Plan {
+    /// Requests that create the object, in order.
+    pub set_up: Vec<Request>,
+    /// Whether the object must be older than the error of the clocks before the acts begin. The server compares its time
+    /// of creation with the clock of a later leader.
+    pub must_age: bool,
+    /// Requests that change the object.
+    pub acts: Vec<Request>,
+    /// Requests that read the object, also in the finale.
+    pub probes: Vec<Request>,
+    /// Requests at the end of the finale. They are repeated until they succeed, and are not judged.
+    pub clean_up: Vec<Request>,
+}

@@ -1,0 +1,100 @@
+//! Mounts of KV at two paths, with their data. In one variant clients enable further mounts, in the other they upgrade
+//! the only mount from version 1 to 2.
+
+use serde_json::json;
+
+use super::kinds::{Plan, Scene};
+use super::request::{Request, delete, get, list, post};
+use crate::workload::model::{Cells, Expected, need};
+
+/// Number of cells for each path. The first has the engine's version, or 0 if there is no mount.
+const CELLS: usize = 5;
+const DESCRIPTION: usize = 1;
+/// First of the cells with the values of the keys.
+const VALUE: usize = 2;
+const KEYS: usize = 3;
+/// Whether the upgrade runs.
+const UPGRADING: usize = 2 * CELLS;
+
+/// Requires the refusals of a request in the form of this version, to the mount in the cells from `mount` on.
+fn serve(cells: &mut Cells<'_>, mount: usize, version: u64) -> Expected {
+    need(cells.get(mount) == version, 404)?;
+    need(!cells.has(UPGRADING), 400)
+}
+
+pub(super) fn mount(scene: &Scene) -> Plan {
+    let (serial, upgrades) = (scene.serial, scene.variant == 1);
+    let paths = [scene.name.clone(), format!("{}-moved", scene.name)];
+    // Most acts go to the first path.
+    let (place, key) = (usize::from(scene.part.is_multiple_of(4)), scene.part / 4 % KEYS);
+    let (path, mount, other) = (&paths[place], place * CELLS, (1 - place) * CELLS);
+    let enable = |place: usize| {
+        post(format!("sys/mounts/{}", paths[place]), json!({ "type": "kv" })).model(move |cells| {
+            need(!cells.has(place * CELLS), 400)?;
+            cells.set(place * CELLS, 1);
+            Ok(())
+        })
+    };
+    let store = |request: Request, version: u64, mount: usize, key: usize, value: u64| {
+        request.model(move |cells| {
+            serve(cells, mount, version)?;
+            cells.set(mount + VALUE + key, value);
+            Ok(())
+        })
+    };
+    let write = |place: usize, key: usize| {
+        store(post(format!("{}/k{key}", paths[place]), json!({ "serial": serial })), 1, place * CELLS, key, serial)
+    };
+    let tune = |body| post(format!("sys/mounts/{path}/tune"), body);
+    let set_up = vec![enable(0), write(0, 0), write(0, 1)];
+    let mut acts = vec![
+        write(place, key),
+        write(place, key),
+        store(delete(format!("{path}/k{key}")), 1, mount, key, 0),
+        tune(json!({ "description": serial.to_string() })).sets_if([mount], mount + DESCRIPTION, serial),
+        delete(format!("sys/mounts/{path}")).effect(move |cells| (0..CELLS).for_each(|at| cells.set(mount + at, 0))),
+        post("sys/remount", json!({ "from": path, "to": paths[1 - place] })).model(move |cells| {
+            need(cells.has(mount) && !cells.has(other), 400)?;
+            for at in 0..CELLS {
+                cells.set(other + at, cells.last(mount + at));
+                cells.set(mount + at, 0);
+            }
+            Ok(())
+        }),
+    ];
+    let read = |place: usize, key: usize, version: u64| {
+        let request = match version {
+            1 => get(format!("{}/k{key}", paths[place])).showing("/data/serial"),
+            _ => get(format!("{}/data/k{key}", paths[place])).showing("/data/data/serial"),
+        };
+        request.model(move |cells| {
+            serve(cells, place * CELLS, version)?;
+            cells.show_or(place * CELLS + VALUE + key, 404)
+        })
+    };
+    let described = get(format!("sys/mounts/{path}/tune")).showing("/data/description").model(move |cells| {
+        cells.need(mount, 400)?;
+        cells.show(cells.last(mount + DESCRIPTION))
+    });
+    let mut probes = vec![read(0, key, 1), read(1, key, 1), described];
+    if upgrades {
+        let upgrade = tune(json!({ "options": { "version": "2" } })).noting("upgraded", "").model(move |cells| {
+            cells.need(mount, 400)?;
+            if cells.last(mount) == 1 {
+                cells.set(UPGRADING, 1);
+                cells.end_soon(UPGRADING);
+            }
+            cells.set(mount, 2);
+            Ok(())
+        });
+        // Version 1 would take this path as another key, so clients wait for the upgrade.
+        let write = post(format!("{path}/data/k{key}<upgraded>"), json!({ "data": { "serial": serial } }));
+        acts.extend([upgrade.clone(), upgrade.clone(), upgrade, store(write, 2, mount, key, serial)]);
+        probes.extend([read(0, key, 2), read(0, (key + 1) % KEYS, 2), read(1, key, 2)]);
+    } else {
+        acts.extend([enable(place), enable(place)]);
+        probes
+            .push(list(path, &format!("k{key}")).model(move |cells| cells.show(cells.last(mount + VALUE + key) != 0)));
+    }
+    Plan { set_up, acts, probes, ..Plan::default() }
+}

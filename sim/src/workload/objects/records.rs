@@ -1,0 +1,117 @@
+//! Records that clients write, read, list and delete as a whole. Each is a register.
+
+use serde_json::{Value, json};
+
+use super::kinds::{Plan, Scene};
+use super::request::{delete, get, list, post};
+use crate::workload::model::{Cells, need};
+
+const EXISTS: usize = 0;
+const VALUE: usize = 1;
+
+pub(super) struct Register {
+    /// Path of a setting, or of the list of named records.
+    path: &'static str,
+    /// JSON pointer to the value in the data of an answer. It is empty if the record has no field for any value.
+    pointer: &'static str,
+    /// Returns the body that writes a value.
+    body: fn(u64) -> Value,
+}
+
+const fn register(path: &'static str, pointer: &'static str, body: fn(u64) -> Value) -> Register {
+    Register { path, pointer, body }
+}
+
+pub(super) const NAMED: [Register; 9] = [
+    register("auth/token/roles", "/token_num_uses", |n| json!({ "token_num_uses": n })),
+    register("identity/entity/name", "/metadata", |n| json!({ "metadata": { "n": n.to_string() } })),
+    register("identity/group/name", "/metadata", |n| json!({ "metadata": { "n": n.to_string() } })),
+    register("identity/oidc/assignment", "", |_| json!({})),
+    register("identity/oidc/provider", "/allowed_client_ids", |n| json!({ "allowed_client_ids": [n.to_string()] })),
+    register("identity/oidc/scope", "/description", |n| json!({ "description": n.to_string() })),
+    register("sys/config/ui/headers", "/value", |n| json!({ "values": [n.to_string()] })),
+    register(
+        "sys/policies/password",
+        "/policy",
+        |n| json!({ "policy": format!("length = 8\nrule \"charset\" {{ charset = \"ab\" }}\n# {n}") }),
+    ),
+    register("sys/quotas/lease-count", "/max_leases", |n| json!({ "path": "secret/unused", "max_leases": n })),
+];
+
+/// Settings, each with the status of a read after its deletion if it can be deleted. A run has only one rate limit,
+/// because standby nodes answer no reads while there is any.
+pub(super) const SETTINGS: [(Register, Option<u16>); 6] = [
+    (register("identity/oidc/config", "/issuer", |n| json!({ "issuer": format!("https://host{n}") })), None),
+    (register("sys/config/auditing/request-headers/x-sim", "", |_| json!({ "hmac": true })), Some(400)),
+    (
+        register("sys/config/cors", "/allowed_origins", |n| json!({ "allowed_origins": format!("https://host{n}") })),
+        Some(200),
+    ),
+    (
+        register(
+            "sys/quotas/config",
+            "/absolute_rate_limit_exempt_paths",
+            |n| json!({ "absolute_rate_limit_exempt_paths": [n.to_string()] }),
+        ),
+        None,
+    ),
+    (register("sys/quotas/rate-limit/sim", "/rate", |n| json!({ "path": "secret/", "rate": n })), Some(404)),
+    (register("sys/rotate/config", "/max_operations", |n| json!({ "max_operations": n })), None),
+];
+
+impl Register {
+    fn plan(&self, path: &str, serial: u64, missing: Option<u16>) -> Plan {
+        let value = if self.pointer.is_empty() { 0 } else { serial };
+        let store = move |exists, value| {
+            move |cells: &mut Cells<'_>| {
+                cells.set(EXISTS, exists);
+                cells.set(VALUE, value);
+            }
+        };
+        let write = post(path, (self.body)(serial)).effect(store(1, value));
+        let read = get(path).model(move |cells| {
+            missing.filter(|status| *status != 200).map_or(Ok(()), |status| cells.need(EXISTS, status))?;
+            cells.show(cells.last(VALUE))
+        });
+        let read = if self.pointer.is_empty() { read } else { read.showing(format!("/data{}", self.pointer)) };
+        let mut acts = vec![write.clone(), write.clone()];
+        acts.extend(missing.map(|_| delete(path).effect(store(0, 0))));
+        Plan { set_up: vec![write], acts, probes: vec![read], ..Plan::default() }
+    }
+}
+
+pub(super) fn named(scene: &Scene) -> Plan {
+    let register = &NAMED[scene.variant];
+    let mut plan = register.plan(&format!("{}/{}", register.path, scene.name), scene.serial, Some(404));
+    plan.probes.push(list(register.path, &scene.name).model(|cells| cells.show(cells.last(EXISTS))));
+    plan
+}
+
+pub(super) fn setting(scene: &Scene) -> Plan {
+    let (register, missing) = &SETTINGS[scene.variant];
+    let path = match register.path {
+        "sys/rotate/config" if scene.part.is_multiple_of(2) => "sys/rotate/keyring/config",
+        path => path,
+    };
+    register.plan(path, scene.serial, *missing)
+}
+
+pub(super) fn autopilot(scene: &Scene) -> Plan {
+    let path = "sys/storage/raft/autopilot/configuration";
+    let register = register(path, "/max_trailing_logs", |n| json!({ "max_trailing_logs": n }));
+    // The values are near the default, so that members are promoted as usual.
+    register.plan(path, 1000 + scene.serial % 100, None)
+}
+
+pub(super) fn audit_device(scene: &Scene) -> Plan {
+    let (path, serial) = (format!("sys/audit/{}", scene.name), scene.serial);
+    let device = json!({ "type": "file", "description": serial.to_string(), "options": { "file_path": "discard" } });
+    let enable = post(&path, device).model(move |cells| {
+        need(!cells.has(VALUE), 400)?;
+        cells.set(VALUE, serial);
+        Ok(())
+    });
+    let listed = get("sys/audit").showing(format!("/data/{}~1/description", scene.name));
+    let probes = vec![listed.model(|cells| cells.show(cells.last(VALUE)))];
+    Plan { set_up: vec![enable.clone()], acts: vec![enable, delete(path).sets(VALUE, 0)], probes, ..Plan::default() }
+}

@@ -1,0 +1,69 @@
+//! The calls of the load on objects. A *round* has all calls for one object, from its creation to the end of the run.
+
+use std::fmt;
+
+use super::model::Model;
+
+#[derive(Clone, Debug, Default)]
+pub struct Round {
+    /// Name of the object, which begins with its kind.
+    pub name: String,
+    /// The calls that were sent, in the order in which they ended.
+    pub calls: Vec<Call>,
+    /// Time at which the object was set up, if it was.
+    pub ready_ns: Option<u64>,
+}
+
+/// A call with its result.
+#[derive(Clone, Debug)]
+pub struct Call {
+    /// Number of the call in the trace.
+    pub id: u64,
+    /// Node, method and path.
+    pub text: String,
+    pub model: Model,
+    /// Simulated start time in nanoseconds.
+    pub start_ns: u64,
+    /// Simulated end time in nanoseconds, or the largest number if the outcome is unknown.
+    pub end_ns: u64,
+    /// Places of the start and the end in the order of all starts and ends. Many of them have the same time.
+    pub order: (u64, u64),
+    /// Whether the call was made in the finale, when the background jobs must have finished.
+    pub is_final: bool,
+    pub reply: Reply,
+}
+
+/// Result of a call.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reply {
+    /// The call succeeded. `shown` is the number in its answer that the model knows, or 0.
+    Done { shown: u64 },
+    /// A 4xx status.
+    Refused { status: u16 },
+    /// The call may take effect at any later time, or never.
+    Unknown { why: String },
+    /// The server reported an error of its own. The outcome is unknown.
+    InternalError,
+}
+
+impl Reply {
+    pub fn is_known(&self) -> bool {
+        matches!(self, Reply::Done { .. } | Reply::Refused { .. })
+    }
+}
+
+impl Call {
+    /// Returns this call as one that may or may not take effect.
+    pub fn without_answer(&self) -> Call {
+        let reply = Reply::Unknown { why: "at a snapshot".into() };
+        Call { reply, end_ns: u64::MAX, order: (self.order.0, u64::MAX), ..self.clone() }
+    }
+}
+
+impl fmt::Display for Call {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Call { id, text, start_ns, end_ns, reply, .. } = self;
+        let ms = |ns: u64| if ns == u64::MAX { "-".to_string() } else { (ns / 1_000_000).to_string() };
+        write!(f, "object{id} {text} {reply:?} [{}..{} ms]", ms(*start_ns), ms(*end_ns))
+    }
+}
