@@ -324,8 +324,10 @@ async fn attempt(core: &Core, request: &Request, progress: &mut Progress) -> Res
         // new state.
         return Err(Error::Conflict);
     }
+    let mut checked = Ok(());
     if has_no_effect(&txn, request, &done, progress) {
-        check_reads(core, &mut txn, matches!(done, Err(Error::Internal(_))), progress).await?;
+        let has_failed = matches!(done, Err(Error::Internal(_)));
+        checked = check_reads(core, &mut txn, has_failed, progress).await;
     }
     let skips_proof = done.is_err() && crate::runtime::point::mutant("refusal-without-proof");
     if (done.is_err() || txn.is_read_only()) && !skips_proof {
@@ -333,6 +335,8 @@ async fn attempt(core: &Core, request: &Request, progress: &mut Progress) -> Res
         spent(core, progress, Part::Quorum);
         proven?;
     }
+    // The store may be ahead of the views. The proof has waited for them, so the next attempt finds the new records.
+    checked?;
     let Carried { authorized, next } = done?;
     let response = match next {
         Next::Answer(response) => {

@@ -128,7 +128,12 @@ impl Core {
                 return Err(Error::Unavailable("another node has rolled back this request".into()));
             }
             txn.delete(key.clone());
-            let now = self.still_authorized(&unsealed, &mut txn, request, authorized).await?;
+            let now = self.still_authorized(&unsealed, &mut txn, request, authorized).await;
+            // A token that became an orphan between the reads of its record and of its parent's looks revoked.
+            if now.is_err() && txn.below().is_outdated().await? {
+                continue;
+            }
+            let now = now?;
             write(&mut txn, &now.mount, &writes);
             let (data, warnings, mount_type) = (data.clone(), warnings.clone(), now.mount.kind.clone());
             let mut answer = Response { data, warnings, mount_type, ..Response::default() };

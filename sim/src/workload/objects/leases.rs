@@ -156,8 +156,9 @@ pub(super) fn login(scene: &Scene) -> Plan {
     let log_in = |cell: usize, note: &'static str| {
         let request = post(format!("{path}/login"), json!({ "role_id": "role" })).by("");
         request.noting(note, "/auth/client_token").model(move |cells| {
-            cells.need(MOUNT, 403)?;
-            cells.need(OWNER, 400)?;
+            // A login is never repeated, so it may find the mount and then miss the role, which was deleted with it.
+            need(cells.has(MOUNT) || cells.either(), 403)?;
+            need(cells.has(MOUNT) && cells.has(OWNER), 400)?;
             hand_out(cells, cell);
             Ok(())
         })
