@@ -11,10 +11,10 @@ use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 
 use super::line::Line;
-use super::messages::{Ask, Opened};
+use super::messages::{About, Ask, Opened};
 use super::ranges::{self, Bounds, Range};
 use super::records::Primary;
-use super::status::Phase;
+use super::status::{NEVER_CURRENT, Phase};
 use super::{Replication, lock};
 use crate::logical::{Error, Result};
 use crate::raft::command::Body;
@@ -75,6 +75,11 @@ impl Replication {
         let (began, current_at) = (self.runtime.clock.boot(), self.runtime.clock.now());
         let own = self.raft.checkpoint_now().await.map_err(Error::Unavailable)?;
         let (site, opened) = (self.site(), line.ask::<Opened>(&Ask::Open).await?);
+        // The checkpoint of a primary that was replaced is not the present, so the lag goes on growing.
+        let about: About = line.ask(&Ask::About { confirmed: false }).await?;
+        let is_current = about.reign <= opened.at.reign;
+        let earlier = site.standing.followed.and_then(|followed| followed.current_at);
+        let current_at = if is_current { current_at } else { earlier.unwrap_or(NEVER_CURRENT) };
         // A seal that cannot take the primary's keys is found before the long part.
         self.site_beside(&opened).await?;
         tracing::info!(from = line.address, keys = opened.keys, "replication: comparing all records with the primary");
@@ -106,7 +111,7 @@ impl Replication {
         }
         self.metrics.observe(Metric::ReplicationCopyTime, self.runtime.clock.boot().saturating_sub(began));
         tracing::info!(bytes = file.len, differed = differences.bytes, "replication: the copy is complete");
-        lock(&self.progress).reach(Some(began));
+        lock(&self.progress).reach(is_current.then_some(began));
         Ok(())
     }
 

@@ -165,7 +165,13 @@ impl Replication {
         self.fence.has_rival_successors.store(false, Ordering::SeqCst);
         while self.site().standing.source.is_some() {
             tokio::time::sleep(WATCH_PAUSE).await;
-            let primaries = self.find_primaries(&self.silent_secondaries(WATCH_PAUSE).await, CALL_WAIT).await;
+            let silent = self.silent_secondaries(WATCH_PAUSE).await;
+            let primaries = self.find_primaries(&silent, CALL_WAIT).await;
+            for peer in &silent {
+                if let Some(reign) = primaries.get(&peer.cluster_id) {
+                    self.overrule(peer, *reign).await;
+                }
+            }
             let are_rivals = primaries.len() > 1;
             if !self.fence.has_rival_successors.swap(are_rivals, Ordering::SeqCst) && are_rivals {
                 tracing::error!(
@@ -174,6 +180,16 @@ impl Replication {
                      demotes all but one"
                 );
             }
+        }
+    }
+
+    /// Sends this site's claim to a secondary that is the primary of `reign`, if this site was promoted after it.
+    async fn overrule(&self, secondary: &Peer, reign: u64) {
+        let is_confirmed = self.raft.read_index().await.is_ok();
+        let claim = records::claim(&self.site()).filter(|claim| claim.reign > reign);
+        if let Some(claim) = claim.filter(|_| is_confirmed && self.serves_now()) {
+            let own = claim.reign;
+            self.call(secondary, &Ask::Claim(claim), own).await;
         }
     }
 

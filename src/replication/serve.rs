@@ -67,8 +67,11 @@ impl Replication {
             let is_confirmed = confirmed && self.raft.read_index().await.is_ok();
             return Ok(encode(&self.about(&self.site(), is_confirmed)));
         }
-        let peer = records::secondary(&site, cluster_id).ok_or("the primary has revoked this secondary")?;
-        if !matches!(ask, Ask::Claim(_)) {
+        // The former primary may send a claim too, but it gets no data.
+        let is_claim = matches!(ask, Ask::Claim(_));
+        let peer = if is_claim { records::admitted(&site, cluster_id) } else { records::secondary(&site, cluster_id) };
+        let peer = peer.ok_or("the primary has revoked this secondary")?;
+        if !is_claim {
             self.serving.with(cluster_id, |served| served.heard = self.runtime.clock.boot());
         }
         let answer = match ask {

@@ -28,6 +28,9 @@ const CLOCK_MARGIN: Duration = Duration::from_secs(1);
 /// Difference between the clocks of two sites from which on operators are warned, in milliseconds.
 const CLOCK_SKEW_MAX_MS: u64 = 30_000;
 
+/// Stands in a copy for the time up to which it has all writes, if no such time is known.
+pub(super) const NEVER_CURRENT: UnixTime = UnixTime(0);
+
 /// Time that a node waits for another member's view.
 pub(super) const MEMBER_WAIT: Duration = Duration::from_millis(500);
 
@@ -184,7 +187,10 @@ impl Replication {
     pub(super) fn seen(&self) -> Seen {
         let (now, progress) = (self.runtime.clock.boot(), lock(&self.progress).clone());
         // A new leader knows only the time in the last command, by the clock of the leader before it.
-        let stored = || Some(self.runtime.clock.now().since(self.site().standing.followed?.current_at?) + CLOCK_MARGIN);
+        let stored = || {
+            let current_at = self.site().standing.followed?.current_at.filter(|at| *at != NEVER_CURRENT)?;
+            Some(self.runtime.clock.now().since(current_at) + CLOCK_MARGIN)
+        };
         let lag = progress.current.map(|at| now.saturating_sub(at)).or_else(stored);
         let (leads, is_active) = (self.raft.leading().is_some(), self.node.is_active());
         let Reception { heard_at, is_refused, news, clock_skew_ms, .. } = progress.reception;
