@@ -31,7 +31,13 @@ fn judge_lag(journal: &Journal<'_>, report: &RaftEvent<'_>, promotion: &Promotio
     let is_promised = asked <= promotion.ns()
         && journal.is_follower(site, current)
         && !journal.has_turned(site, &["join"], current..=promotion.ns());
-    let lost = promotion.lacks(&is_promised.then(|| journal.at_stake(site, current))?)?;
+    let primary = journal.link(site, current).filter(|_| is_promised)?.primary;
+    // A primary that is promoted again gives the writes of other reigns up, and its own answer has to warn of that.
+    let expected = match journal.has_turned(primary, &["promote"], current..=promotion.ns()) {
+        true => journal.held(primary, current),
+        false => journal.at_stake(site, current),
+    };
+    let lost = promotion.lacks(&expected)?;
     Some(format!("{lost}, although they are older than its lag: {report}"))
 }
 
@@ -67,7 +73,7 @@ mod tests {
 
     #[test]
     fn the_lag_of_an_overruled_primarys_secondary_grows() {
-        let lines = [
+        let mut lines = vec![
             (10, "n2", "turn mode=primary reign=2 index=5 change=promote"),
             (11, "n1", "turn mode=secondary reign=2 index=9 change=demote"),
             (20, "load", "status site=dr2 lag_ms=200"),
@@ -75,6 +81,8 @@ mod tests {
             (31, "load", "list site=dr2 writes="),
         ];
         assert_eq!(check(&run(&lines, &[(1, 1, 15)])).len(), 1);
+        lines.insert(2, (20, "n1", "turn mode=primary reign=3 index=10 change=promote"));
+        assert_eq!(check(&run(&lines, &[(1, 1, 15)])).len(), 0, "the primary has given the write up");
     }
 
     #[test]

@@ -40,6 +40,8 @@ pub struct Survey {
     pub ready: BTreeSet<usize>,
     /// Pairs of sites of which the first cannot connect to the second.
     pub closed: BTreeSet<(Site, Site)>,
+    /// Sites that only their balancer connects to. A primary does not know the balancers of its secondaries.
+    pub guarded: BTreeSet<Site>,
 }
 
 /// The changes of roles, the operator's calls and the writes of a run. All times are simulated nanoseconds.
@@ -202,13 +204,15 @@ impl<'a> Journal<'a> {
         if self.is_follower(site, at) {
             return self.link(site, at).map(|link| self.known_at(link.primary, at)).unwrap_or_default();
         }
-        let mut writes = self.known_at(site, at);
+        self.known_at(site, at).into_iter().chain(self.of_successors(site, at)).collect()
+    }
+
+    /// Returns the writes of the later reigns that the secondaries of a site have begun.
+    fn of_successors(&self, site: Site, at: u64) -> Vec<u64> {
+        let Some(own) = self.own_reign(site, at) else { return Vec::new() };
         let links = self.sites.all().filter_map(|other| self.link(other, at));
-        for link in links.filter(|link| link.primary == site && self.is_admitted(*link, at)) {
-            let later = self.own_reign(site, at).map(|own| self.written_since(link.secondary, own + 1, at));
-            writes.extend(later.into_iter().flatten());
-        }
-        writes
+        let links = links.filter(|link| link.primary == site && self.is_admitted(*link, at));
+        links.flat_map(|link| self.written_since(link.secondary, own + 1, at)).collect()
     }
 
     fn promotions(&self) -> Vec<Promotion<'a>> {

@@ -49,11 +49,12 @@ pub fn judge(journal: &Journal<'_>, survey: &Survey, at: u64) -> Option<Violatio
         return Some(Violation::safety(NAME, format!("{site} serves on some nodes, and refuses clients on others")));
     }
     let mut links = journal.sites.all().filter_map(|site| journal.link(site, at));
+    let are_connected = |Link { secondary, primary, .. }| {
+        !survey.closed.contains(&(secondary, primary))
+            || !survey.closed.contains(&(primary, secondary)) && !survey.guarded.contains(&secondary)
+    };
     let Link { secondary, primary, .. } = links.find(|link| {
-        serves(link.secondary)
-            && serves(link.primary)
-            && !survey.closed.contains(&(link.secondary, link.primary))
-            && know_each_other(journal, *link, at)
+        serves(link.secondary) && serves(link.primary) && are_connected(*link) && know_each_other(journal, *link, at)
     })?;
     Some(Violation::safety(NAME, format!("{secondary} and its former primary {primary} both serve")))
 }
@@ -61,6 +62,10 @@ pub fn judge(journal: &Journal<'_>, survey: &Survey, at: u64) -> Option<Violatio
 fn know_each_other(journal: &Journal<'_>, link: Link, at: u64) -> bool {
     let calls = |name| journal.calls(name, link.secondary, link.asked_ns..=at);
     journal.is_admitted(link, at)
+        && journal
+            .calls("join", link.primary, link.asked_ns..=at)
+            .iter()
+            .all(|call| call.text("other") != link.secondary.name())
         && calls("forget").is_empty()
         && calls("move").iter().all(|call| call.text("other") == link.primary.name())
 }
@@ -75,16 +80,16 @@ mod tests {
 
     #[test]
     fn of_two_sites_that_know_each_other_one_serves() {
-        let is_found = |call: &str, closed: (Site, Site)| {
-            let survey = Survey { serving: [0, 1].into(), closed: [closed].into(), ..Survey::default() };
+        let is_found = |call: &str, guarded: &[Site]| {
+            let (closed, guarded) = ([(Site::Dr, Site::Main)].into(), guarded.iter().copied().collect());
+            let survey = Survey { serving: [0, 1].into(), closed, guarded, ..Survey::default() };
             let evidence = run(&[(10, "load", call), (20, "n2", PROMOTED)], &[]);
             judge(&Journal::of(&evidence), &survey, 30 * SECOND).is_some()
         };
-        let (one_way, no_way) = ((Site::Main, Site::Dr), (Site::Dr, Site::Main));
-        assert!(is_found("heal", one_way) && !is_found("heal", no_way));
-        assert!(!is_found("forget site=dr status=200", one_way));
-        assert!(!is_found("revoke site=main other=dr status=200", one_way));
-        assert!(is_found("revoke site=main other=dr2 status=200", one_way));
+        assert!(is_found("heal", &[]) && !is_found("heal", &[Site::Dr]));
+        assert!(!is_found("forget site=dr status=200", &[]));
+        assert!(!is_found("revoke site=main other=dr status=200", &[]));
+        assert!(is_found("revoke site=main other=dr2 status=200", &[]));
     }
 
     #[test]

@@ -48,6 +48,8 @@ pub(super) enum Act {
     KillAll(Site),
     /// Heals the links, and starts the dead nodes.
     Heal,
+    /// Heals too, and waits until the sites have settled.
+    Settle,
     Wait,
 }
 
@@ -74,7 +76,7 @@ impl FreeOperator<'_> {
         let (old, new, third) = self.cast(draw);
         let promote = |site| Act::Promote { site, force: draw.one_in(2) };
         let trouble = [Act::Isolate(old), Act::Isolate(new), Act::Cut(old, new), Act::Slow(new), Act::KillAll(new)];
-        match draw.below(8) {
+        match draw.below(10) {
             // A planned switch.
             0 | 1 => vec![
                 if draw.one_in(4) { Act::Heal } else { pick(draw, &trouble) },
@@ -86,12 +88,12 @@ impl FreeOperator<'_> {
             ],
             // A failover, and its sequel.
             2..=4 => vec![
-                pick(draw, &[Act::Isolate(old), Act::KillAll(old), Act::Cut(new, old), Act::Wait]),
+                pick(draw, &[Act::Isolate(old), Act::KillAll(old), Act::Cut(new, old), Act::Reroute]),
                 promote(new),
-                Act::Heal,
+                if draw.one_in(4) { Act::Heal } else { Act::Settle },
                 Act::Wait,
                 Act::Wait,
-                pick(draw, &[promote(old), promote(third), promote(third), Act::Join(old, new), Act::Join(third, new)]),
+                pick(draw, &[promote(old), promote(old), promote(third), promote(third), Act::Join(old, new)]),
             ],
             // A rehearsal.
             5 | 6 => vec![
@@ -103,6 +105,17 @@ impl FreeOperator<'_> {
                 pick(draw, &[Act::Restart(old), Act::Restart(old), Act::Restart(old), Act::StepDown(old)]),
                 Act::Wait,
                 Act::Join(new, old),
+            ],
+            // A promotion beside a primary that serves, which the third site misses.
+            7 | 8 => vec![
+                if third == old { Act::Reroute } else { pick(draw, &[Act::Isolate(third), Act::KillAll(third)]) },
+                Act::Wait,
+                pick(draw, &[Act::Wait, Act::Restart(old), Act::Demote(old)]),
+                Act::Promote { site: new, force: true },
+                Act::Wait,
+                Act::Settle,
+                Act::Wait,
+                promote(third),
             ],
             _ => (0..5).map(|_| self.any_act(draw)).collect(),
         }
@@ -195,6 +208,7 @@ impl FreeOperator<'_> {
             Act::KillLeader(site) => self.kill(self.driver.raft_leader(site).into_iter().collect(), draw).await?,
             Act::KillAll(site) => self.kill(nodes(site), draw).await?,
             Act::Heal => self.heal().await?,
+            Act::Settle => self.settle().await?,
             Act::Wait => tokio::time::sleep(draw.duration(&WAIT)).await,
         }
         Ok(())

@@ -23,7 +23,7 @@ const CHECK_PAUSE: Duration = Duration::from_secs(1);
 pub(super) struct Network {
     balancers: BTreeMap<Site, Balancer>,
     /// Pairs of sites of which the first cannot connect to the second.
-    pub closed: BTreeSet<(Site, Site)>,
+    closed: BTreeSet<(Site, Site)>,
     /// Number of times that the links were healed.
     pub heals: u64,
     /// The routes that the network has now.
@@ -40,10 +40,16 @@ struct Balancer {
 }
 
 impl Network {
-    /// Draws the sites that have a balancer.
+    /// Draws the sites that have a balancer. Each site with several nodes has one.
     pub fn new(sites: Sites, draw: &Draw) -> Network {
-        let balanced = sites.all().filter(|site| !draw.one_in(2) || sites.nodes(*site).len() > 1 && !draw.one_in(4));
+        let balanced = sites.all().filter(|site| !draw.one_in(2) || sites.nodes(*site).len() > 1);
         Network { balancers: balanced.map(|site| (site, Balancer::default())).collect(), ..Network::default() }
+    }
+
+    /// Returns the closed directions, and the sites that admit others only through their balancer.
+    pub fn firewalls(&self) -> (BTreeSet<(Site, Site)>, BTreeSet<Site>) {
+        let guarded = self.balancers.iter().filter(|(_, balancer)| balancer.is_only_way);
+        (self.closed.clone(), guarded.map(|(site, _)| *site).collect())
     }
 }
 
@@ -67,10 +73,11 @@ impl FreeOperator<'_> {
         {
             let network = &mut self.state().network;
             for (site, balancer) in &mut network.balancers {
-                // Without a check, the balancer sticks to one node.
-                let (check, node) = (pick(draw, &checks), self.driver.hands.draw_node(*site, draw));
-                let check = draw.one_in(3).then_some(check);
-                *balancer = Balancer { check, pool: vec![node], is_only_way: !draw.one_in(4) };
+                // Without a check the balancer sticks to one node, and rarely to the leader, which hides most faults.
+                let nodes = [(); 2].map(|()| self.driver.hands.draw_node(*site, draw));
+                let node = nodes[usize::from(Some(nodes[0]) == self.driver.raft_leader(*site))];
+                let check = Some(pick(draw, &checks)).filter(|_| draw.one_in(3));
+                *balancer = Balancer { check, pool: vec![node], is_only_way: !draw.one_in(6) };
             }
             let pair = (pick(draw, &all), pick(draw, &all));
             network.closed = (draw.one_in(2) && pair.0 != pair.1).then_some(pair).into_iter().collect();

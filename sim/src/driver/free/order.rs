@@ -28,9 +28,10 @@ const MANY_IDS: usize = 6;
 impl FreeOperator<'_> {
     /// Heals the links, and waits until the answers of all nodes fit together. Firewalls and balancers stay.
     pub(super) async fn settle(&self) -> Carried {
-        self.heal().await?;
         let end = Instant::now() + SETTLE_WITHIN;
         loop {
+            // The second operator may have caused another fault.
+            self.heal().await?;
             tokio::time::sleep(2 * LOOK).await;
             let (survey, evidence) = (self.survey().await, self.evidence());
             let mut nodes = 0..self.sites.size();
@@ -48,7 +49,8 @@ impl FreeOperator<'_> {
     }
 
     async fn survey(&self) -> Survey {
-        let mut survey = Survey { closed: self.state().network.closed.clone(), ..Survey::default() };
+        let (closed, guarded) = self.state().network.firewalls();
+        let mut survey = Survey { closed, guarded, ..Survey::default() };
         for node in self.driver.hands.live() {
             let read = self.driver.call_as(&self.driver.keys.token, node, Method::GET, "/v1/secret/data/ping", None);
             match read.await {
