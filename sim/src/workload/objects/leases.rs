@@ -31,7 +31,7 @@ fn mount_acts(path: &str, table: &str, revocation: &str, scene: &Scene) -> Vec<R
         [EARLY, LATE, OF_ROOT].into_iter().for_each(|cell| cells.end_soon(cell));
     };
     let form = ["sys/leases", "sys"][scene.part % 2];
-    let sweep = post(format!("{form}/{revocation}/{path}"), json!({ "sync": scene.part / 2 % 2 == 0 }));
+    let sweep = post(format!("{form}/{revocation}/{path}"), json!({ "sync": (scene.part / 2).is_multiple_of(2) }));
     vec![
         delete(format!("sys/{table}")).effect(end_all),
         post("sys/remount", json!({ "from": path, "to": format!("{path}-moved") })).model(move |cells| {
@@ -104,7 +104,7 @@ pub(super) fn lease(scene: &Scene) -> Plan {
     let named = |verb: &str, id: &str, mut body: serde_json::Value| {
         let path = format!("{}/{verb}", ["sys/leases", "sys"][scene.part % 2]);
         body["lease_id"] = id.into();
-        post(if scene.part / 2 % 2 == 0 { path } else { format!("{path}/{id}") }, body)
+        post(if (scene.part / 2).is_multiple_of(2) { path } else { format!("{path}/{id}") }, body)
     };
     let renew = |cell: usize, id: &str| {
         named("renew", id, json!({ "increment": ttl.as_secs() })).model(move |cells| {
@@ -115,10 +115,12 @@ pub(super) fn lease(scene: &Scene) -> Plan {
         })
     };
     let revoke = |cell: &'static [usize; 1], id: &str| {
-        named("revoke", id, json!({ "sync": scene.part / 4 % 2 == 0 })).waiting_for(cell).model(move |cells| {
-            cells.end_soon(cell[0]);
-            need(cells.either(), 400)
-        })
+        named("revoke", id, json!({ "sync": (scene.part / 4).is_multiple_of(2) })).waiting_for(cell).model(
+            move |cells| {
+                cells.end_soon(cell[0]);
+                need(cells.either(), 400)
+            },
+        )
     };
     let mut acts = vec![
         borrow(LATE, "late"),
