@@ -328,14 +328,25 @@ impl Load {
             probes.swap_remove(object.draw.index(probes.len()));
         }
         probes.retain(|probe| probe.filled(&lock(&object.notes)).is_some());
+        // Each probe is judged without the others. An early one may show unfinished work that another order of the
+        // calls explains, and would then contradict a later one.
+        let before = lock(&object.round).clone();
+        let with = |call: &Call| {
+            let mut round = before.clone();
+            round.calls.push(call.clone());
+            round
+        };
         for probe in &probes {
             let is_settled = |call: &Call| {
-                let mut round = lock(&object.round).clone();
-                round.calls.push(call.clone());
-                call.reply == Reply::InternalError || call.reply.is_known() && judge(&round, rewind).is_none()
+                call.reply == Reply::InternalError || call.reply.is_known() && judge(&with(call), rewind).is_none()
             };
             let call = self.repeat(object, probe, nodes, end, is_settled).await?;
-            lock(&object.round).calls.push(call);
+            let round = with(&call);
+            let is_wrong = call.reply == Reply::InternalError || judge(&round, rewind).is_some();
+            *lock(&object.round) = round;
+            if is_wrong {
+                break;
+            }
         }
         for request in &clean_up {
             self.repeat(object, request, nodes, end + PATIENCE, |call| call.reply.is_known()).await?;
