@@ -77,6 +77,8 @@ pub(crate) struct Progress {
     questions: usize,
     /// Number of attempts whose reads were outdated before their answer.
     outdated: u32,
+    /// Whether the check of the token and its policies has refused this attempt. Its reads were checked then.
+    is_refused: bool,
     /// Proof that an audit device has accepted the request's entry. This also happens only once.
     audited: Option<Audited>,
     /// Whether the request gets no further audit entry: no device has accepted the first one, or a rate limit without
@@ -373,8 +375,8 @@ async fn attempt(core: &Core, request: &Request, progress: &mut Progress) -> Res
 pub(crate) fn has_no_effect(txn: &BarrierTxn, request: &Request, done: &Result<Carried>, progress: &Progress) -> bool {
     let reads = matches!(request.operation, Operation::Read | Operation::List);
     match done {
-        // Failed logins are counted.
-        _ if progress.is_login(request) => false,
+        // Failed logins are counted, and the audit log has the refusal.
+        _ if progress.is_login(request) || progress.is_refused => false,
         Ok(Carried { next: Next::Answer(_), .. }) => {
             txn.is_read_only() && (reads || matches!(progress.endpoint, Some(Found::Token(_) | Found::Identity(_))))
         }
@@ -453,6 +455,11 @@ pub(crate) async fn carry_out(
     if progress.stands_in {
         leave_to_active(&authorized)?;
     }
+    // The audit entry names the refusal, so outdated reads must be found before it is written.
+    if let Err(refusal) = &authorized {
+        check_reads(core, txn, matches!(refusal, Error::Internal(_)), progress).await?;
+    }
+    progress.is_refused = authorized.is_err();
     audit_once(core, unsealed, request, caller.as_ref(), mount, &authorized, progress).await?;
     let free = authorized.is_err() && crate::runtime::point::mutant("free-denied-use");
     // An allowed unwrap needs no separate count of uses: its commit deletes the token together with the wrapped answer.
