@@ -161,7 +161,7 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
         let built = Arc::new((self.build)(self.load(state, keyring).await?));
         delay(Wait::View).await;
         let mut cache = self.lock();
-        if !marked("table-written-during-load", cache.writes != writes) {
+        if !marked("table-written-during-load", cache.writes != writes) || mutant("table-cached-after-write") {
             cache.built = Some(Arc::clone(&built));
         }
         Ok(built)
