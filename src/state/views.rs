@@ -177,6 +177,9 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
             let found = decoded(self.decode, &key, revision, &plain)?;
             table.insert(key, found);
         }
+        if mutant("table-not-in-read-set") {
+            txn.below().forget_reads();
+        }
         let records = table.len();
         Ok(((self.build)(table), records))
     }
