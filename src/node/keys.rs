@@ -103,6 +103,9 @@ impl Node {
     /// Seals this node or updates its keys, if a seal record or new keys were applied since the last check.
     pub(crate) async fn refresh_keys(&self) -> Result<()> {
         let Some(written) = self.keys.unchecked() else { return Ok(()) };
+        if crate::runtime::point::mutant("keys-checked-too-early") {
+            self.keys.set_checked(written);
+        }
         // Set only after the check, so that other requests wait for it and none continues with old keys.
         self.look_at_keys().await?;
         self.keys.set_checked(written);
