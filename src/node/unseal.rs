@@ -425,7 +425,8 @@ async fn lift_seal_record(node: &Node, key: &SealKey) -> Result<bool> {
     let Some(stored) = node.raft.state().get(&key_of_record).await? else { return Ok(true) };
     let record: plain::SealRecord = codec::decode(&key_of_record, &stored.value)?;
     let known = node.unsealing.known();
-    if stored.revision > known.committed && !node.raft.log_held(known.log, stored.revision) {
+    let is_later = stored.revision > known.committed && !node.raft.log_held(known.log, stored.revision);
+    if is_later && !crate::runtime::point::mutant("old-shares-lift-seal") {
         node.unsealing.drop_key();
         mark("sealed-after-shares");
         let text = "the cluster was sealed after these shares were entered: enter them again to lift the seal";
