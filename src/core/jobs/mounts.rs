@@ -134,7 +134,8 @@ pub(crate) async fn delete_disabled_mounts(core: &Core, unsealed: &Unsealed, ter
             continue;
         }
         // The engine needs the data to revoke its leases, which may take long if a database is down.
-        if has_leases(core, &mount.uuid).await? || core.mounts.has_intents(&mount.uuid).await? {
+        let awaits_leases = has_leases(core, &mount.uuid).await? && !mutant("mount-deleted-before-leases");
+        if awaits_leases || core.mounts.has_intents(&mount.uuid).await? {
             continue;
         }
         busy = true;
