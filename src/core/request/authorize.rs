@@ -252,7 +252,9 @@ impl AccessControl {
         if self.is_over(&found.record) || found.record.orphaning {
             return Ok(None);
         }
-        txn.below().expect(&key, found.revision);
+        if !mutant("token-not-in-read-set") {
+            txn.below().expect(&key, found.revision);
+        }
         let depth = self.parents(unsealed, txn, &found.record).await?;
         Ok(depth.map(|depth| Live { hash: *hash, entry: found.record, revision: found.revision, depth }))
     }
