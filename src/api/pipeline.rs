@@ -465,7 +465,8 @@ pub(crate) async fn carry_out(
     // An allowed unwrap needs no separate count of uses: its commit deletes the token together with the wrapped answer.
     let ends_with_it = |caller: &Caller| progress.wrapping() != Wrapping::None && ends_own_token(caller, request);
     let free = free || progress.is_free() || authorized.is_ok() && caller.as_ref().is_some_and(ends_with_it);
-    if !progress.spent && !free && consume_use(core, unsealed, caller.as_ref(), progress.audited()?, proof).await? {
+    let is_counted = progress.spent && !crate::runtime::point::mutant("use-taken-each-attempt");
+    if !is_counted && !free && consume_use(core, unsealed, caller.as_ref(), progress.audited()?, proof).await? {
         progress.spent = true;
         spent(core, progress, Part::Raft);
         // The count of uses has changed the token's record, so this reads everything again for a complete read set.
