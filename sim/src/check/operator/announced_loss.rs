@@ -31,14 +31,16 @@ fn judge(journal: &Journal<'_>, promotion: &Promotion<'_>) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::sample::run;
+    use super::super::sample::{SECOND, run};
     use super::*;
 
     /// `dr` is promoted and gets write 2, `main` is demoted with this reign, and then the site of `node` is promoted.
     fn found(reign: u64, node: &str, site: &str, answer: &str, writes: &str) -> usize {
         let demotion = format!("turn mode=secondary reign={reign} index=9 change=demote");
-        let (call, list) =
-            (format!("promote site={site} status=200 {answer}"), format!("list site={site} writes={writes}"));
+        let (call, list) = (
+            format!("promote site={site} began={} status=200 {answer}", 29 * SECOND),
+            format!("list site={site} writes={writes}"),
+        );
         let lines = [
             (20, "n2", "turn mode=primary reign=2 index=5 change=promote"),
             (21, "n1", &demotion),
@@ -46,7 +48,7 @@ mod tests {
             (30, "load", &call),
             (31, "load", &list),
         ];
-        check(&run(&lines, &[(1, 0, 10), (2, 1, 25)])).len()
+        check(&run(&lines, &[(1, 0, 10), (2, 1, 22)])).len()
     }
 
     #[test]

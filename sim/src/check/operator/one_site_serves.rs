@@ -107,6 +107,7 @@ mod tests {
                 (20, "n2", PROMOTED),
                 (21, "load", during),
                 (22, "n2", "turn mode=secondary reign=2 index=8 change=demote"),
+                (22, "load", "demote site=dr status=200"),
                 (23, "load", "heal"),
                 (30, "n1", "turn mode=secondary reign=2 index=9 change=demote"),
                 (30, "load", after),
