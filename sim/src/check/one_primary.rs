@@ -8,6 +8,9 @@ use super::reigns::{Turn, turns};
 use crate::outcome::Violation;
 use crate::workload::history::{Op, Outcome};
 
+/// Longest time for which a stall keeps the leader from applying an entry, in nanoseconds.
+const LONGEST_APPLY: u64 = 2_000_000_000;
+
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     // The free operator promotes sites that cannot know of each other, and these may begin the same reign.
     let (turns, are_reigns_unique) = (turns(evidence), !super::operator::is_free(evidence));
@@ -19,7 +22,9 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
         // The role at the start of the call, and all later ones.
         let Some(first) = own.iter().rposition(|turn| turn.ns() < op.start_ns) else { continue };
         let Some(serving) = own[first..].iter().find(|turn| !turn.is_to("secondary")) else {
-            found.push(format!("a secondary answered a client: {op}, after {}", own[first].event));
+            if !is_pending(evidence, own[first], op) {
+                found.push(format!("a secondary answered a client: {op}, after {}", own[first].event));
+            }
             continue;
         };
         let is_write = matches!(op.outcome, Outcome::Written { .. });
@@ -32,6 +37,16 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
         }
     }
     found.into_iter().map(|what| Violation::safety("one-primary", what)).collect()
+}
+
+/// Returns whether a call began just after a demotion that its node had not applied yet. A follower may apply it before
+/// the leader does, and the operator gets no answer until then.
+fn is_pending(evidence: &Evidence, turn: &Turn<'_>, op: &Op) -> bool {
+    let node = format!("n{}", op.node + 1);
+    let mut earlier = evidence.events.iter().filter(|event| event.node == node && event.ns < op.start_ns);
+    turn.change() == "demote"
+        && op.start_ns < turn.ns() + LONGEST_APPLY
+        && !earlier.any(|event| event.text == turn.event.event.text)
 }
 
 #[cfg(test)]

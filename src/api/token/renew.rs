@@ -22,8 +22,7 @@ impl Tokens<'_> {
     /// Serves `renew-self`.
     pub(super) async fn renew_self(&mut self) -> Result<Response> {
         let id = self.caller()?.id.danger_expose_text().to_string();
-        // The token may have ended since it was checked. Clients log in again after status 403.
-        let found = self.live(&id).await?.ok_or_else(|| Error::Denied(vec!["invalid token".into()]))?;
+        let found = self.live(&id).await?.ok_or_else(not_found)?;
         self.extend(&found.hash, &found.entry, &id).await
     }
 

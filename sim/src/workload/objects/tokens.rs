@@ -63,7 +63,9 @@ pub(super) fn tree(scene: &Scene) -> Plan {
         let (ttl, accessor) = (ttl(token), format!("<{}>", ACCESSORS[token]));
         let body = json!({ "token": id(token), "accessor": accessor, "increment": ttl.as_secs() });
         post(format!("auth/token/{path}"), body).starting_ttl(token == 0).model(move |cells| {
-            need(is_valid(cells, token) && only.is_none_or(|serial| cells.last(token) == serial), status)?;
+            let is_renewable = is_valid(cells, token) && only.is_none_or(|serial| cells.last(token) == serial);
+            // The caller's own token may expire between its check and its renewal.
+            need(is_renewable, if !is_renewable && status == 403 && cells.either() { 400 } else { status })?;
             cells.expire(token, ttl);
             Ok(())
         })
