@@ -234,6 +234,12 @@ async fn end_page(core: &Core, term: u64, mount: &MountId, behind: [Option<Bytes
         }
         !marked("due-lease-is-being-renewed", claims[id].is_none()) || mutant("revoke-during-renewal")
     });
+    // No commit can undo what the engine does. A later leader may have renewed these leases, so a quorum must confirm
+    // that there was none when they were due.
+    core.state.linearize().await?;
+    if !core.node.is_active_in(term) {
+        return Err(Error::Standby);
+    }
     // The records are read again for the commit, because the engine may take long until then.
     let mut reads = core.state.begin(&unsealed);
     let ids = places.iter().filter_map(|place| keys::parse_timed(place));
