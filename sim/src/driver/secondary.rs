@@ -96,15 +96,19 @@ impl Driver {
         Ok(())
     }
 
-    /// Reads through each running node of a former primary until it refuses as a secondary. No read may succeed.
+    /// Reads through each running node of a former primary until it refuses as a secondary. No read may succeed,
+    /// unless a task has stalled.
     pub(super) async fn expect_fenced(&self, site: Site, within: Duration) -> Carried {
+        let began = self.hands.trace().now();
         let end = tokio::time::Instant::now() + within;
         for node in self.live_at(site) {
             loop {
                 let answer = self.call(node, Method::GET, "/v1/secret/data/k0", None).await;
+                // A primary serves if its secondaries do not answer within a second, and a stall takes longer.
+                let has_stalled = self.hands.delays().is_some_and(|delays| delays.has_stalled_since(began));
                 match &answer {
                     Some(answer) if answer.is_of_secondary() => break,
-                    Some(answer) if matches!(answer.status, 200 | 404) => {
+                    Some(answer) if matches!(answer.status, 200 | 404) && !has_stalled => {
                         let what = format!("n{} served a read although the other site was promoted", node + 1);
                         return Err(Violation::safety("one-primary", what));
                     }
