@@ -10,8 +10,7 @@
 //! | [`server`] | starts a node from its configuration and runtime |
 //! | [`client`] | a typed client for the HTTP API |
 //! | [`http`] | listeners, TLS, routes, request limits, forwarding to the active node |
-//! | [`api`] | the pipeline of a request, and the endpoints that the server serves itself |
-//! | [`core`] | access control, audit, limits, logins, leases, snapshots, and the background work of the active node |
+//! | [`request`] [`api`] [`core`] | the pipeline of a request and its steps; the server's own endpoints; the parts of the server, snapshots and background jobs. [`core`] has the layers among these three |
 //! | [`replication`] | disaster recovery: keeps a second cluster in step with this one |
 //! | [`node`] | the state of this node: sealed or not, active or standby, and the members of the cluster |
 //! | [`mounts`] | the mount table: finds the engine that serves a path |
@@ -75,6 +74,7 @@ pub mod policy;
 pub mod raft;
 pub mod records;
 pub mod replication;
+pub mod request;
 pub mod runtime;
 pub mod seal;
 pub mod secret;

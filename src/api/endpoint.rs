@@ -5,9 +5,9 @@ use futures_util::future::BoxFuture;
 
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
-use crate::core::request::authorize::Authorized;
 use crate::logical::endpoint::{self, Served};
 use crate::logical::{Error, Request, Response, Result};
+use crate::request::authorize::Authorized;
 use crate::state::Unsealed;
 
 pub(crate) use crate::logical::endpoint::{delete, list, patch, read, update};

@@ -1,19 +1,15 @@
-//! The processing of a request from its token to its answer (`pipeline`), and the endpoints that the server serves
-//! itself: `sys/`, `auth/token/` and `identity/`.
+//! The endpoints that the server serves itself: `sys/`, `auth/token/` and `identity/`. `request::pipeline` calls them.
 //!
 //! An endpoint checks its input and calls lower modules. Logic that lower modules need does not belong here.
 
-mod admission;
 pub(crate) mod endpoint;
 pub(crate) mod identity;
-pub(crate) mod pipeline;
-mod spelling;
-mod standby;
+pub(crate) mod spelling;
 pub(crate) mod sys;
 pub(crate) mod token;
 
-pub use admission::{BodyLimit, admit, refuse};
-pub use pipeline::handle;
+#[doc(hidden)]
+pub use crate::request::pipeline::{BodyLimit, admit, handle, refuse};
 
 use crate::logical::Operation;
 

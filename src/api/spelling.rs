@@ -10,7 +10,7 @@ use crate::logical::contract::Contract;
 use crate::mounts::table::Mount;
 
 /// Returns the row for the whole `path`. `rest` is the part of the path behind its mount.
-pub(super) fn contract_of(path: &str, mount: &Mount, rest: &str) -> Option<Contract> {
+pub(crate) fn contract_of(path: &str, mount: &Mount, rest: &str) -> Option<Contract> {
     match api::find(path) {
         Some(found) => found.contract(),
         None => Some(catalog::find(&mount.kind, &mount.options)?.find(rest)?.contract()),
@@ -18,7 +18,7 @@ pub(super) fn contract_of(path: &str, mount: &Mount, rest: &str) -> Option<Contr
 }
 
 /// Returns the positions of the segments whose case the endpoint ignores, with the present settings of its mount.
-pub(super) async fn caseless_segments(
+pub(crate) async fn caseless_segments(
     txn: &mut BarrierTxn,
     contract: Option<Contract>,
     mount: &Mount,

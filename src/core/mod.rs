@@ -1,46 +1,48 @@
-//! Checks requests and runs background jobs. The endpoints themselves are in `api`. This file defines [`Core`], which
-//! holds the parts of the server, and connects them.
+//! Defines [`Core`], which holds the parts of the server and connects them. The background jobs and snapshots are here
+//! too.
 //!
-//! A module may use the modules below it in this table, never those above. `tests/it/tidy.rs` reads the table and
-//! checks it.
+//! `request`, `api` and `core` all work on a [`Core`], so they share a row in the table of the library. Among them, a
+//! module may use the modules below it in this table, never those above. `tests/it/tidy.rs` reads the table and checks
+//! it.
 //!
 //! | module | task |
 //! |---|---|
-//! | `jobs` | background jobs of the active node: expiry, revocation, rotation |
-//! | `request` | permissions, the audit log and the limits of requests |
-//! | `snapshots` | saving, restoring and scheduling snapshots |
-//! | `identity` | the entity of a login, with its groups and policies |
+//! | `request::pipeline` | takes a request through its steps to its endpoint |
+//! | `api` | the endpoints that the server serves itself |
+//! | `core` | this file; all modules of the table may use its types |
+//! | `core::jobs` | background jobs of the active node: expiry, revocation, rotation |
+//! | `request` | the steps of a request: permissions, the audit log, limits, logins, leases |
+//! | `core::snapshots` | saving, restoring and scheduling snapshots |
+//! | `core::identity` | the entity of a login, with its groups and policies |
 
 pub(crate) mod identity;
 pub(crate) mod jobs;
-pub(crate) mod request;
 pub(crate) mod snapshots;
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use request::audit;
 use tokio::task::AbortHandle;
 
 use crate::barrier::Barrier;
 use crate::core::identity::Entities;
-use crate::core::request::Traffic;
-use crate::core::request::authorize::AccessControl;
-use crate::core::request::lease::Leases;
-use crate::core::request::limits::Limits;
 use crate::logical::Error;
 use crate::mounts::Mounts;
 use crate::node::{self, Node};
 use crate::raft::Raft;
 use crate::raft::sites::Mode;
 use crate::replication::{self, KeepSnapshot, Replication};
+use crate::request::authorize::AccessControl;
+use crate::request::lease::Leases;
+use crate::request::limits::Limits;
+use crate::request::{Traffic, audit};
 use crate::runtime::Runtime;
 use crate::runtime::point::mutant;
 use crate::state::SharedState;
 use crate::token::ttl::Bounds;
 
-pub use request::audit::AuditSettings;
+pub use crate::request::audit::AuditSettings;
 
 /// Settings of the core, from the configuration.
 #[derive(Clone, Debug)]

@@ -8,8 +8,8 @@ use http::{Method, Request};
 
 use super::error::Refusal;
 use super::reply::Reply;
-use crate::core::request::cors::Cors;
 use crate::logical::Error;
+use crate::request::cors::Cors;
 
 /// Headers that let the browser show the answer to the page.
 pub type Permission = Vec<(Cow<'static, str>, String)>;

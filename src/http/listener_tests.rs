@@ -13,10 +13,10 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
-use crate::api::BodyLimit;
 use crate::config::listener::ProxyBehavior;
 use crate::http::{ForwardedAnswer, ForwardedRequest, HealthFacts, Reply, forward, self_signed};
 use crate::logical::{Error, Operation, Request, Response};
+use crate::request::pipeline::BodyLimit;
 use crate::runtime::net::SocketFile;
 use crate::runtime::{Entropy, Offload};
 

@@ -32,9 +32,9 @@ use std::sync::Arc;
 
 use futures_util::future::BoxFuture;
 
-use crate::api::BodyLimit;
-use crate::core::request::cors::Cors;
 use crate::logical::{Error, Operation, Request, Response, Result};
+use crate::request::cors::Cors;
+use crate::request::pipeline::BodyLimit;
 
 pub use crate::node::node_info::HealthFacts;
 
@@ -51,13 +51,13 @@ pub trait Handler: Send + Sync + 'static {
     /// runs to its end even if the client disconnects, and a panic in it ends only this request.
     fn handle(&self, request: Request) -> BoxFuture<'static, Result<Response>>;
 
-    /// Decides whether the body of a request is read; see [`crate::api::admit`].
+    /// Decides whether the body of a request is read; see [`crate::request::pipeline::admit`].
     fn admit<'a>(&'a self, request: &'a Request, may_be_large: bool) -> BoxFuture<'a, Result<Option<BodyLimit>>> {
         let _ = (request, may_be_large);
         Box::pin(std::future::ready(Ok(None)))
     }
 
-    /// Returns the client's error for a request whose body was refused; see [`crate::api::refuse`].
+    /// Returns the client's error for a request whose body was refused; see [`crate::request::pipeline::refuse`].
     fn refuse<'a>(&'a self, request: &'a Request, error: Error) -> BoxFuture<'a, Error> {
         let _ = request;
         Box::pin(std::future::ready(error))

@@ -14,11 +14,11 @@ use serde_json::{Map, Value};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout_at;
 
-use crate::api::BodyLimit;
 use crate::config::listener::{ForwardedFor, Serves};
 use crate::limits::http as limits;
 use crate::logical::Upload;
 use crate::logical::{Client, Error, Operation, Request, Response, Result};
+use crate::request::pipeline::BodyLimit;
 use crate::runtime::{Clock, Entropy, Offload, Pool};
 use crate::telemetry::{LogThrottle, Metric, Metrics};
 

@@ -7,7 +7,6 @@ use tokio::signal::unix::Signal;
 
 use super::process::{environment, load_again, say, started, until_stopped, warn, write_pid_file, write_private};
 use super::{Environment, Node, ServerArgs, Tuning};
-use crate::api;
 use crate::config::Config;
 use crate::config::listener::Tls;
 use crate::config::storage::Pem;
@@ -15,6 +14,7 @@ use crate::core::Core;
 use crate::http;
 use crate::logical::{Client, Operation, Request, Response};
 use crate::raft::state::EngineKind;
+use crate::request::pipeline;
 use crate::runtime::Runtime;
 use crate::runtime::mem_disk::MemDisk;
 use crate::secret::Secret;
@@ -229,7 +229,7 @@ async fn call(
         headers: Default::default(),
         upload: None,
     };
-    let response: Response = api::handle(core, &request).await.map_err(|error| format!("{path}: {error}"))?;
+    let response: Response = pipeline::handle(core, &request).await.map_err(|error| format!("{path}: {error}"))?;
     Ok(match response.raw {
         Some(raw) => serde_json::from_slice(&raw.body).unwrap_or_default(),
         None => response.data.map(Value::Object).unwrap_or_default(),

@@ -22,7 +22,6 @@ use futures_util::future::BoxFuture;
 use crate::api;
 use crate::barrier::Barrier;
 use crate::config::{Config, StorageKind};
-use crate::core::request::cors::Cors;
 use crate::core::snapshots::at_start::begin_with;
 use crate::core::{AuditSettings, Core};
 use crate::http::{self, ForwardedAnswer, ForwardedRequest, Handler, HealthFacts};
@@ -34,6 +33,8 @@ use crate::node::seal_driver::follow_seal;
 use crate::raft::Raft;
 use crate::raft::start::StartError;
 use crate::raft::transport::{CallError, Kind, REMOVED};
+use crate::request::cors::Cors;
+use crate::request::pipeline;
 use crate::runtime::Runtime;
 use crate::runtime::mem_disk::MemDisk;
 use crate::telemetry::{Metric, Metrics};
@@ -296,15 +297,19 @@ struct Served {
 impl Handler for Served {
     fn handle(&self, request: Request) -> BoxFuture<'static, Result<Response>> {
         let core = self.core.clone();
-        Box::pin(async move { api::handle(&core, &request).await })
+        Box::pin(async move { pipeline::handle(&core, &request).await })
     }
 
-    fn admit<'a>(&'a self, request: &'a Request, may_be_large: bool) -> BoxFuture<'a, Result<Option<api::BodyLimit>>> {
-        Box::pin(api::admit(&self.core, request, may_be_large))
+    fn admit<'a>(
+        &'a self,
+        request: &'a Request,
+        may_be_large: bool,
+    ) -> BoxFuture<'a, Result<Option<pipeline::BodyLimit>>> {
+        Box::pin(pipeline::admit(&self.core, request, may_be_large))
     }
 
     fn refuse<'a>(&'a self, request: &'a Request, error: Error) -> BoxFuture<'a, Error> {
-        Box::pin(api::refuse(&self.core, request, error))
+        Box::pin(pipeline::refuse(&self.core, request, error))
     }
 
     fn takes_upload(&self, path: &str, operation: Operation) -> bool {
@@ -357,7 +362,7 @@ async fn forward(core: &Core, raft: &Raft, request: ForwardedRequest) -> Result<
             let bytes = bytes.clone();
             let request = offload.compute(bytes.len(), move || ForwardedRequest::decode(&bytes)).await?;
             let id = request.id.clone();
-            match api::handle(core, &request).await {
+            match pipeline::handle(core, &request).await {
                 Err(Error::Standby) => {}
                 Ok(response) => return Ok(http::response::whole(response, &id).await),
                 Err(error) => return Err(error),

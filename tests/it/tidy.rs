@@ -24,8 +24,16 @@ const WITHOUT: &[(&str, &[&str], &str)] = &[
     ("src/auth/", &["crate::engines", "crate::raft", "tokio::net", "tokio::task"], "backend, its view and the Runtime"),
     ("src/backend/", &["crate::raft", "tokio::net", "tokio::task"], "storage and the Runtime"),
     ("src/policy/", &["crate::raft", "crate::storage", "tokio::"], "plain values: a policy reads no data itself"),
-    ("src/cli/", &["crate::http", "crate::core", "crate::raft", "crate::storage", "crate::barrier"], "client"),
-    ("src/client/", &["crate::http", "crate::core", "crate::raft", "crate::storage", "crate::barrier"], "the HTTP API"),
+    (
+        "src/cli/",
+        &["crate::http", "crate::core", "crate::request", "crate::raft", "crate::storage", "crate::barrier"],
+        "client",
+    ),
+    (
+        "src/client/",
+        &["crate::http", "crate::core", "crate::request", "crate::raft", "crate::storage", "crate::barrier"],
+        "the HTTP API",
+    ),
     ("src/raft/state_machine.rs", &["clock.", "entropy", "std::env", "crate::config"], "the values in the command"),
     ("src/raft/state/apply.rs", &["clock.", "entropy", "std::env", "crate::config"], "the values in the command"),
     ("src/", &["holdfast_sim"], "the Runtime: the server must not depend on its simulator"),
@@ -60,31 +68,41 @@ fn modules_use_only_what_is_below_them() {
 }
 
 #[test]
-fn rooms_of_core_use_only_what_is_below_them() {
+fn request_api_and_core_use_only_what_is_below_them() {
     let text = fs::read_to_string(root().join("src/core/mod.rs")).expect("src/core/mod.rs");
-    let rows = text.lines().filter_map(|line| line.strip_prefix("//! | `")?.split(" | ").next());
-    let rows: Vec<Vec<&str>> = rows.map(|cell| cell.trim_end_matches('`').split("` `").collect()).collect();
-    let level = |room: &str| rows.iter().position(|row| row.contains(&room));
+    let rows: Vec<&str> = text.lines().filter_map(|line| line.strip_prefix("//! | `")?.split('`').next()).collect();
+    // A module belongs to the row with the longest path that contains it.
+    let row_of = |module: &str| {
+        let containing = (0..rows.len()).filter(|row| format!("{module}::").starts_with(&format!("{}::", rows[*row])));
+        containing.max_by_key(|row| rows[*row].len())
+    };
     let mut broken = Vec::new();
     for (path, text) in sources() {
-        let Some(inside) = path.strip_prefix("src/core/").filter(|inside| *inside != "mod.rs") else { continue };
-        let room = inside.split('/').next().unwrap_or_default().trim_end_matches(".rs");
-        let Some(own) = level(room) else {
-            broken.push(format!("{path}: room {room} is not in the table of src/core/mod.rs"));
-            continue;
-        };
-        let text = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default();
-        for (number, line) in text.lines().enumerate() {
-            let line = line.split("//").next().unwrap_or_default();
-            for used in line.split("crate::core::").skip(1) {
-                let used: String = used.chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect();
-                if level(&used).is_some_and(|used| used < own) {
-                    broken.push(format!("{path}:{}: {room} may not use {used}", number + 1));
+        let module =
+            path.trim_start_matches("src/").trim_end_matches(".rs").trim_end_matches("/mod").replace('/', "::");
+        let Some(own) = row_of(&module) else { continue };
+        if rows[own] == "core" && module != "core" {
+            broken.push(format!("{path}: {module} is not in the table of src/core/mod.rs"));
+        }
+        let lines: Vec<&str> = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default().lines().collect();
+        for (number, line) in lines.iter().enumerate() {
+            // Such a line only keeps the public path of an earlier release.
+            if number > 0 && lines[number - 1] == "#[doc(hidden)]" && line.starts_with("pub use ") {
+                continue;
+            }
+            for used in line.split("//").next().unwrap_or_default().split("crate::").skip(1) {
+                let end = used.find(|c: char| !c.is_alphanumeric() && !"_:".contains(c)).unwrap_or(used.len());
+                let (start, rest) = used.split_at(end);
+                let in_braces = rest.strip_prefix('{').unwrap_or_default().split([',', '}']);
+                for row in in_braces.filter_map(|name| row_of(&format!("{start}{}", name.trim()))) {
+                    if row < own && rows[row] != "core" {
+                        broken.push(format!("{path}:{}: {} may not use {}", number + 1, rows[own], rows[row]));
+                    }
                 }
             }
         }
     }
-    assert!(rows.len() > 3, "the table of src/core/mod.rs could not be read: {rows:?}");
+    assert!(rows.len() > 5, "the table of src/core/mod.rs could not be read: {rows:?}");
     assert!(broken.is_empty(), "{}", broken.join("\n"));
 }
 

@@ -15,11 +15,11 @@ use serde_json::{Value, json};
 use crate::api::endpoint::function;
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
-use crate::core::request::authorize::Authorized;
 use crate::identity::Alias;
 use crate::logical::endpoint::{self, Row};
 use crate::logical::{Error, Request, Response, Result};
 use crate::mounts::table::Mount;
+use crate::request::authorize::Authorized;
 use crate::runtime::UnixTime;
 use crate::state::Unsealed;
 

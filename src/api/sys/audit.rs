@@ -14,10 +14,10 @@ use crate::audit::broker::{OTHERS_HANG, Wanted};
 use crate::audit::{Choice, Confines, Definition, Options, Origin};
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
-use crate::core::request::audit::{DEVICES, HEADERS, StoredDevices, StoredHeaders, device_salt};
 use crate::limits;
 use crate::logical::route::{Audit, Field, Kind};
 use crate::logical::{Error, Response, Result};
+use crate::request::audit::{DEVICES, HEADERS, StoredDevices, StoredHeaders, device_salt};
 use crate::state::settings;
 
 const HMAC: Field = Field::new("hmac", Kind::Flag, "Whether audit entries contain hashes of the header's values.");

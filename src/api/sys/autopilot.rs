@@ -8,12 +8,12 @@ use serde_json::{Map, Value, json};
 use crate::api::endpoint::{Ask, Endpoint, read, serve, update};
 use crate::api::sys::cluster::or_own_view;
 use crate::core::Core;
-use crate::core::request::operation_token;
 use crate::duration::go_text;
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Error, Request, Response, Result};
 use crate::node::autopilot::{Config, NAME, Server, failure_tolerance, look_at_members};
 use crate::raft::types::Incarnation;
+use crate::request::operation_token;
 use crate::state::settings;
 
 const FIELDS: &[Field] = &[

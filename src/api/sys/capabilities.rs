@@ -7,10 +7,10 @@ use serde_json::{Map, json};
 use crate::api::endpoint::{Ask, Endpoint, Serve, serve, update};
 use crate::api::spelling;
 use crate::core::Core;
-use crate::core::request::authorize::together;
 use crate::logical::endpoint::Served;
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Error, Request, Response, Result};
+use crate::request::authorize::together;
 use crate::token::{self, Entry};
 
 pub(crate) static ENDPOINTS: &[Endpoint] = &[

@@ -5,12 +5,12 @@ use serde_json::{Value, json};
 
 use crate::api::endpoint::{Ask, Endpoint, read, serve, update};
 use crate::core::Core;
-use crate::core::request::operation_token;
 use crate::logical::route::{Audit, Field, Kind};
 use crate::logical::{Error, Response, Result};
 use crate::node::non_voters::set_suffrage;
 use crate::node::seal::seal_cluster;
 use crate::raft::MemberStatus;
+use crate::request::operation_token;
 use crate::telemetry::Metric;
 
 const CONFIGURATION: &[Field] =

@@ -5,9 +5,9 @@ use serde_json::json;
 
 use crate::api::endpoint::{Ask, Endpoint, delete, read, serve, update};
 use crate::core::Core;
-use crate::core::request::cors::{Cors, NAME};
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Error, Request, Response, Result};
+use crate::request::cors::{Cors, NAME};
 use crate::state::settings;
 
 const ORIGINS: Field =

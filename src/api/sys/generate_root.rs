@@ -9,7 +9,6 @@ use zeroize::Zeroizing;
 
 use crate::api::endpoint::{Ask, Endpoint, Serve, delete, open_and_bare, read, serve, update};
 use crate::core::Core;
-use crate::core::request::operation_token;
 use crate::logical::endpoint::Served;
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Error, Request, Response, Result};
@@ -18,6 +17,7 @@ use crate::node::attempts::{self, Family, Slot, begin_attempt, with_attempt};
 use crate::node::init::{pgp_recipient, root_entry};
 use crate::node::seal::bare;
 use crate::records::plain::SealConfig;
+use crate::request::operation_token;
 use crate::state::Unsealed;
 use crate::token;
 

@@ -5,12 +5,12 @@ use serde_json::{Value, json};
 use crate::api::sys::describe;
 use crate::api::sys::openapi;
 use crate::api::sys::unsupported_path;
-use crate::core::request::authorize::Authorized;
 use crate::logical::endpoint::Row;
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Operation, Response, Result};
 use crate::mounts::table::Mount;
 use crate::node::seal::bare;
+use crate::request::authorize::Authorized;
 
 /// Returns help on a path, or on the whole mount if the request has only the mount's path.
 pub(crate) fn help(authorized: &Authorized) -> Result<Response> {

@@ -5,10 +5,10 @@ use serde_json::json;
 use crate::api::endpoint::{Ask, Endpoint, Serve, read, serve, update};
 use crate::core::Core;
 use crate::core::jobs::key_rotation::{self, sealed_with};
-use crate::core::request::batch_key;
 use crate::logical::endpoint::Served;
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Response, Result};
+use crate::request::batch_key;
 use crate::state::settings;
 
 pub(crate) use crate::core::jobs::key_rotation::{SETTING, schedule};

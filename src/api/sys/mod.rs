@@ -38,10 +38,10 @@ mod wrapping;
 use crate::api::endpoint::{Ask, Endpoint, function};
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
-use crate::core::request::authorize::Authorized;
 use crate::logical::endpoint::Row;
 use crate::logical::route::Verb;
 use crate::logical::{Error, Operation, Request, Response, Result};
+use crate::request::authorize::Authorized;
 use crate::state::Unsealed;
 
 /// Tables of endpoints, one for each area.

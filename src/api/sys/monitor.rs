@@ -8,9 +8,9 @@ use tokio::sync::mpsc;
 use crate::api::endpoint::{Ask, Endpoint, read, serve};
 use crate::config::logging::{Level, LogFormat};
 use crate::core::Core;
-use crate::core::request::authorize::Caller;
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Error, Raw, Request, Response, Result};
+use crate::request::authorize::Caller;
 use crate::telemetry::{Follower, LogHandle};
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[Endpoint {

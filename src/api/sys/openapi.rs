@@ -11,7 +11,6 @@ use crate::api::endpoint::{Ask, Endpoint, read, serve, update};
 use crate::api::sys::describe;
 use crate::api::sys::ui;
 use crate::core::Core;
-use crate::core::request::authorize::Authorized;
 use crate::limits;
 use crate::logical::endpoint::Row;
 use crate::logical::envelope::write_json;
@@ -20,6 +19,7 @@ use crate::logical::route::{Access, Field, Kind, Shape, Verb};
 use crate::logical::{Error, Operation, Raw, Request, Response, Result};
 use crate::mounts::table::{Class, Mount, Router};
 use crate::policy::sudo_required;
+use crate::request::authorize::Authorized;
 use crate::runtime::Pool;
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[Endpoint {

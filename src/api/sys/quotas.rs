@@ -1,5 +1,5 @@
-//! `sys/quotas/*`: limits for the requests of each client and for the number of leases. `core::request::rate_limits`
-//! and `core::request::lease_counts` enforce them.
+//! `sys/quotas/*`: limits for the requests of each client and for the number of leases. `request::rate_limits`
+//! and `request::lease_counts` enforce them.
 
 use std::time::Duration;
 
@@ -9,11 +9,11 @@ use crate::api::endpoint::{Ask, Endpoint, delete, list, read, serve, update};
 use crate::backend::fields;
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
-use crate::core::request::lease_counts::{self, LeaseCount};
-use crate::core::request::rate_limits::{COMMON, Common, RULES, RateLimit, rule_key};
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Error, Request, Response, Result};
 use crate::records::schema;
+use crate::request::lease_counts::{self, LeaseCount};
+use crate::request::rate_limits::{COMMON, Common, RULES, RateLimit, rule_key};
 use crate::state::settings;
 
 const NAME: Field = Field::new("name", Kind::Text, "Name of the rule.");

@@ -5,11 +5,11 @@ use serde_json::{Map, Value, json};
 use crate::api::endpoint::{Ask, Endpoint, read, serve};
 use crate::api::sys::mounts::PLACED;
 use crate::core::Core;
-use crate::core::request::authorize::Authorized;
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Error, Request, Response, Result};
 use crate::mounts::table::{Class, Mount, Router, Tuned, uuid_text};
 use crate::records::schema;
+use crate::request::authorize::Authorized;
 
 const TABLES: &[Field] = &[
     Field::new("auth", Kind::Any, "Mounts of auth methods by path."),

@@ -7,9 +7,9 @@ use serde_json::Value;
 
 use super::*;
 use crate::backend::Alias;
-use crate::core::request::lease_counts::Given;
-use crate::core::request::login::auth;
 use crate::records::schema;
+use crate::request::lease_counts::Given;
+use crate::request::login::auth;
 use crate::token::role::TokenType;
 use crate::token::{Role, grant, ttl};
 

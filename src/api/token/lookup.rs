@@ -4,9 +4,9 @@ use serde_json::{Value, json};
 
 use super::*;
 use crate::barrier::Keyring;
-use crate::core::request::login::type_of;
 use crate::raft::state::Pair;
 use crate::records::schema;
+use crate::request::login::type_of;
 use crate::runtime::UnixTime;
 use crate::token::ttl;
 

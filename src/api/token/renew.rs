@@ -6,8 +6,8 @@ use super::*;
 use crate::backend::view::MountView;
 use crate::backend::{Call, Login};
 use crate::catalog;
-use crate::core::request::login::auth;
-use crate::core::request::login::given_policies;
+use crate::request::login::auth;
+use crate::request::login::given_policies;
 use crate::runtime::point::mutant;
 use crate::token::{Role, ttl};
 

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use crate::barrier::Keyring;
 use crate::core::Core;
-use crate::core::request::metrics::life;
 use crate::engines::kv2;
 use crate::lease;
 use crate::logical::Result;
@@ -13,6 +12,7 @@ use crate::mounts::table::Class;
 use crate::raft::state::Pages;
 use crate::raft::state::Pair;
 use crate::records::schema::{self, Kind};
+use crate::request::metrics::life;
 use crate::runtime::UnixTime;
 use crate::state::Unsealed;
 use crate::telemetry::Metric;

@@ -205,7 +205,11 @@ impl Server {
         let path = if operation == Operation::List { listed(path) } else { path };
         let token = Some(token).filter(|token| !token.is_empty()).map(Secret::from);
         let data = body.as_object().cloned().expect("an object");
-        holdfast::api::handle(self.node.core(), &Request { operation, token, data, ..Request::internal(&path) }).await
+        holdfast::request::pipeline::handle(
+            self.node.core(),
+            &Request { operation, token, data, ..Request::internal(&path) },
+        )
+        .await
     }
 
     /// Sends a write with the root token, which must succeed, and returns the answer's data.

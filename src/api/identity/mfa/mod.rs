@@ -1,4 +1,4 @@
-//! `identity/mfa/*`: second factors for logins, by time-based one-time passwords (TOTP). `core::request::second_factor`
+//! `identity/mfa/*`: second factors for logins, by time-based one-time passwords (TOTP). `request::second_factor`
 //! checks them.
 
 mod routes;
@@ -9,11 +9,11 @@ use serde_json::{Map, Value, json};
 
 use crate::api::identity::Identities;
 use crate::backend::{MountTxn, json as record};
-use crate::core::request::second_factor::{ENFORCEMENTS, Enforcement, METHODS, Method, secret_key};
 use crate::engines::totp::key::{Algorithm, Key};
 use crate::engines::totp::picture;
 use crate::identity::store;
 use crate::logical::{Error, Response, Result};
+use crate::request::second_factor::{ENFORCEMENTS, Enforcement, METHODS, Method, secret_key};
 use crate::secret::Secret;
 
 pub(super) use routes::ENDPOINTS;

@@ -7,11 +7,11 @@ use serde_json::json;
 use crate::api::endpoint::{Ask, Endpoint, read, serve, update};
 use crate::config::address::HostPort;
 use crate::core::Core;
-use crate::core::request::operation_token::{self, FIELD as OPERATION_TOKEN};
 use crate::logical::response::WrapInfo;
 use crate::logical::route::{Audit, Field, Kind};
 use crate::logical::{Error, Request, Response, Result};
 use crate::raft::sites::Mode;
+use crate::request::operation_token::{self, FIELD as OPERATION_TOKEN};
 
 /// Lifetime of an activation token whose request names none.
 const TOKEN_TTL: Duration = Duration::from_secs(30 * 60);

@@ -1,6 +1,8 @@
-//! Steps that each request passes: authentication, permissions, limits, the audit log, leases.
+//! The way of a request. [`pipeline`] takes it from its token to its answer. The other files are the steps on that way:
+//! authentication, permissions, limits, the audit log, leases.
 //!
-//! It uses `identity`, `node`, `mounts` and `state`.
+//! The pipeline calls the endpoints in `api`. The steps are below `api`, so endpoints and background jobs use them too.
+//! [`crate::core`] has the table of these layers.
 
 pub(crate) mod audit;
 pub(crate) mod authorize;
@@ -16,6 +18,7 @@ pub(crate) mod lockout;
 pub(crate) mod login;
 pub(crate) mod metrics;
 pub(crate) mod operation_token;
+pub mod pipeline;
 pub(crate) mod policies;
 pub(crate) mod rate_limits;
 pub(crate) mod second_factor;
@@ -24,8 +27,8 @@ pub(crate) mod streamed_list;
 pub(crate) mod upgrades;
 pub(crate) mod wrap;
 
-use crate::core::request::documents::DocumentBudget;
-use crate::core::request::in_flight::InFlight;
+use crate::request::documents::DocumentBudget;
+use crate::request::in_flight::InFlight;
 use crate::state::txn::ConflictQueue;
 use crate::telemetry::LogThrottle;
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::core::request::authorize::AccessControl;
 use crate::records::codec::{self, Record};
 use crate::records::schema;
+use crate::request::authorize::AccessControl;
 use crate::state::Unsealed;
 use crate::state::settings;
 use crate::state::views::TableView;

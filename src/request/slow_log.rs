@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::core::Core;
-use crate::core::request::metrics::operation_name;
 use crate::logical::{Error, Request};
+use crate::request::metrics::operation_name;
 use crate::telemetry::log::without_tokens;
 use crate::telemetry::otlp::{Parent, Span};
 use crate::telemetry::{Part, Times};

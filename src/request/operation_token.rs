@@ -12,12 +12,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
-use crate::core::request::authorize::Caller;
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Error, Request, Result};
 use crate::node::init::root_entry;
 use crate::records::codec::{self, Record};
 use crate::records::schema;
+use crate::request::authorize::Caller;
 use crate::runtime::UnixTime;
 use crate::runtime::point::mark;
 use crate::secret::Secret;

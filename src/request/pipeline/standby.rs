@@ -6,11 +6,11 @@
 
 use std::time::Duration;
 
-use crate::api::pipeline::{Carried, Progress, Proof, carry_out, check_reads, has_no_effect, spent};
 use crate::core::Core;
-use crate::core::request::authorize::Authorized;
-use crate::core::request::external::Next;
 use crate::logical::{Error, Operation, Request, Response, Result};
+use crate::request::authorize::Authorized;
+use crate::request::external::Next;
+use crate::request::pipeline::{Carried, Progress, Proof, carry_out, check_reads, has_no_effect, spent};
 use crate::runtime::point::{marked, mutant};
 use crate::state::Unsealed;
 use crate::telemetry::Part;

@@ -2,13 +2,16 @@
 //! needs an earlier check takes a value that only this check can create ([`Unsealed`], [`Caller`], [`Authorized`],
 //! [`Audited`]).
 
+mod admission;
+mod standby;
+
+pub use admission::{BodyLimit, admit, refuse};
+
 use std::sync::Arc;
 
 use serde_json::Value;
 
-use crate::api::admission::keep_to_rate;
 use crate::api::endpoint::{Door, Open, is_for_all};
-use crate::api::standby::{leave_to_active, serve_as_standby};
 use crate::api::sys::help::help;
 use crate::api::{self, Found, identity, spelling, sys, token};
 use crate::backend::view::MountView;
@@ -16,18 +19,20 @@ use crate::backend::{Call, Effect, endpoint};
 use crate::barrier::BarrierTxn;
 use crate::catalog;
 use crate::core::Core;
-use crate::core::request::audit::Audited;
-use crate::core::request::authorize::{AccessRequest, Authorized, Caller, Routed};
-use crate::core::request::external::Next;
-use crate::core::request::lease_counts::Given;
-use crate::core::request::rate_limits::{Counted, Counting};
-use crate::core::request::upgrades::await_upgrades;
-use crate::core::request::wrap::ends_own_token;
 use crate::limits;
 use crate::logical::route::{Access, Audit, Node, Verb, Wrapping};
 use crate::logical::{Error, Operation, Request, Response, Result};
 use crate::mounts::table::Mount;
 use crate::replication::refusal;
+use crate::request::audit::Audited;
+use crate::request::authorize::{AccessRequest, Authorized, Caller, Routed};
+use crate::request::external::Next;
+use crate::request::lease_counts::Given;
+use crate::request::pipeline::admission::keep_to_rate;
+use crate::request::pipeline::standby::{leave_to_active, serve_as_standby};
+use crate::request::rate_limits::{Counted, Counting};
+use crate::request::upgrades::await_upgrades;
+use crate::request::wrap::ends_own_token;
 use crate::runtime::point::{mark, marked};
 use crate::state::Unsealed;
 use crate::telemetry::{Metric, Part, Times};
@@ -684,7 +689,7 @@ async fn execute(
                 return backend.unknown_path(&authorized.rest, request.operation).map(Next::Answer);
             };
             if mount.upgrading {
-                return Err(crate::core::request::upgrades::unavailable());
+                return Err(crate::request::upgrades::unavailable());
             }
             let caller = authorized.caller.as_ref();
             let kept = core.mounts.kept(mount);

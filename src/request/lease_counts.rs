@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::core::request::limits::Limits;
-use crate::core::request::rate_limits::{fit, is_same_role};
 use crate::lease;
 use crate::limits;
 use crate::logical::{Error, Result};
 use crate::mounts::table::Mount;
 use crate::records::codec::Record;
 use crate::records::schema::Kind;
+use crate::request::limits::Limits;
+use crate::request::rate_limits::{fit, is_same_role};
 use crate::runtime::TaskLock;
 use crate::state::Unsealed;
 use crate::token::{Entry, entry};

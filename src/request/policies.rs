@@ -2,10 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::core::request::authorize::AccessControl;
 use crate::logical::Result;
 use crate::policy::builtin;
 use crate::records::{codec, schema};
+use crate::request::authorize::AccessControl;
 use crate::runtime::UnixTime;
 use crate::state::Unsealed;
 use crate::state::policies::{PolicyRecord, Stored, expiry_key, key};

@@ -5,11 +5,11 @@
 use crate::api;
 use crate::catalog;
 use crate::core::Core;
-use crate::core::request::rate_limits::{Counted, Counting};
 use crate::limits::http as limits;
 use crate::logical::route::{Access, Verb, Wrapping};
 use crate::logical::{Error, Request, Result};
 use crate::replication::refusal;
+use crate::request::rate_limits::{Counted, Counting};
 use crate::state::Unsealed;
 
 /// A limit for the body of one request, below that of the listener.

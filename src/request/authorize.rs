@@ -6,15 +6,15 @@ use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::core::identity::Entities;
 use crate::core::identity::resolve::Identity;
-use crate::core::request::batch_key::{self, BatchKeyView};
-use crate::core::request::cors::{self, CorsView};
-use crate::core::request::wrap;
 use crate::limits;
 use crate::logical::contract::Contract;
 use crate::logical::route::{Access, Verb, Wrapping};
 use crate::logical::{Error, Operation, Request, Result};
 use crate::policy::{Acl, Ask, Policy, Verdict};
 use crate::records::schema::Kind;
+use crate::request::batch_key::{self, BatchKeyView};
+use crate::request::cors::{self, CorsView};
+use crate::request::wrap;
 use crate::runtime::point::{marked, mutant};
 use crate::runtime::{Runtime, UnixTime};
 use crate::secret::Secret;
@@ -105,8 +105,8 @@ pub(crate) struct AccessRequest<'a> {
 /// Checks tokens and their permissions. Tokens, policies and entities are cached in memory, and each write to the state
 /// marks the changed ones as outdated.
 pub struct AccessControl {
-    pub(in crate::core::request) runtime: Runtime,
-    pub(in crate::core::request) state: SharedState,
+    pub(in crate::request) runtime: Runtime,
+    pub(in crate::request) state: SharedState,
     pub(crate) entities: Arc<Entities>,
     tokens: View<Entry>,
     pub(crate) policies: View<PolicyRecord>,

@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 use zeroize::ZeroizeOnDrop;
 
 use crate::barrier::BarrierTxn;
-use crate::core::request::authorize::AccessControl;
 use crate::logical::Result;
 use crate::records::codec::{self, Record};
 use crate::records::schema;
+use crate::request::authorize::AccessControl;
 use crate::runtime::Entropy;
 use crate::state::views::TableView;
 use crate::state::{Unsealed, settings};

@@ -10,10 +10,10 @@ use crate::backend::view::MountView;
 use crate::backend::{Call, Effect, endpoint};
 use crate::catalog;
 use crate::core::Core;
-use crate::core::request::authorize::{Authorized, Caller};
 use crate::logical::envelope;
 use crate::logical::{Error, Raw, Request, Response, Result};
 use crate::mounts::table::Mount;
+use crate::request::authorize::{Authorized, Caller};
 use crate::runtime::point::mark;
 
 /// A list request whose next page can be read.

@@ -10,11 +10,11 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use crate::config::lockout as config;
-use crate::core::request::limits::Limits;
 use crate::limits;
 use crate::logical::{Error, Result};
 use crate::mounts::table::{Mount, Tuned};
 use crate::records::codec::Record;
+use crate::request::limits::Limits;
 use crate::runtime::UnixTime;
 use crate::state::Unsealed;
 use crate::state::cache::WeightedCache;

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use tokio::sync::Notify;
 
 use crate::config::lockout::Lockouts as LockoutRules;
-use crate::core::request::lease_counts::Counters;
-use crate::core::request::lockout::Lockouts;
-use crate::core::request::rate_limits::{self, QuotaView, Rates};
 use crate::mounts::Mounts;
+use crate::request::lease_counts::Counters;
+use crate::request::lockout::Lockouts;
+use crate::request::rate_limits::{self, QuotaView, Rates};
 use crate::runtime::Runtime;
 use crate::state::SharedState;
 

@@ -11,11 +11,11 @@ use crate::backend::view::MountView;
 use crate::backend::{Login, MountTxn, json as record};
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
-use crate::core::request::lockout::Rules;
 use crate::engines::totp::key::Key;
 use crate::identity::Entity;
 use crate::logical::{Auth, Error, Request, Response, Result};
 use crate::mounts::table::Mount;
+use crate::request::lockout::Rules;
 use crate::runtime::UnixTime;
 use crate::state::Unsealed;
 
