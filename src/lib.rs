@@ -13,13 +13,14 @@
 //! | [`request`] [`api`] [`core`] | the pipeline of a request and its steps; the server's own endpoints; the parts of the server, snapshots and background jobs. [`core`] has the layers among these three |
 //! | [`replication`] | disaster recovery: keeps a second cluster in step with this one |
 //! | [`node`] | the state of this node: sealed or not, active or standby, and the members of the cluster |
+//! | [`identity`] | entities, aliases and groups; the entity of a login and its policies |
 //! | [`mounts`] | the mount table: finds the engine that serves a path |
 //! | [`state`] | transactions and cached records of the replicated state |
 //! | [`catalog`] | the list of all engines and auth methods, by the type of a mount |
 //! | [`engines`] [`auth`] | secret engines; auth methods; neither uses the other |
 //! | [`backend`] | the `Backend` trait, and everything else that engines and auth methods share |
 //! | [`audit`] | audit devices: the format of entries, hashing of secrets, writing to files, syslog and sockets |
-//! | [`token`] [`policy`] [`identity`] [`lease`] | records and rules of access control |
+//! | [`token`] [`policy`] [`lease`] | records and rules of access control |
 //! | [`objects`] | object stores for snapshots |
 //! | [`logical`] | requests, answers and errors as plain values |
 //! | [`seal`] | unwraps the root key: with shares that operators hold, or with a KMS |

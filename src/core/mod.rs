@@ -13,9 +13,7 @@
 //! | `core::jobs` | background jobs of the active node: expiry, revocation, rotation |
 //! | `request` | the steps of a request: permissions, the audit log, limits, logins, leases |
 //! | `core::snapshots` | saving, restoring and scheduling snapshots |
-//! | `core::identity` | the entity of a login, with its groups and policies |
 
-pub(crate) mod identity;
 pub(crate) mod jobs;
 pub(crate) mod snapshots;
 
@@ -26,7 +24,7 @@ use futures_util::future::BoxFuture;
 use tokio::task::AbortHandle;
 
 use crate::barrier::Barrier;
-use crate::core::identity::Entities;
+use crate::identity::cache::Entities;
 use crate::logical::Error;
 use crate::mounts::Mounts;
 use crate::node::{self, Node};

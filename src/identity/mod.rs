@@ -1,9 +1,11 @@
 //! Identity: the same client across auth methods. An entity is a person or a program. An alias is the name of an
-//! entity at one auth mount. A group gives policies to its entities. This module has the records and their
-//! transactions, but no endpoints.
+//! entity at one auth mount. A group gives policies to its entities. This module has the records, their
+//! transactions and their cache, and finds the entity of a login. It has no endpoints.
 
 pub mod alias;
+pub(crate) mod cache;
 pub mod record;
+pub(crate) mod resolve;
 pub mod store;
 pub mod template;
 

@@ -4,8 +4,8 @@ use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
-use crate::core::identity::Entities;
-use crate::core::identity::resolve::Identity;
+use crate::identity::cache::Entities;
+use crate::identity::resolve::Identity;
 use crate::limits;
 use crate::logical::contract::Contract;
 use crate::logical::route::{Access, Verb, Wrapping};

@@ -3,7 +3,7 @@
 use serde_json::{Map, json};
 
 use crate::api::identity::Identities;
-use crate::core::identity::resolve::new_name;
+use crate::identity::resolve::new_name;
 use crate::identity::{Alias, Entity, check_metadata, store};
 use crate::logical::{Error, Response, Result};
 use crate::records::schema::Kind;

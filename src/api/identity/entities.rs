@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value, json};
 
 use crate::api::identity::{By, Identities, checked_policies};
-use crate::core::identity::resolve::new_name;
+use crate::identity::resolve::new_name;
 use crate::identity::{Entity, check_metadata, store};
 use crate::limits;
 use crate::logical::{Error, Response, Result};

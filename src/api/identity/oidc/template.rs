@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Map, Value, json};
 
-use crate::core::identity::resolve::Identity;
+use crate::identity::resolve::Identity;
 use crate::logical::{Error, Result};
 use crate::runtime::UnixTime;
 

@@ -13,7 +13,7 @@ use crate::api::identity::oidc::provider::{Client, Identities, OPENID, Provider,
 use crate::api::identity::oidc::{template, tokens};
 use crate::auth::jwt::is_same_place;
 use crate::backend::MountTxn;
-use crate::core::identity::resolve::Identity;
+use crate::identity::resolve::Identity;
 use crate::logical::{Error, Response};
 use crate::runtime::UnixTime;
 use crate::secret::Secret;

@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 
 use crate::api::identity::oidc::{DAY, Identities, checked_issuer, template};
 use crate::backend::{MountTxn, json as record};
-use crate::core::identity::resolve::Identity;
+use crate::identity::resolve::Identity;
 use crate::logical::{Error, Response, Result};
 use crate::node::seal::bare;
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::backend;
 use crate::barrier::BarrierTxn;
-use crate::core::identity::Entities;
+use crate::identity::cache::Entities;
 use crate::identity::{Alias, Entity, Group, store, template};
 use crate::limits;
 use crate::logical::{Error, Result};

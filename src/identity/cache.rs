@@ -1,8 +1,4 @@
-//! Identity of callers: the entity of a login, its groups, and their policies.
-//!
-//! It uses `state`.
-
-pub(crate) mod resolve;
+//! The cache of entities and groups. `resolve.rs` reads it.
 
 use crate::identity::{Entity, Group};
 use crate::records::codec;
@@ -13,10 +9,10 @@ use crate::state::views::View;
 
 /// Cache of the cluster's entities and groups.
 pub struct Entities {
-    runtime: Runtime,
-    state: SharedState,
-    entities: View<Entity>,
-    groups: View<Group>,
+    pub(super) runtime: Runtime,
+    pub(super) state: SharedState,
+    pub(super) entities: View<Entity>,
+    pub(super) groups: View<Group>,
 }
 
 impl Entities {
