@@ -24,8 +24,7 @@
 //! | [`objects`] | object stores for snapshots |
 //! | [`logical`] | requests, answers and errors as plain values |
 //! | [`seal`] | unwraps the root key: with shares that operators hold, or with a KMS |
-//! | [`barrier`] | encryption at rest |
-//! | [`storage`] | transactions over replicated state |
+//! | [`barrier`] | transactions over the replicated state, and encryption at rest |
 //! | [`raft`] | replicates and stores the state |
 //! | [`records`] | storage keys, formats of records, and the records that a sealed node reads |
 //! | [`aws`] | credentials, endpoints, signatures and calls of AWS, by AWS's own crates |
@@ -82,11 +81,20 @@ pub mod secret;
 #[cfg(not(madsim))]
 pub mod server;
 pub mod state;
-pub mod storage;
 pub mod telemetry;
 pub mod template;
 pub mod text;
 pub mod token;
+
+/// The paths that earlier releases had for the transactions of [`barrier`].
+#[doc(hidden)]
+pub mod storage {
+    pub use crate::barrier::{Sealed, Txn};
+
+    pub mod txn {
+        pub use crate::barrier::{Sealed, Txn};
+    }
+}
 
 /// Version of the server. Clients enable features by its main part (ADR 2).
 pub const VERSION: &str = concat!("2.0.1+hf.", env!("CARGO_PKG_VERSION"));

@@ -89,6 +89,7 @@ mod tests {
     use futures_util::future::ready;
 
     use super::*;
+    use crate::barrier::Txn;
     use crate::barrier::{BarrierError, Keyring};
     use crate::raft::command::{Batch, Body, Command, Outcome};
     use crate::raft::state::{EngineKind, State};
@@ -96,7 +97,6 @@ mod tests {
     use crate::raft::types::{Entry, LogId, Member};
     use crate::runtime::{Entropy, Runtime, UnixTime};
     use crate::seal::{self, Params};
-    use crate::storage::Txn;
 
     /// State to which the test applies its transactions, and the keys to encrypt it.
     struct Node {

@@ -14,10 +14,10 @@ use zeroize::Zeroizing;
 
 use super::cipher::{self, Key};
 use super::{BarrierError, RootKey};
+use crate::barrier::Sealed;
 use crate::records::plain;
 use crate::records::schema::{self, Kind};
 use crate::runtime::{Entropy, UnixTime};
-use crate::storage::Sealed;
 
 /// The keyring. It has no `Debug`, and its keys are wiped when dropped.
 pub struct Keyring {

@@ -1,5 +1,5 @@
 //! Encryption at rest. The [`Barrier`] has the keyring while the node is unsealed, and no keys while it is sealed.
-//! The storage below it only gets ciphertext.
+//! Callers read and write plain values in a [`BarrierTxn`]; the [`Txn`] below it only gets ciphertext.
 //!
 //! The root key encrypts the [`Keyring`] (one AES-256-GCM key for each term), and the keyring encrypts the values. The
 //! root key itself is not kept in memory. It is also stored encrypted by the keyring ([`RootKey::wrap_under`]), and
@@ -9,6 +9,7 @@ pub mod cipher;
 pub mod keyring;
 mod names;
 pub mod root;
+mod storage_txn;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod txn;
@@ -17,6 +18,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 pub use keyring::{KeyInfo, Keyring};
 pub use root::RootKey;
+pub use storage_txn::{Sealed, Txn};
 pub use txn::BarrierTxn;
 pub(crate) use txn::NameHashing;
 

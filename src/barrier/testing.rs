@@ -7,6 +7,7 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 
 use super::{BarrierTxn, Keyring};
+use crate::barrier::Txn;
 use crate::raft::command::{Body, Command, Outcome};
 use crate::raft::state::{EngineKind, State};
 use crate::raft::state_machine::{Options, StateMachine};
@@ -14,7 +15,6 @@ use crate::raft::types::{Entry, LogId, Member};
 use crate::records::schema;
 use crate::runtime::mem_disk::MemDisk;
 use crate::runtime::{Entropy, Offload, Runtime, UnixTime};
-use crate::storage::Txn;
 
 /// State in memory and a keyring. All commits are in the Raft term [`TERM`].
 pub(crate) struct Store {

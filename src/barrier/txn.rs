@@ -8,13 +8,13 @@ use bytes::Bytes;
 
 use super::names::Names;
 use super::{BarrierError, Keyring};
+use crate::barrier::Txn;
 use crate::raft::command::Batch;
 use crate::raft::state::Versioned;
 use crate::records::codec::{self, Record};
 use crate::records::schema;
 use crate::runtime::point::marked;
 use crate::runtime::{Clock, Entropy};
-use crate::storage::Txn;
 
 /// A [`Txn`] that encrypts and decrypts. Reads see the transaction's own writes. Each key is read from the store at
 /// most once.

@@ -8,6 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 
 use crate::barrier::BarrierTxn;
+use crate::barrier::Txn;
 use crate::logical::{Error, Request, Response, Result};
 use crate::mounts::table::{Class, Mount};
 use crate::node::Node;
@@ -23,7 +24,6 @@ use crate::seal::init::{AutoInit, share_texts};
 use crate::seal::kms::Remedy;
 use crate::seal::pgp::{PgpError, Recipient, Recipients};
 use crate::seal::{self, Params, SealKey};
-use crate::storage::Txn;
 use crate::token::{self, Salt};
 
 /// Time limit for the first election, in which this node is the only voter.

@@ -18,7 +18,7 @@
 //!
 //! Any other change (another type, a removed field) needs [`Record::older`].
 //!
-//! [`Txn::needs_version`]: crate::storage::Txn::needs_version
+//! [`Txn::needs_version`]: crate::barrier::Txn::needs_version
 
 use std::fmt;
 

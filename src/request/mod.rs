@@ -29,7 +29,7 @@ pub(crate) mod wrap;
 
 use crate::request::documents::DocumentBudget;
 use crate::request::in_flight::InFlight;
-use crate::state::txn::ConflictQueue;
+use crate::state::commit::ConflictQueue;
 use crate::telemetry::LogThrottle;
 
 /// The requests that this node serves now.

@@ -4,11 +4,11 @@
 //! `api`.
 
 pub(crate) mod cache;
+pub(crate) mod commit;
 pub(crate) mod policies;
 pub(crate) mod settings;
 #[cfg(test)]
 pub(crate) mod testing;
-pub(crate) mod txn;
 mod unsealed;
 pub(crate) mod views;
 

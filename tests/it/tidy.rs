@@ -22,18 +22,10 @@ const ROOMS: &[(&str, &[&str], &str)] = &[
 const WITHOUT: &[(&str, &[&str], &str)] = &[
     ("src/engines/", &["crate::auth", "crate::raft", "tokio::net", "tokio::task"], "backend, its view and the Runtime"),
     ("src/auth/", &["crate::engines", "crate::raft", "tokio::net", "tokio::task"], "backend, its view and the Runtime"),
-    ("src/backend/", &["crate::raft", "tokio::net", "tokio::task"], "storage and the Runtime"),
-    ("src/policy/", &["crate::raft", "crate::storage", "tokio::"], "plain values: a policy reads no data itself"),
-    (
-        "src/cli/",
-        &["crate::http", "crate::core", "crate::request", "crate::raft", "crate::storage", "crate::barrier"],
-        "client",
-    ),
-    (
-        "src/client/",
-        &["crate::http", "crate::core", "crate::request", "crate::raft", "crate::storage", "crate::barrier"],
-        "the HTTP API",
-    ),
+    ("src/backend/", &["crate::raft", "tokio::net", "tokio::task"], "the barrier and the Runtime"),
+    ("src/policy/", &["crate::raft", "crate::barrier", "tokio::"], "plain values: a policy reads no data itself"),
+    ("src/cli/", &["crate::http", "crate::core", "crate::request", "crate::raft", "crate::barrier"], "client"),
+    ("src/client/", &["crate::http", "crate::core", "crate::request", "crate::raft", "crate::barrier"], "the HTTP API"),
     ("src/raft/state_machine.rs", &["clock.", "entropy", "std::env", "crate::config"], "the values in the command"),
     ("src/raft/state/apply.rs", &["clock.", "entropy", "std::env", "crate::config"], "the values in the command"),
     ("src/", &["holdfast_sim"], "the Runtime: the server must not depend on its simulator"),

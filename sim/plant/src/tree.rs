@@ -12,7 +12,7 @@ use crate::sites::{self, Site};
 /// Folders and files whose code gets bugs.
 const PLANTED: &[&str] = &[
     "src/raft/",
-    "src/storage/",
+    "src/barrier/storage_txn.rs",
     "src/lease/",
     "src/token/",
     "src/seal/",

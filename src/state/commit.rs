@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::barrier::Txn;
 use crate::barrier::{BarrierTxn, NameHashing};
 use crate::logical::{Error, Result};
 use crate::raft::ProposeError;
@@ -12,7 +13,6 @@ use crate::runtime::TaskLock;
 use crate::runtime::point::marked;
 use crate::state::SharedState;
 use crate::state::Unsealed;
-use crate::storage::Txn;
 use crate::telemetry::Metric;
 
 impl SharedState {
