@@ -3,25 +3,20 @@
 //! It uses `state` and `mounts`.
 
 pub mod admit;
-pub(crate) mod attempts;
-pub mod auto_unseal;
 pub(crate) mod autopilot;
-mod copied_keys;
-pub(crate) mod init;
 pub(crate) mod join;
-pub(crate) mod keys;
 #[cfg(test)]
 mod member_tests;
 pub(crate) mod members;
 pub(crate) mod node_info;
 pub(crate) mod non_voters;
 pub(crate) mod role;
-pub(crate) mod seal;
-pub mod seal_driver;
-pub(crate) mod seal_life;
+pub mod seal;
 #[cfg(test)]
 pub(crate) mod testing;
-pub(crate) mod unseal;
+
+#[doc(hidden)]
+pub use seal::{auto_unseal, driver as seal_driver};
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +27,7 @@ use tokio::task::AbortHandle;
 
 use crate::barrier::Barrier;
 use crate::mounts::Mounts;
+use crate::node::seal::{attempts, init, keys, unseal};
 use crate::raft::Raft;
 use crate::runtime::Runtime;
 use crate::state::SharedState;
@@ -75,7 +71,7 @@ pub struct Parts {
     members: members::Members,
     joining: join::Joining,
     unsealing: unseal::Unsealing,
-    pub(crate) seals: auto_unseal::Seals,
+    pub(crate) seals: seal::auto_unseal::Seals,
     pgp_checks: init::PgpChecks,
     /// Attempts to create a root token or new unseal shares.
     pub(crate) attempts: attempts::Attempts,
@@ -134,7 +130,7 @@ impl Node {
             members: members::Members::default(),
             joining: join::Joining::default(),
             unsealing: unseal::Unsealing::default(),
-            seals: auto_unseal::Seals::default(),
+            seals: seal::auto_unseal::Seals::default(),
             pgp_checks: init::PgpChecks::default(),
             attempts: attempts::Attempts::default(),
         }))

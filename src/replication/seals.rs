@@ -10,7 +10,7 @@ use super::messages::Opened;
 use super::records::{self, NewShares};
 use crate::barrier::{Keyring, RootKey};
 use crate::logical::{Error, Result};
-use crate::node::auto_unseal::ask::unwrap_any;
+use crate::node::seal::auto_unseal::fetch_key::unwrap_any;
 use crate::raft::command::Write;
 use crate::raft::sites::SiteWrites;
 use crate::raft::state::Site;

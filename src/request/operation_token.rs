@@ -14,7 +14,7 @@ use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Error, Request, Result};
-use crate::node::init::root_entry;
+use crate::node::seal::init::root_entry;
 use crate::records::codec::{self, Record};
 use crate::records::schema;
 use crate::request::authorize::Caller;

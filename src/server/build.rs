@@ -14,7 +14,7 @@ use crate::core::{AuditSettings, Settings};
 use crate::http::{Address, ListenerOptions};
 use crate::logical::Access;
 use crate::node;
-use crate::node::auto_unseal::{Schedule, Seal};
+use crate::node::seal::auto_unseal::{Schedule, Seal};
 use crate::raft::log;
 use crate::raft::node::Options;
 use crate::raft::settings::Timing;

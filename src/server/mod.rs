@@ -28,8 +28,8 @@ use crate::http::{self, ForwardedAnswer, ForwardedRequest, Handler, HealthFacts}
 use crate::limits;
 use crate::logical::{Error, Operation, Request, Response, Result};
 use crate::node::admit;
-use crate::node::auto_unseal::checks::watch_seals;
-use crate::node::seal_driver::follow_seal;
+use crate::node::seal::auto_unseal::checks::watch_seals;
+use crate::node::seal::driver::follow_seal;
 use crate::raft::Raft;
 use crate::raft::start::StartError;
 use crate::raft::transport::{CallError, Kind, REMOVED};

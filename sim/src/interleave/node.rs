@@ -8,7 +8,7 @@ use holdfast::barrier::Barrier;
 use holdfast::core::{Core, Settings};
 use holdfast::node::Node;
 use holdfast::node::admit::{JoinReply, serve_cluster_port};
-use holdfast::node::seal_driver::follow_seal;
+use holdfast::node::seal::driver::follow_seal;
 use holdfast::raft::node::Options;
 use holdfast::raft::settings::Timing;
 use holdfast::raft::start::Setup;

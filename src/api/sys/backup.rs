@@ -8,7 +8,7 @@ use crate::core::Core;
 use crate::logical::endpoint::Served;
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Error, Response, Result};
-use crate::node::attempts::new_shares::{self, Backup};
+use crate::node::seal::attempts::new_shares::{self, Backup};
 use crate::state::settings;
 
 const BACKUP: &[Field] = &[

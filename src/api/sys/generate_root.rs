@@ -12,10 +12,10 @@ use crate::core::Core;
 use crate::logical::endpoint::Served;
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Error, Request, Response, Result};
-use crate::node::attempts::root_token::Cover;
-use crate::node::attempts::{self, Family, Slot, begin_attempt, with_attempt};
-use crate::node::init::{pgp_recipient, root_entry};
+use crate::node::seal::attempts::root_token::Cover;
+use crate::node::seal::attempts::{self, Family, Slot, begin_attempt, with_attempt};
 use crate::node::seal::bare;
+use crate::node::seal::init::{pgp_recipient, root_entry};
 use crate::records::plain::SealConfig;
 use crate::request::operation_token;
 use crate::state::Unsealed;
@@ -405,7 +405,7 @@ fn decode(request: &Request) -> Result<Response> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::attempts::root_token::encode;
+    use crate::node::seal::attempts::root_token::encode;
     use crate::runtime::Entropy;
 
     #[test]

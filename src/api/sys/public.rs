@@ -8,8 +8,7 @@ use crate::core::jobs::gauges::gauge;
 use crate::logical::route::{Audit, Field, Kind};
 use crate::logical::{Error, Raw, Request, Response, Result};
 use crate::node::admit::{bootstrap_answer, bootstrap_challenge};
-use crate::node::seal::{self, bare};
-use crate::node::{init, unseal};
+use crate::node::seal::{self, bare, init, unseal};
 use crate::telemetry::Metric;
 use crate::telemetry::render::{OPENMETRICS_TYPE, PROMETHEUS_TYPE, preferred};
 

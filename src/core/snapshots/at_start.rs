@@ -8,7 +8,7 @@ use futures_util::TryStreamExt;
 use crate::core::Core;
 use crate::core::snapshots::restore::{receive_archive, restore_archive};
 use crate::logical::{Error, Result};
-use crate::node::init::wait_for_leadership;
+use crate::node::seal::init::wait_for_leadership;
 use crate::raft::command::{Batch, Body, Write};
 use crate::records::schema::{self, Kind};
 use crate::records::{codec, plain};

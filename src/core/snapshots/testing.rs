@@ -37,7 +37,7 @@ pub(super) async fn empty_core() -> Core {
 pub(super) async fn initialized_core() -> (Core, Unsealed) {
     let core = empty_core().await;
     let request = node::testing::request(&json!({ "secret_shares": 1, "secret_threshold": 1 }));
-    node::init::init(&core.node, &request).await.expect("a new cluster");
+    node::seal::init::init(&core.node, &request).await.expect("a new cluster");
     let unsealed = testing::unsealed(&core.runtime);
     (core, unsealed)
 }

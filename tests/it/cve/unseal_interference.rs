@@ -1,6 +1,6 @@
 //! Clients without a token can call init, unseal and its reset, and can start attempts to create a root token or new
 //! shares. They must not disturb the operators. (Wrong shares: `sealing.rs`; lifetime of attempts:
-//! `node/attempts/mod.rs`.)
+//! `node/seal/attempts/mod.rs`.)
 
 use serde_json::{Value, json};
 

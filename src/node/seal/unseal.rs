@@ -1,5 +1,5 @@
 //! `sys/unseal`: collects shares, combines them to the seal key, and unseals the node with it (protocol.md, section 5).
-//! `seal_driver` decides when.
+//! `driver.rs` decides when.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -11,9 +11,9 @@ use crate::limits;
 use crate::logical::{Error, Request, Response, Result};
 use crate::node::Node;
 use crate::node::admit::propose_at_leader;
-use crate::node::auto_unseal::Migration;
+use crate::node::seal::auto_unseal::Migration;
+use crate::node::seal::state::Life;
 use crate::node::seal::{pending_seal, seal_status};
-use crate::node::seal_life::Life;
 use crate::raft::command::Body;
 use crate::raft::transport::REMOVED;
 use crate::raft::types::LogId;

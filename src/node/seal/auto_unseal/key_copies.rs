@@ -7,8 +7,8 @@ use std::time::Duration;
 use crate::barrier::RootKey;
 use crate::logical::{Error, Result};
 use crate::node::Node;
-use crate::node::auto_unseal::ask::unwrap_any;
-use crate::node::auto_unseal::{Health, Migration, Seal, lock};
+use crate::node::seal::auto_unseal::fetch_key::unwrap_any;
+use crate::node::seal::auto_unseal::{Health, Migration, Seal, lock};
 use crate::records::codec;
 use crate::records::plain::{self, SealConfig};
 use crate::records::schema::{self, Kind};
@@ -158,7 +158,7 @@ async fn new_seal_key(node: &Node, present: &SealConfig, seals: &[Seal]) -> Resu
         }
     }
     if copies.is_empty() {
-        return Err(unavailable(crate::node::auto_unseal::join(failures)));
+        return Err(unavailable(crate::node::seal::auto_unseal::join(failures)));
     }
     let people = shares_key(node, present).await?;
     copies.extend(people.map(|people| SealKeyCopy::by_shares(&key, &people, &node.runtime.entropy)));

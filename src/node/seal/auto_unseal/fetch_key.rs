@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::logical::Result;
 use crate::node::Node;
-use crate::node::auto_unseal::{Migration, Waits, join, lock};
+use crate::node::seal::auto_unseal::{Migration, Waits, join, lock};
 use crate::node::seal::pending_seal;
 use crate::records::plain::SealConfig;
 use crate::runtime::point::marked;

@@ -1,8 +1,8 @@
 //! Auto-unseal: the seals in this node's configuration, and their state (protocol.md, section 5). If a KMS does not
 //! answer, the node keeps running, reports why it is sealed, and asks again.
 
-pub(crate) mod ask;
 pub(crate) mod checks;
+pub(crate) mod fetch_key;
 pub(crate) mod key_copies;
 
 use std::collections::BTreeMap;
@@ -24,7 +24,7 @@ use crate::seal::auto::{AutoSeal, SealKeyCopy};
 use crate::seal::kms::{Kms, KmsError, Remedy};
 use crate::seal::{SealError, SealKey};
 
-pub(crate) use ask::Asking;
+pub(crate) use fetch_key::Asking;
 
 /// A seal in the configuration.
 #[derive(Clone)]

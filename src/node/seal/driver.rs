@@ -1,4 +1,4 @@
-//! The task that unseals this node. It reports events to `seal_life`, and carries out the actions that follow. No other
+//! The task that unseals this node. It reports events to `state.rs`, and carries out the actions that follow. No other
 //! task unseals the node.
 
 use std::time::Duration;
@@ -7,11 +7,13 @@ use tokio::time::Instant;
 
 use crate::logical::{Error, Result};
 use crate::node::Node;
-use crate::node::auto_unseal::Asking;
-use crate::node::auto_unseal::ask::{ask_for_seal_key, note_standing_seal, sealed_on_purpose, take_kms_answer};
+use crate::node::seal::auto_unseal::Asking;
+use crate::node::seal::auto_unseal::fetch_key::{
+    ask_for_seal_key, note_standing_seal, sealed_on_purpose, take_kms_answer,
+};
+use crate::node::seal::state::{Action, Event, Facts, KeySource, Life};
+use crate::node::seal::unseal::open_seal;
 use crate::node::seal::{commit_pending_seal, pending_seal};
-use crate::node::seal_life::{Action, Event, Facts, KeySource, Life};
-use crate::node::unseal::open_seal;
 use crate::records::plain;
 use crate::records::schema::Kind;
 use crate::runtime::point::mark;

@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use crate::logical::{Error, Request, Result};
 use crate::node::Node;
-use crate::node::attempts::new_shares::NewShares;
-use crate::node::attempts::root_token::Cover;
+use crate::node::seal::attempts::new_shares::NewShares;
+use crate::node::seal::attempts::root_token::Cover;
 use crate::runtime::Entropy;
 use crate::seal::UnsealProgress;
 

@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use crate::node::Node;
-use crate::node::auto_unseal::key_copies::keep_copies;
-use crate::node::auto_unseal::{Schedule, Seal, lock};
+use crate::node::seal::auto_unseal::key_copies::keep_copies;
+use crate::node::seal::auto_unseal::{Schedule, Seal, lock};
 use crate::records::plain::SealConfig;
 use crate::records::schema::Kind;
 use crate::seal::auto::AutoSeal;

@@ -1,4 +1,4 @@
-//! The states of this node's seal and the changes between them, without time, I/O or locks. `seal_driver` reports the
+//! The states of this node's seal and the changes between them, without time, I/O or locks. `driver.rs` reports the
 //! events and carries out the actions. `docs/architecture.md` has a diagram.
 
 /// The state of this node's seal.

@@ -107,7 +107,7 @@ pub(crate) async fn init(node: &Node, request: &Request) -> Result<Response> {
 /// Creates the id of the new cluster and its seal key, with a copy encrypted by each seal in the configuration.
 pub(crate) async fn first_copies(
     node: &Node,
-    seals: &[crate::node::auto_unseal::Seal],
+    seals: &[crate::node::seal::auto_unseal::Seal],
 ) -> Result<Option<(String, SealKey, Vec<SealKeyCopy>)>> {
     if seals.is_empty() {
         return Ok(None);

@@ -1,5 +1,16 @@
-//! `sys/seal` and `sys/seal-status`: seals the cluster or this node (protocol.md, section 5). `unseal.rs` has the
-//! opposite.
+//! The seal of this node: init, sealing, unsealing, and the keys that an unsealed node holds. `state.rs` has the states
+//! of the seal, and `driver.rs` the task that moves between them. The cryptography is in [`crate::seal`].
+//!
+//! This file serves `sys/seal` and `sys/seal-status`: it seals the cluster or this node (protocol.md, section 5).
+
+pub(crate) mod attempts;
+pub mod auto_unseal;
+mod copied_keys;
+pub mod driver;
+pub(crate) mod init;
+pub(crate) mod keys;
+pub(crate) mod state;
+pub(crate) mod unseal;
 
 use std::time::Duration;
 
