@@ -1,64 +1,41 @@
-//! All integration tests. They are one program, because each program would link RocksDB. Tests with real processes need
-//! the stock client `bao` (`ci/setup --tests` installs it).
+//! All integration tests. They are one program, because each program would link RocksDB. `support/` has the servers and
+//! clients that they share, and `fixtures/` their data.
+//!
+//! | topic | what it tests |
+//! |---|---|
+//! | `agent` | `holdfast agent`: its logins, its proxy and its templates |
+//! | `api` | the core of the API: tokens, wrapping, policies, `sys/`, audit devices, metrics, bad input, and the rows of all endpoints |
+//! | `aws` | credentials, regions and buckets of AWS, for seals, snapshots and logins |
+//! | `backup` | snapshots: saved by hand or by a schedule, and restored |
+//! | `cli` | the commands of our program: those of the client, and `server` as a process |
+//! | `cluster` | the members of a cluster: joins, failovers, forwarding, removals, and damaged data directories |
+//! | `compat` | comparisons with OpenBao and Vault, clients of other projects, and data of our older releases |
+//! | `console` | the console in a browser |
+//! | `docs` | the commands of the documents, and the drills and the chart of `deploy/` |
+//! | `engines` | the secret engines, also with real databases, `openssl`, `certbot` and `ssh` |
+//! | `listeners` | the HTTP listeners: their transports, settings and limits |
+//! | `logins` | auth methods and identities |
+//! | `replication` | disaster recovery with a second site |
+//! | `seal` | unseal shares, rekeys and auto-unseal |
+//! | `security` | classes of vulnerabilities that similar servers had |
+//! | `tidy` | house rules that the compiler does not check |
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
 mod support;
 
-mod admission;
 mod agent;
-mod agent_proxy;
-mod agent_template;
-mod audit;
-mod audit_guide;
-mod auto_unseal;
+mod api;
 mod aws;
-mod bench;
-mod chart;
-mod cli_commands;
-mod cli_servers;
-mod clients;
-mod conformance;
+mod backup;
+mod cli;
+mod cluster;
+mod compat;
 mod console;
-mod cve;
-mod database;
-mod differential;
-mod disk;
-mod drills;
+mod docs;
 mod engines;
-mod failover;
-mod figures;
-mod forwarding;
-mod hand_over;
-mod input;
-#[cfg(feature = "mutants")]
-mod interruptions;
-mod joining;
-mod kv;
-mod listener_limits;
-mod listener_rules;
 mod listeners;
 mod logins;
-mod membership;
-mod offsite;
-mod pages;
-mod peer;
-mod pgp;
-mod policies;
-mod process;
-mod recovery;
-mod rekey;
-mod releases;
-mod rows;
-mod schedules;
-mod sealed_members;
-mod sealing;
-mod second_site;
-mod small_pages;
-mod snapshots;
-mod system;
-mod terraform;
+mod replication;
+mod seal;
+mod security;
 mod tidy;
-mod token_rules;
-mod tokens;
-mod two_sites;
-mod wrapping;

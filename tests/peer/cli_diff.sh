@@ -12,7 +12,7 @@
 # VERBOSE=1    shows intended differences too.
 #
 # A line `#! reason` before a command marks an intended difference: the command is run and shown, but does not count.
-# The exit code is 1 if there is any other difference. `ci/test peer` runs all areas with our server. Most of the time
+# The exit code is 1 if there is any other difference. `ci/test cli_comparison` runs all areas with our server. Most of the time
 # is for the other client, which starts slowly.
 set -u
 here=$(cd "$(dirname "$0")" && pwd)

@@ -9,7 +9,7 @@
 #
 # SCRIPT       a file of scripts/ without `.sh`; by default all.
 #
-# `ci/test peer` runs them with our server. Standard output and standard error are compared together, as a user sees
+# `ci/test cli_comparison` runs them with our server. Standard output and standard error are compared together, as a user sees
 # them. The name of the product, ids, tokens and times are replaced by placeholders. The exit code is 1 if there is any
 # difference.
 set -u

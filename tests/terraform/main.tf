@@ -1,5 +1,5 @@
 # All resources of Terraform's Vault provider whose engine or auth method exists in Holdfast, with as many settings as
-# possible. `tests/it/terraform.rs` applies them, expects that a second plan is empty, imports them, and destroys them.
+# possible. `tests/it/compat/terraform.rs` applies them, expects that a second plan is empty, imports them, and destroys them.
 terraform {
   required_providers {
     vault = {

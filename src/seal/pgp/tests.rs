@@ -1,4 +1,4 @@
-//! Tests which keys are accepted. `tests/it/pgp.rs` checks that `gpg` can read the messages.
+//! Tests which keys are accepted. `tests/it/seal/pgp.rs` checks that `gpg` can read the messages.
 
 use std::collections::BTreeMap;
 

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use crate::logins::{real, services};
+use crate::logins::{mock_services, stock_client};
 use crate::support::agent::{Agent, approle};
 use crate::support::tls::Authority;
 use crate::support::{Cluster, call, until};
@@ -62,7 +62,7 @@ fn the_guides_agent_logs_in_as_its_pod_and_serves() {
     let write = |path: &str, body: Value| cluster.active().http("POST", path, &cluster.root, &body).ok();
     write("sys/policies/acl/webapp", json!({ "policy": RULES }));
     write("sys/auth/kubernetes", json!({ "type": "kubernetes" }));
-    let host = services::kubernetes("reviewer");
+    let host = mock_services::kubernetes("reviewer");
     let reviewer = json!({ "kubernetes_host": host, "token_reviewer_jwt": "reviewer", "disable_local_ca_jwt": true });
     write("auth/kubernetes/config", reviewer);
     let role = json!({ "bound_service_account_names": "web", "bound_service_account_namespaces": "shop", "token_policies": "webapp" });
@@ -195,7 +195,7 @@ fn the_agent_reads_wrapped_secret_ids_and_writes_wrapped_tokens() {
 
 #[test]
 fn logins_with_certificates_signed_tokens_passwords_and_aws_work() {
-    let (cluster, bao) = real::start();
+    let (cluster, bao) = stock_client::start();
     let root = bao.token(&cluster.root);
     let folder = cluster.folder.path().join("agents");
     let within = |name: &str| folder.join(name).display().to_string();
@@ -204,7 +204,7 @@ fn logins_with_certificates_signed_tokens_passwords_and_aws_work() {
     let ca = Authority::new("clients").write(&folder, "web");
     root.run("auth enable -path=machines cert").ok();
     root.run(&format!("write auth/machines/certs/web certificate=@{}", ca.display())).ok();
-    let issuer = services::Issuer::start();
+    let issuer = mock_services::Issuer::start();
     root.run("auth enable jwt").ok();
     root.run(&format!("write auth/jwt/config oidc_discovery_url={0} bound_issuer={0}", issuer.url)).ok();
     root.run("write auth/jwt/role/ci role_type=jwt user_claim=sub bound_audiences=vault").ok();
@@ -212,13 +212,13 @@ fn logins_with_certificates_signed_tokens_passwords_and_aws_work() {
     let token = issuer.sign(&json!({"iss": issuer.url, "aud": "vault", "sub": "job", "iat": now, "exp": now + 600}));
     std::fs::write(folder.join("jwt"), token).expect("a file");
     root.run("auth enable ldap").ok();
-    let directory = services::directory();
+    let directory = mock_services::directory();
     root.run(&format!(
         "write auth/ldap/config url={directory} userattr=uid userdn=ou=people binddn=cn=vault bindpass=own"
     ))
     .ok();
     std::fs::write(folder.join("password"), "sesame\n").expect("a file");
-    let sts = services::serve(|asked| {
+    let sts = mock_services::serve(|asked| {
         assert!(asked.head.contains("credential=akia1/") && asked.head.contains("/eu-west-1/sts/"), "{}", asked.head);
         let identity = "<Arn>arn:aws:sts::1:assumed-role/web/i-1</Arn><UserId>AROA1:i-1</UserId><Account>1</Account>";
         let result = format!("<GetCallerIdentityResult>{identity}</GetCallerIdentityResult>");

@@ -7,7 +7,7 @@ use std::sync::mpsc::{self, Receiver};
 
 use serde_json::{Value, json};
 
-use crate::database::{CREATE, Postgres};
+use crate::engines::database::{CREATE, Postgres};
 use crate::support::agent::{Agent, approle};
 use crate::support::http::raw;
 use crate::support::ports::Ports;

@@ -6,8 +6,8 @@ use std::time::Duration;
 use holdfast::logical::Operation::{Delete, List, Read, Update};
 use serde_json::json;
 
-use crate::support::canned::Canned;
 use crate::support::local::Local;
+use crate::support::mock_server::MockServer;
 use crate::support::{Cluster, Shape, assert_has, until};
 
 /// Metrics that Zabbix's template "HashiCorp Vault by HTTP", the Grafana dashboard 12904 and the Prometheus mixin read,
@@ -147,7 +147,7 @@ const OF_THE_GUIDE: &[&str] = &[
 fn a_cluster_has_the_metrics_of_the_guide() {
     let statsd = UdpSocket::bind("127.0.0.1:0").expect("a port");
     statsd.set_read_timeout(Some(Duration::from_secs(20))).expect("a socket");
-    let collector = Canned::start(&[(200, "{}"); 40]);
+    let collector = MockServer::start(&[(200, "{}"); 40]);
     let top = format!(
         "log_slow_requests = \"1us\"\ntelemetry {{\n usage_gauge_period = \"1s\"\n statsd_address = \"{}\"\n otlp_endpoint = \"{}\"\n}}",
         statsd.local_addr().expect("an address"),

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::stand_in::{MACHINE_REGION, partition};
+use super::mock_services::{MACHINE_REGION, partition};
 use super::{KEY, KEYS, MACHINE, Machine, WEB_IDENTITY, WEB_TOKEN};
 use crate::support::assert_has;
 

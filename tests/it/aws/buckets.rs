@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use super::stand_in::HOST_STYLE_STORE;
+use super::mock_services::HOST_STYLE_STORE;
 use super::{KEY, KEYS, Machine};
 use crate::support::assert_has;
 use crate::support::cluster::kv2;

@@ -3,7 +3,7 @@
 use serde_json::json;
 use sha1::{Digest, Sha1};
 
-use super::stand_in::secret_of;
+use super::mock_services::secret_of;
 use super::{KEY, KEYS, MACHINE, Machine, WEB_IDENTITY, WEB_TOKEN};
 use crate::support::{assert_has, until};
 

@@ -55,7 +55,7 @@ pub struct State {
     parts: usize,
 }
 
-pub struct StandIn {
+pub struct MockAws {
     pub url: String,
     state: Arc<Mutex<State>>,
 }
@@ -70,9 +70,9 @@ struct Asked {
 
 type Answer = (u16, String);
 
-impl StandIn {
+impl MockAws {
     /// Starts the service, and writes the certificate of its CA into a file.
-    pub fn start(port: u16, ca_file: &Path) -> StandIn {
+    pub fn start(port: u16, ca_file: &Path) -> MockAws {
         let listener = TcpListener::bind(("127.0.0.1", port)).expect("a free port");
         let (state, authority) = (Arc::<Mutex<State>>::default(), Arc::new(Authority::new("stand-in")));
         std::fs::write(ca_file, authority.pem()).expect("a file");
@@ -83,7 +83,7 @@ impl StandIn {
                 std::thread::spawn(move || serve(stream, &state, &authority));
             }
         });
-        StandIn { url: format!("http://127.0.0.1:{port}"), state }
+        MockAws { url: format!("http://127.0.0.1:{port}"), state }
     }
 
     pub fn state(&self) -> MutexGuard<'_, State> {

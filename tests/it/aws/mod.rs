@@ -3,14 +3,14 @@
 mod addresses;
 mod buckets;
 mod credentials;
-mod stand_in;
+mod mock_services;
 
 use std::process::{Command, Output};
 
 use serde_json::{Value, json};
 
 use crate::support::{Cluster, NO_METADATA, Node, Shape, tested_program, until};
-use stand_in::StandIn;
+use mock_services::MockAws;
 
 /// Keys in the environment.
 const KEYS: [(&str, &str); 2] = [("AWS_ACCESS_KEY_ID", "AKIA-env"), ("AWS_SECRET_ACCESS_KEY", "secret-of-AKIA-env")];
@@ -30,7 +30,7 @@ const KEY: &str = "kms_key_id = \"alias/holdfast\"";
 /// A node with the seal `awskms`, and a client on the same machine.
 struct Machine {
     cluster: Cluster,
-    aws: StandIn,
+    aws: MockAws,
 }
 
 impl Machine {
@@ -39,7 +39,7 @@ impl Machine {
     fn start(seal: &str, variables: &[(&str, &str)], files: &[(&str, &str)]) -> Machine {
         let top = format!("seal \"awskms\" {{\n{seal}\n}}");
         let mut cluster = Cluster::prepare(1, &Shape { top, ..Shape::default() });
-        let aws = StandIn::start(cluster.ports.next(), &cluster.nodes[0].folder.join("aws-ca.pem"));
+        let aws = MockAws::start(cluster.ports.next(), &cluster.nodes[0].folder.join("aws-ca.pem"));
         for (name, text) in files {
             let path = cluster.nodes[0].folder.join(name);
             std::fs::create_dir_all(path.parent().expect("a folder")).expect("a folder");

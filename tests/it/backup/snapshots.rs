@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 
 use crate::support::{Cluster, assert_has, call, program, until};
 
-const BACKUP_SCRIPT: &str = include_str!("fixtures/vault-backup.sh");
+const BACKUP_SCRIPT: &str = include_str!("../fixtures/vault-backup.sh");
 
 /// Replaces Amazon's client. Folders are buckets.
 const AWS: &str = r#"aws() {

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use crate::support::assert_has;
-use crate::support::canned::Canned;
+use crate::support::mock_server::MockServer;
 
 /// A command, its requests (with the body of the last one, if it matters), the answers, and the output.
 struct Case {
@@ -329,7 +329,7 @@ fn cases() -> Vec<Case> {
 #[test]
 fn commands_send_and_print_the_same_as_bao() {
     for case in cases() {
-        let server = Canned::start(case.answers);
+        let server = MockServer::start(case.answers);
         let done = server.run(case.args, &[]);
         assert_eq!(done.lines(), case.lines, "{:?}: {done:?}", case.args);
         assert_eq!(done.code, case.code, "{:?}: {done:?}", case.args);
@@ -343,14 +343,14 @@ fn commands_send_and_print_the_same_as_bao() {
 
 #[test]
 fn a_patch_is_a_merge_patch() {
-    let done = Canned::start(&[(204, "")]).run(&["patch", "a/b", "c=d"], &[]);
+    let done = MockServer::start(&[(204, "")]).run(&["patch", "a/b", "c=d"], &[]);
     assert_has(&done.requests[0].to_ascii_lowercase(), &["\r\ncontent-type: application/merge-patch+json\r\n"]);
 }
 
 #[test]
 fn flags_and_variables_become_headers() {
     let flags = ["read", "-header=X-Team=a", "-mfa=m:1", "-wrap-ttl=5m", "-ns=n1", "-policy-override", "a/b"];
-    let done = Canned::start(&[(200, r#"{"request_id":"1","data":{"a":1}}"#)]).run(&flags, &[]);
+    let done = MockServer::start(&[(200, r#"{"request_id":"1","data":{"a":1}}"#)]).run(&flags, &[]);
     let head = done.requests[0].to_ascii_lowercase();
     let headers = [
         "x-team: a",
@@ -363,7 +363,7 @@ fn flags_and_variables_become_headers() {
     ];
     assert_has(&head, &headers);
     let env = [("BAO_NAMESPACE", "n2"), ("VAULT_WRAP_TTL", "30"), ("VAULT_TOKEN", "other"), ("VAULT_FORMAT", "json")];
-    let done = Canned::start(&[(200, r#"{"request_id":"1","data":{"a":1}}"#)]).run(&["read", "a/b"], &env);
+    let done = MockServer::start(&[(200, r#"{"request_id":"1","data":{"a":1}}"#)]).run(&["read", "a/b"], &env);
     let head = done.requests[0].to_ascii_lowercase();
     assert_has(&head, &["x-vault-namespace: n2/", "x-vault-wrap-ttl: 30s", "x-vault-token: other"]);
     assert_has(&done.stdout, &["\"request_id\": \"1\""]);
@@ -379,7 +379,7 @@ fn an_unseal_key_comes_from_standard_input() {
         let bytes: Vec<u8> = "\u{feff}key\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         std::io::Write::write_all(&mut file, &bytes).expect("a write");
         std::io::Seek::rewind(&mut file).expect("a rewind");
-        let done = Canned::start(&[(200, STATUS)]).run_by(args, &[], file);
+        let done = MockServer::start(&[(200, STATUS)]).run_by(args, &[], file);
         assert_has(&done.requests[0], &["PUT /v1/sys/unseal", r#""key":"key""#]);
     }
 }
@@ -406,7 +406,7 @@ fn log_in_by_browser(request: &'static str) {
     });
     let at = format!("port={port}");
     let args = ["login", "-method=oidc", "role=dev", "listenaddress=127.0.0.1", "skip_browser=true", &at];
-    let done = Canned::start(&[(200, URL), (200, AUTH)]).run(&args, &[]);
+    let done = MockServer::start(&[(200, URL), (200, AUTH)]).run(&args, &[]);
     assert_eq!(done.code, 0, "{done:?}");
     assert_has(&browser.join().expect("no panic"), &["HTTP/1.1 200", "You can close this page"]);
     assert_has(
@@ -425,7 +425,7 @@ fn an_aws_login_sends_a_signed_request() {
     let env =
         [("AWS_ACCESS_KEY_ID", "AKIA1"), ("AWS_SECRET_ACCESS_KEY", "sesame"), ("AWS_EC2_METADATA_DISABLED", "true")];
     let args = ["login", "-method=aws", "-path=cloud", "role=dev", "header_value=vault.test"];
-    let done = Canned::start(&[(200, AUTH)]).run(&args, &env);
+    let done = MockServer::start(&[(200, AUTH)]).run(&args, &env);
     assert_eq!((done.code, done.lines()), (0, vec!["PUT /v1/auth/cloud/login"]), "{done:?}");
     let body = done.requests[0].split("\r\n\r\n").nth(1).expect("a body");
     let sent: Value = serde_json::from_str(body).expect("JSON");
@@ -437,7 +437,7 @@ fn an_aws_login_sends_a_signed_request() {
     let headers = String::from_utf8(decoded("iam_request_headers")).expect("text");
     assert_has(&headers, &["Credential=AKIA1/", "x-vault-aws-iam-server-id", "vault.test"]);
     assert!(!headers.contains("sesame"));
-    let done = Canned::start(&[]).run(&args, &env[2..]);
+    let done = MockServer::start(&[]).run(&args, &env[2..]);
     assert_eq!(done.code, 1, "{done:?}");
     assert_has(&done.stderr, &["no AWS credentials"]);
 }
@@ -452,7 +452,7 @@ fn an_imported_key_is_wrapped() {
     let answer = json!({ "request_id": "1", "data": { "public_key": public } }).to_string();
     let (key, text) = ([7_u8; 32], STANDARD.encode([7_u8; 32]));
     let args = ["transit", "import", "team/transit/keys/app", &text, "exportable=true"];
-    let done = Canned::start(&[(200, &answer), (204, "")]).run(&args, &[]);
+    let done = MockServer::start(&[(200, &answer), (204, "")]).run(&args, &[]);
     assert_eq!((done.code, done.stdout.as_str()), (0, "Success!\n"), "{done:?}");
     assert_eq!(done.lines(), ["GET /v1/team/transit/wrapping_key", "PUT /v1/team/transit/keys/app/import"]);
     let body = done.requests[1].split("\r\n\r\n").nth(1).expect("a body");
@@ -476,7 +476,7 @@ fn openssh_gets_the_certificate() {
     let (program, key) = (format!("-ssh-executable={}", at("ssh")), format!("-private-key-path={}", at("id")));
     let args = ["ssh", "-mode=ca", "-role=admin", &program, &key, "ann@a.test", "-p", "2222"];
     let signed = r#"{"request_id":"1","data":{"signed_key":"signed for ann"}}"#;
-    let done = Canned::start(&[(200, signed)]).run(&args, &[("TMPDIR", &folder.path().display().to_string())]);
+    let done = MockServer::start(&[(200, signed)]).run(&args, &[("TMPDIR", &folder.path().display().to_string())]);
     assert_eq!((done.code, done.lines()), (7, vec!["PUT /v1/ssh/sign/admin"]), "{done:?}");
     assert_has(&done.requests[0], &["\"valid_principals\":\"ann\"", "ssh-ed25519 AAAA"]);
     assert_has(&done.stdout, &[&format!("-i {} ", at("id")), "ann@a.test -p 2222", "signed for ann"]);
@@ -493,19 +493,19 @@ fn a_token_helper_keeps_the_token() {
     std::fs::write(at("config"), format!("token_helper = \"sh {}\"", at("helper.sh"))).expect("a file");
     let (config, token) = (at("config"), r#"{"request_id":"1","data":{"id":"mine","policies":["default"]}}"#);
     let env = [("VAULT_CONFIG_PATH", config.as_str()), ("VAULT_TOKEN", "")];
-    let done = Canned::start(&[(200, token)]).run(&["login", "mine"], &env);
+    let done = MockServer::start(&[(200, token)]).run(&["login", "mine"], &env);
     assert_eq!(done.code, 0, "{done:?}");
     assert_eq!(std::fs::read_to_string(at("kept")).expect("the helper was called"), "mine");
-    let done = Canned::start(&[(200, token)]).run(&["read", "a/b"], &env);
+    let done = MockServer::start(&[(200, token)]).run(&["read", "a/b"], &env);
     assert_has(&done.requests[0].to_ascii_lowercase(), &["x-vault-token: mine"]);
     std::fs::write(at("helper.sh"), "exit 3").expect("a file");
-    let done = Canned::start(&[]).run(&["read", "a/b"], &env);
+    let done = MockServer::start(&[]).run(&["read", "a/b"], &env);
     assert_has(&done.stderr, &["token helper", "exit status: 3"]);
 }
 
 #[test]
 fn input_without_a_known_length_is_read_completely() {
-    let done = Canned::start(&[(204, "")]).run(&["write", "a/b", "system=@/proc/sys/kernel/ostype"], &[]);
+    let done = MockServer::start(&[(204, "")]).run(&["write", "a/b", "system=@/proc/sys/kernel/ostype"], &[]);
     assert_has(&done.requests[0], &[r#"{"system":"Linux\n"}"#]);
 }
 
@@ -515,7 +515,7 @@ fn requests_go_through_a_proxy() {
     for (variable, user) in
         [("VAULT_HTTP_PROXY", ""), ("BAO_PROXY_ADDR", "u:p@"), ("HTTP_PROXY", ""), ("http_proxy", "")]
     {
-        let proxy = Canned::start(&[(200, r#"{"request_id":"1","data":{"a":1}}"#)]);
+        let proxy = MockServer::start(&[(200, r#"{"request_id":"1","data":{"a":1}}"#)]);
         let address = proxy.address.replace("http://", &format!("http://{user}"));
         let done = proxy.run(&["read", "-address=http://vault.test:8200", "-field=a", "x/y"], &[(variable, &address)]);
         assert_eq!(done.lines(), ["GET http://vault.test:8200/v1/x/y"], "{variable}: {done:?}");
@@ -524,23 +524,23 @@ fn requests_go_through_a_proxy() {
         assert_eq!(authorized, !user.is_empty(), "{variable}");
     }
     // A proxy in front of the server may have the API below a path.
-    let proxy = Canned::start(&[(200, r#"{"request_id":"1","data":{"a":1}}"#)]);
+    let proxy = MockServer::start(&[(200, r#"{"request_id":"1","data":{"a":1}}"#)]);
     let done = proxy.run(&["read", &format!("-address={}/vault/", proxy.address), "x/y"], &[]);
     assert_eq!(done.lines(), ["GET /vault/v1/x/y"], "{done:?}");
     // With TLS the proxy only connects.
-    let proxy = Canned::start(&[(403, "")]);
+    let proxy = MockServer::start(&[(403, "")]);
     let done = proxy.run(&["read", "-address=https://vault.test:8200", "x/y"], &[("VAULT_HTTP_PROXY", &proxy.address)]);
     assert_eq!(done.lines(), ["CONNECT vault.test:8200"], "{done:?}");
     assert_has(&done.stderr, &["proxyconnect tcp: HTTP/1.1 403"]);
     // A local address uses no proxy, unless the configuration asks for it.
-    let server = Canned::start(&[(200, r#"{"request_id":"1","data":{"a":1}}"#)]);
+    let server = MockServer::start(&[(200, r#"{"request_id":"1","data":{"a":1}}"#)]);
     let done = server.run(&["read", "x/y"], &[("HTTP_PROXY", "http://127.0.0.1:1")]);
     assert_eq!((done.code, done.lines()), (0, vec!["GET /v1/x/y"]));
 }
 
 #[test]
 fn typing_errors_get_a_suggestion() {
-    let server = Canned::start(&[]);
+    let server = MockServer::start(&[]);
     for (args, code, says) in [
         (&["stauts"][..], 127, "Did you mean \"status\"?"),
         (&["kv", "gte", "a"], 1, "Did you mean \"get\"?"),
@@ -568,22 +568,22 @@ fn the_answer_of_another_service_is_an_error() {
         &["list", "a"],
     ] {
         let page = (200, "<html><body>Please sign in</body></html>");
-        let server = Canned::start(&[page; 3]);
+        let server = MockServer::start(&[page; 3]);
         let done = server.run(args, &[]);
         assert_eq!((done.code, done.requests.len()), (2, 1), "{args:?}: {done:?}");
         assert_has(&done.stderr, &["invalid character '<' looking for beginning of value"]);
     }
-    let server = Canned::start(&[(200, "# HELP a b")]);
+    let server = MockServer::start(&[(200, "# HELP a b")]);
     assert_eq!(server.run(&["read", "-format=raw", "sys/metrics"], &[]).stdout, "# HELP a b\n");
 }
 
 #[test]
 fn a_script_may_leave_a_flag_empty() {
     let made = (200, r#"{"request_id":"1","auth":{"client_token":"t"}}"#);
-    let server = Canned::start(&[made]);
+    let server = MockServer::start(&[made]);
     let done = server.run(&["token", "create", "-ttl=", "-use-limit=", "-format=", "-wrap-ttl", "", "-address="], &[]);
     assert_eq!(done.code, 0, "{done:?}");
-    let server = Canned::start(&[(204, "")]);
+    let server = MockServer::start(&[(204, "")]);
     assert_eq!(server.run(&["secrets", "enable", "-path=", "kv"], &[]).lines(), ["POST /v1/sys/mounts/kv"]);
     // An empty `-cas` must not mean any version.
     assert_eq!(server.run(&["kv", "put", "-cas=", "a/b", "c=d"], &[]).code, 1);
@@ -591,7 +591,7 @@ fn a_script_may_leave_a_flag_empty() {
 
 #[test]
 fn wrong_environment_variables_are_named() {
-    let server = Canned::start(&[]);
+    let server = MockServer::start(&[]);
     for (name, value, says) in [
         ("VAULT_CLIENT_TIMEOUT", "x", "failed to read environment: could not parse \"VAULT_CLIENT_TIMEOUT\""),
         ("BAO_RATE_LIMIT", "x", "failed to read environment: BAO_RATE_LIMIT was provided but incorrectly formatted"),
@@ -605,7 +605,7 @@ fn wrong_environment_variables_are_named() {
 
 #[test]
 fn command_and_flag_print_the_version() {
-    let server = Canned::start(&[]);
+    let server = MockServer::start(&[]);
     for word in ["version", "-version", "--version", "-v"] {
         let done = server.run(&[word], &[]);
         assert_eq!(done.code, 0, "{word}");
@@ -615,7 +615,7 @@ fn command_and_flag_print_the_version() {
 
 #[test]
 fn a_shell_gets_completions() {
-    let server = Canned::start(&[]);
+    let server = MockServer::start(&[]);
     let done = server.run(&["vault", "", ""], &[("COMP_LINE", "vault secrets t"), ("COMP_POINT", "15")]);
     assert_eq!((done.code, done.stdout.as_str()), (0, "tune\n"));
     // bash splits words at the equals sign. Other shells complete the whole word.
@@ -624,7 +624,7 @@ fn a_shell_gets_completions() {
     assert_eq!(done.stdout, "json\n");
     assert_eq!(server.run(&["vault", "", ""], &[line, ("COMP_POINT", "22")]).stdout, "-format=json\n");
     let mounts = r#"{"data":{"path":"secret/","options":{"version":"2"}}}"#;
-    let server = Canned::start(&[(200, mounts), (200, r#"{"data":{"keys":["app/","two"]}}"#)]);
+    let server = MockServer::start(&[(200, mounts), (200, r#"{"data":{"keys":["app/","two"]}}"#)]);
     let done = server.run(&["vault", "", ""], &[("COMP_LINE", "vault kv get secret/a"), ("COMP_POINT", "21")]);
     assert_eq!((done.code, done.stdout.as_str()), (0, "secret/app/\n"), "{done:?}");
     for shell in ["bash", "zsh", "fish"] {

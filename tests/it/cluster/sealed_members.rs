@@ -52,7 +52,7 @@ fn sealed_members_are_shown_and_do_not_count_for_the_tolerance() {
 
 #[test]
 fn the_recommended_scrape_sees_that_a_node_is_sealed() {
-    let scrape = include_str!("../../deploy/prometheus/scrape.yaml");
+    let scrape = include_str!("../../../deploy/prometheus/scrape.yaml");
     let params = scrape.lines().filter_map(|line| line.strip_prefix("    ")?.strip_suffix(']')?.split_once(": ["));
     let params = params.filter(|(name, _)| !name.starts_with('-'));
     let query: Vec<String> = params.map(|(name, value)| format!("{name}={}", value.trim_matches('"'))).collect();

@@ -3,9 +3,9 @@
 
 use std::process::Command;
 
-use crate::differential::table::root;
 use crate::support::bao;
 use crate::support::ports::Ports;
+use crate::support::root;
 
 /// Each area or script is a separate test, so that they run in parallel and fail by name.
 macro_rules! compared {

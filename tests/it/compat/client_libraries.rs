@@ -4,7 +4,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::differential::pair::Pair;
+use crate::compat::differential::pair::Pair;
 use crate::support::lacks_node;
 
 /// A step, or the start of the names of several steps, whose output may differ, and the reason.
@@ -118,7 +118,7 @@ fn run(command: &mut Command) -> String {
 }
 
 fn scripts() -> PathBuf {
-    crate::differential::table::root().join("tests/clients")
+    crate::support::root().join("tests/clients")
 }
 
 /// Returns the folder in which `ci/setup --tests` installed the clients.

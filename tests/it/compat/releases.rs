@@ -8,8 +8,8 @@ use holdfast::client::{ApiRequest, Client, ClientConfig, ClientError};
 use holdfast::runtime::Runtime;
 use serde_json::{Value, json};
 
-use crate::differential::table::root;
 use crate::support::ports::Ports;
+use crate::support::root;
 use crate::support::{Cluster, Node, assert_has, until};
 
 #[test]

@@ -7,9 +7,9 @@ use serde_json::json;
 use crate::support::tls::Authority;
 use crate::support::{Bao, Cluster, Shape, assert_has, until};
 
-const GUIDE_CONFIG: &str = include_str!("fixtures/guide.hcl");
-const HEALTH_SCRIPT: &str = include_str!("fixtures/vault-health-check.sh");
-const VAULT_ADMIN: &str = include_str!("fixtures/vault-admin.hcl");
+const GUIDE_CONFIG: &str = include_str!("../fixtures/guide.hcl");
+const HEALTH_SCRIPT: &str = include_str!("../fixtures/vault-health-check.sh");
+const VAULT_ADMIN: &str = include_str!("../fixtures/vault-admin.hcl");
 
 #[test]
 fn a_stock_client_forms_a_cluster_and_works_on_it() {

@@ -6,9 +6,9 @@ use std::process::Command;
 
 use serde_json::{Value, json};
 
-use crate::database::Postgres;
-use crate::differential::table::root;
+use crate::engines::database::Postgres;
 use crate::support::ports::Ports;
+use crate::support::root;
 use crate::support::tls::Authority;
 use crate::support::{Node, assert_has, program, until};
 

@@ -158,7 +158,7 @@ impl Staging {
 
 /// Returns the path of a file of the drills.
 fn drill(name: &str) -> String {
-    crate::differential::table::root().join("deploy/drills").join(name).display().to_string()
+    crate::support::root().join("deploy/drills").join(name).display().to_string()
 }
 
 impl Drop for Staging {

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::differential::table::root;
+use crate::support::root;
 use crate::support::{assert_has, program};
 
 /// Returns the objects of the chart with these settings.

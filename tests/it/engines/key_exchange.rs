@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
 use super::{file, must, run};
-use crate::differential::pair::{Pair, Side};
+use crate::compat::differential::pair::{Pair, Side};
 use crate::support::assert_has;
 
 /// "plain text" in base64.

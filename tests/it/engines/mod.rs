@@ -1,11 +1,13 @@
-//! The engines transit, PKI and SSH, compared with OpenBao and used by `openssl`, `certbot` and `ssh`.
+//! The secret engines, compared with OpenBao and used with real databases, `openssl`, `certbot` and `ssh`.
 
 mod acme;
-mod exchange;
-mod leases;
-mod secrets;
+pub mod database;
+mod key_exchange;
+mod key_secrecy;
+mod kv;
+mod pki_leases;
 mod ssh;
-mod unseal;
+mod transit_unseal;
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command};

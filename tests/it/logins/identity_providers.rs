@@ -16,8 +16,8 @@ use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
 use super::accessor;
-use super::proxy::Proxy;
-use super::services::{Asked, serve};
+use super::http_proxy::Proxy;
+use super::mock_services::{Asked, serve};
 use crate::support::Local;
 
 const CLIENT: &str = "my-app";

@@ -11,8 +11,8 @@ use holdfast::runtime::Runtime;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
+use super::http_proxy::Proxy;
 use super::log_in;
-use super::proxy::Proxy;
 use crate::support::local::Local;
 use crate::support::ports::Ports;
 use crate::support::program;

@@ -1,12 +1,12 @@
 //! Logins through auth methods, and the policies that identities give to tokens.
 
+mod http_proxy;
 mod identity_providers;
 mod kubernetes;
+pub mod mock_services;
+mod oidc_provider;
 mod openldap;
-mod provider;
-mod proxy;
-pub mod real;
-pub mod services;
+pub mod stock_client;
 mod upgrades;
 mod weaknesses;
 
@@ -155,7 +155,7 @@ async fn a_token_stays_valid_after_a_merge_of_its_entity() {
 #[tokio::test]
 async fn an_identity_provider_decides_on_the_members_of_a_group() {
     let node = enabled("jwt").await;
-    let issuer = services::Issuer::start();
+    let issuer = mock_services::Issuer::start();
     node.write("auth/jwt/config", json!({"jwt_validation_pubkeys": issuer.public_key()})).await;
     let role = json!({"role_type": "jwt", "user_claim": "sub", "bound_subject": "ann", "groups_claim": "groups"});
     node.write("auth/jwt/role/people", role).await;

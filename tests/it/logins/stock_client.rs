@@ -4,7 +4,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 
-use super::services::{self, Issuer};
+use super::mock_services::{self, Issuer};
 use crate::support::tls::Authority;
 use crate::support::{Bao, Cluster, Shape, until};
 
@@ -69,7 +69,7 @@ fn the_stock_client_logs_in_by_each_method() {
     assert_eq!(policies(&login), expected);
 
     root.run("auth enable kubernetes").ok();
-    let host = services::kubernetes("reviewer");
+    let host = mock_services::kubernetes("reviewer");
     root.run(&format!(
         "write auth/kubernetes/config kubernetes_host={host} token_reviewer_jwt=reviewer disable_local_ca_jwt=true \
          use_annotations_as_alias_metadata=true"
@@ -91,7 +91,7 @@ fn the_stock_client_logs_in_by_each_method() {
     }
 
     root.run("auth enable ldap").ok();
-    let url = services::directory();
+    let url = mock_services::directory();
     root.run(&format!(
         "write auth/ldap/config url={url} userattr=uid userdn=ou=people groupdn=ou=groups binddn=cn=vault bindpass=own"
     ))
@@ -106,7 +106,7 @@ fn the_stock_client_logs_in_by_each_method() {
     assert_eq!(policies(&login), json!(["default", "of-groups"]));
 
     root.run("auth enable aws").ok();
-    let sts = services::sts();
+    let sts = mock_services::sts();
     root.run(&format!("write auth/aws/config/client sts_endpoint={sts}")).ok();
     root.run(
         "write auth/aws/role/web auth_type=iam bound_iam_principal_arn=arn:aws:iam::123456789012:role/web \

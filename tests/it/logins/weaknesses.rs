@@ -11,7 +11,7 @@ use holdfast::logical::Operation::{Delete, Read, Update};
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use serde_json::{Value, json};
 
-use super::services::{self, Issuer};
+use super::mock_services::{self, Issuer};
 use super::{accessor, enabled, log_in};
 use crate::support::Local;
 
@@ -19,7 +19,7 @@ use crate::support::Local;
 #[tokio::test]
 async fn names_with_other_capitals_are_the_same_user() {
     let node = enabled("ldap").await;
-    let url = services::directory();
+    let url = mock_services::directory();
     let config = json!({"url": url, "userattr": "uid", "userdn": "ou=people", "binddn": "cn=vault", "bindpass": "own"});
     node.write("auth/ldap/config", config).await;
     let mut entities = Vec::new();
@@ -46,7 +46,7 @@ async fn other(node: &Local) -> Value {
 #[tokio::test]
 async fn a_renewal_keeps_only_policies_that_a_login_gives() {
     let node = enabled("ldap").await;
-    let config = json!({"url": services::directory(), "userattr": "uid", "userdn": "ou=people", "groupdn": "ou=groups",
+    let config = json!({"url": mock_services::directory(), "userattr": "uid", "userdn": "ou=people", "groupdn": "ou=groups",
                         "binddn": "cn=vault", "bindpass": "own"});
     node.write("auth/ldap/config", config).await;
     node.write("auth/ldap/groups/dev", json!({"policies": "reader"})).await;
@@ -103,8 +103,11 @@ async fn a_merge_moves_only_the_policies_of_groups() {
 #[tokio::test]
 async fn an_empty_password_is_refused_even_if_the_directory_accepts_it() {
     let node = enabled("ldap").await;
-    node.write("auth/ldap/config", json!({"url": services::directory(), "userattr": "uid", "userdn": "ou=people"}))
-        .await;
+    node.write(
+        "auth/ldap/config",
+        json!({"url": mock_services::directory(), "userattr": "uid", "userdn": "ou=people"}),
+    )
+    .await;
     for password in [json!(""), json!(null)] {
         let refused = log_in(&node, "auth/ldap/login/Ann", json!({ "password": password })).await;
         assert!(refused.unwrap_err().contains("zero length"));
@@ -124,7 +127,7 @@ async fn an_empty_password_is_refused_even_if_the_directory_accepts_it() {
 #[tokio::test]
 async fn guesses_at_a_directory_lock_a_name_out() {
     let node = enabled("ldap").await;
-    let config = json!({"url": services::directory(), "userattr": "uid", "userdn": "ou=people", "binddn": "cn=vault", "bindpass": "own"});
+    let config = json!({"url": mock_services::directory(), "userattr": "uid", "userdn": "ou=people", "binddn": "cn=vault", "bindpass": "own"});
     node.write("auth/ldap/config", config).await;
     assert!(log_in(&node, "auth/ldap/login/ann", json!({"password": "sesame"})).await.is_ok());
     for name in ["ann", "ANN", "Ann", " ann", "ann"] {

@@ -168,7 +168,7 @@ fn encrypted_shares_can_be_decrypted_and_unseal() {
 #[test]
 fn an_unusable_key_is_refused_before_any_change() {
     let cluster = Cluster::start(1, &Shape::default());
-    let keys: toml::Table = include_str!("fixtures/pgp.toml").parse().expect("TOML");
+    let keys: toml::Table = include_str!("../fixtures/pgp.toml").parse().expect("TOML");
     let init = |shares: Value, root: &str| {
         let body = json!({ "secret_shares": 2, "secret_threshold": 2, "pgp_keys": shares, "root_token_pgp_key": root });
         let answer = cluster.nodes[0].http("PUT", "sys/init", "", &body);

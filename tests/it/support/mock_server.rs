@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use tempfile::TempDir;
 
 /// A server that sends the answers in order and keeps the requests.
-pub struct Canned {
+pub struct MockServer {
     /// `http://127.0.0.1:port`.
     pub address: String,
     seen: Arc<Mutex<Vec<String>>>,
@@ -24,9 +24,9 @@ pub struct Done {
     pub requests: Vec<String>,
 }
 
-impl Canned {
+impl MockServer {
     /// Starts a server with these answers, each a status and a body. Each answer uses its own connection.
-    pub fn start(answers: &[(u16, &str)]) -> Canned {
+    pub fn start(answers: &[(u16, &str)]) -> MockServer {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let address = format!("http://{}", listener.local_addr().expect("an address"));
         let answers: Vec<(u16, String)> = answers.iter().map(|(status, body)| (*status, body.to_string())).collect();
@@ -54,7 +54,7 @@ impl Canned {
                 let _ = stream.write_all(answer.as_bytes());
             }
         });
-        Canned { address, seen }
+        MockServer { address, seen }
     }
 
     /// Returns the received requests with headers and body.
@@ -68,7 +68,7 @@ impl Canned {
         self.run_by(args, env, Stdio::null())
     }
 
-    /// Does the same as [`Canned::run`] with this file as standard input.
+    /// Does the same as [`MockServer::run`] with this file as standard input.
     #[track_caller]
     pub fn run_by(&self, args: &[&str], env: &[(&str, &str)], input: impl Into<Stdio>) -> Done {
         let home = TempDir::new().expect("a folder");

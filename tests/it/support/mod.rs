@@ -2,11 +2,11 @@
 
 pub mod agent;
 pub mod bao;
-pub mod canned;
 pub mod cloud;
 pub mod cluster;
 pub mod http;
 pub mod local;
+pub mod mock_server;
 pub mod node;
 pub mod ports;
 pub mod relay;
@@ -25,6 +25,11 @@ pub use node::Node;
 
 /// Keeps a program from asking the metadata service of the machine on which the tests run.
 pub const NO_METADATA: [(&str, &str); 1] = [("AWS_EC2_METADATA_DISABLED", "true")];
+
+/// Returns the root folder of the sources.
+pub fn root() -> PathBuf {
+    PathBuf::from(env!("CARGO_MANIFEST_DIR"))
+}
 
 /// Returns the program that [`Node`] and the agent run: the one in `HOLDFAST_TESTED_PROGRAM`, such as a release build, or
 /// else that of this build.

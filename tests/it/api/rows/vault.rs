@@ -4,7 +4,7 @@ use holdfast::logical::Operation;
 use serde_json::Value;
 
 use super::{Place, assert_none, enabling, fixture, lists, mounts, places};
-use crate::differential::pair::Pair;
+use crate::compat::differential::pair::Pair;
 
 /// Returns the document of a Vault with all our types of mounts; `None` if Vault is not installed.
 fn document(name: &str) -> Option<Value> {

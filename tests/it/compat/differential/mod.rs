@@ -14,7 +14,7 @@ mod compare;
 mod document;
 pub mod pair;
 mod report;
-pub mod table;
+mod table;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -100,7 +100,7 @@ fn endpoints_listed_as_missing_do_not_exist() {
 
 #[test]
 fn the_report_is_current() {
-    let path = table::root().join("docs/compatibility.md");
+    let path = crate::support::root().join("docs/compatibility.md");
     let report = report::write(&Book::read());
     if std::env::var_os("HOLDFAST_WRITE_DOCS").is_some() {
         std::fs::write(&path, &report).expect("a file");

@@ -106,7 +106,7 @@ The test also sends all requests to Vault 2.0.1. Where Vault and OpenBao differ,
 const INTRODUCTION: &str = "\
 # Compatibility
 
-`tests/it/differential.rs` writes this page; do not edit it. The test sends each request of `tests/differential/*.toml` to OpenBao
+`tests/it/compat/differential/mod.rs` writes this page; do not edit it. The test sends each request of `tests/differential/*.toml` to OpenBao
 2.7.2 (`bao`) and to Holdfast, both newly started, in the same order. It compares status, headers, the fields of the body, values,
 warnings and error texts. `tests/differential/differences.toml` lists the differences and their reasons. The tests fail for any
 difference that is not listed, and for any that is listed but does not exist.

@@ -1,11 +1,11 @@
 //! Reads the files of `tests/differential/`: requests, endpoints, and intended differences.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 
 use serde::Deserialize;
 
 use super::compare::Observed;
+use crate::support::root;
 
 /// The areas, each with its own file, in the order of the report.
 pub const AREAS: [&str; 24] = [
@@ -285,11 +285,6 @@ pub fn glob(pattern: &str, text: &str) -> bool {
         (text, rest) = (&text[at + part.len()..], after);
     }
     text.ends_with(rest)
-}
-
-/// Returns the root folder of the sources.
-pub fn root() -> PathBuf {
-    PathBuf::from(env!("CARGO_MANIFEST_DIR"))
 }
 
 fn file<T: serde::de::DeserializeOwned>(name: &str) -> T {

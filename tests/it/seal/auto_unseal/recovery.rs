@@ -55,7 +55,7 @@ fn the_backup_of_recovery_keys_is_at_both_paths() {
     let node = &cluster.nodes[0];
     let backup = |path: &str| node.get(path, &cluster.root);
     assert_eq!(backup("sys/rekey/recovery-key-backup").status, 400, "there is none yet");
-    let keys: toml::Table = include_str!("../fixtures/pgp.toml").parse().expect("TOML");
+    let keys: toml::Table = include_str!("../../fixtures/pgp.toml").parse().expect("TOML");
     let wanted =
         json!({ "secret_shares": 1, "secret_threshold": 1, "pgp_keys": [keys["ann"].as_str()], "backup": true });
     let begun = node.http("PUT", "sys/rekey-recovery-key/init", "", &wanted).ok();

@@ -1,0 +1,5 @@
+//! Snapshots: how they are saved, where they are stored, and how they are restored.
+
+mod object_store;
+mod schedules;
+mod snapshots;

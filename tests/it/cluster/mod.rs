@@ -1,0 +1,10 @@
+//! Clusters of real processes whose members join, fail and leave.
+
+mod data_directory;
+mod failover;
+mod forwarding;
+mod joining;
+mod leader_transfer;
+mod membership;
+mod quorum_recovery;
+mod sealed_members;

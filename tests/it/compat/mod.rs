@@ -1,0 +1,8 @@
+//! Holdfast beside OpenBao and Vault, with the clients of other projects, and with the data of its older releases.
+
+mod cli_comparison;
+mod client_libraries;
+pub mod differential;
+mod releases;
+mod stock_client;
+mod terraform;

@@ -1,0 +1,5 @@
+//! The HTTP listeners of a real server.
+
+mod limits;
+mod settings;
+mod transports;

@@ -1,0 +1,4 @@
+//! Disaster recovery with a second site.
+
+mod operator_commands;
+mod role_changes;

@@ -1,0 +1,6 @@
+//! The ways to seal and unseal a cluster, and to replace its shares.
+
+mod auto_unseal;
+mod pgp;
+mod rekey;
+mod unseal_shares;
