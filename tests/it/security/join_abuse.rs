@@ -47,23 +47,9 @@ fn strangers_must_prove_themselves_and_learn_nothing() {
             let (stranger, target, body) = (stranger.clone(), target.clone(), Bytes::copy_from_slice(body));
             async move { stranger.join_call(&target, kind, body, Duration::from_secs(3)).await }
         };
-        // Requests between members are refused for strangers, whatever the contents.
-        for kind in [
-            Kind::Append,
-            Kind::Heartbeat,
-            Kind::Vote,
-            Kind::PreVote,
-            Kind::Transfer,
-            Kind::SnapshotBegin,
-            Kind::SnapshotChunk,
-            Kind::SnapshotFinish,
-            Kind::ReadIndex,
-            Kind::Forward,
-            Kind::Propose,
-            Kind::Status,
-            Kind::Fitness,
-            Kind::Hello,
-        ] {
+        // Strangers may send only these kinds. All others are refused, whatever the contents, and so is every new kind.
+        let for_strangers = [Kind::Ping, Kind::JoinChallenge, Kind::JoinAnswer, Kind::Activate];
+        for kind in (0..=u8::MAX).filter_map(Kind::from_u8).filter(|kind| !for_strangers.contains(kind)) {
             for body in [&b""[..], &[0; 64], &[255; 64]] {
                 let answer = ask(kind, body).await;
                 assert!(answer.is_err(), "{kind:?} was served: {answer:?}");
