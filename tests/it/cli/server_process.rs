@@ -135,14 +135,14 @@ fn a_server_continues_after_its_output_was_closed() {
     }
     drop(lines);
     assert_eq!(told(), "READY=1");
-    for signal in [Signal::USR1, Signal::USR2, Signal::HUP, Signal::TERM] {
-        assert!(child.try_wait().expect("a child").is_none(), "{signal:?}");
+    for signal in [Signal::USR1, Signal::USR2, Signal::HUP] {
         rustix::process::kill_process(pid, signal).expect("it runs");
-        std::thread::sleep(std::time::Duration::from_millis(100));
     }
-    // `Type=notify-reload` waits for these messages.
+    // `Type=notify-reload` waits for these messages. They also show that the server has survived the three signals.
     assert_has(&told(), &["RELOADING=1\n", "MONOTONIC_USEC="]);
-    assert_eq!([told(), told()], ["READY=1", "STOPPING=1"]);
+    assert_eq!(told(), "READY=1");
+    rustix::process::kill_process(pid, Signal::TERM).expect("it runs");
+    assert_eq!(told(), "STOPPING=1");
     assert!(child.wait().expect("it ends").success());
 }
 
@@ -414,6 +414,7 @@ fn pid_file_log_file_and_rotation() {
     until("the log is quiet", 10, || {
         let before = size();
         cluster.nodes[0].http("PUT", "sys/policies/acl/p", &cluster.root, &json!({ "policy": "" }));
+        // The log is written in the background, and no event shows that a line will not come.
         std::thread::sleep(std::time::Duration::from_millis(200));
         (size() == before).then_some(())
     });

@@ -36,6 +36,7 @@ fn slow_clients_are_disconnected_before_idle_ones() {
     let from = Instant::now();
     slow.write_all(b"GET /v1/sys/seal-status HTTP/1.1\r\nHost: x\r\n").expect("sent");
     while from.elapsed() < Duration::from_secs(10) && slow.write_all(b"X-A: b\r\n").is_ok() {
+        // The pause makes the client slow.
         std::thread::sleep(Duration::from_millis(100));
     }
     assert!(from.elapsed() < Duration::from_secs(4), "{:?}", from.elapsed());
@@ -49,6 +50,7 @@ fn slow_clients_are_disconnected_before_idle_ones() {
     let mut idle = connect(node.api);
     let mut answer = [0; 4096];
     for pause in [0, 2500] {
+        // The pause is the input of this test: it lies between the two timeouts.
         std::thread::sleep(Duration::from_millis(pause));
         idle.write_all(b"GET /v1/sys/seal-status HTTP/1.1\r\nHost: x\r\n\r\n").expect("sent");
         assert!(idle.read(&mut answer).expect("an answer") > 0);

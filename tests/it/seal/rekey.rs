@@ -160,6 +160,7 @@ fn a_power_cut_leaves_the_old_shares_or_the_new_ones() {
                 for node in &cluster.nodes {
                     refuses(node, set);
                 }
+                // The wrong set never opens the nodes, so this wait gives up early and the other set gets its turn.
                 (0..40).any(|_| {
                     std::thread::sleep(std::time::Duration::from_millis(50));
                     cluster.nodes.iter().all(is_open)

@@ -128,6 +128,7 @@ fn a_flood_of_joins_uses_bounded_memory_and_blocks_no_node() {
                     if held.len() > 2000 {
                         held.drain(..1000);
                     }
+                    // The pause sets the rate of the flood.
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
             });
