@@ -7,6 +7,7 @@ use std::time::Duration;
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use serde_json::Map;
 
 use crate::logical::envelope;
@@ -136,7 +137,18 @@ pub fn served(bytes: &[u8]) -> Result<Option<ForwardedAnswer>, Error> {
 /// Serves a forwarded request on the active node and returns the bytes for [`served`]. The request runs to its end even
 /// if the connection breaks, and a panic ends only this request. A node that is no longer active says so and does not
 /// forward the request again.
-pub async fn serve(handler: &Arc<dyn Handler>, metrics: &Metrics, offload: &Offload, bytes: Bytes) -> Vec<u8> {
+// The future is boxed so that this crate compiles it, and not the crate that awaits it.
+#[inline(never)]
+pub fn serve<'a>(
+    handler: &'a Arc<dyn Handler>,
+    metrics: &'a Metrics,
+    offload: &'a Offload,
+    bytes: Bytes,
+) -> BoxFuture<'a, Vec<u8>> {
+    Box::pin(decode_and_serve(handler, metrics, offload, bytes))
+}
+
+async fn decode_and_serve(handler: &Arc<dyn Handler>, metrics: &Metrics, offload: &Offload, bytes: Bytes) -> Vec<u8> {
     let answer = match offload.compute(bytes.len(), move || ForwardedRequest::decode(&bytes)).await {
         Err(error) => Some(super::error::reply(&error, "")),
         Ok(request) => {

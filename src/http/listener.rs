@@ -5,6 +5,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
 use crate::config::listener::{self, ForwardedFor, ProxyProtocol, Serves};
@@ -142,7 +143,18 @@ impl Server {
     ///
     /// # Errors
     /// The error names the listener.
-    pub async fn bind(
+    // The future is boxed so that this crate compiles it, and not the crate that awaits it.
+    #[inline(never)]
+    pub fn bind(
+        runtime: &Runtime,
+        listeners: Vec<ListenerOptions>,
+        handler: Arc<dyn Handler>,
+        metrics: Metrics,
+    ) -> BoxFuture<'_, Result<Server, ListenError>> {
+        Box::pin(Server::bind_all(runtime, listeners, handler, metrics))
+    }
+
+    async fn bind_all(
         runtime: &Runtime,
         listeners: Vec<ListenerOptions>,
         handler: Arc<dyn Handler>,

@@ -5,6 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
 use tokio::task::AbortHandle;
 
 use crate::logical::{Error, Result};
@@ -78,7 +79,13 @@ impl Role {
 
 impl Node {
     /// Changes the role with the leadership and the seal, until the node stops.
-    pub async fn follow_role(self) {
+    // The future is boxed so that this crate compiles it, and not the crate that awaits it.
+    #[inline(never)]
+    pub fn follow_role(self) -> BoxFuture<'static, ()> {
+        Box::pin(self.run_role_loop())
+    }
+
+    async fn run_role_loop(self) {
         let mut changes = self.raft.changes();
         loop {
             // This call may wait, so it must come before the check of the seal. Otherwise, the node could miss a seal

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use openraft::entry::RaftEntry;
 use openraft::impls::leader_id_std::LeaderId;
 use openraft::storage::{IOFlushed, RaftLogStorage, RaftStateMachine};
@@ -125,7 +126,13 @@ impl Raft {
     ///
     /// # Errors
     /// If the node is running, if there is a quorum or a longer log elsewhere, or if the data directory cannot be used.
-    pub async fn recover(runtime: &Runtime, setup: &Setup) -> Result<Recovered, StartError> {
+    // The future is boxed so that this crate compiles it, and not the crate that awaits it.
+    #[inline(never)]
+    pub fn recover<'a>(runtime: &'a Runtime, setup: &'a Setup) -> BoxFuture<'a, Result<Recovered, StartError>> {
+        Box::pin(Raft::lock_and_recover(runtime, setup))
+    }
+
+    async fn lock_and_recover(runtime: &Runtime, setup: &Setup) -> Result<Recovered, StartError> {
         let _lock = start::lock(runtime, &setup.options.data_dir).await?;
         recover(runtime, setup, &[]).await
     }

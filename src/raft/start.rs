@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use futures_util::future::BoxFuture;
+
 use super::Raft;
 use super::identity::{IDENTITY_FILE, Identity, IdentityError};
 use super::log::{self, Log};
@@ -105,7 +107,13 @@ const STOP_WAIT: Duration = Duration::from_millis(200);
 
 impl Raft {
     /// Starts Raft with a data directory.
-    pub async fn start(runtime: &Runtime, setup: Setup) -> Result<Raft, StartError> {
+    // The future is boxed so that this crate compiles it, and not the crate that awaits it.
+    #[inline(never)]
+    pub fn start(runtime: &Runtime, setup: Setup) -> BoxFuture<'_, Result<Raft, StartError>> {
+        Box::pin(Raft::open_and_start(runtime, setup))
+    }
+
+    async fn open_and_start(runtime: &Runtime, setup: Setup) -> Result<Raft, StartError> {
         // The directory must be locked before the log is read: an incomplete write at the end of the log may belong to
         // another running process.
         let lock = lock(runtime, &setup.options.data_dir).await?;

@@ -133,7 +133,13 @@ impl Replication {
     }
 
     /// Does the work of the present mode, until the node stops. Without replication it only waits.
-    pub async fn run(self) {
+    // The future is boxed so that this crate compiles it, and not the crate that awaits it.
+    #[inline(never)]
+    pub fn run(self) -> BoxFuture<'static, ()> {
+        Box::pin(self.run_modes())
+    }
+
+    async fn run_modes(self) {
         loop {
             let standing = self.site().standing;
             tokio::select! {
