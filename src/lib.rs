@@ -22,10 +22,11 @@
 //! | [`audit`] | audit devices: the format of entries, hashing of secrets, writing to files, syslog and sockets |
 //! | [`token`] [`policy`] [`lease`] | records and rules of access control |
 //! | [`objects`] | object stores for snapshots |
-//! | [`logical`] | requests, answers and errors as plain values |
+//! | [`logical`] | requests and answers as plain values |
 //! | [`seal`] | unwraps the root key: with shares that operators hold, or with a KMS |
 //! | [`barrier`] | transactions over the replicated state, and encryption at rest |
 //! | [`raft`] | replicates and stores the state |
+//! | [`error`] | the errors of requests |
 //! | [`records`] | storage keys, formats of records, and the records that a sealed node reads |
 //! | [`aws`] | credentials, endpoints, signatures and calls of AWS, by AWS's own crates |
 //! | [`outbound`] | HTTP to other services |
@@ -58,6 +59,7 @@ pub mod config;
 pub mod core;
 pub mod duration;
 pub mod engines;
+pub mod error;
 pub mod flag;
 pub mod hcl;
 #[cfg(not(madsim))]

@@ -123,6 +123,20 @@ pub enum BarrierError {
     Io(#[from] std::io::Error),
 }
 
+impl From<BarrierError> for crate::error::Error {
+    fn from(error: BarrierError) -> Self {
+        match error {
+            BarrierError::Sealed => Self::Sealed,
+            // The key was changed after the request began. The repeated request gets the new key.
+            BarrierError::UnknownTerm(_) => {
+                mark("key-rotated-during-request");
+                Self::Conflict
+            }
+            error => Self::Internal(error.to_string()),
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

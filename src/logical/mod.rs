@@ -4,15 +4,16 @@
 pub mod contract;
 pub mod endpoint;
 pub mod envelope;
-pub mod error;
 pub mod pattern;
 pub mod request;
 pub mod response;
 pub mod route;
 pub mod upload;
 
+#[doc(hidden)]
+pub use crate::error;
+pub use crate::error::{Error, Result};
 pub use endpoint::Endpoint;
-pub use error::{Error, Result};
 pub use request::{Access, Client, Operation, Request};
 pub use response::{Auth, Lease, Raw, Response, WrapInfo};
 pub use upload::Upload;

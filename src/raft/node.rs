@@ -109,6 +109,17 @@ pub enum ProposeError {
     Unknown(String),
 }
 
+impl From<ProposeError> for crate::error::Error {
+    fn from(error: ProposeError) -> Self {
+        match error {
+            ProposeError::NotLeader => Self::Standby,
+            ProposeError::TooLarge { .. } => Self::EntryTooLarge,
+            ProposeError::Refused(reason) => Self::Unavailable(reason),
+            ProposeError::Unknown(reason) => Self::Unknown(reason),
+        }
+    }
+}
+
 /// A member of the cluster, as this node sees it.
 #[derive(Clone, Debug)]
 pub struct MemberStatus {

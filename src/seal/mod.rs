@@ -52,3 +52,9 @@ pub enum SealError {
     )]
     WrongKey,
 }
+
+impl From<SealError> for crate::error::Error {
+    fn from(error: SealError) -> Self {
+        Self::invalid(error.to_string())
+    }
+}

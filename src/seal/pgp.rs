@@ -51,6 +51,12 @@ pub enum PgpError {
     },
 }
 
+impl From<PgpError> for crate::error::Error {
+    fn from(error: PgpError) -> Self {
+        Self::invalid(error.to_string())
+    }
+}
+
 type Result<T> = std::result::Result<T, PgpError>;
 
 /// The recipient of an encrypted text.

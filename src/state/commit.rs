@@ -5,7 +5,6 @@ use std::sync::Arc;
 use crate::barrier::Txn;
 use crate::barrier::{BarrierTxn, NameHashing};
 use crate::logical::{Error, Result};
-use crate::raft::ProposeError;
 use crate::raft::command::{Body, Outcome};
 use crate::records::codec;
 use crate::records::schema::{self, Kind};
@@ -102,17 +101,6 @@ impl SharedState {
 
 fn lost_answer() -> Error {
     Error::Unknown("the simulation has lost the answer".into())
-}
-
-impl From<ProposeError> for Error {
-    fn from(error: ProposeError) -> Error {
-        match error {
-            ProposeError::NotLeader => Error::Standby,
-            ProposeError::TooLarge { .. } => Error::EntryTooLarge,
-            ProposeError::Refused(reason) => Error::Unavailable(reason),
-            ProposeError::Unknown(reason) => Error::Unknown(reason),
-        }
-    }
 }
 
 /// A queue for requests that had too many conflicts. It has several mutexes, and the path of a request selects one.

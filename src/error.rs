@@ -1,4 +1,4 @@
-//! The errors of requests. Only [`crate::http::error`] maps them to HTTP statuses.
+//! The errors of requests. Only `http/error.rs` maps them to HTTP statuses.
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Error {
@@ -98,33 +98,6 @@ impl From<std::io::Error> for Error {
 impl From<crate::records::codec::Unreadable> for Error {
     fn from(error: crate::records::codec::Unreadable) -> Error {
         Error::Internal(error.to_string())
-    }
-}
-
-impl From<crate::barrier::BarrierError> for Error {
-    fn from(error: crate::barrier::BarrierError) -> Error {
-        use crate::barrier::BarrierError;
-        match error {
-            BarrierError::Sealed => Error::Sealed,
-            // The key was changed after the request began. The repeated request gets the new key.
-            BarrierError::UnknownTerm(_) => {
-                crate::runtime::point::mark("key-rotated-during-request");
-                Error::Conflict
-            }
-            error => Error::Internal(error.to_string()),
-        }
-    }
-}
-
-impl From<crate::seal::SealError> for Error {
-    fn from(error: crate::seal::SealError) -> Error {
-        Error::invalid(error.to_string())
-    }
-}
-
-impl From<crate::seal::pgp::PgpError> for Error {
-    fn from(error: crate::seal::pgp::PgpError) -> Error {
-        Error::invalid(error.to_string())
     }
 }
 
