@@ -27,21 +27,6 @@ pub(super) struct Credentials {
     proof: Option<Secret>,
 }
 
-impl MethodKind {
-    /// Returns the method's type as in the configuration.
-    pub(super) fn name(&self) -> &'static str {
-        match self {
-            MethodKind::AppRole { .. } => "approle",
-            MethodKind::TokenFile { .. } => "token_file",
-            MethodKind::Kubernetes { .. } => "kubernetes",
-            MethodKind::Jwt { .. } => "jwt",
-            MethodKind::Ldap { .. } => "ldap",
-            MethodKind::Cert { .. } => "cert",
-            MethodKind::Aws { .. } => "aws",
-        }
-    }
-}
-
 impl Credentials {
     /// # Errors
     /// The error names the file, or contains the server's message.

@@ -93,6 +93,21 @@ pub enum MethodKind {
     },
 }
 
+impl MethodKind {
+    /// Returns the method's type as in the configuration.
+    pub(crate) fn name(&self) -> &'static str {
+        match self {
+            MethodKind::AppRole { .. } => "approle",
+            MethodKind::TokenFile { .. } => "token_file",
+            MethodKind::Kubernetes { .. } => "kubernetes",
+            MethodKind::Jwt { .. } => "jwt",
+            MethodKind::Ldap { .. } => "ldap",
+            MethodKind::Cert { .. } => "cert",
+            MethodKind::Aws { .. } => "aws",
+        }
+    }
+}
+
 /// A file to which the agent writes its token.
 #[derive(Clone, Debug)]
 pub struct Sink {
