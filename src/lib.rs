@@ -31,9 +31,9 @@
 //! | [`aws`] | credentials, endpoints, signatures and calls of AWS, by AWS's own crates |
 //! | [`outbound`] | HTTP to other services |
 //! | [`archive`] | the file format of snapshots, which existing tools can read |
-//! | [`telemetry`] | metrics and the log of the process |
 //! | [`config`] | parses HCL and JSON files to a typed, validated configuration |
 //! | [`template`] | Go's template language: for the agent's files, names of database users, filters, addresses |
+//! | [`telemetry`] | metrics and the log of the process |
 //! | [`hcl`] | parses HCL to a tree with line numbers |
 //! | [`runtime`] | network, disk, clocks, entropy and blocking work, which a simulation can replace |
 //! | [`limits`] [`secret`] [`duration`] [`flag`] [`cidr`] [`text`] | shared limits; bytes that are wiped and never printed; Go's durations and booleans; address blocks; text in any encoding |

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use bytes::Bytes;
 use tokio::sync::Notify;
 
-use crate::config::logging::{Level, LogFormat};
+use crate::telemetry::log_settings::{Level, LogFormat};
 
 /// Maximum number of clients at the same time.
 pub const FOLLOWERS_MAX: usize = 32;

@@ -15,8 +15,8 @@ use tracing::subscriber::Interest;
 use tracing::{Event, Metadata, Subscriber};
 use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 
-use crate::config::logging::{Level, Log, LogFormat};
 use crate::runtime::{Clock, Runtime, UnixTime};
+use crate::telemetry::log_settings::{Level, Log, LogFormat};
 
 use super::follow::{Follower, Followers};
 use super::log_file::{self, Sink};

@@ -15,7 +15,7 @@ use crate::runtime::{Clock, Disk, File, Offload, Pool, Runtime};
 
 use super::metrics::Metrics;
 use super::table::Metric;
-use crate::config::Log;
+use crate::telemetry::log_settings::Log;
 
 /// The queue of a writer.
 #[derive(Clone)]

@@ -4,12 +4,13 @@
 //! process. [`naming`] decides on their names, [`render`] prints them, [`export`] and [`otlp`] convert them for
 //! sending. [`times`] records the steps of a request, [`profile`] the use of the processors. [`log`] converts `tracing`
 //! events to lines, [`log_file`] writes and rotates them, [`follow`] sends them to clients, and [`log_throttle`] limits lines
-//! that repeat.
+//! that repeat. [`log_settings`] has the level, the format and the file of the log.
 
 pub mod export;
 pub mod follow;
 pub mod log;
 pub mod log_file;
+pub mod log_settings;
 pub mod log_throttle;
 pub mod metrics;
 pub mod naming;
