@@ -16,10 +16,10 @@ use futures_util::future::BoxFuture;
 pub use azure::{AzureAccess, AzureOptions};
 pub use s3::{S3Access, S3Encryption, S3Options};
 
-use crate::outbound::{Answer, Broken, Http, HttpOptions, Proxies};
+use crate::outbound::{Answer, Broken, Http, HttpOptions, Proxies, escaped};
 use crate::runtime::Runtime;
 use crate::runtime::disk::File;
-use crate::seal::kms::{KmsError, escaped};
+use crate::seal::kms::KmsError;
 
 /// Settings of an object store.
 #[derive(Clone, Debug)]

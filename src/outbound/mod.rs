@@ -7,6 +7,7 @@
 
 pub mod address;
 pub mod body;
+mod escape;
 pub mod pool;
 pub mod proxy;
 pub mod tls;
@@ -19,6 +20,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 
 pub use address::Address;
 pub use body::{Body, Parts};
+pub(crate) use escape::{escape, escaped};
 pub use pool::{Answer, Broken};
 pub use proxy::Proxies;
 pub use tls::TlsFiles;
@@ -28,6 +30,10 @@ use pool::{Outgoing, Pool};
 
 /// Maximum number of redirects that a fetch follows.
 const REDIRECTS_MAX: usize = 10;
+
+/// Seconds by which the issue time of a token is earlier than this server's clock. Google refuses a time that is ahead of
+/// its own clock.
+pub(crate) const GOOGLE_CLOCK_MARGIN: i64 = 10;
 
 /// Settings of an [`Http`].
 #[derive(Clone, Debug)]

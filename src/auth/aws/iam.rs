@@ -17,8 +17,7 @@ use crate::auth::{roles, web};
 use crate::aws::{self, Refusal, Service};
 use crate::backend::Outside;
 use crate::logical::{Error, Result};
-use crate::outbound::{self, Http};
-use crate::seal::kms::escaped;
+use crate::outbound::{self, Http, escaped};
 
 /// Name of the mount's memory for the paths of IAM roles. The path of a role never changes.
 const PATHS: &str = "paths";

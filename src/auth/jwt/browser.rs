@@ -20,9 +20,8 @@ use super::{CONFIG, keys, login, providers, workspace};
 use crate::auth::roles;
 use crate::backend::{Call, Effect, Outside, json as record};
 use crate::logical::{Error, Raw, Response, Result};
-use crate::outbound::{Answer, Broken, Request};
+use crate::outbound::{Answer, Broken, Request, escaped};
 use crate::runtime::{Entropy, UnixTime};
-use crate::seal::kms::escaped;
 use crate::secret::Secret;
 
 /// Time that a user has at the provider's pages.

@@ -14,10 +14,9 @@ use serde_json::{Value, json};
 
 use super::browser::form;
 use crate::logical::{Error, Result};
-use crate::outbound::{Broken, Http, Request};
+use crate::outbound::{Broken, GOOGLE_CLOCK_MARGIN, Http, Request, escaped};
 use crate::runtime::Runtime;
 use crate::runtime::disk::Open;
-use crate::seal::kms::{GOOGLE_CLOCK_MARGIN, escaped};
 
 /// The field of `provider_config` with the key of the service account.
 pub(super) const ACCOUNT: &str = "gsuite_service_account";

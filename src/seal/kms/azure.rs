@@ -12,10 +12,10 @@ use http::{HeaderName, HeaderValue};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::form::{escaped, form, form_request};
+use super::form::{form, form_request};
 use super::value::read_file;
 use super::{Kms, KmsError, Setting, Wrapped, excerpt, in_path, token};
-use crate::outbound::{Answer, Http, Request};
+use crate::outbound::{Answer, Http, Request, escaped};
 use crate::runtime::Runtime;
 use crate::secret::Secret;
 

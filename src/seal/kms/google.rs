@@ -16,7 +16,7 @@ use super::{Kms, KmsError, Remedy, Wrapped, excerpt, in_path};
 use crate::outbound::{Answer, Http, Request};
 use crate::runtime::Runtime;
 
-pub(crate) use credentials::{CLOCK_MARGIN, Tokens};
+pub(crate) use credentials::Tokens;
 
 #[derive(Clone, Debug, Default)]
 pub struct GoogleOptions {

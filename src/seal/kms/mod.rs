@@ -19,8 +19,7 @@ use zeroize::Zeroizing;
 
 pub use aws::{AwsKms, AwsOptions};
 pub use azure::{AzureKeyVault, AzureOptions};
-pub(crate) use form::escaped;
-pub(crate) use google::{CLOCK_MARGIN as GOOGLE_CLOCK_MARGIN, Tokens as GoogleTokens};
+pub(crate) use google::Tokens as GoogleTokens;
 pub use google::{GoogleKms, GoogleOptions};
 pub use open::open;
 pub use static_key::StaticKeys;

@@ -14,7 +14,7 @@ use rustls::pki_types::pem::PemObject;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use crate::outbound::{Http, Request};
+use crate::outbound::{GOOGLE_CLOCK_MARGIN, Http, Request};
 use crate::runtime::Runtime;
 use crate::seal::kms::form::{form, form_request};
 use crate::seal::kms::value::read_file;
@@ -29,10 +29,6 @@ pub(crate) struct Tokens {
     env: Arc<BTreeMap<String, String>>,
     held: token::Held,
 }
-
-/// Seconds by which the issue time of a token is earlier than this server's clock. Google refuses a time that is ahead of
-/// its own clock.
-pub(crate) const CLOCK_MARGIN: i64 = 10;
 
 /// Lifetime of a token that is signed here.
 const LIFE: Duration = Duration::from_secs(3600);
@@ -104,7 +100,7 @@ impl Tokens {
         let key =
             rustls::crypto::aws_lc_rs::sign::any_supported_type(&key).map_err(|_| "private_key is not an RSA key")?;
         let signer = key.choose_scheme(&[SignatureScheme::RSA_PKCS1_SHA256]).ok_or("private_key is not an RSA key")?;
-        let now = self.runtime.clock.now().seconds() - CLOCK_MARGIN;
+        let now = self.runtime.clock.now().seconds() - GOOGLE_CLOCK_MARGIN;
         let until = now + LIFE.as_secs() as i64;
         let head = json!({ "alg": "RS256", "typ": "JWT", "kid": text("private_key_id") });
         let claims = json!({ "iss": email, "sub": email, "scope": SCOPE, "iat": now, "exp": until });

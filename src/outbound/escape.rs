@@ -1,0 +1,19 @@
+//! Percent-encoding for the requests to other services.
+
+/// Percent-encodes a component of a form, a query or a path. All characters are encoded except those that are safe in
+/// each of the three.
+pub(crate) fn escaped(text: &str) -> String {
+    let mut out = String::new();
+    escape(text, &mut out);
+    out
+}
+
+/// Appends what [`escaped`] returns. It makes no copy, so the caller can wipe a secret.
+pub(crate) fn escape(text: &str, out: &mut String) {
+    for byte in text.bytes() {
+        match byte {
+            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => out.push(char::from(byte)),
+            _ => out.push_str(&format!("%{byte:02X}")),
+        }
+    }
+}
