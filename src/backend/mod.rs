@@ -19,11 +19,13 @@ pub mod json;
 pub mod jws;
 mod login;
 pub mod passwords;
+pub(crate) mod redirect_uri;
 pub(crate) mod rsa;
 pub(crate) mod signature;
 #[cfg(test)]
 pub(crate) mod testing;
 pub mod token_params;
+pub mod tools;
 pub mod view;
 
 use std::any::Any;

@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 
 use crate::backend::Renewal;
 use crate::cidr::{self, Cidr};
+use crate::logical::metadata::check_metadata;
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Error, Request, Result};
 use crate::token::role::TokenType;
@@ -150,7 +151,7 @@ impl TokenParams {
             }
         }
         if let Some(metadata) = request.text_map("alias_metadata")? {
-            crate::identity::check_metadata("alias_metadata", &metadata)?;
+            check_metadata("alias_metadata", &metadata)?;
             self.alias_metadata = metadata;
         }
         if let Some(uses) = request.integer("token_num_uses")? {

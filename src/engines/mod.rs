@@ -7,6 +7,8 @@ pub mod kv2;
 pub mod pki;
 pub mod ssh;
 pub mod template;
-pub mod tools;
 pub mod totp;
 pub mod transit;
+
+#[doc(hidden)]
+pub use crate::backend::tools;

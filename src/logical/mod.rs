@@ -4,6 +4,7 @@
 pub mod contract;
 pub mod endpoint;
 pub mod envelope;
+pub mod metadata;
 pub mod pattern;
 pub mod request;
 pub mod response;

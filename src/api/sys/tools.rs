@@ -1,8 +1,8 @@
 //! `sys/tools/*`: hashes and random bytes.
 
 use crate::api::endpoint::{Ask, Endpoint, Serve, serve, update};
+use crate::backend::tools::{self, ALGORITHM, BYTES, COUNT, FORMAT, HASHED, RANDOM, SOURCE, SUM};
 use crate::core::Core;
-use crate::engines::tools::{self, ALGORITHM, BYTES, COUNT, FORMAT, HASHED, RANDOM, SOURCE, SUM};
 use crate::logical::endpoint::Served;
 use crate::logical::route::Field;
 use crate::logical::{Response, Result};

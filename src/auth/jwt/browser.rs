@@ -18,6 +18,7 @@ use super::config::{Config, FORM_POST};
 use super::role::Role;
 use super::{CONFIG, keys, login, providers, workspace};
 use crate::auth::roles;
+use crate::backend::redirect_uri::is_same_place;
 use crate::backend::{Call, Effect, Outside, json as record};
 use crate::logical::{Error, Raw, Response, Result};
 use crate::outbound::{Answer, Broken, Request, escaped};
@@ -133,22 +134,6 @@ pub(super) async fn auth_url(mut call: Call<'_>) -> Result<Effect> {
     }
     let joint = if endpoint.contains('?') { '&' } else { '?' };
     Ok(Response::data(json!({ "auth_url": format!("{endpoint}{joint}{}", form(&query)) })).into())
-}
-
-/// Whether the role allows a redirect URI. For a program on the user's own machine the port makes no difference, since
-/// the program listens at any free port (RFC 8252, section 7.3).
-pub(crate) fn is_same_place(allowed: &str, given: &str) -> bool {
-    let own = |uri: &str| {
-        let rest = uri.strip_prefix("http://")?;
-        let (place, path) = rest.split_once('/')?;
-        let (host, port) = match place.rsplit_once(':') {
-            Some((host, port)) if port.bytes().all(|byte| byte.is_ascii_digit()) => (host, port),
-            _ => (place, ""),
-        };
-        let is_own = ["localhost", "127.0.0.1", "[::1]"].contains(&host) && port.len() <= 5;
-        is_own.then(|| (host.to_string(), path.to_string()))
-    };
-    allowed == given || own(allowed).is_some_and(|allowed| own(given) == Some(allowed))
 }
 
 /// Beginnings of the paths to which the provider sends the browser: a page of the console, and the API. A page cannot read a
@@ -388,24 +373,6 @@ pub(super) fn form(pairs: &[(&str, String)]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn redirects_go_where_the_role_allows() {
-        let allowed = "http://localhost:8250/oidc/callback";
-        for (given, same) in [
-            (allowed, true),
-            ("http://localhost:9999/oidc/callback", true),
-            ("http://localhost/oidc/callback", true),
-            ("http://localhost:8250/other", false),
-            ("http://127.0.0.1:8250/oidc/callback", false),
-            ("https://localhost:8250/oidc/callback", false),
-            ("http://localhost.example:8250/oidc/callback", false),
-            ("http://localhost:8250@example/oidc/callback", false),
-        ] {
-            assert_eq!(is_same_place(allowed, given), same, "{given}");
-        }
-        assert!(!is_same_place("https://vault.example:1/cb", "https://vault.example:2/cb"));
-    }
 
     #[test]
     fn a_state_opens_only_with_its_own_key() {

@@ -11,8 +11,6 @@ mod role;
 mod routes;
 mod workspace;
 
-pub(crate) use browser::is_same_place;
-
 use std::collections::BTreeMap;
 
 use futures_util::future::BoxFuture;

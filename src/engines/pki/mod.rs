@@ -30,7 +30,7 @@ use x509_cert::request::CertReq;
 
 use self::role::Role;
 use crate::backend::endpoint::Endpoint;
-use crate::backend::{Backend, Call, Outside, der, fields, json};
+use crate::backend::{Backend, Call, Outside, der, fields, json, tools};
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::Offload;
 
@@ -76,11 +76,11 @@ async fn settings(call: Call<'_>, what: &str) -> Result<Response> {
 
 async fn answer_ocsp(call: Call<'_>) -> Result<Response> {
     let request = call.request.text("req")?.unwrap_or_default();
-    ocsp::answer(call, super::tools::base64(&request)?).await
+    ocsp::answer(call, tools::base64(&request)?).await
 }
 
 async fn answer_ocsp_in_path(call: Call<'_>, request: &str) -> Result<Response> {
-    ocsp::answer(call, super::tools::base64(request).unwrap_or_default()).await
+    ocsp::answer(call, tools::base64(request).unwrap_or_default()).await
 }
 
 async fn list_roles(call: Call<'_>) -> Result<Response> {

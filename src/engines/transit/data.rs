@@ -141,7 +141,7 @@ fn open(key: &Key, item: &Item) -> Result<Secret> {
     let (context, associated) = (item.context(key)?, associated(key, item)?);
     let (_, version, sealed) = text::read(What::Ciphertext, key, sealed)?;
     let unread = |_| Error::invalid("invalid ciphertext: could not decode base64");
-    let sealed = crate::engines::tools::base64(sealed).map_err(unread)?;
+    let sealed = crate::backend::tools::base64(sealed).map_err(unread)?;
     let how = Use { context: context.as_deref(), convergent: key.convergent, associated: &associated };
     cipher::open(key.kind, version, how, &sealed)
 }

@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use super::key::Key;
 use super::kind::Kind;
 use super::routes::UNSUPPORTED_IN_ITEMS;
-use crate::engines::tools::base64;
+use crate::backend::tools::base64;
 use crate::limits;
 use crate::logical::request::object;
 use crate::logical::{Error, Request, Response, Result};

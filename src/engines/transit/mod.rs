@@ -21,8 +21,8 @@ mod version;
 
 use futures_util::future::BoxFuture;
 
-use super::tools;
 use crate::backend::endpoint::Endpoint;
+use crate::backend::tools;
 use crate::backend::{Backend, Call};
 use crate::logical::{Response, Result, pattern};
 

@@ -3,7 +3,7 @@
 use super::{backup, certificates, config, data, export, import, keys, signing};
 use crate::backend::endpoint::{Endpoint, Serve, serve};
 use crate::backend::fields::{AFTER, KEYS as NAMES, LIMIT};
-use crate::engines::tools;
+use crate::backend::tools;
 use crate::logical::endpoint::{Served, delete, list, read, update};
 use crate::logical::route::{Field, Kind};
 

@@ -14,7 +14,7 @@ use super::kind::Kind;
 use super::signature::{self, Form, Marshaling, Padding, Salt};
 use super::text::{self, What};
 use crate::backend::Call;
-use crate::engines::tools::base64;
+use crate::backend::tools::base64;
 use crate::logical::{Error, Request, Response, Result};
 
 pub(super) async fn sign(mut call: Call<'_>, name: &str, algorithm: Option<&str>) -> Result<Response> {

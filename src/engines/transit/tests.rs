@@ -283,7 +283,7 @@ fn a_key_moves_by_backup_and_by_wrapped_export() {
 }
 
 fn opened(backup: &Value) -> Value {
-    let text = crate::engines::tools::base64(backup.as_str().expect("text")).expect("base64");
+    let text = crate::backend::tools::base64(backup.as_str().expect("text")).expect("base64");
     serde_json::from_slice(&text).expect("JSON")
 }
 

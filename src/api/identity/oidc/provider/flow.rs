@@ -11,8 +11,8 @@ use sha2::{Digest, Sha256};
 
 use crate::api::identity::oidc::provider::{Client, Identities, OPENID, Provider, SCOPES, Scope, bare, record};
 use crate::api::identity::oidc::{template, tokens};
-use crate::auth::jwt::is_same_place;
 use crate::backend::MountTxn;
+use crate::backend::redirect_uri::is_same_place;
 use crate::identity::resolve::Identity;
 use crate::logical::{Error, Response};
 use crate::runtime::UnixTime;
