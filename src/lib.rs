@@ -20,6 +20,7 @@
 //! | [`engines`] [`auth`] | secret engines; auth methods; neither uses the other |
 //! | [`backend`] | the `Backend` trait, and everything else that engines and auth methods share |
 //! | [`audit`] | audit devices: the format of entries, hashing of secrets, writing to files, syslog and sockets |
+//! | [`token_store`] | stores service tokens, and encrypts batch tokens |
 //! | [`token`] [`policy`] [`lease`] | records and rules of access control |
 //! | [`objects`] | object stores for snapshots |
 //! | [`logical`] | requests and answers as plain values |
@@ -87,6 +88,7 @@ pub mod telemetry;
 pub mod template;
 pub mod text;
 pub mod token;
+pub mod token_store;
 
 /// The paths that earlier releases had for the transactions of [`barrier`].
 #[doc(hidden)]

@@ -26,7 +26,6 @@ pub(crate) mod signature;
 pub(crate) mod testing;
 pub mod token_params;
 pub mod tools;
-pub mod view;
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -45,6 +44,8 @@ use crate::logical::{Error, Operation, Request, Response, Result};
 use crate::runtime::{Entropy, Offload, Runtime, UnixTime};
 use crate::token;
 
+#[doc(hidden)]
+pub use crate::mounts::view;
 pub use login::{Alias, Login};
 pub use token_params::TokenParams;
 

@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use crate::backend::view::MountView;
 use crate::backend::{Backend, Call, Kept, MountTxn, Outside};
 use crate::barrier::BarrierTxn;
 use crate::catalog;
@@ -13,6 +12,7 @@ use crate::limits;
 use crate::logical::{Error, Request, Result};
 use crate::mounts::Mounts;
 use crate::mounts::table::Mount;
+use crate::mounts::view::MountView;
 use crate::runtime::delay::{Wait, delay};
 use crate::state::Unsealed;
 use crate::token::ttl::Bounds;

@@ -11,7 +11,6 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::backend::view::MountView;
 use crate::backend::{Intent, MountTxn, Write};
 use crate::barrier::BarrierTxn;
 use crate::lease::MountId;
@@ -20,6 +19,7 @@ use crate::logical::{Error, Result};
 use crate::mounts::Mounts;
 use crate::mounts::engine_memory::in_time;
 use crate::mounts::table::Mount;
+use crate::mounts::view::MountView;
 use crate::records::codec::{self, Record};
 use crate::records::schema::{self, Kind};
 use crate::runtime::UnixTime;

@@ -5,6 +5,7 @@
 pub(crate) mod engine_memory;
 pub(crate) mod intents;
 pub(crate) mod table;
+pub mod view;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};

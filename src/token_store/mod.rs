@@ -1,9 +1,11 @@
 //! Creates, revokes, renews and uses tokens within a transaction. These functions take the HMAC of an id, never the id.
 
-use super::{Entry, Hash, Salt, keys};
+pub mod batch;
+
 use crate::barrier::{BarrierError, BarrierTxn};
 use crate::records::schema;
 use crate::runtime::UnixTime;
+use crate::token::{Entry, Hash, Salt, keys};
 
 /// Creates a token. The caller has checked that the token does not exist and that its parent is valid.
 pub fn create(txn: &mut BarrierTxn, salt: &Salt, hash: &Hash, entry: &Entry) {

@@ -4,9 +4,9 @@
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
-use super::{Entry, Salt};
 use crate::barrier::cipher::Key;
 use crate::runtime::Entropy;
+use crate::token::{Entry, Salt};
 
 pub const PREFIX: &str = "hvb.";
 
