@@ -10,7 +10,10 @@ use crate::core::Core;
 use crate::logical::{Error, Operation, Request, Response, Result};
 use crate::request::authorize::Authorized;
 use crate::request::external::Next;
-use crate::request::pipeline::{Carried, Progress, Proof, carry_out, check_reads, has_no_effect, spent};
+use crate::request::pipeline::consistency::{Proof, check_reads, has_no_effect};
+use crate::request::pipeline::dispatch::Carried;
+use crate::request::pipeline::guards::carry_out;
+use crate::request::pipeline::progress::{Progress, spent};
 use crate::runtime::point::{marked, mutant};
 use crate::state::Unsealed;
 use crate::telemetry::Part;
@@ -22,7 +25,7 @@ const PATIENCE: Duration = Duration::from_millis(200);
 ///
 /// # Errors
 /// [`Error::Standby`] if the active node must serve the request; otherwise the same errors as on the active node.
-pub(crate) async fn serve_as_standby(
+pub(super) async fn serve_as_standby(
     core: &Core,
     unsealed: &Unsealed,
     request: &Request,
@@ -95,7 +98,7 @@ async fn any_node_answers(
 ///
 /// # Errors
 /// [`Error::Standby`] in these cases.
-pub(crate) fn leave_to_active(authorized: &Result<Authorized>) -> Result<()> {
+pub(super) fn leave_to_active(authorized: &Result<Authorized>) -> Result<()> {
     let is_ours = authorized.as_ref().is_ok_and(|authorized| {
         let takes_use = authorized.caller.as_ref().is_none_or(|caller| caller.entry.num_uses > 0);
         !takes_use && authorized.operation != Operation::Create

@@ -1,0 +1,96 @@
+//! Ensures that a request sees all acknowledged writes, and that its reads belong to one state.
+
+use crate::api::Found;
+use crate::barrier::BarrierTxn;
+use crate::core::Core;
+use crate::logical::{Error, Operation, Request, Result};
+use crate::request::external::Next;
+use crate::request::pipeline::dispatch::Carried;
+use crate::request::pipeline::progress::Progress;
+use crate::runtime::point::{mark, marked};
+
+/// Proof that a request has seen all writes that were acknowledged before it.
+///
+/// One proof is a read index, which a quorum confirms. Another proof, without this extra round, is the commit of a
+/// transaction that is bound to a term in which this node was already active when the request began. It is a proof for
+/// three reasons. This node has applied the term's first entry, and so all entries of earlier terms. It has applied
+/// every write that it acknowledged itself. And if a later leader had acknowledged a write before the request began, no
+/// quorum would have accepted this commit. An answer without such a commit (a refusal, or a write that changes nothing)
+/// is proven by a read index afterwards, in the same term.
+pub(super) enum Proof {
+    /// A quorum has confirmed a read index.
+    Given,
+    /// The commit of the transaction will be the proof.
+    ByCommit {
+        /// Term that the transaction is bound to.
+        term: u64,
+    },
+}
+
+/// Returns whether a request most likely does nothing but one commit of its transaction. This is true for all writes
+/// except those to `sys/`.
+pub(super) fn commits(request: &Request, endpoint: Option<Found>) -> bool {
+    let writes =
+        matches!(request.operation, Operation::Create | Operation::Update | Operation::Patch | Operation::Delete);
+    writes && !matches!(endpoint, Some(Found::System(_)))
+}
+
+/// Gets a read index before the request reads anything.
+pub(super) async fn read_first(core: &Core, progress: &Progress) -> Result<Proof> {
+    match core.state.linearize().await {
+        // In an emergency, a node must be able to seal itself without a quorum, based on its own state.
+        Err(_) if progress.is_for_this_node() && !progress.asks_this_node() => {}
+        linearized => linearized?,
+    }
+    Ok(Proof::Given)
+}
+
+/// Ensures that the request has seen all writes that were acknowledged before it began.
+pub(super) async fn prove(core: &Core, proof: &mut Proof) -> Result<()> {
+    let Proof::ByCommit { term } = *proof else { return Ok(()) };
+    core.state.linearize().await?;
+    if marked("term-changed-during-proof", core.node.active_in() != Some(term)) {
+        return Err(Error::Conflict);
+    }
+    *proof = Proof::Given;
+    Ok(())
+}
+
+/// Returns whether an attempt ends without a commit, and has no other effect that a repetition would double.
+pub(super) fn has_no_effect(txn: &BarrierTxn, request: &Request, done: &Result<Carried>, progress: &Progress) -> bool {
+    let reads = matches!(request.operation, Operation::Read | Operation::List);
+    match done {
+        // Failed logins are counted, and the audit log has the refusal.
+        _ if progress.is_login(request) || progress.is_refused => false,
+        Ok(Carried { next: Next::Answer(_), .. }) => {
+            txn.is_read_only() && (reads || matches!(progress.endpoint, Some(Found::Token(_) | Found::Identity(_))))
+        }
+        Err(Error::Denied(_)) => true,
+        // Some writes to `sys/` have commits of their own before they fail.
+        Err(Error::Invalid(_) | Error::Forbidden(_) | Error::Absent | Error::Internal(_)) => {
+            reads || commits(request, progress.endpoint)
+        }
+        _ => false,
+    }
+}
+
+/// Checks the reads of an attempt without a commit. It has read its records one after the other, so a write in between
+/// can make a valid token look revoked, or a secret look damaged.
+///
+/// # Errors
+/// [`Error::Conflict`] if one of the records has changed.
+pub(super) async fn check_reads(
+    core: &Core,
+    txn: &mut BarrierTxn,
+    has_failed: bool,
+    progress: &mut Progress,
+) -> Result<()> {
+    // A read of a record that changes all the time must get its answer in the end, unless that is an internal error.
+    let may_repeat = has_failed || progress.outdated < core.runtime.limits.conflict_retries;
+    if may_repeat && !crate::runtime::point::mutant("reads-not-checked") && txn.below().is_outdated().await? {
+        mark("torn-read");
+        progress.outdated += 1;
+        return Err(Error::Conflict);
+    }
+    Ok(())
+}

@@ -1,0 +1,144 @@
+//! Calls the endpoint of an authorized request, and turns the effect that a backend returns into the next step.
+
+use std::sync::Arc;
+
+use crate::api::sys::help::help;
+use crate::api::{Found, identity, sys, token};
+use crate::backend::view::MountView;
+use crate::backend::{Call, Effect, endpoint};
+use crate::barrier::BarrierTxn;
+use crate::catalog;
+use crate::core::Core;
+use crate::logical::{Error, Operation, Request, Result};
+use crate::request::audit::Audited;
+use crate::request::authorize::Authorized;
+use crate::request::external::Next;
+use crate::request::lease_counts::Given;
+use crate::request::pipeline::progress::{Progress, spent};
+use crate::state::Unsealed;
+use crate::telemetry::Part;
+
+/// Result of an attempt before its commit.
+pub(super) struct Carried {
+    pub(super) authorized: Authorized,
+    pub(super) next: Next,
+}
+
+/// Serves an authorized request, without the commit.
+pub(super) async fn answer(
+    core: &Core,
+    unsealed: &Unsealed,
+    txn: &mut BarrierTxn,
+    request: &Request,
+    progress: &mut Progress,
+    authorized: Authorized,
+) -> Result<Carried> {
+    crate::runtime::point::panic_at(&request.path);
+    if progress.frees_space() {
+        txn.below().use_reserve();
+    }
+    let began = core.runtime.clock.boot();
+    let done = execute(core, unsealed, txn, &authorized, request, progress, progress.audited()?).await;
+    let response = if let Ok(Next::Answer(response)) = &done { Some(response) } else { None };
+    core.count_served(request, progress.verb, &authorized.mount, began, response);
+    spent(core, progress, Part::Engine);
+    let next = match done? {
+        Next::Answer(mut response) => {
+            if response.is_plain() && !progress.is_free() {
+                response.mount_type.clone_from(&authorized.mount.kind);
+            }
+            Next::Answer(core.wrap_if_asked(unsealed, txn, request, response).await?)
+        }
+        next => next,
+    };
+    Ok(Carried { authorized, next })
+}
+
+async fn execute(
+    core: &Core,
+    unsealed: &Unsealed,
+    txn: &mut BarrierTxn,
+    authorized: &Authorized,
+    request: &Request,
+    progress: &Progress,
+    _audited: &Audited,
+) -> Result<Next> {
+    let told = progress.told.as_ref();
+    let mount = &authorized.mount;
+    if request.operation == Operation::Help {
+        return help(authorized).map(Next::Answer);
+    }
+    match progress.endpoint {
+        Some(Found::System(endpoint)) => {
+            Box::pin(sys::serve_request(core, endpoint, unsealed, txn, authorized, request)).await.map(Next::Answer)
+        }
+        Some(Found::Token(endpoint)) => {
+            Box::pin(token::serve_request(core, endpoint, unsealed, txn, authorized, request, told)).await
+        }
+        Some(Found::Identity(endpoint)) => {
+            Box::pin(identity::serve_request(core, endpoint, unsealed, txn, authorized, request))
+                .await
+                .map(Next::Answer)
+        }
+        None => {
+            let Some(row) = progress.row else {
+                let backend = catalog::find(&mount.kind, &mount.options).ok_or_else(Error::unsupported_path)?;
+                return backend.unknown_path(&authorized.rest, request.operation).map(Next::Answer);
+            };
+            if mount.upgrading {
+                return Err(crate::request::upgrades::unavailable());
+            }
+            let caller = authorized.caller.as_ref();
+            let kept = core.mounts.kept(mount);
+            let identity = |name: &str| caller.and_then(|caller| caller.identity.value(name));
+            let mut view = MountView::new(txn, mount.namespace, &mount.uuid);
+            let offload = core.runtime.offload.for_client(&request.client.address);
+            let call = Call {
+                offload: &offload,
+                caller: caller.map(|caller| &*caller.entry),
+                cubbyhole: caller.map(|caller| &caller.hash),
+                identity: &identity,
+                told,
+                ..core.mounts.call(request, mount, &authorized.rest, &mut view, &kept)
+            };
+            Ok(match endpoint::run(row, call).await? {
+                Effect::Answer(response) if response.more => {
+                    Next::Answer(core.send_list(authorized, request, response)?)
+                }
+                Effect::Answer(response) => Next::Answer(response),
+                Effect::Refuse { name, error } => return Err(core.limits.record_failure(mount, &name, true, error)),
+                Effect::RefuseUnknown { name, error } => {
+                    return Err(core.limits.record_failure(mount, &name, false, error));
+                }
+                Effect::Login(login) => {
+                    if let Some(name) = login.tried.as_ref().or(login.alias.as_ref().map(|alias| &alias.name)) {
+                        core.limits.clear_failures(mount, name)?;
+                    }
+                    Next::Answer(Box::pin(core.log_in(unsealed, txn, mount, request, *login)).await?)
+                }
+                Effect::Lease(response, lease) => {
+                    Box::pin(keep_to_leases(core, unsealed, request, authorized)).await?;
+                    Next::Answer(Box::pin(core.lease(unsealed, txn, authorized, request, response, lease)).await?)
+                }
+                Effect::Ask(question) => Next::Ask(Arc::clone(mount), question),
+                Effect::Act(intent) => {
+                    // A read that creates something in another service returns it with a lease.
+                    if request.operation == Operation::Read {
+                        Box::pin(keep_to_leases(core, unsealed, request, authorized)).await?;
+                    }
+                    Next::Act(intent)
+                }
+            })
+        }
+    }
+}
+
+/// Refuses a new lease if a limit for the number of leases is reached. Root tokens are exempt, so that they can fix the
+/// problem.
+async fn keep_to_leases(core: &Core, unsealed: &Unsealed, request: &Request, authorized: &Authorized) -> Result<()> {
+    if authorized.caller.as_ref().is_some_and(|caller| caller.entry.is_root()) {
+        return Ok(());
+    }
+    let given = Given { path: &request.path, mount: &authorized.mount, role: None, counts: true };
+    core.limits.keep_to_lease_counts(unsealed, given).await
+}

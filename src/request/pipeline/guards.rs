@@ -1,0 +1,215 @@
+//! The checks of one attempt before its endpoint runs: rate limits, token, policies, audit entry, uses of the token.
+
+use std::sync::Arc;
+
+use crate::api::{Found, identity, spelling, token};
+use crate::backend::view::MountView;
+use crate::backend::{Call, endpoint};
+use crate::barrier::BarrierTxn;
+use crate::core::Core;
+use crate::logical::route::Wrapping;
+use crate::logical::{Error, Operation, Request, Result};
+use crate::mounts::table::Mount;
+use crate::replication::refusal;
+use crate::request::audit::Audited;
+use crate::request::authorize::{AccessRequest, Authorized, Caller, Routed};
+use crate::request::pipeline::consistency::{Proof, check_reads, prove};
+use crate::request::pipeline::dispatch::{Carried, answer};
+use crate::request::pipeline::progress::{Progress, spent};
+use crate::request::pipeline::standby::leave_to_active;
+use crate::request::rate_limits::Counted;
+use crate::request::wrap::ends_own_token;
+use crate::runtime::point::marked;
+use crate::state::Unsealed;
+use crate::telemetry::{Metric, Part};
+
+/// Serves a request from the check of its token to its answer, without the commit.
+pub(super) async fn carry_out(
+    core: &Core,
+    unsealed: &Unsealed,
+    txn: &mut BarrierTxn,
+    request: &Request,
+    proof: &mut Proof,
+    progress: &mut Progress,
+) -> Result<Carried> {
+    // The read index may have brought a demotion.
+    if marked("demoted-during-request", !core.replication.serves_now() && !progress.is_for_secondary(request)) {
+        return Err(refusal());
+    }
+    let began = core.runtime.clock.boot();
+    let routed = core.mounts.routed(unsealed, request).await?;
+    if !std::mem::replace(&mut progress.counted, true) {
+        keep_to_limits(core, unsealed, txn, request, routed.as_ref(), progress).await?;
+    }
+    if let Some(routed) = routed.as_ref().filter(|_| progress.endpoint.is_none()) {
+        progress.route(routed, request.operation);
+    }
+    if let Some(routed) = routed.as_ref().filter(|_| progress.is_login(request)) {
+        let (authorized, mount) = (Ok(core.open_to_anybody(txn, routed, request)), Some(&routed.mount));
+        audit_once(core, unsealed, request, None, mount, &authorized, progress).await?;
+        return answer(core, unsealed, txn, request, progress, authorized?).await;
+    }
+    let (caller, mut authorized) = check(core, unsealed, txn, request, routed.as_ref(), progress).await?;
+    for figure in [Metric::CheckToken, Metric::FetchAclAndToken] {
+        core.metrics.observe(figure, core.runtime.clock.boot().saturating_sub(began));
+    }
+    spent(core, progress, Part::Policy);
+    let mount = routed.as_ref().map(|routed| &routed.mount);
+    if progress.stands_in {
+        leave_to_active(&authorized)?;
+    }
+    // The audit entry names the refusal, so outdated reads must be found before it is written.
+    if let Err(refusal) = &authorized {
+        check_reads(core, txn, matches!(refusal, Error::Internal(_)), progress).await?;
+    }
+    progress.is_refused = authorized.is_err();
+    audit_once(core, unsealed, request, caller.as_ref(), mount, &authorized, progress).await?;
+    let free = authorized.is_err() && crate::runtime::point::mutant("free-denied-use");
+    // An allowed unwrap needs no separate count of uses: its commit deletes the token together with the wrapped answer.
+    let ends_with_it = |caller: &Caller| progress.wrapping() != Wrapping::None && ends_own_token(caller, request);
+    let free = free || progress.is_free() || authorized.is_ok() && caller.as_ref().is_some_and(ends_with_it);
+    let is_counted = progress.spent && !crate::runtime::point::mutant("use-taken-each-attempt");
+    if !is_counted && !free && consume_use(core, unsealed, caller.as_ref(), progress.audited()?, proof).await? {
+        progress.spent = true;
+        spent(core, progress, Part::Raft);
+        // The count of uses has changed the token's record, so this reads everything again for a complete read set.
+        *txn = core.state.begin(unsealed);
+        (_, authorized) = check(core, unsealed, txn, request, routed.as_ref(), progress).await?;
+    }
+    answer(core, unsealed, txn, request, progress, authorized?).await
+}
+
+/// Counts the request for the rate limits, and refuses it if it exceeds one.
+async fn keep_to_limits(
+    core: &Core,
+    unsealed: &Unsealed,
+    txn: &mut BarrierTxn,
+    request: &Request,
+    routed: Option<&Routed>,
+    progress: &mut Progress,
+) -> Result<()> {
+    match core.limits.count_request(unsealed, txn, request, routed).await? {
+        None => Ok(()),
+        Some(Counted::Allowed(headers)) => {
+            progress.headers = headers;
+            Ok(())
+        }
+        Some(Counted::Refused { error, audited }) => {
+            progress.unaudited = !audited;
+            Err(error)
+        }
+    }
+}
+
+/// Checks the token of a request and the permissions of its caller.
+async fn check(
+    core: &Core,
+    unsealed: &Unsealed,
+    txn: &mut BarrierTxn,
+    request: &Request,
+    routed: Option<&Routed>,
+    progress: &Progress,
+) -> Result<(Option<Caller>, Result<Authorized>)> {
+    let caller = match progress.verb.is_some_and(|verb| verb.needs_operation_token) && core.replication.is_secondary() {
+        true => match Box::pin(core.operator(unsealed, txn, request)).await {
+            Ok(operator) => Some(operator),
+            Err(refusal) => return Ok((None, Err(refusal))),
+        },
+        false => core.access.authenticate(unsealed, txn, request, progress.wrapping(), progress.spent).await?,
+    };
+    let operation = match &caller {
+        Some(caller) => create_or_update(core, txn, request, routed, caller, progress).await,
+        None => Ok(request.operation),
+    };
+    let authorized = match operation {
+        Ok(operation) => {
+            let contract = progress.endpoint.map_or(progress.row.map(|row| row.contract()), Found::contract);
+            let caseless = match routed.filter(|_| caller.is_some()) {
+                Some(Routed { mount, rest, .. }) => spelling::caseless_segments(txn, contract, mount, rest).await?,
+                None => Vec::new(),
+            };
+            let (verb, wrapping) = (progress.verb, progress.wrapping());
+            let asked = AccessRequest { request, operation, verb, wrapping, routed, contract, caseless: &caseless };
+            core.access.authorize(unsealed, txn, caller.clone(), asked).await
+        }
+        Err(error) => Err(error),
+    };
+    Ok((caller, authorized))
+}
+
+/// Returns the operation that the policies must allow. On some endpoints a write is a `create` if its object does not exist.
+async fn create_or_update(
+    core: &Core,
+    txn: &mut BarrierTxn,
+    request: &Request,
+    routed: Option<&Routed>,
+    caller: &Caller,
+    progress: &Progress,
+) -> Result<Operation> {
+    let creates = request.operation == Operation::Update && progress.verb.is_some_and(|verb| verb.creates);
+    let Some(Routed { mount, rest, .. }) = routed.filter(|_| creates) else { return Ok(request.operation) };
+    let exists = match (progress.endpoint, progress.row) {
+        (Some(Found::Token(Some(endpoint))), _) => token::role_exists(endpoint, txn, rest).await?,
+        (Some(Found::Identity(_)), _) => identity::oidc::exists(txn, mount, rest).await?,
+        (None, Some(row)) => {
+            let kept = core.mounts.kept(mount);
+            let mut view = MountView::new(txn, mount.namespace, &mount.uuid);
+            let call = Call {
+                caller: Some(&caller.entry),
+                cubbyhole: Some(&caller.hash),
+                ..core.mounts.call(request, mount, rest, &mut view, &kept)
+            };
+            endpoint::exists(row, call).await? != Some(false)
+        }
+        _ => true,
+    };
+    Ok(if exists { Operation::Update } else { Operation::Create })
+}
+
+/// Writes the audit entry of the request, unless an earlier attempt has written it.
+async fn audit_once(
+    core: &Core,
+    unsealed: &Unsealed,
+    request: &Request,
+    caller: Option<&Caller>,
+    mount: Option<&Arc<Mount>>,
+    authorized: &Result<Authorized>,
+    progress: &mut Progress,
+) -> Result<()> {
+    match authorized {
+        _ if progress.audited.is_some() => {}
+        // No entry yet: another node or the next attempt will decide about this request.
+        Err(error @ (Error::Standby | Error::Conflict)) => return Err(error.clone()),
+        _ => {
+            let audited =
+                core.audit_request(Some(unsealed), request, progress.audit(), caller, mount, authorized).await;
+            progress.unaudited = audited.is_err();
+            spent(core, progress, Part::Audit);
+            progress.audited = Some(match audited {
+                // The audit devices of this node refuse the entry, but those of the active node may accept it.
+                Err(_) if progress.stands_in => return Err(Error::Standby),
+                audited => audited?,
+            });
+        }
+    }
+    Ok(())
+}
+
+/// Counts one use of a token with a limited number of uses, in a separate commit. The use is not given back, even if
+/// the request is then denied. Returns whether a use was counted.
+async fn consume_use(
+    core: &Core,
+    unsealed: &Unsealed,
+    caller: Option<&Caller>,
+    _audited: &Audited,
+    proof: &mut Proof,
+) -> Result<bool> {
+    match caller {
+        Some(caller) if caller.entry.num_uses > 0 && !crate::runtime::point::mutant("uses-not-taken") => {
+            prove(core, proof).await?;
+            Box::pin(core.access.spend(unsealed, caller)).await?;
+            Ok(true)
+        }
+        _ => Ok(false),
+    }
+}
