@@ -66,7 +66,7 @@ impl Fresh {
         let path = head.path.clone();
         let Ok(request) = head.request("id".into(), &parts.headers, body, Client::default()) else { return };
         let core: &Core = self.node.core();
-        let status = match block_on(holdfast::request::pipeline::handle(core, &request)) {
+        let status = match block_on(holdfast::request::pipeline::process_request(core, &request)) {
             Ok(answer) => response::reply(answer, "id").status,
             Err(Error::Standby) => 503,
             Err(failure) => error::reply(&failure, "id").status,
@@ -82,7 +82,7 @@ impl Fresh {
         let Ok(head) = router::head(&parts) else { return false };
         debug_assert_eq!(head.operation, Operation::Read);
         let Ok(request) = head.request("id".into(), &parts.headers, b"", Client::default()) else { return false };
-        block_on(holdfast::request::pipeline::handle(self.node.core(), &request)).is_ok()
+        block_on(holdfast::request::pipeline::process_request(self.node.core(), &request)).is_ok()
     }
 }
 

@@ -9,7 +9,7 @@ pub(crate) mod sys;
 pub(crate) mod token;
 
 #[doc(hidden)]
-pub use crate::request::pipeline::{BodyLimit, admit, handle, refuse};
+pub use crate::request::pipeline::{BodyLimit, admit, process_request as handle, refuse};
 
 use crate::logical::Operation;
 

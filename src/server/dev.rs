@@ -229,7 +229,8 @@ async fn call(
         headers: Default::default(),
         upload: None,
     };
-    let response: Response = pipeline::handle(core, &request).await.map_err(|error| format!("{path}: {error}"))?;
+    let response: Response =
+        pipeline::process_request(core, &request).await.map_err(|error| format!("{path}: {error}"))?;
     Ok(match response.raw {
         Some(raw) => serde_json::from_slice(&raw.body).unwrap_or_default(),
         None => response.data.map(Value::Object).unwrap_or_default(),

@@ -297,7 +297,7 @@ struct Served {
 impl Handler for Served {
     fn handle(&self, request: Request) -> BoxFuture<'static, Result<Response>> {
         let core = self.core.clone();
-        Box::pin(async move { pipeline::handle(&core, &request).await })
+        Box::pin(async move { pipeline::process_request(&core, &request).await })
     }
 
     fn admit<'a>(
@@ -362,7 +362,7 @@ async fn forward(core: &Core, raft: &Raft, request: ForwardedRequest) -> Result<
             let bytes = bytes.clone();
             let request = offload.compute(bytes.len(), move || ForwardedRequest::decode(&bytes)).await?;
             let id = request.id.clone();
-            match pipeline::handle(core, &request).await {
+            match pipeline::process_request(core, &request).await {
                 Err(Error::Standby) => {}
                 Ok(response) => return Ok(http::response::whole(response, &id).await),
                 Err(error) => return Err(error),

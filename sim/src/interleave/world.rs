@@ -146,7 +146,7 @@ impl World {
     pub async fn call(&self, node: usize, request: Request, deadline: Duration) -> Option<Result<Response, Error>> {
         let Some(core) = self.core(node) else { return Some(Err(Error::Unavailable("the node is down".into()))) };
         let machine = Handle::current().get_node(self.0.nodes[node].id)?;
-        let task = machine.spawn(async move { holdfast::request::pipeline::handle(&core, &request).await });
+        let task = machine.spawn(async move { holdfast::request::pipeline::process_request(&core, &request).await });
         tokio::time::timeout(deadline, task).await.ok()?.ok()
     }
 }

@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use futures_util::TryStreamExt;
+use futures_util::future::BoxFuture;
 
 use crate::core::Core;
 use crate::core::snapshots::restore::{receive_archive, restore_archive};
@@ -20,7 +21,13 @@ use crate::seal::ClusterKey;
 ///
 /// # Errors
 /// If the snapshot is invalid, or the disk fails.
-pub async fn begin_with(core: &Core, archive: &Path) -> Result<bool> {
+// An `async fn` would be compiled again, with the code of Raft that it awaits, by each crate that calls it.
+#[inline(never)]
+pub fn begin_with<'a>(core: &'a Core, archive: &'a Path) -> BoxFuture<'a, Result<bool>> {
+    Box::pin(restore_if_empty(core, archive))
+}
+
+async fn restore_if_empty(core: &Core, archive: &Path) -> Result<bool> {
     if core.node.seal_config().await?.is_some() {
         return Ok(false);
     }

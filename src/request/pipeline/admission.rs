@@ -26,13 +26,13 @@ pub struct BodyLimit {
 /// # Errors
 /// If the client has used up its rate limit.
 pub async fn admit(core: &Core, request: &Request, may_be_large: bool) -> Result<Option<BodyLimit>> {
-    keep_to_rate(core, request, Counting::OnlyIfRefused).await?;
+    check_rate_limits_early(core, request, Counting::OnlyIfRefused).await?;
     Ok(if may_be_large { Box::pin(body_limit(core, request)).await } else { None })
 }
 
 /// Counts a request that is refused because of its body. Returns the error for the client.
 pub async fn refuse(core: &Core, request: &Request, error: Error) -> Error {
-    if let Err(too_many) = keep_to_rate(core, request, Counting::Always).await {
+    if let Err(too_many) = check_rate_limits_early(core, request, Counting::Always).await {
         return too_many;
     }
     match error {
@@ -43,7 +43,7 @@ pub async fn refuse(core: &Core, request: &Request, error: Error) -> Error {
 }
 
 /// Applies the rate limits to a request without a look at its fields. Returns the headers for its answer.
-pub(super) async fn keep_to_rate(
+pub(super) async fn check_rate_limits_early(
     core: &Core,
     request: &Request,
     counting: Counting,

@@ -5,7 +5,7 @@ use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::logical::{Error, Operation, Request, Result};
 use crate::request::external::Next;
-use crate::request::pipeline::dispatch::Carried;
+use crate::request::pipeline::dispatch::AttemptResult;
 use crate::request::pipeline::progress::Progress;
 use crate::runtime::point::{mark, marked};
 
@@ -19,7 +19,7 @@ use crate::runtime::point::{mark, marked};
 /// is proven by a read index afterwards, in the same term.
 pub(super) enum Proof {
     /// A quorum has confirmed a read index.
-    Given,
+    ByReadIndex,
     /// The commit of the transaction will be the proof.
     ByCommit {
         /// Term that the transaction is bound to.
@@ -36,13 +36,13 @@ pub(super) fn commits(request: &Request, endpoint: Option<Found>) -> bool {
 }
 
 /// Gets a read index before the request reads anything.
-pub(super) async fn read_first(core: &Core, progress: &Progress) -> Result<Proof> {
+pub(super) async fn read_index_first(core: &Core, progress: &Progress) -> Result<Proof> {
     match core.state.linearize().await {
         // In an emergency, a node must be able to seal itself without a quorum, based on its own state.
-        Err(_) if progress.is_for_this_node() && !progress.asks_this_node() => {}
+        Err(_) if progress.target.is_for_this_node() && !progress.target.asks_this_node() => {}
         linearized => linearized?,
     }
-    Ok(Proof::Given)
+    Ok(Proof::ByReadIndex)
 }
 
 /// Ensures that the request has seen all writes that were acknowledged before it began.
@@ -52,23 +52,29 @@ pub(super) async fn prove(core: &Core, proof: &mut Proof) -> Result<()> {
     if marked("term-changed-during-proof", core.node.active_in() != Some(term)) {
         return Err(Error::Conflict);
     }
-    *proof = Proof::Given;
+    *proof = Proof::ByReadIndex;
     Ok(())
 }
 
 /// Returns whether an attempt ends without a commit, and has no other effect that a repetition would double.
-pub(super) fn has_no_effect(txn: &BarrierTxn, request: &Request, done: &Result<Carried>, progress: &Progress) -> bool {
+pub(super) fn has_no_effect(
+    txn: &BarrierTxn,
+    request: &Request,
+    done: &Result<AttemptResult>,
+    progress: &Progress,
+) -> bool {
     let reads = matches!(request.operation, Operation::Read | Operation::List);
     match done {
         // Failed logins are counted, and the audit log has the refusal.
-        _ if progress.is_login(request) || progress.is_refused => false,
-        Ok(Carried { next: Next::Answer(_), .. }) => {
-            txn.is_read_only() && (reads || matches!(progress.endpoint, Some(Found::Token(_) | Found::Identity(_))))
+        _ if progress.target.is_login(request) || progress.is_refused => false,
+        Ok(AttemptResult { next: Next::Answer(_), .. }) => {
+            txn.is_read_only()
+                && (reads || matches!(progress.target.endpoint, Some(Found::Token(_) | Found::Identity(_))))
         }
         Err(Error::Denied(_)) => true,
         // Some writes to `sys/` have commits of their own before they fail.
         Err(Error::Invalid(_) | Error::Forbidden(_) | Error::Absent | Error::Internal(_)) => {
-            reads || commits(request, progress.endpoint)
+            reads || commits(request, progress.target.endpoint)
         }
         _ => false,
     }
@@ -86,10 +92,10 @@ pub(super) async fn check_reads(
     progress: &mut Progress,
 ) -> Result<()> {
     // A read of a record that changes all the time must get its answer in the end, unless that is an internal error.
-    let may_repeat = has_failed || progress.outdated < core.runtime.limits.conflict_retries;
+    let may_repeat = has_failed || progress.outdated_attempts < core.runtime.limits.conflict_retries;
     if may_repeat && !crate::runtime::point::mutant("reads-not-checked") && txn.below().is_outdated().await? {
         mark("torn-read");
-        progress.outdated += 1;
+        progress.outdated_attempts += 1;
         return Err(Error::Conflict);
     }
     Ok(())

@@ -14,47 +14,48 @@ use crate::request::audit::Audited;
 use crate::request::authorize::Authorized;
 use crate::request::external::Next;
 use crate::request::lease_counts::Given;
-use crate::request::pipeline::progress::{Progress, spent};
+use crate::request::pipeline::progress::Progress;
 use crate::state::Unsealed;
 use crate::telemetry::Part;
 
 /// Result of an attempt before its commit.
-pub(super) struct Carried {
+pub(super) struct AttemptResult {
     pub(super) authorized: Authorized,
     pub(super) next: Next,
 }
 
 /// Serves an authorized request, without the commit.
-pub(super) async fn answer(
+pub(super) async fn dispatch_and_wrap(
     core: &Core,
     unsealed: &Unsealed,
     txn: &mut BarrierTxn,
     request: &Request,
     progress: &mut Progress,
     authorized: Authorized,
-) -> Result<Carried> {
+) -> Result<AttemptResult> {
     crate::runtime::point::panic_at(&request.path);
-    if progress.frees_space() {
+    if progress.target.frees_space() {
         txn.below().use_reserve();
     }
     let began = core.runtime.clock.boot();
-    let done = execute(core, unsealed, txn, &authorized, request, progress, progress.audited()?).await;
+    let done = call_endpoint(core, unsealed, txn, &authorized, request, progress, progress.audited()?).await;
     let response = if let Ok(Next::Answer(response)) = &done { Some(response) } else { None };
-    core.count_served(request, progress.verb, &authorized.mount, began, response);
-    spent(core, progress, Part::Engine);
+    core.count_served(request, progress.target.verb, &authorized.mount, began, response);
+    progress.record_time(core, Part::Engine);
     let next = match done? {
         Next::Answer(mut response) => {
-            if response.is_plain() && !progress.is_free() {
+            if response.is_plain() && !progress.target.is_free() {
                 response.mount_type.clone_from(&authorized.mount.kind);
             }
             Next::Answer(core.wrap_if_asked(unsealed, txn, request, response).await?)
         }
         next => next,
     };
-    Ok(Carried { authorized, next })
+    Ok(AttemptResult { authorized, next })
 }
 
-async fn execute(
+/// Calls the function that serves the request.
+async fn call_endpoint(
     core: &Core,
     unsealed: &Unsealed,
     txn: &mut BarrierTxn,
@@ -63,12 +64,12 @@ async fn execute(
     progress: &Progress,
     _audited: &Audited,
 ) -> Result<Next> {
-    let told = progress.told.as_ref();
+    let told = progress.external_answer.as_ref();
     let mount = &authorized.mount;
     if request.operation == Operation::Help {
         return help(authorized).map(Next::Answer);
     }
-    match progress.endpoint {
+    match progress.target.endpoint {
         Some(Found::System(endpoint)) => {
             Box::pin(sys::serve_request(core, endpoint, unsealed, txn, authorized, request)).await.map(Next::Answer)
         }
@@ -81,7 +82,7 @@ async fn execute(
                 .map(Next::Answer)
         }
         None => {
-            let Some(row) = progress.row else {
+            let Some(row) = progress.target.row else {
                 let backend = catalog::find(&mount.kind, &mount.options).ok_or_else(Error::unsupported_path)?;
                 return backend.unknown_path(&authorized.rest, request.operation).map(Next::Answer);
             };
@@ -117,14 +118,14 @@ async fn execute(
                     Next::Answer(Box::pin(core.log_in(unsealed, txn, mount, request, *login)).await?)
                 }
                 Effect::Lease(response, lease) => {
-                    Box::pin(keep_to_leases(core, unsealed, request, authorized)).await?;
+                    Box::pin(check_lease_count(core, unsealed, request, authorized)).await?;
                     Next::Answer(Box::pin(core.lease(unsealed, txn, authorized, request, response, lease)).await?)
                 }
                 Effect::Ask(question) => Next::Ask(Arc::clone(mount), question),
                 Effect::Act(intent) => {
                     // A read that creates something in another service returns it with a lease.
                     if request.operation == Operation::Read {
-                        Box::pin(keep_to_leases(core, unsealed, request, authorized)).await?;
+                        Box::pin(check_lease_count(core, unsealed, request, authorized)).await?;
                     }
                     Next::Act(intent)
                 }
@@ -135,7 +136,7 @@ async fn execute(
 
 /// Refuses a new lease if a limit for the number of leases is reached. Root tokens are exempt, so that they can fix the
 /// problem.
-async fn keep_to_leases(core: &Core, unsealed: &Unsealed, request: &Request, authorized: &Authorized) -> Result<()> {
+async fn check_lease_count(core: &Core, unsealed: &Unsealed, request: &Request, authorized: &Authorized) -> Result<()> {
     if authorized.caller.as_ref().is_some_and(|caller| caller.entry.is_root()) {
         return Ok(());
     }

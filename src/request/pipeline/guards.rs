@@ -14,8 +14,8 @@ use crate::replication::refusal;
 use crate::request::audit::Audited;
 use crate::request::authorize::{AccessRequest, Authorized, Caller, Routed};
 use crate::request::pipeline::consistency::{Proof, check_reads, prove};
-use crate::request::pipeline::dispatch::{Carried, answer};
-use crate::request::pipeline::progress::{Progress, spent};
+use crate::request::pipeline::dispatch::{AttemptResult, dispatch_and_wrap};
+use crate::request::pipeline::progress::Progress;
 use crate::request::pipeline::standby::leave_to_active;
 use crate::request::rate_limits::Counted;
 use crate::request::wrap::ends_own_token;
@@ -24,38 +24,38 @@ use crate::state::Unsealed;
 use crate::telemetry::{Metric, Part};
 
 /// Serves a request from the check of its token to its answer, without the commit.
-pub(super) async fn carry_out(
+pub(super) async fn authorize_and_dispatch(
     core: &Core,
     unsealed: &Unsealed,
     txn: &mut BarrierTxn,
     request: &Request,
     proof: &mut Proof,
     progress: &mut Progress,
-) -> Result<Carried> {
+) -> Result<AttemptResult> {
     // The read index may have brought a demotion.
-    if marked("demoted-during-request", !core.replication.serves_now() && !progress.is_for_secondary(request)) {
+    if marked("demoted-during-request", !core.replication.serves_now() && !progress.target.is_for_secondary(request)) {
         return Err(refusal());
     }
     let began = core.runtime.clock.boot();
     let routed = core.mounts.routed(unsealed, request).await?;
-    if !std::mem::replace(&mut progress.counted, true) {
-        keep_to_limits(core, unsealed, txn, request, routed.as_ref(), progress).await?;
+    if !std::mem::replace(&mut progress.rate_counted, true) {
+        check_rate_limits(core, unsealed, txn, request, routed.as_ref(), progress).await?;
     }
-    if let Some(routed) = routed.as_ref().filter(|_| progress.endpoint.is_none()) {
-        progress.route(routed, request.operation);
+    if let Some(routed) = routed.as_ref().filter(|_| progress.target.endpoint.is_none()) {
+        progress.target.route(routed, request.operation);
     }
-    if let Some(routed) = routed.as_ref().filter(|_| progress.is_login(request)) {
+    if let Some(routed) = routed.as_ref().filter(|_| progress.target.is_login(request)) {
         let (authorized, mount) = (Ok(core.open_to_anybody(txn, routed, request)), Some(&routed.mount));
         audit_once(core, unsealed, request, None, mount, &authorized, progress).await?;
-        return answer(core, unsealed, txn, request, progress, authorized?).await;
+        return dispatch_and_wrap(core, unsealed, txn, request, progress, authorized?).await;
     }
-    let (caller, mut authorized) = check(core, unsealed, txn, request, routed.as_ref(), progress).await?;
+    let (caller, mut authorized) = check_access(core, unsealed, txn, request, routed.as_ref(), progress).await?;
     for figure in [Metric::CheckToken, Metric::FetchAclAndToken] {
         core.metrics.observe(figure, core.runtime.clock.boot().saturating_sub(began));
     }
-    spent(core, progress, Part::Policy);
+    progress.record_time(core, Part::Policy);
     let mount = routed.as_ref().map(|routed| &routed.mount);
-    if progress.stands_in {
+    if progress.on_standby {
         leave_to_active(&authorized)?;
     }
     // The audit entry names the refusal, so outdated reads must be found before it is written.
@@ -66,21 +66,22 @@ pub(super) async fn carry_out(
     audit_once(core, unsealed, request, caller.as_ref(), mount, &authorized, progress).await?;
     let free = authorized.is_err() && crate::runtime::point::mutant("free-denied-use");
     // An allowed unwrap needs no separate count of uses: its commit deletes the token together with the wrapped answer.
-    let ends_with_it = |caller: &Caller| progress.wrapping() != Wrapping::None && ends_own_token(caller, request);
-    let free = free || progress.is_free() || authorized.is_ok() && caller.as_ref().is_some_and(ends_with_it);
-    let is_counted = progress.spent && !crate::runtime::point::mutant("use-taken-each-attempt");
+    let ends_with_it =
+        |caller: &Caller| progress.target.wrapping() != Wrapping::None && ends_own_token(caller, request);
+    let free = free || progress.target.is_free() || authorized.is_ok() && caller.as_ref().is_some_and(ends_with_it);
+    let is_counted = progress.use_consumed && !crate::runtime::point::mutant("use-taken-each-attempt");
     if !is_counted && !free && consume_use(core, unsealed, caller.as_ref(), progress.audited()?, proof).await? {
-        progress.spent = true;
-        spent(core, progress, Part::Raft);
+        progress.use_consumed = true;
+        progress.record_time(core, Part::Raft);
         // The count of uses has changed the token's record, so this reads everything again for a complete read set.
         *txn = core.state.begin(unsealed);
-        (_, authorized) = check(core, unsealed, txn, request, routed.as_ref(), progress).await?;
+        (_, authorized) = check_access(core, unsealed, txn, request, routed.as_ref(), progress).await?;
     }
-    answer(core, unsealed, txn, request, progress, authorized?).await
+    dispatch_and_wrap(core, unsealed, txn, request, progress, authorized?).await
 }
 
 /// Counts the request for the rate limits, and refuses it if it exceeds one.
-async fn keep_to_limits(
+async fn check_rate_limits(
     core: &Core,
     unsealed: &Unsealed,
     txn: &mut BarrierTxn,
@@ -91,18 +92,18 @@ async fn keep_to_limits(
     match core.limits.count_request(unsealed, txn, request, routed).await? {
         None => Ok(()),
         Some(Counted::Allowed(headers)) => {
-            progress.headers = headers;
+            progress.rate_headers = headers;
             Ok(())
         }
         Some(Counted::Refused { error, audited }) => {
-            progress.unaudited = !audited;
+            progress.skips_audit = !audited;
             Err(error)
         }
     }
 }
 
 /// Checks the token of a request and the permissions of its caller.
-async fn check(
+async fn check_access(
     core: &Core,
     unsealed: &Unsealed,
     txn: &mut BarrierTxn,
@@ -110,12 +111,16 @@ async fn check(
     routed: Option<&Routed>,
     progress: &Progress,
 ) -> Result<(Option<Caller>, Result<Authorized>)> {
-    let caller = match progress.verb.is_some_and(|verb| verb.needs_operation_token) && core.replication.is_secondary() {
+    let caller = match progress.target.verb.is_some_and(|verb| verb.needs_operation_token)
+        && core.replication.is_secondary()
+    {
         true => match Box::pin(core.operator(unsealed, txn, request)).await {
             Ok(operator) => Some(operator),
             Err(refusal) => return Ok((None, Err(refusal))),
         },
-        false => core.access.authenticate(unsealed, txn, request, progress.wrapping(), progress.spent).await?,
+        false => {
+            core.access.authenticate(unsealed, txn, request, progress.target.wrapping(), progress.use_consumed).await?
+        }
     };
     let operation = match &caller {
         Some(caller) => create_or_update(core, txn, request, routed, caller, progress).await,
@@ -123,12 +128,13 @@ async fn check(
     };
     let authorized = match operation {
         Ok(operation) => {
-            let contract = progress.endpoint.map_or(progress.row.map(|row| row.contract()), Found::contract);
+            let contract =
+                progress.target.endpoint.map_or(progress.target.row.map(|row| row.contract()), Found::contract);
             let caseless = match routed.filter(|_| caller.is_some()) {
                 Some(Routed { mount, rest, .. }) => spelling::caseless_segments(txn, contract, mount, rest).await?,
                 None => Vec::new(),
             };
-            let (verb, wrapping) = (progress.verb, progress.wrapping());
+            let (verb, wrapping) = (progress.target.verb, progress.target.wrapping());
             let asked = AccessRequest { request, operation, verb, wrapping, routed, contract, caseless: &caseless };
             core.access.authorize(unsealed, txn, caller.clone(), asked).await
         }
@@ -146,9 +152,9 @@ async fn create_or_update(
     caller: &Caller,
     progress: &Progress,
 ) -> Result<Operation> {
-    let creates = request.operation == Operation::Update && progress.verb.is_some_and(|verb| verb.creates);
+    let creates = request.operation == Operation::Update && progress.target.verb.is_some_and(|verb| verb.creates);
     let Some(Routed { mount, rest, .. }) = routed.filter(|_| creates) else { return Ok(request.operation) };
-    let exists = match (progress.endpoint, progress.row) {
+    let exists = match (progress.target.endpoint, progress.target.row) {
         (Some(Found::Token(Some(endpoint))), _) => token::role_exists(endpoint, txn, rest).await?,
         (Some(Found::Identity(_)), _) => identity::oidc::exists(txn, mount, rest).await?,
         (None, Some(row)) => {
@@ -182,12 +188,12 @@ async fn audit_once(
         Err(error @ (Error::Standby | Error::Conflict)) => return Err(error.clone()),
         _ => {
             let audited =
-                core.audit_request(Some(unsealed), request, progress.audit(), caller, mount, authorized).await;
-            progress.unaudited = audited.is_err();
-            spent(core, progress, Part::Audit);
+                core.audit_request(Some(unsealed), request, progress.target.audit(), caller, mount, authorized).await;
+            progress.skips_audit = audited.is_err();
+            progress.record_time(core, Part::Audit);
             progress.audited = Some(match audited {
                 // The audit devices of this node refuse the entry, but those of the active node may accept it.
-                Err(_) if progress.stands_in => return Err(Error::Standby),
+                Err(_) if progress.on_standby => return Err(Error::Standby),
                 audited => audited?,
             });
         }

@@ -1,6 +1,18 @@
 //! The processing of a request from its token to its answer. The order of the steps is enforced by types: a step that
 //! needs an earlier check takes a value that only this check can create (`Unsealed`, `Caller`, `Authorized`,
 //! `Audited`).
+//!
+//! Each function of this table calls the next one:
+//!
+//! | function | file | step |
+//! |---|---|---|
+//! | [`process_request`], `run_and_measure` | this one | reports the time of the request |
+//! | `run_and_audit` | this one | serves endpoints without a token; writes the audit entry of the outcome |
+//! | `retry_on_conflict` | this one | repeats the steps below |
+//! | `run_transaction` | this one | begins and commits the transaction; a standby continues in `standby.rs` |
+//! | `authorize_and_dispatch` | `guards.rs` | rate limits, token, policies, audit entry of the request, uses |
+//! | `dispatch_and_wrap` | `dispatch.rs` | counts the request for the metrics; wraps the answer if the client asks |
+//! | `call_endpoint` | `dispatch.rs` | calls the function of the endpoint, and carries out its effect |
 
 mod admission;
 mod consistency;
@@ -8,10 +20,12 @@ mod dispatch;
 mod guards;
 mod progress;
 mod standby;
+mod target;
 
 pub use admission::{BodyLimit, admit, refuse};
 
-use crate::api;
+use futures_util::future::BoxFuture;
+
 use crate::api::endpoint::Door;
 use crate::core::Core;
 use crate::limits;
@@ -19,12 +33,13 @@ use crate::logical::route::Audit;
 use crate::logical::{Error, Operation, Request, Response, Result};
 use crate::replication::refusal;
 use crate::request::external::Next;
-use crate::request::pipeline::admission::keep_to_rate;
-use crate::request::pipeline::consistency::{Proof, check_reads, commits, has_no_effect, prove, read_first};
-use crate::request::pipeline::dispatch::Carried;
-use crate::request::pipeline::guards::carry_out;
-use crate::request::pipeline::progress::{Progress, spent};
-use crate::request::pipeline::standby::serve_as_standby;
+use crate::request::pipeline::admission::check_rate_limits_early;
+use crate::request::pipeline::consistency::{Proof, check_reads, commits, has_no_effect, prove, read_index_first};
+use crate::request::pipeline::dispatch::AttemptResult;
+use crate::request::pipeline::guards::authorize_and_dispatch;
+use crate::request::pipeline::progress::Progress;
+use crate::request::pipeline::standby::read_on_standby;
+use crate::request::pipeline::target::Target;
 use crate::request::rate_limits::Counting;
 use crate::request::upgrades::await_upgrades;
 use crate::runtime::point::{mark, marked};
@@ -34,85 +49,92 @@ use crate::telemetry::{Part, Times};
 ///
 /// # Errors
 /// [`Error::Standby`] if the active node must serve the request; otherwise the error for the client.
-pub async fn handle(core: &Core, request: &Request) -> Result<Response> {
-    let endpoint = api::find(&request.path);
-    let verb = endpoint.and_then(|endpoint| endpoint.verb(request.operation));
+// An `async fn` would be compiled again, with all that it awaits, by each crate that calls it.
+#[inline(never)]
+pub fn process_request<'a>(core: &'a Core, request: &'a Request) -> BoxFuture<'a, Result<Response>> {
+    Box::pin(run_and_measure(core, request))
+}
+
+/// Runs a request and reports the time of its parts. An error gets the headers of the rate limits.
+async fn run_and_measure(core: &Core, request: &Request) -> Result<Response> {
     let times = Times::begin(core.runtime.clock.boot());
-    let is_alone = verb.is_some_and(|verb| verb.alone_too) && core.node.no_quorum().is_some();
-    let mut progress = Progress { endpoint, verb, times, is_alone, ..Progress::default() };
+    let mut progress = Progress { target: Target::of(core, request), times, ..Progress::default() };
     let synced = core.metrics.synced();
-    let outcome = serve(core, request, &mut progress).await.map_err(|error| core.node.explain_if_removed(error));
+    let outcome =
+        run_and_audit(core, request, &mut progress).await.map_err(|error| core.node.explain_if_removed(error));
     core.tell_times(request, &progress.times, synced, outcome.as_ref().err());
     match outcome {
         // These errors get no headers here. The caller of this function handles the first two: it forwards or retries
         // the request. The last one has its own headers.
         Err(error @ (Error::Standby | Error::Conflict | Error::TooMany { .. })) => Err(error),
-        Err(error) if !progress.headers.is_empty() => {
-            Err(Error::With { error: Box::new(error), headers: progress.headers })
+        Err(error) if !progress.rate_headers.is_empty() => {
+            Err(Error::With { error: Box::new(error), headers: progress.rate_headers })
         }
         outcome => outcome,
     }
 }
 
-async fn serve(core: &Core, request: &Request, progress: &mut Progress) -> Result<Response> {
+/// Runs a request, in a transaction unless its endpoint needs neither token nor unsealed node, and writes the audit
+/// entry of its outcome.
+async fn run_and_audit(core: &Core, request: &Request, progress: &mut Progress) -> Result<Response> {
     let _in_flight = core.traffic.in_flight.begin(request, core.runtime.clock.now());
-    let open = progress.open(request);
-    if open.is_some() && (progress.is_for_this_node() || core.node.is_active()) {
-        progress.headers = Box::pin(keep_to_rate(core, request, Counting::Always)).await?;
-        progress.counted = true;
+    let open = progress.target.open(request);
+    if open.is_some() && (progress.target.is_for_this_node() || core.node.is_active()) {
+        progress.rate_headers = Box::pin(check_rate_limits_early(core, request, Counting::Always)).await?;
+        progress.rate_counted = true;
     }
-    let is_silent = open.is_some() && progress.audit() == Audit::Silent;
+    let is_silent = open.is_some() && progress.target.audit() == Audit::Silent;
     let needs_entry = open.is_some_and(|open| open.door != Door::Unsure) && !is_silent;
-    if needs_entry && (progress.is_for_this_node() || core.node.is_active()) {
-        progress.audited = Some(Box::pin(core.audit_early(request, progress.audit(), None)).await?);
-        spent(core, progress, Part::Audit);
+    if needs_entry && (progress.target.is_for_this_node() || core.node.is_active()) {
+        progress.audited = Some(Box::pin(core.audit_early(request, progress.target.audit(), None)).await?);
+        progress.record_time(core, Part::Audit);
     }
     let answer = match open {
         // Without this check, a node that has just become active would serve the request without an audit entry.
         Some(_) if needs_entry && progress.audited.is_none() => {
             Some(Err(core.node.unsealed().await.err().unwrap_or(Error::Standby)))
         }
-        Some(_) if !core.replication.serves_now() && !progress.is_for_secondary(request) => Some(Err(refusal())),
-        Some(open) => Box::pin(open.run(progress.system_endpoint(), core, request)).await.transpose(),
-        None if progress.verb.is_none() && progress.is_for_all(request) => Some(Err(Error::Unsupported)),
+        Some(_) if !core.replication.serves_now() && !progress.target.is_for_secondary(request) => Some(Err(refusal())),
+        Some(open) => Box::pin(open.run(progress.target.system_endpoint(), core, request)).await.transpose(),
+        None if progress.target.verb.is_none() && progress.target.is_for_all(request) => Some(Err(Error::Unsupported)),
         None => None,
     };
-    spent(core, progress, Part::Engine);
+    progress.record_time(core, Part::Engine);
     let outcome = match answer {
         Some(answer) if is_silent => return answer,
         Some(answer) => answer,
-        None => attempts(core, request, progress).await,
+        None => retry_on_conflict(core, request, progress).await,
     };
     let outcome = outcome.map(|mut response| {
-        response.headers.append(&mut progress.headers);
+        response.headers.append(&mut progress.rate_headers);
         response
     });
-    if progress.unaudited {
+    if progress.skips_audit {
         return outcome;
     }
     let has_answer = outcome.is_ok();
-    let outcome = core.audit_outcome(request, progress.verb, progress.audited.as_ref(), outcome).await;
-    spent(core, progress, Part::Audit);
+    let outcome = core.audit_outcome(request, progress.target.verb, progress.audited.as_ref(), outcome).await;
+    progress.record_time(core, Part::Audit);
     match outcome {
         // The audit devices of this node refuse the entry, but those of the active node may accept it.
-        Err(_) if progress.stands_in && has_answer => Err(Error::Standby),
+        Err(_) if progress.on_standby && has_answer => Err(Error::Standby),
         outcome => outcome,
     }
 }
 
 /// Repeats the request until an attempt has no conflict with other requests.
-async fn attempts(core: &Core, request: &Request, progress: &mut Progress) -> Result<Response> {
+async fn retry_on_conflict(core: &Core, request: &Request, progress: &mut Progress) -> Result<Response> {
     let (mut line, retries) = (None, core.runtime.limits.conflict_retries);
     let mut conflicts = 0;
     loop {
-        match attempt(core, request, progress).await {
+        match run_transaction(core, request, progress).await {
             Ok(None) => continue,
-            Err(Error::Standby) if marked("deposed-after-use", progress.spent) => {
+            Err(Error::Standby) if marked("deposed-after-use", progress.use_consumed) => {
                 let text =
                     "this node lost its leadership: the request had no effect, but it counts as a use of its token";
                 return Err(Error::Unavailable(text.into()));
             }
-            Err(Error::Standby) if progress.asks_this_node() => {
+            Err(Error::Standby) if progress.target.asks_this_node() => {
                 let text = "this node cannot check the token: there is no active node, or the token has a limited \
                             number of uses, which only the active node counts";
                 return Err(Error::Unavailable(text.into()));
@@ -121,7 +143,7 @@ async fn attempts(core: &Core, request: &Request, progress: &mut Progress) -> Re
             Err(Error::Conflict) if line.is_none() => {
                 mark("conflicts-queue");
                 line = Some(core.traffic.conflicts.wait(&request.path).await);
-                spent(core, progress, Part::Queue);
+                progress.record_time(core, Part::Queue);
             }
             Err(Error::Conflict) if conflicts < 2 * retries => {}
             Err(Error::Conflict) => return Err(Error::Unavailable("too many conflicting writes".into())),
@@ -132,29 +154,30 @@ async fn attempts(core: &Core, request: &Request, progress: &mut Progress) -> Re
     }
 }
 
-/// Makes one attempt. Returns `None` if another service was asked: the next attempt then has its answer.
-async fn attempt(core: &Core, request: &Request, progress: &mut Progress) -> Result<Option<Response>> {
+/// Makes one attempt, from the start of its transaction to the commit. Returns `None` if another service was asked: the
+/// next attempt then has its answer.
+async fn run_transaction(core: &Core, request: &Request, progress: &mut Progress) -> Result<Option<Response>> {
     let unsealed = core.node.unsealed().await?;
-    if !core.replication.serves().await && !progress.is_for_secondary(request) {
+    if !core.replication.serves().await && !progress.target.is_for_secondary(request) {
         return Err(refusal());
     }
     let term = core.node.active_in();
-    progress.stands_in = term.is_none() && !progress.is_for_this_node();
-    if progress.stands_in {
-        return Box::pin(serve_as_standby(core, &unsealed, request, progress)).await.map(Some);
+    progress.on_standby = term.is_none() && !progress.target.is_for_this_node();
+    if progress.on_standby {
+        return Box::pin(read_on_standby(core, &unsealed, request, progress)).await.map(Some);
     }
-    let proof = match term.filter(|_| commits(request, progress.endpoint)) {
+    let proof = match term.filter(|_| commits(request, progress.target.endpoint)) {
         Some(term) => Ok(Proof::ByCommit { term }),
-        None => read_first(core, progress).await,
+        None => read_index_first(core, progress).await,
     };
-    spent(core, progress, Part::Quorum);
+    progress.record_time(core, Part::Quorum);
     let mut proof = proof?;
     let mut txn = core.state.begin(&unsealed);
     if let Proof::ByCommit { term } = proof {
         txn.below().bind_to_term(term);
     }
     let epoch = txn.below().epoch();
-    let done = carry_out(core, &unsealed, &mut txn, request, &mut proof, progress).await;
+    let done = authorize_and_dispatch(core, &unsealed, &mut txn, request, &mut proof, progress).await;
     let only_reads = matches!(request.operation, Operation::Read | Operation::List) && txn.is_read_only();
     if marked("restored-during-read", only_reads && core.raft.state().is_replaced_since(epoch)) {
         // A snapshot was restored during the request: the old state allowed the request, but the answer contains the
@@ -169,39 +192,39 @@ async fn attempt(core: &Core, request: &Request, progress: &mut Progress) -> Res
     let skips_proof = done.is_err() && crate::runtime::point::mutant("refusal-without-proof");
     if (done.is_err() || txn.is_read_only()) && !skips_proof {
         let proven = prove(core, &mut proof).await;
-        spent(core, progress, Part::Quorum);
+        progress.record_time(core, Part::Quorum);
         proven?;
     }
     // The store may be ahead of the views. The proof has waited for them, so the next attempt finds the new records.
     checked?;
-    let Carried { authorized, next } = done?;
+    let AttemptResult { authorized, next } = done?;
     let response = match next {
         Next::Answer(response) => {
             let committed = core.state.commit(txn).await;
-            spent(core, progress, Part::Raft);
+            progress.record_time(core, Part::Raft);
             committed?;
             response
         }
         Next::Ask(mount, question) => {
-            progress.questions += 1;
-            if progress.questions > limits::QUESTIONS_MAX {
+            progress.external_questions += 1;
+            if progress.external_questions > limits::QUESTIONS_MAX {
                 return Err(Error::Internal("a backend has asked other services too many questions".into()));
             }
             // The future is boxed, because most requests ask no other service and do not need space for it.
             let told = Box::pin(core.ask_outside(&unsealed, &mount, &question)).await;
-            spent(core, progress, Part::Outside);
-            progress.told = Some(told?);
+            progress.record_time(core, Part::Outside);
+            progress.external_answer = Some(told?);
             return Ok(None);
         }
         Next::Act(intent) => {
             let done = Box::pin(core.act_outside(&unsealed, txn, request, &authorized, intent)).await;
-            spent(core, progress, Part::Outside);
+            progress.record_time(core, Part::Outside);
             done?
         }
     };
     if response.upgrades {
         Box::pin(await_upgrades(core, &unsealed)).await;
-        spent(core, progress, Part::Raft);
+        progress.record_time(core, Part::Raft);
     }
     Ok(Some(response))
 }

@@ -11,9 +11,9 @@ use crate::logical::{Error, Operation, Request, Response, Result};
 use crate::request::authorize::Authorized;
 use crate::request::external::Next;
 use crate::request::pipeline::consistency::{Proof, check_reads, has_no_effect};
-use crate::request::pipeline::dispatch::Carried;
-use crate::request::pipeline::guards::carry_out;
-use crate::request::pipeline::progress::{Progress, spent};
+use crate::request::pipeline::dispatch::AttemptResult;
+use crate::request::pipeline::guards::authorize_and_dispatch;
+use crate::request::pipeline::progress::Progress;
 use crate::runtime::point::{marked, mutant};
 use crate::state::Unsealed;
 use crate::telemetry::Part;
@@ -25,7 +25,7 @@ const PATIENCE: Duration = Duration::from_millis(200);
 ///
 /// # Errors
 /// [`Error::Standby`] if the active node must serve the request; otherwise the same errors as on the active node.
-pub(super) async fn serve_as_standby(
+pub(super) async fn read_on_standby(
     core: &Core,
     unsealed: &Unsealed,
     request: &Request,
@@ -41,7 +41,7 @@ pub(super) async fn serve_as_standby(
             .map_err(|_| Error::Standby)?
             .map_err(|_| Error::Standby)?,
     };
-    spent(core, progress, Part::Quorum);
+    progress.record_time(core, Part::Quorum);
     // The log entries that were applied in the meantime may have sealed the cluster.
     let unsealed = core.node.unsealed().await?;
     if !any_node_answers(core, &unsealed, request, progress).await? {
@@ -49,7 +49,7 @@ pub(super) async fn serve_as_standby(
     }
     let mut txn = core.state.begin(&unsealed);
     let epoch = txn.below().epoch();
-    let done = carry_out(core, &unsealed, &mut txn, request, &mut Proof::Given, progress).await;
+    let done = authorize_and_dispatch(core, &unsealed, &mut txn, request, &mut Proof::ByReadIndex, progress).await;
     if marked("restored-during-standby-read", core.raft.state().is_replaced_since(epoch)) {
         // A snapshot was restored during the request: the permission came from the old state, the answer from the new
         // one.
@@ -61,12 +61,12 @@ pub(super) async fn serve_as_standby(
     if marked("standby-ahead-of-read-index", core.raft.state().seen() > index) && !mutant("standbys-ahead") {
         // The answer may contain writes that the leader has not applied yet, so it must wait for the leader.
         core.state.linearize().await?;
-        spent(core, progress, Part::Quorum);
+        progress.record_time(core, Part::Quorum);
     }
     match done {
         // The active node serves long lists: they are read while they are sent, so a standby would have to wait for
         // each page.
-        Ok(Carried { next: Next::Answer(response), .. }) if response.rest.is_none() && txn.is_read_only() => {
+        Ok(AttemptResult { next: Next::Answer(response), .. }) if response.rest.is_none() && txn.is_read_only() => {
             core.state.commit(txn).await?;
             Ok(response)
         }
@@ -89,8 +89,8 @@ async fn any_node_answers(
         return Ok(false);
     }
     let Some(routed) = core.mounts.routed(unsealed, request).await? else { return Ok(false) };
-    progress.route(&routed, request.operation);
-    Ok(progress.is_for_any_node() && !core.limits.has_rate_limits(unsealed).await?)
+    progress.target.route(&routed, request.operation);
+    Ok(progress.target.is_for_any_node() && !core.limits.has_rate_limits(unsealed).await?)
 }
 
 /// Checks that a standby may serve a request. The active node must serve requests that are refused, that use up a use

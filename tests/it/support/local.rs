@@ -123,7 +123,7 @@ impl Local {
 
     /// Sends a request and returns the answer.
     pub async fn call(&self, operation: Operation, path: &str, token: &str, data: Value) -> Result<Response, Error> {
-        holdfast::request::pipeline::handle(self.node.core(), &request(operation, path, token, data)).await
+        holdfast::request::pipeline::process_request(self.node.core(), &request(operation, path, token, data)).await
     }
 
     /// Does the same as [`Local::call`] for a client with this address.
@@ -136,7 +136,7 @@ impl Local {
         data: Value,
     ) -> Result<Response, Error> {
         let client = Client { address: address.into(), port: 1, ..Client::default() };
-        holdfast::request::pipeline::handle(
+        holdfast::request::pipeline::process_request(
             self.node.core(),
             &Request { client, ..request(operation, path, token, data) },
         )
@@ -157,14 +157,15 @@ impl Local {
     pub async fn restore(&self, archive: Vec<u8>) -> Result<Response, Error> {
         let upload = Some(Upload::new(futures_util::stream::iter([Ok(archive.into())])));
         let request = request(Operation::Update, "sys/storage/raft/snapshot-force", &self.root, json!({}));
-        holdfast::request::pipeline::handle(self.node.core(), &Request { upload, ..request }).await
+        holdfast::request::pipeline::process_request(self.node.core(), &Request { upload, ..request }).await
     }
 
     /// Sends a request with a wrapped answer and returns the wrapping token.
     pub async fn wrapped(&self, operation: Operation, path: &str, token: &str, data: Value) -> String {
         let wrap_ttl = Some(Duration::from_secs(60));
         let request = Request { wrap_ttl, ..request(operation, path, token, data) };
-        let response = holdfast::request::pipeline::handle(self.node.core(), &request).await.expect("an answer");
+        let response =
+            holdfast::request::pipeline::process_request(self.node.core(), &request).await.expect("an answer");
         response.wrap_info.expect("it was wrapped").token
     }
 
@@ -174,7 +175,8 @@ impl Local {
         let mut request =
             Request { wrap_ttl: Some(Duration::from_secs(60)), ..request(Operation::Update, path, &self.root, data) };
         request.headers.insert("x-vault-wrap-format".into(), "jwt".into());
-        let response = holdfast::request::pipeline::handle(self.node.core(), &request).await.expect("an answer");
+        let response =
+            holdfast::request::pipeline::process_request(self.node.core(), &request).await.expect("an answer");
         response.wrap_info.expect("it was wrapped").token
     }
 

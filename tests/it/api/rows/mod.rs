@@ -205,7 +205,7 @@ impl Server {
         let path = if operation == Operation::List { listed(path) } else { path };
         let token = Some(token).filter(|token| !token.is_empty()).map(Secret::from);
         let data = body.as_object().cloned().expect("an object");
-        holdfast::request::pipeline::handle(
+        holdfast::request::pipeline::process_request(
             self.node.core(),
             &Request { operation, token, data, ..Request::internal(&path) },
         )
