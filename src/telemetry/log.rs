@@ -163,10 +163,34 @@ pub async fn start(
 /// Parts of the server whose level can be set separately, and the library that logs most.
 const PARTS: [&str; 9] = ["barrier", "config", "core", "http", "openraft", "raft", "seal", "server", "storage"];
 
+/// Modules whose name in the log is not their path. Operators set levels and filter lines by these names, so a module
+/// that moves to another part needs a row here. The first row that contains a module applies.
+const LOG_NAMES: &[(&str, &str)] = &[
+    ("request::pipeline", "api::pipeline"),
+    ("request", "core::request"),
+    ("identity::cache", "core::identity"),
+    ("identity::resolve", "core::identity::resolve"),
+    ("barrier::storage_txn", "storage::txn"),
+];
+
+/// Crates of the tools for tests. Their lines keep the crate's name, because they belong to no part of the server.
+const TOOL_CRATES: [&str; 3] = ["holdfast_chaos", "holdfast_load", "holdfast_sim"];
+
+/// Returns the name of a target in the log, as a start and a rest that follows it directly.
+fn log_name(target: &str) -> (&str, &str) {
+    let is_of_server = |name: &str| name == "holdfast" || name.starts_with("holdfast_") && !TOOL_CRATES.contains(&name);
+    let Some((_, module)) = target.split_once("::").filter(|(name, _)| is_of_server(name)) else { return (target, "") };
+    let renamed = LOG_NAMES.iter().find_map(|(path, name)| {
+        let rest = module.strip_prefix(path)?;
+        (rest.is_empty() || rest.starts_with("::")).then_some((*name, rest))
+    });
+    renamed.unwrap_or((module, ""))
+}
+
 /// Returns the part to which a target belongs.
 fn part(target: &str) -> &str {
-    let within = target.strip_prefix("holdfast::").unwrap_or(target);
-    within.split("::").next().unwrap_or(within)
+    let (start, _) = log_name(target);
+    start.split("::").next().unwrap_or(start)
 }
 
 struct Levels {
@@ -341,7 +365,8 @@ fn json_line(now: UnixTime, level: &tracing::Level, module: &str, fields: &Field
 
 /// Converts `holdfast::core::seal` to `core.seal`.
 fn module(target: &str) -> String {
-    target.strip_prefix("holdfast::").unwrap_or(target).replace("::", ".")
+    let (start, rest) = log_name(target);
+    [start, rest].concat().replace("::", ".")
 }
 
 fn stamp(now: UnixTime, format: &str) -> String {

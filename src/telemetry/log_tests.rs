@@ -45,6 +45,53 @@ async fn standard_lines() {
     assert!(files[0].1.starts_with("20") && files[0].1.as_bytes()[23] == b'Z', "{}", files[0].1);
 }
 
+#[test]
+fn moved_modules_keep_their_part_and_name() {
+    for (target, its_part, name) in [
+        ("holdfast::request::audit", "core", "core.request.audit"),
+        ("holdfast::request", "core", "core.request"),
+        ("holdfast::request::pipeline::guards", "api", "api.pipeline.guards"),
+        ("holdfast::identity::resolve", "core", "core.identity.resolve"),
+        ("holdfast::identity::store", "identity", "identity.store"),
+        ("holdfast::barrier::storage_txn", "storage", "storage.txn"),
+        ("holdfast::barrier::txn", "barrier", "barrier.txn"),
+        ("holdfast::node::seal::unseal", "node", "node.seal.unseal"),
+        ("holdfast::requests", "requests", "requests"),
+        ("request::client", "request", "request.client"),
+    ] {
+        assert_eq!((part(target), module(target).as_str()), (its_part, name), "{target}");
+    }
+}
+
+#[test]
+fn only_crates_of_the_server_lose_their_name() {
+    for (target, its_part, name) in [
+        ("holdfast_raft::raft::log", "raft", "raft.log"),
+        ("holdfast_core::request::lockout", "core", "core.request.lockout"),
+        ("holdfast_sim::server", "holdfast_sim", "holdfast_sim.server"),
+        ("holdfast_chaos::http", "holdfast_chaos", "holdfast_chaos.http"),
+        ("holdfast_load::config", "holdfast_load", "holdfast_load.config"),
+        ("openraft::core", "openraft", "openraft.core"),
+        ("holdfast", "holdfast", "holdfast"),
+    ] {
+        assert_eq!((part(target), module(target).as_str()), (its_part, name), "{target}");
+    }
+}
+
+#[tokio::test]
+async fn level_of_core_covers_the_steps_of_requests() {
+    let files = logged(Log::default(), |handle| {
+        handle.override_level(Some("core"), Some(Level::Debug));
+        tracing::debug!(target: "holdfast::request::lockout", "a step");
+        tracing::debug!(target: "holdfast_core::core::jobs", "a job");
+        tracing::debug!(target: "holdfast::request::pipeline", "not shown");
+        tracing::debug!(target: "holdfast::node::seal::unseal", "not shown");
+    })
+    .await;
+    let lines: Vec<&str> = files[0].1.lines().map(|line| &line[24..]).collect();
+    assert_eq!(lines, [" [DEBUG] core.request.lockout: a step", " [DEBUG] core.jobs: a job"]);
+}
+
 #[tokio::test]
 async fn json_lines() {
     let options = Log { format: LogFormat::Json, ..Log::default() };
