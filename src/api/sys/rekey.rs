@@ -292,12 +292,10 @@ const TOKEN: Words = Words {
     kind: "rotate",
 };
 
-impl Family {
-    fn words(self) -> &'static Words {
-        match self {
-            Family::Open => &OPEN,
-            Family::Token => &TOKEN,
-        }
+fn words_of(family: Family) -> &'static Words {
+    match family {
+        Family::Open => &OPEN,
+        Family::Token => &TOKEN,
     }
 }
 
@@ -419,7 +417,7 @@ async fn rekey(
             let fresh = core.runtime.entropy.uuid();
             with_rekey(core, family, |attempt| {
                 if let Some(held) = attempt.as_mut() {
-                    held.verify_anew(fresh);
+                    restart_verification(held, fresh);
                 }
                 verification(family, attempt)
             })?
@@ -463,13 +461,13 @@ async fn begin_rekey(core: &Core, family: Family, keys: Keys, request: &Request)
     }
     // This check comes before the parsing of the PGP keys, which is slow.
     if with_rekey(core, family, |attempt| attempt.is_some())? {
-        return Err(Error::invalid(family.words().busy));
+        return Err(Error::invalid(words_of(family).busy));
     }
     let of = match core.node.has_auto_seal().await? && keys == Keys::Unseal {
-        true => NewShares::of_key(),
+        true => only_new_key(),
         false => new_shares(core, family, request).await?,
     };
-    begin_attempt(&core.node, core.node.attempts.shares.of(family), of, request, family.words().busy, |attempt| {
+    begin_attempt(&core.node, core.node.attempts.shares.of(family), of, request, words_of(family).busy, |attempt| {
         tracing::warn!(nonce = attempt.nonce, "an attempt to replace the unseal shares was started");
         shown(family, Some(attempt), &config)
     })
@@ -505,7 +503,7 @@ async fn first_recovery_keys(core: &Core, unsealed: &Unsealed, request: &Request
 
 async fn give_old_share(core: &Core, family: Family, unsealed: &Unsealed, request: &Request) -> Result<Value> {
     let Given { share, nonce } = Given::read(family, request)?;
-    let (words, config) = (family.words(), present_seal(core).await?);
+    let (words, config) = (words_of(family), present_seal(core).await?);
     let (now, entropy) = (core.runtime.clock.boot(), &core.runtime.entropy);
     let mut renewed_in = None;
     let done = with_rekey(core, family, |attempt| {
@@ -541,7 +539,7 @@ async fn give_old_share(core: &Core, family: Family, unsealed: &Unsealed, reques
             "complete": true,
             "keys": keys,
             "keys_base64": base64,
-            "pgp_fingerprints": held.of.fingerprints(),
+            "pgp_fingerprints": pgp_fingerprints(&held.of),
             "backup": held.of.backup,
             "verification_required": held.of.verify,
         });
@@ -584,7 +582,7 @@ async fn give_old_share(core: &Core, family: Family, unsealed: &Unsealed, reques
 
 async fn give_new_share(core: &Core, family: Family, unsealed: &Unsealed, request: &Request) -> Result<Value> {
     let Given { share, nonce } = Given::read(family, request)?;
-    let words = family.words();
+    let words = words_of(family);
     let (now, entropy) = (core.runtime.clock.boot(), &core.runtime.entropy);
     let done = with_rekey(core, family, |attempt| {
         let Some(held) = attempt.as_mut() else { return Err(Error::invalid(words.no_attempt)) };
@@ -599,7 +597,7 @@ async fn give_new_share(core: &Core, family: Family, unsealed: &Unsealed, reques
             Ok(None) => Ok(Err(verification(family, attempt)?)),
             Ok(Some(_right)) => Ok(attempt.take().ok_or(json!({}))),
             Err(wrong) => {
-                held.verify_anew(entropy.uuid());
+                restart_verification(held, entropy.uuid());
                 Err(wrong.into())
             }
         }
@@ -665,7 +663,7 @@ const UNKNOWN: &str = "it is unknown whether these shares or the old ones are va
 
 /// Parses a request for new shares. All errors in it are found here, before anybody enters a share.
 async fn new_shares(core: &Core, family: Family, request: &Request) -> Result<NewShares> {
-    let words = family.words();
+    let words = words_of(family);
     let params =
         Params::new(request.integer("secret_shares")?.unwrap_or(0), request.integer("secret_threshold")?.unwrap_or(0));
     let params = params.map_err(|error| {
@@ -685,26 +683,22 @@ async fn new_shares(core: &Core, family: Family, request: &Request) -> Result<Ne
     Ok(NewShares { params, holders, backup, only_key: false, verify, made: None })
 }
 
-impl NewShares {
-    /// Returns an attempt that replaces the seal key and makes no shares.
-    fn of_key() -> NewShares {
-        let params = Params { shares: 0, threshold: 0 };
-        NewShares { params, holders: Recipients::default(), backup: false, only_key: true, verify: false, made: None }
-    }
-
-    /// Returns the fingerprints of the PGP keys for the shares, if there are any.
-    fn fingerprints(&self) -> Option<Vec<&str>> {
-        (!self.holders.is_empty()).then(|| self.holders.fingerprints())
-    }
+/// Returns an attempt that replaces the seal key and makes no shares.
+fn only_new_key() -> NewShares {
+    let params = Params { shares: 0, threshold: 0 };
+    NewShares { params, holders: Recipients::default(), backup: false, only_key: true, verify: false, made: None }
 }
 
-impl Rekey {
-    /// Restarts the verification: discards the new shares received so far and changes its nonce.
-    fn verify_anew(&mut self, nonce: String) {
-        if let Some(made) = &mut self.of.made {
-            made.nonce = nonce;
-            self.shares = UnsealProgress::new();
-        }
+/// Returns the fingerprints of the PGP keys for the shares, if there are any.
+fn pgp_fingerprints(shares: &NewShares) -> Option<Vec<&str>> {
+    (!shares.holders.is_empty()).then(|| shares.holders.fingerprints())
+}
+
+/// Restarts the verification: discards the new shares received so far and changes its nonce.
+fn restart_verification(attempt: &mut Rekey, nonce: String) {
+    if let Some(made) = &mut attempt.of.made {
+        made.nonce = nonce;
+        attempt.shares = UnsealProgress::new();
     }
 }
 
@@ -713,7 +707,7 @@ fn shown(family: Family, attempt: Option<&Rekey>, config: &SealConfig) -> Value 
     let (shares, threshold) = attempt.map_or((0, 0), |held| (held.of.params.shares, held.of.params.threshold));
     let verification = attempt.and_then(|held| held.of.made.as_ref()).map(|made| made.nonce.as_str());
     let mut status = json!({ "started": attempt.is_some(), "n": shares, "t": threshold, "required": config.threshold });
-    let fingerprints = attempt.and_then(|held| held.of.fingerprints());
+    let fingerprints = attempt.and_then(|held| pgp_fingerprints(&held.of));
     if family == Family::Open || fingerprints.is_some() {
         status["pgp_fingerprints"] = json!(fingerprints);
         status["backup"] = json!(attempt.is_some_and(|held| held.of.backup));
@@ -733,7 +727,7 @@ fn shown(family: Family, attempt: Option<&Rekey>, config: &SealConfig) -> Value 
 
 /// Returns the state of a verification.
 fn verification(family: Family, attempt: &Option<Rekey>) -> Result<Value> {
-    let held = attempt.as_ref().ok_or_else(|| Error::invalid(family.words().nothing_there))?;
+    let held = attempt.as_ref().ok_or_else(|| Error::invalid(words_of(family).nothing_there))?;
     let made = held.of.made.as_ref();
     Ok(json!({
         "nonce": made.map_or("", |made| made.nonce.as_str()),
