@@ -23,9 +23,9 @@ pub(crate) enum Found {
     /// An endpoint of `sys/`.
     System(Option<&'static endpoint::Endpoint>),
     /// An endpoint of `auth/token/`.
-    Token(Option<&'static token::Endpoint>),
+    Token(Option<&'static endpoint::Endpoint>),
     /// An endpoint of `identity/`.
-    Identity(Option<&'static identity::Endpoint>),
+    Identity(Option<&'static endpoint::Endpoint>),
 }
 
 /// Finds the endpoint of a request; `None` if a backend serves the request. The server's own mounts have fixed paths,
@@ -50,20 +50,17 @@ pub fn rows() -> [(&'static str, Vec<Row>); 3] {
 }
 
 impl Found {
+    pub fn endpoint(self) -> Option<&'static endpoint::Endpoint> {
+        let (Found::System(endpoint) | Found::Token(endpoint) | Found::Identity(endpoint)) = self;
+        endpoint
+    }
+
     pub fn contract(self) -> Option<Contract> {
-        match self {
-            Found::System(endpoint) => Some(endpoint?.contract()),
-            Found::Token(endpoint) => Some(endpoint?.contract()),
-            Found::Identity(endpoint) => Some(endpoint?.contract()),
-        }
+        Some(self.endpoint()?.contract())
     }
 
     /// Returns the properties of an operation on the endpoint, if the endpoint has this operation.
     pub fn verb(self, operation: Operation) -> Option<&'static Verb> {
-        match self {
-            Found::System(endpoint) => endpoint?.verb(operation).map(|served| &served.verb),
-            Found::Token(endpoint) => endpoint?.verb(operation).map(|served| &served.verb),
-            Found::Identity(endpoint) => endpoint?.verb(operation).map(|served| &served.verb),
-        }
+        self.endpoint()?.verb(operation).map(|served| &served.verb)
     }
 }

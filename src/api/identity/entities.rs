@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value, json};
 
-use crate::api::identity::{By, Identities, checked_policies};
+use crate::api::endpoint::EndpointContext;
+use crate::api::identity::{By, checked_policies, optional_text, required_text, shown_alias};
+use crate::core::Core;
 use crate::identity::resolve::new_name;
 use crate::identity::{Entity, check_metadata, store};
 use crate::limits;
@@ -12,223 +14,230 @@ use crate::logical::{Error, Response, Result};
 use crate::records::codec;
 use crate::records::schema::Kind;
 
-impl Identities<'_> {
-    /// Returns the entity that the request names.
-    async fn entity_at(&mut self, by: By) -> Result<Option<Entity>> {
-        Ok(match by {
-            By::Id => store::entity(self.txn, self.param).await?,
-            By::Name => store::entity_by_name(self.txn, self.param).await?,
-            By::Body => match self.given("id")? {
-                Some(id) => {
-                    let found = store::entity(self.txn, &id).await?;
-                    Some(found.ok_or_else(|| Error::invalid("entity not found from id"))?)
-                }
-                None => match self.given("name")? {
-                    Some(name) => store::entity_by_name(self.txn, &name).await?,
-                    None => None,
-                },
-            },
-        })
-    }
-
-    pub(super) async fn write_entity(&mut self, by: By) -> Result<Response> {
-        let old = self.entity_at(by).await?;
-        if old.is_none() && by == By::Id {
-            return Err(Error::invalid("entity not found from id"));
-        }
-        let mut entity = old.clone().unwrap_or_else(|| {
-            let id = self.core.runtime.entropy.uuid();
-            Entity { id, created: self.now, ..Entity::default() }
-        });
-        if old.is_none() {
-            entity.name = new_name(self.txn, &entity.id).await?;
-        }
-        let name = if by == By::Name { Some(self.param.to_string()) } else { self.given("name")? };
-        if let Some(name) = name {
-            let other = store::entity_by_name(self.txn, &name).await?;
-            if other.is_some_and(|other| other.id != entity.id) {
-                return Err(Error::invalid("entity name is already in use"));
+/// Returns the entity that the request names.
+async fn entity_at(context: &mut EndpointContext<'_>, by: By) -> Result<Option<Entity>> {
+    Ok(match by {
+        By::Id => store::entity(context.txn, context.param()).await?,
+        By::Name => store::entity_by_name(context.txn, context.param()).await?,
+        By::Body => match optional_text(context, "id")? {
+            Some(id) => {
+                let found = store::entity(context.txn, &id).await?;
+                Some(found.ok_or_else(|| Error::invalid("entity not found from id"))?)
             }
-            entity.name = name;
-        }
-        if let Some(metadata) = self.request.text_map("metadata")? {
-            check_metadata("metadata", &metadata)?;
-            entity.metadata = metadata;
-        }
-        if let Some(policies) = self.request.list("policies")? {
-            entity.policies = checked_policies(&policies)?;
-        }
-        if let Some(disabled) = self.request.flag("disabled")? {
-            entity.disabled = disabled;
-        }
-        entity.updated = self.now;
-        store::change_entity(self.txn, old.as_ref(), Some(&entity));
-        Ok(match old {
-            Some(_) => Response::empty(),
-            None => Response::data(json!({ "id": entity.id, "name": entity.name, "aliases": null })),
-        })
-    }
+            None => match optional_text(context, "name")? {
+                Some(name) => store::entity_by_name(context.txn, &name).await?,
+                None => None,
+            },
+        },
+    })
+}
 
-    pub(super) async fn read_entity(&mut self, by: By) -> Result<Response> {
-        let entity = self.entity_at(by).await?.ok_or(Error::Absent)?;
-        self.shown_entity(&entity).await
+pub(super) async fn write_entity(core: &Core, context: &mut EndpointContext<'_>, by: By) -> Result<Response> {
+    let old = entity_at(context, by).await?;
+    if old.is_none() && by == By::Id {
+        return Err(Error::invalid("entity not found from id"));
     }
+    let mut entity = old.clone().unwrap_or_else(|| {
+        let id = core.runtime.entropy.uuid();
+        Entity { id, created: context.now, ..Entity::default() }
+    });
+    if old.is_none() {
+        entity.name = new_name(context.txn, &entity.id).await?;
+    }
+    let name = if by == By::Name { Some(context.param().to_string()) } else { optional_text(context, "name")? };
+    if let Some(name) = name {
+        let other = store::entity_by_name(context.txn, &name).await?;
+        if other.is_some_and(|other| other.id != entity.id) {
+            return Err(Error::invalid("entity name is already in use"));
+        }
+        entity.name = name;
+    }
+    if let Some(metadata) = context.request.text_map("metadata")? {
+        check_metadata("metadata", &metadata)?;
+        entity.metadata = metadata;
+    }
+    if let Some(policies) = context.request.list("policies")? {
+        entity.policies = checked_policies(&policies)?;
+    }
+    if let Some(disabled) = context.request.flag("disabled")? {
+        entity.disabled = disabled;
+    }
+    entity.updated = context.now;
+    store::change_entity(context.txn, old.as_ref(), Some(&entity));
+    Ok(match old {
+        Some(_) => Response::empty(),
+        None => Response::data(json!({ "id": entity.id, "name": entity.name, "aliases": null })),
+    })
+}
 
-    async fn shown_entity(&mut self, entity: &Entity) -> Result<Response> {
+pub(super) async fn read_entity(core: &Core, context: &mut EndpointContext<'_>, by: By) -> Result<Response> {
+    let entity = entity_at(context, by).await?.ok_or(Error::Absent)?;
+    shown_entity(core, context, &entity).await
+}
+
+async fn shown_entity(core: &Core, context: &mut EndpointContext<'_>, entity: &Entity) -> Result<Response> {
+    let mut aliases = Vec::new();
+    for alias in &entity.aliases {
+        aliases.push(shown_alias(core, context, alias, &entity.id).await?);
+    }
+    let inherited = groups_above(context, &entity.groups).await?;
+    let all: Vec<&String> = entity.groups.iter().chain(&inherited).collect();
+    Ok(Response::data(json!({
+        "aliases": aliases,
+        "creation_time": entity.created.rfc3339(),
+        "direct_group_ids": entity.groups,
+        "disabled": entity.disabled,
+        "group_ids": all,
+        "id": entity.id,
+        "inherited_group_ids": inherited,
+        "last_update_time": entity.updated.rfc3339(),
+        "merged_entity_ids": if entity.merged.is_empty() { Value::Null } else { json!(entity.merged) },
+        "metadata": if entity.metadata.is_empty() { Value::Null } else { json!(entity.metadata) },
+        "name": entity.name,
+        "namespace_id": "root",
+        "policies": entity.policies,
+    })))
+}
+
+/// Returns all direct and indirect parents of these groups.
+async fn groups_above(context: &mut EndpointContext<'_>, groups: &[String]) -> Result<Vec<String>> {
+    let (mut seen, mut next) = (BTreeSet::new(), groups.to_vec());
+    while let Some(id) = next.pop() {
+        let Some(group) = store::group(context.txn, &id).await? else { continue };
+        for parent in group.parents {
+            if seen.len() < limits::GROUPS_OF_AN_ENTITY && seen.insert(parent.clone()) {
+                next.push(parent);
+            }
+        }
+    }
+    seen.retain(|id| !groups.contains(id));
+    Ok(seen.into_iter().collect())
+}
+
+pub(super) async fn delete_entity(_: &Core, context: &mut EndpointContext<'_>, by: By) -> Result<Response> {
+    if let Some(entity) = entity_at(context, by).await? {
+        store::change_entity(context.txn, Some(&entity), None);
+    }
+    Ok(Response::empty())
+}
+
+pub(super) async fn delete_entities(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let ids = context.request.list("entity_ids")?.filter(|ids| !ids.is_empty());
+    let ids = ids.ok_or_else(|| Error::invalid("missing entity ids to delete"))?;
+    if ids.len() > limits::IDENTITY_CHANGES {
+        return Err(Error::invalid(format!("a request can change at most {} entities", limits::IDENTITY_CHANGES)));
+    }
+    for id in ids {
+        if let Some(entity) = store::entity(context.txn, &id).await? {
+            store::change_entity(context.txn, Some(&entity), None);
+        }
+    }
+    Ok(Response::empty())
+}
+
+/// Merges entities into another one, which gets their aliases, tokens and groups, and so the policies of these
+/// groups. The entities' own policies are not kept.
+pub(super) async fn merge(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let to = required_text(context, "to_entity_id")?;
+    let from = context.request.list("from_entity_ids")?.filter(|ids| !ids.is_empty());
+    let from = from.ok_or_else(|| Error::invalid("missing entity ids to merge from"))?;
+    let kept = context.request.list("conflicting_alias_ids_to_keep")?.unwrap_or_default();
+    let old =
+        store::entity(context.txn, &to).await?.ok_or_else(|| Error::invalid("entity id to merge to is invalid"))?;
+    if from.len() > limits::IDENTITY_CHANGES {
+        return Err(Error::invalid(format!("a request can change at most {} entities", limits::IDENTITY_CHANGES)));
+    }
+    let mut merged = old.clone();
+    for id in from {
+        if id == to {
+            return Err(Error::invalid("to_entity_id should not be present in from_entity_ids"));
+        }
+        let ended = store::entity(context.txn, &id).await?;
+        let ended = ended.ok_or_else(|| Error::invalid("entity id to merge from is invalid"))?;
+        for alias in &ended.aliases {
+            let both = merged.aliases.iter().position(|own| own.mount_accessor == alias.mount_accessor);
+            match both {
+                None => merged.aliases.push(alias.clone()),
+                Some(own) if kept.contains(&alias.id) => merged.aliases[own] = alias.clone(),
+                Some(own) if kept.contains(&merged.aliases[own].id) => {}
+                Some(_) => {
+                    return Err(Error::invalid(
+                        "toEntity and at least one fromEntity have aliases with the same mount accessor, repeat the \
+                         merge request specifying exactly one fromEntity, clashes: say which alias to keep in \
+                         conflicting_alias_ids_to_keep",
+                    ));
+                }
+            }
+        }
+        merged.groups.extend(ended.groups.iter().cloned());
+        merged.merged.push(ended.id.clone());
+        merged.merged.extend(ended.merged.iter().cloned());
+        store::change_entity(context.txn, Some(&ended), None);
+    }
+    merged.groups.sort();
+    merged.groups.dedup();
+    merged.updated = context.now;
+    store::change_entity(context.txn, Some(&old), Some(&merged));
+    Ok(Response::empty())
+}
+
+pub(super) async fn list_entities(core: &Core, context: &mut EndpointContext<'_>, by_name: bool) -> Result<Response> {
+    let entities: Vec<Entity> = all_records(core, context, Kind::Entity).await?;
+    let mut keys = Vec::new();
+    let mut info = Map::new();
+    for entity in &entities {
         let mut aliases = Vec::new();
         for alias in &entity.aliases {
-            aliases.push(self.shown_alias(alias, &entity.id).await?);
+            let shown = shown_alias(core, context, alias, &entity.id).await?;
+            let few = ["id", "mount_accessor", "mount_path", "mount_type", "name"];
+            aliases.push(Value::from(Map::from_iter(few.map(|key| (key.to_string(), shown[key].clone())))));
         }
-        let inherited = self.groups_above(&entity.groups).await?;
-        let all: Vec<&String> = entity.groups.iter().chain(&inherited).collect();
-        Ok(Response::data(json!({
-            "aliases": aliases,
-            "creation_time": entity.created.rfc3339(),
-            "direct_group_ids": entity.groups,
-            "disabled": entity.disabled,
-            "group_ids": all,
-            "id": entity.id,
-            "inherited_group_ids": inherited,
-            "last_update_time": entity.updated.rfc3339(),
-            "merged_entity_ids": if entity.merged.is_empty() { Value::Null } else { json!(entity.merged) },
-            "metadata": if entity.metadata.is_empty() { Value::Null } else { json!(entity.metadata) },
-            "name": entity.name,
-            "namespace_id": "root",
-            "policies": entity.policies,
-        })))
+        let aliases = if aliases.is_empty() { Value::Null } else { aliases.into() };
+        info.insert(entity.id.clone(), json!({ "name": entity.name, "aliases": aliases }));
+        keys.push(if by_name { entity.name.clone() } else { entity.id.clone() });
     }
-
-    /// Returns all direct and indirect parents of these groups.
-    async fn groups_above(&mut self, groups: &[String]) -> Result<Vec<String>> {
-        let (mut seen, mut next) = (BTreeSet::new(), groups.to_vec());
-        while let Some(id) = next.pop() {
-            let Some(group) = store::group(self.txn, &id).await? else { continue };
-            for parent in group.parents {
-                if seen.len() < limits::GROUPS_OF_AN_ENTITY && seen.insert(parent.clone()) {
-                    next.push(parent);
-                }
-            }
-        }
-        seen.retain(|id| !groups.contains(id));
-        Ok(seen.into_iter().collect())
+    keys.sort();
+    match (keys.is_empty(), by_name) {
+        (true, _) => Err(Error::Absent),
+        (false, true) => Ok(Response::keys(keys)),
+        (false, false) => Ok(Response::data(json!({ "keys": keys, "key_info": info }))),
     }
+}
 
-    pub(super) async fn delete_entity(&mut self, by: By) -> Result<Response> {
-        if let Some(entity) = self.entity_at(by).await? {
-            store::change_entity(self.txn, Some(&entity), None);
-        }
-        Ok(Response::empty())
-    }
-
-    pub(super) async fn delete_entities(&mut self) -> Result<Response> {
-        let ids = self.request.list("entity_ids")?.filter(|ids| !ids.is_empty());
-        let ids = ids.ok_or_else(|| Error::invalid("missing entity ids to delete"))?;
-        if ids.len() > limits::IDENTITY_CHANGES {
-            return Err(Error::invalid(format!("a request can change at most {} entities", limits::IDENTITY_CHANGES)));
-        }
-        for id in ids {
-            if let Some(entity) = store::entity(self.txn, &id).await? {
-                store::change_entity(self.txn, Some(&entity), None);
-            }
-        }
-        Ok(Response::empty())
-    }
-
-    /// Merges entities into another one, which gets their aliases, tokens and groups, and so the policies of these
-    /// groups. The entities' own policies are not kept.
-    pub(super) async fn merge(&mut self) -> Result<Response> {
-        let to = self.needed("to_entity_id")?;
-        let from = self.request.list("from_entity_ids")?.filter(|ids| !ids.is_empty());
-        let from = from.ok_or_else(|| Error::invalid("missing entity ids to merge from"))?;
-        let kept = self.request.list("conflicting_alias_ids_to_keep")?.unwrap_or_default();
-        let old =
-            store::entity(self.txn, &to).await?.ok_or_else(|| Error::invalid("entity id to merge to is invalid"))?;
-        if from.len() > limits::IDENTITY_CHANGES {
-            return Err(Error::invalid(format!("a request can change at most {} entities", limits::IDENTITY_CHANGES)));
-        }
-        let mut merged = old.clone();
-        for id in from {
-            if id == to {
-                return Err(Error::invalid("to_entity_id should not be present in from_entity_ids"));
-            }
-            let ended = store::entity(self.txn, &id).await?;
-            let ended = ended.ok_or_else(|| Error::invalid("entity id to merge from is invalid"))?;
-            for alias in &ended.aliases {
-                let both = merged.aliases.iter().position(|own| own.mount_accessor == alias.mount_accessor);
-                match both {
-                    None => merged.aliases.push(alias.clone()),
-                    Some(own) if kept.contains(&alias.id) => merged.aliases[own] = alias.clone(),
-                    Some(own) if kept.contains(&merged.aliases[own].id) => {}
-                    Some(_) => {
-                        return Err(Error::invalid(
-                            "toEntity and at least one fromEntity have aliases with the same mount accessor, repeat the \
-                             merge request specifying exactly one fromEntity, clashes: say which alias to keep in \
-                             conflicting_alias_ids_to_keep",
-                        ));
-                    }
-                }
-            }
-            merged.groups.extend(ended.groups.iter().cloned());
-            merged.merged.push(ended.id.clone());
-            merged.merged.extend(ended.merged.iter().cloned());
-            store::change_entity(self.txn, Some(&ended), None);
-        }
-        merged.groups.sort();
-        merged.groups.dedup();
-        merged.updated = self.now;
-        store::change_entity(self.txn, Some(&old), Some(&merged));
-        Ok(Response::empty())
-    }
-
-    pub(super) async fn list_entities(&mut self, by_name: bool) -> Result<Response> {
-        let entities: Vec<Entity> = self.all(Kind::Entity).await?;
-        let mut keys = Vec::new();
-        let mut info = Map::new();
-        for entity in &entities {
-            let mut aliases = Vec::new();
-            for alias in &entity.aliases {
-                let shown = self.shown_alias(alias, &entity.id).await?;
-                let few = ["id", "mount_accessor", "mount_path", "mount_type", "name"];
-                aliases.push(Value::from(Map::from_iter(few.map(|key| (key.to_string(), shown[key].clone())))));
-            }
-            let aliases = if aliases.is_empty() { Value::Null } else { aliases.into() };
-            info.insert(entity.id.clone(), json!({ "name": entity.name, "aliases": aliases }));
-            keys.push(if by_name { entity.name.clone() } else { entity.id.clone() });
-        }
-        keys.sort();
-        match (keys.is_empty(), by_name) {
-            (true, _) => Err(Error::Absent),
-            (false, true) => Ok(Response::keys(keys)),
-            (false, false) => Ok(Response::data(json!({ "keys": keys, "key_info": info }))),
+/// Returns all records of a kind, which it decrypts page by page.
+pub(super) async fn all_records<T: codec::Record>(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    kind: Kind,
+) -> Result<Vec<T>> {
+    let (mut pages, mut all) = (core.raft.state().pages(&[kind as u8]), Vec::new());
+    while let Some(page) = pages.records().await? {
+        for (key, stored) in &page {
+            let plain = context.unsealed.keyring.open(key, &stored.value)?;
+            all.push(codec::decode(key, &plain)?);
         }
     }
+    Ok(all)
+}
 
-    /// Returns all records of a kind, which it decrypts page by page.
-    pub(super) async fn all<T: codec::Record>(&mut self, kind: Kind) -> Result<Vec<T>> {
-        let (mut pages, mut all) = (self.core.raft.state().pages(&[kind as u8]), Vec::new());
-        while let Some(page) = pages.records().await? {
-            for (key, stored) in &page {
-                let plain = self.unsealed.keyring.open(key, &stored.value)?;
-                all.push(codec::decode(key, &plain)?);
-            }
+pub(super) async fn look_up_entity(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let found = match (
+        optional_text(context, "id")?,
+        optional_text(context, "name")?,
+        optional_text(context, "alias_id")?,
+        optional_text(context, "alias_name")?,
+    ) {
+        (Some(id), ..) => store::entity(context.txn, &id).await?,
+        (_, Some(name), ..) => store::entity_by_name(context.txn, &name).await?,
+        (_, _, Some(id), _) => store::entity_by_alias_id(context.txn, &id).await?,
+        (_, _, _, Some(name)) => {
+            let accessor = required_text(context, "alias_mount_accessor")?;
+            store::entity_by_alias(context.txn, &accessor, &name).await?
         }
-        Ok(all)
-    }
-
-    pub(super) async fn look_up_entity(&mut self) -> Result<Response> {
-        let found = match (self.given("id")?, self.given("name")?, self.given("alias_id")?, self.given("alias_name")?) {
-            (Some(id), ..) => store::entity(self.txn, &id).await?,
-            (_, Some(name), ..) => store::entity_by_name(self.txn, &name).await?,
-            (_, _, Some(id), _) => store::entity_by_alias_id(self.txn, &id).await?,
-            (_, _, _, Some(name)) => {
-                let accessor = self.needed("alias_mount_accessor")?;
-                store::entity_by_alias(self.txn, &accessor, &name).await?
-            }
-            _ => return Err(Error::invalid("query parameter not supplied")),
-        };
-        match found {
-            Some(entity) => self.shown_entity(&entity).await,
-            None => Ok(Response::empty()),
-        }
+        _ => return Err(Error::invalid("query parameter not supplied")),
+    };
+    match found {
+        Some(entity) => shown_entity(core, context, &entity).await,
+        None => Ok(Response::empty()),
     }
 }

@@ -9,31 +9,14 @@ mod routes;
 
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
 use serde_json::{Value, json};
 
-use crate::api::endpoint::function;
-use crate::barrier::BarrierTxn;
+use crate::api::endpoint::{Endpoint, EndpointContext};
 use crate::core::Core;
 use crate::identity::Alias;
-use crate::logical::endpoint::{self, Row};
-use crate::logical::{Error, Request, Response, Result};
+use crate::logical::endpoint::Row;
+use crate::logical::{Error, Response, Result};
 use crate::mounts::table::Mount;
-use crate::request::authorize::Authorized;
-use crate::runtime::UnixTime;
-use crate::state::Unsealed;
-
-/// A request to the identity mount, with all that is needed to serve it.
-pub(crate) struct Identities<'a> {
-    core: &'a Core,
-    unsealed: &'a Unsealed,
-    pub(crate) txn: &'a mut BarrierTxn,
-    request: &'a Request,
-    authorized: &'a Authorized,
-    /// First parameter of the path; empty if there is none.
-    param: &'a str,
-    now: UnixTime,
-}
 
 /// The part of a request that names its entity or group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,20 +28,6 @@ enum By {
     /// In the path, by name.
     Name,
 }
-
-pub(crate) type Endpoint = endpoint::Endpoint<Serve>;
-
-/// A method of [`Identities`].
-pub(crate) type Serve = for<'a, 'b> fn(&'a mut Identities<'b>) -> BoxFuture<'a, Result<Response>>;
-
-/// Refers to the method of [`Identities`] that serves an operation, with the rest of its arguments.
-macro_rules! serve {
-    ($method:ident $(, $more:expr)*) => {{
-        const SERVE: $crate::api::identity::Serve = |identities| Box::pin(identities.$method($($more),*));
-        SERVE
-    }};
-}
-use serve;
 
 static TABLES: &[&[Endpoint]] = &[routes::ENDPOINTS, oidc::ENDPOINTS, oidc::PROVIDER_ENDPOINTS, mfa::ENDPOINTS];
 
@@ -72,70 +41,55 @@ pub(crate) fn find(path: &str) -> Option<&'static Endpoint> {
     Endpoint::find(TABLES.iter().copied().flatten(), path).map(|(endpoint, _)| endpoint)
 }
 
-/// Serves the identity mount within a request's transaction.
-pub(crate) async fn serve_request(
-    core: &Core,
-    endpoint: Option<&'static Endpoint>,
-    unsealed: &Unsealed,
-    txn: &mut BarrierTxn,
-    authorized: &Authorized,
-    request: &Request,
-) -> Result<Response> {
-    let (endpoint, serve, params) = function(endpoint, authorized)?;
-    let param = params.first().copied().unwrap_or_default();
-    let now = core.runtime.clock.now();
-    let admitted = endpoint.contract().admit(request)?;
-    let mut identities = Identities { core, unsealed, txn, request: &admitted, authorized, param, now };
-    let response = endpoint.contract().watch(&admitted, serve(&mut identities)).await?;
-    Ok(endpoint.warn(request, response))
+/// Returns a required text of the body.
+fn required_text(context: &EndpointContext<'_>, field: &str) -> Result<String> {
+    optional_text(context, field)?.ok_or_else(|| Error::invalid(format!("missing {field}")))
 }
 
-impl Identities<'_> {
-    /// Returns a required text of the body.
-    fn needed(&self, field: &str) -> Result<String> {
-        self.given(field)?.ok_or_else(|| Error::invalid(format!("missing {field}")))
-    }
+/// Returns a text of the body; `None` if it is empty or missing.
+fn optional_text(context: &EndpointContext<'_>, field: &str) -> Result<Option<String>> {
+    Ok(context.request.text(field)?.filter(|text| !text.is_empty()))
+}
 
-    /// Returns a text of the body; `None` if it is empty or missing.
-    fn given(&self, field: &str) -> Result<Option<String>> {
-        Ok(self.request.text(field)?.filter(|text| !text.is_empty()))
-    }
+/// Returns the mount with this accessor.
+async fn mount_of_accessor(core: &Core, context: &EndpointContext<'_>, accessor: &str) -> Result<Arc<Mount>> {
+    let mount = core.mounts.mount_of_accessor(context.unsealed, accessor).await?;
+    mount.ok_or_else(|| Error::invalid(format!("invalid mount accessor {accessor:?}")))
+}
 
-    /// Returns the mount with this accessor.
-    async fn mount(&self, accessor: &str) -> Result<Arc<Mount>> {
-        let mount = self.core.mounts.mount_of_accessor(self.unsealed, accessor).await?;
-        mount.ok_or_else(|| Error::invalid(format!("invalid mount accessor {accessor:?}")))
-    }
+/// Returns an alias as JSON.
+async fn shown_alias(core: &Core, context: &EndpointContext<'_>, alias: &Alias, canonical_id: &str) -> Result<Value> {
+    let mount = core.mounts.mount_of_accessor(context.unsealed, &alias.mount_accessor).await?;
+    let or_null = |map: &std::collections::BTreeMap<String, String>| match map.is_empty() {
+        true => Value::Null,
+        false => json!(map),
+    };
+    Ok(json!({
+        "canonical_id": canonical_id,
+        "creation_time": alias.created.rfc3339(),
+        "custom_metadata": or_null(&alias.custom_metadata),
+        "id": alias.id,
+        "last_update_time": alias.updated.rfc3339(),
+        "local": false,
+        "merged_from_canonical_ids": null,
+        "metadata": or_null(&alias.metadata),
+        "mount_accessor": alias.mount_accessor,
+        "mount_path": mount.as_ref().map_or("", |mount| &mount.path),
+        "mount_type": mount.as_ref().map_or("", |mount| &mount.kind),
+        "name": alias.name,
+    }))
+}
 
-    /// Returns an alias as JSON.
-    async fn shown_alias(&self, alias: &Alias, canonical_id: &str) -> Result<Value> {
-        let mount = self.core.mounts.mount_of_accessor(self.unsealed, &alias.mount_accessor).await?;
-        let or_null = |map: &std::collections::BTreeMap<String, String>| match map.is_empty() {
-            true => Value::Null,
-            false => json!(map),
-        };
-        Ok(json!({
-            "canonical_id": canonical_id,
-            "creation_time": alias.created.rfc3339(),
-            "custom_metadata": or_null(&alias.custom_metadata),
-            "id": alias.id,
-            "last_update_time": alias.updated.rfc3339(),
-            "local": false,
-            "merged_from_canonical_ids": null,
-            "metadata": or_null(&alias.metadata),
-            "mount_accessor": alias.mount_accessor,
-            "mount_path": mount.as_ref().map_or("", |mount| &mount.path),
-            "mount_type": mount.as_ref().map_or("", |mount| &mount.kind),
-            "name": alias.name,
-        }))
-    }
-
-    /// Returns the answer to a read of one alias.
-    async fn read_one_alias(&self, alias: &Alias, canonical_id: &str) -> Result<Response> {
-        let mut shown = self.shown_alias(alias, canonical_id).await?;
-        shown["namespace_id"] = "root".into();
-        Ok(Response::data(shown))
-    }
+/// Returns the answer to a read of one alias.
+async fn read_one_alias(
+    core: &Core,
+    context: &EndpointContext<'_>,
+    alias: &Alias,
+    canonical_id: &str,
+) -> Result<Response> {
+    let mut shown = shown_alias(core, context, alias, canonical_id).await?;
+    shown["namespace_id"] = "root".into();
+    Ok(Response::data(shown))
 }
 
 /// Returns the normalized names of policies for an entity or group. Refuses `root`.

@@ -1,7 +1,7 @@
 //! Endpoints of the identity mount.
 
-use crate::api::endpoint::{delete, list, read, update};
-use crate::api::identity::{By, Endpoint, Serve, serve};
+use crate::api::endpoint::{Endpoint, Serve, delete, list, read, serve, update};
+use crate::api::identity::{By, aliases, entities, groups};
 use crate::backend::fields::KEYS;
 use crate::logical::endpoint::Served;
 use crate::logical::route::{Field, Kind};
@@ -111,13 +111,13 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "entity",
         about: "An entity, which represents a person or program.",
         fields: ENTITY,
-        verbs: &make(serve!(write_entity, By::Body)),
+        verbs: &make(serve!(entities::write_entity, By::Body)),
     },
     Endpoint {
         path: "entity/id",
         about: "All entities by id.",
         fields: &[],
-        verbs: &all(serve!(list_entities, false)),
+        verbs: &all(serve!(entities::list_entities, false)),
     },
     Endpoint {
         path: "entity/id/{id}",
@@ -125,16 +125,16 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         fields: ENTITY,
         verbs: &one(
             ENTITY_SHOWN,
-            serve!(read_entity, By::Id),
-            serve!(write_entity, By::Id),
-            serve!(delete_entity, By::Id),
+            serve!(entities::read_entity, By::Id),
+            serve!(entities::write_entity, By::Id),
+            serve!(entities::delete_entity, By::Id),
         ),
     },
     Endpoint {
         path: "entity/name",
         about: "All entities by name.",
         fields: &[],
-        verbs: &all(serve!(list_entities, true)),
+        verbs: &all(serve!(entities::list_entities, true)),
     },
     Endpoint {
         path: "entity/name/{name}",
@@ -142,16 +142,16 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         fields: ENTITY,
         verbs: &one(
             ENTITY_SHOWN,
-            serve!(read_entity, By::Name),
-            serve!(write_entity, By::Name),
-            serve!(delete_entity, By::Name),
+            serve!(entities::read_entity, By::Name),
+            serve!(entities::write_entity, By::Name),
+            serve!(entities::delete_entity, By::Name),
         ),
     },
     Endpoint {
         path: "entity/batch-delete",
         about: "Deletion of several entities.",
         fields: &[Field::new("entity_ids", Kind::List, "Ids of the entities.").user_data().required()],
-        verbs: &[update("Deletes the entities.", serve!(delete_entities))],
+        verbs: &[update("Deletes the entities.", serve!(entities::delete_entities))],
     },
     Endpoint {
         path: "entity/merge",
@@ -167,80 +167,105 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
                 "Ids of the aliases to keep if two entities have one at the same mount.",
             ),
         ],
-        verbs: &[update("Merges the entities into one.", serve!(merge))],
+        verbs: &[update("Merges the entities into one.", serve!(entities::merge))],
     },
     Endpoint {
         path: "entity-alias",
         about: "An alias: the name of an entity at an auth mount.",
         fields: ALIAS,
-        verbs: &make(serve!(write_alias)),
+        verbs: &make(serve!(aliases::write_alias)),
     },
     Endpoint {
         path: "entity-alias/id",
         about: "All aliases of entities.",
         fields: &[],
-        verbs: &all(serve!(list_aliases)),
+        verbs: &all(serve!(aliases::list_aliases)),
     },
     Endpoint {
         path: "entity-alias/id/{id}",
         about: "The alias with this id.",
         fields: ALIAS,
-        verbs: &one(ALIAS_SHOWN, serve!(read_alias), serve!(write_alias), serve!(delete_alias)),
+        verbs: &one(
+            ALIAS_SHOWN,
+            serve!(aliases::read_alias),
+            serve!(aliases::write_alias),
+            serve!(aliases::delete_alias),
+        ),
     },
     Endpoint {
         path: "group",
         about: "A group, which gives policies to its members.",
         fields: GROUP,
-        verbs: &make(serve!(write_group, By::Body)),
+        verbs: &make(serve!(groups::write_group, By::Body)),
     },
-    Endpoint { path: "group/id", about: "All groups by id.", fields: &[], verbs: &all(serve!(list_groups, false)) },
+    Endpoint {
+        path: "group/id",
+        about: "All groups by id.",
+        fields: &[],
+        verbs: &all(serve!(groups::list_groups, false)),
+    },
     Endpoint {
         path: "group/id/{id}",
         about: "The group with this id.",
         fields: GROUP,
-        verbs: &one(GROUP_SHOWN, serve!(read_group, By::Id), serve!(write_group, By::Id), serve!(delete_group, By::Id)),
+        verbs: &one(
+            GROUP_SHOWN,
+            serve!(groups::read_group, By::Id),
+            serve!(groups::write_group, By::Id),
+            serve!(groups::delete_group, By::Id),
+        ),
     },
-    Endpoint { path: "group/name", about: "All groups by name.", fields: &[], verbs: &all(serve!(list_groups, true)) },
+    Endpoint {
+        path: "group/name",
+        about: "All groups by name.",
+        fields: &[],
+        verbs: &all(serve!(groups::list_groups, true)),
+    },
     Endpoint {
         path: "group/name/{name}",
         about: "The group with this name.",
         fields: GROUP,
         verbs: &one(
             GROUP_SHOWN,
-            serve!(read_group, By::Name),
-            serve!(write_group, By::Name),
-            serve!(delete_group, By::Name),
+            serve!(groups::read_group, By::Name),
+            serve!(groups::write_group, By::Name),
+            serve!(groups::delete_group, By::Name),
         ),
     },
     Endpoint {
         path: "group-alias",
         about: "A group alias: the name of an external group at an auth mount.",
         fields: ALIAS,
-        verbs: &make(serve!(write_group_alias)),
+        verbs: &make(serve!(groups::write_group_alias)),
     },
     Endpoint {
         path: "group-alias/id",
         about: "All aliases of groups.",
         fields: &[],
-        verbs: &all(serve!(list_group_aliases)),
+        verbs: &all(serve!(groups::list_group_aliases)),
     },
     Endpoint {
         path: "group-alias/id/{id}",
         about: "The alias with this id.",
         fields: ALIAS,
-        verbs: &one(ALIAS_SHOWN, serve!(read_group_alias), serve!(write_group_alias), serve!(delete_group_alias)),
+        verbs: &one(
+            ALIAS_SHOWN,
+            serve!(groups::read_group_alias),
+            serve!(groups::write_group_alias),
+            serve!(groups::delete_group_alias),
+        ),
     },
     Endpoint {
         path: "lookup/entity",
         about: "Lookup of an entity by id, name or alias.",
         fields: LOOKUP,
-        verbs: &[update("Returns the entity.", serve!(look_up_entity)).answers(ENTITY_SHOWN).or_nothing()],
+        verbs: &[update("Returns the entity.", serve!(entities::look_up_entity)).answers(ENTITY_SHOWN).or_nothing()],
     },
     Endpoint {
         path: "lookup/group",
         about: "Lookup of a group by id, name or alias.",
         fields: LOOKUP,
-        verbs: &[update("Returns the group.", serve!(look_up_group)).answers(GROUP_SHOWN).or_nothing()],
+        verbs: &[update("Returns the group.", serve!(groups::look_up_group)).answers(GROUP_SHOWN).or_nothing()],
     },
 ];
 

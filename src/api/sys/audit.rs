@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
-use crate::api::endpoint::{Ask, Endpoint, delete, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, delete, read, serve, update};
 use crate::audit::broker::{OTHERS_HANG, Wanted};
 use crate::audit::{Choice, Confines, Definition, Options, Origin};
 use crate::barrier::BarrierTxn;
@@ -92,7 +92,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
 /// Maximum number of headers in audit entries. All headers are in one record.
 const HEADERS_MAX: usize = 100;
 
-async fn list_audit(core: &Core, mut ask: Ask<'_>) -> Result<Response> {
+async fn list_audit(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let health = core.auditing.broker.health();
     let shown = |device: Definition| {
         let mut shown = json!({
@@ -115,7 +115,7 @@ async fn list_audit(core: &Core, mut ask: Ask<'_>) -> Result<Response> {
         }
         (device.path, shown)
     };
-    let (own, enabled) = (core.auditing.own_devices(), devices(&mut ask).await?);
+    let (own, enabled) = (core.auditing.own_devices(), devices(context).await?);
     let is_unused = core.auditing.has_stand_in();
     let enabled = enabled.into_iter().filter(|device| own.iter().all(|own| own.path != device.path));
     let mut all: BTreeMap<String, Value> = enabled.map(shown).collect();
@@ -126,9 +126,9 @@ async fn list_audit(core: &Core, mut ask: Ask<'_>) -> Result<Response> {
     Ok(Response { data: Some(all.into_iter().collect::<Map<_, _>>()), ..Response::default() }.flat())
 }
 
-async fn enable_audit(core: &Core, mut ask: Ask<'_>) -> Result<Response> {
-    let path = path_of(&ask)?;
-    let request = ask.request;
+async fn enable_audit(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let path = path_of(context)?;
+    let request = context.request;
     let definition = Definition {
         kind: request.text("type")?.unwrap_or_default(),
         description: request.text("description")?.unwrap_or_default(),
@@ -145,7 +145,7 @@ async fn enable_audit(core: &Core, mut ask: Ask<'_>) -> Result<Response> {
         let (real, confines) = where_really(core, file, confines, options.write_timeout).await?;
         confines.check(&real).map_err(Error::invalid)?;
     }
-    let mut devices = devices(&mut ask).await?;
+    let mut devices = devices(context).await?;
     let own = core.auditing.own_devices();
     let is_in_the_way =
         |other: &Definition| other.path.starts_with(&definition.path) || definition.path.starts_with(&other.path);
@@ -172,12 +172,12 @@ async fn enable_audit(core: &Core, mut ask: Ask<'_>) -> Result<Response> {
         _ => {}
     }
     let unknown = options.unknown.join(", ");
-    let salt = device_salt(&ask.unsealed.secrets.salt, &definition);
+    let salt = device_salt(&context.unsealed.secrets.salt, &definition);
     let tried =
         core.auditing.broker.try_out(Wanted { definition: definition.clone(), options, salt, signs: true }).await;
     tried.map_err(|refused| Error::invalid(format!("audit backend failed test message: {refused}")))?;
     devices.push(definition);
-    settings::put(ask.txn, DEVICES, &StoredDevices(devices));
+    settings::put(context.txn, DEVICES, &StoredDevices(devices));
     let mut response = Response::empty();
     if core.auditing.has_stand_in() {
         response = response.warn(UNUSED);
@@ -215,12 +215,12 @@ async fn where_really(
     }
 }
 
-async fn disable_audit(core: &Core, mut ask: Ask<'_>) -> Result<Response> {
-    let path = path_of(&ask)?;
+async fn disable_audit(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let path = path_of(context)?;
     if core.auditing.own_devices().iter().any(|device| device.path == path) {
         return Err(Error::invalid("cannot disable configuration-managed audit device"));
     }
-    let mut devices = devices(&mut ask).await?;
+    let mut devices = devices(context).await?;
     let before = devices.len();
     devices.retain(|device| device.path != path);
     let own = core.auditing.own_devices();
@@ -230,14 +230,14 @@ async fn disable_audit(core: &Core, mut ask: Ask<'_>) -> Result<Response> {
         return Err(Error::invalid(text));
     }
     if devices.len() < before {
-        settings::put(ask.txn, DEVICES, &StoredDevices(devices));
+        settings::put(context.txn, DEVICES, &StoredDevices(devices));
     }
     Ok(Response::empty())
 }
 
-async fn audit_hash(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let path = path_of(&ask)?;
-    let input = ask.request.text("input")?.unwrap_or_default();
+async fn audit_hash(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let path = path_of(context)?;
+    let input = context.request.text("input")?.unwrap_or_default();
     if input.is_empty() {
         return Err(Error::invalid("the \"input\" parameter is empty"));
     }
@@ -259,15 +259,15 @@ fn has_whole<'a>(mut devices: impl Iterator<Item = &'a Definition>) -> bool {
 }
 
 /// Returns the path of the device in the request, with a slash at the end.
-fn path_of(ask: &Ask<'_>) -> Result<String> {
-    match ask.param().trim_matches('/') {
+fn path_of(context: &EndpointContext<'_>) -> Result<String> {
+    match context.param().trim_matches('/') {
         "" => Err(Error::Unsupported),
         path => Ok(format!("{path}/")),
     }
 }
 
-async fn devices(ask: &mut Ask<'_>) -> Result<Vec<Definition>> {
-    let StoredDevices(devices) = settings::get(ask.txn, DEVICES).await?.unwrap_or_default();
+async fn devices(context: &mut EndpointContext<'_>) -> Result<Vec<Definition>> {
+    let StoredDevices(devices) = settings::get(context.txn, DEVICES).await?.unwrap_or_default();
     Ok(devices)
 }
 
@@ -280,31 +280,31 @@ fn shown(hashed: bool) -> Value {
     json!({ "hmac": hashed })
 }
 
-async fn list_headers(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    let all = stored_headers(ask.txn).await?;
+async fn list_headers(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let all = stored_headers(context.txn).await?;
     let all: Map<_, _> = all.into_iter().map(|(name, hashed)| (name, shown(hashed))).collect();
     Ok(Response::data(json!({ "headers": all })).flat())
 }
 
-async fn read_header(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    let asked = ask.param().to_string();
-    let all = stored_headers(ask.txn).await?;
+async fn read_header(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let asked = context.param().to_string();
+    let all = stored_headers(context.txn).await?;
     let hashed = all.get(&asked.to_ascii_lowercase());
     let hashed = hashed.ok_or_else(|| Error::invalid("Could not find header in config"))?;
     Ok(Response::data(Value::Object(Map::from_iter([(asked, shown(*hashed))]))).flat())
 }
 
-async fn delete_header(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    let name = ask.param().to_ascii_lowercase();
-    let mut all = stored_headers(ask.txn).await?;
+async fn delete_header(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let name = context.param().to_ascii_lowercase();
+    let mut all = stored_headers(context.txn).await?;
     if all.remove(&name).is_some() {
-        settings::put(ask.txn, HEADERS, &StoredHeaders(all));
+        settings::put(context.txn, HEADERS, &StoredHeaders(all));
     }
     Ok(Response::empty())
 }
 
-async fn write_header(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    let asked = ask.param().to_string();
+async fn write_header(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let asked = context.param().to_string();
     let name = asked.to_ascii_lowercase();
     let is_token = |byte: u8| byte.is_ascii_alphanumeric() || b"!#$%&'*+-.^_`|~".contains(&byte);
     if name.is_empty() || !name.bytes().all(is_token) {
@@ -313,12 +313,12 @@ async fn write_header(_: &Core, ask: Ask<'_>) -> Result<Response> {
     if ["x-vault-token", "authorization", "cookie"].contains(&name.as_str()) {
         return Err(Error::invalid(format!("header: {asked} contains secrets, so it cannot be logged")));
     }
-    let mut all = stored_headers(ask.txn).await?;
-    all.insert(name, ask.request.flag("hmac")?.unwrap_or(false));
+    let mut all = stored_headers(context.txn).await?;
+    all.insert(name, context.request.flag("hmac")?.unwrap_or(false));
     if all.len() > HEADERS_MAX {
         return Err(Error::invalid(format!("there are already {HEADERS_MAX} headers, which is the maximum")));
     }
-    settings::put(ask.txn, HEADERS, &StoredHeaders(all));
+    settings::put(context.txn, HEADERS, &StoredHeaders(all));
     Ok(Response::empty())
 }
 

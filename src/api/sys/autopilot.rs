@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
-use crate::api::endpoint::{Ask, Endpoint, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
 use crate::api::sys::cluster::or_own_view;
 use crate::core::Core;
 use crate::duration::go_text;
@@ -77,19 +77,19 @@ const DEAD_AFTER_MIN: Duration = Duration::from_secs(60);
 /// Minimum of `min_quorum` if dead members are removed: with fewer voters, one more failure would stop the cluster.
 const QUORUM_MIN: u64 = 3;
 
-async fn read_config(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    let config = settings::get::<Config>(ask.txn, NAME).await?.unwrap_or_default();
+async fn read_config(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let config = settings::get::<Config>(context.txn, NAME).await?.unwrap_or_default();
     Ok(Response { data: Some(shown(&config)), ..Response::default() })
 }
 
-async fn write_config(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    let config = settings::get::<Config>(ask.txn, NAME).await?.unwrap_or_default();
-    settings::put(ask.txn, NAME, &changed(config, ask.request)?);
+async fn write_config(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let config = settings::get::<Config>(context.txn, NAME).await?.unwrap_or_default();
+    settings::put(context.txn, NAME, &changed(config, context.request)?);
     Ok(Response::empty())
 }
 
-async fn read_state(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let config = settings::get::<Config>(ask.txn, NAME).await?.unwrap_or_default();
+async fn read_state(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let config = settings::get::<Config>(context.txn, NAME).await?.unwrap_or_default();
     let versions = core.node.versions().await;
     let mut servers = look_at_members(&core.node, &config, core.node.active_in());
     let has_leader = core.raft.has_leader();

@@ -2,7 +2,7 @@
 //! encrypted with PGP, in case the answer with the shares is lost. The backup stays until it is deleted or a newer one
 //! replaces it. In a cluster with a KMS the shares are recovery shares, whose backup has two further paths.
 
-use crate::api::endpoint::{Ask, Endpoint, Serve, delete, read, serve};
+use crate::api::endpoint::{Endpoint, EndpointContext, Serve, delete, read, serve};
 use crate::api::sys::rekey::with_unverified_backups;
 use crate::core::Core;
 use crate::logical::endpoint::Served;
@@ -52,32 +52,32 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
 
 /// Returns the backup of shares that wait for verification, if there is one, else the stored backup. The stored backup
 /// stays, since the old shares are valid until the verification.
-async fn show(core: &Core, ask: Ask<'_>) -> Result<Response> {
+async fn show(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let mut kept: Option<Backup> = None;
     with_unverified_backups(core, |backup| kept = backup.clone().or(kept.take()))?;
     let kept = match kept {
         Some(kept) => Some(kept),
-        None => settings::get(ask.txn, new_shares::NAME).await?,
+        None => settings::get(context.txn, new_shares::NAME).await?,
     };
     kept.map(|kept| Response::data(kept.shown()).flat()).ok_or_else(nothing)
 }
 
-async fn forget(core: &Core, ask: Ask<'_>) -> Result<Response> {
+async fn forget(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     with_unverified_backups(core, |backup| *backup = None)?;
-    settings::delete(ask.txn, new_shares::NAME);
+    settings::delete(context.txn, new_shares::NAME);
     Ok(Response::empty())
 }
 
-async fn show_recovery(core: &Core, ask: Ask<'_>) -> Result<Response> {
+async fn show_recovery(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     match core.node.has_auto_seal().await? {
-        true => show(core, ask).await,
+        true => show(core, context).await,
         false => Err(nothing()),
     }
 }
 
-async fn forget_recovery(core: &Core, ask: Ask<'_>) -> Result<Response> {
+async fn forget_recovery(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     match core.node.has_auto_seal().await? {
-        true => forget(core, ask).await,
+        true => forget(core, context).await,
         false => Ok(Response::empty()),
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use serde_json::{Map, json};
 
-use crate::api::endpoint::{Ask, Endpoint, Serve, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, Serve, serve, update};
 use crate::api::spelling;
 use crate::core::Core;
 use crate::logical::endpoint::Served;
@@ -48,27 +48,27 @@ const CAPABILITIES: &[Field] = &[
 const PATHS: Field = Field::new("paths", Kind::List, "The paths, without /v1/.");
 const PATH: Field = Field::new("path", Kind::List, "Older name of \"paths\".");
 
-async fn of_caller(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let paths = paths(ask.request)?;
-    let entry = Arc::clone(&ask.authorized.caller()?.entry);
-    capabilities(core, ask, &paths, &entry).await
+async fn of_caller(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let paths = paths(context.request)?;
+    let entry = Arc::clone(&context.authorized.caller()?.entry);
+    capabilities(core, context, &paths, &entry).await
 }
 
-async fn by_accessor(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let accessor = ask.request.text("accessor")?.filter(|accessor| !accessor.is_empty());
+async fn by_accessor(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let accessor = context.request.text("accessor")?.filter(|accessor| !accessor.is_empty());
     let accessor = accessor.ok_or_else(|| Error::invalid("missing accessor"))?;
-    let paths = paths(ask.request)?;
-    let found = token::store::by_accessor(ask.txn, &ask.unsealed.secrets.salt, &accessor).await?;
+    let paths = paths(context.request)?;
+    let found = token::store::by_accessor(context.txn, &context.unsealed.secrets.salt, &accessor).await?;
     let (hash, _) = found.ok_or_else(|| Error::invalid("1 error occurred:\n\t* invalid accessor\n\n"))?;
-    let entry = core.access.live_token(ask.unsealed, ask.txn, &hash).await?.ok_or_else(invalid)?;
-    capabilities(core, ask, &paths, &entry).await
+    let entry = core.access.live_token(context.unsealed, context.txn, &hash).await?.ok_or_else(invalid)?;
+    capabilities(core, context, &paths, &entry).await
 }
 
-async fn of_token(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let paths = paths(ask.request)?;
-    let id = ask.request.text("token")?.unwrap_or_default();
-    let entry = core.access.live_token_of(ask.unsealed, ask.txn, &id).await?.ok_or_else(invalid)?.entry;
-    capabilities(core, ask, &paths, &entry).await
+async fn of_token(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let paths = paths(context.request)?;
+    let id = context.request.text("token")?.unwrap_or_default();
+    let entry = core.access.live_token_of(context.unsealed, context.txn, &id).await?.ok_or_else(invalid)?.entry;
+    capabilities(core, context, &paths, &entry).await
 }
 
 fn invalid() -> Error {
@@ -86,8 +86,13 @@ fn paths(request: &Request) -> Result<Vec<String>> {
     }
 }
 
-async fn capabilities(core: &Core, ask: Ask<'_>, paths: &[String], entry: &Entry) -> Result<Response> {
-    let Ask { unsealed, txn, .. } = ask;
+async fn capabilities(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    paths: &[String],
+    entry: &Entry,
+) -> Result<Response> {
+    let EndpointContext { unsealed, ref mut txn, .. } = *context;
     let identity = core.access.identity_of(unsealed, txn, entry).await?.ok_or_else(invalid)?;
     let acl = core.access.acl(unsealed, &together(&entry.policies, &identity.policies), &identity).await?;
     let router = core.mounts.table(unsealed).await?;

@@ -3,7 +3,7 @@
 use futures_util::future::join_all;
 use serde_json::{Value, json};
 
-use crate::api::endpoint::{Ask, Endpoint, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
 use crate::core::Core;
 use crate::logical::route::{Audit, Field, Kind};
 use crate::logical::{Error, Response, Result};
@@ -87,11 +87,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
 
 // The functions below do not use the request's transaction.
 
-async fn seal(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    seal_cluster(&core.node, ask.request).await
+async fn seal(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    seal_cluster(&core.node, context.request).await
 }
 
-async fn step_down(core: &Core, _: Ask<'_>) -> Result<Response> {
+async fn step_down(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     // A single node stays active: there is no other node.
     if !core.raft.is_alone() {
         core.raft.step_down().await.map_err(Error::Unavailable)?;
@@ -99,15 +99,15 @@ async fn step_down(core: &Core, _: Ask<'_>) -> Result<Response> {
     Ok(Response::empty())
 }
 
-async fn promote(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    set_suffrage(&core.node, ask.unsealed, ask.request, true).await
+async fn promote(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    set_suffrage(&core.node, context.unsealed, context.request, true).await
 }
 
-async fn demote(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    set_suffrage(&core.node, ask.unsealed, ask.request, false).await
+async fn demote(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    set_suffrage(&core.node, context.unsealed, context.request, false).await
 }
 
-async fn configuration(core: &Core, _: Ask<'_>) -> Result<Response> {
+async fn configuration(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     // A script may stop an old node as soon as this list shows the new one as a voter.
     let members = core.raft.settled_members().await;
     let has_leader = core.raft.has_leader();
@@ -146,7 +146,7 @@ pub(super) fn or_own_view(core: &Core, response: Response) -> Response {
     response.warn(format!("{why}. This is only what node {name} knows; it may be outdated"))
 }
 
-async fn ha_status(core: &Core, _: Ask<'_>) -> Result<Response> {
+async fn ha_status(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     // Asks all members in parallel, since a dead one answers only with a timeout.
     let nodes = join_all(core.raft.members().into_iter().map(async |member| {
         let told = core.node.ask_node_info(member.incarnation).await.unwrap_or_default();
@@ -165,11 +165,11 @@ async fn ha_status(core: &Core, _: Ask<'_>) -> Result<Response> {
 
 /// Removes a member by its label from the membership and from the network, and adds its incarnation to the list of
 /// removed ones.
-async fn remove_peer(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let label = match ask.request.text("server_id")? {
+async fn remove_peer(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let label = match context.request.text("server_id")? {
         Some(label) if !label.is_empty() => label,
         _ => return Err(Error::invalid("no server id provided")),
     };
-    core.node.remove_member(ask.unsealed, &label).await?;
+    core.node.remove_member(context.unsealed, &label).await?;
     Ok(Response::empty())
 }

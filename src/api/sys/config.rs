@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::api::endpoint::{Ask, Endpoint, delete, list, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, delete, list, read, serve, update};
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::logical::route::{Field, Kind};
@@ -57,39 +57,39 @@ impl Record for UiHeaders {
     const NAME: &'static str = "setting";
 }
 
-async fn names(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    let UiHeaders(all) = stored(ask.txn).await?;
+async fn names(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let UiHeaders(all) = stored(context.txn).await?;
     match all.is_empty() {
         true => Err(Error::Absent),
         false => Ok(Response::keys(all.into_values().map(|(name, _)| name).collect())),
     }
 }
 
-async fn show(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    let UiHeaders(mut all) = stored(ask.txn).await?;
-    let (_, values) = all.remove(&ask.param().to_ascii_lowercase()).ok_or(Error::Absent)?;
-    Ok(Response::data(match ask.request.flag("multivalue")?.unwrap_or(false) {
+async fn show(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let UiHeaders(mut all) = stored(context.txn).await?;
+    let (_, values) = all.remove(&context.param().to_ascii_lowercase()).ok_or(Error::Absent)?;
+    Ok(Response::data(match context.request.flag("multivalue")?.unwrap_or(false) {
         true => json!({ "values": values }),
         false => json!({ "value": values.first() }),
     }))
 }
 
-async fn forget(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    let UiHeaders(mut all) = stored(ask.txn).await?;
-    if all.remove(&ask.param().to_ascii_lowercase()).is_some() {
-        settings::put(ask.txn, UI_HEADERS, &UiHeaders(all));
+async fn forget(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let UiHeaders(mut all) = stored(context.txn).await?;
+    if all.remove(&context.param().to_ascii_lowercase()).is_some() {
+        settings::put(context.txn, UI_HEADERS, &UiHeaders(all));
     }
     Ok(Response::empty())
 }
 
-async fn set(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    let UiHeaders(mut all) = stored(ask.txn).await?;
-    let name = ask.param().to_string();
+async fn set(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let UiHeaders(mut all) = stored(context.txn).await?;
+    let name = context.param().to_string();
     let key = name.to_ascii_lowercase();
     if key.starts_with("x-vault-") {
         return Err(Error::invalid("X-Vault headers cannot be set"));
     }
-    let values = ask.request.list("values")?.unwrap_or_default();
+    let values = context.request.list("values")?.unwrap_or_default();
     if values.is_empty() {
         return Err(Error::invalid("header and values must be specified"));
     }
@@ -97,7 +97,7 @@ async fn set(_: &Core, ask: Ask<'_>) -> Result<Response> {
     if all.len() > UI_HEADERS_MAX {
         return Err(Error::invalid(format!("there are already {UI_HEADERS_MAX} headers, which is the maximum")));
     }
-    settings::put(ask.txn, UI_HEADERS, &UiHeaders(all));
+    settings::put(context.txn, UI_HEADERS, &UiHeaders(all));
     Ok(match key.as_str() {
         "content-security-policy" => Response::empty()
             .warn("overriding default Content-Security-Policy which is secure by default, proceed with caution"),

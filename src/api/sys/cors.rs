@@ -3,7 +3,7 @@
 
 use serde_json::json;
 
-use crate::api::endpoint::{Ask, Endpoint, delete, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, delete, read, serve, update};
 use crate::core::Core;
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Error, Request, Response, Result};
@@ -43,17 +43,17 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[Endpoint {
     ],
 }];
 
-async fn show(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    Ok(shown(settings::get(ask.txn, NAME).await?))
+async fn show(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    Ok(shown(settings::get(context.txn, NAME).await?))
 }
 
-async fn set(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    settings::put(ask.txn, NAME, &parse(ask.request)?);
+async fn set(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    settings::put(context.txn, NAME, &parse(context.request)?);
     Ok(Response::empty())
 }
 
-async fn forget(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    settings::delete(ask.txn, NAME);
+async fn forget(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    settings::delete(context.txn, NAME);
     Ok(Response::empty())
 }
 

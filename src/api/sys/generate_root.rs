@@ -7,7 +7,7 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use crate::api::endpoint::{Ask, Endpoint, Serve, delete, open_and_bare, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, Serve, delete, open_and_bare, read, serve, update};
 use crate::core::Core;
 use crate::logical::endpoint::Served;
 use crate::logical::route::{Field, Kind};
@@ -165,26 +165,26 @@ impl Purpose {
     }
 }
 
-async fn show(core: &Core, _: Ask<'_>) -> Result<Response> {
+async fn show(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     root_status(core, Purpose::RootWithToken).await.map(Response::data)
 }
 
-async fn begin(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    begin_root(core, Purpose::RootWithToken, ask.request).await.map(Response::data)
+async fn begin(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    begin_root(core, Purpose::RootWithToken, context.request).await.map(Response::data)
 }
 
-async fn give(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    give_root_share(core, Purpose::RootWithToken, ask.unsealed, ask.request).await.map(Response::data)
+async fn give(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    give_root_share(core, Purpose::RootWithToken, context.unsealed, context.request).await.map(Response::data)
 }
 
-async fn end(core: &Core, _: Ask<'_>) -> Result<Response> {
+async fn end(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     with_root_attempt(core, Purpose::RootWithToken, |attempt| *attempt = None)?;
     Ok(Response::empty())
 }
 
 /// Cancels the attempt of another caller without a token, which needs sudo.
-async fn end_of_others(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    if !ask.authorized.sudo {
+async fn end_of_others(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    if !context.authorized.sudo {
         return Err(Error::denied());
     }
     with_root_attempt(core, Purpose::Root, |attempt| *attempt = None)?;

@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-use crate::api::endpoint::Ask;
+use crate::api::endpoint::EndpointContext;
 use crate::core::Core;
 use crate::logical::{Response, Result};
 use crate::runtime::real::{HostTexts, host};
 use crate::runtime::{Pool, UnixTime};
 
 /// Returns facts about the machine; empty ones in a simulation.
-pub(super) async fn host_info(core: &Core, _: Ask<'_>) -> Result<Response> {
+pub(super) async fn host_info(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     let directory = core.raft.data_dir().to_path_buf();
     let texts = match core.runtime.trace.is_on() {
         true => HostTexts::default(),

@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::api::endpoint::{Ask, Endpoint, Serve, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, Serve, read, serve, update};
 use crate::core::Core;
 use crate::core::jobs::key_rotation::{self, sealed_with};
 use crate::logical::endpoint::Served;
@@ -71,8 +71,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     },
 ];
 
-async fn read_schedule(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    let schedule = schedule(ask.txn).await?;
+async fn read_schedule(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let schedule = schedule(context.txn).await?;
     let interval = match schedule.interval.is_zero() {
         true => json!(0),
         false => json!(crate::duration::go_text(schedule.interval)),
@@ -81,26 +81,26 @@ async fn read_schedule(_: &Core, ask: Ask<'_>) -> Result<Response> {
     Ok(Response::data(shown))
 }
 
-async fn write_schedule(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    let mut schedule = schedule(ask.txn).await?;
-    schedule.change(ask.request)?;
-    settings::put(ask.txn, SETTING, &schedule);
+async fn write_schedule(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let mut schedule = schedule(context.txn).await?;
+    schedule.change(context.request)?;
+    settings::put(context.txn, SETTING, &schedule);
     Ok(Response::empty())
 }
 
-async fn rotate(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    key_rotation::rotate(core, ask.unsealed, ask.txn).await?;
+async fn rotate(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    key_rotation::rotate(core, context.unsealed, context.txn).await?;
     Ok(Response::empty())
 }
 
-async fn rotate_batch_key(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    batch_key::replace(ask.txn, &core.runtime.entropy);
+async fn rotate_batch_key(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    batch_key::replace(context.txn, &core.runtime.entropy);
     Ok(Response::empty()
         .warn("All earlier batch tokens are invalid now, also those that you keep as DR operation tokens."))
 }
 
-async fn key_status(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let info = ask.unsealed.keyring.info();
+async fn key_status(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let info = context.unsealed.keyring.info();
     Ok(Response::data(json!({
         "term": info.term,
         "install_time": info.installed.rfc3339(),

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use crate::api::endpoint::{Ask, Endpoint, Serve, list, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, Serve, list, read, serve, update};
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::core::jobs::leases::{MARKS, Mark, all_until_now, lease_of, revoke_page};
@@ -134,13 +134,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     },
 ];
 
-async fn tidy(_: &Core, _: Ask<'_>) -> Result<Response> {
+async fn tidy(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     Ok(Response { accepted: true, ..Response::empty() }.warn(TIDYING))
 }
 
-async fn look_up_lease(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let id = lease_id(&ask)?;
-    if let Some(lease) = lease::store::get(ask.txn, &id).await? {
+async fn look_up_lease(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let id = lease_id(context)?;
+    if let Some(lease) = lease::store::get(context.txn, &id).await? {
         return Ok(Response::data(json!({
             "id": id,
             "path": lease::path_of(&id),
@@ -152,7 +152,7 @@ async fn look_up_lease(core: &Core, ask: Ask<'_>) -> Result<Response> {
         })));
     }
     let (entry, _) =
-        leased_token(core, ask.unsealed, ask.txn, &id).await?.ok_or_else(|| Error::invalid("invalid lease"))?;
+        leased_token(core, context.unsealed, context.txn, &id).await?.ok_or_else(|| Error::invalid("invalid lease"))?;
     Ok(Response::data(json!({
         "id": id,
         "path": entry.path,
@@ -164,24 +164,24 @@ async fn look_up_lease(core: &Core, ask: Ask<'_>) -> Result<Response> {
     })))
 }
 
-async fn renew_lease(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let id = lease_id(&ask)?;
-    if leased_token(core, ask.unsealed, ask.txn, &id).await?.is_some() {
+async fn renew_lease(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let id = lease_id(context)?;
+    if leased_token(core, context.unsealed, context.txn, &id).await?.is_some() {
         return Err(Error::invalid("tokens cannot be renewed through this endpoint"));
     }
-    let increment = ask.request.duration("increment")?.unwrap_or_default();
-    core.renew_engine_lease(ask.unsealed, &id, increment).await
+    let increment = context.request.duration("increment")?.unwrap_or_default();
+    core.renew_engine_lease(context.unsealed, &id, increment).await
 }
 
-async fn revoke_lease(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let (id, is_waited_for) = (lease_id(&ask)?, is_waited_for(ask.request)?);
-    if let Some((entry, hash)) = leased_token(core, ask.unsealed, ask.txn, &id).await? {
-        token::store::revoke(ask.txn, &ask.unsealed.secrets.salt, &hash, &entry);
-    } else if let Some(lease) = lease::store::get(ask.txn, &id).await? {
+async fn revoke_lease(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let (id, is_waited_for) = (lease_id(context)?, is_waited_for(context.request)?);
+    if let Some((entry, hash)) = leased_token(core, context.unsealed, context.txn, &id).await? {
+        token::store::revoke(context.txn, &context.unsealed.secrets.salt, &hash, &entry);
+    } else if let Some(lease) = lease::store::get(context.txn, &id).await? {
         if is_waited_for {
-            return revoke_now(core, ask.unsealed, &id, &lease).await;
+            return revoke_now(core, context.unsealed, &id, &lease).await;
         }
-        lease::store::end(ask.txn, &lease.mount, &id, Due::Now);
+        lease::store::end(context.txn, &lease.mount, &id, Due::Now);
     }
     Ok(Response { accepted: !is_waited_for, ..Response::empty() })
 }
@@ -230,8 +230,8 @@ async fn leased_token(
 }
 
 /// Lists the names of leases directly below a prefix. This is slow: it reads all tokens, page by page.
-async fn list_leases(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let (unsealed, prefix) = (ask.unsealed, ask.param().trim_end_matches('/'));
+async fn list_leases(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let (unsealed, prefix) = (context.unsealed, context.param().trim_end_matches('/'));
     let prefix = if prefix.is_empty() { String::new() } else { format!("{prefix}/") };
     let mut names = BTreeSet::new();
     let mut pages = core.raft.state().pages(&[schema::Kind::Token as u8]);
@@ -254,16 +254,16 @@ async fn list_leases(core: &Core, ask: Ask<'_>) -> Result<Response> {
 
 /// Stores a mark for the revocation. This request or, if `sync` is false, a background job then revokes the leases page
 /// by page.
-async fn revoke_below(core: &Core, ask: Ask<'_>, force: bool) -> Result<Response> {
-    let prefix = format!("{}/", ask.param().trim_end_matches('/'));
+async fn revoke_below(core: &Core, context: &mut EndpointContext<'_>, force: bool) -> Result<Response> {
+    let prefix = format!("{}/", context.param().trim_end_matches('/'));
     let mark = Mark { prefix, until: all_until_now(core), behind: Vec::new(), force };
     let name = format!("{MARKS}{}", core.runtime.entropy.uuid());
-    if !is_waited_for(ask.request)? {
-        settings::put(ask.txn, &name, &mark);
+    if !is_waited_for(context.request)? {
+        settings::put(context.txn, &name, &mark);
         return Ok(Response { accepted: true, ..Response::empty() });
     }
     let term = core.node.active_in().ok_or(Error::Standby)?;
-    let mut txn = core.state.begin_in(ask.unsealed, term);
+    let mut txn = core.state.begin_in(context.unsealed, term);
     settings::put(&mut txn, &name, &mark);
     core.state.commit(txn).await?;
     // The mark is committed, so the request must not be retried after this point.
@@ -306,9 +306,9 @@ async fn until_ended(core: &Core, mark: &Mark) -> Result<Response> {
 }
 
 /// Returns the leases that repeatedly could not be revoked.
-async fn irrevocable_leases(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let request = ask.request;
-    let all = irrevocable(core, ask).await?;
+async fn irrevocable_leases(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let request = context.request;
+    let all = irrevocable(core, context).await?;
     let limit = match request.text("limit")?.as_deref() {
         None | Some("") => IRREVOCABLE_SHOWN,
         Some("none") => usize::MAX,
@@ -318,8 +318,8 @@ async fn irrevocable_leases(core: &Core, ask: Ask<'_>) -> Result<Response> {
     Ok(Response::data(json!({ "lease_count": all.len(), "leases": shown.collect::<Vec<_>>() })))
 }
 
-async fn count_irrevocable(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let all = irrevocable(core, ask).await?;
+async fn count_irrevocable(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let all = irrevocable(core, context).await?;
     let mut counts = BTreeMap::new();
     for (_, _, mount) in &all {
         *counts.entry(mount).or_insert(0) += 1;
@@ -329,15 +329,15 @@ async fn count_irrevocable(core: &Core, ask: Ask<'_>) -> Result<Response> {
 
 /// Returns the leases that repeatedly could not be revoked, each with its id and the path of its mount. No other type
 /// of leases can be listed.
-async fn irrevocable(core: &Core, ask: Ask<'_>) -> Result<Vec<(String, Lease, String)>> {
-    if ask.request.text("type")?.as_deref() != Some("irrevocable") {
+async fn irrevocable(core: &Core, context: &mut EndpointContext<'_>) -> Result<Vec<(String, Lease, String)>> {
+    if context.request.text("type")?.as_deref() != Some("irrevocable") {
         return Err(Error::Absent);
     }
     let mut all = Vec::new();
     for place in core.raft.state().all_keys(&[schema::Kind::LeaseRetry as u8]).await? {
         let Some((mount, _, id)) = lease::keys::parse_timed(&place) else { continue };
-        let Some(lease) = lease::store::get(ask.txn, id).await?.filter(Lease::is_irrevocable) else { continue };
-        let mount = core.mounts.mount_of(ask.unsealed, &mount).await?;
+        let Some(lease) = lease::store::get(context.txn, id).await?.filter(Lease::is_irrevocable) else { continue };
+        let mount = core.mounts.mount_of(context.unsealed, &mount).await?;
         all.push((id.to_string(), lease, mount.map_or_else(String::new, |mount| mount.path.clone())));
     }
     Ok(all)
@@ -358,9 +358,9 @@ pub(super) fn end_all_below(txn: &mut BarrierTxn, id: &str, path: &str, now: Uni
 }
 
 /// Returns the id of the lease from the request's body or path.
-fn lease_id(ask: &Ask<'_>) -> Result<String> {
-    let in_body = ask.request.data.get("lease_id").and_then(Value::as_str).unwrap_or_default();
-    match (ask.param(), in_body) {
+fn lease_id(context: &EndpointContext<'_>) -> Result<String> {
+    let in_body = context.request.data.get("lease_id").and_then(Value::as_str).unwrap_or_default();
+    match (context.param(), in_body) {
         ("", "") => Err(Error::invalid("lease_id must be specified")),
         (in_path, "") => Ok(in_path.to_string()),
         // Policies have checked the path, so the body must not name another lease.

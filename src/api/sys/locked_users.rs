@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::api::endpoint::{Ask, Endpoint, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
 use crate::core::Core;
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Response, Result};
@@ -33,15 +33,15 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     },
 ];
 
-async fn unlock(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    if let [accessor, name] = ask.params[..] {
+async fn unlock(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    if let [accessor, name] = context.params[..] {
         core.limits.unlock(accessor, name);
     }
     Ok(Response::empty())
 }
 
-async fn list_locked(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let only = ask.request.text("mount_accessor")?.filter(|accessor| !accessor.is_empty());
+async fn list_locked(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let only = context.request.text("mount_accessor")?.filter(|accessor| !accessor.is_empty());
     let mut by_mount: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for (accessor, name) in core.limits.locked_out() {
         if only.as_ref().is_none_or(|only| *only == accessor) {

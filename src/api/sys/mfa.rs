@@ -1,6 +1,6 @@
 //! `sys/mfa/validate`: the second step of a login that needs a second factor.
 
-use crate::api::endpoint::{Ask, Endpoint, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, serve, update};
 use crate::core::Core;
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Response, Result};
@@ -16,6 +16,6 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[Endpoint {
     verbs: &[update("Checks the second factor and returns the token.", serve!(validate)).open()],
 }];
 
-async fn validate(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    core.finish_login(ask.unsealed, ask.txn, ask.request).await
+async fn validate(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    core.finish_login(context.unsealed, context.txn, context.request).await
 }

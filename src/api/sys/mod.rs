@@ -35,14 +35,10 @@ mod tune;
 mod ui;
 mod wrapping;
 
-use crate::api::endpoint::{Ask, Endpoint, function};
-use crate::barrier::BarrierTxn;
-use crate::core::Core;
+use crate::api::endpoint::Endpoint;
 use crate::logical::endpoint::Row;
 use crate::logical::route::Verb;
-use crate::logical::{Error, Operation, Request, Response, Result};
-use crate::request::authorize::Authorized;
-use crate::state::Unsealed;
+use crate::logical::{Error, Operation};
 
 /// Tables of endpoints, one for each area.
 static TABLES: &[&[Endpoint]] = &[
@@ -90,23 +86,6 @@ pub(crate) fn verb_of(path: &str, operation: Operation) -> Option<&'static Verb>
     Some(&find(path.strip_prefix("sys/")?)?.verb(operation)?.verb)
 }
 
-/// Serves the system mount within a request's transaction.
-pub(crate) async fn serve_request(
-    core: &Core,
-    endpoint: Option<&'static Endpoint>,
-    unsealed: &Unsealed,
-    txn: &mut BarrierTxn,
-    authorized: &Authorized,
-    request: &Request,
-) -> Result<Response> {
-    let (endpoint, serve, params) = function(endpoint, authorized)?;
-    let serve = serve.checked.ok_or(Error::Unsupported)?;
-    let admitted = endpoint.contract().admit(request)?;
-    let ask = Ask { unsealed, txn, authorized, request: &admitted, params };
-    let response = endpoint.contract().watch(&admitted, serve(core, ask)).await?;
-    Ok(endpoint.warn(request, response))
-}
-
 /// Finds the endpoint for a path within the system mount (without `sys/`).
 pub(crate) fn find(path: &str) -> Option<&'static Endpoint> {
     let (endpoint, params) = Endpoint::find(TABLES.iter().copied().flatten(), path)?;
@@ -123,6 +102,7 @@ pub(crate) fn unsupported_path() -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::logical::Request;
     use crate::logical::route::Audit;
 
     pub(super) fn request(path: &str) -> Request {

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::mpsc;
 
-use crate::api::endpoint::{Ask, Endpoint, read, serve};
+use crate::api::endpoint::{Endpoint, EndpointContext, read, serve};
 use crate::config::logging::{Level, LogFormat};
 use crate::core::Core;
 use crate::logical::route::{Field, Kind};
@@ -30,13 +30,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[Endpoint {
 /// Interval between checks whether the node is sealed or the token has ended.
 const LOOK: Duration = Duration::from_secs(1);
 
-async fn follow_log(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let (level, format) = wanted(ask.request)?;
+async fn follow_log(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let (level, format) = wanted(context.request)?;
     let log = LogHandle::of_process().ok_or_else(|| Error::Unavailable("this process has no log".into()))?;
     let lines = log.follow(level, format);
     let lines = lines.ok_or_else(|| Error::Unavailable("too many clients already follow the log".into()))?;
     let (parts, rest) = mpsc::channel(1);
-    tokio::spawn(send_log(core.clone(), lines, parts, ask.authorized.caller()?.clone()));
+    tokio::spawn(send_log(core.clone(), lines, parts, context.authorized.caller()?.clone()));
     let content_type = if format == LogFormat::Json { "application/x-ndjson" } else { "text/plain; charset=utf-8" };
     let raw = Raw { content_type, body: Bytes::new(), status: 200 };
     Ok(Response { raw: Some(raw), rest: Some(rest), ..Response::default() })

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::api::endpoint::{Ask, Endpoint, delete, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, delete, read, serve, update};
 use crate::api::sys::leases::end_all_below;
 use crate::api::sys::tune::tune_new;
 use crate::catalog;
@@ -99,19 +99,19 @@ pub(super) static AUTH_ENDPOINTS: &[Endpoint] = &[
 ];
 
 /// Creates a mount. This writes only the mount's record: the engine later stores its data under the mount's UUID.
-async fn enable(core: &Core, ask: Ask<'_>, class: Class) -> Result<Response> {
-    let mut mount = new_mount(core, ask.request, class, full_path(class, ask.param()))?;
-    if let Some(config) = ask.request.map("config")? {
+async fn enable(core: &Core, context: &mut EndpointContext<'_>, class: Class) -> Result<Response> {
+    let mut mount = new_mount(core, context.request, class, full_path(class, context.param()))?;
+    if let Some(config) = context.request.map("config")? {
         tune_new(core, &mut mount, &config)?;
     }
-    let (router, mounts) = core.mounts.table_in(ask.txn).await?;
+    let (router, mounts) = core.mounts.table_in(context.txn).await?;
     router.check_free(&mount.path)?;
     if mounts >= limits::MOUNTS_MAX as usize {
         return Err(Error::invalid(format!("there are already {} mounts, which is the maximum", limits::MOUNTS_MAX)));
     }
     // Release 9ed32c6 has no engine but `kv`, and a node of that release may be active.
-    ask.txn.below().need_version(if mount.kind == "kv" { 1 } else { 2 });
-    ask.txn.put(mount.key(), &mount.encode());
+    context.txn.below().need_version(if mount.kind == "kv" { 1 } else { 2 });
+    context.txn.put(mount.key(), &mount.encode());
     Ok(Response::empty())
 }
 
@@ -190,15 +190,15 @@ fn engine(
     Ok((kind, options))
 }
 
-async fn list_mounts(core: &Core, ask: Ask<'_>, class: Class) -> Result<Response> {
-    let router = core.mounts.table(ask.unsealed).await?;
+async fn list_mounts(core: &Core, context: &mut EndpointContext<'_>, class: Class) -> Result<Response> {
+    let router = core.mounts.table(context.unsealed).await?;
     let shown = router.all(class).map(|found| (found.record.shown_path().to_string(), found.record.shown()));
     Ok(Response { data: Some(shown.collect()), ..Response::default() }.flat())
 }
 
-async fn read_mount(core: &Core, ask: Ask<'_>, class: Class) -> Result<Response> {
-    let path = full_path(class, ask.param());
-    match core.mounts.table(ask.unsealed).await?.at(&path) {
+async fn read_mount(core: &Core, context: &mut EndpointContext<'_>, class: Class) -> Result<Response> {
+    let path = full_path(class, context.param());
+    match core.mounts.table(context.unsealed).await?.at(&path) {
         Some(found) => Ok(Response::data(found.record.shown()).flat()),
         None => Err(Error::invalid(match class {
             Class::Secret => format!("No secret engine mount at {path}"),
@@ -209,8 +209,8 @@ async fn read_mount(core: &Core, ask: Ask<'_>, class: Class) -> Result<Response>
 
 /// Removes the mount from the table, which frees its path immediately. A background job then deletes its data in small
 /// steps, and revokes the tokens of an auth method.
-async fn disable(core: &Core, ask: Ask<'_>, class: Class) -> Result<Response> {
-    let (router, path) = (core.mounts.table(ask.unsealed).await?, full_path(class, ask.param()));
+async fn disable(core: &Core, context: &mut EndpointContext<'_>, class: Class) -> Result<Response> {
+    let (router, path) = (core.mounts.table(context.unsealed).await?, full_path(class, context.param()));
     let Some(found) = router.at(&path) else { return Ok(Response::empty()) };
     if found.record.is_built_in() || found.record.class != class {
         return Err(Error::invalid(match class {
@@ -219,10 +219,10 @@ async fn disable(core: &Core, ask: Ask<'_>, class: Class) -> Result<Response> {
         }));
     }
     let disabled = Mount { disabling: true, ..Mount::clone(&found.record) };
-    ask.txn.below().expect(&disabled.key(), found.revision);
-    ask.txn.put(disabled.key(), &disabled.encode());
+    context.txn.below().expect(&disabled.key(), found.revision);
+    context.txn.put(disabled.key(), &disabled.encode());
     if class == Class::Auth && !crate::runtime::point::mutant("logins-outlive-their-mount") {
-        end_all_below(ask.txn, &core.runtime.entropy.uuid(), &path, all_until_now(core));
+        end_all_below(context.txn, &core.runtime.entropy.uuid(), &path, all_until_now(core));
     }
     Ok(Response::empty())
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
-use crate::api::endpoint::{Ask, Endpoint, Serve, delete, list, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, Serve, delete, list, read, serve, update};
 use crate::api::sys::host;
 use crate::config::logging::Level;
 use crate::core::Core;
@@ -127,11 +127,11 @@ const PROFILE: Duration = Duration::from_secs(30);
 /// Maximum duration of a profile.
 const PROFILE_MAX: Duration = Duration::from_secs(60);
 
-async fn sanitized(core: &Core, _: Ask<'_>) -> Result<Response> {
+async fn sanitized(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     Ok(Response { data: Some(core.settings.sanitized.clone()), ..Response::default() })
 }
 
-async fn in_flight(core: &Core, _: Ask<'_>) -> Result<Response> {
+async fn in_flight(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     Ok(bare(Value::Object(core.traffic.in_flight.shown())))
 }
 
@@ -139,35 +139,35 @@ async fn in_flight_openly(core: &Core, _: &Request) -> Result<Response> {
     Ok(bare(Value::Object(core.traffic.in_flight.shown())))
 }
 
-async fn namespaces(_: &Core, _: Ask<'_>) -> Result<Response> {
+async fn namespaces(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     Err(Error::Absent)
 }
 
-async fn reload(_: &Core, _: Ask<'_>) -> Result<Response> {
+async fn reload(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     Err(Error::unsupported_path())
 }
 
-async fn count_tokens(core: &Core, _: Ask<'_>) -> Result<Response> {
+async fn count_tokens(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     let tokens = count(core, schema::Kind::Accessor).await?;
     Ok(Response::data(json!({ "counters": { "service_tokens": { "total": tokens } } })))
 }
 
-async fn count_entities(core: &Core, _: Ask<'_>) -> Result<Response> {
+async fn count_entities(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     let entities = count(core, schema::Kind::Entity).await?;
     Ok(Response::data(json!({ "counters": { "entities": { "total": entities } } })))
 }
 
-async fn count_requests(_: &Core, _: Ask<'_>) -> Result<Response> {
+async fn count_requests(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     Err(Error::NoRoute("The functionality has been removed on this path".into()))
 }
 
-async fn profile(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    if ask.param() != "profile" {
+async fn profile(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    if context.param() != "profile" {
         return Err(Error::NoRoute(
             "only sys/pprof/profile is supported: the other profiles are for Go programs".into(),
         ));
     }
-    let duration = ask.request.duration("seconds")?.unwrap_or(PROFILE);
+    let duration = context.request.duration("seconds")?.unwrap_or(PROFILE);
     if duration.is_zero() || duration > PROFILE_MAX {
         return Err(Error::field("seconds", "expected 1 to 60"));
     }
@@ -181,8 +181,8 @@ async fn profile(core: &Core, ask: Ask<'_>) -> Result<Response> {
     Err(Error::Unavailable("a simulation has no CPU profile".into()))
 }
 
-async fn version_history(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    let Versions(versions) = settings::get(ask.txn, VERSIONS).await?.unwrap_or_default();
+async fn version_history(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let Versions(versions) = settings::get(context.txn, VERSIONS).await?.unwrap_or_default();
     let mut info = Map::new();
     let mut previous = Value::Null;
     for known in &versions {
@@ -199,41 +199,41 @@ async fn version_history(_: &Core, ask: Ask<'_>) -> Result<Response> {
     Ok(Response::data(json!({ "keys": keys, "key_info": info })))
 }
 
-async fn read_loggers(_: &Core, ask: Ask<'_>) -> Result<Response> {
+async fn read_loggers(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let levels = LogHandle::of_process().map(|log| log.levels()).unwrap_or_default();
-    let wanted = levels.iter().filter(|(known, _)| logger(&ask).is_none_or(|name| name == *known));
+    let wanted = levels.iter().filter(|(known, _)| logger(context).is_none_or(|name| name == *known));
     let shown = wanted.map(|(name, level)| (name.to_string(), level.name().into())).collect();
     Ok(Response { data: Some(shown), ..Response::default() })
 }
 
-async fn set_loggers(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    override_level(&ask, Some(wanted_level(&ask)?))
+async fn set_loggers(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    override_level(context, Some(wanted_level(context)?))
 }
 
-async fn reset_loggers(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    override_level(&ask, None)
+async fn reset_loggers(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    override_level(context, None)
 }
 
 /// Returns the logger in the path; `None` for all loggers.
-fn logger<'a>(ask: &'a Ask<'_>) -> Option<&'a str> {
-    ask.params.first().copied()
+fn logger<'a>(context: &'a EndpointContext<'_>) -> Option<&'a str> {
+    context.params.first().copied()
 }
 
 /// Sets the level of a logger, or resets it. In a simulation, the process has no log and therefore no loggers.
-fn override_level(ask: &Ask<'_>, level: Option<Level>) -> Result<Response> {
+fn override_level(context: &EndpointContext<'_>, level: Option<Level>) -> Result<Response> {
     let log = LogHandle::of_process();
     let levels = log.as_ref().map(LogHandle::levels).unwrap_or_default();
-    if let Some(name) = logger(ask).filter(|name| levels.iter().all(|(known, _)| known != name)) {
+    if let Some(name) = logger(context).filter(|name| levels.iter().all(|(known, _)| known != name)) {
         return Err(Error::invalid(format!("logger \"{name}\" not found")));
     }
     if let Some(log) = log {
-        log.override_level(logger(ask), level);
+        log.override_level(logger(context), level);
     }
     Ok(Response::empty())
 }
 
-fn wanted_level(ask: &Ask<'_>) -> Result<Level> {
-    let text = ask.request.text("level")?.unwrap_or_default();
+fn wanted_level(context: &EndpointContext<'_>) -> Result<Level> {
+    let text = context.request.text("level")?.unwrap_or_default();
     if text.is_empty() {
         return Err(Error::invalid("level is required"));
     }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde_json::{Map, Value, json};
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::api::endpoint::{Ask, Endpoint, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
 use crate::api::sys::describe;
 use crate::api::sys::ui;
 use crate::core::Core;
@@ -65,10 +65,10 @@ const WRAP_INFO: &[Field] = &[
     Field::new("wrapped_accessor", Kind::Text, "Accessor of the token in the wrapped answer, if there is one."),
 ];
 
-async fn document(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let router = core.mounts.table(ask.unsealed).await?;
+async fn document(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let router = core.mounts.table(context.unsealed).await?;
     let mut share = core.traffic.documents.share().await?;
-    let text = describe_all(core, &router, Some(ask.authorized), ask.request).await?;
+    let text = describe_all(core, &router, Some(context.authorized), context.request).await?;
     drop(share.split(limits::OPENAPI_BYTES.saturating_sub(text.len())));
     Ok(response(Bytes::from_owner(Sent { text, _share: share })))
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::api::endpoint::{Ask, Endpoint, delete, list, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, delete, list, read, serve, update};
 use crate::api::sys::policies::decode_base64;
 use crate::backend::fields;
 use crate::backend::passwords::{Stored, key};
@@ -70,55 +70,55 @@ fn source_key(name: &str) -> Bytes {
     schema::key(schema::Kind::Setting, format!("password-source/{name}").as_bytes())
 }
 
-async fn list_names(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    match ask.txn.list(&key(""), "", usize::MAX).await? {
+async fn list_names(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    match context.txn.list(&key(""), "", usize::MAX).await? {
         names if names.is_empty() => Err(Error::Absent),
         names => Ok(Response::keys(names)),
     }
 }
 
-async fn read_policy(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    let key = source_key(ask.param());
-    let source = ask.txn.get(&key).await?.map(|found| codec::decode::<Source>(&key, &found)).transpose()?;
-    let mut shown = json!({ "policy": stored(ask).await?.text });
+async fn read_policy(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let key = source_key(context.param());
+    let source = context.txn.get(&key).await?.map(|found| codec::decode::<Source>(&key, &found)).transpose()?;
+    let mut shown = json!({ "policy": stored(context).await?.text });
     if let Some(Source(source)) = source {
         shown["entropy_source"] = source.into();
     }
     Ok(Response::data(shown))
 }
 
-async fn write_policy(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let text = ask.request.text("policy")?.filter(|text| !text.is_empty());
+async fn write_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let text = context.request.text("policy")?.filter(|text| !text.is_empty());
     let text = decode_base64(text.ok_or_else(|| Error::invalid("missing policy"))?);
     PasswordPolicy::parse(&text).and_then(|it| it.check(&core.runtime.entropy)).map_err(unfit)?;
-    let source = ask.request.text("entropy_source")?.unwrap_or_default();
-    let (key, source_key) = (key(ask.param()), source_key(ask.param()));
-    ask.txn.put_record(key, &Stored { text });
+    let source = context.request.text("entropy_source")?.unwrap_or_default();
+    let (key, source_key) = (key(context.param()), source_key(context.param()));
+    context.txn.put_record(key, &Stored { text });
     match source.as_str() {
-        "" => ask.txn.delete(source_key),
-        "platform" => ask.txn.put_record(source_key, &Source(source)),
+        "" => context.txn.delete(source_key),
+        "platform" => context.txn.put_record(source_key, &Source(source)),
         _ => return Err(Error::field("entropy_source", "expected 'platform', which is the only source")),
     }
     Ok(Response::empty())
 }
 
-async fn delete_policy(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    let (key, source_key) = (key(ask.param()), source_key(ask.param()));
-    ask.txn.delete(key);
-    ask.txn.delete(source_key);
+async fn delete_policy(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let (key, source_key) = (key(context.param()), source_key(context.param()));
+    context.txn.delete(key);
+    context.txn.delete(source_key);
     Ok(Response::empty())
 }
 
-async fn generate(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let policy = PasswordPolicy::parse(&stored(ask).await?.text).map_err(unfit)?;
+async fn generate(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let policy = PasswordPolicy::parse(&stored(context).await?.text).map_err(unfit)?;
     let password = policy.generate(&core.runtime.entropy);
     let password = password.ok_or_else(|| unfit("its rules cannot be met".into()))?;
     Ok(Response::data(json!({ "password": password })))
 }
 
-async fn stored(ask: Ask<'_>) -> Result<Stored> {
-    let key = key(ask.param());
-    let found = ask.txn.get(&key).await?;
+async fn stored(context: &mut EndpointContext<'_>) -> Result<Stored> {
+    let key = key(context.param());
+    let found = context.txn.get(&key).await?;
     let found = found.ok_or_else(|| Error::NoRoute("1 error occurred:\n\t* policy does not exist\n\n".into()))?;
     Ok(codec::decode(&key, &found)?)
 }

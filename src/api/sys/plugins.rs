@@ -3,7 +3,7 @@
 
 use serde_json::{Value, json};
 
-use crate::api::endpoint::{Ask, Endpoint, delete, list, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, delete, list, read, serve, update};
 use crate::catalog;
 use crate::core::Core;
 use crate::logical::route::{Field, Kind};
@@ -86,26 +86,26 @@ pub(crate) fn version() -> String {
     format!("v{}+builtin.holdfast", env!("CARGO_PKG_VERSION"))
 }
 
-async fn list_type(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    match TYPES.contains(&ask.param()) {
-        true => Ok(Response::keys(names(ask.param()).iter().map(ToString::to_string).collect())),
+async fn list_type(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    match TYPES.contains(&context.param()) {
+        true => Ok(Response::keys(names(context.param()).iter().map(ToString::to_string).collect())),
         false => Err(Error::Unsupported),
     }
 }
 
-async fn refuse(_: &Core, _: Ask<'_>) -> Result<Response> {
+async fn refuse(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     Err(Error::invalid("external plugins are not supported: all engines are built in"))
 }
 
-async fn remove(_: &Core, _: Ask<'_>) -> Result<Response> {
+async fn remove(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     Ok(Response::empty())
 }
 
-async fn reload(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    Ok(Response::data(json!({ "reload_id": ask.request.id })))
+async fn reload(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    Ok(Response::data(json!({ "reload_id": context.request.id })))
 }
 
-async fn list_all(_: &Core, _: Ask<'_>) -> Result<Response> {
+async fn list_all(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     let detailed: Vec<Value> = TYPES
         .iter()
         .flat_map(|kind| names(kind).iter().map(move |name| (kind, name)))
@@ -120,8 +120,8 @@ async fn list_all(_: &Core, _: Ask<'_>) -> Result<Response> {
     })))
 }
 
-async fn read_plugin(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    let (kind, name) = (ask.param(), ask.params.get(1).copied().unwrap_or_default());
+async fn read_plugin(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let (kind, name) = (context.param(), context.params.get(1).copied().unwrap_or_default());
     if !names(kind).contains(&name) {
         return Err(Error::Absent);
     }

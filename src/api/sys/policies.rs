@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
-use crate::api::endpoint::{Ask, Endpoint, delete, list, patch, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, delete, list, patch, read, serve, update};
 use crate::backend::fields;
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
@@ -109,22 +109,22 @@ const WILDCARDS: Field = Field::new(
 
 /// Returns the policy's name from the path. A slash at the end is not removed: rules on the path without the slash
 /// would not apply to this path.
-fn name_of(ask: &Ask<'_>) -> String {
-    policy::name::fold(ask.param())
+fn name_of(context: &EndpointContext<'_>) -> String {
+    policy::name::fold(context.param())
 }
 
-async fn list_names(core: &Core, _: Ask<'_>) -> Result<Response> {
+async fn list_names(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     policy_names(core, "").await.map(Response::keys)
 }
 
-async fn list_below(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    match policy_names(core, &name_of(&ask)).await? {
+async fn list_below(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    match policy_names(core, &name_of(context)).await? {
         names if names.is_empty() => Err(Error::Absent),
         names => Ok(Response::keys(names)),
     }
 }
 
-async fn list_old(core: &Core, _: Ask<'_>) -> Result<Response> {
+async fn list_old(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     let names = policy_names(core, "").await?;
     Ok(Response::data(json!({ "keys": names, "policies": names })).flat())
 }
@@ -139,10 +139,10 @@ async fn policy_names(core: &Core, prefix: &str) -> Result<Vec<String>> {
     Ok(names)
 }
 
-async fn list_detailed(core: &Core, ask: Ask<'_>) -> Result<Response> {
+async fn list_detailed(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let mut info = Map::new();
     for name in policy_names(core, "").await? {
-        if let Some(found) = core.access.policy(ask.unsealed, &name).await? {
+        if let Some(found) = core.access.policy(context.unsealed, &name).await? {
             info.insert(name, detailed(&found.record.stored, "policy").into());
         }
     }
@@ -152,27 +152,27 @@ async fn list_detailed(core: &Core, ask: Ask<'_>) -> Result<Response> {
 
 /// Returns the policy with its text under the name `text`. In answers of the older endpoint, the data is also at the
 /// top level.
-async fn read_policy(core: &Core, ask: Ask<'_>, text: &'static str) -> Result<Response> {
-    let found = core.access.policy(ask.unsealed, &name_of(&ask)).await?.ok_or(Error::Absent)?;
+async fn read_policy(core: &Core, context: &mut EndpointContext<'_>, text: &'static str) -> Result<Response> {
+    let found = core.access.policy(context.unsealed, &name_of(context)).await?.ok_or(Error::Absent)?;
     let stored = &found.record.stored;
     let data = if stored.is_plain() { plain(stored, text) } else { detailed(stored, text) };
     let response = Response { data: Some(data), ..Response::default() };
     Ok(if text == RULES.name { response.flat() } else { response })
 }
 
-async fn write_policy(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    write_text(core, ask, None).await
+async fn write_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    write_text(core, context, None).await
 }
 
-async fn write_old(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let rules = ask.request.text("rules")?;
-    write_text(core, ask, rules).await
+async fn write_old(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let rules = context.request.text("rules")?;
+    write_text(core, context, rules).await
 }
 
 /// Writes a policy. `rules` is its text if the request uses the older name.
-async fn write_text(core: &Core, ask: Ask<'_>, rules: Option<String>) -> Result<Response> {
-    let name = policy::name::writable(ask.param()).map_err(|error| Error::invalid(error.to_string()))?;
-    let Ask { unsealed, txn, request, .. } = ask;
+async fn write_text(core: &Core, context: &mut EndpointContext<'_>, rules: Option<String>) -> Result<Response> {
+    let name = policy::name::writable(context.param()).map_err(|error| Error::invalid(error.to_string()))?;
+    let EndpointContext { unsealed, ref mut txn, request, .. } = *context;
     let is_old = request.text("policy")?.is_none_or(|text| text.is_empty()) && rules.is_some();
     let text = match request.text("policy")?.filter(|text| !text.is_empty()).or(rules) {
         Some(text) if !text.is_empty() => decode_base64(text),
@@ -194,9 +194,9 @@ async fn write_text(core: &Core, ask: Ask<'_>, rules: Option<String>) -> Result<
     })
 }
 
-async fn patch_policy(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let name = policy::name::writable(&name_of(&ask)).map_err(|error| Error::invalid(error.to_string()))?;
-    let Ask { unsealed, txn, request, .. } = ask;
+async fn patch_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let name = policy::name::writable(&name_of(context)).map_err(|error| Error::invalid(error.to_string()))?;
+    let EndpointContext { unsealed, ref mut txn, request, .. } = *context;
     let now = core.runtime.clock.now();
     let found = core.access.policy_record(unsealed, &name).await?;
     let present = holding(found.as_ref(), now).ok_or_else(|| Error::invalid("policy not found"))?;
@@ -211,9 +211,9 @@ async fn patch_policy(core: &Core, ask: Ask<'_>) -> Result<Response> {
     Ok(Response::empty())
 }
 
-async fn delete_policy(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let name = name_of(&ask);
-    let Ask { unsealed, txn, .. } = ask;
+async fn delete_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let name = name_of(context);
+    let EndpointContext { unsealed, ref mut txn, .. } = *context;
     if name.is_empty() {
         return Err(Error::Unsupported);
     }

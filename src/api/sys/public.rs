@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::api::endpoint::{Ask, Endpoint, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
 use crate::core::Core;
 use crate::core::jobs::gauges::gauge;
 use crate::logical::route::{Audit, Field, Kind};
@@ -369,8 +369,8 @@ async fn answer(core: &Core, request: &Request) -> Result<Response> {
     bootstrap_answer(&core.node, request).await
 }
 
-async fn metrics(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    all_metrics(core, ask.request)
+async fn metrics(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    all_metrics(core, context.request)
 }
 
 /// Returns all metrics if the listener needs no token for them. A sealed node cannot check a token, so it reports only

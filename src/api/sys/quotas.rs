@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::api::endpoint::{Ask, Endpoint, delete, list, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, delete, list, read, serve, update};
 use crate::backend::fields;
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
@@ -130,8 +130,8 @@ const RULES_MAX: u32 = 1000;
 /// Auth methods whose login requests contain a role.
 const WITH_ROLES: [&str; 6] = ["approle", "aws", "cert", "jwt", "kubernetes", "oidc"];
 
-async fn read_config(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    let common: Common = settings::get(ask.txn, COMMON).await?.unwrap_or_default();
+async fn read_config(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let common: Common = settings::get(context.txn, COMMON).await?.unwrap_or_default();
     let (absolute, relative) = exempt(&common);
     Ok(Response::data(json!({
         "absolute_rate_limit_exempt_paths": absolute,
@@ -141,21 +141,21 @@ async fn read_config(_: &Core, ask: Ask<'_>) -> Result<Response> {
     })))
 }
 
-async fn write_config(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    let mut common: Common = settings::get(ask.txn, COMMON).await?.unwrap_or_default();
+async fn write_config(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let mut common: Common = settings::get(context.txn, COMMON).await?.unwrap_or_default();
     let (mut absolute, mut relative) = exempt(&common);
     let read =
-        |field| Ok::<_, Error>(ask.request.list(field)?.map(|paths| paths.iter().map(|path| bare(path)).collect()));
+        |field| Ok::<_, Error>(context.request.list(field)?.map(|paths| paths.iter().map(|path| bare(path)).collect()));
     relative = read("rate_limit_exempt_paths")?.unwrap_or(relative);
     absolute = read("absolute_rate_limit_exempt_paths")?.unwrap_or(absolute);
     common.exempt_paths = relative.into_iter().chain(absolute.iter().map(|path| format!("/{path}"))).collect();
-    if let Some(flag) = ask.request.flag("enable_rate_limit_response_headers")? {
+    if let Some(flag) = context.request.flag("enable_rate_limit_response_headers")? {
         common.headers = flag;
     }
-    if let Some(flag) = ask.request.flag("enable_rate_limit_audit_logging")? {
+    if let Some(flag) = context.request.flag("enable_rate_limit_audit_logging")? {
         common.audited = flag;
     }
-    settings::put(ask.txn, COMMON, &common);
+    settings::put(context.txn, COMMON, &common);
     Ok(Response::empty())
 }
 
@@ -171,19 +171,19 @@ fn bare(path: &str) -> String {
     path.trim_start_matches('/').to_string()
 }
 
-async fn list_rules(_: &Core, ask: Ask<'_>, folder: &'static str) -> Result<Response> {
-    let keys = rules(ask.txn, folder).await?;
+async fn list_rules(_: &Core, context: &mut EndpointContext<'_>, folder: &'static str) -> Result<Response> {
+    let keys = rules(context.txn, folder).await?;
     if keys.is_empty() { Err(Error::Absent) } else { Ok(Response::keys(keys)) }
 }
 
-async fn delete_rule(_: &Core, ask: Ask<'_>, folder: &'static str) -> Result<Response> {
-    let name = format!("{folder}{}", ask.param());
-    settings::delete(ask.txn, &name);
+async fn delete_rule(_: &Core, context: &mut EndpointContext<'_>, folder: &'static str) -> Result<Response> {
+    let name = format!("{folder}{}", context.param());
+    settings::delete(context.txn, &name);
     Ok(Response::empty())
 }
 
-async fn read_rate_limit(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    let rule: Option<RateLimit> = settings::get(ask.txn, &name(&ask)).await?;
+async fn read_rate_limit(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let rule: Option<RateLimit> = settings::get(context.txn, &name(context)).await?;
     let rule = rule.ok_or(Error::Absent)?;
     Ok(Response::data(json!({
         "block_interval": rule.block_interval.as_secs(),
@@ -199,27 +199,27 @@ async fn read_rate_limit(_: &Core, ask: Ask<'_>) -> Result<Response> {
     })))
 }
 
-async fn write_rate_limit(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let found: Option<RateLimit> = settings::get(ask.txn, &name(&ask)).await?;
-    if found.is_none() && rules(ask.txn, RULES).await?.len() >= RULES_MAX as usize {
+async fn write_rate_limit(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let found: Option<RateLimit> = settings::get(context.txn, &name(context)).await?;
+    if found.is_none() && rules(context.txn, RULES).await?.len() >= RULES_MAX as usize {
         return Err(Error::invalid(format!("there are already {RULES_MAX} rate limits, which is the maximum")));
     }
     let is_new = found.is_none();
     let fresh =
-        || RateLimit { name: ask.param().to_string(), interval: Duration::from_secs(1), ..RateLimit::default() };
+        || RateLimit { name: context.param().to_string(), interval: Duration::from_secs(1), ..RateLimit::default() };
     let mut rule = found.unwrap_or_else(fresh);
-    take(&mut rule, ask.request)?;
-    if is_new && ask.request.flag("inheritable")?.is_none() {
+    take(&mut rule, context.request)?;
+    if is_new && context.request.flag("inheritable")?.is_none() {
         rule.inheritable = rule.path.is_empty();
     }
-    check_place(core, &ask, &rule.path, &rule.role).await?;
-    ask.txn.put_record(rule_key(&rule.name), &rule);
+    check_place(core, context, &rule.path, &rule.role).await?;
+    context.txn.put_record(rule_key(&rule.name), &rule);
     Ok(Response::empty())
 }
 
 /// Checks that requests to the path and logins with the role are possible.
-async fn check_place(core: &Core, ask: &Ask<'_>, path: &str, role: &str) -> Result<()> {
-    let router = core.mounts.table(ask.unsealed).await?;
+async fn check_place(core: &Core, context: &EndpointContext<'_>, path: &str, role: &str) -> Result<()> {
+    let router = core.mounts.table(context.unsealed).await?;
     let mount = router.route(path).map(|(found, rest)| (&found.record, rest));
     if !path.is_empty() && mount.is_none() {
         return Err(Error::invalid(format!("invalid mount path {path:?}")));
@@ -231,11 +231,11 @@ async fn check_place(core: &Core, ask: &Ask<'_>, path: &str, role: &str) -> Resu
     Ok(())
 }
 
-async fn read_lease_count(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let key = format!("{}{}", lease_counts::RULES, ask.param());
-    let rule: LeaseCount = settings::get(ask.txn, &key).await?.ok_or(Error::Absent)?;
+async fn read_lease_count(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let key = format!("{}{}", lease_counts::RULES, context.param());
+    let rule: LeaseCount = settings::get(context.txn, &key).await?.ok_or(Error::Absent)?;
     Ok(Response::data(json!({
-        "counter": core.limits.count_leases(ask.unsealed, &rule, u64::MAX).await?,
+        "counter": core.limits.count_leases(context.unsealed, &rule, u64::MAX).await?,
         "inheritable": rule.inheritable,
         "max_leases": rule.max_leases,
         "name": rule.name,
@@ -245,14 +245,14 @@ async fn read_lease_count(core: &Core, ask: Ask<'_>) -> Result<Response> {
     })))
 }
 
-async fn write_lease_count(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let key = format!("{}{}", lease_counts::RULES, ask.param());
-    let found: Option<LeaseCount> = settings::get(ask.txn, &key).await?;
-    if found.is_none() && rules(ask.txn, lease_counts::RULES).await?.len() >= RULES_MAX as usize {
+async fn write_lease_count(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let key = format!("{}{}", lease_counts::RULES, context.param());
+    let found: Option<LeaseCount> = settings::get(context.txn, &key).await?;
+    if found.is_none() && rules(context.txn, lease_counts::RULES).await?.len() >= RULES_MAX as usize {
         return Err(Error::invalid(format!("there are already {RULES_MAX} lease counts, which is the maximum")));
     }
-    let (request, is_new) = (ask.request, found.is_none());
-    let mut rule = found.unwrap_or_else(|| LeaseCount { name: ask.param().to_string(), ..LeaseCount::default() });
+    let (request, is_new) = (context.request, found.is_none());
+    let mut rule = found.unwrap_or_else(|| LeaseCount { name: context.param().to_string(), ..LeaseCount::default() });
     if let Some(path) = request.text("path")? {
         rule.path = path.trim_start_matches('/').to_string();
     }
@@ -268,13 +268,13 @@ async fn write_lease_count(core: &Core, ask: Ask<'_>) -> Result<Response> {
     if rule.max_leases == 0 {
         return Err(Error::invalid("'max_leases' is invalid: it has to be greater than zero"));
     }
-    check_place(core, &ask, &rule.path, &rule.role).await?;
-    settings::put(ask.txn, &key, &rule);
+    check_place(core, context, &rule.path, &rule.role).await?;
+    settings::put(context.txn, &key, &rule);
     Ok(Response::empty())
 }
 
-fn name(ask: &Ask<'_>) -> String {
-    format!("{RULES}{}", ask.param())
+fn name(context: &EndpointContext<'_>) -> String {
+    format!("{RULES}{}", context.param())
 }
 
 /// Returns the names of all rules, and adds them to the transaction's read set.

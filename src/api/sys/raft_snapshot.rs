@@ -1,6 +1,6 @@
 //! `sys/storage/raft/snapshot`: saves the whole state as one archive, and restores it, on any unsealed node.
 
-use crate::api::endpoint::{Ask, Endpoint, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
 use crate::core::Core;
 use crate::core::snapshots::changes::changes_by;
 use crate::core::snapshots::restore::{receive_archive, restore_archive};
@@ -53,17 +53,17 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     },
 ];
 
-async fn save(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    save_archive(core, ask.unsealed).await
+async fn save(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    save_archive(core, context.unsealed).await
 }
 
 /// Restores an archive; with `force`, also an archive that needs other unseal keys.
-async fn restore(core: &Core, ask: Ask<'_>, force: bool) -> Result<Response> {
-    let upload = ask.request.upload.as_ref().and_then(|upload| upload.take());
+async fn restore(core: &Core, context: &mut EndpointContext<'_>, force: bool) -> Result<Response> {
+    let upload = context.request.upload.as_ref().and_then(|upload| upload.take());
     let upload = upload.ok_or_else(|| Error::invalid("the body must be an archive"))?;
     let received = receive_archive(core, upload).await?;
     received.expect_version(core).await?;
-    let is_own = received.is_of(ask.unsealed);
+    let is_own = received.is_of(context.unsealed);
     if !is_own && !force {
         core.raft.discard(&received.file).await;
         return Err(Error::invalid(
@@ -71,8 +71,8 @@ async fn restore(core: &Core, ask: Ask<'_>, force: bool) -> Result<Response> {
              snapshot-force API to bypass this check",
         ));
     }
-    if ask.request.flag("dry_run")?.unwrap_or(false) {
-        let changes = changes_by(core, ask.unsealed, &received.file, !is_own).await;
+    if context.request.flag("dry_run")?.unwrap_or(false) {
+        let changes = changes_by(core, context.unsealed, &received.file, !is_own).await;
         core.raft.discard(&received.file).await;
         return Ok(Response::data(received.told(!is_own, changes?)));
     }

@@ -9,7 +9,7 @@
 
 use serde_json::{Value, json};
 
-use crate::api::endpoint::{Ask, Endpoint, Serve, delete, open_and_bare, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, Serve, delete, open_and_bare, read, serve, update};
 use crate::api::sys::generate_root::present_seal;
 use crate::core::Core;
 use crate::logical::endpoint::Served;
@@ -329,9 +329,9 @@ async fn openly(core: &Core, request: &Request, keys: Keys, step: Step) -> Resul
 }
 
 /// Cancels the attempt of another caller without a token, which needs sudo.
-async fn end_of_others(core: &Core, ask: Ask<'_>, keys: Keys, step: Step) -> Result<Response> {
-    match ask.authorized.sudo {
-        true => rekey_bare(core, ask.unsealed, ask.request, keys, step).await,
+async fn end_of_others(core: &Core, context: &mut EndpointContext<'_>, keys: Keys, step: Step) -> Result<Response> {
+    match context.authorized.sudo {
+        true => rekey_bare(core, context.unsealed, context.request, keys, step).await,
         false => Err(Error::denied()),
     }
 }
@@ -346,36 +346,36 @@ async fn end_nothing(core: &Core, request: &Request, keys: Keys, step: Step) -> 
 }
 
 /// Takes a step for a caller with a token. Answers have the usual envelope.
-async fn with_token(core: &Core, ask: Ask<'_>, keys: Keys, step: Step) -> Result<Response> {
+async fn with_token(core: &Core, context: &mut EndpointContext<'_>, keys: Keys, step: Step) -> Result<Response> {
     // If the wrapping failed after the shares were replaced, nobody would have valid shares.
-    if step == Step::GiveOld && ask.request.wraps_for().is_some() && !waits_for_proof(core)? {
+    if step == Step::GiveOld && context.request.wraps_for().is_some() && !waits_for_proof(core)? {
         return Err(Error::invalid(
             "new shares can be wrapped only with require_verification, which keeps the old ones valid until then",
         ));
     }
     if keys == Keys::Recovery {
         if !core.node.has_auto_seal().await? {
-            return recovery(step, ask.request);
+            return recovery(step, context.request);
         }
         if step == Step::Begin && present_seal(core).await?.threshold == 0 {
-            return begin_recovery(core, ask).await;
+            return begin_recovery(core, context).await;
         }
     }
-    let answer = rekey(core, Family::Token, keys, step, ask.unsealed, ask.request).await?;
+    let answer = rekey(core, Family::Token, keys, step, context.unsealed, context.request).await?;
     Ok(answer.map_or_else(Response::empty, Response::data))
 }
 
-async fn begin_recovery(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    match ask.authorized.sudo {
-        true if ask.request.wraps_for().is_some() => Err(Error::invalid(
+async fn begin_recovery(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    match context.authorized.sudo {
+        true if context.request.wraps_for().is_some() => Err(Error::invalid(
             "the first recovery keys cannot be wrapped: they are valid at once, and lost if the wrapping fails",
         )),
-        true => first_recovery_keys(core, ask.unsealed, ask.request).await.map(Response::data),
+        true => first_recovery_keys(core, context.unsealed, context.request).await.map(Response::data),
         false => Err(Error::denied()),
     }
 }
 
-async fn rotate_root(core: &Core, _: Ask<'_>) -> Result<Response> {
+async fn rotate_root(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     if !core.node.has_auto_seal().await? {
         return Err(Error::invalid(
             "this server keeps no seal key in memory, so a root key cannot be wrapped without shares: replace them \

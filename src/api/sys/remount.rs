@@ -3,7 +3,7 @@
 
 use serde_json::json;
 
-use crate::api::endpoint::{Ask, Endpoint, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
 use crate::api::sys::mounts::is_reserved;
 use crate::core::Core;
 use crate::core::jobs::leases::all_until_now;
@@ -40,8 +40,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
 const QUEUED: &str = "Mount move has been queued. Progress will be reported in Holdfast's server log, tagged with the \
                       returned migration_id";
 
-async fn remount(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let text = |name| ask.request.text(name).map(Option::unwrap_or_default);
+async fn remount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let text = |name| context.request.text(name).map(Option::unwrap_or_default);
     let (from, to) = (text("from")?, text("to")?);
     if from.is_empty() || to.is_empty() {
         return Err(Error::invalid("both 'from' and 'to' path must be specified as a string"));
@@ -53,7 +53,7 @@ async fn remount(core: &Core, ask: Ask<'_>) -> Result<Response> {
     }
     let (from, to) = (mount_path("source", &from)?, mount_path("destination", &to)?);
     check(&from, &to)?;
-    let (router, _) = core.mounts.table_in(ask.txn).await?;
+    let (router, _) = core.mounts.table_in(context.txn).await?;
     let found = router.at(&from).ok_or_else(|| Error::invalid(format!("no matching mount at \"{from}\"")))?;
     if let Some(taken) = router.conflict(&to) {
         return Err(Error::invalid(format!("path already in use at \"{taken}\"")));
@@ -61,10 +61,10 @@ async fn remount(core: &Core, ask: Ask<'_>) -> Result<Response> {
     let id = core.runtime.entropy.uuid();
     let moved = Some(Moved { id: id.clone(), from: from.clone(), to: to.clone() });
     let mount = Mount { path: to.clone(), moved, ..Mount::clone(&found.record) };
-    ask.txn.below().expect(&mount.key(), found.revision);
-    ask.txn.put(mount.key(), &mount.encode());
+    context.txn.below().expect(&mount.key(), found.revision);
+    context.txn.put(mount.key(), &mount.encode());
     // The leases must end now: a later revocation by prefix would search for them at the new path.
-    crate::api::sys::leases::end_all_below(ask.txn, &id, &from, all_until_now(core));
+    crate::api::sys::leases::end_all_below(context.txn, &id, &from, all_until_now(core));
     tracing::info!(migration_id = id, from, to, "a mount was moved");
     Ok(Response::data(json!({ "migration_id": id })).flat().warn(QUEUED))
 }
@@ -94,8 +94,8 @@ fn check(from: &str, to: &str) -> Result<()> {
     }
 }
 
-async fn status(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let (router, id) = (core.mounts.table(ask.unsealed).await?, ask.param());
+async fn status(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let (router, id) = (core.mounts.table(context.unsealed).await?, context.param());
     let mut moves =
         router.all(Class::Secret).chain(router.all(Class::Auth)).filter_map(|found| found.record.moved.as_ref());
     let moved = moves.find(|moved| moved.id == id).ok_or(Error::Absent)?;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
-use crate::api::endpoint::{Ask, Endpoint, delete, list, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, delete, list, read, serve, update};
 use crate::core::Core;
 use crate::core::snapshots::records::{
     self, CONFIGS, LOCAL, SCHEDULES_MAX, SECRETS, STATUSES, Schedule, Status, schedule_names, schedules,
@@ -125,44 +125,44 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
 /// Minimum interval, since each snapshot reads the whole state.
 const INTERVAL_MIN: Duration = Duration::from_secs(1);
 
-async fn list_schedules(core: &Core, _: Ask<'_>) -> Result<Response> {
+async fn list_schedules(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     let names = schedule_names(core).await?;
     if names.is_empty() { Err(Error::Absent) } else { Ok(Response::data(json!({ "keys": names }))) }
 }
 
-async fn read_schedule(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    let name = ask.param().to_string();
-    let schedule = records::read::<Schedule>(ask.txn, CONFIGS, &name).await?.ok_or(Error::Absent)?;
+async fn read_schedule(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let name = context.param().to_string();
+    let schedule = records::read::<Schedule>(context.txn, CONFIGS, &name).await?.ok_or(Error::Absent)?;
     Ok(Response::data(schedule.shown()))
 }
 
-async fn read_status(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    let name = ask.param().to_string();
-    let schedule = records::read::<Schedule>(ask.txn, CONFIGS, &name).await?.ok_or(Error::Absent)?;
-    let status = records::read::<Status>(ask.txn, STATUSES, &name).await?;
+async fn read_status(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let name = context.param().to_string();
+    let schedule = records::read::<Schedule>(context.txn, CONFIGS, &name).await?.ok_or(Error::Absent)?;
+    let status = records::read::<Status>(context.txn, STATUSES, &name).await?;
     Ok(Response { data: Some(status_shown(&schedule, status)), ..Response::default() })
 }
 
-async fn delete_schedule(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    let name = ask.param().to_string();
-    settings::delete(ask.txn, &format!("{CONFIGS}{name}"));
-    settings::delete(ask.txn, &format!("{STATUSES}{name}"));
+async fn delete_schedule(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let name = context.param().to_string();
+    settings::delete(context.txn, &format!("{CONFIGS}{name}"));
+    settings::delete(context.txn, &format!("{STATUSES}{name}"));
     Ok(Response::empty())
 }
 
-async fn write_schedule(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let name = ask.param().to_string();
-    let before = records::read::<Schedule>(ask.txn, CONFIGS, &name).await?;
+async fn write_schedule(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let name = context.param().to_string();
+    let before = records::read::<Schedule>(context.txn, CONFIGS, &name).await?;
     if before.is_none() && schedule_names(core).await?.len() >= SCHEDULES_MAX {
         return Err(Error::invalid(format!("there are already {SCHEDULES_MAX} schedules, which is the maximum")));
     }
-    let schedule = changed(before, ask.request)?;
+    let schedule = changed(before, context.request)?;
     if schedule.kind() == LOCAL {
         check_directory(core, &schedule.path_prefix).await?;
     }
-    let others = schedules(core, ask.unsealed).await?;
+    let others = schedules(core, context.unsealed).await?;
     let twin = others.iter().find(|(other, found, _)| *other != name && found.place() == schedule.place());
-    records::put_schedule(ask.txn, &name, &schedule).await?;
+    records::put_schedule(context.txn, &name, &schedule).await?;
     let mut response = Response::empty();
     if let Some((other, ..)) = twin {
         response = response.warn(format!(

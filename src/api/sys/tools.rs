@@ -1,6 +1,6 @@
 //! `sys/tools/*`: hashes and random bytes.
 
-use crate::api::endpoint::{Ask, Endpoint, Serve, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, Serve, serve, update};
 use crate::backend::tools::{self, ALGORITHM, BYTES, COUNT, FORMAT, HASHED, RANDOM, SOURCE, SUM};
 use crate::core::Core;
 use crate::logical::endpoint::Served;
@@ -35,10 +35,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     },
 ];
 
-async fn hash(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    tools::hash(ask.request, ask.params.first().copied())
+async fn hash(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    tools::hash(context.request, context.params.first().copied())
 }
 
-async fn random(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    tools::random(ask.request, &ask.params, &core.runtime.entropy)
+async fn random(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    tools::random(context.request, &context.params, &core.runtime.entropy)
 }

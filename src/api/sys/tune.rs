@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
-use crate::api::endpoint::{Ask, Endpoint, Serve, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, Serve, read, serve, update};
 use crate::api::sys::mounts::full_path;
 use crate::core::Core;
 use crate::logical::endpoint::Served;
@@ -77,9 +77,9 @@ const fn verbs(show: Serve, change: Serve) -> [Served<Serve>; 2] {
 /// Auth methods that lock users after failed logins.
 const LOCKOUT_KINDS: [&str; 3] = ["userpass", "approle", "ldap"];
 
-async fn read_tune(core: &Core, ask: Ask<'_>, class: Class) -> Result<Response> {
-    let path = full_path(class, ask.param());
-    let router = core.mounts.table(ask.unsealed).await?;
+async fn read_tune(core: &Core, context: &mut EndpointContext<'_>, class: Class) -> Result<Response> {
+    let path = full_path(class, context.param());
+    let router = core.mounts.table(context.unsealed).await?;
     let found = router.at(&path);
     let mount = &found.ok_or_else(|| Error::invalid(format!("cannot fetch sysview for path \"{path}\"")))?.record;
     let mut data = mount.config(core.settings.default_lease_ttl, core.settings.max_lease_ttl);
@@ -93,12 +93,12 @@ async fn read_tune(core: &Core, ask: Ask<'_>, class: Class) -> Result<Response> 
     Ok(Response { data: Some(data), ..Response::default() }.flat())
 }
 
-async fn write_tune(core: &Core, ask: Ask<'_>, class: Class) -> Result<Response> {
-    let path = full_path(class, ask.param());
-    let router = core.mounts.table(ask.unsealed).await?;
+async fn write_tune(core: &Core, context: &mut EndpointContext<'_>, class: Class) -> Result<Response> {
+    let path = full_path(class, context.param());
+    let router = core.mounts.table(context.unsealed).await?;
     let missing = || Error::invalid(format!("tune of path \"{path}\" failed: no mount entry found"));
     let found = router.at(&path).ok_or_else(missing)?;
-    let request = ask.request;
+    let request = context.request;
     let mut mount = Mount::clone(&found.record);
     let mut response = Response::empty();
     if is_fixed(&mount) {
@@ -125,8 +125,8 @@ async fn write_tune(core: &Core, ask: Ask<'_>, class: Class) -> Result<Response>
             response = Response { upgrades: true, ..response.warn(UPGRADING) };
         }
     }
-    ask.txn.below().expect(&mount.key(), found.revision);
-    ask.txn.put(mount.key(), &mount.encode());
+    context.txn.below().expect(&mount.key(), found.revision);
+    context.txn.put(mount.key(), &mount.encode());
     Ok(response)
 }
 

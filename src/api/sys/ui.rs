@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::api::endpoint::{Ask, Endpoint, read, serve};
+use crate::api::endpoint::{Endpoint, EndpointContext, read, serve};
 use crate::api::sys::mounts::PLACED;
 use crate::core::Core;
 use crate::logical::route::{Field, Kind};
@@ -62,17 +62,17 @@ const ACL: &[Field] = &[
     Field::new("glob_paths", Kind::Any, "Capabilities on all paths with a prefix."),
 ];
 
-async fn resultant_acl(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    Ok(Response::data(ask.authorized.acl.resultant()))
+async fn resultant_acl(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    Ok(Response::data(context.authorized.acl.resultant()))
 }
 
-async fn list_namespaces(_: &Core, _: Ask<'_>) -> Result<Response> {
+async fn list_namespaces(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     Ok(Response { data: Some(Map::new()), ..Response::default() })
 }
 
-async fn list_mounts(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let router = core.mounts.table(ask.unsealed).await?;
-    Ok(visible_mounts(&router, Some(ask.authorized)))
+async fn list_mounts(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let router = core.mounts.table(context.unsealed).await?;
+    Ok(visible_mounts(&router, Some(context.authorized)))
 }
 
 async fn list_mounts_for_all(core: &Core, _: &Request) -> Result<Response> {
@@ -94,8 +94,8 @@ fn visible_mounts(router: &Router, authorized: Option<&Authorized>) -> Response 
     Response::data(json!({ "auth": table(Class::Auth), "secret": table(Class::Secret) }))
 }
 
-async fn inspect(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let (router, tag) = (core.mounts.table(ask.unsealed).await?, ask.param());
+async fn inspect(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let (router, tag) = (core.mounts.table(context.unsealed).await?, context.param());
     let with_data = match tag {
         "root" | "storage" => true,
         "uuid" | "accessor" => false,
@@ -125,9 +125,9 @@ pub(super) fn is_visible(mount: &Mount, authorized: Option<&Authorized>) -> bool
         || authorized.is_some_and(|authorized| authorized.acl.reaches(&mount.path))
 }
 
-async fn read_mount(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let (authorized, path) = (ask.authorized, ask.param());
-    let router = core.mounts.table(ask.unsealed).await?;
+async fn read_mount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let (authorized, path) = (context.authorized, context.param());
+    let router = core.mounts.table(context.unsealed).await?;
     let denied = || {
         let path = format!("{}/", path.trim_end_matches('/'));
         let text = "preflight capability check returned 403, please ensure client's policies grant access to path";

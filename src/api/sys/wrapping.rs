@@ -2,7 +2,7 @@
 
 use serde_json::json;
 
-use crate::api::endpoint::{Ask, Endpoint, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
 use crate::backend::fields;
 use crate::core::Core;
 use crate::logical::route::{Field, Kind, Wrapping};
@@ -56,11 +56,11 @@ const LOOKED_UP: &[Field] = &[
     Field::new("creation_ttl", Kind::Integer, "TTL of the wrapping token from then on, in seconds."),
 ];
 
-async fn wrap(_: &Core, ask: Ask<'_>) -> Result<Response> {
-    if ask.request.wrap_ttl.is_none_or(|ttl| ttl.is_zero()) {
+async fn wrap(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    if context.request.wrap_ttl.is_none_or(|ttl| ttl.is_zero()) {
         return Err(Error::invalid("endpoint requires response wrapping to be used"));
     }
-    Ok(Response { data: Some(ask.request.data.clone()), ..Response::default() })
+    Ok(Response { data: Some(context.request.data.clone()), ..Response::default() })
 }
 
 async fn look_up(core: &Core, request: &Request) -> Result<Response> {
@@ -74,10 +74,10 @@ async fn look_up(core: &Core, request: &Request) -> Result<Response> {
     })))
 }
 
-async fn unwrap(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    core.unwrap(ask.unsealed, ask.txn, ask.request).await
+async fn unwrap(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    core.unwrap(context.unsealed, context.txn, context.request).await
 }
 
-async fn rewrap(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    core.rewrap(ask.unsealed, ask.txn, ask.request).await
+async fn rewrap(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    core.rewrap(context.unsealed, context.txn, context.request).await
 }

@@ -6,6 +6,7 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::*;
+use crate::api::token::roles::find_role;
 use crate::backend::Alias;
 use crate::records::schema;
 use crate::request::lease_counts::Given;
@@ -16,189 +17,201 @@ use crate::token::{Role, grant, ttl};
 /// Longest custom token id in bytes.
 const CUSTOM_ID_BYTES_MAX: usize = 512;
 
-impl Tokens<'_> {
-    /// Serves `create`, `create-orphan` and `create/{role_name}`.
-    pub(super) async fn create(&mut self, orphan: bool) -> Result<Response> {
-        let role_name = self.params.first().copied();
-        let role = match role_name {
-            None => None,
-            Some(name) => Some(self.role(name).await?.ok_or_else(|| Error::invalid(format!("unknown role {name}")))?),
-        };
-        self.check_caller()?;
-        let mut wish = Wish::read(self.request, self.authorized.sudo)?;
-        let alias = alias(self.request, role.as_ref())?;
-        let mut entry = self.entry(&wish, role_name, role.as_ref(), orphan)?;
-        let mut warnings = Vec::new();
-        if let Some(role) = &role {
-            wish.limit_by(role, entry.batch, &mut warnings);
+/// Serves `create`, `create-orphan` and `create/{role_name}`.
+pub(super) async fn create(core: &Core, context: &mut EndpointContext<'_>, orphan: bool) -> Result<Response> {
+    let role_name = context.params.first().copied();
+    let role = match role_name {
+        None => None,
+        Some(name) => {
+            Some(find_role(context, name).await?.ok_or_else(|| Error::invalid(format!("unknown role {name}")))?)
         }
-        let root = entry.is_root();
-        let asked = ttl::Asked { ttl: wish.ttl, period: wish.period, explicit_max: wish.explicit_max_ttl, root };
-        let (life, warning) = self.bounds().give(&asked);
-        warnings.extend(warning);
-        if life.is_zero() && self.caller()?.entry.expires.is_some() {
-            return Err(Error::invalid("expiring root tokens cannot create non-expiring root tokens"));
-        }
-        for name in &entry.policies {
-            if self.core.access.policy(self.unsealed, name).await?.is_none() {
-                warnings.push(format!("Policy {name:?} does not exist"));
-            }
-        }
-        entry.creation_ttl = life;
-        entry.expires = (!life.is_zero()).then(|| entry.created.plus(life));
-        entry.renewable &= !life.is_zero();
-        // A root token that never expires ignores the role's addresses: if they were wrong, it could never be used
-        // again.
-        if life.is_zero() {
-            entry.bound_cidrs.clear();
-        }
-        if !self.caller()?.entry.is_root() {
-            let (path, mount) = (&self.request.path, &self.authorized.mount);
-            let given = Given { path, mount, role: None, counts: !entry.batch };
-            self.core.limits.keep_to_lease_counts(self.unsealed, given).await?;
-        }
-        match alias {
-            Some(name) => {
-                let alias = Alias { name, ..Alias::default() };
-                let (entities, mount) = (&self.core.access.entities, &self.authorized.mount);
-                let entity = entities.entity_of_login(self.txn, mount, &alias, &BTreeMap::new(), &[]).await?;
-                entry.identity_policies = self.core.access.entities.policies_of_new(self.txn, &entity).await?;
-                entry.entity_id = entity.id;
-            }
-            None if entry.entity_id.is_empty() => {}
-            None => entry.identity_policies.clone_from(&self.caller()?.identity.policies),
-        }
-        let id = match entry.batch {
-            true => self.seal_batch(&entry).await?,
-            false => self.store(&mut entry, wish.id).await?,
-        };
-        let auth = auth(&entry, id, life);
-        Ok(Response { auth: Some(auth), warnings, ..Response::default() })
+    };
+    check_caller(context)?;
+    let mut wish = Wish::read(context.request, context.authorized.sudo)?;
+    let alias = alias(context.request, role.as_ref())?;
+    let mut entry = new_entry(core, context, &wish, role_name, role.as_ref(), orphan)?;
+    let mut warnings = Vec::new();
+    if let Some(role) = &role {
+        wish.limit_by(role, entry.batch, &mut warnings);
     }
+    let root = entry.is_root();
+    let asked = ttl::Asked { ttl: wish.ttl, period: wish.period, explicit_max: wish.explicit_max_ttl, root };
+    let (life, warning) = ttl_bounds(core, context).give(&asked);
+    warnings.extend(warning);
+    if life.is_zero() && context.authorized.caller()?.entry.expires.is_some() {
+        return Err(Error::invalid("expiring root tokens cannot create non-expiring root tokens"));
+    }
+    for name in &entry.policies {
+        if core.access.policy(context.unsealed, name).await?.is_none() {
+            warnings.push(format!("Policy {name:?} does not exist"));
+        }
+    }
+    entry.creation_ttl = life;
+    entry.expires = (!life.is_zero()).then(|| entry.created.plus(life));
+    entry.renewable &= !life.is_zero();
+    // A root token that never expires ignores the role's addresses: if they were wrong, it could never be used
+    // again.
+    if life.is_zero() {
+        entry.bound_cidrs.clear();
+    }
+    if !context.authorized.caller()?.entry.is_root() {
+        let (path, mount) = (&context.request.path, &context.authorized.mount);
+        let given = Given { path, mount, role: None, counts: !entry.batch };
+        core.limits.keep_to_lease_counts(context.unsealed, given).await?;
+    }
+    match alias {
+        Some(name) => {
+            let alias = Alias { name, ..Alias::default() };
+            let (entities, mount) = (&core.access.entities, &context.authorized.mount);
+            let entity = entities.entity_of_login(context.txn, mount, &alias, &BTreeMap::new(), &[]).await?;
+            entry.identity_policies = core.access.entities.policies_of_new(context.txn, &entity).await?;
+            entry.entity_id = entity.id;
+        }
+        None if entry.entity_id.is_empty() => {}
+        None => entry.identity_policies.clone_from(&context.authorized.caller()?.identity.policies),
+    }
+    let id = match entry.batch {
+        true => seal_batch(core, context, &entry).await?,
+        false => store_token(core, context, &mut entry, wish.id).await?,
+    };
+    let auth = auth(&entry, id, life);
+    Ok(Response { auth: Some(auth), warnings, ..Response::default() })
+}
 
-    /// Checks that the caller's token may have children.
-    fn check_caller(&self) -> Result<()> {
-        let caller = self.caller()?;
-        if caller.entry.batch {
-            return Err(Error::invalid("batch tokens cannot create more tokens"));
-        }
-        if caller.entry.num_uses > 0 {
-            return Err(Error::invalid("restricted use token cannot generate child tokens"));
-        }
-        if caller.depth + 1 >= limits::TOKEN_DEPTH_MAX {
-            return Err(Error::invalid(format!(
-                "tokens cannot be nested more than {} levels deep",
-                limits::TOKEN_DEPTH_MAX
-            )));
-        }
-        Ok(())
+/// Checks that the caller's token may have children.
+fn check_caller(context: &EndpointContext<'_>) -> Result<()> {
+    let caller = context.authorized.caller()?;
+    if caller.entry.batch {
+        return Err(Error::invalid("batch tokens cannot create more tokens"));
     }
+    if caller.entry.num_uses > 0 {
+        return Err(Error::invalid("restricted use token cannot generate child tokens"));
+    }
+    if caller.depth + 1 >= limits::TOKEN_DEPTH_MAX {
+        return Err(Error::invalid(format!(
+            "tokens cannot be nested more than {} levels deep",
+            limits::TOKEN_DEPTH_MAX
+        )));
+    }
+    Ok(())
+}
 
-    /// Returns the record of the new token without its TTL, accessor and id.
-    fn entry(&self, wish: &Wish, role_name: Option<&str>, role: Option<&Role>, orphan: bool) -> Result<Entry> {
-        let (caller, sudo) = (self.caller()?, self.authorized.sudo);
-        let batch = self.makes_batch(wish, role)?;
-        let orphan = match role {
-            Some(role) => role.orphan,
-            None if wish.no_parent && !sudo => {
-                return Err(Error::invalid("root or sudo privileges required to create orphan token"));
-            }
-            None => orphan || wish.no_parent,
-        };
-        // The policies of the caller's entity are not copied: the new token has them through the entity, as long as
-        // that has them.
-        let asked = grant::Asked {
-            policies: wish.policies.as_ref().map(crate::policy::name::fold_all),
-            no_default_policy: wish.no_default_policy,
-            makers: &caller.entry.policies,
-            sudo,
-        };
-        let policies = grant::policies(asked, role).map_err(|error| Error::invalid(error.to_string()))?;
-        if batch && policies.iter().any(|policy| policy == crate::policy::name::ROOT) {
-            return Err(Error::invalid("batch tokens cannot be root tokens"));
+/// Returns the record of the new token without its TTL, accessor and id.
+fn new_entry(
+    core: &Core,
+    context: &EndpointContext<'_>,
+    wish: &Wish,
+    role_name: Option<&str>,
+    role: Option<&Role>,
+    orphan: bool,
+) -> Result<Entry> {
+    let (caller, sudo) = (context.authorized.caller()?, context.authorized.sudo);
+    let batch = makes_batch(context, wish, role)?;
+    let orphan = match role {
+        Some(role) => role.orphan,
+        None if wish.no_parent && !sudo => {
+            return Err(Error::invalid("root or sudo privileges required to create orphan token"));
         }
-        let suffix = role.map(|role| role.path_suffix.as_str()).filter(|suffix| !suffix.is_empty());
-        let num_uses = lesser(wish.num_uses, role.map_or(0, |role| role.num_uses));
-        if batch && num_uses > 0 {
-            return Err(not_for_batch("num_uses"));
-        }
-        Ok(Entry {
-            parent: (!orphan).then_some(caller.hash),
-            policies,
-            path: suffix.map_or_else(|| self.request.path.clone(), |suffix| format!("{}/{suffix}", self.request.path)),
-            display_name: wish.display_name.clone(),
-            // The token has the entity of its creator, unless it is an orphan.
-            entity_id: if orphan { String::new() } else { caller.entry.entity_id.clone() },
-            metadata: wish.metadata.clone(),
-            created: self.core.runtime.clock.now(),
-            explicit_max_ttl: role
-                .map_or(wish.explicit_max_ttl, |role| own(wish.explicit_max_ttl, role.explicit_max_ttl)),
-            period: role.map_or(wish.period, |role| own(wish.period, role.period)),
-            num_uses,
-            renewable: !batch && wish.renewable && role.is_none_or(|role| role.renewable),
-            namespace: schema::NAMESPACE_ROOT,
-            role: role_name.map(String::from),
-            bound_cidrs: match role {
-                Some(role) if !role.bound_cidrs.is_empty() => role.bound_cidrs.clone(),
-                _ => caller.entry.bound_cidrs.clone(),
-            },
-            batch,
-            ..Entry::default()
-        })
+        None => orphan || wish.no_parent,
+    };
+    // The policies of the caller's entity are not copied: the new token has them through the entity, as long as
+    // that has them.
+    let asked = grant::Asked {
+        policies: wish.policies.as_ref().map(crate::policy::name::fold_all),
+        no_default_policy: wish.no_default_policy,
+        makers: &caller.entry.policies,
+        sudo,
+    };
+    let policies = grant::policies(asked, role).map_err(|error| Error::invalid(error.to_string()))?;
+    if batch && policies.iter().any(|policy| policy == crate::policy::name::ROOT) {
+        return Err(Error::invalid("batch tokens cannot be root tokens"));
     }
+    let suffix = role.map(|role| role.path_suffix.as_str()).filter(|suffix| !suffix.is_empty());
+    let num_uses = lesser(wish.num_uses, role.map_or(0, |role| role.num_uses));
+    if batch && num_uses > 0 {
+        return Err(not_for_batch("num_uses"));
+    }
+    Ok(Entry {
+        parent: (!orphan).then_some(caller.hash),
+        policies,
+        path: suffix
+            .map_or_else(|| context.request.path.clone(), |suffix| format!("{}/{suffix}", context.request.path)),
+        display_name: wish.display_name.clone(),
+        // The token has the entity of its creator, unless it is an orphan.
+        entity_id: if orphan { String::new() } else { caller.entry.entity_id.clone() },
+        metadata: wish.metadata.clone(),
+        created: core.runtime.clock.now(),
+        explicit_max_ttl: role.map_or(wish.explicit_max_ttl, |role| own(wish.explicit_max_ttl, role.explicit_max_ttl)),
+        period: role.map_or(wish.period, |role| own(wish.period, role.period)),
+        num_uses,
+        renewable: !batch && wish.renewable && role.is_none_or(|role| role.renewable),
+        namespace: schema::NAMESPACE_ROOT,
+        role: role_name.map(String::from),
+        bound_cidrs: match role {
+            Some(role) if !role.bound_cidrs.is_empty() => role.bound_cidrs.clone(),
+            _ => caller.entry.bound_cidrs.clone(),
+        },
+        batch,
+        ..Entry::default()
+    })
+}
 
-    /// Returns whether to create a batch token. Refuses options that a batch token cannot have.
-    fn makes_batch(&self, wish: &Wish, role: Option<&Role>) -> Result<bool> {
-        let of_the_mount = match self.authorized.mount.tune.get("token_type") {
-            Some(crate::mounts::table::Tuned::Text(name)) => TokenType::parse(name).unwrap_or_default(),
-            _ => TokenType::default(),
-        };
-        let batch = role.map_or(of_the_mount, |role| role.token_type).makes_batch(wish.batch);
-        if batch && !wish.explicit_max_ttl.is_zero() {
-            return Err(not_for_batch("explicit_max_ttl"));
-        }
-        if batch && wish.num_uses > 0 {
-            return Err(not_for_batch("num_uses"));
-        }
-        if batch && !wish.period.is_zero() {
-            return Err(not_for_batch("period"));
-        }
-        Ok(batch)
+/// Returns whether to create a batch token. Refuses options that a batch token cannot have.
+fn makes_batch(context: &EndpointContext<'_>, wish: &Wish, role: Option<&Role>) -> Result<bool> {
+    let of_the_mount = match context.authorized.mount.tune.get("token_type") {
+        Some(crate::mounts::table::Tuned::Text(name)) => TokenType::parse(name).unwrap_or_default(),
+        _ => TokenType::default(),
+    };
+    let batch = role.map_or(of_the_mount, |role| role.token_type).makes_batch(wish.batch);
+    if batch && !wish.explicit_max_ttl.is_zero() {
+        return Err(not_for_batch("explicit_max_ttl"));
     }
+    if batch && wish.num_uses > 0 {
+        return Err(not_for_batch("num_uses"));
+    }
+    if batch && !wish.period.is_zero() {
+        return Err(not_for_batch("period"));
+    }
+    Ok(batch)
+}
 
-    async fn seal_batch(&mut self, entry: &Entry) -> Result<String> {
-        // A batch token must not be older than its parent, even if the clocks of nodes differ: its parent is recognized
-        // by that.
-        let created = entry.created.max(self.caller()?.entry.created);
-        let entry = Entry { created, ..entry.clone() };
-        let key = self.core.access.batch_key(self.unsealed).await?;
-        let id = batch::seal(&key, &self.core.runtime.entropy, &entry);
-        match id.len() <= limits::TOKEN_BYTES_MAX {
-            true => Ok(id),
-            false => Err(Error::invalid("the batch token would be too long to be used; give it less metadata")),
-        }
+async fn seal_batch(core: &Core, context: &mut EndpointContext<'_>, entry: &Entry) -> Result<String> {
+    // A batch token must not be older than its parent, even if the clocks of nodes differ: its parent is recognized
+    // by that.
+    let created = entry.created.max(context.authorized.caller()?.entry.created);
+    let entry = Entry { created, ..entry.clone() };
+    let key = core.access.batch_key(context.unsealed).await?;
+    let id = batch::seal(&key, &core.runtime.entropy, &entry);
+    match id.len() <= limits::TOKEN_BYTES_MAX {
+        true => Ok(id),
+        false => Err(Error::invalid("the batch token would be too long to be used; give it less metadata")),
     }
+}
 
-    /// Stores a service token and returns its id.
-    async fn store(&mut self, entry: &mut Entry, custom_id: Option<String>) -> Result<String> {
-        let (salt, entropy) = (&self.unsealed.secrets.salt, &self.core.runtime.entropy);
-        entry.accessor = token::id::accessor(entropy);
-        // A random id is always unique.
-        let id = match custom_id {
-            None => token::id::service(entropy),
-            Some(id) if token::store::record(self.txn, &salt.hash(&id)).await?.is_some() => {
-                return Err(Error::invalid("cannot create a token with a duplicate ID"));
-            }
-            // The last token with this id is not completely removed yet: the new one must not get its cubbyhole or its
-            // children.
-            Some(id) if self.txn.get(&keys::revoking(&salt.hash(&id))).await?.is_some() => {
-                return Err(Error::invalid("cannot create a token with a duplicate ID"));
-            }
-            Some(id) => id,
-        };
-        token::store::create(self.txn, salt, &salt.hash(&id), entry);
-        Ok(id)
-    }
+/// Stores a service token and returns its id.
+async fn store_token(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    entry: &mut Entry,
+    custom_id: Option<String>,
+) -> Result<String> {
+    let (salt, entropy) = (&context.unsealed.secrets.salt, &core.runtime.entropy);
+    entry.accessor = token::id::accessor(entropy);
+    // A random id is always unique.
+    let id = match custom_id {
+        None => token::id::service(entropy),
+        Some(id) if token::store::record(context.txn, &salt.hash(&id)).await?.is_some() => {
+            return Err(Error::invalid("cannot create a token with a duplicate ID"));
+        }
+        // The last token with this id is not completely removed yet: the new one must not get its cubbyhole or its
+        // children.
+        Some(id) if context.txn.get(&keys::revoking(&salt.hash(&id))).await?.is_some() => {
+            return Err(Error::invalid("cannot create a token with a duplicate ID"));
+        }
+        Some(id) => id,
+    };
+    token::store::create(context.txn, salt, &salt.hash(&id), entry);
+    Ok(id)
 }
 
 /// Parameters of a request to create a token.

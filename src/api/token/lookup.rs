@@ -10,115 +10,112 @@ use crate::request::login::type_of;
 use crate::runtime::UnixTime;
 use crate::token::ttl;
 
-impl Tokens<'_> {
-    /// Serves `lookup`: the token in the request, or else the caller's own.
-    pub(super) async fn lookup(&mut self) -> Result<Response> {
-        let (named, warning) = self.named()?;
-        let Some(id) = named else { return self.lookup_self().await };
-        match self.live(&id).await? {
-            Some(found) => Ok(warned(self.show_other(&found.entry, &id).await?, warning)),
-            None => Err(Error::Forbidden("bad token".into())),
-        }
+/// Serves `lookup`: the token in the request, or else the caller's own.
+pub(super) async fn lookup(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let (named, warning) = token_in_request(context)?;
+    let Some(id) = named else { return lookup_self(core, context).await };
+    match live_token(core, context, &id).await? {
+        Some(found) => Ok(warned(show_other(core, context, &found.entry, &id).await?, warning)),
+        None => Err(Error::Forbidden("bad token".into())),
     }
+}
 
-    /// Serves `lookup-self`.
-    pub(super) async fn lookup_self(&mut self) -> Result<Response> {
-        let caller = self.caller()?;
-        Ok(self.show(&caller.entry, caller.id.danger_expose_text(), &caller.identity.policies))
-    }
+/// Serves `lookup-self`.
+pub(super) async fn lookup_self(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let caller = context.authorized.caller()?;
+    Ok(show(core, &caller.entry, caller.id.danger_expose_text(), &caller.identity.policies))
+}
 
-    /// Serves `lookup-accessor`, whose answer does not contain the token's id.
-    pub(super) async fn lookup_accessor(&mut self) -> Result<Response> {
-        let (accessor, warning) = self.accessor().await?;
-        let (_, entry) = self.by_accessor(&accessor).await?;
-        Ok(warned(self.show_other(&entry, "").await?, warning))
-    }
+/// Serves `lookup-accessor`, whose answer does not contain the token's id.
+pub(super) async fn lookup_accessor(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let (accessor, warning) = accessor_in_request(core, context).await?;
+    let (_, entry) = token_by_accessor(core, context, &accessor).await?;
+    Ok(warned(show_other(core, context, &entry, "").await?, warning))
+}
 
-    /// Serves `accessors`: the accessors of all tokens that have not expired. An accessor is only in its token's
-    /// record, and all records are encrypted. So this decrypts the records page by page, on other threads than those
-    /// that serve requests.
-    pub(super) async fn list_accessors(&self) -> Result<Response> {
-        let mut accessors = Vec::new();
-        let mut pages = self.core.raft.state().pages(&[schema::Kind::Token as u8]);
-        while let Some(page) = pages.records().await? {
-            accessors.extend(self.accessors_in(page).await?);
-        }
-        match accessors.is_empty() {
-            true => Err(Error::Absent),
-            false => Ok(Response::keys(accessors)),
-        }
+/// Serves `accessors`: the accessors of all tokens that have not expired. An accessor is only in its token's
+/// record, and all records are encrypted. So this decrypts the records page by page, on other threads than those
+/// that serve requests.
+pub(super) async fn list_accessors(core: &Core, context: &EndpointContext<'_>) -> Result<Response> {
+    let mut accessors = Vec::new();
+    let mut pages = core.raft.state().pages(&[schema::Kind::Token as u8]);
+    while let Some(page) = pages.records().await? {
+        accessors.extend(accessors_in(core, context, page).await?);
     }
+    match accessors.is_empty() {
+        true => Err(Error::Absent),
+        false => Ok(Response::keys(accessors)),
+    }
+}
 
-    /// Finds the accessor whose hash in the log of any audit device is `hash`. This reads all tokens.
-    pub(super) async fn of_hash(&self, hash: &str) -> Result<Option<String>> {
-        let redactors = self.core.auditing.broker.redactors();
-        let is_it =
-            |accessor: &String| redactors.iter().any(|(_, redactor)| redactor.hash(accessor.as_bytes()) == hash);
-        let mut pages = self.core.raft.state().pages(&[schema::Kind::Token as u8]);
-        while let Some(page) = pages.records().await? {
-            if let Some(found) = self.accessors_in(page).await?.into_iter().find(is_it) {
-                return Ok(Some(found));
-            }
+/// Finds the accessor whose hash in the log of any audit device is `hash`. This reads all tokens.
+pub(super) async fn accessor_of_hash(core: &Core, context: &EndpointContext<'_>, hash: &str) -> Result<Option<String>> {
+    let redactors = core.auditing.broker.redactors();
+    let is_it = |accessor: &String| redactors.iter().any(|(_, redactor)| redactor.hash(accessor.as_bytes()) == hash);
+    let mut pages = core.raft.state().pages(&[schema::Kind::Token as u8]);
+    while let Some(page) = pages.records().await? {
+        if let Some(found) = accessors_in(core, context, page).await?.into_iter().find(is_it) {
+            return Ok(Some(found));
         }
-        Ok(None)
     }
+    Ok(None)
+}
 
-    /// Returns the accessors of a page of token records.
-    async fn accessors_in(&self, page: Vec<Pair>) -> Result<Vec<String>> {
-        let now = self.core.runtime.clock.now();
-        let (bytes, keyring) = (page.iter().map(|(_, stored)| stored.value.len()).sum(), self.unsealed.keyring.clone());
-        self.core.runtime.offload.compute(bytes, move || accessors_of(&page, &keyring, now)).await
-    }
+/// Returns the accessors of a page of token records.
+async fn accessors_in(core: &Core, context: &EndpointContext<'_>, page: Vec<Pair>) -> Result<Vec<String>> {
+    let now = core.runtime.clock.now();
+    let (bytes, keyring) = (page.iter().map(|(_, stored)| stored.value.len()).sum(), context.unsealed.keyring.clone());
+    core.runtime.offload.compute(bytes, move || accessors_of(&page, &keyring, now)).await
+}
 
-    /// Returns the answer to a lookup of another token than the caller's.
-    async fn show_other(&mut self, entry: &Entry, id: &str) -> Result<Response> {
-        let identity = match entry.entity_id.as_str() {
-            "" => None,
-            entity => self.core.access.entities.identity_now(self.unsealed, self.txn, entity).await?,
-        };
-        Ok(self.show(entry, id, &identity.unwrap_or_default().policies))
-    }
+/// Returns the answer to a lookup of another token than the caller's.
+async fn show_other(core: &Core, context: &mut EndpointContext<'_>, entry: &Entry, id: &str) -> Result<Response> {
+    let identity = match entry.entity_id.as_str() {
+        "" => None,
+        entity => core.access.entities.identity_now(context.unsealed, context.txn, entity).await?,
+    };
+    Ok(show(core, entry, id, &identity.unwrap_or_default().policies))
+}
 
-    /// Returns the answer to a lookup. `inherited` are the policies that the token has through its entity.
-    fn show(&self, entry: &Entry, id: &str, inherited: &[String]) -> Response {
-        let now = self.core.runtime.clock.now();
-        let mut data = json!({
-            "accessor": entry.accessor,
-            "creation_time": entry.created.seconds(),
-            "creation_ttl": entry.creation_ttl.as_secs(),
-            "display_name": entry.display_name,
-            "entity_id": entry.entity_id,
-            "expire_time": entry.expires.map(UnixTime::rfc3339),
-            "explicit_max_ttl": entry.explicit_max_ttl.as_secs(),
-            "id": id,
-            "issue_time": entry.created.rfc3339(),
-            "meta": if entry.metadata.is_empty() { Value::Null } else { json!(entry.metadata) },
-            "num_uses": entry.shown_uses(),
-            "orphan": entry.parent.is_none(),
-            "path": entry.path,
-            "policies": entry.policies,
-            "renewable": entry.renewable,
-            "ttl": ttl::rounded(entry.ttl(now)).as_secs(),
-            "type": type_of(entry),
-        });
-        if !inherited.is_empty() {
-            data["identity_policies"] = json!(inherited);
-        }
-        if !entry.bound_cidrs.is_empty() {
-            data["bound_cidrs"] = entry.bound_cidrs.iter().map(ToString::to_string).collect();
-        }
-        if let Some(renewed) = entry.renewed {
-            data["last_renewal"] = json!(renewed.rfc3339());
-            data["last_renewal_time"] = json!(renewed.seconds());
-        }
-        if !entry.period.is_zero() {
-            data["period"] = json!(entry.period.as_secs());
-        }
-        if let Some(role) = &entry.role {
-            data["role"] = json!(role);
-        }
-        Response::data(data)
+/// Returns the answer to a lookup. `inherited` are the policies that the token has through its entity.
+fn show(core: &Core, entry: &Entry, id: &str, inherited: &[String]) -> Response {
+    let now = core.runtime.clock.now();
+    let mut data = json!({
+        "accessor": entry.accessor,
+        "creation_time": entry.created.seconds(),
+        "creation_ttl": entry.creation_ttl.as_secs(),
+        "display_name": entry.display_name,
+        "entity_id": entry.entity_id,
+        "expire_time": entry.expires.map(UnixTime::rfc3339),
+        "explicit_max_ttl": entry.explicit_max_ttl.as_secs(),
+        "id": id,
+        "issue_time": entry.created.rfc3339(),
+        "meta": if entry.metadata.is_empty() { Value::Null } else { json!(entry.metadata) },
+        "num_uses": entry.shown_uses(),
+        "orphan": entry.parent.is_none(),
+        "path": entry.path,
+        "policies": entry.policies,
+        "renewable": entry.renewable,
+        "ttl": ttl::rounded(entry.ttl(now)).as_secs(),
+        "type": type_of(entry),
+    });
+    if !inherited.is_empty() {
+        data["identity_policies"] = json!(inherited);
     }
+    if !entry.bound_cidrs.is_empty() {
+        data["bound_cidrs"] = entry.bound_cidrs.iter().map(ToString::to_string).collect();
+    }
+    if let Some(renewed) = entry.renewed {
+        data["last_renewal"] = json!(renewed.rfc3339());
+        data["last_renewal_time"] = json!(renewed.seconds());
+    }
+    if !entry.period.is_zero() {
+        data["period"] = json!(entry.period.as_secs());
+    }
+    if let Some(role) = &entry.role {
+        data["role"] = json!(role);
+    }
+    Response::data(data)
 }
 
 /// Returns the accessors of all valid tokens in a page of records.

@@ -10,53 +10,19 @@ mod tidy;
 
 use std::sync::Arc;
 
-use futures_util::future::BoxFuture;
-use serde_json::Value;
-
-use crate::api::endpoint::function;
+use crate::api::endpoint::{Endpoint, EndpointContext};
+use crate::api::token::lookup::accessor_of_hash;
 use crate::audit::redact::HASH_PREFIX;
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::limits;
-use crate::logical::endpoint::{self, Row};
+use crate::logical::endpoint::Row;
 use crate::logical::{Error, Operation, Request, Response, Result};
 use crate::mounts::table::Mount;
-use crate::request::authorize::{Authorized, Caller, Live};
-use crate::request::external::Next;
-use crate::state::Unsealed;
+use crate::request::authorize::Live;
 use crate::token::Role;
 use crate::token::ttl::Bounds;
 use crate::token::{self, Entry, Hash, batch, keys, role};
-
-/// A request to the token mount, with all that is needed to serve it.
-pub(crate) struct Tokens<'a> {
-    pub(crate) core: &'a Core,
-    pub(crate) unsealed: &'a Unsealed,
-    pub(crate) txn: &'a mut BarrierTxn,
-    pub(crate) authorized: &'a Authorized,
-    request: &'a Request,
-    /// Parameters of the path, in order.
-    params: Vec<&'a str>,
-    /// Answer of another service to the `question` of an earlier attempt.
-    told: Option<&'a Value>,
-    /// Question that a backend must ask another service before the request can be served. If it is set, the answer of
-    /// this attempt is ignored.
-    question: Option<(Arc<Mount>, Value)>,
-}
-
-pub(crate) type Endpoint = endpoint::Endpoint<Serve>;
-
-/// A method of [`Tokens`].
-pub(crate) type Serve = for<'a, 'b> fn(&'a mut Tokens<'b>) -> BoxFuture<'a, Result<Response>>;
-
-/// Refers to the method of [`Tokens`] that serves an operation, with the rest of its arguments.
-macro_rules! serve {
-    ($method:ident $(, $more:expr)*) => {{
-        const SERVE: $crate::api::token::Serve = |tokens| Box::pin(tokens.$method($($more),*));
-        SERVE
-    }};
-}
-use serve;
 
 /// Returns all endpoints of the token mount, without their functions.
 pub(crate) fn rows() -> impl Iterator<Item = Row> {
@@ -72,95 +38,69 @@ pub(crate) fn find(path: &str) -> Option<&'static Endpoint> {
     (is_named && (is_folder || !path.ends_with('/'))).then_some(endpoint)
 }
 
-/// Serves the token auth method within a request's transaction.
-pub(crate) async fn serve_request(
-    core: &Core,
-    endpoint: Option<&'static Endpoint>,
-    unsealed: &Unsealed,
-    txn: &mut BarrierTxn,
-    authorized: &Authorized,
-    request: &Request,
-    told: Option<&Value>,
-) -> Result<Next> {
-    let (endpoint, serve, params) = function(endpoint, authorized).map_err(|error| match error {
-        // Vault has no path that ends with a slash here, as lists do.
-        Error::Unsupported if authorized.operation == Operation::List => Error::unsupported_path(),
-        error => error,
-    })?;
-    let admitted = endpoint.contract().admit(request)?;
-    let mut tokens = Tokens { core, unsealed, txn, authorized, request: &admitted, params, told, question: None };
-    let response = endpoint.contract().watch(&admitted, serve(&mut tokens)).await?;
-    Ok(match tokens.question {
-        Some((mount, question)) => Next::Ask(mount, question),
-        None => Next::Answer(endpoint.warn(request, response)),
-    })
-}
-
 /// Returns whether the role in the path of a write to a token role exists.
 pub(crate) async fn role_exists(endpoint: &'static Endpoint, txn: &mut BarrierTxn, path: &str) -> Result<bool> {
     let params = endpoint.params(path).ok_or_else(Error::unsupported_path)?;
     Ok(txn.get(&Role::key(params.first().copied().unwrap_or_default())).await?.is_some())
 }
 
-impl Tokens<'_> {
-    fn caller(&self) -> Result<&Caller> {
-        self.authorized.caller()
-    }
+/// Returns the limits for TTLs: those of the mount, or else of the server.
+fn ttl_bounds(core: &Core, context: &EndpointContext<'_>) -> Bounds {
+    core.mounts.lease_bounds(&context.authorized.mount)
+}
 
-    /// Returns the limits for TTLs: those of the mount, or else of the server.
-    fn bounds(&self) -> Bounds {
-        self.core.mounts.lease_bounds(&self.authorized.mount)
+/// Returns the token in the request's path or body, with a warning if it is in the path.
+fn token_in_request(context: &EndpointContext<'_>) -> Result<(Option<String>, Option<&'static str>)> {
+    match context.params.first().filter(|token| !token.is_empty()) {
+        Some(token) => Ok((Some((*token).to_string()), Some(TOKEN_IN_PATH))),
+        None => Ok((context.request.text("token")?.filter(|token| !token.is_empty()), None)),
     }
+}
 
-    /// Returns the token in the request's path or body, with a warning if it is in the path.
-    fn named(&self) -> Result<(Option<String>, Option<&'static str>)> {
-        match self.params.first().filter(|token| !token.is_empty()) {
-            Some(token) => Ok((Some((*token).to_string()), Some(TOKEN_IN_PATH))),
-            None => Ok((self.request.text("token")?.filter(|token| !token.is_empty()), None)),
+/// Like [`token_in_request`], but fails if the request has no token.
+fn required_token(context: &EndpointContext<'_>) -> Result<(String, Option<&'static str>)> {
+    let (id, warning) = token_in_request(context)?;
+    Ok((id.ok_or_else(|| Error::invalid("missing token ID"))?, warning))
+}
+
+/// Returns the accessor in the request's path or body, with a warning if it is in the path. The request may also
+/// have the accessor's hash from an audit log.
+async fn accessor_in_request(core: &Core, context: &EndpointContext<'_>) -> Result<(String, Option<&'static str>)> {
+    let (accessor, warning) = match context.params.first() {
+        Some(accessor) => ((*accessor).to_string(), Some(ACCESSOR_IN_PATH)),
+        None => {
+            let accessor = context.request.text("accessor")?.filter(|accessor| !accessor.is_empty());
+            let missing = || Error::invalid("1 error occurred:\n\t* missing accessor\n\n");
+            (accessor.ok_or_else(missing)?, None)
         }
+    };
+    if !accessor.starts_with(HASH_PREFIX) {
+        return Ok((accessor, warning));
     }
+    if !context.authorized.sudo {
+        return Err(Error::invalid("root or sudo privileges required to find a token by a hashed accessor"));
+    }
+    match accessor_of_hash(core, context, &accessor).await? {
+        Some(found) => Ok((found, warning)),
+        None => Err(Error::invalid(UNKNOWN_HASH)),
+    }
+}
 
-    /// Like [`Tokens::named`], but fails if the request has no token.
-    fn required(&self) -> Result<(String, Option<&'static str>)> {
-        let (id, warning) = self.named()?;
-        Ok((id.ok_or_else(|| Error::invalid("missing token ID"))?, warning))
-    }
+async fn live_token(core: &Core, context: &mut EndpointContext<'_>, id: &str) -> Result<Option<Live>> {
+    core.access.live_token_of(context.unsealed, context.txn, id).await
+}
 
-    /// Returns the accessor in the request's path or body, with a warning if it is in the path. The request may also
-    /// have the accessor's hash from an audit log.
-    async fn accessor(&self) -> Result<(String, Option<&'static str>)> {
-        let (accessor, warning) = match self.params.first() {
-            Some(accessor) => ((*accessor).to_string(), Some(ACCESSOR_IN_PATH)),
-            None => {
-                let accessor = self.request.text("accessor")?.filter(|accessor| !accessor.is_empty());
-                let missing = || Error::invalid("1 error occurred:\n\t* missing accessor\n\n");
-                (accessor.ok_or_else(missing)?, None)
-            }
-        };
-        if !accessor.starts_with(HASH_PREFIX) {
-            return Ok((accessor, warning));
-        }
-        if !self.authorized.sudo {
-            return Err(Error::invalid("root or sudo privileges required to find a token by a hashed accessor"));
-        }
-        match self.of_hash(&accessor).await? {
-            Some(found) => Ok((found, warning)),
-            None => Err(Error::invalid(UNKNOWN_HASH)),
-        }
-    }
-
-    async fn live(&mut self, id: &str) -> Result<Option<Live>> {
-        self.core.access.live_token_of(self.unsealed, self.txn, id).await
-    }
-
-    /// Returns the valid token with this accessor.
-    async fn by_accessor(&mut self, accessor: &str) -> Result<(Hash, Arc<Entry>)> {
-        let invalid = || Error::invalid("1 error occurred:\n\t* invalid accessor\n\n");
-        let found = token::store::by_accessor(self.txn, &self.unsealed.secrets.salt, accessor).await?;
-        let (hash, _) = found.ok_or_else(invalid)?;
-        let entry = self.core.access.live_token(self.unsealed, self.txn, &hash).await?.ok_or_else(invalid)?;
-        Ok((hash, entry))
-    }
+/// Returns the valid token with this accessor.
+async fn token_by_accessor(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    accessor: &str,
+) -> Result<(Hash, Arc<Entry>)> {
+    let invalid = || Error::invalid("1 error occurred:\n\t* invalid accessor\n\n");
+    let found = token::store::by_accessor(context.txn, &context.unsealed.secrets.salt, accessor).await?;
+    let (hash, _) = found.ok_or_else(invalid)?;
+    let entry = core.access.live_token(context.unsealed, context.txn, &hash).await?.ok_or_else(invalid)?;
+    Ok((hash, entry))
 }
 
 fn warned(response: Response, warning: Option<&'static str>) -> Response {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::*;
+use crate::api::token::roles::find_role;
 use crate::backend::view::MountView;
 use crate::backend::{Call, Login};
 use crate::catalog;
@@ -11,130 +12,144 @@ use crate::request::login::given_policies;
 use crate::runtime::point::mutant;
 use crate::token::{Role, ttl};
 
-impl Tokens<'_> {
-    /// Serves `renew`.
-    pub(super) async fn renew(&mut self) -> Result<Response> {
-        let (id, warning) = self.required()?;
-        let found = self.live(&id).await?.ok_or_else(not_found)?;
-        Ok(warned(self.extend(&found.hash, &found.entry, &id).await?, warning))
-    }
+/// Serves `renew`.
+pub(super) async fn renew(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let (id, warning) = required_token(context)?;
+    let found = live_token(core, context, &id).await?.ok_or_else(not_found)?;
+    Ok(warned(extend(core, context, &found.hash, &found.entry, &id).await?, warning))
+}
 
-    /// Serves `renew-self`.
-    pub(super) async fn renew_self(&mut self) -> Result<Response> {
-        let id = self.caller()?.id.danger_expose_text().to_string();
-        let found = self.live(&id).await?.ok_or_else(not_found)?;
-        self.extend(&found.hash, &found.entry, &id).await
-    }
+/// Serves `renew-self`.
+pub(super) async fn renew_self(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let id = context.authorized.caller()?.id.danger_expose_text().to_string();
+    let found = live_token(core, context, &id).await?.ok_or_else(not_found)?;
+    extend(core, context, &found.hash, &found.entry, &id).await
+}
 
-    /// Serves `renew-accessor`, whose answer does not contain the token's id.
-    pub(super) async fn renew_accessor(&mut self) -> Result<Response> {
-        let (accessor, warning) = self.accessor().await?;
-        let (hash, entry) = self.by_accessor(&accessor).await?;
-        if !can_be_renewed(&entry) {
-            return Err(Error::invalid("1 error occurred:\n\t* invalid request\n\n"));
-        }
-        Ok(warned(self.extend(&hash, &entry, "").await?, warning))
+/// Serves `renew-accessor`, whose answer does not contain the token's id.
+pub(super) async fn renew_accessor(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let (accessor, warning) = accessor_in_request(core, context).await?;
+    let (hash, entry) = token_by_accessor(core, context, &accessor).await?;
+    if !can_be_renewed(&entry) {
+        return Err(Error::invalid("1 error occurred:\n\t* invalid request\n\n"));
     }
+    Ok(warned(extend(core, context, &hash, &entry, "").await?, warning))
+}
 
-    async fn extend(&mut self, hash: &Hash, old: &Entry, id: &str) -> Result<Response> {
-        let increment = roles::seconds(self.request, "increment", "Field validation failed: ")?.unwrap_or_default();
-        if old.batch {
-            return Err(Error::invalid("batch tokens cannot be renewed"));
-        }
-        if !can_be_renewed(old) {
-            return Err(Error::invalid("lease is not renewable"));
-        }
-        let role = match &old.role {
-            None => None,
-            Some(name) => Some(self.role(name).await?.ok_or_else(|| lost_role(name))?),
-        };
-        match &old.login {
-            Some(login) => self.renew_login(hash, old, login, increment, id).await,
-            None => self.renewed(hash, old, role.as_ref(), increment, id),
-        }
+async fn extend(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    hash: &Hash,
+    old: &Entry,
+    id: &str,
+) -> Result<Response> {
+    let increment = roles::seconds(context.request, "increment", "Field validation failed: ")?.unwrap_or_default();
+    if old.batch {
+        return Err(Error::invalid("batch tokens cannot be renewed"));
     }
+    if !can_be_renewed(old) {
+        return Err(Error::invalid("lease is not renewable"));
+    }
+    let role = match &old.role {
+        None => None,
+        Some(name) => Some(find_role(context, name).await?.ok_or_else(|| lost_role(name))?),
+    };
+    match &old.login {
+        Some(login) => renew_login(core, context, hash, old, login, increment, id).await,
+        None => renew_by_role(core, context, hash, old, role.as_ref(), increment, id),
+    }
+}
 
-    /// Renews a token from a login. The auth method decides whether and for how long.
-    async fn renew_login(
-        &mut self,
-        hash: &Hash,
-        old: &Entry,
-        login: &token::entry::Login,
-        increment: Duration,
-        id: &str,
-    ) -> Result<Response> {
-        let gone = || Error::invalid("the auth method of this token is no longer mounted");
-        let mount = self.core.mounts.mount_of(self.unsealed, &login.mount).await?.ok_or_else(gone)?;
-        let backend = catalog::find(&mount.kind, &mount.options).ok_or_else(gone)?;
-        let renewal = {
-            let kept = self.core.mounts.kept(&mount);
-            let mut view = MountView::new(self.txn, mount.namespace, &mount.uuid);
-            let call = Call { told: self.told, ..self.core.mounts.call(self.request, &mount, "", &mut view, &kept) };
-            backend.renew_login(call, &login.data).await?
-        };
-        if let Some(question) = renewal.question {
-            self.question = Some((mount, question));
-            return Ok(Response::empty());
-        }
-        if let Some(login) = renewal.login {
-            Box::pin(self.expect_same(&mount, old, *login)).await?;
-        }
-        let bounds = self.core.mounts.lease_bounds(&mount);
-        let bounds = Bounds { max: ttl::lesser(renewal.max_ttl, bounds.max), ..bounds };
-        // The period comes from the present settings of the auth method, and so does the TTL if the request has no
-        // increment.
-        let as_now = Entry { period: renewal.period, ..old.clone() };
-        let increment = if increment.is_zero() { renewal.ttl } else { increment };
-        let (life, warning) = bounds.renew(&as_now, None, self.core.runtime.clock.now(), increment);
-        self.store_renewed(hash, old, life, warning, id)
+/// Renews a token from a login. The auth method decides whether and for how long.
+async fn renew_login(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    hash: &Hash,
+    old: &Entry,
+    login: &token::entry::Login,
+    increment: Duration,
+    id: &str,
+) -> Result<Response> {
+    let gone = || Error::invalid("the auth method of this token is no longer mounted");
+    let mount = core.mounts.mount_of(context.unsealed, &login.mount).await?.ok_or_else(gone)?;
+    let backend = catalog::find(&mount.kind, &mount.options).ok_or_else(gone)?;
+    let renewal = {
+        let kept = core.mounts.kept(&mount);
+        let mut view = MountView::new(context.txn, mount.namespace, &mount.uuid);
+        let call =
+            Call { told: context.external_answer, ..core.mounts.call(context.request, &mount, "", &mut view, &kept) };
+        backend.renew_login(call, &login.data).await?
+    };
+    if let Some(question) = renewal.question {
+        context.question = Some((mount, question));
+        return Ok(Response::empty());
     }
+    if let Some(login) = renewal.login {
+        Box::pin(expect_same(core, context, &mount, old, *login)).await?;
+    }
+    let bounds = core.mounts.lease_bounds(&mount);
+    let bounds = Bounds { max: ttl::lesser(renewal.max_ttl, bounds.max), ..bounds };
+    // The period comes from the present settings of the auth method, and so does the TTL if the request has no
+    // increment.
+    let as_now = Entry { period: renewal.period, ..old.clone() };
+    let increment = if increment.is_zero() { renewal.ttl } else { increment };
+    let (life, warning) = bounds.renew(&as_now, None, core.runtime.clock.now(), increment);
+    store_renewed(core, context, hash, old, life, warning, id)
+}
 
-    /// Checks that a login now would give the token the same policies, and updates the groups that the auth method
-    /// reports.
-    async fn expect_same(&mut self, mount: &Mount, old: &Entry, now: Login) -> Result<()> {
-        if given_policies(now.policies, &now.token)? != old.policies {
-            return Err(Error::invalid(
-                "the policies of this login have changed since the token was created: log in again",
-            ));
-        }
-        if let Some(alias) = &now.alias {
-            let custom = &now.token.alias_metadata;
-            self.core.access.entities.entity_of_login(self.txn, mount, alias, custom, &now.groups).await?;
-        }
-        Ok(())
+/// Checks that a login now would give the token the same policies, and updates the groups that the auth method
+/// reports.
+async fn expect_same(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    mount: &Mount,
+    old: &Entry,
+    now: Login,
+) -> Result<()> {
+    if given_policies(now.policies, &now.token)? != old.policies {
+        return Err(Error::invalid(
+            "the policies of this login have changed since the token was created: log in again",
+        ));
     }
+    if let Some(alias) = &now.alias {
+        let custom = &now.token.alias_metadata;
+        core.access.entities.entity_of_login(context.txn, mount, alias, custom, &now.groups).await?;
+    }
+    Ok(())
+}
 
-    fn renewed(
-        &mut self,
-        hash: &Hash,
-        old: &Entry,
-        role: Option<&Role>,
-        increment: Duration,
-        id: &str,
-    ) -> Result<Response> {
-        let now = self.core.runtime.clock.now();
-        let (life, warning) = self.bounds().renew(old, role, now, increment);
-        let life = if mutant("renewed-beyond-maximum") { old.last_ttl() } else { life };
-        self.store_renewed(hash, old, life, warning, id)
-    }
+fn renew_by_role(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    hash: &Hash,
+    old: &Entry,
+    role: Option<&Role>,
+    increment: Duration,
+    id: &str,
+) -> Result<Response> {
+    let now = core.runtime.clock.now();
+    let (life, warning) = ttl_bounds(core, context).renew(old, role, now, increment);
+    let life = if mutant("renewed-beyond-maximum") { old.last_ttl() } else { life };
+    store_renewed(core, context, hash, old, life, warning, id)
+}
 
-    fn store_renewed(
-        &mut self,
-        hash: &Hash,
-        old: &Entry,
-        life: Duration,
-        warning: Option<String>,
-        id: &str,
-    ) -> Result<Response> {
-        let now = self.core.runtime.clock.now();
-        let new = Entry { expires: Some(now.plus(life)), renewed: Some(now), ..old.clone() };
-        token::store::update(self.txn, hash, old, &new);
-        let warnings = Vec::from_iter(warning);
-        // The TTL is rounded, because a limit may have shortened it by some milliseconds. The client expects the exact
-        // number of seconds.
-        let auth = auth(&new, id.to_string(), ttl::rounded(life));
-        Ok(Response { auth: Some(auth), warnings, ..Response::default() })
-    }
+fn store_renewed(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    hash: &Hash,
+    old: &Entry,
+    life: Duration,
+    warning: Option<String>,
+    id: &str,
+) -> Result<Response> {
+    let now = core.runtime.clock.now();
+    let new = Entry { expires: Some(now.plus(life)), renewed: Some(now), ..old.clone() };
+    token::store::update(context.txn, hash, old, &new);
+    let warnings = Vec::from_iter(warning);
+    // The TTL is rounded, because a limit may have shortened it by some milliseconds. The client expects the exact
+    // number of seconds.
+    let auth = auth(&new, id.to_string(), ttl::rounded(life));
+    Ok(Response { auth: Some(auth), warnings, ..Response::default() })
 }
 
 fn can_be_renewed(entry: &Entry) -> bool {

@@ -11,57 +11,51 @@ use crate::token::Role;
 use crate::token::cidr::Cidr;
 use crate::token::role::{OlderNames, TokenType, is_path_suffix};
 
-impl Tokens<'_> {
-    /// Returns a role by name, and adds it to the transaction's read set.
-    pub(super) async fn role(&mut self, name: &str) -> Result<Option<Role>> {
-        let key = Role::key(name);
-        let stored = self.txn.get(&key).await?;
-        Ok(stored.map(|stored| Role::decode(&key, &stored)).transpose()?)
-    }
+/// Returns a role by name, and adds it to the transaction's read set.
+pub(super) async fn find_role(context: &mut EndpointContext<'_>, name: &str) -> Result<Option<Role>> {
+    let key = Role::key(name);
+    let stored = context.txn.get(&key).await?;
+    Ok(stored.map(|stored| Role::decode(&key, &stored)).transpose()?)
+}
 
-    fn role_name(&self) -> &str {
-        self.params.first().copied().unwrap_or_default()
+pub(super) async fn list_roles(core: &Core, _: &EndpointContext<'_>) -> Result<Response> {
+    let keys = core.raft.state().all_keys(&Role::all()).await?;
+    let names: Vec<String> = keys.iter().filter_map(|key| Role::name_of(key)).collect();
+    match names.is_empty() {
+        true => Err(Error::Absent),
+        false => Ok(Response::keys(names)),
     }
+}
 
-    pub(super) async fn list_roles(&self) -> Result<Response> {
-        let keys = self.core.raft.state().all_keys(&Role::all()).await?;
-        let names: Vec<String> = keys.iter().filter_map(|key| Role::name_of(key)).collect();
-        match names.is_empty() {
-            true => Err(Error::Absent),
-            false => Ok(Response::keys(names)),
-        }
+pub(super) async fn read_role(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let name = context.param().to_string();
+    match find_role(context, &name).await? {
+        Some(role) => Ok(Response::data(shown(&name, &role))),
+        None => Err(Error::Absent),
     }
+}
 
-    pub(super) async fn read_role(&mut self) -> Result<Response> {
-        let name = self.role_name().to_string();
-        match self.role(&name).await? {
-            Some(role) => Ok(Response::data(shown(&name, &role))),
-            None => Err(Error::Absent),
-        }
-    }
+pub(super) async fn delete_role(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let key = Role::key(context.param());
+    context.txn.delete(key);
+    Ok(Response::empty())
+}
 
-    pub(super) async fn delete_role(&mut self) -> Result<Response> {
-        let key = Role::key(self.role_name());
-        self.txn.delete(key);
-        Ok(Response::empty())
+/// Creates a role, or changes its given fields.
+pub(super) async fn write_role(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let name = context.param().to_string();
+    let mut role = find_role(context, &name).await?.unwrap_or_default();
+    let mut warnings = take_fields(&mut role, context.request)?;
+    check_batch(&role)?;
+    let (asked, max) = (role.explicit_max_ttl.as_secs(), ttl_bounds(core, context).max.as_secs());
+    if asked > max {
+        warnings.push(format!(
+            "Given explicit max TTL of {asked} is greater than system/mount allowed value of {max} seconds; until this \
+             is fixed attempting to create tokens against this role will result in an error"
+        ));
     }
-
-    /// Creates a role, or changes its given fields.
-    pub(super) async fn write_role(&mut self) -> Result<Response> {
-        let name = self.role_name().to_string();
-        let mut role = self.role(&name).await?.unwrap_or_default();
-        let mut warnings = take_fields(&mut role, self.request)?;
-        check_batch(&role)?;
-        let (asked, max) = (role.explicit_max_ttl.as_secs(), self.bounds().max.as_secs());
-        if asked > max {
-            warnings.push(format!(
-                "Given explicit max TTL of {asked} is greater than system/mount allowed value of {max} seconds; until this \
-                 is fixed attempting to create tokens against this role will result in an error"
-            ));
-        }
-        self.txn.put(Role::key(&name), &role.encode());
-        Ok(Response { warnings, ..Response::default() })
-    }
+    context.txn.put(Role::key(&name), &role.encode());
+    Ok(Response { warnings, ..Response::default() })
 }
 
 /// Applies the fields of a request to a role, and returns warnings about them.

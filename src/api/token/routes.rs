@@ -1,7 +1,7 @@
 //! All paths of the token mount, with their fields and answers.
 
-use crate::api::endpoint::{delete, list, read, update};
-use crate::api::token::{Endpoint, serve};
+use crate::api::endpoint::{Endpoint, delete, list, read, serve, update};
+use crate::api::token::{create, lookup, renew, revoke, roles, tidy};
 use crate::logical::route::{Field, Kind};
 use crate::telemetry::Metric;
 
@@ -168,27 +168,27 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "create",
         about: "Creation of a token that is a child of the caller's token.",
         fields: CREATE,
-        verbs: &[update("Creates a child of the caller's token.", serve!(create, false))],
+        verbs: &[update("Creates a child of the caller's token.", serve!(create::create, false))],
     },
     Endpoint {
         path: "create-orphan",
         about: "Creation of a token without a parent, which stays valid after the end of the caller's token.",
         fields: CREATE,
-        verbs: &[update("Creates a token without a parent.", serve!(create, true))],
+        verbs: &[update("Creates a token without a parent.", serve!(create::create, true))],
     },
     Endpoint {
         path: "create/{role_name}",
         about: "Creation of a token with the properties of a role.",
         fields: CREATE,
-        verbs: &[update("Creates a token with the role.", serve!(create, false))],
+        verbs: &[update("Creates a token with the role.", serve!(create::create, false))],
     },
     Endpoint {
         path: "lookup",
         about: "Properties of a token; by default of the caller's token.",
         fields: &[TOKEN],
         verbs: &[
-            read("Returns the properties of the token.", serve!(lookup)).answers(SHOWN).timed(LOOKUP),
-            update("Returns the properties of the token.", serve!(lookup)).answers(SHOWN).timed(LOOKUP),
+            read("Returns the properties of the token.", serve!(lookup::lookup)).answers(SHOWN).timed(LOOKUP),
+            update("Returns the properties of the token.", serve!(lookup::lookup)).answers(SHOWN).timed(LOOKUP),
         ],
     },
     Endpoint {
@@ -196,8 +196,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Like `lookup`, but with the token in the path, which other systems may log.",
         fields: &[],
         verbs: &[
-            read("Returns the properties of the token.", serve!(lookup)).answers(SHOWN).timed(LOOKUP),
-            update("Returns the properties of the token.", serve!(lookup)).answers(SHOWN).timed(LOOKUP),
+            read("Returns the properties of the token.", serve!(lookup::lookup)).answers(SHOWN).timed(LOOKUP),
+            update("Returns the properties of the token.", serve!(lookup::lookup)).answers(SHOWN).timed(LOOKUP),
         ],
     },
     Endpoint {
@@ -205,15 +205,19 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Properties of the caller's token.",
         fields: &[TOKEN],
         verbs: &[
-            read("Returns the properties of the caller's token.", serve!(lookup_self)).answers(SHOWN).timed(LOOKUP),
-            update("Returns the properties of the caller's token.", serve!(lookup_self)).answers(SHOWN).timed(LOOKUP),
+            read("Returns the properties of the caller's token.", serve!(lookup::lookup_self))
+                .answers(SHOWN)
+                .timed(LOOKUP),
+            update("Returns the properties of the caller's token.", serve!(lookup::lookup_self))
+                .answers(SHOWN)
+                .timed(LOOKUP),
         ],
     },
     Endpoint {
         path: "lookup-accessor",
         about: "Properties of the token with an accessor, without the token itself.",
         fields: &[ACCESSOR],
-        verbs: &[update("Returns the properties of the token with this accessor.", serve!(lookup_accessor))
+        verbs: &[update("Returns the properties of the token with this accessor.", serve!(lookup::lookup_accessor))
             .answers(SHOWN)
             .timed(LOOKUP)],
     },
@@ -221,7 +225,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "lookup-accessor/{accessor}",
         about: "Like `lookup-accessor`, but with the accessor in the path.",
         fields: &[],
-        verbs: &[update("Returns the properties of the token with this accessor.", serve!(lookup_accessor))
+        verbs: &[update("Returns the properties of the token with this accessor.", serve!(lookup::lookup_accessor))
             .answers(SHOWN)
             .timed(LOOKUP)],
     },
@@ -229,25 +233,27 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "renew",
         about: "Renewal of a token.",
         fields: &[TOKEN.required(), INCREMENT],
-        verbs: &[update("Renews the token.", serve!(renew)).renews().timed(&[Metric::LeaseRenewToken])],
+        verbs: &[update("Renews the token.", serve!(renew::renew)).renews().timed(&[Metric::LeaseRenewToken])],
     },
     Endpoint {
         path: "renew/{token}",
         about: "Like `renew`, but with the token in the path, which other systems may log.",
         fields: &[INCREMENT],
-        verbs: &[update("Renews the token.", serve!(renew)).renews().timed(&[Metric::LeaseRenewToken])],
+        verbs: &[update("Renews the token.", serve!(renew::renew)).renews().timed(&[Metric::LeaseRenewToken])],
     },
     Endpoint {
         path: "renew-self",
         about: "Renewal of the caller's token.",
         fields: &[Field::new("token", Kind::Text, "Ignored."), INCREMENT],
-        verbs: &[update("Renews the caller's token.", serve!(renew_self)).renews().timed(&[Metric::LeaseRenewToken])],
+        verbs: &[update("Renews the caller's token.", serve!(renew::renew_self))
+            .renews()
+            .timed(&[Metric::LeaseRenewToken])],
     },
     Endpoint {
         path: "renew-accessor",
         about: "Renewal of the token with an accessor. The answer does not contain the token.",
         fields: &[ACCESSOR, INCREMENT],
-        verbs: &[update("Renews the token with this accessor.", serve!(renew_accessor))
+        verbs: &[update("Renews the token with this accessor.", serve!(renew::renew_accessor))
             .renews()
             .timed(&[Metric::LeaseRenewToken])],
     },
@@ -255,19 +261,19 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "revoke",
         about: "Revocation of a token and its descendants.",
         fields: &[TOKEN.required()],
-        verbs: &[update("Revokes the token and its descendants.", serve!(revoke)).frees_space().timed(REVOKE)],
+        verbs: &[update("Revokes the token and its descendants.", serve!(revoke::revoke)).frees_space().timed(REVOKE)],
     },
     Endpoint {
         path: "revoke/{token}",
         about: "Like `revoke`, but with the token in the path, which other systems may log.",
         fields: &[],
-        verbs: &[update("Revokes the token and its descendants.", serve!(revoke)).frees_space().timed(REVOKE)],
+        verbs: &[update("Revokes the token and its descendants.", serve!(revoke::revoke)).frees_space().timed(REVOKE)],
     },
     Endpoint {
         path: "revoke-self",
         about: "Revocation of the caller's token and its descendants.",
         fields: &[],
-        verbs: &[update("Revokes the caller's token and its descendants.", serve!(revoke_self))
+        verbs: &[update("Revokes the caller's token and its descendants.", serve!(revoke::revoke_self))
             .frees_space()
             .timed(REVOKE)],
     },
@@ -275,7 +281,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "revoke-accessor",
         about: "Revocation of the token with an accessor, and its descendants.",
         fields: &[ACCESSOR],
-        verbs: &[update("Revokes the token with this accessor, and its descendants.", serve!(revoke_accessor))
+        verbs: &[update("Revokes the token with this accessor, and its descendants.", serve!(revoke::revoke_accessor))
             .frees_space()
             .timed(REVOKE)],
     },
@@ -283,7 +289,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "revoke-accessor/{accessor}",
         about: "Like `revoke-accessor`, but with the accessor in the path.",
         fields: &[],
-        verbs: &[update("Revokes the token with this accessor, and its descendants.", serve!(revoke_accessor))
+        verbs: &[update("Revokes the token with this accessor, and its descendants.", serve!(revoke::revoke_accessor))
             .frees_space()
             .timed(REVOKE)],
     },
@@ -291,7 +297,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "revoke-orphan",
         about: "Revocation of a token without its children, which become orphans. Needs sudo.",
         fields: &[TOKEN.required()],
-        verbs: &[update("Revokes the token without its children.", serve!(revoke_orphan))
+        verbs: &[update("Revokes the token without its children.", serve!(revoke::revoke_orphan))
             .frees_space()
             .timed(REVOKE_ORPHAN)],
     },
@@ -299,7 +305,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "revoke-orphan/{token}",
         about: "Like `revoke-orphan`, but with the token in the path, which other systems may log.",
         fields: &[],
-        verbs: &[update("Revokes the token without its children.", serve!(revoke_orphan))
+        verbs: &[update("Revokes the token without its children.", serve!(revoke::revoke_orphan))
             .frees_space()
             .timed(REVOKE_ORPHAN)],
     },
@@ -307,29 +313,29 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "accessors",
         about: "Accessors of all tokens. Needs sudo.",
         fields: &[],
-        verbs: &[list("Lists the accessors of all tokens.", serve!(list_accessors)).answers(KEYS)],
+        verbs: &[list("Lists the accessors of all tokens.", serve!(lookup::list_accessors)).answers(KEYS)],
     },
     Endpoint {
         path: "roles",
         about: "Names of all token roles.",
         fields: &[],
-        verbs: &[list("Lists the names of the roles.", serve!(list_roles)).answers(KEYS)],
+        verbs: &[list("Lists the names of the roles.", serve!(roles::list_roles)).answers(KEYS)],
     },
     Endpoint {
         path: "roles/{role_name}",
         about: "A token role, which defines the properties of the tokens that it creates.",
         fields: ROLE,
         verbs: &[
-            read("Returns the role.", serve!(read_role)).answers(ROLE_SHOWN),
-            update("Creates the role, or changes its given fields.", serve!(write_role)).creates(),
-            delete("Deletes the role.", serve!(delete_role)),
+            read("Returns the role.", serve!(roles::read_role)).answers(ROLE_SHOWN),
+            update("Creates the role, or changes its given fields.", serve!(roles::write_role)).creates(),
+            delete("Deletes the role.", serve!(roles::delete_role)),
         ],
     },
     Endpoint {
         path: "tidy",
         about: "Cleanup of the indexes of tokens. Not needed in normal use.",
         fields: &[],
-        verbs: &[update("Starts to remove unused entries from the indexes of tokens.", serve!(tidy))
+        verbs: &[update("Starts to remove unused entries from the indexes of tokens.", serve!(tidy::tidy))
             .frees_space()
             .begins()],
     },

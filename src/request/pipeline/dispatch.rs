@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
+use crate::api;
 use crate::api::sys::help::help;
-use crate::api::{Found, identity, sys, token};
 use crate::backend::view::MountView;
 use crate::backend::{Call, Effect, endpoint};
 use crate::barrier::BarrierTxn;
@@ -70,17 +70,7 @@ async fn call_endpoint(
         return help(authorized).map(Next::Answer);
     }
     match progress.target.endpoint {
-        Some(Found::System(endpoint)) => {
-            Box::pin(sys::serve_request(core, endpoint, unsealed, txn, authorized, request)).await.map(Next::Answer)
-        }
-        Some(Found::Token(endpoint)) => {
-            Box::pin(token::serve_request(core, endpoint, unsealed, txn, authorized, request, told)).await
-        }
-        Some(Found::Identity(endpoint)) => {
-            Box::pin(identity::serve_request(core, endpoint, unsealed, txn, authorized, request))
-                .await
-                .map(Next::Answer)
-        }
+        Some(found) => Box::pin(api::endpoint::call(core, found, unsealed, txn, authorized, request, told)).await,
         None => {
             let Some(row) = progress.target.row else {
                 let backend = catalog::find(&mount.kind, &mount.options).ok_or_else(Error::unsupported_path)?;

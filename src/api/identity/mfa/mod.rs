@@ -7,8 +7,11 @@ use std::collections::BTreeMap;
 
 use serde_json::{Map, Value, json};
 
-use crate::api::identity::Identities;
+use crate::api::endpoint::EndpointContext;
+use crate::api::identity::oidc::checked_names;
+use crate::api::identity::{optional_text, required_text};
 use crate::backend::{MountTxn, json as record};
+use crate::core::Core;
 use crate::engines::totp::key::{Algorithm, Key};
 use crate::engines::totp::picture;
 use crate::identity::store;
@@ -28,199 +31,198 @@ fn with_info(all: Map<String, Value>) -> Result<Response> {
     }
 }
 
-impl Identities<'_> {
-    pub(super) async fn list_methods(&mut self) -> Result<Response> {
-        let mut all = Map::new();
-        for id in self.data().list(METHODS, "", usize::MAX).await? {
-            if let Some(method) = self.method(&id).await? {
-                let shown = method.shown(&id);
-                all.insert(id, shown);
+pub(super) async fn list_methods(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let mut all = Map::new();
+    for id in context.mount_view().list(METHODS, "", usize::MAX).await? {
+        if let Some(method) = find_method(context, &id).await? {
+            let shown = method.shown(&id);
+            all.insert(id, shown);
+        }
+    }
+    with_info(all)
+}
+
+/// Creates a secret for the caller's entity.
+pub(super) async fn generate_own(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let entity = context.authorized.caller()?.entry.entity_id.clone();
+    generate_secret(core, context, &entity).await
+}
+
+/// Creates a secret for any entity.
+pub(super) async fn generate_for(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let entity = required_text(context, "entity_id")?;
+    generate_secret(core, context, &entity).await
+}
+
+pub(super) async fn destroy_secret(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let place = secret_key(&required_text(context, "method_id")?, &required_text(context, "entity_id")?);
+    context.mount_view().delete(&place);
+    Ok(Response::empty())
+}
+
+pub(super) async fn list_enforcements(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let all = all_enforcements(context).await?.into_iter();
+    with_info(all.map(|(name, mut one)| (name.clone(), one.shown(&name))).collect())
+}
+
+pub(super) async fn read_enforcement(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let found = all_enforcements(context).await?.remove(context.param());
+    Ok(Response::data(found.ok_or(Error::Absent)?.shown(context.param())))
+}
+
+pub(super) async fn delete_enforcement(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let mut all = all_enforcements(context).await?;
+    all.remove(context.param());
+    record::put(&mut context.mount_view(), ENFORCEMENTS, &all);
+    Ok(Response::empty())
+}
+
+async fn find_method(context: &mut EndpointContext<'_>, id: &str) -> Result<Option<Method>> {
+    record::get(&mut context.mount_view(), &format!("{METHODS}{id}")).await
+}
+
+async fn all_enforcements(context: &mut EndpointContext<'_>) -> Result<BTreeMap<String, Enforcement>> {
+    Ok(record::get(&mut context.mount_view(), ENFORCEMENTS).await?.unwrap_or_default())
+}
+
+pub(super) async fn write_method(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let id = match context.param() {
+        "" => core.runtime.entropy.uuid(),
+        id => id.to_string(),
+    };
+    let mut method = match (context.param().is_empty(), find_method(context, &id).await?) {
+        (true, _) => Method::default(),
+        (false, Some(method)) => method,
+        (false, None) => return Err(Error::invalid(format!("there is no MFA method {id:?}"))),
+    };
+    if let Some(name) = optional_text(context, "method_name")? {
+        for other in checked_names(context, METHODS).await? {
+            if other != id && find_method(context, &other).await?.is_some_and(|method| method.name == name) {
+                return Err(Error::invalid(format!("a method with the name {name:?} already exists")));
             }
         }
-        with_info(all)
+        method.name = name;
     }
+    if let Some(issuer) = optional_text(context, "issuer")? {
+        method.issuer = issuer;
+    }
+    if method.issuer.is_empty() {
+        return Err(Error::invalid("issuer must be set"));
+    }
+    if let Some(period) = context.request.duration("period")? {
+        method.period = period.as_secs();
+    }
+    if let Some(name) = optional_text(context, "algorithm")? {
+        method.algorithm = Algorithm::from_name(&name)?.name().into();
+    }
+    let request = context.request;
+    let number = |field: &str, least: u64, most: u64| -> Result<Option<u64>> {
+        let Some(number) = request.integer(field)? else { return Ok(None) };
+        match u64::try_from(number).ok().filter(|number| (least..=most).contains(number)) {
+            Some(number) => Ok(Some(number)),
+            None => Err(Error::field(field, &format!("expected a number from {least} to {most}"))),
+        }
+    };
+    if let Some(size) = number("key_size", 10, 64)? {
+        method.key_size = size as usize;
+    }
+    if let Some(size) = number("qr_size", 0, 4096)? {
+        method.qr_size = size as u32;
+    }
+    if let Some(digits) = number("digits", 6, 8)? {
+        method.digits = digits as u32;
+    }
+    if let Some(skew) = number("skew", 0, 1)? {
+        method.skew = skew;
+    }
+    if let Some(attempts) = number("max_validation_attempts", 1, 100)? {
+        method.max_validation_attempts = attempts;
+    }
+    if method.period == 0 || method.digits == 7 {
+        return Err(Error::invalid("the period must be longer than zero, and the digits 6 or 8"));
+    }
+    let place = format!("{METHODS}{id}");
+    record::put(&mut context.mount_view(), &place, &method);
+    Ok(Response::data(json!({ "method_id": id })))
+}
 
-    /// Creates a secret for the caller's entity.
-    pub(super) async fn generate_own(&mut self) -> Result<Response> {
-        let entity = self.authorized.caller()?.entry.entity_id.clone();
-        self.generate_secret(&entity).await
-    }
+pub(super) async fn read_method(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    Ok(Response::data(find_method(context, context.param()).await?.ok_or(Error::Absent)?.shown(context.param())))
+}
 
-    /// Creates a secret for any entity.
-    pub(super) async fn generate_for(&mut self) -> Result<Response> {
-        let entity = self.needed("entity_id")?;
-        self.generate_secret(&entity).await
+pub(super) async fn delete_method(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let id = context.param().to_string();
+    let all = all_enforcements(context).await?;
+    if let Some((name, _)) = all.iter().find(|(_, one)| one.mfa_method_ids.contains(&id)) {
+        return Err(Error::invalid(format!("the login enforcement {name:?} uses this method")));
     }
+    context.mount_view().delete(&format!("{METHODS}{id}"));
+    Ok(Response::empty())
+}
 
-    pub(super) async fn destroy_secret(&mut self) -> Result<Response> {
-        let place = secret_key(&self.needed("method_id")?, &self.needed("entity_id")?);
-        self.data().delete(&place);
-        Ok(Response::empty())
+/// Creates a secret for an entity unless it has one. An existing secret is never replaced: otherwise a stolen token
+/// would be enough to take over the second factor.
+async fn generate_secret(core: &Core, context: &mut EndpointContext<'_>, entity: &str) -> Result<Response> {
+    let id = required_text(context, "method_id")?;
+    let method =
+        find_method(context, &id).await?.ok_or_else(|| Error::invalid(format!("there is no MFA method {id:?}")))?;
+    if store::entity(context.txn, entity).await?.is_none() {
+        return Err(Error::invalid(format!("invalid entity ID {entity:?}")));
     }
+    let place = secret_key(&id, entity);
+    if context.mount_view().get(&place).await?.is_some() {
+        return Ok(Response::empty().warn(
+            "Entity already has a secret for MFA method; an administrator can destroy it (admin-destroy) for a new one",
+        ));
+    }
+    let mut secret = vec![0; method.key_size];
+    core.runtime.entropy.fill(&mut secret);
+    let key = Key {
+        issuer: method.issuer.clone(),
+        account: entity.to_string(),
+        period: method.period,
+        digits: method.digits,
+        algorithm: Algorithm::from_name(&method.algorithm)?,
+        skew: method.skew,
+        ..Key::new(&Secret::new(secret))
+    };
+    record::put(&mut context.mount_view(), &place, &key);
+    let url = key.url();
+    Ok(Response::data(match method.qr_size {
+        0 => json!({ "url": url }),
+        size => json!({ "barcode": picture::draw(&url, size)?, "url": url }),
+    }))
+}
 
-    pub(super) async fn list_enforcements(&mut self) -> Result<Response> {
-        let all = self.enforcements().await?.into_iter();
-        with_info(all.map(|(name, mut one)| (name.clone(), one.shown(&name))).collect())
+pub(super) async fn write_enforcement(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let mut all = all_enforcements(context).await?;
+    let fresh = || Enforcement { id: core.runtime.entropy.uuid(), ..Enforcement::default() };
+    let mut one = all.get(context.param()).cloned().unwrap_or_else(fresh);
+    for (field, list) in one.lists() {
+        if let Some(given) = context.request.list(field)? {
+            *list = given;
+        }
     }
-
-    pub(super) async fn read_enforcement(&mut self) -> Result<Response> {
-        let found = self.enforcements().await?.remove(self.param);
-        Ok(Response::data(found.ok_or(Error::Absent)?.shown(self.param)))
+    if one.mfa_method_ids.is_empty() {
+        return Err(Error::invalid("missing method ids"));
     }
-
-    pub(super) async fn delete_enforcement(&mut self) -> Result<Response> {
-        let mut all = self.enforcements().await?;
-        all.remove(self.param);
-        record::put(&mut self.data(), ENFORCEMENTS, &all);
-        Ok(Response::empty())
+    let bound = one.lists().iter().skip(1).any(|(_, list)| !list.is_empty());
+    if !bound {
+        return Err(Error::invalid(
+            "One of auth_method_accessors, auth_method_types, identity_group_ids, identity_entity_ids must be specified",
+        ));
     }
-
-    async fn method(&mut self, id: &str) -> Result<Option<Method>> {
-        record::get(&mut self.data(), &format!("{METHODS}{id}")).await
+    for id in &one.mfa_method_ids {
+        if find_method(context, id).await?.is_none() {
+            return Err(Error::field("mfa_method_ids", &format!("there is no MFA method {id:?}")));
+        }
     }
-
-    async fn enforcements(&mut self) -> Result<BTreeMap<String, Enforcement>> {
-        Ok(record::get(&mut self.data(), ENFORCEMENTS).await?.unwrap_or_default())
+    all.insert(context.param().to_string(), one);
+    if all.len() > ENFORCEMENTS_MAX {
+        return Err(Error::invalid(format!(
+            "there are already {ENFORCEMENTS_MAX} login enforcements, which is the maximum"
+        )));
     }
-
-    pub(super) async fn write_method(&mut self) -> Result<Response> {
-        let id = match self.param {
-            "" => self.core.runtime.entropy.uuid(),
-            id => id.to_string(),
-        };
-        let mut method = match (self.param.is_empty(), self.method(&id).await?) {
-            (true, _) => Method::default(),
-            (false, Some(method)) => method,
-            (false, None) => return Err(Error::invalid(format!("there is no MFA method {id:?}"))),
-        };
-        if let Some(name) = self.given("method_name")? {
-            for other in self.checked_names(METHODS).await? {
-                if other != id && self.method(&other).await?.is_some_and(|method| method.name == name) {
-                    return Err(Error::invalid(format!("a method with the name {name:?} already exists")));
-                }
-            }
-            method.name = name;
-        }
-        if let Some(issuer) = self.given("issuer")? {
-            method.issuer = issuer;
-        }
-        if method.issuer.is_empty() {
-            return Err(Error::invalid("issuer must be set"));
-        }
-        if let Some(period) = self.request.duration("period")? {
-            method.period = period.as_secs();
-        }
-        if let Some(name) = self.given("algorithm")? {
-            method.algorithm = Algorithm::from_name(&name)?.name().into();
-        }
-        let request = self.request;
-        let number = |field: &str, least: u64, most: u64| -> Result<Option<u64>> {
-            let Some(number) = request.integer(field)? else { return Ok(None) };
-            match u64::try_from(number).ok().filter(|number| (least..=most).contains(number)) {
-                Some(number) => Ok(Some(number)),
-                None => Err(Error::field(field, &format!("expected a number from {least} to {most}"))),
-            }
-        };
-        if let Some(size) = number("key_size", 10, 64)? {
-            method.key_size = size as usize;
-        }
-        if let Some(size) = number("qr_size", 0, 4096)? {
-            method.qr_size = size as u32;
-        }
-        if let Some(digits) = number("digits", 6, 8)? {
-            method.digits = digits as u32;
-        }
-        if let Some(skew) = number("skew", 0, 1)? {
-            method.skew = skew;
-        }
-        if let Some(attempts) = number("max_validation_attempts", 1, 100)? {
-            method.max_validation_attempts = attempts;
-        }
-        if method.period == 0 || method.digits == 7 {
-            return Err(Error::invalid("the period must be longer than zero, and the digits 6 or 8"));
-        }
-        let place = format!("{METHODS}{id}");
-        record::put(&mut self.data(), &place, &method);
-        Ok(Response::data(json!({ "method_id": id })))
-    }
-
-    pub(super) async fn read_method(&mut self) -> Result<Response> {
-        Ok(Response::data(self.method(self.param).await?.ok_or(Error::Absent)?.shown(self.param)))
-    }
-
-    pub(super) async fn delete_method(&mut self) -> Result<Response> {
-        let id = self.param.to_string();
-        let all = self.enforcements().await?;
-        if let Some((name, _)) = all.iter().find(|(_, one)| one.mfa_method_ids.contains(&id)) {
-            return Err(Error::invalid(format!("the login enforcement {name:?} uses this method")));
-        }
-        self.data().delete(&format!("{METHODS}{id}"));
-        Ok(Response::empty())
-    }
-
-    /// Creates a secret for an entity unless it has one. An existing secret is never replaced: otherwise a stolen token
-    /// would be enough to take over the second factor.
-    async fn generate_secret(&mut self, entity: &str) -> Result<Response> {
-        let id = self.needed("method_id")?;
-        let method = self.method(&id).await?.ok_or_else(|| Error::invalid(format!("there is no MFA method {id:?}")))?;
-        if store::entity(self.txn, entity).await?.is_none() {
-            return Err(Error::invalid(format!("invalid entity ID {entity:?}")));
-        }
-        let place = secret_key(&id, entity);
-        if self.data().get(&place).await?.is_some() {
-            return Ok(Response::empty().warn(
-                "Entity already has a secret for MFA method; an administrator can destroy it (admin-destroy) for a new one",
-            ));
-        }
-        let mut secret = vec![0; method.key_size];
-        self.core.runtime.entropy.fill(&mut secret);
-        let key = Key {
-            issuer: method.issuer.clone(),
-            account: entity.to_string(),
-            period: method.period,
-            digits: method.digits,
-            algorithm: Algorithm::from_name(&method.algorithm)?,
-            skew: method.skew,
-            ..Key::new(&Secret::new(secret))
-        };
-        record::put(&mut self.data(), &place, &key);
-        let url = key.url();
-        Ok(Response::data(match method.qr_size {
-            0 => json!({ "url": url }),
-            size => json!({ "barcode": picture::draw(&url, size)?, "url": url }),
-        }))
-    }
-
-    pub(super) async fn write_enforcement(&mut self) -> Result<Response> {
-        let mut all = self.enforcements().await?;
-        let fresh = || Enforcement { id: self.core.runtime.entropy.uuid(), ..Enforcement::default() };
-        let mut one = all.get(self.param).cloned().unwrap_or_else(fresh);
-        for (field, list) in one.lists() {
-            if let Some(given) = self.request.list(field)? {
-                *list = given;
-            }
-        }
-        if one.mfa_method_ids.is_empty() {
-            return Err(Error::invalid("missing method ids"));
-        }
-        let bound = one.lists().iter().skip(1).any(|(_, list)| !list.is_empty());
-        if !bound {
-            return Err(Error::invalid(
-                "One of auth_method_accessors, auth_method_types, identity_group_ids, identity_entity_ids must be specified",
-            ));
-        }
-        for id in &one.mfa_method_ids {
-            if self.method(id).await?.is_none() {
-                return Err(Error::field("mfa_method_ids", &format!("there is no MFA method {id:?}")));
-            }
-        }
-        all.insert(self.param.to_string(), one);
-        if all.len() > ENFORCEMENTS_MAX {
-            return Err(Error::invalid(format!(
-                "there are already {ENFORCEMENTS_MAX} login enforcements, which is the maximum"
-            )));
-        }
-        record::put(&mut self.data(), ENFORCEMENTS, &all);
-        Ok(Response::empty())
-    }
+    record::put(&mut context.mount_view(), ENFORCEMENTS, &all);
+    Ok(Response::empty())
 }

@@ -1,7 +1,10 @@
 //! Endpoints of second factors.
 
-use crate::api::endpoint::{delete, list, read, update};
-use crate::api::identity::{Endpoint, Serve, serve};
+use crate::api::endpoint::{Endpoint, Serve, delete, list, read, serve, update};
+use crate::api::identity::mfa::{
+    delete_enforcement, delete_method, destroy_secret, generate_for, generate_own, list_enforcements, list_methods,
+    read_enforcement, read_method, write_enforcement, write_method,
+};
 use crate::backend::fields;
 use crate::logical::endpoint::Served;
 use crate::logical::route::{Field, Kind};

@@ -8,10 +8,13 @@ use jsonwebtoken::{Algorithm, EncodingKey, Header, encode};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::api::identity::oidc::provider::{DEFAULT, expect_unused};
-use crate::api::identity::oidc::{DAY, Identities, ROLES, Role};
+use crate::api::endpoint::EndpointContext;
+use crate::api::identity::oidc::provider::{DEFAULT, expect_key_unused, expect_unused};
+use crate::api::identity::oidc::{DAY, ROLES, Role, checked_names};
+use crate::api::identity::optional_text;
 use crate::backend::jws::{ES512, Es512};
 use crate::backend::{MountTxn, json as record};
+use crate::core::Core;
 use crate::logical::{Error, Response, Result};
 use crate::runtime::{Entropy, Offload, Pool, UnixTime};
 
@@ -148,118 +151,116 @@ impl Key {
     }
 }
 
-impl Identities<'_> {
-    pub(super) async fn key(&mut self, name: &str) -> Result<Option<Key>> {
-        record::get(&mut self.data(), &format!("{KEYS}{name}")).await
-    }
+pub(super) async fn find_key(context: &mut EndpointContext<'_>, name: &str) -> Result<Option<Key>> {
+    record::get(&mut context.mount_view(), &format!("{KEYS}{name}")).await
+}
 
-    /// Like [`Identities::key`], but creates the default key if it does not exist.
-    pub(super) async fn key_or_default(&mut self, name: &str) -> Result<Option<Key>> {
-        let found = self.key(name).await?;
-        if found.is_some() || name != DEFAULT {
-            return Ok(found);
-        }
-        let mut key =
-            Key { rotation_period: DAY, verification_ttl: DAY, allowed_client_ids: vec!["*".into()], ..Key::default() };
-        let runtime = &self.core.runtime;
-        key.renew(ALGORITHMS[0], self.now, &runtime.entropy, &runtime.offload).await?;
-        record::put(&mut self.data(), &format!("{KEYS}{name}"), &key);
-        Ok(Some(key))
+/// Like [`find_key`], but creates the default key if it does not exist.
+pub(super) async fn key_or_default(core: &Core, context: &mut EndpointContext<'_>, name: &str) -> Result<Option<Key>> {
+    let found = find_key(context, name).await?;
+    if found.is_some() || name != DEFAULT {
+        return Ok(found);
     }
+    let mut key =
+        Key { rotation_period: DAY, verification_ttl: DAY, allowed_client_ids: vec!["*".into()], ..Key::default() };
+    let runtime = &core.runtime;
+    key.renew(ALGORITHMS[0], context.now, &runtime.entropy, &runtime.offload).await?;
+    record::put(&mut context.mount_view(), &format!("{KEYS}{name}"), &key);
+    Ok(Some(key))
+}
 
-    /// Returns a named key for signing. Rotates the key first if it is too old.
-    pub(super) async fn key_to_sign(&mut self, name: &str) -> Result<Option<Key>> {
-        let Some(mut key) = self.key(name).await? else { return Ok(None) };
-        if self.now.since(key.signing.since) >= key.rotation_period {
-            let runtime = &self.core.runtime;
-            key.rotate(key.verification_ttl, self.now, &runtime.entropy, &runtime.offload).await?;
-            record::put(&mut self.data(), &format!("{KEYS}{name}"), &key);
-        }
-        Ok(Some(key))
+/// Returns a named key for signing. Rotates the key first if it is too old.
+pub(super) async fn key_to_sign(core: &Core, context: &mut EndpointContext<'_>, name: &str) -> Result<Option<Key>> {
+    let Some(mut key) = find_key(context, name).await? else { return Ok(None) };
+    if context.now.since(key.signing.since) >= key.rotation_period {
+        let runtime = &core.runtime;
+        key.rotate(key.verification_ttl, context.now, &runtime.entropy, &runtime.offload).await?;
+        record::put(&mut context.mount_view(), &format!("{KEYS}{name}"), &key);
     }
+    Ok(Some(key))
+}
 
-    /// Returns the public keys of all named keys.
-    pub(super) async fn public_keys(&mut self) -> Result<Vec<Value>> {
-        let mut all = Vec::new();
-        for name in self.data().list(KEYS, "", KEYS_MAX).await? {
-            if let Some(key) = self.key(&name).await? {
-                all.extend(key.public(self.now).cloned());
-            }
+/// Returns the public keys of all named keys.
+pub(super) async fn public_keys(context: &mut EndpointContext<'_>) -> Result<Vec<Value>> {
+    let mut all = Vec::new();
+    for name in context.mount_view().list(KEYS, "", KEYS_MAX).await? {
+        if let Some(key) = find_key(context, &name).await? {
+            all.extend(key.public(context.now).cloned());
         }
-        Ok(all)
     }
+    Ok(all)
+}
 
-    pub(super) async fn read_key(&mut self) -> Result<Response> {
-        let key = self.key(self.param).await?.ok_or(Error::Absent)?;
-        Ok(Response::data(json!({
-            "algorithm": key.algorithm,
-            "allowed_client_ids": key.allowed_client_ids,
-            "rotation_period": key.rotation_period.as_secs(),
-            "verification_ttl": key.verification_ttl.as_secs(),
-        })))
-    }
+pub(super) async fn read_key(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let key = find_key(context, context.param()).await?.ok_or(Error::Absent)?;
+    Ok(Response::data(json!({
+        "algorithm": key.algorithm,
+        "allowed_client_ids": key.allowed_client_ids,
+        "rotation_period": key.rotation_period.as_secs(),
+        "verification_ttl": key.verification_ttl.as_secs(),
+    })))
+}
 
-    pub(super) async fn write_key(&mut self) -> Result<Response> {
-        let found = self.key(self.param).await?;
-        let is_new = found.is_none();
-        let mut key = found.unwrap_or_else(|| Key { rotation_period: DAY, verification_ttl: DAY, ..Key::default() });
-        if let Some(period) = self.request.duration("rotation_period")? {
-            key.rotation_period = period;
-        }
-        if let Some(ttl) = self.request.duration("verification_ttl")? {
-            key.verification_ttl = ttl;
-        }
-        if let Some(ids) = self.request.list("allowed_client_ids")? {
-            key.allowed_client_ids = ids;
-        }
-        if key.rotation_period < Duration::from_secs(60) {
-            return Err(Error::invalid("rotation_period must be at least one minute"));
-        }
-        if key.verification_ttl > 10 * key.rotation_period {
-            return Err(Error::invalid("verification_ttl cannot be longer than 10x rotation_period"));
-        }
-        let algorithm = self.given("algorithm")?;
-        let algorithm = algorithm.or(Some(key.algorithm.clone()).filter(|known| !known.is_empty()));
-        let algorithm = algorithm.unwrap_or_else(|| "RS256".into());
-        if !ALGORITHMS.contains(&algorithm.as_str()) {
-            return Err(Error::invalid(format!("unknown signing algorithm {algorithm:?}")));
-        }
-        if is_new && self.checked_names(KEYS).await?.len() >= KEYS_MAX {
-            return Err(Error::invalid(format!("there are already {KEYS_MAX} keys, which is the maximum")));
-        }
-        if algorithm != key.algorithm {
-            let runtime = &self.core.runtime;
-            key.renew(&algorithm, self.now, &runtime.entropy, &runtime.offload).await?;
-        }
-        let place = format!("{KEYS}{}", self.param);
-        record::put(&mut self.data(), &place, &key);
-        Ok(Response::empty())
+pub(super) async fn write_key(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let found = find_key(context, context.param()).await?;
+    let is_new = found.is_none();
+    let mut key = found.unwrap_or_else(|| Key { rotation_period: DAY, verification_ttl: DAY, ..Key::default() });
+    if let Some(period) = context.request.duration("rotation_period")? {
+        key.rotation_period = period;
     }
+    if let Some(ttl) = context.request.duration("verification_ttl")? {
+        key.verification_ttl = ttl;
+    }
+    if let Some(ids) = context.request.list("allowed_client_ids")? {
+        key.allowed_client_ids = ids;
+    }
+    if key.rotation_period < Duration::from_secs(60) {
+        return Err(Error::invalid("rotation_period must be at least one minute"));
+    }
+    if key.verification_ttl > 10 * key.rotation_period {
+        return Err(Error::invalid("verification_ttl cannot be longer than 10x rotation_period"));
+    }
+    let algorithm = optional_text(context, "algorithm")?;
+    let algorithm = algorithm.or(Some(key.algorithm.clone()).filter(|known| !known.is_empty()));
+    let algorithm = algorithm.unwrap_or_else(|| "RS256".into());
+    if !ALGORITHMS.contains(&algorithm.as_str()) {
+        return Err(Error::invalid(format!("unknown signing algorithm {algorithm:?}")));
+    }
+    if is_new && checked_names(context, KEYS).await?.len() >= KEYS_MAX {
+        return Err(Error::invalid(format!("there are already {KEYS_MAX} keys, which is the maximum")));
+    }
+    if algorithm != key.algorithm {
+        let runtime = &core.runtime;
+        key.renew(&algorithm, context.now, &runtime.entropy, &runtime.offload).await?;
+    }
+    let place = format!("{KEYS}{}", context.param());
+    record::put(&mut context.mount_view(), &place, &key);
+    Ok(Response::empty())
+}
 
-    pub(super) async fn rotate_key(&mut self) -> Result<Response> {
-        let found = self.key(self.param).await?;
-        let mut key = found.ok_or_else(|| Error::invalid(format!("no named key found at {:?}", self.param)))?;
-        let keep = self.request.duration("verification_ttl")?.unwrap_or(key.verification_ttl);
-        key.rotate(keep, self.now, &self.core.runtime.entropy, &self.core.runtime.offload).await?;
-        let place = format!("{KEYS}{}", self.param);
-        record::put(&mut self.data(), &place, &key);
-        Ok(Response::empty())
-    }
+pub(super) async fn rotate_key(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let found = find_key(context, context.param()).await?;
+    let mut key = found.ok_or_else(|| Error::invalid(format!("no named key found at {:?}", context.param())))?;
+    let keep = context.request.duration("verification_ttl")?.unwrap_or(key.verification_ttl);
+    key.rotate(keep, context.now, &core.runtime.entropy, &core.runtime.offload).await?;
+    let place = format!("{KEYS}{}", context.param());
+    record::put(&mut context.mount_view(), &place, &key);
+    Ok(Response::empty())
+}
 
-    pub(super) async fn delete_key(&mut self) -> Result<Response> {
-        let mut users = Vec::new();
-        for name in self.checked_names(ROLES).await? {
-            let role: Option<Role> = record::get(&mut self.data(), &format!("{ROLES}{name}")).await?;
-            if role.is_some_and(|role| role.key == self.param) {
-                users.push(name);
-            }
+pub(super) async fn delete_key(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let mut users = Vec::new();
+    for name in checked_names(context, ROLES).await? {
+        let role: Option<Role> = record::get(&mut context.mount_view(), &format!("{ROLES}{name}")).await?;
+        if role.is_some_and(|role| role.key == context.param()) {
+            users.push(name);
         }
-        expect_unused("key", self.param, "roles", users)?;
-        self.expect_key_unused().await?;
-        let place = format!("{KEYS}{}", self.param);
-        self.data().delete(&place);
-        Ok(Response::empty())
     }
+    expect_unused("key", context.param(), "roles", users)?;
+    expect_key_unused(context).await?;
+    let place = format!("{KEYS}{}", context.param());
+    context.mount_view().delete(&place);
+    Ok(Response::empty())
 }
 
 #[cfg(test)]

@@ -1,8 +1,10 @@
 //! Endpoints of identity tokens.
 
-use crate::api::endpoint::{delete, list, read, update};
-use crate::api::identity::oidc::{ROLES, keys};
-use crate::api::identity::{Endpoint, Serve, serve};
+use crate::api::endpoint::{Endpoint, Serve, delete, list, read, serve, update};
+use crate::api::identity::oidc::{
+    ROLES, delete_role, discover, keys, list_names, list_public_keys, read_config, read_role, tokens, write_config,
+    write_role,
+};
 use crate::backend::fields;
 use crate::logical::endpoint::Served;
 use crate::logical::route::{Field, Kind};
@@ -61,25 +63,25 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "oidc/key",
         about: "Names of all keys that sign identity tokens.",
         fields: &[],
-        verbs: &names(serve!(names, keys::KEYS)),
+        verbs: &names(serve!(list_names, keys::KEYS)),
     },
     Endpoint {
         path: "oidc/key/{name}",
         about: "A key that signs identity tokens. The server rotates it automatically.",
         fields: KEY_FIELDS,
-        verbs: &verbs(KEY_FIELDS, serve!(read_key), serve!(write_key), serve!(delete_key)),
+        verbs: &verbs(KEY_FIELDS, serve!(keys::read_key), serve!(keys::write_key), serve!(keys::delete_key)),
     },
     Endpoint {
         path: "oidc/key/{name}/rotate",
         about: "Rotation of a key.",
         fields: &[VERIFICATION],
-        verbs: &[update("Rotates the key immediately.", serve!(rotate_key))],
+        verbs: &[update("Rotates the key immediately.", serve!(keys::rotate_key))],
     },
     Endpoint {
         path: "oidc/role",
         about: "Names of all roles for identity tokens.",
         fields: &[],
-        verbs: &names(serve!(names, ROLES)),
+        verbs: &names(serve!(list_names, ROLES)),
     },
     Endpoint {
         path: "oidc/role/{name}",
@@ -91,7 +93,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "oidc/token/{name}",
         about: "A signed token that proves the caller's identity to other systems.",
         fields: &[],
-        verbs: &[read("Returns a new signed token.", serve!(sign_token)).answers(&[
+        verbs: &[read("Returns a new signed token.", serve!(tokens::sign_token)).answers(&[
             Field::new("token", Kind::Text, "The token (JWT)."),
             Field::new("client_id", Kind::Text, "Client id in the `aud` claim of the token."),
             Field::new("ttl", Kind::Integer, "Seconds until the token expires."),
@@ -104,7 +106,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
             Field::new("token", Kind::Text, "The token.").required(),
             Field::new("client_id", Kind::Text, "Client id that the token must have in its `aud` claim."),
         ],
-        verbs: &[update("Returns whether the token is valid.", serve!(introspect))
+        verbs: &[update("Returns whether the token is valid.", serve!(tokens::introspect))
             .answers(&[
                 Field::new("active", Kind::Flag, "Whether the token is valid."),
                 Field::new("error", Kind::Text, "Why the token is not valid."),

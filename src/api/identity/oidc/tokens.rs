@@ -4,10 +4,12 @@ use jsonwebtoken::DecodingKey;
 use jsonwebtoken::jwk::Jwk;
 use serde_json::{Map, Value, json};
 
-use crate::api::identity::oidc::Identities;
-use crate::api::identity::oidc::keys::Key;
-use crate::api::identity::oidc::template;
+use crate::api::endpoint::EndpointContext;
+use crate::api::identity::oidc::keys::{Key, key_to_sign, public_keys};
+use crate::api::identity::oidc::{find_role, issuer_url, template};
+use crate::api::identity::{optional_text, required_text};
 use crate::backend::jws::{self, Head};
+use crate::core::Core;
 use crate::identity::store;
 use crate::logical::{Error, Response, Result};
 use crate::node::seal::bare;
@@ -17,81 +19,85 @@ pub(super) fn signed(key: &Key, claims: &Map<String, Value>) -> Result<String> {
     key.signing.sign(&key.algorithm, claims)
 }
 
-impl Identities<'_> {
-    /// Returns a token with the caller's identity.
-    pub(super) async fn sign_token(&mut self) -> Result<Response> {
-        let role = self.role().await?;
-        let role = role.ok_or_else(|| Error::invalid(format!("role {:?} not found", self.param)))?;
-        let found = self.key_to_sign(&role.key).await?;
-        let key = found.ok_or_else(|| Error::invalid(format!("key {:?} not found", role.key)))?;
-        if !key.allowed_client_ids.iter().any(|id| id == "*" || *id == role.client_id) {
-            return Err(Error::invalid(format!(
-                "the key {:?} does not list the client ID of the role {:?} as an allowed client ID",
-                role.key, self.param
-            )));
-        }
-        let identity = &self.authorized.caller()?.identity;
-        let entity =
-            identity.entity.as_ref().ok_or_else(|| Error::invalid("no entity associated with the request's token"))?;
-        let mut claims = template::claims(&role.template, identity, self.now)?;
-        let ttl = i64::try_from(role.ttl.as_secs()).unwrap_or(i64::MAX);
-        for (name, value) in [
-            ("iss", self.issuer().await?.into()),
-            ("sub", entity.record.id.clone().into()),
-            ("aud", role.client_id.clone().into()),
-            ("iat", json!(self.now.seconds())),
-            ("exp", json!(self.now.seconds().saturating_add(ttl))),
-            ("namespace", "root".into()),
-        ] {
-            claims.insert(name.into(), value);
-        }
-        let token = signed(&key, &claims)?;
-        Ok(Response::data(json!({ "client_id": role.client_id, "token": token, "ttl": role.ttl.as_secs() })))
+/// Returns a token with the caller's identity.
+pub(super) async fn sign_token(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let role = find_role(context).await?;
+    let role = role.ok_or_else(|| Error::invalid(format!("role {:?} not found", context.param())))?;
+    let found = key_to_sign(core, context, &role.key).await?;
+    let key = found.ok_or_else(|| Error::invalid(format!("key {:?} not found", role.key)))?;
+    if !key.allowed_client_ids.iter().any(|id| id == "*" || *id == role.client_id) {
+        return Err(Error::invalid(format!(
+            "the key {:?} does not list the client ID of the role {:?} as an allowed client ID",
+            role.key,
+            context.param()
+        )));
     }
-
-    /// Returns whether this server signed the token, it has not expired, and its entity still exists.
-    pub(super) async fn introspect(&mut self) -> Result<Response> {
-        let token = self.needed("token")?;
-        let audience = self.given("client_id")?;
-        Ok(bare(match self.is_active(&token, audience.as_deref()).await? {
-            Ok(()) => json!({ "active": true }),
-            Err(reason) => json!({ "active": false, "error": reason }),
-        }))
+    let identity = &context.authorized.caller()?.identity;
+    let entity =
+        identity.entity.as_ref().ok_or_else(|| Error::invalid("no entity associated with the request's token"))?;
+    let mut claims = template::claims(&role.template, identity, context.now)?;
+    let ttl = i64::try_from(role.ttl.as_secs()).unwrap_or(i64::MAX);
+    for (name, value) in [
+        ("iss", issuer_url(core, context).await?.into()),
+        ("sub", entity.record.id.clone().into()),
+        ("aud", role.client_id.clone().into()),
+        ("iat", json!(context.now.seconds())),
+        ("exp", json!(context.now.seconds().saturating_add(ttl))),
+        ("namespace", "root".into()),
+    ] {
+        claims.insert(name.into(), value);
     }
+    let token = signed(&key, &claims)?;
+    Ok(Response::data(json!({ "client_id": role.client_id, "token": token, "ttl": role.ttl.as_secs() })))
+}
 
-    /// Returns the claims of a token; `None` if it was not signed with a key of this server. The token may have
-    /// expired.
-    pub(super) async fn claims_of(&mut self, token: &str) -> Result<Option<Map<String, Value>>> {
-        let Some(wanted) = Head::of(token).and_then(|head| head.key_id) else { return Ok(None) };
-        let keys = self.public_keys().await?;
-        Ok(keys.into_iter().find(|key| key["kid"] == wanted.as_str()).and_then(|key| {
-            // The algorithm comes from the key. The one in the token's header cannot be trusted.
-            let algorithm = key["alg"].as_str()?.to_string();
-            let key: Jwk = serde_json::from_value(key).ok()?;
-            jws::verified(token, &algorithm, &DecodingKey::from_jwk(&key).ok()?)
-        }))
+/// Returns whether this server signed the token, it has not expired, and its entity still exists.
+pub(super) async fn introspect(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let token = required_text(context, "token")?;
+    let audience = optional_text(context, "client_id")?;
+    Ok(bare(match is_active(core, context, &token, audience.as_deref()).await? {
+        Ok(()) => json!({ "active": true }),
+        Err(reason) => json!({ "active": false, "error": reason }),
+    }))
+}
+
+/// Returns the claims of a token; `None` if it was not signed with a key of this server. The token may have
+/// expired.
+pub(super) async fn claims_of(context: &mut EndpointContext<'_>, token: &str) -> Result<Option<Map<String, Value>>> {
+    let Some(wanted) = Head::of(token).and_then(|head| head.key_id) else { return Ok(None) };
+    let keys = public_keys(context).await?;
+    Ok(keys.into_iter().find(|key| key["kid"] == wanted.as_str()).and_then(|key| {
+        // The algorithm comes from the key. The one in the token's header cannot be trusted.
+        let algorithm = key["alg"].as_str()?.to_string();
+        let key: Jwk = serde_json::from_value(key).ok()?;
+        jws::verified(token, &algorithm, &DecodingKey::from_jwk(&key).ok()?)
+    }))
+}
+
+async fn is_active(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    token: &str,
+    audience: Option<&str>,
+) -> Result<Result<(), &'static str>> {
+    if Head::of(token).is_none() {
+        return Ok(Err("error parsing token"));
     }
-
-    async fn is_active(&mut self, token: &str, audience: Option<&str>) -> Result<Result<(), &'static str>> {
-        if Head::of(token).is_none() {
-            return Ok(Err("error parsing token"));
-        }
-        let Some(claims) = self.claims_of(token).await? else {
-            return Ok(Err("unable to validate the token signature"));
-        };
-        let text = |name: &str| claims.get(name).and_then(Value::as_str).unwrap_or_default();
-        if claims.get("exp").and_then(Value::as_i64).is_none_or(|end| end <= self.now.seconds()) {
-            return Ok(Err("token is expired"));
-        }
-        if text("iss") != self.issuer().await? {
-            return Ok(Err("the issuer is another one"));
-        }
-        if audience.is_some_and(|audience| audience != text("aud")) {
-            return Ok(Err("the audience is another one"));
-        }
-        match store::entity(self.txn, text("sub")).await? {
-            Some(entity) if !entity.disabled => Ok(Ok(())),
-            _ => Ok(Err("entity was not found or is disabled")),
-        }
+    let Some(claims) = claims_of(context, token).await? else {
+        return Ok(Err("unable to validate the token signature"));
+    };
+    let text = |name: &str| claims.get(name).and_then(Value::as_str).unwrap_or_default();
+    if claims.get("exp").and_then(Value::as_i64).is_none_or(|end| end <= context.now.seconds()) {
+        return Ok(Err("token is expired"));
+    }
+    if text("iss") != issuer_url(core, context).await? {
+        return Ok(Err("the issuer is another one"));
+    }
+    if audience.is_some_and(|audience| audience != text("aud")) {
+        return Ok(Err("the audience is another one"));
+    }
+    match store::entity(context.txn, text("sub")).await? {
+        Some(entity) if !entity.disabled => Ok(Ok(())),
+        _ => Ok(Err("entity was not found or is disabled")),
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::api::endpoint::{Ask, Endpoint, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
 use crate::config::address::HostPort;
 use crate::core::Core;
 use crate::logical::response::WrapInfo;
@@ -216,9 +216,9 @@ async fn status(core: &Core, _: &Request) -> Result<Response> {
     Ok(Response::data(core.replication.status(core.auditing.broker.can_audit()).await?))
 }
 
-async fn enable_primary(core: &Core, ask: Ask<'_>) -> Result<Response> {
+async fn enable_primary(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     expect_cluster_port(core, Mode::Primary)?;
-    core.replication.enable_primary(cluster_addr(ask.request)?).await?;
+    core.replication.enable_primary(cluster_addr(context.request)?).await?;
     Ok(Response::empty().warn("This cluster is now the DR primary. It keeps serving."))
 }
 
@@ -231,12 +231,12 @@ fn expect_cluster_port(core: &Core, mode: Mode) -> Result<()> {
     Ok(())
 }
 
-async fn disable(core: &Core, _: Ask<'_>, mode: Mode) -> Result<Response> {
+async fn disable(core: &Core, _: &mut EndpointContext<'_>, mode: Mode) -> Result<Response> {
     core.replication.disable(mode).await?;
     Ok(Response::empty().warn("DR replication is disabled. This cluster serves its data on its own."))
 }
 
-async fn demote(core: &Core, _: Ask<'_>) -> Result<Response> {
+async fn demote(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     let demotion = core.replication.demote().await?;
     let (last, lagging) = (demotion.last_wal, demotion.lagging);
     let data = json!({ "last_wal": last, "secondaries_in_step": demotion.is_in_step, "lagging_secondaries": lagging });
@@ -253,53 +253,55 @@ async fn demote(core: &Core, _: Ask<'_>) -> Result<Response> {
     })
 }
 
-async fn secondary_token(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    if ask.request.text("secondary_public_key")?.is_some_and(|key| !key.is_empty()) {
+async fn secondary_token(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    if context.request.text("secondary_public_key")?.is_some_and(|key| !key.is_empty()) {
         return Err(Error::field("secondary_public_key", "is not supported: leave it out, and keep the token secret"));
     }
-    let ttl = ask.request.duration("ttl")?.filter(|ttl| !ttl.is_zero()).unwrap_or(TOKEN_TTL);
+    let ttl = context.request.duration("ttl")?.filter(|ttl| !ttl.is_zero()).unwrap_or(TOKEN_TTL);
     let ttl = ttl.min(core.settings.max_lease_ttl);
     let info = WrapInfo {
-        token: core.replication.invite(ask.unsealed, ask.txn, &id(ask.request)?, ttl).await?,
+        token: core.replication.invite(context.unsealed, context.txn, &id(context.request)?, ttl).await?,
         accessor: String::new(),
         ttl,
         creation_time: core.runtime.clock.now(),
-        creation_path: ask.request.path.clone(),
+        creation_path: context.request.path.clone(),
         wrapped_accessor: None,
     };
     Ok(Response { wrap_info: Some(info), ..Response::default() })
 }
 
-async fn revoke_secondary(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let had_copy = core.replication.revoke(ask.txn, &id(ask.request)?).await?;
+async fn revoke_secondary(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let had_copy = core.replication.revoke(context.txn, &id(context.request)?).await?;
     Ok(if had_copy { Response::empty().warn(REVOKED) } else { Response::empty() })
 }
 
-async fn enable_secondary(core: &Core, ask: Ask<'_>) -> Result<Response> {
+async fn enable_secondary(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     expect_cluster_port(core, Mode::Secondary)?;
-    core.replication.join(ask.unsealed, Mode::Disabled, &ask.request.text("token")?.unwrap_or_default()).await?;
+    core.replication
+        .join(context.unsealed, Mode::Disabled, &context.request.text("token")?.unwrap_or_default())
+        .await?;
     Ok(Response::empty().warn(
         "This cluster is now a DR secondary and serves no clients. The first copy replaces its data, tokens and shares by \
          the primary's; sys/replication/dr/status shows the progress.",
     ))
 }
 
-async fn promote(core: &Core, ask: Ask<'_>) -> Result<Response> {
-    let force = ask.request.flag("force")?.unwrap_or(false);
-    let warnings = core.replication.promote(ask.unsealed, force, cluster_addr(ask.request)?).await?;
+async fn promote(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let force = context.request.flag("force")?.unwrap_or(false);
+    let warnings = core.replication.promote(context.unsealed, force, cluster_addr(context.request)?).await?;
     let mut response = Response::empty().warn("This cluster is now the DR primary and serves clients.");
     response.warnings.extend(warnings);
     Ok(response)
 }
 
-async fn update_primary(core: &Core, ask: Ask<'_>) -> Result<Response> {
+async fn update_primary(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     const FIELD: &str = "update_primary_addrs";
-    let addresses = ask.request.list(FIELD)?.unwrap_or_default();
-    let done = match (ask.request.text("token")?.as_deref(), addresses.len()) {
+    let addresses = context.request.list(FIELD)?.unwrap_or_default();
+    let done = match (context.request.text("token")?.as_deref(), addresses.len()) {
         (None, 0) => return Err(Error::invalid("send either token or update_primary_addrs")),
         (Some(""), 0) => core.replication.forget_primary().await.map(|()| "This secondary has no primary now."),
         (Some(token), 0) => {
-            let joined = core.replication.join(ask.unsealed, Mode::Secondary, token).await;
+            let joined = core.replication.join(context.unsealed, Mode::Secondary, token).await;
             joined.map(|()| "This secondary follows the new primary. Writes that only this cluster has are undone.")
         }
         (None | Some(""), ..=ADDRESSES_MAX) => {
@@ -314,11 +316,11 @@ async fn update_primary(core: &Core, ask: Ask<'_>) -> Result<Response> {
     Ok(Response::empty().warn(done?))
 }
 
-async fn delete_operation_token(core: &Core, ask: Ask<'_>) -> Result<Response> {
+async fn delete_operation_token(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     if !core.replication.is_secondary() {
         return Err(operation_token::not_a_secondary());
     }
-    operation_token::delete(ask.txn, ask.authorized.caller()?)?;
+    operation_token::delete(context.txn, context.authorized.caller()?)?;
     Ok(Response::empty())
 }
 

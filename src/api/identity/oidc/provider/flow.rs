@@ -9,10 +9,18 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::api::identity::oidc::provider::{Client, Identities, OPENID, Provider, SCOPES, Scope, bare, record};
+use crate::api::endpoint::EndpointContext;
+use crate::api::identity::oidc::keys::key_to_sign;
+use crate::api::identity::oidc::provider::{
+    Client, OPENID, Provider, SCOPES, Scope, bare, client_of, find_provider, is_assigned, issuer_of, read_record,
+    record,
+};
+use crate::api::identity::oidc::tokens::claims_of;
 use crate::api::identity::oidc::{template, tokens};
+use crate::api::identity::optional_text;
 use crate::backend::MountTxn;
 use crate::backend::redirect_uri::is_same_place;
+use crate::core::Core;
 use crate::identity::resolve::Identity;
 use crate::logical::{Error, Response};
 use crate::runtime::UnixTime;
@@ -115,246 +123,248 @@ fn fits(challenge: &str, is_hashed: bool, verifier: &str) -> bool {
     Secret::from(made.as_str()).same(challenge.as_bytes())
 }
 
-impl Identities<'_> {
-    /// Returns a code, with which a client can get the caller's identity.
-    pub(super) async fn authorize(&mut self) -> crate::logical::Result<Response> {
-        let outcome = self.grant().await;
-        answer(outcome, self.given("state")?)
-    }
+/// Returns a code, with which a client can get the caller's identity.
+pub(super) async fn authorize(core: &Core, context: &mut EndpointContext<'_>) -> crate::logical::Result<Response> {
+    let outcome = grant_code(core, context).await;
+    answer(outcome, optional_text(context, "state")?)
+}
 
-    /// Exchanges a code for tokens.
-    pub(super) async fn exchange(&mut self) -> crate::logical::Result<Response> {
-        let outcome = self.tokens_for_code().await;
-        let mut response = answer(outcome, None)?;
-        // Required by RFC 6749, section 5.1.
-        response.headers.push(("Pragma", "no-cache".into()));
-        Ok(response)
-    }
+/// Exchanges a code for tokens.
+pub(super) async fn exchange(core: &Core, context: &mut EndpointContext<'_>) -> crate::logical::Result<Response> {
+    let outcome = tokens_for_code(core, context).await;
+    let mut response = answer(outcome, None)?;
+    // Required by RFC 6749, section 5.1.
+    response.headers.push(("Pragma", "no-cache".into()));
+    Ok(response)
+}
 
-    /// Returns the claims about the user that the client may know.
-    pub(super) async fn userinfo(&mut self) -> crate::logical::Result<Response> {
-        let outcome = self.claims_for_token().await;
-        answer(outcome, None)
-    }
+/// Returns the claims about the user that the client may know.
+pub(super) async fn userinfo(core: &Core, context: &mut EndpointContext<'_>) -> crate::logical::Result<Response> {
+    let outcome = claims_for_token(core, context).await;
+    answer(outcome, None)
+}
 
-    async fn known_provider(&mut self) -> Outcome<Provider> {
-        let provider = self.provider(self.param).await?;
-        provider.ok_or_else(|| refused("invalid_request", format!("there is no provider {:?}", self.param)))
-    }
+async fn known_provider(context: &mut EndpointContext<'_>) -> Outcome<Provider> {
+    let provider = find_provider(context, context.param()).await?;
+    provider.ok_or_else(|| refused("invalid_request", format!("there is no provider {:?}", context.param())))
+}
 
-    async fn grant(&mut self) -> Outcome<Value> {
-        let request = self.request;
-        let text = |field: &str| request.text(field).map(Option::unwrap_or_default);
-        let provider = self.known_provider().await?;
-        let client = self.client_of(&text("client_id")?).await?;
-        let client = client.ok_or_else(|| refused("invalid_client_id", "there is no client with this client_id"))?;
-        let redirect_uri = text("redirect_uri")?;
-        if !client.redirect_uris.iter().any(|allowed| is_same_place(allowed, &redirect_uri)) {
-            return Err(refused("invalid_redirect_uri", "the redirect_uri is not one of the client's"));
+async fn grant_code(core: &Core, context: &mut EndpointContext<'_>) -> Outcome<Value> {
+    let request = context.request;
+    let text = |field: &str| request.text(field).map(Option::unwrap_or_default);
+    let provider = known_provider(context).await?;
+    let client = client_of(context, &text("client_id")?).await?;
+    let client = client.ok_or_else(|| refused("invalid_client_id", "there is no client with this client_id"))?;
+    let redirect_uri = text("redirect_uri")?;
+    if !client.redirect_uris.iter().any(|allowed| is_same_place(allowed, &redirect_uri)) {
+        return Err(refused("invalid_redirect_uri", "the redirect_uri is not one of the client's"));
+    }
+    if !provider.allows(&client.id) {
+        return Err(refused("unauthorized_client", "the client may not use this provider"));
+    }
+    if text("response_type")? != "code" {
+        return Err(refused("unsupported_response_type", "the only response_type is code"));
+    }
+    for (field, code) in [("request", "request_not_supported"), ("request_uri", "request_uri_not_supported")] {
+        if !text(field)?.is_empty() {
+            return Err(refused(code, format!("the parameter {field} is not supported")));
         }
-        if !provider.allows(&client.id) {
-            return Err(refused("unauthorized_client", "the client may not use this provider"));
+    }
+    let asked = text("scope")?;
+    if !asked.split_whitespace().any(|scope| scope == OPENID) {
+        return Err(refused("invalid_request", "the scope openid is missing"));
+    }
+    // Ignores scopes that the provider does not support, as the standard requires.
+    let mut scopes: Vec<String> = asked.split_whitespace().map(String::from).collect();
+    scopes.retain(|scope| provider.scopes_supported.contains(scope));
+    scopes.sort();
+    scopes.dedup();
+    let (challenge, method) = (text("code_challenge")?, text("code_challenge_method")?);
+    if challenge.is_empty() && client.is_public {
+        return Err(refused("invalid_request", "a public client needs a code_challenge"));
+    }
+    if !challenge.is_empty() && !(43..=128).contains(&challenge.len()) {
+        return Err(refused("invalid_request", "a code_challenge has 43 to 128 characters"));
+    }
+    if !["", "plain", "S256"].contains(&method.as_str()) {
+        return Err(refused("invalid_request", "the code_challenge_method must be S256 or plain"));
+    }
+    let caller = context.authorized.caller()?;
+    let (identity, login) = (&caller.identity, caller.entry.created);
+    let Some(entity) = identity.entity.as_ref().map(|entity| entity.record.id.clone()) else {
+        return Err(refused("access_denied", "the token has no entity: log in with an auth method"));
+    };
+    if !is_assigned(context, &client, identity).await? {
+        return Err(refused("access_denied", "no assignment of the client includes the caller"));
+    }
+    let longest = request.integer("max_age")?.and_then(|seconds| u64::try_from(seconds).ok());
+    if longest.is_some_and(|seconds| context.now.since(login) > Duration::from_secs(seconds)) {
+        return Err(refused("max_age_violation", "the caller's login is too long ago"));
+    }
+    // If several scopes set the same claim, the user gets the error now, instead of the client later.
+    claims_of_scopes(context, &scopes, identity).await?;
+    let (code, until) = (core.runtime.entropy.base62(32), context.now.plus(PATIENCE));
+    let grant = Grant {
+        provider: context.param().to_string(),
+        client_id: client.id,
+        redirect_uri,
+        entity,
+        scopes,
+        nonce: text("nonce")?,
+        challenge,
+        is_hashed: method == "S256",
+        login,
+        until,
+    };
+    let now = context.now.seconds();
+    let mut data = context.mount_view();
+    for name in data.list(ENDS, "", SWEPT).await? {
+        let Some((seconds, place)) = name.split_once('.') else { continue };
+        if seconds.parse().is_ok_and(|seconds: i64| seconds < now) {
+            data.delete(&format!("{CODES}{place}"));
+            data.delete(&format!("{ENDS}{name}"));
         }
-        if text("response_type")? != "code" {
-            return Err(refused("unsupported_response_type", "the only response_type is code"));
-        }
-        for (field, code) in [("request", "request_not_supported"), ("request_uri", "request_uri_not_supported")] {
-            if !text(field)?.is_empty() {
-                return Err(refused(code, format!("the parameter {field} is not supported")));
+    }
+    let place = place_of(&code);
+    record::put(&mut data, &format!("{CODES}{place}"), &grant);
+    data.put(&ends_key(until, &place), b"");
+    Ok(json!({ "code": code, "state": text("state")? }))
+}
+
+/// Returns the client of the request after a check of its secret, if it has one.
+async fn proven_client(context: &mut EndpointContext<'_>, provider: &Provider) -> Outcome<Client> {
+    let id = context.request.text("client_id")?.unwrap_or_default();
+    let secret = context.request.text("client_secret")?.unwrap_or_default();
+    let client = client_of(context, &id).await?.filter(|client| {
+        client.is_public && secret.is_empty()
+            || !client.is_public && Secret::from(client.secret.as_str()).same(secret.as_bytes())
+    });
+    let client = client.ok_or_else(|| stranger("no client has this client_id and client_secret"))?;
+    match provider.allows(&client.id) {
+        true => Ok(client),
+        false => Err(stranger("the client may not use this provider")),
+    }
+}
+
+async fn tokens_for_code(core: &Core, context: &mut EndpointContext<'_>) -> Outcome<Value> {
+    let request = context.request;
+    let text = |field: &str| request.text(field).map(Option::unwrap_or_default);
+    let provider = known_provider(context).await?;
+    let client = proven_client(context, &provider).await?;
+    if text("grant_type")? != "authorization_code" {
+        return Err(refused("unsupported_grant_type", "the only grant_type is authorization_code"));
+    }
+    let code = text("code")?;
+    if code.is_empty() {
+        return Err(refused("invalid_request", "the code is missing"));
+    }
+    let no_grant = |text: &str| refused("invalid_grant", text);
+    let place = place_of(&code);
+    let found: Option<Grant> = read_record(context, CODES, &place).await?;
+    // A code for another client is not deleted: only that client can use it.
+    let grant = found.filter(|grant| grant.client_id == client.id && grant.provider == context.param());
+    let grant = grant.ok_or_else(|| no_grant("the code is unknown or was already used"))?;
+    let mut data = context.mount_view();
+    data.delete(&format!("{CODES}{place}"));
+    data.delete(&ends_key(grant.until, &place));
+    if grant.until <= context.now {
+        return Err(no_grant("the code has expired"));
+    }
+    if grant.redirect_uri != text("redirect_uri")? {
+        return Err(no_grant("the redirect_uri differs from the one in the request for the code"));
+    }
+    let verifier = text("code_verifier")?;
+    if grant.challenge.is_empty() != verifier.is_empty()
+        || !verifier.is_empty() && !fits(&grant.challenge, grant.is_hashed, &verifier)
+    {
+        return Err(no_grant("the code_verifier does not match the code_challenge"));
+    }
+    let identity = core.access.entities.identity_now(context.unsealed, context.txn, &grant.entity).await?;
+    let identity = identity.ok_or_else(|| no_grant("the user's entity is disabled or deleted"))?;
+    if !is_assigned(context, &client, &identity).await? {
+        return Err(no_grant("no assignment of the client includes the user"));
+    }
+    let key = key_to_sign(core, context, &client.key).await?;
+    let key = key.filter(|key| key.allowed_client_ids.iter().any(|id| id == "*" || *id == client.id));
+    let key = key.ok_or_else(|| stranger("the client's key does not allow its client_id"))?;
+    let (issuer, now) = (issuer_of(core, context.param(), &provider), context.now.seconds());
+    let subject = identity.entity.as_ref().map_or("", |entity| entity.record.id.as_str());
+    let end = |ttl: Duration| now.saturating_add(i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX));
+    let mut claims = claims_of_scopes(context, &grant.scopes, &identity).await?;
+    for (name, value) in [
+        ("iss", json!(issuer)),
+        ("sub", json!(subject)),
+        ("aud", json!(client.id)),
+        ("iat", json!(now)),
+        ("exp", json!(end(client.id_token_ttl))),
+        ("auth_time", json!(grant.login.seconds())),
+        ("namespace", json!("root")),
+    ] {
+        claims.insert(name.into(), value);
+    }
+    if !grant.nonce.is_empty() {
+        claims.insert("nonce".into(), grant.nonce.into());
+    }
+    // The audience is only `userinfo`, so that nobody accepts this token as an ID token.
+    let access = Map::from_iter([
+        ("iss".to_string(), json!(issuer)),
+        ("sub".to_string(), json!(subject)),
+        ("aud".to_string(), json!(format!("{issuer}/userinfo"))),
+        ("client_id".to_string(), json!(client.id)),
+        ("scope".to_string(), json!(grant.scopes.join(" "))),
+        ("iat".to_string(), json!(now)),
+        ("exp".to_string(), json!(end(client.access_token_ttl))),
+    ]);
+    Ok(json!({
+        "access_token": tokens::signed(&key, &access)?,
+        "expires_in": client.access_token_ttl.as_secs(),
+        "id_token": tokens::signed(&key, &claims)?,
+        "token_type": "Bearer",
+    }))
+}
+
+async fn claims_for_token(core: &Core, context: &mut EndpointContext<'_>) -> Outcome<Value> {
+    let provider = known_provider(context).await?;
+    let request = context.request;
+    let token = request.token.as_ref().map(Secret::danger_expose_text).unwrap_or_default();
+    let said = claims_of(context, token).await?.ok_or_else(|| no_token("this is not an access token"))?;
+    let text = |name: &str| said.get(name).and_then(Value::as_str).unwrap_or_default();
+    let issuer = issuer_of(core, context.param(), &provider);
+    if text("iss") != issuer || text("aud") != format!("{issuer}/userinfo") {
+        return Err(no_token("the access token is not for this address"));
+    }
+    if said.get("exp").and_then(Value::as_i64).is_none_or(|end| end <= context.now.seconds()) {
+        return Err(no_token("the access token has expired"));
+    }
+    let client = client_of(context, text("client_id")).await?.filter(|client| provider.allows(&client.id));
+    let client = client.ok_or_else(|| no_token("the client may no longer use this provider"))?;
+    let identity = core.access.entities.identity_now(context.unsealed, context.txn, text("sub")).await?;
+    let identity = identity.ok_or_else(|| no_token("the user's entity is disabled or deleted"))?;
+    if !is_assigned(context, &client, &identity).await? {
+        return Err(no_token("no assignment of the client includes the user"));
+    }
+    let scopes: Vec<String> = text("scope").split_whitespace().map(String::from).collect();
+    let mut claims = claims_of_scopes(context, &scopes, &identity).await?;
+    claims.insert("sub".into(), text("sub").into());
+    Ok(claims.into())
+}
+
+/// Returns the claims about a user for these scopes. Ignores scopes that were deleted.
+async fn claims_of_scopes(
+    context: &mut EndpointContext<'_>,
+    scopes: &[String],
+    identity: &Identity,
+) -> Outcome<Map<String, Value>> {
+    let mut claims = Map::new();
+    for name in scopes {
+        let Some(scope) = read_record::<Scope>(context, SCOPES, name).await? else { continue };
+        for (claim, value) in template::claims(&scope.template, identity, context.now)? {
+            if claims.insert(claim.clone(), value).is_some() {
+                return Err(refused("invalid_scope", format!("several of the scopes set the claim {claim:?}")));
             }
         }
-        let asked = text("scope")?;
-        if !asked.split_whitespace().any(|scope| scope == OPENID) {
-            return Err(refused("invalid_request", "the scope openid is missing"));
-        }
-        // Ignores scopes that the provider does not support, as the standard requires.
-        let mut scopes: Vec<String> = asked.split_whitespace().map(String::from).collect();
-        scopes.retain(|scope| provider.scopes_supported.contains(scope));
-        scopes.sort();
-        scopes.dedup();
-        let (challenge, method) = (text("code_challenge")?, text("code_challenge_method")?);
-        if challenge.is_empty() && client.is_public {
-            return Err(refused("invalid_request", "a public client needs a code_challenge"));
-        }
-        if !challenge.is_empty() && !(43..=128).contains(&challenge.len()) {
-            return Err(refused("invalid_request", "a code_challenge has 43 to 128 characters"));
-        }
-        if !["", "plain", "S256"].contains(&method.as_str()) {
-            return Err(refused("invalid_request", "the code_challenge_method must be S256 or plain"));
-        }
-        let caller = self.authorized.caller()?;
-        let (identity, login) = (&caller.identity, caller.entry.created);
-        let Some(entity) = identity.entity.as_ref().map(|entity| entity.record.id.clone()) else {
-            return Err(refused("access_denied", "the token has no entity: log in with an auth method"));
-        };
-        if !self.is_assigned(&client, identity).await? {
-            return Err(refused("access_denied", "no assignment of the client includes the caller"));
-        }
-        let longest = request.integer("max_age")?.and_then(|seconds| u64::try_from(seconds).ok());
-        if longest.is_some_and(|seconds| self.now.since(login) > Duration::from_secs(seconds)) {
-            return Err(refused("max_age_violation", "the caller's login is too long ago"));
-        }
-        // If several scopes set the same claim, the user gets the error now, instead of the client later.
-        self.claims_of_scopes(&scopes, identity).await?;
-        let (code, until) = (self.core.runtime.entropy.base62(32), self.now.plus(PATIENCE));
-        let grant = Grant {
-            provider: self.param.to_string(),
-            client_id: client.id,
-            redirect_uri,
-            entity,
-            scopes,
-            nonce: text("nonce")?,
-            challenge,
-            is_hashed: method == "S256",
-            login,
-            until,
-        };
-        let now = self.now.seconds();
-        let mut data = self.data();
-        for name in data.list(ENDS, "", SWEPT).await? {
-            let Some((seconds, place)) = name.split_once('.') else { continue };
-            if seconds.parse().is_ok_and(|seconds: i64| seconds < now) {
-                data.delete(&format!("{CODES}{place}"));
-                data.delete(&format!("{ENDS}{name}"));
-            }
-        }
-        let place = place_of(&code);
-        record::put(&mut data, &format!("{CODES}{place}"), &grant);
-        data.put(&ends_key(until, &place), b"");
-        Ok(json!({ "code": code, "state": text("state")? }))
     }
-
-    /// Returns the client of the request after a check of its secret, if it has one.
-    async fn proven_client(&mut self, provider: &Provider) -> Outcome<Client> {
-        let id = self.request.text("client_id")?.unwrap_or_default();
-        let secret = self.request.text("client_secret")?.unwrap_or_default();
-        let client = self.client_of(&id).await?.filter(|client| {
-            client.is_public && secret.is_empty()
-                || !client.is_public && Secret::from(client.secret.as_str()).same(secret.as_bytes())
-        });
-        let client = client.ok_or_else(|| stranger("no client has this client_id and client_secret"))?;
-        match provider.allows(&client.id) {
-            true => Ok(client),
-            false => Err(stranger("the client may not use this provider")),
-        }
-    }
-
-    async fn tokens_for_code(&mut self) -> Outcome<Value> {
-        let request = self.request;
-        let text = |field: &str| request.text(field).map(Option::unwrap_or_default);
-        let provider = self.known_provider().await?;
-        let client = self.proven_client(&provider).await?;
-        if text("grant_type")? != "authorization_code" {
-            return Err(refused("unsupported_grant_type", "the only grant_type is authorization_code"));
-        }
-        let code = text("code")?;
-        if code.is_empty() {
-            return Err(refused("invalid_request", "the code is missing"));
-        }
-        let no_grant = |text: &str| refused("invalid_grant", text);
-        let place = place_of(&code);
-        let found: Option<Grant> = self.found(CODES, &place).await?;
-        // A code for another client is not deleted: only that client can use it.
-        let grant = found.filter(|grant| grant.client_id == client.id && grant.provider == self.param);
-        let grant = grant.ok_or_else(|| no_grant("the code is unknown or was already used"))?;
-        let mut data = self.data();
-        data.delete(&format!("{CODES}{place}"));
-        data.delete(&ends_key(grant.until, &place));
-        if grant.until <= self.now {
-            return Err(no_grant("the code has expired"));
-        }
-        if grant.redirect_uri != text("redirect_uri")? {
-            return Err(no_grant("the redirect_uri differs from the one in the request for the code"));
-        }
-        let verifier = text("code_verifier")?;
-        if grant.challenge.is_empty() != verifier.is_empty()
-            || !verifier.is_empty() && !fits(&grant.challenge, grant.is_hashed, &verifier)
-        {
-            return Err(no_grant("the code_verifier does not match the code_challenge"));
-        }
-        let identity = self.core.access.entities.identity_now(self.unsealed, self.txn, &grant.entity).await?;
-        let identity = identity.ok_or_else(|| no_grant("the user's entity is disabled or deleted"))?;
-        if !self.is_assigned(&client, &identity).await? {
-            return Err(no_grant("no assignment of the client includes the user"));
-        }
-        let key = self.key_to_sign(&client.key).await?;
-        let key = key.filter(|key| key.allowed_client_ids.iter().any(|id| id == "*" || *id == client.id));
-        let key = key.ok_or_else(|| stranger("the client's key does not allow its client_id"))?;
-        let (issuer, now) = (self.issuer_of(self.param, &provider), self.now.seconds());
-        let subject = identity.entity.as_ref().map_or("", |entity| entity.record.id.as_str());
-        let end = |ttl: Duration| now.saturating_add(i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX));
-        let mut claims = self.claims_of_scopes(&grant.scopes, &identity).await?;
-        for (name, value) in [
-            ("iss", json!(issuer)),
-            ("sub", json!(subject)),
-            ("aud", json!(client.id)),
-            ("iat", json!(now)),
-            ("exp", json!(end(client.id_token_ttl))),
-            ("auth_time", json!(grant.login.seconds())),
-            ("namespace", json!("root")),
-        ] {
-            claims.insert(name.into(), value);
-        }
-        if !grant.nonce.is_empty() {
-            claims.insert("nonce".into(), grant.nonce.into());
-        }
-        // The audience is only `userinfo`, so that nobody accepts this token as an ID token.
-        let access = Map::from_iter([
-            ("iss".to_string(), json!(issuer)),
-            ("sub".to_string(), json!(subject)),
-            ("aud".to_string(), json!(format!("{issuer}/userinfo"))),
-            ("client_id".to_string(), json!(client.id)),
-            ("scope".to_string(), json!(grant.scopes.join(" "))),
-            ("iat".to_string(), json!(now)),
-            ("exp".to_string(), json!(end(client.access_token_ttl))),
-        ]);
-        Ok(json!({
-            "access_token": tokens::signed(&key, &access)?,
-            "expires_in": client.access_token_ttl.as_secs(),
-            "id_token": tokens::signed(&key, &claims)?,
-            "token_type": "Bearer",
-        }))
-    }
-
-    async fn claims_for_token(&mut self) -> Outcome<Value> {
-        let provider = self.known_provider().await?;
-        let request = self.request;
-        let token = request.token.as_ref().map(Secret::danger_expose_text).unwrap_or_default();
-        let said = self.claims_of(token).await?.ok_or_else(|| no_token("this is not an access token"))?;
-        let text = |name: &str| said.get(name).and_then(Value::as_str).unwrap_or_default();
-        let issuer = self.issuer_of(self.param, &provider);
-        if text("iss") != issuer || text("aud") != format!("{issuer}/userinfo") {
-            return Err(no_token("the access token is not for this address"));
-        }
-        if said.get("exp").and_then(Value::as_i64).is_none_or(|end| end <= self.now.seconds()) {
-            return Err(no_token("the access token has expired"));
-        }
-        let client = self.client_of(text("client_id")).await?.filter(|client| provider.allows(&client.id));
-        let client = client.ok_or_else(|| no_token("the client may no longer use this provider"))?;
-        let identity = self.core.access.entities.identity_now(self.unsealed, self.txn, text("sub")).await?;
-        let identity = identity.ok_or_else(|| no_token("the user's entity is disabled or deleted"))?;
-        if !self.is_assigned(&client, &identity).await? {
-            return Err(no_token("no assignment of the client includes the user"));
-        }
-        let scopes: Vec<String> = text("scope").split_whitespace().map(String::from).collect();
-        let mut claims = self.claims_of_scopes(&scopes, &identity).await?;
-        claims.insert("sub".into(), text("sub").into());
-        Ok(claims.into())
-    }
-
-    /// Returns the claims about a user for these scopes. Ignores scopes that were deleted.
-    async fn claims_of_scopes(&mut self, scopes: &[String], identity: &Identity) -> Outcome<Map<String, Value>> {
-        let mut claims = Map::new();
-        for name in scopes {
-            let Some(scope) = self.found::<Scope>(SCOPES, name).await? else { continue };
-            for (claim, value) in template::claims(&scope.template, identity, self.now)? {
-                if claims.insert(claim.clone(), value).is_some() {
-                    return Err(refused("invalid_scope", format!("several of the scopes set the claim {claim:?}")));
-                }
-            }
-        }
-        Ok(claims)
-    }
+    Ok(claims)
 }
 
 #[cfg(test)]

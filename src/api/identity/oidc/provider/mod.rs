@@ -12,8 +12,12 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::api::identity::oidc::{DAY, Identities, checked_issuer, template};
+use crate::api::endpoint::EndpointContext;
+use crate::api::identity::oidc::keys::{find_key, key_or_default};
+use crate::api::identity::oidc::{DAY, checked_issuer, checked_names, template};
+use crate::api::identity::optional_text;
 use crate::backend::{MountTxn, json as record};
+use crate::core::Core;
 use crate::identity::resolve::Identity;
 use crate::logical::{Error, Response, Result};
 use crate::node::seal::bare;
@@ -93,348 +97,349 @@ struct Scope {
     description: String,
 }
 
-impl Identities<'_> {
-    pub(super) async fn read_provider(&mut self) -> Result<Response> {
-        let provider = self.provider(self.param).await?.ok_or(Error::Absent)?;
-        Ok(Response::data(self.shown_provider(self.param, &provider)))
-    }
+pub(super) async fn read_provider(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let provider = find_provider(context, context.param()).await?.ok_or(Error::Absent)?;
+    Ok(Response::data(shown_provider(core, context.param(), &provider)))
+}
 
-    pub(super) async fn delete_provider(&mut self) -> Result<Response> {
-        match self.param {
-            DEFAULT => Err(Error::invalid("the provider \"default\" cannot be deleted")),
-            _ => Ok(self.forget(PROVIDERS)),
+pub(super) async fn delete_provider(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    match context.param() {
+        DEFAULT => Err(Error::invalid("the provider \"default\" cannot be deleted")),
+        _ => Ok(delete_record(context, PROVIDERS)),
+    }
+}
+
+pub(super) async fn list_clients(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    listed(all_clients(context).await?.into_iter().map(|(name, client)| (name, client.shown())).collect())
+}
+
+pub(super) async fn read_client(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let client: Client = read_record(context, CLIENTS, context.param()).await?.ok_or(Error::Absent)?;
+    let mut shown = client.shown();
+    if !client.is_public {
+        shown["client_secret"] = client.secret.into();
+    }
+    Ok(Response::data(shown))
+}
+
+pub(super) async fn delete_client(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    if let Some(client) = read_record::<Client>(context, CLIENTS, context.param()).await? {
+        context.mount_view().delete(&format!("{CLIENT_IDS}{}", client.id));
+    }
+    Ok(delete_record(context, CLIENTS))
+}
+
+pub(super) async fn list_assignments(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let mut names = context.mount_view().list(ASSIGNMENTS, "", usize::MAX).await?;
+    names.push(EVERYBODY.into());
+    names.sort();
+    Ok(Response::keys(names))
+}
+
+pub(super) async fn read_assignment(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let assignment = find_assignment(context, context.param()).await?.ok_or(Error::Absent)?;
+    Ok(Response::data(json!({ "entity_ids": assignment.entity_ids, "group_ids": assignment.group_ids })))
+}
+
+pub(super) async fn delete_assignment(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    expect_changeable(context)?;
+    let mut users = all_clients(context).await?;
+    users.retain(|(_, client)| client.assignments.iter().any(|own| own == context.param()));
+    expect_unused("assignment", context.param(), "clients", users.into_iter().map(|(name, _)| name))?;
+    Ok(delete_record(context, ASSIGNMENTS))
+}
+
+/// Refuses changes of the built-in assignment.
+fn expect_changeable(context: &EndpointContext<'_>) -> Result<()> {
+    match context.param() {
+        EVERYBODY => Err(Error::invalid(format!("the assignment {EVERYBODY:?} cannot be changed"))),
+        _ => Ok(()),
+    }
+}
+
+pub(super) async fn read_scope(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let scope: Scope = read_record(context, SCOPES, context.param()).await?.ok_or(Error::Absent)?;
+    Ok(Response::data(json!({ "description": scope.description, "template": scope.template })))
+}
+
+async fn read_record<T: DeserializeOwned>(
+    context: &mut EndpointContext<'_>,
+    folder: &str,
+    name: &str,
+) -> Result<Option<T>> {
+    record::get(&mut context.mount_view(), &format!("{folder}{name}")).await
+}
+
+/// Stores an object under the name in the path.
+fn write_record<T: Serialize>(context: &mut EndpointContext<'_>, folder: &str, value: &T) {
+    let place = format!("{folder}{}", context.param());
+    record::put(&mut context.mount_view(), &place, value);
+}
+
+/// Deletes the object with the name in the path.
+fn delete_record(context: &mut EndpointContext<'_>, folder: &str) -> Response {
+    let place = format!("{folder}{}", context.param());
+    context.mount_view().delete(&place);
+    Response::empty()
+}
+
+async fn find_provider(context: &mut EndpointContext<'_>, name: &str) -> Result<Option<Provider>> {
+    let found = read_record(context, PROVIDERS, name).await?;
+    let for_all = || Provider { allowed_client_ids: vec!["*".into()], ..Provider::default() };
+    Ok(found.or_else(|| (name == DEFAULT).then(for_all)))
+}
+
+async fn find_assignment(context: &mut EndpointContext<'_>, name: &str) -> Result<Option<Assignment>> {
+    match name {
+        EVERYBODY => Ok(Some(Assignment { entity_ids: vec!["*".into()], group_ids: vec!["*".into()] })),
+        name => read_record(context, ASSIGNMENTS, name).await,
+    }
+}
+
+/// Returns all clients with their names.
+async fn all_clients(context: &mut EndpointContext<'_>) -> Result<Vec<(String, Client)>> {
+    let mut all = Vec::new();
+    for name in checked_names(context, CLIENTS).await? {
+        if let Some(client) = read_record(context, CLIENTS, &name).await? {
+            all.push((name, client));
         }
     }
+    Ok(all)
+}
 
-    pub(super) async fn list_clients(&mut self) -> Result<Response> {
-        listed(self.clients().await?.into_iter().map(|(name, client)| (name, client.shown())).collect())
+/// Returns the client with this id.
+async fn client_of(context: &mut EndpointContext<'_>, id: &str) -> Result<Option<Client>> {
+    match read_record::<String>(context, CLIENT_IDS, id).await? {
+        Some(name) => read_record(context, CLIENTS, &name).await,
+        None => Ok(None),
     }
+}
 
-    pub(super) async fn read_client(&mut self) -> Result<Response> {
-        let client: Client = self.found(CLIENTS, self.param).await?.ok_or(Error::Absent)?;
-        let mut shown = client.shown();
-        if !client.is_public {
-            shown["client_secret"] = client.secret.into();
-        }
-        Ok(Response::data(shown))
+/// Refuses to delete a key that signs the tokens of a client.
+pub(super) async fn expect_key_unused(context: &mut EndpointContext<'_>) -> Result<()> {
+    let mut users = all_clients(context).await?;
+    users.retain(|(_, client)| client.key == context.param());
+    expect_unused("key", context.param(), "clients", users.into_iter().map(|(name, _)| name))
+}
+
+/// Returns the scheme and host at which applications reach the server.
+fn host_of(core: &Core, provider: &Provider) -> String {
+    match provider.issuer.is_empty() {
+        true => core.settings.node.api_addr.trim_end_matches('/').to_string(),
+        false => provider.issuer.clone(),
     }
+}
 
-    pub(super) async fn delete_client(&mut self) -> Result<Response> {
-        if let Some(client) = self.found::<Client>(CLIENTS, self.param).await? {
-            self.data().delete(&format!("{CLIENT_IDS}{}", client.id));
-        }
-        Ok(self.forget(CLIENTS))
-    }
+fn issuer_of(core: &Core, name: &str, provider: &Provider) -> String {
+    format!("{}/v1/identity/oidc/provider/{name}", host_of(core, provider))
+}
 
-    pub(super) async fn list_assignments(&mut self) -> Result<Response> {
-        let mut names = self.data().list(ASSIGNMENTS, "", usize::MAX).await?;
-        names.push(EVERYBODY.into());
-        names.sort();
-        Ok(Response::keys(names))
-    }
+fn shown_provider(core: &Core, name: &str, provider: &Provider) -> Value {
+    json!({
+        "allowed_client_ids": provider.allowed_client_ids,
+        "issuer": issuer_of(core, name, provider),
+        "scopes_supported": provider.scopes_supported,
+    })
+}
 
-    pub(super) async fn read_assignment(&mut self) -> Result<Response> {
-        let assignment = self.assignment(self.param).await?.ok_or(Error::Absent)?;
-        Ok(Response::data(json!({ "entity_ids": assignment.entity_ids, "group_ids": assignment.group_ids })))
-    }
-
-    pub(super) async fn delete_assignment(&mut self) -> Result<Response> {
-        self.expect_changeable()?;
-        let mut users = self.clients().await?;
-        users.retain(|(_, client)| client.assignments.iter().any(|own| own == self.param));
-        expect_unused("assignment", self.param, "clients", users.into_iter().map(|(name, _)| name))?;
-        Ok(self.forget(ASSIGNMENTS))
-    }
-
-    /// Refuses changes of the built-in assignment.
-    fn expect_changeable(&self) -> Result<()> {
-        match self.param {
-            EVERYBODY => Err(Error::invalid(format!("the assignment {EVERYBODY:?} cannot be changed"))),
-            _ => Ok(()),
-        }
-    }
-
-    pub(super) async fn read_scope(&mut self) -> Result<Response> {
-        let scope: Scope = self.found(SCOPES, self.param).await?.ok_or(Error::Absent)?;
-        Ok(Response::data(json!({ "description": scope.description, "template": scope.template })))
-    }
-
-    async fn found<T: DeserializeOwned>(&mut self, folder: &str, name: &str) -> Result<Option<T>> {
-        record::get(&mut self.data(), &format!("{folder}{name}")).await
-    }
-
-    /// Stores an object under the name in the path.
-    fn keep<T: Serialize>(&mut self, folder: &str, value: &T) {
-        let place = format!("{folder}{}", self.param);
-        record::put(&mut self.data(), &place, value);
-    }
-
-    /// Deletes the object with the name in the path.
-    fn forget(&mut self, folder: &str) -> Response {
-        let place = format!("{folder}{}", self.param);
-        self.data().delete(&place);
-        Response::empty()
-    }
-
-    async fn provider(&mut self, name: &str) -> Result<Option<Provider>> {
-        let found = self.found(PROVIDERS, name).await?;
-        let for_all = || Provider { allowed_client_ids: vec!["*".into()], ..Provider::default() };
-        Ok(found.or_else(|| (name == DEFAULT).then(for_all)))
-    }
-
-    async fn assignment(&mut self, name: &str) -> Result<Option<Assignment>> {
-        match name {
-            EVERYBODY => Ok(Some(Assignment { entity_ids: vec!["*".into()], group_ids: vec!["*".into()] })),
-            name => self.found(ASSIGNMENTS, name).await,
+pub(super) async fn list_providers(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let client = optional_text(context, "allowed_client_id")?;
+    let mut names: BTreeSet<String> = context.mount_view().list(PROVIDERS, "", usize::MAX).await?.into_iter().collect();
+    names.insert(DEFAULT.into());
+    let mut info = Map::new();
+    for name in names {
+        let Some(provider) = find_provider(context, &name).await? else { continue };
+        if client.as_ref().is_none_or(|client| provider.allows(client)) {
+            let shown = shown_provider(core, &name, &provider);
+            info.insert(name, shown);
         }
     }
+    listed(info)
+}
 
-    /// Returns all clients with their names.
-    async fn clients(&mut self) -> Result<Vec<(String, Client)>> {
-        let mut all = Vec::new();
-        for name in self.checked_names(CLIENTS).await? {
-            if let Some(client) = self.found(CLIENTS, &name).await? {
-                all.push((name, client));
-            }
-        }
-        Ok(all)
+pub(super) async fn write_provider(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let mut provider = find_provider(context, context.param()).await?.unwrap_or_default();
+    if let Some(issuer) = context.request.text("issuer")? {
+        provider.issuer = checked_issuer(&issuer)?;
     }
+    if let Some(ids) = context.request.list("allowed_client_ids")? {
+        provider.allowed_client_ids = ids;
+    }
+    if let Some(mut scopes) = context.request.list("scopes_supported")? {
+        scopes.retain(|name| name != OPENID);
+        provider.scopes_supported = scopes;
+    }
+    let (mut seen, mut twice) = (BTreeSet::new(), BTreeSet::new());
+    for name in &provider.scopes_supported {
+        let scope: Option<Scope> = read_record(context, SCOPES, name).await?;
+        let scope = scope.ok_or_else(|| Error::invalid(format!("scope {name:?} does not exist")))?;
+        twice.extend(template::names(&scope.template)?.into_iter().filter(|claim| !seen.insert(claim.clone())));
+    }
+    write_record(context, PROVIDERS, &provider);
+    Ok(match twice.is_empty() {
+        true => Response::empty(),
+        false => {
+            let twice = Vec::from_iter(twice).join(", ");
+            Response::empty()
+                .warn(format!("Requests for all of these scopes will be refused: several scopes set {twice}."))
+        }
+    })
+}
 
-    /// Returns the client with this id.
-    async fn client_of(&mut self, id: &str) -> Result<Option<Client>> {
-        match self.found::<String>(CLIENT_IDS, id).await? {
-            Some(name) => self.found(CLIENTS, &name).await,
-            None => Ok(None),
+pub(super) async fn write_client(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let (core, request) = (core, context.request);
+    let found: Option<Client> = read_record(context, CLIENTS, context.param()).await?;
+    let is_new = found.is_none();
+    let mut client = found.unwrap_or_else(|| Client {
+        id: core.runtime.entropy.base62(32),
+        key: DEFAULT.into(),
+        id_token_ttl: DAY,
+        access_token_ttl: DAY,
+        ..Client::default()
+    });
+    let key = optional_text(context, "key")?.unwrap_or_else(|| client.key.clone());
+    let is_public = match optional_text(context, "client_type")?.as_deref() {
+        None => client.is_public,
+        Some("confidential") => false,
+        Some("public") => true,
+        Some(_) => return Err(Error::field("client_type", "expected confidential or public")),
+    };
+    if !is_new && (key != client.key || is_public != client.is_public) {
+        return Err(Error::invalid("key and client_type of a client cannot be changed"));
+    }
+    (client.key, client.is_public) = (key, is_public);
+    if is_new && !is_public {
+        client.secret = format!("hvo_secret_{}", core.runtime.entropy.base62(64));
+    }
+    if let Some(uris) = request.list("redirect_uris")? {
+        if let Some(unfit) = uris.iter().find(|uri| !uri.contains(':') || uri.contains('#')) {
+            return Err(Error::field("redirect_uris", &format!("{unfit:?} must be a URI without a fragment")));
+        }
+        client.redirect_uris = uris;
+    }
+    if let Some(assignments) = request.list("assignments")? {
+        for name in &assignments {
+            let known = find_assignment(context, name).await?;
+            known.ok_or_else(|| Error::invalid(format!("assignment {name:?} does not exist")))?;
+        }
+        client.assignments = assignments;
+    }
+    for (field, ttl) in [("id_token_ttl", &mut client.id_token_ttl), ("access_token_ttl", &mut client.access_token_ttl)]
+    {
+        if let Some(given) = request.duration(field)? {
+            *ttl = given;
         }
     }
-
-    /// Refuses to delete a key that signs the tokens of a client.
-    pub(super) async fn expect_key_unused(&mut self) -> Result<()> {
-        let mut users = self.clients().await?;
-        users.retain(|(_, client)| client.key == self.param);
-        expect_unused("key", self.param, "clients", users.into_iter().map(|(name, _)| name))
+    let key = key_or_default(core, context, &client.key).await?;
+    let key = key.ok_or_else(|| Error::invalid(format!("cannot find key {:?}", client.key)))?;
+    if client.id_token_ttl > key.verification_ttl {
+        return Err(Error::invalid(
+            "a client's id_token_ttl cannot be greater than the verification_ttl of the key it references",
+        ));
     }
+    let (place, name) = (format!("{CLIENT_IDS}{}", client.id), context.param());
+    record::put(&mut context.mount_view(), &place, &name);
+    write_record(context, CLIENTS, &client);
+    Ok(Response::empty())
+}
 
-    /// Returns the scheme and host at which applications reach the server.
-    fn host_of(&self, provider: &Provider) -> String {
-        match provider.issuer.is_empty() {
-            true => self.core.settings.node.api_addr.trim_end_matches('/').to_string(),
-            false => provider.issuer.clone(),
+pub(super) async fn write_assignment(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    expect_changeable(context)?;
+    let mut assignment = find_assignment(context, context.param()).await?.unwrap_or_default();
+    if let Some(ids) = context.request.list("entity_ids")? {
+        assignment.entity_ids = ids;
+    }
+    if let Some(ids) = context.request.list("group_ids")? {
+        assignment.group_ids = ids;
+    }
+    write_record(context, ASSIGNMENTS, &assignment);
+    Ok(Response::empty())
+}
+
+pub(super) async fn write_scope(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    if context.param() == OPENID {
+        return Err(Error::invalid("the \"openid\" scope name is reserved"));
+    }
+    let mut scope: Scope = read_record(context, SCOPES, context.param()).await?.unwrap_or_default();
+    if let Some(given) = context.request.text("template")? {
+        scope.template = template::read(&given)?;
+    }
+    if let Some(description) = context.request.text("description")? {
+        scope.description = description;
+    }
+    write_record(context, SCOPES, &scope);
+    Ok(Response::empty())
+}
+
+pub(super) async fn delete_scope(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let mut users = Vec::new();
+    for name in checked_names(context, PROVIDERS).await? {
+        let provider = find_provider(context, &name).await?;
+        if provider.is_some_and(|provider| provider.scopes_supported.iter().any(|own| own == context.param())) {
+            users.push(name);
         }
     }
+    expect_unused("scope", context.param(), "providers", users)?;
+    Ok(delete_record(context, SCOPES))
+}
 
-    fn issuer_of(&self, name: &str, provider: &Provider) -> String {
-        format!("{}/v1/identity/oidc/provider/{name}", self.host_of(provider))
+pub(super) async fn discovery(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let provider = find_provider(context, context.param()).await?.ok_or(Error::Absent)?;
+    let (host, issuer) = (host_of(core, &provider), issuer_of(core, context.param(), &provider));
+    let mut scopes = provider.scopes_supported;
+    let mut claims = BTreeSet::from(["sub".to_string()]);
+    for name in &scopes {
+        let scope: Option<Scope> = read_record(context, SCOPES, name).await?;
+        claims.extend(template::names(&scope.unwrap_or_default().template)?);
     }
+    scopes.push(OPENID.into());
+    Ok(bare(json!({
+        "issuer": issuer,
+        "jwks_uri": format!("{issuer}/.well-known/keys"),
+        "authorization_endpoint": format!("{host}/ui/vault/identity/oidc/provider/{}/authorize", context.param()),
+        "token_endpoint": format!("{issuer}/token"),
+        "userinfo_endpoint": format!("{issuer}/userinfo"),
+        "request_parameter_supported": false,
+        "request_uri_parameter_supported": false,
+        "id_token_signing_alg_values_supported": crate::api::identity::oidc::keys::ALGORITHMS,
+        "response_types_supported": ["code"],
+        "scopes_supported": scopes,
+        "claims_supported": claims,
+        "subject_types_supported": ["public"],
+        "grant_types_supported": ["authorization_code"],
+        "token_endpoint_auth_methods_supported": ["client_secret_basic", "client_secret_post", "none"],
+        "code_challenge_methods_supported": ["plain", "S256"],
+    })))
+}
 
-    fn shown_provider(&self, name: &str, provider: &Provider) -> Value {
-        json!({
-            "allowed_client_ids": provider.allowed_client_ids,
-            "issuer": self.issuer_of(name, provider),
-            "scopes_supported": provider.scopes_supported,
-        })
+/// Returns the public keys of all clients that may use the provider.
+pub(super) async fn keys_of_provider(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let provider = find_provider(context, context.param()).await?.ok_or(Error::Absent)?;
+    let clients = all_clients(context).await?.into_iter().map(|(_, client)| client);
+    let names: BTreeSet<String> =
+        clients.filter(|client| provider.allows(&client.id)).map(|client| client.key).collect();
+    let mut keys: Vec<Value> = Vec::new();
+    for name in names {
+        if let Some(key) = find_key(context, &name).await? {
+            keys.extend(key.public(context.now).cloned());
+        }
     }
+    Ok(bare(json!({ "keys": keys })))
+}
 
-    pub(super) async fn list_providers(&mut self) -> Result<Response> {
-        let client = self.given("allowed_client_id")?;
-        let mut names: BTreeSet<String> = self.data().list(PROVIDERS, "", usize::MAX).await?.into_iter().collect();
-        names.insert(DEFAULT.into());
-        let mut info = Map::new();
-        for name in names {
-            let Some(provider) = self.provider(&name).await? else { continue };
-            if client.as_ref().is_none_or(|client| provider.allows(client)) {
-                let shown = self.shown_provider(&name, &provider);
-                info.insert(name, shown);
-            }
-        }
-        listed(info)
-    }
-
-    pub(super) async fn write_provider(&mut self) -> Result<Response> {
-        let mut provider = self.provider(self.param).await?.unwrap_or_default();
-        if let Some(issuer) = self.request.text("issuer")? {
-            provider.issuer = checked_issuer(&issuer)?;
-        }
-        if let Some(ids) = self.request.list("allowed_client_ids")? {
-            provider.allowed_client_ids = ids;
-        }
-        if let Some(mut scopes) = self.request.list("scopes_supported")? {
-            scopes.retain(|name| name != OPENID);
-            provider.scopes_supported = scopes;
-        }
-        let (mut seen, mut twice) = (BTreeSet::new(), BTreeSet::new());
-        for name in &provider.scopes_supported {
-            let scope: Option<Scope> = self.found(SCOPES, name).await?;
-            let scope = scope.ok_or_else(|| Error::invalid(format!("scope {name:?} does not exist")))?;
-            twice.extend(template::names(&scope.template)?.into_iter().filter(|claim| !seen.insert(claim.clone())));
-        }
-        self.keep(PROVIDERS, &provider);
-        Ok(match twice.is_empty() {
-            true => Response::empty(),
-            false => {
-                let twice = Vec::from_iter(twice).join(", ");
-                Response::empty()
-                    .warn(format!("Requests for all of these scopes will be refused: several scopes set {twice}."))
-            }
-        })
-    }
-
-    pub(super) async fn write_client(&mut self) -> Result<Response> {
-        let (core, request) = (self.core, self.request);
-        let found: Option<Client> = self.found(CLIENTS, self.param).await?;
-        let is_new = found.is_none();
-        let mut client = found.unwrap_or_else(|| Client {
-            id: core.runtime.entropy.base62(32),
-            key: DEFAULT.into(),
-            id_token_ttl: DAY,
-            access_token_ttl: DAY,
-            ..Client::default()
-        });
-        let key = self.given("key")?.unwrap_or_else(|| client.key.clone());
-        let is_public = match self.given("client_type")?.as_deref() {
-            None => client.is_public,
-            Some("confidential") => false,
-            Some("public") => true,
-            Some(_) => return Err(Error::field("client_type", "expected confidential or public")),
-        };
-        if !is_new && (key != client.key || is_public != client.is_public) {
-            return Err(Error::invalid("key and client_type of a client cannot be changed"));
-        }
-        (client.key, client.is_public) = (key, is_public);
-        if is_new && !is_public {
-            client.secret = format!("hvo_secret_{}", core.runtime.entropy.base62(64));
-        }
-        if let Some(uris) = request.list("redirect_uris")? {
-            if let Some(unfit) = uris.iter().find(|uri| !uri.contains(':') || uri.contains('#')) {
-                return Err(Error::field("redirect_uris", &format!("{unfit:?} must be a URI without a fragment")));
-            }
-            client.redirect_uris = uris;
-        }
-        if let Some(assignments) = request.list("assignments")? {
-            for name in &assignments {
-                let known = self.assignment(name).await?;
-                known.ok_or_else(|| Error::invalid(format!("assignment {name:?} does not exist")))?;
-            }
-            client.assignments = assignments;
-        }
-        for (field, ttl) in
-            [("id_token_ttl", &mut client.id_token_ttl), ("access_token_ttl", &mut client.access_token_ttl)]
+/// Returns whether an assignment of the client includes the user.
+async fn is_assigned(context: &mut EndpointContext<'_>, client: &Client, identity: &Identity) -> Result<bool> {
+    let Some(entity) = &identity.entity else { return Ok(false) };
+    for name in &client.assignments {
+        let assignment = find_assignment(context, name).await?.unwrap_or_default();
+        let names = |ids: &[String], id: &str| ids.iter().any(|own| own == "*" || own == id);
+        if names(&assignment.entity_ids, &entity.record.id)
+            || identity.groups.iter().any(|group| names(&assignment.group_ids, &group.record.id))
         {
-            if let Some(given) = request.duration(field)? {
-                *ttl = given;
-            }
+            return Ok(true);
         }
-        let key = self.key_or_default(&client.key).await?;
-        let key = key.ok_or_else(|| Error::invalid(format!("cannot find key {:?}", client.key)))?;
-        if client.id_token_ttl > key.verification_ttl {
-            return Err(Error::invalid(
-                "a client's id_token_ttl cannot be greater than the verification_ttl of the key it references",
-            ));
-        }
-        let (place, name) = (format!("{CLIENT_IDS}{}", client.id), self.param);
-        record::put(&mut self.data(), &place, &name);
-        self.keep(CLIENTS, &client);
-        Ok(Response::empty())
     }
-
-    pub(super) async fn write_assignment(&mut self) -> Result<Response> {
-        self.expect_changeable()?;
-        let mut assignment = self.assignment(self.param).await?.unwrap_or_default();
-        if let Some(ids) = self.request.list("entity_ids")? {
-            assignment.entity_ids = ids;
-        }
-        if let Some(ids) = self.request.list("group_ids")? {
-            assignment.group_ids = ids;
-        }
-        self.keep(ASSIGNMENTS, &assignment);
-        Ok(Response::empty())
-    }
-
-    pub(super) async fn write_scope(&mut self) -> Result<Response> {
-        if self.param == OPENID {
-            return Err(Error::invalid("the \"openid\" scope name is reserved"));
-        }
-        let mut scope: Scope = self.found(SCOPES, self.param).await?.unwrap_or_default();
-        if let Some(given) = self.request.text("template")? {
-            scope.template = template::read(&given)?;
-        }
-        if let Some(description) = self.request.text("description")? {
-            scope.description = description;
-        }
-        self.keep(SCOPES, &scope);
-        Ok(Response::empty())
-    }
-
-    pub(super) async fn delete_scope(&mut self) -> Result<Response> {
-        let mut users = Vec::new();
-        for name in self.checked_names(PROVIDERS).await? {
-            let provider = self.provider(&name).await?;
-            if provider.is_some_and(|provider| provider.scopes_supported.iter().any(|own| own == self.param)) {
-                users.push(name);
-            }
-        }
-        expect_unused("scope", self.param, "providers", users)?;
-        Ok(self.forget(SCOPES))
-    }
-
-    pub(super) async fn discovery(&mut self) -> Result<Response> {
-        let provider = self.provider(self.param).await?.ok_or(Error::Absent)?;
-        let (host, issuer) = (self.host_of(&provider), self.issuer_of(self.param, &provider));
-        let mut scopes = provider.scopes_supported;
-        let mut claims = BTreeSet::from(["sub".to_string()]);
-        for name in &scopes {
-            let scope: Option<Scope> = self.found(SCOPES, name).await?;
-            claims.extend(template::names(&scope.unwrap_or_default().template)?);
-        }
-        scopes.push(OPENID.into());
-        Ok(bare(json!({
-            "issuer": issuer,
-            "jwks_uri": format!("{issuer}/.well-known/keys"),
-            "authorization_endpoint": format!("{host}/ui/vault/identity/oidc/provider/{}/authorize", self.param),
-            "token_endpoint": format!("{issuer}/token"),
-            "userinfo_endpoint": format!("{issuer}/userinfo"),
-            "request_parameter_supported": false,
-            "request_uri_parameter_supported": false,
-            "id_token_signing_alg_values_supported": crate::api::identity::oidc::keys::ALGORITHMS,
-            "response_types_supported": ["code"],
-            "scopes_supported": scopes,
-            "claims_supported": claims,
-            "subject_types_supported": ["public"],
-            "grant_types_supported": ["authorization_code"],
-            "token_endpoint_auth_methods_supported": ["client_secret_basic", "client_secret_post", "none"],
-            "code_challenge_methods_supported": ["plain", "S256"],
-        })))
-    }
-
-    /// Returns the public keys of all clients that may use the provider.
-    pub(super) async fn keys_of_provider(&mut self) -> Result<Response> {
-        let provider = self.provider(self.param).await?.ok_or(Error::Absent)?;
-        let clients = self.clients().await?.into_iter().map(|(_, client)| client);
-        let names: BTreeSet<String> =
-            clients.filter(|client| provider.allows(&client.id)).map(|client| client.key).collect();
-        let mut keys: Vec<Value> = Vec::new();
-        for name in names {
-            if let Some(key) = self.key(&name).await? {
-                keys.extend(key.public(self.now).cloned());
-            }
-        }
-        Ok(bare(json!({ "keys": keys })))
-    }
-
-    /// Returns whether an assignment of the client includes the user.
-    async fn is_assigned(&mut self, client: &Client, identity: &Identity) -> Result<bool> {
-        let Some(entity) = &identity.entity else { return Ok(false) };
-        for name in &client.assignments {
-            let assignment = self.assignment(name).await?.unwrap_or_default();
-            let names = |ids: &[String], id: &str| ids.iter().any(|own| own == "*" || own == id);
-            if names(&assignment.entity_ids, &entity.record.id)
-                || identity.groups.iter().any(|group| names(&assignment.group_ids, &group.record.id))
-            {
-                return Ok(true);
-            }
-        }
-        Ok(false)
-    }
+    Ok(false)
 }
 
 /// Refuses to delete an object that others use.

@@ -1,9 +1,13 @@
 //! Endpoints with which users log in to other applications through this server.
 
-use crate::api::endpoint::{list, read, update};
-use crate::api::identity::oidc::provider::SCOPES;
+use crate::api::endpoint::{Endpoint, Serve, list, read, serve, update};
+use crate::api::identity::oidc::list_names;
+use crate::api::identity::oidc::provider::{
+    SCOPES, delete_assignment, delete_client, delete_provider, delete_scope, discovery, flow, keys_of_provider,
+    list_assignments, list_clients, list_providers, read_assignment, read_client, read_provider, read_scope,
+    write_assignment, write_client, write_provider, write_scope,
+};
 use crate::api::identity::oidc::routes::{names, verbs};
-use crate::api::identity::{Endpoint, Serve, serve};
 use crate::backend::fields;
 use crate::logical::endpoint::Served;
 use crate::logical::route::{Field, Kind};
@@ -138,23 +142,29 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         about: "Authorization endpoint, which returns a code for the client. Browsers use its page below `/ui/`.",
         fields: AUTHORIZE_FIELDS,
         verbs: &[
-            read("Returns a code for the client.", serve!(authorize)).answers(GRANTED).bare(),
-            update("Returns a code for the client.", serve!(authorize)).answers(GRANTED).bare(),
+            read("Returns a code for the client.", serve!(flow::authorize)).answers(GRANTED).bare(),
+            update("Returns a code for the client.", serve!(flow::authorize)).answers(GRANTED).bare(),
         ],
     },
     Endpoint {
         path: "oidc/provider/{name}/token",
         about: "Token endpoint, at which a client exchanges a code for tokens.",
         fields: TOKEN_FIELDS,
-        verbs: &[update("Exchanges the code for tokens.", serve!(exchange)).answers(TOKENS).open().bare()],
+        verbs: &[update("Exchanges the code for tokens.", serve!(flow::exchange)).answers(TOKENS).open().bare()],
     },
     Endpoint {
         path: "oidc/provider/{name}/userinfo",
         about: "Userinfo endpoint, which returns the claims about a user to a client with an access token.",
         fields: &[],
         verbs: &[
-            read("Returns the claims about the access token's user.", serve!(userinfo)).answers(CLAIMS).open().bare(),
-            update("Returns the claims about the access token's user.", serve!(userinfo)).answers(CLAIMS).open().bare(),
+            read("Returns the claims about the access token's user.", serve!(flow::userinfo))
+                .answers(CLAIMS)
+                .open()
+                .bare(),
+            update("Returns the claims about the access token's user.", serve!(flow::userinfo))
+                .answers(CLAIMS)
+                .open()
+                .bare(),
         ],
     },
     Endpoint {
@@ -181,7 +191,12 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         fields: ASSIGNMENT_FIELDS,
         verbs: &verbs(ASSIGNMENT_FIELDS, serve!(read_assignment), serve!(write_assignment), serve!(delete_assignment)),
     },
-    Endpoint { path: "oidc/scope", about: "Names of all scopes.", fields: &[], verbs: &names(serve!(names, SCOPES)) },
+    Endpoint {
+        path: "oidc/scope",
+        about: "Names of all scopes.",
+        fields: &[],
+        verbs: &names(serve!(list_names, SCOPES)),
+    },
     Endpoint {
         path: "oidc/scope/{name}",
         about: "A scope: claims about a user that clients may request.",
