@@ -9,6 +9,9 @@ use crate::logical::Result;
 use crate::records::{codec, schema};
 use crate::runtime::point::mutant;
 
+/// The most keys that a commit can check in one range.
+const CHECKED_NAMES_MAX: u32 = 65_536;
+
 /// Implements [`MountTxn`] on top of a [`BarrierTxn`].
 pub struct MountView<'a> {
     txn: &'a mut BarrierTxn,
@@ -19,6 +22,14 @@ impl<'a> MountView<'a> {
     /// Returns the view for the mount with this UUID.
     pub fn new(txn: &'a mut BarrierTxn, namespace: u32, mount: &[u8; 16]) -> MountView<'a> {
         MountView { txn, prefix: schema::mount_prefix(namespace, mount) }
+    }
+
+    /// Returns all names in a folder. The commit fails if another request adds or removes a name meanwhile.
+    pub(crate) async fn list_checked(&mut self, folder: &str) -> Result<Vec<String>> {
+        let from = self.key(folder);
+        // Only a scan joins the read set, and only a list has the writes of this transaction.
+        self.txn.scan_keys(&from, &schema::prefix_end(&from), CHECKED_NAMES_MAX).await?;
+        self.list(folder, "", usize::MAX).await
     }
 
     fn key(&self, key: &str) -> Bytes {

@@ -22,7 +22,6 @@ use crate::core::Core;
 use crate::logical::{Error, Operation, Response, Result};
 use crate::mounts::table::Mount;
 use crate::node::seal::bare;
-use crate::records::schema;
 use crate::runtime::point::mutant;
 
 pub(super) use provider::ENDPOINTS as PROVIDER_ENDPOINTS;
@@ -30,8 +29,6 @@ pub(super) use routes::ENDPOINTS;
 
 const CONFIG: &str = "oidc/config";
 const ROLES: &str = "oidc/role/";
-/// The most keys that a commit can check in one range.
-const CHECKED_NAMES_MAX: u32 = 65_536;
 
 /// Objects that exist without a record.
 const BUILT_IN: [&str; 3] = ["oidc/key/default", "oidc/provider/default", "oidc/assignment/allow_all"];
@@ -63,12 +60,10 @@ pub(crate) async fn exists(txn: &mut BarrierTxn, mount: &Mount, path: &str) -> R
 /// Returns the names in a folder. Unlike a list, this makes the commit fail if another request adds a name
 /// meanwhile, so a write may depend on it.
 pub(crate) async fn checked_names(context: &mut EndpointContext<'_>, folder: &str) -> Result<Vec<String>> {
-    let mount = &context.authorized.mount;
-    let from = [schema::mount_prefix(mount.namespace, &mount.uuid).as_slice(), folder.as_bytes()].concat();
-    if context.request.operation != Operation::Read && !mutant("names-not-checked") {
-        context.txn.scan_keys(&from, &schema::prefix_end(&from), CHECKED_NAMES_MAX).await?;
+    match context.request.operation == Operation::Read || mutant("names-not-checked") {
+        true => context.mount_view().list(folder, "", usize::MAX).await,
+        false => context.mount_view().list_checked(folder).await,
     }
-    context.mount_view().list(folder, "", usize::MAX).await
 }
 
 pub(crate) async fn read_config(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
