@@ -236,7 +236,9 @@ async fn end_page(core: &Core, term: u64, mount: &MountId, behind: [Option<Bytes
     });
     // No commit can undo what the engine does. A later leader may have renewed these leases, so a quorum must confirm
     // that there was none when they were due.
-    core.state.linearize().await?;
+    if !places.is_empty() {
+        core.state.linearize().await?;
+    }
     if !core.node.is_active_in(term) {
         return Err(Error::Standby);
     }
