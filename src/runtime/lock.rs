@@ -1,4 +1,5 @@
 //! A lock that a task may hold while it waits.
+#![allow(clippy::disallowed_types, reason = "this is the wrapper that all other code uses")]
 
 use tokio::sync::{Mutex, MutexGuard, TryLockError};
 
@@ -9,6 +10,10 @@ use super::delay::{Wait, delay};
 pub struct TaskLock<T = ()>(Mutex<T>);
 
 impl<T> TaskLock<T> {
+    pub fn new(value: T) -> TaskLock<T> {
+        TaskLock(Mutex::new(value))
+    }
+
     pub async fn lock(&self) -> MutexGuard<'_, T> {
         delay(Wait::Lock).await;
         let guard = self.0.lock().await;

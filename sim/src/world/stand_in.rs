@@ -12,12 +12,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use holdfast::runtime::disk::Open;
 use holdfast::runtime::point::mutant;
-use holdfast::runtime::{File, Runtime};
+use holdfast::runtime::{File, Runtime, TaskLock};
 use http_body_util::{BodyExt, Full};
 use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
-use tokio::sync::Mutex;
 
 use super::host::Spec;
 use super::installation::API_PORT;
@@ -27,7 +26,7 @@ struct Server {
     spec: Spec,
     runtime: Runtime,
     forward: Http,
-    log: Mutex<Log>,
+    log: TaskLock<Log>,
 }
 
 struct Log {
@@ -39,7 +38,7 @@ struct Log {
 /// Runs the toy server. Fails if its log has an I/O error.
 pub async fn run(spec: Spec, runtime: Runtime) -> io::Result<()> {
     let listener = runtime.net.listen(&format!("{}:{API_PORT}", spec.address)).await?;
-    let log = Mutex::new(Log::open(&runtime).await?);
+    let log = TaskLock::new(Log::open(&runtime).await?);
     let forward = Http::new(runtime.clone(), None);
     let server = Arc::new(Server { spec, runtime, forward, log });
     loop {

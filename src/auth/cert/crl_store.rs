@@ -11,7 +11,6 @@ use rustls::RootCertStore;
 use rustls::pki_types::{CertificateRevocationListDer, Der, TrustAnchor};
 use rustls::server::WebPkiClientVerifier;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Mutex;
 use x509_parser::prelude::X509Certificate;
 
 use super::CLUSTER_VERSION;
@@ -19,6 +18,7 @@ use super::crl_der::Crl;
 use crate::backend::{Call, MountTxn, json as record};
 use crate::limits;
 use crate::logical::{Error, Result};
+use crate::runtime::TaskLock;
 
 /// Folder of the lists by their names. A value is a list in DER, or [`Parts`].
 pub(super) const LISTS: &str = "crl/";
@@ -89,7 +89,7 @@ pub(super) async fn all(call: &mut Call<'_>) -> Result<Arc<Lists>> {
     let Some(version) = call.txn.get(VERSION).await? else { return Ok(Arc::default()) };
     let version = String::from_utf8_lossy(&version).into_owned();
     // One login reads the lists and the others wait, so that there is only one copy in memory.
-    let kept = call.kept.keep::<Mutex<Arc<Lists>>>(KEPT);
+    let kept = call.kept.keep::<TaskLock<Arc<Lists>>>(KEPT);
     let mut kept = kept.lock().await;
     if kept.version == version {
         return Ok(Arc::clone(&kept));

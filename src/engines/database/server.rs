@@ -11,6 +11,7 @@ use crate::backend::Outside;
 use crate::logical::{Error, Result};
 use crate::outbound::TlsFiles;
 use crate::runtime::Runtime;
+use crate::runtime::delay::{Wait, delay};
 
 /// Time in which the server of an idle session must answer. A machine that has failed does not close its connections.
 const PING: Duration = Duration::from_secs(2);
@@ -141,6 +142,7 @@ impl Sessions {
     async fn run(&self, runtime: &Runtime, opening: &Opening, statements: &str) -> Result<(), Failure> {
         let closed = |_| Failure::Away("the sessions are closed".into());
         let _room = self.room.acquire().await.map_err(closed)?;
+        delay(Wait::Lock).await;
         let mut is_retry = false;
         loop {
             let (mut session, opened) = self.session(runtime, opening).await?;

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
-use tokio::sync::Mutex;
 use x509_cert::Certificate;
 use x509_cert::crl::{CertificateList, RevokedCert, TbsCertList};
 use x509_cert::der::Encode;
@@ -21,7 +20,7 @@ use super::{pair, store};
 use crate::backend::{Call, MountTxn, json};
 use crate::limits;
 use crate::logical::{Error, Result};
-use crate::runtime::UnixTime;
+use crate::runtime::{TaskLock, UnixTime};
 
 /// Maximum size of a stored CRL in bytes: about 1,500 entries. `crl/rotate` stores the CRLs of all issuers together.
 const STORED_BYTES_MAX: usize = 64 * 1024;
@@ -92,7 +91,7 @@ impl Which {
     }
 
     /// Returns the long CRL in memory. Its lock makes requests wait for one build, instead of each starting its own.
-    fn memory(self, call: &Call<'_>, issuer: &str) -> Arc<Mutex<Option<Built>>> {
+    fn memory(self, call: &Call<'_>, issuer: &str) -> Arc<TaskLock<Option<Built>>> {
         call.kept.keep(&self.place(issuer))
     }
 }

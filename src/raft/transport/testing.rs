@@ -82,7 +82,7 @@ impl NetworkSource for TestNet {
     fn listen(&self, address: String) -> BoxFuture<'static, io::Result<Listener>> {
         let (sender, receiver) = mpsc::unbounded_channel();
         self.0.listeners.lock().unwrap().insert(address, sender);
-        Box::pin(async move { Ok(Listener::new(TestListener(tokio::sync::Mutex::new(receiver)))) })
+        Box::pin(async move { Ok(Listener::new(TestListener(crate::runtime::TaskLock::new(receiver)))) })
     }
 
     fn listen_unix(&self, _file: &SocketFile) -> io::Result<Listener> {
@@ -118,7 +118,7 @@ async fn pump(
     let _ = to.shutdown().await;
 }
 
-struct TestListener(tokio::sync::Mutex<mpsc::UnboundedReceiver<Stream>>);
+struct TestListener(crate::runtime::TaskLock<mpsc::UnboundedReceiver<Stream>>);
 
 impl ListenerSource for TestListener {
     fn accept(&self) -> BoxFuture<'_, io::Result<(Stream, Peer)>> {
