@@ -39,6 +39,11 @@ pub async fn follow_seal(node: Node) {
             tracing::warn!(%error, "seal: could not read the records of the seal, will retry");
             true
         });
+        // Only this task unseals the node, so an unsealed node never takes an answer of the KMS. It would keep the key,
+        // and unseal itself again after an operator's seal.
+        if life == Life::Open || node.secrets_now().is_some() {
+            asking = Asking::default();
+        }
         let pause = asking.pause();
         tokio::select! {
             biased;
@@ -68,10 +73,6 @@ async fn follow_life(node: &Node, life: &mut Life, asking: &mut Asking) -> Resul
             Some(action) => carry_out(node, action, asking).await?,
             None => None,
         };
-    }
-    if *life == Life::Open {
-        // The node is unsealed, so an answer from the KMS is no longer needed.
-        *asking = Asking::default();
     }
     Ok(must_retry)
 }
