@@ -1,4 +1,4 @@
-//! Builds the scenarios, the names of the planted bugs and of the marks, and the commit into the simulator.
+//! Builds the scenarios, the names of the planted bugs, marks and hold points, and the commit into the simulator.
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "outside the simulation: it reads the sources")]
 
 #[path = "src/program/checkout.rs"]
@@ -20,6 +20,7 @@ fn main() -> io::Result<()> {
     fs::write(out.join("scenarios.rs"), scenarios()?)?;
     fs::write(out.join("mutants.rs"), names(&["mutant("])?)?;
     fs::write(out.join("marks.rs"), names(&["mark(", "marked("])?)?;
+    fs::write(out.join("hold_points.rs"), names(&["hold_point("])?)?;
     // Cargo compiles the whole package again when this script runs. So only a release follows the commit.
     if env::var("PROFILE").is_ok_and(|profile| profile == "release") {
         commit();

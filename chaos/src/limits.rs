@@ -14,6 +14,7 @@ pub fn obstacle(scenario: &Scenario) -> Option<&'static str> {
     each(&scenario.steps, &mut |action| match action {
         Action::MoveClock { .. } => found = Some("all nodes and other programs share the machine's wall clock"),
         Action::CrashAt { .. } => found = Some("a real process cannot be killed at a given place in the code"),
+        Action::Hold(_) => found = Some("a task of a real process cannot be held at a given place in the code"),
         Action::LoseAnswers(_) => found = Some("only a simulated server can be told to lose answers"),
         _ => {}
     });
@@ -57,6 +58,7 @@ fn each(steps: &[Step], see: &mut dyn FnMut(&Action)) {
     for step in steps {
         match &step.action {
             Action::Repeat { steps, .. } => each(steps, see),
+            Action::Race { steps, rival } => [steps, rival].into_iter().for_each(|steps| each(steps, see)),
             action => see(action),
         }
     }

@@ -52,7 +52,8 @@ pub fn draw(seed: u64, node: &str) -> &'static Limits {
         inline_entries: usual.inline_entries,
         // Nothing is applied during a flush, because simulated nodes do not flush in the background.
         flush_bytes: usual.flush_bytes,
-        restore_commit_bytes: bytes(usual.restore_commit_bytes),
+        // A restore reads pieces of this size, and each read takes the time of a disk.
+        restore_commit_bytes: bytes(usual.restore_commit_bytes).max(4096),
         restore_flush_bytes: bytes(usual.restore_flush_bytes as usize) as u64,
         // A member with a slow link and a slow disk must receive entries and snapshots faster than clients write.
         append_entries: usual.append_entries,

@@ -23,6 +23,7 @@ use crate::mounts::view::MountView;
 use crate::records::codec::{self, Record};
 use crate::records::schema::{self, Kind};
 use crate::runtime::UnixTime;
+use crate::runtime::delay::hold_point;
 use crate::runtime::point::{mark, marked, mutant};
 use crate::state::Unsealed;
 
@@ -165,6 +166,7 @@ impl Mounts {
             txn.put_record(key.clone(), &StoredIntent { given_up: true, ..stored.clone() });
             self.state.commit(txn).await?;
         }
+        hold_point("intent-given-up").await;
         let mut txn = begin();
         if marked("intent-undone-twice", read(&mut txn, key).await?.is_none()) {
             return Ok(());

@@ -23,6 +23,7 @@ use crate::raft::types::{Incarnation, Member};
 use crate::records::plain;
 use crate::records::schema::Kind as Record;
 use crate::runtime::Entropy;
+use crate::runtime::delay::hold_point;
 use crate::runtime::point::mark;
 use crate::seal::{self, ChallengeKey};
 use crate::state::{Secrets, Unsealed};
@@ -66,6 +67,7 @@ impl SealAccess for Access<'_> {
 /// [`Error::Standby`] if this node is not the active one.
 pub async fn challenge(node: &Node) -> Result<Challenge> {
     let unsealed = node.unsealed_and_active().await?;
+    hold_point("join-challenge").await;
     let seal_config: Option<plain::SealConfig> = node.state.plain(Record::SealConfig).await?;
     let seal_config = seal_config.ok_or_else(|| Error::Internal("the seal's record is missing".into()))?;
     if seal::auto::opened_by(&seal_config)? != unsealed.secrets.check_key {
@@ -131,6 +133,7 @@ fn check_answer(node: &Node, secrets: &Secrets, answer: &Answer) -> Result<Grant
 
 /// Background job: makes a learner that has caught up a voter. The learner replaces members with the same name.
 pub(crate) async fn promote_learners(node: &Node, unsealed: &Unsealed) -> Result<bool> {
+    hold_point("learner-search").await;
     let (members, peers) = (node.raft.members(), node.raft.transport().peers());
     let peer = |id| peers.iter().find(|peer| peer.incarnation == id && peer.connected);
     // Promotes only connected learners: a learner that was lost after it caught up would replace its own successor.
@@ -176,6 +179,7 @@ pub(crate) async fn promote_learners(node: &Node, unsealed: &Unsealed) -> Result
         node.mark_removal(unsealed, old, true).await?;
     }
     let ids: BTreeSet<Incarnation> = replaced.iter().map(|old| old.incarnation).collect();
+    hold_point("learner-caught-up").await;
     node.raft.promote(learner.incarnation, ids).await?;
     tracing::info!(node = learner.label, replaced = replaced.len(), "a new node has caught up and votes now");
     Ok(true)

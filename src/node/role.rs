@@ -13,6 +13,7 @@ use crate::node::Node;
 use crate::node::node_info::HealthFacts;
 use crate::raft::types::Incarnation;
 use crate::runtime::UnixTime;
+use crate::runtime::delay::hold_point;
 use crate::runtime::point::{mark, marked};
 use crate::state::Unsealed;
 use crate::telemetry::Metric;
@@ -109,6 +110,7 @@ impl Node {
     async fn activate(&self, term: u64) {
         let steps = async {
             self.state.linearize().await?;
+            hold_point("activation").await;
             self.unsealed().await
         };
         let began = self.runtime.clock.boot();

@@ -21,6 +21,7 @@ use super::transport::{CallError, Kind, Transport};
 use super::types::Incarnation;
 use super::version::RESTORES;
 use crate::limits::DISK_RESERVE;
+use crate::runtime::delay::hold_point;
 use crate::runtime::disk::{Disk, File, Open};
 use crate::runtime::point::mark;
 
@@ -318,6 +319,7 @@ impl Raft {
             return Err(ProposeError::Refused("the snapshot is no longer on this node's disk: send it again".into()));
         }
         let epoch = self.state().epoch();
+        hold_point("restore").await;
         match self.propose_within(Body::Restore { epoch, file, foreign }, false, DEADLINE).await?.outcome {
             Outcome::Done { .. } => Ok(()),
             Outcome::Conflict { .. } => {

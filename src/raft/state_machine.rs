@@ -31,7 +31,7 @@ use super::state::shared::Shared;
 use super::state::{OpenError, Site, State};
 use super::types::{Entry, Incarnation, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::limits::Limits;
-use crate::runtime::delay::{Wait, delay};
+use crate::runtime::delay::{Wait, delay, hold_point};
 use crate::runtime::disk::{Disk, Open};
 use crate::runtime::point::mutant;
 use crate::runtime::{Pool, Runtime, Trace};
@@ -168,6 +168,7 @@ impl StateMachine {
     /// An I/O error; the state is then faulted.
     pub async fn apply_entries(&mut self, entries: Vec<Entry>) -> io::Result<Vec<Applied>> {
         delay(Wait::Apply).await;
+        hold_point("apply").await;
         self.shared.check()?;
         let (engine, meta) = (self.engine.clone(), self.meta.clone());
         let (node, limits) = ((self.options.incarnation, self.options.knows), self.shared.limits);

@@ -25,6 +25,7 @@ use crate::raft::state::Site;
 use crate::records::key_text;
 use crate::records::schema::Kind;
 use crate::runtime::UnixTime;
+use crate::runtime::delay::hold_point;
 use crate::runtime::disk::Open;
 use crate::runtime::point::{mark, mutant};
 use crate::telemetry::Metric;
@@ -129,6 +130,7 @@ impl Replication {
             let mut proposed = None;
             let command = async {
                 let (epoch, turn, beside) = (site.epoch, site.standing.turn, self.site_beside(opened).await?);
+                hold_point("copy-prepared").await;
                 proposed = partial.take();
                 let adopt = Adopt { epoch, turn, file, at: opened.at, current_at, site: beside };
                 Ok::<_, Error>(Body::Adopt(Box::new(adopt)))
@@ -173,6 +175,7 @@ impl Copying<'_> {
                 }
                 let Some(read) = reading.next().await else { break };
                 let (range, records, differing) = read?;
+                hold_point("range-copied").await;
                 incoming.write(&records).await?;
                 if let Some(bounds) = differing {
                     differences.bounds.push(bounds);

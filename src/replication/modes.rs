@@ -13,6 +13,7 @@ use crate::raft::state::Site;
 use crate::raft::version::REPLICATES;
 use crate::records::codec::Record;
 use crate::records::schema;
+use crate::runtime::delay::hold_point;
 use crate::state::Unsealed;
 
 /// Name of the [`Entrance`] record.
@@ -148,6 +149,7 @@ impl Replication {
     /// Commits a change of the mode, unless there was another since `site` was read.
     pub(super) async fn turn(&self, site: &Site, change: Change, writes: Vec<Write>) -> Result<()> {
         let turn = Turn { epoch: site.epoch, turn: site.standing.turn, change, writes };
+        hold_point("mode-change").await;
         self.state.propose(Body::Turn(Box::new(turn))).await?;
         let standing = self.site().standing;
         tracing::warn!(mode = standing.mode.name(), reign = standing.reign, "replication: the mode was set");

@@ -15,6 +15,7 @@ use super::{LOOK, Replication};
 use crate::logical::{Error, Result};
 use crate::raft::sites::{Change, Mode};
 use crate::raft::state::Site;
+use crate::runtime::delay::hold_point;
 use crate::runtime::point::{marked, mutant};
 use crate::state::Unsealed;
 
@@ -82,6 +83,7 @@ impl Replication {
         self.expect_mode(&site, Mode::Secondary)?;
         let followed = records::primary(&site)?.map(|primary| primary.reachable());
         let answers = self.ask_others(&site, followed.as_ref()).await;
+        hold_point("promotion").await;
         let (reign, warnings) = loop {
             if let Some(decided) = self.decide(&site, &answers, force, Instant::now() >= deadline)? {
                 break decided;

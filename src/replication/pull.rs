@@ -16,6 +16,7 @@ use crate::raft::sites::{Follow, Mode, Steps};
 use crate::raft::state::Site;
 use crate::records::schema;
 use crate::runtime::UnixTime;
+use crate::runtime::delay::hold_point;
 use crate::runtime::point::{mark, mutant};
 use crate::telemetry::LogThrottle;
 
@@ -259,6 +260,10 @@ impl Replication {
         {
             writes.extend(records::delete(&site, |name| name == schema::HANDED_ROOT_KEY));
         }
+        if writes.is_empty() {
+            return Ok(());
+        }
+        hold_point("news-of-primary").await;
         match self.commit_unless_turned(&site, writes).await {
             Err(Error::Conflict) => {
                 mark("mode-changed-during-pull");

@@ -25,7 +25,7 @@ use crate::mounts::intents::{StoredIntent, UnderWay, encode, write};
 use crate::mounts::table::Mount;
 use crate::records::codec;
 use crate::request::authorize::{Authorized, Routed};
-use crate::runtime::delay::{Wait, delay};
+use crate::runtime::delay::{Wait, delay, hold_point};
 use crate::runtime::point::{mark, marked};
 use crate::state::Unsealed;
 
@@ -141,6 +141,7 @@ impl Core {
                 answer = self.lease(&unsealed, &mut txn, &now, request, answer, lease).await?;
             }
             let answer = self.wrap_if_asked(&unsealed, &mut txn, request, answer).await?;
+            hold_point("result-prepared").await;
             match self.state.commit(txn).await {
                 Err(Error::Conflict) => mark("result-of-change-conflicts"),
                 result => {

@@ -145,6 +145,7 @@ impl Core {
         let (backend, kept, mut reads) = self.mounts.open_outside(unsealed, &mount)?;
         let mut view = MountView::new(&mut reads, mount.namespace, &mount.uuid);
         in_time(&mount, backend.renew(&secret, until, self.mounts.outside(&mount, &mut view, &kept))).await?;
+        crate::runtime::delay::hold_point("lease-renewal").await;
         let expires = if mutant("renewal-not-kept") { old.expires } else { until };
         store::update(&mut txn, id, &old, &Lease { renewed: Some(now), expires, ..old.clone() });
         self.state.commit(txn).await?;

@@ -74,6 +74,7 @@ impl Core {
         txn: &mut BarrierTxn,
         request: &Request,
     ) -> Result<Caller> {
+        crate::runtime::delay::hold_point("operation-token-check").await;
         // A copy may have replaced the keys before the transaction began. A later copy fails its commit.
         if !Arc::ptr_eq(&self.node.unsealed().await?.keyring, &unsealed.keyring) {
             mark("keys-copied-during-operation");

@@ -1,9 +1,10 @@
 //! Places where production can suspend a task for any time, although a simulation would answer at once: a cold cache, a
 //! busy pool, a thread that gets no processor. The simulator decides from its seed how long a task waits there, like
-//! FoundationDB's `BUGGIFY`. Without the feature `mutants` these functions are constants.
+//! FoundationDB's `BUGGIFY`. At a *hold point*, a scenario can also stop a task on purpose, to provoke a race that is too
+//! rare for chance. Without the feature `mutants` these functions are constants.
 
 #[cfg(feature = "mutants")]
-pub use simulated::{DelaySource, delay, install, misses_cache};
+pub use simulated::{DelaySource, delay, hold_point, install, misses_cache};
 
 /// The thing that a task waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -32,6 +33,13 @@ pub fn delay(_wait: Wait) -> std::future::Ready<()> {
     std::future::ready(())
 }
 
+/// Returns at once: only simulations hold tasks.
+#[cfg(not(feature = "mutants"))]
+#[inline(always)]
+pub fn hold_point(_name: &'static str) -> std::future::Ready<()> {
+    std::future::ready(())
+}
+
 /// Returns false: only simulations make caches miss.
 #[cfg(not(feature = "mutants"))]
 #[inline(always)]
@@ -53,6 +61,10 @@ mod simulated {
         fn delay(&self, wait: Wait) -> Option<BoxFuture<'static, ()>>;
         /// Returns whether a cache has lost the record that the present task asks for.
         fn misses_cache(&self) -> bool;
+        /// Returns a future that ends when the scenario releases the present task, if it is held at this point.
+        fn hold(&self, _point: &'static str) -> Option<BoxFuture<'static, ()>> {
+            None
+        }
     }
 
     thread_local! {
@@ -69,6 +81,14 @@ mod simulated {
     pub async fn delay(wait: Wait) {
         if let Some(delay) = SOURCE.with_borrow(|source| source.as_ref()?.delay(wait)) {
             delay.await;
+        }
+    }
+
+    /// Waits while a scenario holds the present task at the point with this name. Put a point only where the thread may
+    /// lose its processor in production, and no lock of `std` is held.
+    pub async fn hold_point(name: &'static str) {
+        if let Some(release) = SOURCE.with_borrow(|source| source.as_ref()?.hold(name)) {
+            release.await;
         }
     }
 

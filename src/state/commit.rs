@@ -9,6 +9,7 @@ use crate::raft::command::{Body, Outcome};
 use crate::records::codec;
 use crate::records::schema::{self, Kind};
 use crate::runtime::TaskLock;
+use crate::runtime::delay::hold_point;
 use crate::runtime::point::marked;
 use crate::state::SharedState;
 use crate::state::Unsealed;
@@ -34,6 +35,7 @@ impl SharedState {
         if txn.is_read_only() {
             return Ok(());
         }
+        hold_point("commit").await;
         let (needed, version) = (txn.below().needs_version(), self.raft.cluster_version());
         if needed > version {
             return Err(Error::Unavailable(format!(

@@ -80,7 +80,7 @@ impl Driver {
     }
 
     /// Returns the keys that may be valid on a node. During the first copy, `dr` changes from its own to those of `main`.
-    fn keys_of(&self, node: usize) -> Vec<&Keys> {
+    pub(super) fn keys_of(&self, node: usize) -> Vec<&Keys> {
         match self.operator.own_keys.get(&self.scenario.sites.of(node)) {
             None => vec![&self.keys],
             Some(own) if self.operator.is_replicated => vec![&self.keys, own],

@@ -3,6 +3,7 @@
 mod api;
 mod finale;
 mod free;
+mod races;
 mod rekey;
 mod replication;
 mod seals;

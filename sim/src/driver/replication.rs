@@ -18,7 +18,7 @@ use crate::sites::Site;
 use crate::workload::http::Answer;
 
 /// The operator's knowledge of the two sites.
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub(super) struct Operator {
     /// The keys of a secondary's own `operator init`, until all its nodes have the first copy.
     pub own_keys: BTreeMap<Site, Keys>,
@@ -159,7 +159,7 @@ impl Driver {
     }
 
     /// Makes a DR operation token on a secondary, from the primary's shares.
-    async fn operation_token(&mut self, site: Site) -> Result<String, Violation> {
+    pub(super) async fn operation_token(&mut self, site: Site) -> Result<String, Violation> {
         let end = tokio::time::Instant::now() + PATIENCE;
         let [attempt, update] = ["attempt", "update"].map(|it| format!("{DR}/secondary/generate-operation-token/{it}"));
         loop {

@@ -33,6 +33,9 @@ impl Driver {
                     self.steps(steps).await?;
                 }
             }
+            Action::Race { steps, rival } => self.race(steps, rival).await?,
+            Action::Hold(action) => self.hold(action, bind).await?,
+            Action::Call(call) => self.send_call(call, bind).await?,
             Action::Choose(who) => drop(self.choose(who, bind).await?),
             Action::Sites(action) => self.sites(action).await?,
             Action::StartLoad => self.start_load().await?,

@@ -10,6 +10,9 @@ const MUTANTS: &[&str] = include!(concat!(env!("OUT_DIR"), "/mutants.rs"));
 /// Names of all marks in the server's code, from the build script.
 pub const MARKS: &[&str] = include!(concat!(env!("OUT_DIR"), "/marks.rs"));
 
+/// Names of all points at which a scenario can hold a task, from the build script.
+pub const HOLD_POINTS: &[&str] = include!(concat!(env!("OUT_DIR"), "/hold_points.rs"));
+
 /// Returns the version and the commit. A seed repeats a run only with the same program.
 pub fn identity() -> String {
     let version = env!("CARGO_PKG_VERSION");

@@ -321,6 +321,39 @@ pub enum Action {
         times: Range<u64>,
         steps: Vec<Step>,
     },
+    /// Runs steps while a second operator runs others.
+    Race {
+        steps: Vec<Step>,
+        /// The steps of the second operator.
+        rival: Vec<Step>,
+    },
+    /// A step that stops tasks at a point of the server's code, or lets them continue.
+    Hold(HoldAction),
+    /// Sends one request of the API.
+    Call(ApiCall),
+}
+
+/// Effect of a step for a hold point.
+#[derive(Clone, Debug)]
+pub enum HoldAction {
+    /// Holds the next `count` tasks of these nodes that reach the point.
+    Begin { point: &'static str, who: Who, count: usize },
+    /// Waits until these tasks are held, for this time at most.
+    Await { point: &'static str, within: Duration },
+    /// Lets the tasks at this point continue.
+    Release(&'static str),
+}
+
+/// The request of a step `call`.
+#[derive(Clone, Debug)]
+pub struct ApiCall {
+    pub who: Who,
+    pub method: hyper::Method,
+    /// The path after `/v1/`.
+    pub path: String,
+    pub body: Option<serde_json::Value>,
+    /// The statuses that the answer may have.
+    pub statuses: Vec<u16>,
 }
 
 /// Effect of a step that needs two sites.

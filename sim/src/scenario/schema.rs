@@ -1,6 +1,8 @@
 //! The TOML format of scenarios. A step is a flat table: `do` names its kind, and the kind decides which keys the step
 //! has.
 
+mod races;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::time::Duration;
@@ -10,7 +12,7 @@ use toml::Spanned;
 
 use super::span::{duration, durations, numbers};
 use super::table::{EVENTS, nearest};
-use super::{Action, AuditFault, DiskFault, Scenario, ScenarioError, SiteAction, Step, Who};
+use super::{Action, AuditFault, DiskFault, HoldAction, Scenario, ScenarioError, SiteAction, Step, Who};
 use crate::sites::{Site, Sites};
 use crate::workload::access::{self, Kind};
 use crate::workload::kv::Shape;
@@ -137,6 +139,11 @@ struct RawStep {
     number: Option<Spanned<u8>>,
     times: Option<Spanned<String>>,
     steps: Option<Spanned<Vec<Spanned<RawStep>>>>,
+    rival: Option<Spanned<Vec<Spanned<RawStep>>>>,
+    point: Option<Spanned<String>>,
+    request: Option<Spanned<String>>,
+    body: Option<Spanned<serde_json::Value>>,
+    status: Option<Spanned<Vec<u16>>>,
 }
 
 impl RawStep {
@@ -145,6 +152,8 @@ impl RawStep {
         let keys = [
             ("", &self.who),
             ("", &self.site),
+            ("at ", &self.point),
+            ("", &self.request),
             ("from ", &self.from),
             ("to ", &self.to),
             ("for ", &self.span),
@@ -352,6 +361,7 @@ impl Parser<'_> {
                 let steps = self.steps(steps, sites, names)?;
                 Action::Repeat { times: self.with(&times, "times", numbers)?, steps }
             }
+            "race" => self.race(&mut raw, sites, names)?,
             _ => self.action(&kind, &mut raw, sites, names)?,
         };
         self.nothing_left(&raw)?;
@@ -474,6 +484,10 @@ impl Parser<'_> {
                     most: rounds.end.saturating_sub(1).max(rounds.start),
                 })
             })?,
+            "hold" => fields.hold()?,
+            "wait-held" => Action::Hold(HoldAction::Await { point: fields.point()?, within: fields.within()? }),
+            "release" => Action::Hold(HoldAction::Release(fields.point()?)),
+            "call" => fields.call()?,
             "choose" => Action::Choose(fields.who()?),
             "abandon" => Action::Abandon(fields.who()?),
             _ => {
@@ -511,6 +525,11 @@ impl Parser<'_> {
         left("seal", text(&raw.seal))?;
         left("number", raw.number.as_ref().map(Spanned::span))?;
         left("times", text(&raw.times))?;
+        left("point", text(&raw.point))?;
+        left("request", text(&raw.request))?;
+        left("body", raw.body.as_ref().map(Spanned::span))?;
+        left("status", raw.status.as_ref().map(Spanned::span))?;
+        left("rival", raw.rival.as_ref().map(Spanned::span))?;
         left("steps", raw.steps.as_ref().map(Spanned::span))
     }
 

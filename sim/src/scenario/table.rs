@@ -34,6 +34,26 @@ pub const STEPS: &[StepKind] = &[
     kind("wait", &["for"], &[], "waits"),
     kind("choose", &["who"], &["as"], "only gives nodes a name"),
     kind("repeat", &["times", "steps"], &[], "repeats steps"),
+    kind(
+        "race",
+        &["steps", "rival"],
+        &[],
+        "runs `steps` while a second operator runs the steps `rival`, and waits for both",
+    ),
+    kind(
+        "hold",
+        &["point"],
+        &["who", "count", "as"],
+        "stops the next task of these nodes that reaches the point, or `count` tasks",
+    ),
+    kind("wait-held", &["point", "within"], &[], "waits until these tasks are stopped, but at most for this time"),
+    kind("release", &["point"], &[], "lets the tasks at the point continue, and stops no further ones"),
+    kind(
+        "call",
+        &["who", "request", "status"],
+        &["body", "as"],
+        "sends one request, and checks that its status is in the list",
+    ),
     kind("init", &[], &[], "initialises the cluster through n1 (`bare` only)"),
     kind("mount", &[], &[], "mounts the clients' secrets (`bare` only)"),
     kind("start-load", &[], &[], "starts the clients (`bare` only)"),
@@ -291,6 +311,7 @@ pub fn schema() -> Value {
             "durations": { "type": "string", "pattern": format!("{}(\\.\\.{})?$", DURATION.trim_end_matches('$'), &DURATION[1..DURATION.len() - 1]) },
             "numbers": { "type": "string", "pattern": "^[0-9]+(\\.\\.[0-9]+)?$" },
             "seal": { "enum": ["shares", "first", "no-more", "both", "moving", "second"] },
+            "point": { "enum": crate::program::HOLD_POINTS },
             "who": {
                 "type": "string",
                 "description": "all, leader, follower, any, quorum (running nodes without which there is no majority), n1 to n9, a name that an earlier `as` gave, others:A,B (all nodes except these), other:A,B (one node that is none of these); with two sites, @main or @dr after it names the site (leader@dr)"
@@ -343,7 +364,11 @@ fn key_schema(kind: &str, key: &str) -> Value {
         "event" => json!({ "enum": EVENTS }),
         "calls" => json!({ "enum": ["sync", "write", "read"] }),
         "count" => json!({ "type": "integer", "minimum": 0 }),
-        "steps" => json!({ "type": "array", "items": { "$ref": "#/$defs/step" } }),
+        "steps" | "rival" => json!({ "type": "array", "items": { "$ref": "#/$defs/step" } }),
+        "point" => json!({ "$ref": "#/$defs/point" }),
+        "request" => json!({ "type": "string", "pattern": format!("^({}) [^/]", METHODS.join("|")) }),
+        "body" => json!({ "type": "object" }),
+        "status" => json!({ "type": "array", "items": { "type": "integer" } }),
         "image" => {
             json!({ "type": "string", "description": format!("the `as` of the earlier step that saved the data for `{kind}`") })
         }
@@ -353,6 +378,9 @@ fn key_schema(kind: &str, key: &str) -> Value {
 
 /// Events at which `crash-at` can kill a node.
 pub const EVENTS: [&str; 3] = ["intent committed", "intent carried out", "result committed"];
+
+/// Methods of the request of a step `call`.
+pub const METHODS: [&str; 4] = ["GET", "POST", "PUT", "DELETE"];
 
 /// Pattern of a duration that [`super::span`] accepts.
 const DURATION: &str = "^[0-9]+(us|ms|s|m)$";
@@ -373,7 +401,11 @@ mod tests {
             "event" => "\"intent committed\"",
             "count" => "3",
             "times" => "\"2..4\"",
-            "steps" => "[{ do = \"wait\", for = \"1s\" }]",
+            "steps" | "rival" => "[{ do = \"wait\", for = \"1s\" }]",
+            "point" => "\"commit\"",
+            "request" => "\"PUT sys/seal\"",
+            "body" => "{ scope = \"node\" }",
+            "status" => "[204]",
             "image" => "\"earlier\"",
             "path" => "\"log\"",
             "as" => "\"name\"",

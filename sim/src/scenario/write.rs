@@ -20,9 +20,9 @@ pub fn write(scenario: &Table) -> String {
         for (key, value) in ordered(step, STEP).into_iter().filter(|(key, _)| *key != "#") {
             match value {
                 // One line for each step, as in files that people write.
-                Value::Array(steps) if key == "steps" => {
+                Value::Array(steps) if ["steps", "rival"].contains(&key) => {
                     let steps: String = steps.iter().map(|step| format!("    {},\n", inline(step))).collect();
-                    out += &format!("steps = [\n{steps}]\n");
+                    out += &format!("{key} = [\n{steps}]\n");
                 }
                 value => out += &format!("{key} = {}\n", inline(value)),
             }

@@ -14,6 +14,7 @@ use holdfast::raft::settings::Timing;
 use holdfast::runtime::delay::{DelaySource, Wait};
 
 use super::gate::Gate;
+use super::holds::Holds;
 use crate::draw::Draw;
 use crate::said;
 use crate::trace::TraceLog;
@@ -34,6 +35,7 @@ struct Inner {
     /// One of this number of reads misses its cache; 0 is none.
     misses: u64,
     state: Mutex<State>,
+    holds: Holds,
 }
 
 #[derive(Default)]
@@ -81,17 +83,28 @@ impl Delays {
     /// Creates the delays of the nodes that have these names and gates.
     pub fn new(seed: u64, level: Level, timing: Timing, gates: BTreeMap<String, Gate>, trace: TraceLog) -> Delays {
         let draw = Draw::new(seed, "delays");
-        let misses = if level == Level::Races { 8 } else { [0, 4, 32][draw.index(3)] };
+        let misses = match level {
+            Level::None => 0,
+            Level::Delays | Level::Stalls => [0, 4, 32][draw.index(3)],
+            Level::Races => 8,
+        };
         let stall = timing.without_leader()..3 * timing.without_leader();
-        Delays(Arc::new(Inner { seed, level, stall, gates, trace, draw, misses, state: Mutex::default() }))
+        let (state, holds) = Default::default();
+        Delays(Arc::new(Inner { seed, level, stall, gates, trace, draw, misses, state, holds }))
+    }
+
+    /// Returns the tasks that the scenario holds on purpose.
+    pub fn holds(&self) -> &Holds {
+        &self.0.holds
     }
 
     pub fn begin_stalls(&self) {
         self.state().may_stall = true;
     }
 
-    /// Ends the stalls, and waits until the last one is over.
+    /// Releases all held tasks, ends the stalls, and waits until the last one is over.
     pub async fn end_stalls(&self) {
+        self.0.holds.release(None);
         self.state().may_stall = false;
         let left = self.state().stalled_until.saturating_sub(self.0.trace.now());
         if !left.is_zero() {
@@ -177,6 +190,9 @@ impl Delays {
 
 impl DelaySource for Delays {
     fn delay(&self, wait: Wait) -> Option<BoxFuture<'static, ()>> {
+        if self.0.level == Level::None {
+            return None;
+        }
         let time = self.draw(wait)?;
         let node = said::speaker()?;
         let gate = self.0.gates.get(&*node)?.clone();
@@ -197,6 +213,16 @@ impl DelaySource for Delays {
 
     fn misses_cache(&self) -> bool {
         self.0.draw.one_in(self.0.misses)
+    }
+
+    fn hold(&self, point: &'static str) -> Option<BoxFuture<'static, ()>> {
+        let node = said::speaker()?;
+        let (release, gate) = (self.0.holds.catch(point, &node)?, self.0.gates.get(&*node)?.clone());
+        self.0.trace.event(&node, "wait", format_args!("held {point}"));
+        Some(Box::pin(async move {
+            release.pass().await;
+            gate.pass().await;
+        }))
     }
 }
 

@@ -4,6 +4,7 @@ pub mod accounts;
 pub mod clock;
 pub mod delays;
 pub mod gate;
+pub mod holds;
 pub mod host;
 pub mod installation;
 pub mod kms;

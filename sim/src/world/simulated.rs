@@ -181,9 +181,7 @@ impl World {
         let gates = nodes.iter().map(|node| (node.name.clone(), node.gate.clone())).collect();
         let timing = Timing::new(settings.performance_multiplier);
         let delays = Delays::new(settings.seed, settings.delays, timing, gates, trace.clone());
-        if settings.delays != Level::None {
-            holdfast::runtime::delay::install(delays.clone());
-        }
+        holdfast::runtime::delay::install(delays.clone());
         let inner = Inner { nodes, names, trace, tls, kms, accounts, delays, orders, faults, wire, images, settings };
         let hands = Simulated(Arc::new(inner));
         let mut world = World { sim, hosts: Vec::new(), hands: hands.clone() };

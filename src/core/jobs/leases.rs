@@ -26,6 +26,7 @@ use crate::mounts::table::Mount;
 use crate::records::codec::{self, Added, Record};
 use crate::records::schema::{self, Kind};
 use crate::runtime::UnixTime;
+use crate::runtime::delay::hold_point;
 use crate::runtime::point::{marked, mutant};
 use crate::state::Unsealed;
 use crate::state::settings;
@@ -225,6 +226,7 @@ async fn end_page(core: &Core, term: u64, mount: &MountId, behind: [Option<Bytes
         page.behind[at] = found.last().filter(|_| marked("due-leases-second-page", found.len() == at_most)).cloned();
         places.extend(found);
     }
+    hold_point("due-leases-listed").await;
     // Leases that are being renewed are left for later.
     let mut claims = BTreeMap::new();
     places.retain(|place: &Bytes| {

@@ -135,7 +135,7 @@ pub(crate) async fn delete_disabled_mounts(core: &Core, unsealed: &Unsealed, ter
         }
         // The engine needs the data to revoke its leases, which may take long if a database is down.
         let awaits_leases = has_leases(core, &mount.uuid).await? && !mutant("mount-deleted-before-leases");
-        if awaits_leases || core.mounts.has_intents(&mount.uuid).await? {
+        if marked("disabled-mount-awaits-leases", awaits_leases) || core.mounts.has_intents(&mount.uuid).await? {
             continue;
         }
         busy = true;

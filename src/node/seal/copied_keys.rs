@@ -50,6 +50,7 @@ impl Node {
         let (Some(stored), Some(cluster)) = (stored, cluster) else { return Ok(None) };
         let Some(keyring) = roots.iter().find_map(|root| Keyring::decrypt(root, &stored).ok()) else { return Ok(None) };
         let secrets = self.load_secrets(&keyring, cluster).await?;
+        crate::runtime::delay::hold_point("copied-keys-read").await;
         Ok(Some((keyring, secrets)))
     }
 }

@@ -84,6 +84,7 @@ pub(crate) async fn init(node: &Node, request: &Request) -> Result<Response> {
         (None, None) => return Err(Error::Internal("a cluster without shares and without a KMS".into())),
     };
     let (keys, keys_base64) = share_texts(&holders.hand_out(&made.shares, &node.runtime.entropy)?);
+    crate::runtime::delay::hold_point("init").await;
     let root_token = commit_init(node, &made, root_holder.as_ref()).await?;
     // The shares exist only in this response, so they are returned even if the disk fails. The unseal writes the
     // identity again.

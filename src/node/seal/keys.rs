@@ -125,6 +125,7 @@ impl Node {
         }
         let (keyring, root) =
             (self.state.plain::<plain::Keyring>(Kind::Keyring).await?, self.state.plain(Kind::RootKey).await?);
+        crate::runtime::delay::hold_point("keyring-read").await;
         if let (Some(keyring), Some(root)) = (keyring, root)
             && self.barrier.keyring()?.active() != keyring.active
             && let Err(error) = self.barrier.follow(&keyring, &root)
@@ -156,6 +157,7 @@ impl Node {
             }
             Err(error) => return Err(error),
         };
+        crate::runtime::delay::hold_point("secrets-read").await;
         if self.keys.replace(secrets) {
             tracing::info!("the seal key was replaced");
         }

@@ -60,6 +60,7 @@ pub(crate) async fn seal_cluster(node: &Node, request: &Request) -> Result<Respo
 
 /// Commits a seal record. Succeeds too if the cluster is already sealed by another one.
 pub(crate) async fn propose_seal(node: &Node, id: [u8; 16]) -> Result<()> {
+    crate::runtime::delay::hold_point("seal").await;
     match propose_at_leader(node, Body::Seal { epoch: node.raft.state().epoch(), id }).await {
         // A conflict means success only if there is a seal record.
         Err(Error::Conflict) if matches!(node.seal_record().await, Ok(Some(_))) => Ok(()),
@@ -91,6 +92,7 @@ async fn wait_for_record(node: &Node, id: [u8; 16]) {
 /// Stores a seal that could not be committed on disk, so that it stays after a restart.
 async fn remember_pending_seal(node: &Node, id: &[u8; 16]) -> Result<()> {
     let path = node.raft.data_dir().join(PENDING_SEAL);
+    crate::runtime::delay::hold_point("pending-seal").await;
     let written = node.raft.disk().replace(&path, bytes::Bytes::copy_from_slice(id)).await;
     written.map_err(|error| Error::Internal(format!("{}: {error}", path.display())))
 }

@@ -306,6 +306,7 @@ async fn until_active(node: &Node) {
 /// # Errors
 /// If the shares are wrong. They are then deleted.
 pub(crate) async fn open_seal(node: &Node) -> Result<bool> {
+    crate::runtime::delay::hold_point("unseal").await;
     let Some(config) = node.state.plain::<plain::SealConfig>(Kind::SealConfig).await? else { return Ok(false) };
     if let Some(auto) = AutoSeal::of(&config)? {
         return finish_auto_unseal(node, &config, &auto).await;

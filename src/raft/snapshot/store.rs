@@ -12,6 +12,7 @@ use crate::raft::state::Meta;
 use crate::raft::state::engine::{Engine, checkpoint_meta, is_checkpoint_file, is_immutable};
 use crate::raft::state::extent::Counted;
 use crate::raft::state::home::Home;
+use crate::runtime::delay::hold_point;
 use crate::runtime::point::mark;
 
 /// The checkpoints of one node.
@@ -111,6 +112,7 @@ impl Store {
         self.home.disk.replace(&directory.join(MANIFEST), manifest.encode()).await?;
         self.home.disk.sync_dir(&self.home.snapshots()).await?;
         let checkpoint = Checkpoint::new(self.home.disk.clone(), files_dir, manifest, Origin::Built, counted);
+        hold_point("checkpoint").await;
         self.register(&checkpoint);
         self.remove_unused().await;
         Ok(checkpoint)

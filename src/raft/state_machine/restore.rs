@@ -24,9 +24,6 @@ use crate::runtime::Pool;
 use crate::runtime::disk::File;
 use crate::runtime::point::{die_at, marked, mutant};
 
-/// Number of bytes that are read at once.
-const PIECE: usize = 1 << 20;
-
 /// The restore that an entry contains.
 pub(super) struct Restore {
     file: Staged,
@@ -203,7 +200,7 @@ impl StateMachine {
                 break;
             }
             let left = usize::try_from(len - offset).unwrap_or(usize::MAX);
-            let piece = file.read_at(offset, left.min(PIECE)).await?;
+            let piece = file.read_at(offset, left.min(self.home.limits.restore_commit_bytes)).await?;
             offset += piece.len() as u64;
             pairs.push(&piece);
         }

@@ -19,6 +19,7 @@ use crate::raft::log::Log;
 use crate::raft::types::{LogId, TypeConfig, Vote};
 use crate::runtime::Clock;
 use crate::runtime::TaskLock;
+use crate::runtime::delay::hold_point;
 use crate::runtime::point::marked;
 
 /// Data about answered RPCs that openraft's metrics do not contain.
@@ -164,6 +165,7 @@ fn serve_snapshots<SM>(
             let ask: Begin = request(&body)?;
             is_own(&peer, &ask.vote)?;
             runs(&raft)?;
+            hold_point("snapshot-offer").await;
             let vote = WatchReceiver::borrow_watched(&raft.metrics()).vote;
             if marked("snapshot-of-deposed-leader", vote > ask.vote) {
                 return Ok(encode(&Begun::HigherVote(vote)));

@@ -12,7 +12,6 @@ use crate::node::Node;
 use crate::node::seal::auto_unseal::{Migration, Waits, join, lock};
 use crate::node::seal::pending_seal;
 use crate::records::plain::SealConfig;
-use crate::runtime::point::marked;
 use crate::seal::SealKey;
 use crate::seal::auto::AutoSeal;
 use crate::seal::kms::{KmsError, Remedy};
@@ -86,11 +85,7 @@ pub(crate) fn take_kms_answer(node: &Node, answer: Result<SealKey, KmsError>, as
         Ok(key) => {
             (asking.failures, asking.next) = (0, None);
             node.seals.forget_failure();
-            // If the node was unsealed with shares in the meantime, the key is not stored. Otherwise it would unseal
-            // the node again after an operator seals it.
-            if !marked("unsealed-before-kms-answer", node.secrets_now().is_some())
-                && !node.seals.held_back.load(Ordering::SeqCst)
-            {
+            if !node.seals.held_back.load(Ordering::SeqCst) {
                 node.unsealing.hold_key(Arc::new(key));
                 // A node that has not joined yet needs the key for its challenge.
                 node.joining.wake();

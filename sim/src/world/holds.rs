@@ -1,0 +1,75 @@
+//! Tasks that a scenario stops at a hold point of the server's code (`holdfast::runtime::delay`), to provoke a race.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use super::gate::Gate;
+
+/// The holds of all nodes.
+#[derive(Default)]
+pub struct Holds(Mutex<Vec<Hold>>);
+
+/// The effect of one step `hold`.
+struct Hold {
+    point: &'static str,
+    /// Names of the nodes whose tasks are held.
+    nodes: Vec<String>,
+    /// Number of further tasks to hold.
+    free_places: usize,
+    /// The held tasks wait here.
+    release: Gate,
+}
+
+impl Holds {
+    /// Holds the next `count` tasks of these nodes that reach the point.
+    pub fn add(&self, point: &'static str, nodes: Vec<String>, count: usize) {
+        let release = Gate::default();
+        release.shut();
+        self.lock().push(Hold { point, nodes, free_places: count, release });
+    }
+
+    /// Returns whether all tasks that are to be held at this point have reached it.
+    pub fn is_full(&self, point: &str) -> bool {
+        self.lock().iter().all(|hold| hold.point != point || hold.free_places == 0)
+    }
+
+    /// Lets the tasks at this point continue, or at all points, and holds no further tasks there.
+    pub fn release(&self, point: Option<&str>) {
+        let mut holds = self.lock();
+        for hold in holds.extract_if(.., |hold| point.is_none_or(|point| point == hold.point)) {
+            hold.release.open();
+        }
+    }
+
+    /// Returns the gate at which a task of this node must wait, if it is held at the point.
+    pub(super) fn catch(&self, point: &str, node: &str) -> Option<Gate> {
+        let mut holds = self.lock();
+        let mut at_point = holds.iter_mut().filter(|hold| hold.point == point && hold.free_places > 0);
+        let hold = at_point.find(|hold| hold.nodes.iter().any(|name| name == node))?;
+        hold.free_places -= 1;
+        Some(hold.release.clone())
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Vec<Hold>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hold_stops_the_next_tasks_until_its_release() {
+        let holds = Holds::default();
+        holds.add("commit", vec!["n1".into()], 1);
+        holds.add("apply", vec!["n1".into()], 2);
+        assert!(holds.catch("commit", "n2").is_none() && holds.catch("seal", "n1").is_none());
+        let (commit, apply) = (holds.catch("commit", "n1").unwrap(), holds.catch("apply", "n1").unwrap());
+        assert!(holds.is_full("commit") && !holds.is_full("apply"));
+        assert!(holds.catch("commit", "n1").is_none(), "only one task was to be held");
+        holds.release(Some("commit"));
+        assert!(!commit.is_shut() && apply.is_shut());
+        holds.release(None);
+        assert!(!apply.is_shut() && holds.catch("apply", "n1").is_none());
+    }
+}
