@@ -7,12 +7,12 @@ use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use crate::api::Found;
-use crate::backend::view::MountView;
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::logical::endpoint::{self, Served};
 use crate::logical::{Error, Operation, Request, Response, Result};
 use crate::mounts::table::Mount;
+use crate::mounts::view::MountView;
 use crate::request::authorize::Authorized;
 use crate::request::external::Next;
 use crate::runtime::UnixTime;

@@ -2,12 +2,12 @@
 //! endpoint will use.
 
 use crate::api;
-use crate::backend::view::MountView;
 use crate::barrier::BarrierTxn;
 use crate::catalog;
 use crate::logical::Result;
 use crate::logical::contract::Contract;
 use crate::mounts::table::Mount;
+use crate::mounts::view::MountView;
 
 /// Returns the row for the whole `path`. `rest` is the part of the path behind its mount.
 pub(crate) fn contract_of(path: &str, mount: &Mount, rest: &str) -> Option<Contract> {

@@ -24,6 +24,7 @@ use crate::state::Unsealed;
 use crate::state::views::{Table, TableView};
 use crate::telemetry::{LogThrottle, Metrics};
 use crate::token::{self, Salt};
+use crate::token_store;
 
 /// Settings of the audit log, from the configuration.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -455,8 +456,8 @@ impl Core {
             let unsealed = self.node.unsealed().await?;
             let (mut txn, salt) = (self.state.begin(&unsealed), &unsealed.secrets.salt);
             for accessor in accessors {
-                if let Some((hash, entry)) = token::store::by_accessor(&mut txn, salt, accessor).await? {
-                    token::store::revoke(&mut txn, salt, &hash, &entry);
+                if let Some((hash, entry)) = token_store::by_accessor(&mut txn, salt, accessor).await? {
+                    token_store::revoke(&mut txn, salt, &hash, &entry);
                 }
             }
             if let Some(id) = lease

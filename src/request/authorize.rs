@@ -22,7 +22,8 @@ use crate::state::cache::WeightedCache;
 use crate::state::policies::PolicyRecord;
 use crate::state::views::View;
 use crate::state::{SharedState, Unsealed};
-use crate::token::{self, Entry, Hash, batch, cidr, keys};
+use crate::token::{Entry, Hash, cidr, keys};
+use crate::token_store::{self, batch};
 
 pub(crate) use crate::mounts::table::{Mount, Routed};
 
@@ -449,7 +450,7 @@ impl AccessControl {
         let mut txn = self.state.begin(unsealed);
         txn.below().expect(&keys::token(&caller.hash), caller.revision);
         let used = caller.entry.used(self.runtime.clock.now(), limits::LAST_USE);
-        token::store::update(&mut txn, &caller.hash, &caller.entry, &used);
+        token_store::update(&mut txn, &caller.hash, &caller.entry, &used);
         self.state.commit(txn).await
     }
 }

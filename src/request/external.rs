@@ -13,7 +13,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde_json::Value;
 
-use crate::backend::view::MountView;
 use crate::backend::{Done, Intent};
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
@@ -23,6 +22,7 @@ use crate::logical::{Error, Request, Response, Result};
 use crate::mounts::engine_memory::in_time;
 use crate::mounts::intents::{StoredIntent, UnderWay, encode, write};
 use crate::mounts::table::Mount;
+use crate::mounts::view::MountView;
 use crate::records::codec;
 use crate::request::authorize::{Authorized, Routed};
 use crate::runtime::delay::{Wait, delay, hold_point};

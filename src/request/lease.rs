@@ -7,7 +7,6 @@ use serde_json::Value;
 use tokio::sync::Notify;
 
 use crate::backend::NewLease;
-use crate::backend::view::MountView;
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::lease::claims::Claims;
@@ -17,6 +16,7 @@ use crate::limits;
 use crate::logical;
 use crate::logical::{Error, Request, Response, Result};
 use crate::mounts::engine_memory::in_time;
+use crate::mounts::view::MountView;
 use crate::records::schema::Kind;
 use crate::request::authorize::Authorized;
 use crate::runtime::UnixTime;

@@ -15,7 +15,8 @@ use crate::request::lease_counts::{self, Given};
 use crate::state::Unsealed;
 use crate::token::cidr::{self, Cidr};
 use crate::token::role::TokenType;
-use crate::token::{self, Entry, batch, ttl};
+use crate::token::{self, Entry, ttl};
+use crate::token_store::{self, batch};
 
 impl Core {
     /// Answers a login in the transaction of the request: with a token, or with the second factor that is still
@@ -123,7 +124,7 @@ impl Core {
         } else {
             entry.accessor = token::id::accessor(entropy);
             let id = token::id::service(entropy);
-            token::store::create(txn, salt, &salt.hash(&id), &entry);
+            token_store::create(txn, salt, &salt.hash(&id), &entry);
             id
         };
         let auth = auth(&entry, id, life);

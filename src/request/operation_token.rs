@@ -22,7 +22,8 @@ use crate::runtime::UnixTime;
 use crate::runtime::point::mark;
 use crate::secret::Secret;
 use crate::state::Unsealed;
-use crate::token::{Entry, Hash, batch};
+use crate::token::{Entry, Hash};
+use crate::token_store::batch;
 
 /// The field with the token. Without it, the request's ordinary token counts.
 pub(crate) const FIELD: Field =

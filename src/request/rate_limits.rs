@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::backend::view::MountView;
 use crate::barrier::BarrierTxn;
 use crate::catalog;
 use crate::limits;
 use crate::logical::{Error, Request, Result};
 use crate::mounts::table::Routed;
+use crate::mounts::view::MountView;
 use crate::records::codec::{self, Record};
 use crate::records::schema::{Kind, key};
 use crate::request::lease_counts::{self, LeaseCount};

@@ -7,7 +7,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::backend::view::MountView;
 use crate::backend::{Login, MountTxn, json as record};
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
@@ -15,6 +14,7 @@ use crate::engines::totp::key::Key;
 use crate::identity::Entity;
 use crate::logical::{Auth, Error, Request, Response, Result};
 use crate::mounts::table::Mount;
+use crate::mounts::view::MountView;
 use crate::request::lockout::Rules;
 use crate::runtime::UnixTime;
 use crate::state::Unsealed;

@@ -6,13 +6,13 @@ use bytes::Bytes;
 use serde_json::Value;
 use tokio::sync::mpsc;
 
-use crate::backend::view::MountView;
 use crate::backend::{Call, Effect, endpoint};
 use crate::catalog;
 use crate::core::Core;
 use crate::logical::envelope;
 use crate::logical::{Error, Raw, Request, Response, Result};
 use crate::mounts::table::Mount;
+use crate::mounts::view::MountView;
 use crate::request::authorize::{Authorized, Caller};
 use crate::runtime::point::mark;
 

@@ -7,18 +7,19 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::backend::MountTxn;
-use crate::backend::view::MountView;
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::engines::cubbyhole as engine;
 use crate::logical::envelope;
 use crate::logical::{Error, Operation, Request, Response, Result, WrapInfo};
 use crate::mounts::table::Mount;
+use crate::mounts::view::MountView;
 use crate::request::authorize::Caller;
 use crate::secret::Secret;
 use crate::state::Unsealed;
 use crate::telemetry::render::{OPENMETRICS_TYPE, PROMETHEUS_TYPE};
 use crate::token::{self, Entry, Hash};
+use crate::token_store;
 
 /// Policy of all wrapping tokens.
 pub(crate) const POLICY: &str = crate::policy::name::RESPONSE_WRAPPING;
@@ -186,7 +187,7 @@ impl Core {
             wraps: Some(stored_path),
             ..Entry::default()
         };
-        token::store::create(txn, &unsealed.secrets.salt, &hash, &entry);
+        token_store::create(txn, &unsealed.secrets.salt, &hash, &entry);
         let mount = self.cubbyhole_mount(unsealed).await?;
         let mut cubbyhole = MountView::new(txn, mount.namespace, &mount.uuid);
         let object = engine::encode(wrapped.to_record());
@@ -220,7 +221,7 @@ impl Core {
         let salt = &unsealed.secrets.salt;
         let hash = salt.hash(token::jwt::decode(salt, &id).as_deref().unwrap_or(&id));
         let is_alive = |entry: &Entry| !entry.is_expired(self.runtime.clock.now()) && !entry.is_used_up();
-        match token::store::get(txn, &hash).await? {
+        match token_store::get(txn, &hash).await? {
             Some(entry) if entry.wraps.is_some() && is_alive(&entry) => Ok((hash, entry)),
             _ => Err(invalid_token()),
         }
@@ -272,7 +273,7 @@ impl Core {
         let object = engine::decode(&cubbyhole.get(&name).await?.ok_or_else(invalid_token)?)?;
         let wrapped = Wrapped::from_record(&object).ok_or_else(invalid_token)?;
         cubbyhole.delete(&name);
-        token::store::remove_record(txn, &unsealed.secrets.salt, hash, entry);
+        token_store::remove_record(txn, &unsealed.secrets.salt, hash, entry);
         if crate::runtime::point::mutant("unwrap-twice") {
             txn.below().forget_reads();
         }

@@ -11,7 +11,8 @@ use crate::logical::endpoint::Served;
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Error, Request, Response, Result};
 use crate::request::authorize::together;
-use crate::token::{self, Entry};
+use crate::token::Entry;
+use crate::token_store;
 
 pub(crate) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -58,7 +59,7 @@ async fn by_accessor(core: &Core, context: &mut EndpointContext<'_>) -> Result<R
     let accessor = context.request.text("accessor")?.filter(|accessor| !accessor.is_empty());
     let accessor = accessor.ok_or_else(|| Error::invalid("missing accessor"))?;
     let paths = paths(context.request)?;
-    let found = token::store::by_accessor(context.txn, &context.unsealed.secrets.salt, &accessor).await?;
+    let found = token_store::by_accessor(context.txn, &context.unsealed.secrets.salt, &accessor).await?;
     let (hash, _) = found.ok_or_else(|| Error::invalid("1 error occurred:\n\t* invalid accessor\n\n"))?;
     let entry = core.access.live_token(context.unsealed, context.txn, &hash).await?.ok_or_else(invalid)?;
     capabilities(core, context, &paths, &entry).await

@@ -20,6 +20,7 @@ use crate::records::plain::SealConfig;
 use crate::request::operation_token;
 use crate::state::Unsealed;
 use crate::token;
+use crate::token_store;
 
 const STATUS: &[Field] = &[
     Field::new("started", Kind::Flag, "Whether an attempt is in progress."),
@@ -313,7 +314,7 @@ async fn make_root(
     let hash = salt.hash(&id);
     match purpose {
         Purpose::Operation => operation_token::create(&mut txn, &hash, &entry),
-        Purpose::Root | Purpose::RootWithToken => token::store::create(&mut txn, salt, &hash, &entry),
+        Purpose::Root | Purpose::RootWithToken => token_store::create(&mut txn, salt, &hash, &entry),
     }
     core.state.commit(txn).await.map_err(|error| match error {
         Error::Conflict => Error::Unavailable("the active node changed: start again".into()),

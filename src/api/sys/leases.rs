@@ -23,7 +23,8 @@ use crate::runtime::point::marked;
 use crate::state::Unsealed;
 use crate::state::settings;
 use crate::telemetry::Metric;
-use crate::token::{self, Entry, Hash};
+use crate::token::{Entry, Hash};
+use crate::token_store;
 
 const LEASE_ID: Field = Field::new("lease_id", Kind::Text, "Id of the lease.");
 const URL_LEASE_ID: Field = Field::new("url_lease_id", Kind::Text, "Id of the lease.");
@@ -176,7 +177,7 @@ async fn renew_lease(core: &Core, context: &mut EndpointContext<'_>) -> Result<R
 async fn revoke_lease(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let (id, is_waited_for) = (lease_id(context)?, is_waited_for(context.request)?);
     if let Some((entry, hash)) = leased_token(core, context.unsealed, context.txn, &id).await? {
-        token::store::revoke(context.txn, &context.unsealed.secrets.salt, &hash, &entry);
+        token_store::revoke(context.txn, &context.unsealed.secrets.salt, &hash, &entry);
     } else if let Some(lease) = lease::store::get(context.txn, &id).await? {
         if is_waited_for {
             return revoke_now(core, context.unsealed, &id, &lease).await;

@@ -13,6 +13,7 @@ use crate::request::lease_counts::Given;
 use crate::request::login::auth;
 use crate::token::role::TokenType;
 use crate::token::{Role, grant, ttl};
+use crate::token_store;
 
 /// Longest custom token id in bytes.
 const CUSTOM_ID_BYTES_MAX: usize = 512;
@@ -200,7 +201,7 @@ async fn store_token(
     // A random id is always unique.
     let id = match custom_id {
         None => token::id::service(entropy),
-        Some(id) if token::store::record(context.txn, &salt.hash(&id)).await?.is_some() => {
+        Some(id) if token_store::record(context.txn, &salt.hash(&id)).await?.is_some() => {
             return Err(Error::invalid("cannot create a token with a duplicate ID"));
         }
         // The last token with this id is not completely removed yet: the new one must not get its cubbyhole or its
@@ -210,7 +211,7 @@ async fn store_token(
         }
         Some(id) => id,
     };
-    token::store::create(context.txn, salt, &salt.hash(&id), entry);
+    token_store::create(context.txn, salt, &salt.hash(&id), entry);
     Ok(id)
 }
 

@@ -22,7 +22,8 @@ use crate::mounts::table::Mount;
 use crate::request::authorize::Live;
 use crate::token::Role;
 use crate::token::ttl::Bounds;
-use crate::token::{self, Entry, Hash, batch, keys, role};
+use crate::token::{self, Entry, Hash, keys, role};
+use crate::token_store::{self, batch};
 
 /// Returns all endpoints of the token mount, without their functions.
 pub(crate) fn rows() -> impl Iterator<Item = Row> {
@@ -97,7 +98,7 @@ async fn token_by_accessor(
     accessor: &str,
 ) -> Result<(Hash, Arc<Entry>)> {
     let invalid = || Error::invalid("1 error occurred:\n\t* invalid accessor\n\n");
-    let found = token::store::by_accessor(context.txn, &context.unsealed.secrets.salt, accessor).await?;
+    let found = token_store::by_accessor(context.txn, &context.unsealed.secrets.salt, accessor).await?;
     let (hash, _) = found.ok_or_else(invalid)?;
     let entry = core.access.live_token(context.unsealed, context.txn, &hash).await?.ok_or_else(invalid)?;
     Ok((hash, entry))

@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use super::*;
 use crate::api::token::roles::find_role;
-use crate::backend::view::MountView;
 use crate::backend::{Call, Login};
 use crate::catalog;
+use crate::mounts::view::MountView;
 use crate::request::login::auth;
 use crate::request::login::given_policies;
 use crate::runtime::point::mutant;
 use crate::token::{Role, ttl};
+use crate::token_store;
 
 /// Serves `renew`.
 pub(super) async fn renew(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -144,7 +145,7 @@ fn store_renewed(
 ) -> Result<Response> {
     let now = core.runtime.clock.now();
     let new = Entry { expires: Some(now.plus(life)), renewed: Some(now), ..old.clone() };
-    token::store::update(context.txn, hash, old, &new);
+    token_store::update(context.txn, hash, old, &new);
     let warnings = Vec::from_iter(warning);
     // The TTL is rounded, because a limit may have shortened it by some milliseconds. The client expects the exact
     // number of seconds.

@@ -4,6 +4,7 @@
 use super::*;
 use crate::records::schema;
 use crate::runtime::point::marked;
+use crate::token_store;
 
 /// Serves `revoke`.
 pub(super) async fn revoke(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -22,7 +23,7 @@ pub(super) async fn revoke_self(_: &Core, context: &mut EndpointContext<'_>) -> 
 /// Serves `revoke-accessor`.
 pub(super) async fn revoke_accessor(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let (accessor, warning) = accessor_in_request(core, context).await?;
-    let response = match token::store::by_accessor(context.txn, &context.unsealed.secrets.salt, &accessor).await? {
+    let response = match token_store::by_accessor(context.txn, &context.unsealed.secrets.salt, &accessor).await? {
         None => Response::empty().warn("No token found with this accessor"),
         Some((hash, _)) => revoke_by_hash(context, &hash).await?,
     };
@@ -46,10 +47,10 @@ pub(super) async fn revoke_orphan(core: &Core, context: &mut EndpointContext<'_>
     let most = core.runtime.limits.orphans;
     let children = context.txn.scan_keys(&from, &schema::prefix_end(&from), most + 1).await?;
     if marked("orphans-second-page", children.len() > most as usize) {
-        token::store::revoke_before_orphaning(context.txn, salt, &hash, &entry);
+        token_store::revoke_before_orphaning(context.txn, salt, &hash, &entry);
     } else {
-        token::store::make_orphans(context.txn, &children).await?;
-        token::store::revoke(context.txn, salt, &hash, &entry);
+        token_store::make_orphans(context.txn, &children).await?;
+        token_store::revoke(context.txn, salt, &hash, &entry);
     }
     Ok(warned(Response::empty(), warning))
 }
@@ -63,8 +64,8 @@ fn revocable(context: &EndpointContext<'_>, id: &str) -> Result<Hash> {
 }
 
 async fn revoke_by_hash(context: &mut EndpointContext<'_>, hash: &Hash) -> Result<Response> {
-    if let Some(entry) = token::store::get(context.txn, hash).await? {
-        token::store::revoke(context.txn, &context.unsealed.secrets.salt, hash, &entry);
+    if let Some(entry) = token_store::get(context.txn, hash).await? {
+        token_store::revoke(context.txn, &context.unsealed.secrets.salt, hash, &entry);
     }
     Ok(Response::empty())
 }

@@ -14,7 +14,6 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::backend::view::MountView;
 use crate::barrier::BarrierTxn;
 use crate::catalog;
 use crate::core::Core;
@@ -23,6 +22,7 @@ use crate::lease::{self, Lease, MountId, store};
 use crate::logical::{Error, Request, Result};
 use crate::mounts::engine_memory::in_time;
 use crate::mounts::table::Mount;
+use crate::mounts::view::MountView;
 use crate::records::codec::{self, Added, Record};
 use crate::records::schema::{self, Kind};
 use crate::runtime::UnixTime;
@@ -31,6 +31,7 @@ use crate::runtime::point::{marked, mutant};
 use crate::state::Unsealed;
 use crate::state::settings;
 use crate::token::{self, Entry, Hash};
+use crate::token_store;
 
 /// Pause of a mount whose due leases are all being renewed, or where a request wrote the same records first.
 const SHORT_PAUSE: Duration = Duration::from_millis(10);
@@ -467,8 +468,8 @@ pub(crate) async fn revoke_tokens_below(
         if !mark.ends(txn, entry.created, entry.login.as_ref().map(|login| &login.mount), &entry.path).await? {
             continue;
         }
-        if let Some(entry) = token::store::get(txn, &hash).await? {
-            token::store::revoke(txn, &unsealed.secrets.salt, &hash, &entry);
+        if let Some(entry) = token_store::get(txn, &hash).await? {
+            token_store::revoke(txn, &unsealed.secrets.salt, &hash, &entry);
         }
     }
     Ok(found

@@ -7,7 +7,6 @@
 
 use bytes::Bytes;
 
-use crate::backend::view::MountView;
 use crate::barrier::BarrierTxn;
 use crate::catalog;
 use crate::core::Core;
@@ -16,6 +15,7 @@ use crate::engines::{kv1, kv2};
 use crate::logical::{Error, Request, Result};
 use crate::mounts::intents::{StoredIntent, encode};
 use crate::mounts::table::{Class, Mount};
+use crate::mounts::view::MountView;
 use crate::records::schema;
 use crate::runtime::UnixTime;
 use crate::runtime::point::{marked, mutant};

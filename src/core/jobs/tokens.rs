@@ -12,18 +12,19 @@ use crate::logical::{Error, Result};
 use crate::records::schema::{self, Kind};
 use crate::runtime::point::{marked, mutant};
 use crate::state::Unsealed;
-use crate::token::{self, Hash, keys};
+use crate::token::{Hash, keys};
+use crate::token_store;
 
 /// Deletes a page of expired tokens, in the order in which they expired.
 pub(crate) async fn expire_tokens(core: &Core, unsealed: &Unsealed, term: u64, page: usize) -> Result<bool> {
     let mut txn = core.state.begin_in(unsealed, term);
     let now = core.leases.clock.now(&core.runtime.clock);
-    let expired = token::store::expired(&mut txn, now, page as u32).await?;
+    let expired = token_store::expired(&mut txn, now, page as u32).await?;
     let Some(cubbyholes) = cubbyholes(core, unsealed).await? else { return Ok(false) };
     txn.fetch(expired.iter().map(|(_, hash)| keys::token(hash)).collect()).await?;
     for (at, hash) in &expired {
         tokio::task::yield_now().await;
-        match token::store::get(&mut txn, hash).await? {
+        match token_store::get(&mut txn, hash).await? {
             Some(entry) if entry.is_expired(now) => {
                 let mut is_bare = true;
                 for from in cubbyholes.and_children_of(hash) {
@@ -31,7 +32,7 @@ pub(crate) async fn expire_tokens(core: &Core, unsealed: &Unsealed, term: u64, p
                     // fails.
                     is_bare &= txn.scan_keys(&from, &schema::prefix_end(&from), 1).await?.is_empty();
                 }
-                token::store::revoke_whole(&mut txn, &unsealed.secrets.salt, hash, &entry, is_bare);
+                token_store::revoke_whole(&mut txn, &unsealed.secrets.salt, hash, &entry, is_bare);
             }
             // The token was deleted or renewed: the index entry is outdated.
             _ => {
@@ -74,8 +75,8 @@ pub(crate) async fn finish_revocations(core: &Core, unsealed: &Unsealed, term: u
             txn.delete(keys::child(&hash, &child));
             // Lets requests run between two tokens, not only after a whole page.
             tokio::task::yield_now().await;
-            if let Some(entry) = token::store::get(&mut txn, &child).await? {
-                token::store::revoke_whole(&mut txn, &unsealed.secrets.salt, &child, &entry, is_bare);
+            if let Some(entry) = token_store::get(&mut txn, &child).await? {
+                token_store::revoke_whole(&mut txn, &unsealed.secrets.salt, &child, &entry, is_bare);
             }
         }
         match children.last() {
@@ -97,7 +98,7 @@ pub(crate) async fn finish_orphaning(core: &Core, unsealed: &Unsealed, term: u64
         let mut txn = core.state.begin_in(unsealed, term);
         let from = keys::children(&hash);
         let children = txn.scan_keys(&from, &schema::prefix_end(&from), page as u32).await?;
-        token::store::make_orphans(&mut txn, &children).await?;
+        token_store::make_orphans(&mut txn, &children).await?;
         if children.len() < page {
             // The last child is an orphan, so the token can be deleted. The new mark lets the next step delete its
             // cubbyhole.

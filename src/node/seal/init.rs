@@ -25,6 +25,7 @@ use crate::seal::kms::Remedy;
 use crate::seal::pgp::{PgpError, Recipient, Recipients};
 use crate::seal::{self, Params, SealKey};
 use crate::token::{self, Salt};
+use crate::token_store;
 
 /// Time limit for the first election, in which this node is the only voter.
 pub(crate) const INIT_WAIT: Duration = Duration::from_secs(10);
@@ -186,7 +187,7 @@ pub(crate) async fn commit_init(node: &Node, made: &seal::Init, root_holder: Opt
         None => root_token.clone(),
     };
     let entry = root_entry(token::id::accessor(entropy), now);
-    token::store::create(&mut txn, &salt, &salt.hash(&root_token), &entry);
+    token_store::create(&mut txn, &salt, &salt.hash(&root_token), &entry);
     match node.state.commit(txn).await {
         Err(Error::Conflict) => {
             mark("initialized-twice");

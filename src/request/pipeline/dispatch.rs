@@ -4,12 +4,12 @@ use std::sync::Arc;
 
 use crate::api;
 use crate::api::sys::help::help;
-use crate::backend::view::MountView;
 use crate::backend::{Call, Effect, endpoint};
 use crate::barrier::BarrierTxn;
 use crate::catalog;
 use crate::core::Core;
 use crate::logical::{Error, Operation, Request, Result};
+use crate::mounts::view::MountView;
 use crate::request::audit::Audited;
 use crate::request::authorize::Authorized;
 use crate::request::external::Next;

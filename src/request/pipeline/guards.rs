@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use crate::api::{Found, identity, spelling, token};
-use crate::backend::view::MountView;
 use crate::backend::{Call, endpoint};
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::logical::route::Wrapping;
 use crate::logical::{Error, Operation, Request, Result};
 use crate::mounts::table::Mount;
+use crate::mounts::view::MountView;
 use crate::replication::refusal;
 use crate::request::audit::Audited;
 use crate::request::authorize::{AccessRequest, Authorized, Caller, Routed};

@@ -15,12 +15,12 @@ use serde_json::json;
 use crate::api::endpoint::EndpointContext;
 use crate::api::identity::oidc::keys::{find_key, public_keys};
 use crate::api::identity::optional_text;
-use crate::backend::view::MountView;
 use crate::backend::{MountTxn, json};
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::logical::{Error, Operation, Response, Result};
 use crate::mounts::table::Mount;
+use crate::mounts::view::MountView;
 use crate::node::seal::bare;
 use crate::runtime::point::mutant;
 
