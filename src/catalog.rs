@@ -11,6 +11,9 @@ use crate::auth::kubernetes::Kubernetes;
 use crate::auth::ldap::Ldap;
 use crate::auth::userpass::Userpass;
 use crate::backend::Backend;
+use crate::backend::catalog::Catalog;
+use crate::barrier::Barrier;
+use crate::core::{Core, Settings};
 use crate::engines::cubbyhole::Cubbyhole;
 #[cfg(not(madsim))]
 use crate::engines::database::Database;
@@ -20,7 +23,14 @@ use crate::engines::pki::Pki;
 use crate::engines::ssh::Ssh;
 use crate::engines::totp::Totp;
 use crate::engines::transit::Transit;
-use crate::logical::{Error, Result};
+use crate::raft::Raft;
+use crate::runtime::Runtime;
+use crate::telemetry::Metrics;
+
+pub use crate::backend::catalog::{check_options, is_versioned};
+
+/// The built-in backends, and those that [`bring`] adds.
+pub static ALL: Catalog = Catalog { engine_kinds: KINDS, auth_kinds: AUTH_KINDS, has, find };
 
 /// Types of secret engines that an operator may mount.
 pub const KINDS: &[&str] = &["database", "kv", "pki", "ssh", "totp", "transit"];
@@ -77,25 +87,22 @@ pub fn find(kind: &str, options: &BTreeMap<String, String>) -> Option<&'static d
     }
 }
 
-/// Returns whether the options of a `kv` mount select version 2.
-pub fn is_versioned(options: &BTreeMap<String, String>) -> bool {
-    options.get("version").is_some_and(|version| version == "2")
-}
-
-/// # Errors
-/// If the engine does not support these options.
-pub fn check_options(kind: &str, options: &BTreeMap<String, String>) -> Result<()> {
-    match options.get("version").map(String::as_str) {
-        None | Some("" | "1" | "2") => Ok(()),
-        Some(version) => Err(Error::invalid(format!("the {kind} engine has no version {version:?}"))),
+impl Core {
+    /// Creates the core on top of a running Raft, with all backends of the catalog.
+    pub fn new(runtime: Runtime, settings: Settings, raft: Raft, barrier: Barrier, metrics: Metrics) -> Core {
+        Core::with_catalog(&ALL, runtime, settings, raft, barrier, metrics)
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use serde_json::{Map, Value, json};
 
     use super::*;
+    use crate::api;
+    use crate::audit::redact::SECRET_FIELDS;
     use crate::backend::Effect;
     use crate::backend::endpoint::Endpoint;
     use crate::backend::testing::write_to;
@@ -145,5 +152,17 @@ mod tests {
     #[test]
     fn a_write_with_a_value_that_is_not_listed_is_refused() {
         assert_eq!(accepted(|field| !field.values.is_empty(), Some("another")), []);
+    }
+
+    /// Otherwise the audit log would have a secret that a client sends as a number.
+    #[test]
+    fn audit_knows_all_secret_fields() {
+        let kinds = KINDS.iter().chain(AUTH_KINDS);
+        let of_backends = kinds.filter_map(|kind| find(kind, &BTreeMap::new())).flat_map(|found| found.rows());
+        let rows = of_backends.chain(api::rows().into_iter().flat_map(|(_, rows)| rows));
+        let secret: BTreeSet<&str> =
+            rows.flat_map(|row| row.fields).filter(|field| field.secret).map(|field| field.name).collect();
+        let missing: Vec<_> = secret.iter().filter(|name| !SECRET_FIELDS.contains(name)).collect();
+        assert!(secret.contains("password") && missing.is_empty(), "audit::redact::SECRET_FIELDS lacks {missing:?}");
     }
 }

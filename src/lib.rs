@@ -9,6 +9,7 @@
 //! | [`agent`] | runs beside an application: logs in for it, forwards its requests, writes secrets to files |
 //! | [`server`] | starts a node from its configuration and runtime |
 //! | [`client`] | a typed client for the HTTP API |
+//! | [`catalog`] | the list of all engines and auth methods, by the type of a mount |
 //! | [`http`] | listeners, TLS, routes, request limits, forwarding to the active node |
 //! | [`request`] [`api`] [`core`] | the pipeline of a request and its steps; the server's own endpoints; the parts of the server, snapshots and background jobs. [`core`] has the layers among these three |
 //! | [`replication`] | disaster recovery: keeps a second cluster in step with this one |
@@ -16,7 +17,6 @@
 //! | [`identity`] | entities, aliases and groups; the entity of a login and its policies |
 //! | [`mounts`] | the mount table: finds the engine that serves a path |
 //! | [`state`] | transactions and cached records of the replicated state |
-//! | [`catalog`] | the list of all engines and auth methods, by the type of a mount |
 //! | [`engines`] [`auth`] | secret engines; auth methods; neither uses the other |
 //! | [`backend`] | the `Backend` trait, and everything else that engines and auth methods share |
 //! | [`audit`] | audit devices: the format of entries, hashing of secrets, writing to files, syslog and sockets |

@@ -3,22 +3,23 @@
 
 use crate::api;
 use crate::barrier::BarrierTxn;
-use crate::catalog;
 use crate::logical::Result;
 use crate::logical::contract::Contract;
+use crate::mounts::Mounts;
 use crate::mounts::table::Mount;
 use crate::mounts::view::MountView;
 
 /// Returns the row for the whole `path`. `rest` is the part of the path behind its mount.
-pub(crate) fn contract_of(path: &str, mount: &Mount, rest: &str) -> Option<Contract> {
+pub(crate) fn contract_of(mounts: &Mounts, path: &str, mount: &Mount, rest: &str) -> Option<Contract> {
     match api::find(path) {
         Some(found) => found.contract(),
-        None => Some(catalog::find(&mount.kind, &mount.options)?.find(rest)?.contract()),
+        None => Some(mounts.backend(mount)?.find(rest)?.contract()),
     }
 }
 
 /// Returns the positions of the segments whose case the endpoint ignores, with the present settings of its mount.
 pub(crate) async fn caseless_segments(
+    mounts: &Mounts,
     txn: &mut BarrierTxn,
     contract: Option<Contract>,
     mount: &Mount,
@@ -26,7 +27,7 @@ pub(crate) async fn caseless_segments(
 ) -> Result<Vec<usize>> {
     let segments = contract.map(|contract| contract.caseless_segments(&mount.path, rest)).unwrap_or_default();
     if !segments.is_empty()
-        && let Some(backend) = catalog::find(&mount.kind, &mount.options)
+        && let Some(backend) = mounts.backend(mount)
         && backend.keeps_case(&mut MountView::new(txn, mount.namespace, &mount.uuid)).await?
     {
         return Ok(Vec::new());

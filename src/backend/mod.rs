@@ -12,6 +12,7 @@
 //! - [`Effect::Login`]: a successful login. The core creates the token. [`Effect::Refuse`]: a failed login.
 //! - [`Effect::Lease`]: an answer whose secret is valid until its lease ends.
 
+pub mod catalog;
 pub mod der;
 pub mod endpoint;
 pub(crate) mod fields;

@@ -23,6 +23,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::task::AbortHandle;
 
+use crate::backend::catalog::Catalog;
 use crate::barrier::Barrier;
 use crate::identity::cache::Entities;
 use crate::logical::Error;
@@ -100,8 +101,9 @@ impl std::ops::Deref for Core {
 }
 
 impl Core {
-    /// Creates the core on top of a running Raft.
-    pub fn new(
+    /// Creates the core on top of a running Raft. It serves mounts with the backends of `catalog`.
+    pub fn with_catalog(
+        catalog: &'static Catalog,
         runtime: Runtime,
         settings: Settings,
         raft: Raft,
@@ -111,7 +113,7 @@ impl Core {
         let auditing = audit::Auditing::new(&runtime, &metrics, settings.audit.clone());
         let state = SharedState::new(runtime.clone(), raft.clone(), metrics.clone());
         let bounds = Bounds { default: settings.default_lease_ttl, max: settings.max_lease_ttl };
-        let mounts = Arc::new(Mounts::new(runtime.clone(), state.clone(), bounds));
+        let mounts = Arc::new(Mounts::new(runtime.clone(), state.clone(), bounds).with_catalog(catalog));
         let entities = Arc::new(Entities::new(runtime.clone(), state.clone()));
         let access = AccessControl::new(runtime.clone(), state.clone(), entities);
         let work_came = Arc::new(tokio::sync::Notify::new());

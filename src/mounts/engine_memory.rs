@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use crate::backend::{Backend, Call, Kept, MountTxn, Outside};
 use crate::barrier::BarrierTxn;
-use crate::catalog;
 use crate::lease::MountId;
 use crate::limits;
 use crate::logical::{Error, Request, Result};
@@ -67,7 +66,7 @@ impl Mounts {
         unsealed: &Unsealed,
         mount: &Mount,
     ) -> Result<(&'static dyn Backend, Arc<Kept>, BarrierTxn)> {
-        let backend = catalog::find(&mount.kind, &mount.options).ok_or_else(Error::unsupported_path)?;
+        let backend = self.backend(mount).ok_or_else(Error::unsupported_path)?;
         Ok((backend, self.kept(mount), self.state.begin(unsealed)))
     }
 

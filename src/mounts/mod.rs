@@ -10,6 +10,8 @@ pub mod view;
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
+use crate::backend::Backend;
+use crate::backend::catalog::Catalog;
 use crate::barrier::BarrierTxn;
 use crate::limits;
 use crate::logical::Result;
@@ -30,6 +32,7 @@ pub struct Mounts {
     table: TableView<Mount, Router>,
     /// TTL limits for tokens and leases of mounts that have none of their own.
     bounds: Bounds,
+    pub(crate) catalog: &'static Catalog,
     pub(crate) memory: EngineMemory,
     pub(crate) intents: Intents,
     /// Environment variables of the process, which may have credentials for cloud services.
@@ -41,7 +44,26 @@ impl Mounts {
     pub fn new(runtime: Runtime, state: SharedState, bounds: Bounds) -> Mounts {
         let table = TableView::new(Kind::Mount, |key, bytes| Ok(Mount::decode(key, bytes)?), Router::new);
         let (memory, intents) = (EngineMemory::default(), Intents::default());
-        Mounts { runtime, state, table, bounds, memory, intents, environment: OnceLock::new() }
+        Mounts {
+            runtime,
+            state,
+            table,
+            bounds,
+            catalog: &Catalog::EMPTY,
+            memory,
+            intents,
+            environment: OnceLock::new(),
+        }
+    }
+
+    /// Sets the backends that serve the mounts.
+    pub(crate) fn with_catalog(self, catalog: &'static Catalog) -> Mounts {
+        Mounts { catalog, ..self }
+    }
+
+    /// Returns the backend of a mount; `None` if the core serves the mount itself.
+    pub(crate) fn backend(&self, mount: &Mount) -> Option<&'static dyn Backend> {
+        (self.catalog.find)(&mount.kind, &mount.options)
     }
 
     /// Returns the mount table from the state that is applied on this node.

@@ -100,7 +100,7 @@ impl Tuned {
 impl Mount {
     /// Returns whether the mount is a KV engine of version 2.
     pub(crate) fn is_versioned_kv(&self) -> bool {
-        self.kind == "kv" && crate::catalog::is_versioned(&self.options)
+        self.kind == "kv" && crate::backend::catalog::is_versioned(&self.options)
     }
 
     /// Returns the storage key of the record.

@@ -8,7 +8,6 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::barrier::BarrierTxn;
-use crate::catalog;
 use crate::limits;
 use crate::logical::{Error, Request, Result};
 use crate::mounts::table::Routed;
@@ -342,7 +341,7 @@ impl Limits {
     /// Returns the role that a login request names.
     async fn role_of_login(&self, txn: &mut BarrierTxn, request: &Request, routed: &Routed) -> Result<Option<String>> {
         let mount = &routed.mount;
-        let Some(backend) = catalog::find(&mount.kind, &mount.options) else { return Ok(None) };
+        let Some(backend) = self.mounts.backend(mount) else { return Ok(None) };
         let kept = self.mounts.kept(mount);
         let mut view = MountView::new(txn, mount.namespace, &mount.uuid);
         backend.role_of_login(self.mounts.call(request, mount, &routed.rest, &mut view, &kept)).await

@@ -7,7 +7,6 @@ use serde_json::Value;
 use tokio::sync::mpsc;
 
 use crate::backend::{Call, Effect, endpoint};
-use crate::catalog;
 use crate::core::Core;
 use crate::logical::envelope;
 use crate::logical::{Error, Raw, Request, Response, Result};
@@ -82,7 +81,7 @@ impl LongList {
         }
         let mut txn = self.core.state.begin(&unsealed);
         let mut view = MountView::new(&mut txn, self.mount.namespace, &self.mount.uuid);
-        let backend = catalog::find(&self.mount.kind, &self.mount.options).ok_or(Error::Absent)?;
+        let backend = self.core.mounts.backend(&self.mount).ok_or(Error::Absent)?;
         let kept = self.core.mounts.kept(&self.mount);
         let call = Call {
             caller: Some(&self.caller.entry),

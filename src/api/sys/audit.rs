@@ -321,24 +321,3 @@ async fn write_header(_: &Core, context: &mut EndpointContext<'_>) -> Result<Res
     settings::put(context.txn, HEADERS, &StoredHeaders(all));
     Ok(Response::empty())
 }
-
-#[cfg(test)]
-mod tests {
-    use std::collections::{BTreeMap, BTreeSet};
-
-    use crate::api;
-    use crate::audit::redact::SECRET_FIELDS;
-    use crate::catalog;
-
-    /// Otherwise the audit log would have a secret that a client sends as a number.
-    #[test]
-    fn audit_knows_all_secret_fields() {
-        let kinds = catalog::KINDS.iter().chain(catalog::AUTH_KINDS);
-        let of_backends = kinds.filter_map(|kind| catalog::find(kind, &BTreeMap::new())).flat_map(|found| found.rows());
-        let rows = of_backends.chain(api::sys::rows()).chain(api::token::rows()).chain(api::identity::rows());
-        let secret: BTreeSet<&str> =
-            rows.flat_map(|row| row.fields).filter(|field| field.secret).map(|field| field.name).collect();
-        let missing: Vec<_> = secret.iter().filter(|name| !SECRET_FIELDS.contains(name)).collect();
-        assert!(secret.contains("password") && missing.is_empty(), "audit::redact::SECRET_FIELDS lacks {missing:?}");
-    }
-}

@@ -103,8 +103,8 @@ async fn capabilities(
         let path = given.trim_start_matches('/');
         let caseless = match router.route(path) {
             Some((found, rest)) => {
-                let contract = spelling::contract_of(path, &found.record, rest);
-                spelling::caseless_segments(txn, contract, &found.record, rest).await?
+                let contract = spelling::contract_of(&core.mounts, path, &found.record, rest);
+                spelling::caseless_segments(&core.mounts, txn, contract, &found.record, rest).await?
             }
             None => Vec::new(),
         };

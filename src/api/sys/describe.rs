@@ -1,29 +1,26 @@
 //! Endpoints and descriptions of mounts, for help and the OpenAPI document.
 
-use crate::catalog;
 use crate::logical::endpoint::Row;
+use crate::mounts::Mounts;
 use crate::mounts::table::Mount;
 
 /// Returns all endpoints of a mount.
-pub(super) fn rows_of(mount: &Mount) -> Vec<Row> {
+pub(super) fn rows_of(mounts: &Mounts, mount: &Mount) -> Vec<Row> {
     match mount.kind.as_str() {
         "system" => crate::api::sys::rows().collect(),
         "token" => crate::api::token::rows().collect(),
         "identity" => crate::api::identity::rows().collect(),
-        kind => {
-            let backend = catalog::find(kind, &mount.options);
-            backend.map_or_else(Vec::new, |backend| backend.rows())
-        }
+        _ => mounts.backend(mount).map_or_else(Vec::new, |backend| backend.rows()),
     }
 }
 
 /// Returns a sentence about the purpose of a mount.
-pub(super) fn about(mount: &Mount) -> &'static str {
+pub(super) fn about(mounts: &Mounts, mount: &Mount) -> &'static str {
     match mount.kind.as_str() {
         "system" => "The server's own endpoints: mounts, policies, seal, cluster, and the state of the server.",
         "token" => "Creates, looks up, renews and revokes tokens.",
         "identity" => "Entities and groups, which identify the same user or machine across auth methods.",
-        kind => catalog::find(kind, &mount.options).map_or("", |backend| backend.about()),
+        _ => mounts.backend(mount).map_or("", |backend| backend.about()),
     }
 }
 

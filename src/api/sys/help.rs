@@ -8,21 +8,22 @@ use crate::api::sys::unsupported_path;
 use crate::logical::endpoint::Row;
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Operation, Response, Result};
+use crate::mounts::Mounts;
 use crate::mounts::table::Mount;
 use crate::node::seal::bare;
 use crate::request::authorize::Authorized;
 
 /// Returns help on a path, or on the whole mount if the request has only the mount's path.
-pub(crate) fn help(authorized: &Authorized) -> Result<Response> {
+pub(crate) fn help(mounts: &Mounts, authorized: &Authorized) -> Result<Response> {
     let (mount, path) = (&authorized.mount, authorized.rest.as_str());
-    let rows = describe::rows_of(mount);
+    let rows = describe::rows_of(mounts, mount);
     if path.is_empty() {
-        return Ok(answer(of_mount(mount, &rows), openapi::of_rows(mount, &rows)));
+        return Ok(answer(of_mount(mounts, mount, &rows), openapi::of_rows(mount, &rows)));
     }
     match rows.iter().find(|row| row.fits(path)) {
         Some(row) => Ok(answer(of_row(row, path), openapi::of_rows(mount, std::slice::from_ref(row)))),
         // For an unknown path, KV version 2 returns the help of the mount.
-        None if mount.is_versioned_kv() => Ok(answer(of_mount(mount, &rows), openapi::of_rows(mount, &[]))),
+        None if mount.is_versioned_kv() => Ok(answer(of_mount(mounts, mount, &rows), openapi::of_rows(mount, &[]))),
         None => Err(unsupported_path()),
     }
 }
@@ -31,8 +32,8 @@ fn answer(help: String, openapi: Value) -> Response {
     bare(json!({ "help": help.trim_end(), "see_also": null, "openapi": openapi }))
 }
 
-fn of_mount(mount: &Mount, rows: &[Row]) -> String {
-    let mut text = format!("## DESCRIPTION\n\n{}\n\n## PATHS\n\n{PATHS}\n", describe::about(mount));
+fn of_mount(mounts: &Mounts, mount: &Mount, rows: &[Row]) -> String {
+    let mut text = format!("## DESCRIPTION\n\n{}\n\n## PATHS\n\n{PATHS}\n", describe::about(mounts, mount));
     for row in rows {
         text.push_str(&format!("\n    {}\n        {}\n", describe::expression(row.path), row.about));
     }

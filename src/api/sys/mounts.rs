@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use crate::api::endpoint::{Endpoint, EndpointContext, delete, read, serve, update};
 use crate::api::sys::leases::end_all_below;
 use crate::api::sys::tune::tune_new;
-use crate::catalog;
+use crate::backend::catalog::{self, Catalog};
 use crate::core::Core;
 use crate::core::jobs::leases::all_until_now;
 use crate::limits;
@@ -128,7 +128,7 @@ fn new_mount(core: &Core, request: &Request, class: Class, path: String) -> Resu
     if class == Class::Secret && is_reserved(&path) {
         return Err(Error::invalid(format!("cannot mount \"{path}\"")));
     }
-    let (kind, options) = engine(class, kind, request.text_map("options")?.unwrap_or_default())?;
+    let (kind, options) = engine(core.mounts.catalog, class, kind, request.text_map("options")?.unwrap_or_default())?;
     let entropy = &core.runtime.entropy;
     let class_prefix = if class == Class::Auth { "auth_" } else { "" };
     Ok(Mount {
@@ -164,6 +164,7 @@ pub(super) fn is_reserved(path: &str) -> bool {
 
 /// Returns the engine and its options for a `type`, which may be an alias such as `kv-v2`.
 fn engine(
+    catalog: &Catalog,
     class: Class,
     kind: String,
     mut options: BTreeMap<String, String>,
@@ -179,8 +180,8 @@ fn engine(
         (Class::Secret, "system" | "identity" | "cubbyhole") => {
             return Err(Error::invalid(format!("mount type of \"{kind}\" is not mountable")));
         }
-        (Class::Secret, kind) if catalog::has(kind, false) => {}
-        (Class::Auth, kind) if catalog::has(kind, true) => {}
+        (Class::Secret, kind) if (catalog.has)(kind, false) => {}
+        (Class::Auth, kind) if (catalog.has)(kind, true) => {}
         _ => return Err(Error::invalid(format!("plugin not found in the catalog: {kind}"))),
     }
     if let Some(version) = version {

@@ -121,9 +121,10 @@ async fn describe_all(core: &Core, router: &Router, who: Option<&Authorized>, re
     let visible: Vec<_> = all.filter(|mount| mount.is_built_in() || ui::is_visible(mount, who)).collect();
     let mut document = Document::default();
     for mount in visible {
+        let mounts = Arc::clone(&core.mounts);
         let add = move || {
             let place = if generic { Place::generic(&mount) } else { Place::at(&mount) };
-            describe::rows_of(&mount).iter().for_each(|row| document.add(&place, row));
+            describe::rows_of(&mounts, &mount).iter().for_each(|row| document.add(&place, row));
             document
         };
         document = offload.run(Pool::Compute, add).await;

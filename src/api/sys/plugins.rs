@@ -4,7 +4,6 @@
 use serde_json::{Value, json};
 
 use crate::api::endpoint::{Endpoint, EndpointContext, delete, list, read, serve, update};
-use crate::catalog;
 use crate::core::Core;
 use crate::logical::route::{Field, Kind};
 use crate::logical::{Error, Response, Result};
@@ -73,10 +72,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
 const TYPES: &[&str] = &["auth", "database", "secret"];
 
 /// Returns the sorted names of one type.
-fn names(kind: &str) -> &'static [&'static str] {
+fn names(core: &Core, kind: &str) -> &'static [&'static str] {
     match kind {
-        "secret" => catalog::KINDS,
-        "auth" => catalog::AUTH_KINDS,
+        "secret" => core.mounts.catalog.engine_kinds,
+        "auth" => core.mounts.catalog.auth_kinds,
         _ => &[],
     }
 }
@@ -86,9 +85,9 @@ pub(crate) fn version() -> String {
     format!("v{}+builtin.holdfast", env!("CARGO_PKG_VERSION"))
 }
 
-async fn list_type(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn list_type(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     match TYPES.contains(&context.param()) {
-        true => Ok(Response::keys(names(context.param()).iter().map(ToString::to_string).collect())),
+        true => Ok(Response::keys(names(core, context.param()).iter().map(ToString::to_string).collect())),
         false => Err(Error::Unsupported),
     }
 }
@@ -105,10 +104,10 @@ async fn reload(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response>
     Ok(Response::data(json!({ "reload_id": context.request.id })))
 }
 
-async fn list_all(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
+async fn list_all(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     let detailed: Vec<Value> = TYPES
         .iter()
-        .flat_map(|kind| names(kind).iter().map(move |name| (kind, name)))
+        .flat_map(|kind| names(core, kind).iter().map(move |name| (kind, name)))
         .map(|(kind, name)| {
             json!({
                 "builtin": true, "deprecation_status": "supported", "name": name, "type": kind, "version": version(),
@@ -116,13 +115,13 @@ async fn list_all(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
         })
         .collect();
     Ok(Response::data(json!({
-        "auth": names("auth"), "database": names("database"), "secret": names("secret"), "detailed": detailed,
+        "auth": names(core, "auth"), "database": names(core, "database"), "secret": names(core, "secret"), "detailed": detailed,
     })))
 }
 
-async fn read_plugin(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn read_plugin(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let (kind, name) = (context.param(), context.params.get(1).copied().unwrap_or_default());
-    if !names(kind).contains(&name) {
+    if !names(core, kind).contains(&name) {
         return Err(Error::Absent);
     }
     Ok(Response::data(json!({

@@ -119,7 +119,7 @@ async fn write_tune(core: &Core, context: &mut EndpointContext<'_>, class: Class
         mount.options.extend(options);
         // An empty value removes an option.
         mount.options.retain(|_, value| !value.is_empty());
-        crate::catalog::check_options(&mount.kind, &mount.options)?;
+        crate::backend::catalog::check_options(&mount.kind, &mount.options)?;
         if before == "1" && version(&mount) == "2" {
             mount.upgrading = true;
             response = Response { upgrades: true, ..response.warn(UPGRADING) };

@@ -5,7 +5,6 @@ use std::time::Duration;
 use super::*;
 use crate::api::token::roles::find_role;
 use crate::backend::{Call, Login};
-use crate::catalog;
 use crate::mounts::view::MountView;
 use crate::request::login::auth;
 use crate::request::login::given_policies;
@@ -73,7 +72,7 @@ async fn renew_login(
 ) -> Result<Response> {
     let gone = || Error::invalid("the auth method of this token is no longer mounted");
     let mount = core.mounts.mount_of(context.unsealed, &login.mount).await?.ok_or_else(gone)?;
-    let backend = catalog::find(&mount.kind, &mount.options).ok_or_else(gone)?;
+    let backend = core.mounts.backend(&mount).ok_or_else(gone)?;
     let renewal = {
         let kept = core.mounts.kept(&mount);
         let mut view = MountView::new(context.txn, mount.namespace, &mount.uuid);

@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
 use crate::barrier::BarrierTxn;
-use crate::catalog;
 use crate::core::Core;
 use crate::lease::keys::{self, Due};
 use crate::lease::{self, Lease, MountId, store};
@@ -322,7 +321,7 @@ async fn end_lease(core: &Core, unsealed: &Unsealed, mount: Option<&Mount>, endi
 
 /// Lets the engine update its records after the revocation, if it has records about leases.
 async fn note_end(core: &Core, txn: &mut BarrierTxn, mount: &Mount, lease: &Lease) -> Result<()> {
-    let Some(backend) = catalog::find(&mount.kind, &mount.options) else { return Ok(()) };
+    let Some(backend) = core.mounts.backend(mount) else { return Ok(()) };
     let secret: Value = serde_json::from_slice(&lease.secret).map_err(|error| Error::Internal(error.to_string()))?;
     let (request, kept) = (Request::internal(&mount.path), core.mounts.kept(mount));
     let mut view = MountView::new(txn, mount.namespace, &mount.uuid);

@@ -8,7 +8,6 @@
 use bytes::Bytes;
 
 use crate::barrier::BarrierTxn;
-use crate::catalog;
 use crate::core::Core;
 use crate::core::jobs::leases::{has_leases, mark_leases};
 use crate::engines::{kv1, kv2};
@@ -83,7 +82,7 @@ pub(crate) async fn tick_backends(core: &Core, unsealed: &Unsealed, term: u64) -
     let (mut busy, mut failure) = (false, None);
     for found in router.all(Class::Secret).chain(router.all(Class::Auth)) {
         let mount = &found.record;
-        let Some(backend) = catalog::find(&mount.kind, &mount.options) else { continue };
+        let Some(backend) = core.mounts.backend(mount) else { continue };
         if mount.upgrading || !core.mounts.memory.is_tick_due(&mount.uuid, backend.tick_every(), now) {
             continue;
         }

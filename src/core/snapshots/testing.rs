@@ -6,6 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use serde_json::{Map, json};
 
+use crate::backend::catalog::Catalog;
 use crate::barrier::Barrier;
 use crate::core::snapshots::save::save_archive;
 use crate::core::{AuditSettings, Core, Settings};
@@ -30,7 +31,7 @@ pub(super) async fn empty_core() -> Core {
         sanitized: Map::new(),
     };
     let metrics = Metrics::new(runtime.clock.clone());
-    Core::new(runtime, settings, raft, Barrier::new(), metrics)
+    Core::with_catalog(&Catalog::EMPTY, runtime, settings, raft, Barrier::new(), metrics)
 }
 
 /// Starts a cluster of one node. The node stays sealed: the returned keys decrypt only the records of the test.

@@ -3,7 +3,6 @@
 //! These checks only refuse. The pipeline checks an admitted request again, and counts it for the rate limits.
 
 use crate::api;
-use crate::catalog;
 use crate::core::Core;
 use crate::limits::http as limits;
 use crate::logical::route::{Access, Verb, Wrapping};
@@ -84,7 +83,7 @@ async fn verb_of(core: &Core, request: &Request) -> Option<&'static Verb> {
     }
     let unsealed = core.node.unsealed().await.ok()?;
     let routed = core.mounts.routed(&unsealed, request).await.ok()??;
-    let row = catalog::find(&routed.mount.kind, &routed.mount.options)?.find(&routed.rest)?;
+    let row = core.mounts.backend(&routed.mount)?.find(&routed.rest)?;
     row.verb(request.operation).map(|served| &served.verb)
 }
 

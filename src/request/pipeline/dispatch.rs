@@ -6,7 +6,6 @@ use crate::api;
 use crate::api::sys::help::help;
 use crate::backend::{Call, Effect, endpoint};
 use crate::barrier::BarrierTxn;
-use crate::catalog;
 use crate::core::Core;
 use crate::logical::{Error, Operation, Request, Result};
 use crate::mounts::view::MountView;
@@ -67,13 +66,13 @@ async fn call_endpoint(
     let told = progress.external_answer.as_ref();
     let mount = &authorized.mount;
     if request.operation == Operation::Help {
-        return help(authorized).map(Next::Answer);
+        return help(&core.mounts, authorized).map(Next::Answer);
     }
     match progress.target.endpoint {
         Some(found) => Box::pin(api::endpoint::call(core, found, unsealed, txn, authorized, request, told)).await,
         None => {
             let Some(row) = progress.target.row else {
-                let backend = catalog::find(&mount.kind, &mount.options).ok_or_else(Error::unsupported_path)?;
+                let backend = core.mounts.backend(mount).ok_or_else(Error::unsupported_path)?;
                 return backend.unknown_path(&authorized.rest, request.operation).map(Next::Answer);
             };
             if mount.upgrading {

@@ -42,7 +42,7 @@ pub(super) async fn authorize_and_dispatch(
         check_rate_limits(core, unsealed, txn, request, routed.as_ref(), progress).await?;
     }
     if let Some(routed) = routed.as_ref().filter(|_| progress.target.endpoint.is_none()) {
-        progress.target.route(routed, request.operation);
+        progress.target.route(core, routed, request.operation);
     }
     if let Some(routed) = routed.as_ref().filter(|_| progress.target.is_login(request)) {
         let (authorized, mount) = (Ok(core.open_to_anybody(txn, routed, request)), Some(&routed.mount));
@@ -131,7 +131,9 @@ async fn check_access(
             let contract =
                 progress.target.endpoint.map_or(progress.target.row.map(|row| row.contract()), Found::contract);
             let caseless = match routed.filter(|_| caller.is_some()) {
-                Some(Routed { mount, rest, .. }) => spelling::caseless_segments(txn, contract, mount, rest).await?,
+                Some(Routed { mount, rest, .. }) => {
+                    spelling::caseless_segments(&core.mounts, txn, contract, mount, rest).await?
+                }
                 None => Vec::new(),
             };
             let (verb, wrapping) = (progress.target.verb, progress.target.wrapping());

@@ -89,7 +89,7 @@ async fn any_node_answers(
         return Ok(false);
     }
     let Some(routed) = core.mounts.routed(unsealed, request).await? else { return Ok(false) };
-    progress.target.route(&routed, request.operation);
+    progress.target.route(core, &routed, request.operation);
     Ok(progress.target.is_for_any_node() && !core.limits.has_rate_limits(unsealed).await?)
 }
 

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use crate::api::endpoint::{Open, is_for_all};
 use crate::api::{self, Found};
 use crate::backend::endpoint;
-use crate::catalog;
 use crate::core::Core;
 use crate::logical::route::{Access, Audit, Node, Verb, Wrapping};
 use crate::logical::{Operation, Request};
@@ -37,12 +36,12 @@ impl Target {
     }
 
     /// Finds the endpoint of a request to a backend. Later calls for the same mount do nothing.
-    pub(super) fn route(&mut self, routed: &Routed, operation: Operation) {
+    pub(super) fn route(&mut self, core: &Core, routed: &Routed, operation: Operation) {
         if self.mount.as_ref().is_some_and(|mount| Arc::ptr_eq(mount, &routed.mount)) {
             return;
         }
         self.mount = Some(Arc::clone(&routed.mount));
-        let Some(backend) = catalog::find(&routed.mount.kind, &routed.mount.options) else { return };
+        let Some(backend) = core.mounts.backend(&routed.mount) else { return };
         self.row = backend.find(&routed.rest);
         self.verb = self.row.and_then(|row| row.verb(operation)).map(|served| &served.verb);
     }
