@@ -305,7 +305,7 @@ impl Handler for Served {
         request: &'a Request,
         may_be_large: bool,
     ) -> BoxFuture<'a, Result<Option<pipeline::BodyLimit>>> {
-        Box::pin(pipeline::admit(&self.core, request, may_be_large))
+        pipeline::admit(&self.core, request, may_be_large)
     }
 
     fn refuse<'a>(&'a self, request: &'a Request, error: Error) -> BoxFuture<'a, Error> {

@@ -2,6 +2,8 @@
 //!
 //! These checks only refuse. The pipeline checks an admitted request again, and counts it for the rate limits.
 
+use futures_util::future::BoxFuture;
+
 use crate::api;
 use crate::core::Core;
 use crate::limits::http as limits;
@@ -24,9 +26,13 @@ pub struct BodyLimit {
 ///
 /// # Errors
 /// If the client has used up its rate limit.
-pub async fn admit(core: &Core, request: &Request, may_be_large: bool) -> Result<Option<BodyLimit>> {
-    check_rate_limits_early(core, request, Counting::OnlyIfRefused).await?;
-    Ok(if may_be_large { Box::pin(body_limit(core, request)).await } else { None })
+// The future is boxed so that this crate compiles it, and not the crate that awaits it.
+#[inline(never)]
+pub fn admit<'a>(core: &'a Core, request: &'a Request, may_be_large: bool) -> BoxFuture<'a, Result<Option<BodyLimit>>> {
+    Box::pin(async move {
+        check_rate_limits_early(core, request, Counting::OnlyIfRefused).await?;
+        Ok(if may_be_large { Box::pin(body_limit(core, request)).await } else { None })
+    })
 }
 
 /// Counts a request that is refused because of its body. Returns the error for the client.
