@@ -8,8 +8,9 @@ use crate::seal::{ChallengeKey, ClusterKey};
 use crate::token::Salt;
 
 /// Proof that the node is unsealed: the keyring and the cluster's secrets. A request gets them once and keeps them
-/// until its end.
+/// until its end. Other crates can read the keys, but cannot create this proof.
 #[derive(Clone)]
+#[non_exhaustive]
 pub struct Unsealed {
     /// Encrypts and decrypts values.
     pub keyring: Arc<Keyring>,
