@@ -52,6 +52,11 @@ pub(crate) async fn seal_cluster(node: &Node, request: &Request) -> Result<Respo
                 tokio::time::timeout(3 * SEAL_WAIT, propose_until_sealed(node, id)).await.map_err(|_| error)?;
                 return Ok(unconfirmed_answer(wait_for_confirmations(node).await));
             }
+            // A KMS or shares may have unsealed this node again before the file existed. A later unseal finds the file.
+            let _no_unseal = node.unsealing.opening.lock().await;
+            if crate::runtime::point::marked("unsealed-before-seal-is-stored", node.secrets_now().is_some()) {
+                node.drop_keys("a seal of the cluster waits for a quorum");
+            }
             node.unsealing.wake();
             Ok(unconfirmed_answer(unconfirmed(node)))
         }

@@ -19,8 +19,8 @@ use crate::raft::transport::REMOVED;
 use crate::raft::types::LogId;
 use crate::records::schema::{self, Kind};
 use crate::records::{codec, plain};
-use crate::runtime::Entropy;
 use crate::runtime::point::{mark, marked};
+use crate::runtime::{Entropy, TaskLock};
 use crate::seal::auto::AutoSeal;
 use crate::seal::{SealKey, UnsealProgress};
 use crate::telemetry::Metric;
@@ -46,6 +46,8 @@ pub(crate) struct Unsealing {
     life: watch::Sender<Life>,
     /// Wakes the driver.
     changed: Notify,
+    /// Locked while an unseal checks for a pending seal and takes the keys.
+    pub(super) opening: TaskLock,
 }
 
 impl Unsealing {
@@ -455,7 +457,12 @@ async fn open(node: &Node, root: &RootKey) -> Result<()> {
     if node.raft.identity().cluster().is_none() {
         node.enter_own_cluster(&secrets.cluster, &secrets.cluster_key).await?;
     }
+    let opening = node.unsealing.opening.lock().await;
+    if marked("sealed-during-unseal", pending_seal(node).await?.is_some()) {
+        return Err(Error::Unavailable("an operator sealed this node while it was being unsealed".into()));
+    }
     node.take_keys(keyring, secrets);
+    drop(opening);
     node.unsealing.drop_key();
     node.seals.forget();
     node.unsealing.drop_shares();
