@@ -276,7 +276,8 @@ impl AccessControl {
             }
             txn.below().expect(&key, found.revision);
             // If the parent was revoked without its children, they are orphans, even before their records say so.
-            next = found.record.parent.filter(|_| !marked("parent-being-orphaned", found.record.orphaning));
+            let is_orphaning = marked("parent-being-orphaned", found.record.orphaning);
+            next = found.record.parent.filter(|_| !is_orphaning);
         }
         Ok(Some(depth))
     }
