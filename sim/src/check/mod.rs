@@ -15,6 +15,7 @@
 //! | `mounts` | I5: a mount has exactly the data written since it was enabled | Herlihy and Wing 1990, section 3 | [`mounts`] |
 //! | `objects` | each object behaves like its model, also in refusals and empty answers | Herlihy and Wing 1990; Wing and Gong 1993 | [`objects`] |
 //! | `no-internal-error` | no call for an object ends with an internal error while disks and audit devices work | Yuan et al. 2014 | [`internal_errors`] |
+//! | `sealed-means-sealed` | no call that begins after an acknowledged seal succeeds before the next share is entered | `docs/protocol.md` | [`sealed`] |
 //! | `kept-secret` | I10: no file, log or traffic contains a marked secret in plain text | `docs/protocol.md` | [`marked`] |
 //! | `audited` | I11: an acknowledged call has its entries in an audit log; each stored write has an entry | `docs/protocol.md` | [`audited`] |
 //! | `election-safety` | I6: at most one leader a term | Ongaro and Ousterhout 2014, figure 3; TLA+ `OneLeaderPerTerm` | [`raft::election_safety`] |
@@ -58,6 +59,7 @@ pub mod recovery;
 pub mod recovery_point;
 pub mod reigns;
 pub mod replica;
+pub mod sealed;
 pub mod tokens;
 
 use crate::outcome::Violation;
@@ -122,6 +124,7 @@ pub const PROPERTIES: &[Property] = &[
     Property { name: "mounts", check: mounts::check },
     Property { name: "objects", check: objects::check },
     Property { name: "no-internal-error", check: internal_errors::check },
+    Property { name: "sealed-means-sealed", check: sealed::check },
     Property { name: "kept-secret", check: marked::check },
     Property { name: "audited", check: audited::check },
     Property { name: "election-safety", check: raft::election_safety::check },

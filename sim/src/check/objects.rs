@@ -109,7 +109,8 @@ pub(super) mod tests {
 
     pub fn call(span: (u64, u64), reply: Reply, model: fn(&mut Cells<'_>) -> Expected) -> Call {
         let (start_ns, end_ns, model) = (span.0 * SECOND, span.1 * SECOND, Model::new(model));
-        Call { id: span.0, text: String::new(), model, start_ns, end_ns, order: span, is_final: false, reply }
+        let (text, is_final, is_after_jobs) = (String::new(), false, false);
+        Call { id: span.0, node: 0, text, model, start_ns, end_ns, order: span, is_final, is_after_jobs, reply }
     }
 
     fn create(span: (u64, u64)) -> Call {
@@ -137,7 +138,7 @@ pub(super) mod tests {
     }
 
     fn last(call: Call) -> Call {
-        Call { is_final: true, ..call }
+        Call { is_final: true, is_after_jobs: true, ..call }
     }
 
     fn holds(calls: &[Call]) -> bool {
@@ -172,6 +173,13 @@ pub(super) mod tests {
         let after = |calls: &[Call]| holds(&[&[create((0, 1)), delete_soon((2, 3))], calls].concat());
         assert!(after(&[found(4), read(6, MISSING), last(read(8, MISSING))]));
         assert!(!after(&[read(4, MISSING), found(6)]) && !after(&[last(found(8))]));
+    }
+
+    #[test]
+    fn an_early_answer_of_the_finale_may_show_only_unfinished_work() {
+        let early = |call: Call| Call { is_final: true, ..call };
+        assert!(holds(&[create((0, 1)), delete_soon((2, 3)), early(found(4)), last(read(6, MISSING))]));
+        assert!(!holds(&[create((0, 1)), early(read(4, MISSING)), last(found(6))]), "one node lost the value");
     }
 
     #[test]

@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 
 use super::Evidence;
 use super::reigns::{Turn, turns};
+use crate::cluster::name_of;
 use crate::outcome::Violation;
+use crate::trace::Event;
 use crate::workload::history::{Op, Outcome};
 
-/// Longest time for which a stall keeps the leader from applying an entry, in nanoseconds.
-const LONGEST_APPLY: u64 = 2_000_000_000;
+/// Time in which a node without delays applies an entry that another node has applied, in nanoseconds.
+const APPLY_WITHIN: u64 = 100_000_000;
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     // The free operator promotes sites that cannot know of each other, and these may begin the same reign.
@@ -42,11 +44,19 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 /// Returns whether a call began just after a demotion that its node had not applied yet. A follower may apply it before
 /// the leader does, and the operator gets no answer until then.
 fn is_pending(evidence: &Evidence, turn: &Turn<'_>, op: &Op) -> bool {
-    let node = format!("n{}", op.node + 1);
-    let mut earlier = evidence.events.iter().filter(|event| event.node == node && event.ns < op.start_ns);
+    let node = name_of(op.node);
+    let earlier = || evidence.events.iter().filter(|event| event.node == node && event.ns < op.start_ns);
+    let delayed: u64 =
+        earlier().filter_map(|event| Some(end_of_wait(event)?.saturating_sub(event.ns.max(turn.ns())))).sum();
     turn.change() == "demote"
-        && op.start_ns < turn.ns() + LONGEST_APPLY
-        && !earlier.any(|event| event.text == turn.event.event.text)
+        && op.start_ns < turn.ns() + APPLY_WITHIN + delayed
+        && !earlier().any(|event| event.text == turn.event.event.text)
+}
+
+/// Returns the time at which the delay or stall of an event ends, such as `stall Apply 900ms`.
+fn end_of_wait(event: &Event) -> Option<u64> {
+    let length = event.text.rsplit(' ').next().filter(|_| event.kind == "wait")?;
+    Some(event.ns + length.strip_suffix("ms")?.parse::<u64>().ok()? * 1_000_000)
 }
 
 #[cfg(test)]
@@ -73,6 +83,18 @@ mod tests {
         let write = || at_dr(put(1, 2, (30, 31), 2));
         assert!(found(PROMOTED, write()).is_empty());
         assert!(found("turn mode=primary reign=1 index=9", write())[0].starts_with("two sites"));
+    }
+
+    #[test]
+    fn only_a_stall_of_its_node_excuses_an_answer_after_a_demotion() {
+        let holds = |node: &str, stall: &str| {
+            let lines = [(9, node, stall), (10, "n3", "turn mode=secondary reign=1 index=5 change=demote")];
+            let mut evidence = run(&lines, vec![at_dr(get(0, (13, 14), 1, 1))]);
+            (evidence.events[0].kind, evidence.sites.dr) = ("wait", 2);
+            check(&evidence).is_empty()
+        };
+        assert!(holds("n2", "stall Apply 5000ms"));
+        assert!(!holds("n2", "stall Apply 2000ms") && !holds("n1", "stall Apply 5000ms"));
     }
 
     #[test]

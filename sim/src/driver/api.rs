@@ -7,6 +7,8 @@ use serde_json::{Value, json};
 
 use super::Driver;
 use super::rekey::texts;
+use crate::check::sealed::SEAL;
+use crate::cluster::name_of;
 use crate::sites::Site;
 use crate::workload::calm;
 use crate::workload::http::Answer;
@@ -68,6 +70,9 @@ impl Driver {
         body: Option<&Value>,
     ) -> Option<Answer> {
         let began = self.hands.trace().now();
+        if path == "/v1/sys/unseal" {
+            self.hands.trace().event("load", SEAL, format_args!("share node={}", name_of(node)));
+        }
         let mut call = Box::pin(self.http.call(self.hands.address(node), method.clone(), path, token, body));
         let mut answer = tokio::time::timeout(deadline, &mut call).await;
         if let Some(delays) = self.hands.delays().filter(|delays| answer.is_err() && delays.has_stalled_since(began)) {

@@ -38,7 +38,7 @@ impl Driver {
         self.final_calls().await;
         if let Some(objects) = &self.objects {
             let failed = objects.finale(&self.members()).await;
-            self.violations.extend(failed.into_iter().map(|what| Violation::liveness("serves-again", what)));
+            self.violations.extend(failed);
         }
         if let Some(access) = &self.access {
             let is_alone = self.lending.is_none() && self.objects.is_none();

@@ -6,6 +6,7 @@ mod free;
 mod races;
 mod rekey;
 mod replication;
+mod root_token;
 mod seals;
 mod secondary;
 mod snapshots;
@@ -209,7 +210,8 @@ impl Driver {
             self.clients.extend(lending.start());
             self.lending = Some(lending);
         }
-        self.objects = self.scenario.objects.clone().map(|it| Objects::new(self.hands.clone(), it, &self.keys.token));
+        let (shape, has_kms) = (self.scenario.objects.clone(), self.has_kms());
+        self.objects = shape.map(|shape| Objects::new(self.hands.clone(), shape, &self.keys.token, has_kms));
         self.clients.extend(self.objects.iter().flat_map(Objects::start));
         Ok(())
     }

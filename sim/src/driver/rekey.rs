@@ -10,11 +10,17 @@ use serde_json::{Value, json};
 use super::api::{PAUSE, SHARES, THRESHOLD};
 use super::{Carried, Driver};
 use crate::cluster::Change;
+use crate::draw::Draw;
 use crate::outcome::Violation;
 use crate::workload::http::Answer;
 
 /// Time after the start of the verification at which nodes are killed.
 const DYING: Range<Duration> = Duration::ZERO..Duration::from_millis(20);
+
+/// The paths below which the unseal shares are replaced: without a token, and with one.
+pub(super) const UNSEAL_FORMS: [&str; 2] = ["/v1/sys/rekey", "/v1/sys/rotate/root"];
+/// The same for recovery shares.
+const RECOVERY_FORMS: [&str; 2] = ["/v1/sys/rekey-recovery-key", "/v1/sys/rotate/recovery"];
 
 /// Result of an attempt to create new shares with the present ones.
 pub(super) enum Made {
@@ -45,20 +51,30 @@ impl Driver {
     async fn made_from(&self, shares: &[String]) -> Result<Made, Violation> {
         let active = self.wait_active(Duration::from_secs(30)).await;
         let active = active.map_err(|what| Violation::liveness("serves-again", what))?;
-        Ok(self.made_at(active, shares).await)
+        Ok(self.made_at(active, self.rekey_form(active).await, shares).await)
     }
 
-    pub(super) async fn made_at(&self, active: usize, shares: &[String]) -> Made {
-        let path = "/v1/sys/rekey/init";
-        let _ = self.call(active, Method::DELETE, path, None).await;
+    /// Returns the path below which this run replaces the cluster's shares.
+    async fn rekey_form(&self, active: usize) -> &'static str {
+        let has_kms = match self.has_kms() {
+            Some(has_kms) => has_kms,
+            None => self.status(active).await["recovery_seal"] == json!(true),
+        };
+        let forms = if has_kms { RECOVERY_FORMS } else { UNSEAL_FORMS };
+        // The free operator leaves attempts of the first form behind, and only one attempt may be under way.
+        forms[if self.operator.is_free { 0 } else { Draw::new(self.hands.seed(), "rekey").index(forms.len()) }]
+    }
+
+    pub(super) async fn made_at(&self, active: usize, form: &str, shares: &[String]) -> Made {
+        let path = format!("{form}/init");
+        let _ = self.call(active, Method::DELETE, &path, None).await;
         let wanted = json!({"secret_shares": SHARES, "secret_threshold": THRESHOLD, "require_verification": true});
-        let begun = self.call(active, Method::PUT, path, Some(wanted)).await;
-        let nonce = begun.map_or(Value::Null, |answer| answer.body["nonce"].clone());
-        let last = self.give(active, "/v1/sys/rekey/update", shares, &nonce).await;
-        match last {
-            Some(answer) if answer.body["complete"] == json!(true) => Made::New(texts(&answer.body["keys"])),
-            Some(answer) if answer.status == 400 && answer.body.to_string().contains("invalid key") => Made::Void,
-            _ => Made::Gone,
+        let begun = fields(self.call(active, Method::PUT, &path, Some(wanted)).await);
+        let last = fields(self.give(active, &format!("{form}/update"), shares, &begun["nonce"]).await);
+        match last["complete"] == json!(true) {
+            true => Made::New(texts(&last["keys"])),
+            false if last["errors"].to_string().contains("invalid key") => Made::Void,
+            false => Made::Gone,
         }
     }
 
@@ -100,9 +116,8 @@ impl Driver {
 
     async fn verified(&mut self, dying: Vec<usize>) -> bool {
         let Some(active) = self.active().await else { return false };
-        let path = "/v1/sys/rekey/verify";
-        let nonce = self.call(active, Method::GET, path, None).await;
-        let nonce = nonce.map_or(Value::Null, |answer| answer.body["nonce"].clone());
+        let path = &format!("{}/verify", self.rekey_form(active).await);
+        let nonce = fields(self.call(active, Method::GET, path, None).await)["nonce"].clone();
         let (moment, hands) = (self.draw.duration(&DYING), self.hands.clone());
         let kill = async {
             if !dying.is_empty() {
@@ -112,7 +127,7 @@ impl Driver {
             }
         };
         let (last, ()) = tokio::join!(self.give(active, path, &self.keys.void, &nonce), kill);
-        let done = last.is_some_and(|answer| answer.body["complete"] == json!(true));
+        let done = fields(last)["complete"] == json!(true);
         if done {
             self.keys.swap();
         }
@@ -162,6 +177,12 @@ impl Driver {
         let status = self.call(node, Method::GET, "/v1/sys/seal-status", None).await;
         status.is_some_and(|answer| answer.body["sealed"] == json!(false))
     }
+}
+
+/// Returns the fields of an answer. Only the forms that need a token have them below `data`.
+pub(super) fn fields(answer: Option<Answer>) -> Value {
+    let body = answer.map_or(Value::Null, |answer| answer.body);
+    body.get("data").filter(|data| data.is_object()).unwrap_or(&body).clone()
 }
 
 /// Returns the texts of a JSON list.

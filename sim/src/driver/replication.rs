@@ -240,7 +240,7 @@ pub(super) async fn pause(end: tokio::time::Instant, what: impl FnOnce() -> Stri
 }
 
 /// Decodes a token that is XORed with a one-time password. An attempt that is not complete has an empty one.
-fn decoded(encoded: &str, otp: &str) -> Option<String> {
+pub(super) fn decoded(encoded: &str, otp: &str) -> Option<String> {
     let bytes = STANDARD_NO_PAD.decode(encoded.trim_end_matches('=')).ok().filter(|bytes| !bytes.is_empty())?;
     String::from_utf8(bytes.iter().zip(otp.bytes()).map(|(byte, pad)| byte ^ pad).collect()).ok()
 }

@@ -10,7 +10,7 @@ use super::api::PAUSE;
 use super::{Carried, Driver};
 use crate::cluster::Change;
 use crate::outcome::Violation;
-use crate::scenario::Action;
+use crate::scenario::{Action, Step};
 use crate::world::kms::Stanza;
 
 /// Time after the start of a seal migration at which nodes are killed.
@@ -55,6 +55,13 @@ impl Driver {
             _ => unreachable!("not a step of seals"),
         }
         Ok(())
+    }
+
+    /// Returns whether a KMS unseals the clients' cluster, or `None` if that may change during the run.
+    pub(super) fn has_kms(&self) -> Option<bool> {
+        let [main, dr] = [self.scenario.kms, self.scenario.dr_kms].map(|kms| kms.is_some_and(Stanza::is_auto));
+        let sites_differ = self.scenario.sites.are_two() && main != dr;
+        (!sites_differ && !configures_seals(&self.scenario.steps)).then_some(main)
     }
 
     /// Enters recovery keys until they have ended a deliberate seal. After that, the KMS unseals the node.
@@ -119,8 +126,16 @@ impl Driver {
         }
     }
 
-    async fn status(&self, node: usize) -> Value {
+    pub(super) async fn status(&self, node: usize) -> Value {
         let answer = self.call(node, Method::GET, "/v1/sys/seal-status", None).await;
         answer.map_or(Value::Null, |answer| answer.body)
     }
+}
+
+fn configures_seals(steps: &[Step]) -> bool {
+    steps.iter().any(|step| match &step.action {
+        Action::Repeat { steps, .. } => configures_seals(steps),
+        Action::Race { steps, rival } => configures_seals(steps) || configures_seals(rival),
+        action => matches!(action, Action::Configure { .. }),
+    })
 }

@@ -6,7 +6,8 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::{Carried, Driver, api::PAUSE};
+use super::{Carried, Driver, api::PAUSE, rekey::texts};
+use crate::check::sealed::SEAL;
 use crate::cluster::{Change, Status, name_of, names_of};
 use crate::outcome::Violation;
 use crate::scenario::{Action, Step, Who};
@@ -16,6 +17,9 @@ use crate::workload::http::Answer;
 
 /// After a refusal of a KMS, a node waits up to 45 seconds before its next attempt.
 const UNSEAL: Duration = Duration::from_secs(60);
+
+/// Start of the warning in which `sys/seal` names the nodes that may still have their keys.
+const UNCONFIRMED: &str = "not confirmed sealed yet:";
 
 impl Driver {
     pub(super) async fn step(&mut self, step: &Step) -> Carried {
@@ -56,6 +60,7 @@ impl Driver {
             | Action::Seal
             | Action::StepDown
             | Action::CleanUpDead
+            | Action::GenerateRoot
             | Action::MakeShares
             | Action::ReplaceShares(_)
             | Action::RemovePeer(_) => {
@@ -181,9 +186,13 @@ impl Driver {
             Action::Seal => {
                 let leader = self.resolve(&Who::Leader).await?[0];
                 let answer = self.call(leader, Method::PUT, "/v1/sys/seal", None).await;
-                if answer.as_ref().is_none_or(|answer| answer.status >= 300) {
+                let Some(Answer { status: ..300, body }) = &answer else {
                     return Err(failed(format!("sys/seal failed: {answer:?}")));
-                }
+                };
+                let mut warnings = texts(&body["warnings"]).into_iter();
+                let named = warnings.find_map(|text| Some(text.strip_prefix(UNCONFIRMED)?.replace(' ', "")));
+                let (node, named) = (name_of(leader), named.unwrap_or("-".into()));
+                self.hands.trace().event("load", SEAL, format_args!("answer node={node} unconfirmed={named}"));
             }
             Action::StepDown => {
                 let leader = self.resolve(&Who::Leader).await?[0];
@@ -206,6 +215,7 @@ impl Driver {
                     return Err(failed(format!("autopilot's configuration was refused: {answer:?}")));
                 }
             }
+            Action::GenerateRoot => self.generate_root().await?,
             Action::MakeShares => self.make_shares().await?,
             Action::ReplaceShares(who) => {
                 let dying = self.choose(who, bind).await?;

@@ -226,6 +226,8 @@ pub enum Action {
     },
     StepDown,
     RemovePeer(Who),
+    /// Creates a root token from the shares, and uses it.
+    GenerateRoot,
     /// Creates new unseal shares, which are invalid until they are verified.
     MakeShares,
     /// Verifies the new shares, which makes them valid and the old ones invalid. These nodes are killed meanwhile.

@@ -320,7 +320,7 @@ impl Parser<'_> {
             |kind: &objects::kinds::Kind| kind.obstacle(scenario.leases.is_some(), has_audit, sites.are_two());
         let all = objects::kinds::KINDS.iter();
         let kinds = match &raw.kinds {
-            None => all.filter(|kind| obstacle(kind).is_none()).collect(),
+            None => all.filter(|kind| kind.is_default && obstacle(kind).is_none()).collect(),
             Some(names) if names.get_ref().is_empty() => return Err(self.error(names, "kinds", "expected a kind")),
             Some(names) => {
                 let named = |name: &String| {
@@ -450,6 +450,7 @@ impl Parser<'_> {
             }),
             "expect-snapshots" => Action::ExpectSnapshots { count: fields.count()?, within: fields.within()? },
             "expect-full" => Action::ExpectFull { who: fields.who()?, within: fields.within()? },
+            "generate-root" => Action::GenerateRoot,
             "make-shares" => Action::MakeShares,
             "replace-shares" => Action::ReplaceShares(fields.who()?),
             "wait-active" => Action::WaitActive(fields.within()?),

@@ -134,6 +134,7 @@ pub const STEPS: &[StepKind] = &[
         &[],
         "lets autopilot remove members that are dead for a minute, as long as three voters stay",
     ),
+    kind("generate-root", &[], &[], "creates a root token from the shares, with the last two at once, and uses it"),
     kind("make-shares", &[], &[], "creates new unseal shares, which are invalid until they are verified"),
     kind(
         "replace-shares",
@@ -329,7 +330,7 @@ fn objects_schema() -> Value {
         "additionalProperties": false,
         "properties": {
             "clients": { "type": "integer", "minimum": 0, "default": 4 },
-            "kinds": { "type": "array", "items": { "enum": kinds }, "minItems": 1, "description": "without this key all kinds that the scenario can have" },
+            "kinds": { "type": "array", "items": { "enum": kinds }, "minItems": 1, "description": "without this key all kinds that the scenario can have, except secret-id, transit-key and static-role" },
             "pause_max": { "$ref": "#/$defs/duration" },
             "deadline": { "$ref": "#/$defs/duration" }
         }

@@ -159,7 +159,7 @@ impl Cells<'_> {
     }
 
     fn let_job_run(&mut self, cell: usize, is_due: bool) {
-        let has_run = self.call.is_final && (self.is_ending(cell) || self.is_over(cell));
+        let has_run = self.call.is_after_jobs && (self.is_ending(cell) || self.is_over(cell));
         if is_due && self.last(cell) != 0 && (has_run || self.either()) {
             self.set(cell, 0);
         }

@@ -19,6 +19,8 @@ pub struct Round {
 pub struct Call {
     /// Number of the call in the trace.
     pub id: u64,
+    /// Number of the node that got the request.
+    pub node: usize,
     /// Node, method and path.
     pub text: String,
     pub model: Model,
@@ -28,8 +30,10 @@ pub struct Call {
     pub end_ns: u64,
     /// Places of the start and the end in the order of all starts and ends. Many of them have the same time.
     pub order: (u64, u64),
-    /// Whether the call was made in the finale, when the background jobs must have finished.
+    /// Whether the call was made in the finale.
     pub is_final: bool,
+    /// Whether the background jobs must have finished before this call.
+    pub is_after_jobs: bool,
     pub reply: Reply,
 }
 

@@ -30,7 +30,11 @@ pub(crate) async fn expire_tokens(core: &Core, unsealed: &Unsealed, term: u64, p
                 for from in cubbyholes.and_children_of(hash) {
                     // The ranges join the read set: if a request adds something to them before this commit, the commit
                     // fails.
-                    is_bare &= txn.scan_keys(&from, &schema::prefix_end(&from), 1).await?.is_empty();
+                    let to = schema::prefix_end(&from);
+                    is_bare &= match mutant("expiry-misses-late-additions") {
+                        true => core.raft.state().keys(&from, &to, 1).await?.is_empty(),
+                        false => txn.scan_keys(&from, &to, 1).await?.is_empty(),
+                    };
                 }
                 token_store::revoke_whole(&mut txn, &unsealed.secrets.salt, hash, &entry, is_bare);
             }
@@ -99,7 +103,7 @@ pub(crate) async fn finish_orphaning(core: &Core, unsealed: &Unsealed, term: u64
         let from = keys::children(&hash);
         let children = txn.scan_keys(&from, &schema::prefix_end(&from), page as u32).await?;
         token_store::make_orphans(&mut txn, &children).await?;
-        if children.len() < page {
+        if children.len() < page || mutant("orphans-one-page") {
             // The last child is an orphan, so the token can be deleted. The new mark lets the next step delete its
             // cubbyhole.
             txn.delete(mark.clone());

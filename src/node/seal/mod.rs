@@ -41,6 +41,7 @@ pub(crate) async fn seal_cluster(node: &Node, request: &Request) -> Result<Respo
     let id = node.runtime.entropy.bytes();
     match tokio::time::timeout(SEAL_WAIT, propose_seal(node, id)).await {
         Ok(Ok(())) => {
+            node.runtime.trace.event("seal", format_args!("committed"));
             node.drop_keys("an operator sealed the cluster");
             Ok(unconfirmed_answer(wait_for_confirmations(node).await))
         }

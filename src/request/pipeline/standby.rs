@@ -43,7 +43,10 @@ pub(super) async fn read_on_standby(
     };
     progress.record_time(core, Part::Quorum);
     // The log entries that were applied in the meantime may have sealed the cluster.
-    let unsealed = core.node.unsealed().await?;
+    let unsealed = match mutant("standby-misses-seal") {
+        true => Unsealed::clone(unsealed),
+        false => core.node.unsealed().await?,
+    };
     if !any_node_answers(core, &unsealed, request, progress).await? {
         return Err(Error::Standby);
     }

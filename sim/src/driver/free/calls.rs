@@ -10,7 +10,7 @@ use super::{FreeOperator, LOOK, pick};
 use crate::check::operator::FOLDER;
 use crate::draw::Draw;
 use crate::driver::Driver;
-use crate::driver::rekey::{Made, texts};
+use crate::driver::rekey::{Made, UNSEAL_FORMS, texts};
 use crate::driver::replication::{DR, PATIENCE, pause};
 use crate::outcome::Violation;
 use crate::sites::Site;
@@ -159,7 +159,7 @@ impl FreeOperator<'_> {
         let Some(node) = self.node_at(site, draw) else { return };
         let sets = self.state().shares.clone();
         for shares in sets.iter().rev() {
-            match self.driver.made_at(node, shares).await {
+            match self.driver.made_at(node, UNSEAL_FORMS[0], shares).await {
                 Made::Void => {}
                 Made::Gone => return,
                 Made::New(shares) => {

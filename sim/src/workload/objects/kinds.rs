@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::request::Request;
-use super::{identity, leases, mounts, policies, records, secrets, tokens};
+use super::{engines, identity, leases, mounts, policies, records, secrets, token_lifetimes, tokens};
 
 /// TTL of objects that must not expire during a run.
 pub const LONG: Duration = Duration::from_secs(36_000);
@@ -17,19 +17,35 @@ pub struct Kind {
     pub variants: usize,
     /// Whether a cluster has only one object of each variant. Then a run has only one round for it.
     pub is_single: bool,
+    /// Whether each object has a TTL of one second, and gets its first burst at its last moment.
+    pub expires_unused: bool,
+    /// Whether a scenario without the key `kinds` has this kind.
+    pub is_default: bool,
     pub(super) plan: fn(&Scene) -> Plan,
 }
 
 const fn kind(name: &'static str, weight: u64, variants: usize, plan: fn(&Scene) -> Plan) -> Kind {
-    Kind { name, weight, variants, is_single: false, plan }
+    Kind { name, weight, variants, is_single: false, expires_unused: false, is_default: true, plan }
 }
 
 const fn single(name: &'static str, weight: u64, variants: usize, plan: fn(&Scene) -> Plan) -> Kind {
     Kind { is_single: true, ..kind(name, weight, variants, plan) }
 }
 
+const fn expiring(name: &'static str, plan: fn(&Scene) -> Plan) -> Kind {
+    Kind { expires_unused: true, ..kind(name, 1, 1, plan) }
+}
+
+const fn optional(name: &'static str, plan: fn(&Scene) -> Plan) -> Kind {
+    Kind { is_default: false, ..kind(name, 1, 1, plan) }
+}
+
 pub static KINDS: &[Kind] = &[
     kind("token", 8, 1, tokens::tree),
+    kind("token-family", 1, 1, token_lifetimes::family),
+    kind("token-uses", 1, 1, token_lifetimes::limited_uses),
+    expiring("expiring-token", token_lifetimes::expiring_token),
+    expiring("expiring-lease", leases::lease_of_expiring_token),
     single("batch-token", 1, 1, tokens::batch),
     kind("wrapping", 3, 1, tokens::wrapping),
     kind("lease", 8, 3, leases::lease),
@@ -47,6 +63,9 @@ pub static KINDS: &[Kind] = &[
     single("setting", 3, records::SETTINGS.len(), records::setting),
     single("autopilot", 1, 1, records::autopilot),
     single("audit-device", 1, 1, records::audit_device),
+    optional("secret-id", engines::secret_ids),
+    optional("transit-key", engines::transit_keys),
+    optional("static-role", engines::static_role),
 ];
 
 impl std::fmt::Debug for Kind {
@@ -59,7 +78,7 @@ impl Kind {
     /// Returns the reason why a scenario cannot have this kind, if there is one.
     pub fn obstacle(&self, has_leases: bool, has_audit: bool, has_two_sites: bool) -> Option<&'static str> {
         match self.name {
-            "lease" if !has_leases => Some("needs the table [leases]"),
+            "lease" | "expiring-lease" | "static-role" if !has_leases => Some("needs the table [leases]"),
             "audit-device" if has_audit => Some("would hide the failures of the devices in `audit`"),
             "autopilot" if has_two_sites => Some("needs a single site: each site has its own configuration"),
             _ => None,
@@ -79,6 +98,8 @@ pub(super) struct Scene {
     pub serial: u64,
     /// A random number that selects the part of the object for an act.
     pub part: usize,
+    /// Whether a KMS unseals the cluster; `None` if that may change during the run.
+    pub has_kms: Option<bool>,
 }
 
 /// The requests for one object.
@@ -89,7 +110,7 @@ pub(super) struct Plan {
     /// Whether the object must be older than the error of the clocks before the acts begin. The server compares its time
     /// of creation with the clock of a later leader.
     pub must_age: bool,
-    /// Requests that change the object.
+    /// Requests that change the object. The finale repeats the first one, so it should leave little background work.
     pub acts: Vec<Request>,
     /// Requests that read the object, also in the finale.
     pub probes: Vec<Request>,

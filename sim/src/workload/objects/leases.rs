@@ -152,6 +152,31 @@ pub(super) fn lease(scene: &Scene) -> Plan {
     Plan { set_up, must_age: true, acts, probes, clean_up }
 }
 
+/// A token that gets its first lease at its last moment.
+pub(super) fn lease_of_expiring_token(scene: &Scene) -> Plan {
+    let (name, ttl) = (&scene.name, scene.ttl);
+    let mount = json!({ "type": "sample", "config": { "default_lease_ttl": format!("{}s", LONG.as_secs()) } });
+    let create = post("auth/token/create", json!({ "id": name, "ttl": ttl.as_secs() })).starting_ttl(true);
+    let set_up = vec![
+        post(format!("sys/mounts/{name}"), mount),
+        create.effect(move |cells| {
+            cells.set(OWNER, 1);
+            cells.expire(OWNER, ttl);
+        }),
+    ];
+    let borrow = get(format!("{name}/creds")).by(name).noting("late", "/lease_id").model(|cells| {
+        cells.need(OWNER, 403)?;
+        hand_out(cells, LATE);
+        Ok(())
+    });
+    let probe = post("sys/leases/lookup", json!({ "lease_id": "<late>" })).model(|cells| {
+        follow_owner(cells, LATE);
+        need(cells.is_stored(LATE), 400)
+    });
+    let clean_up = vec![delete(format!("sys/mounts/{name}"))];
+    Plan { set_up, acts: vec![borrow], probes: vec![probe], clean_up, ..Plan::default() }
+}
+
 /// An auth method with a role, and the tokens of its logins.
 pub(super) fn login(scene: &Scene) -> Plan {
     let (path, serial) = (format!("auth/{}", scene.name), scene.serial);

@@ -1,10 +1,12 @@
 //! The load on objects of all kinds. In each *round* a client creates a new object, and sends bursts of requests for it
 //! at the same time through random nodes: the same act twice, different acts, and reads. If the object has a short TTL,
-//! one burst comes at its last moment. The finale reads every object again.
+//! one burst comes at its last moment. The finale reads every object again, and changes it once more.
 //!
 //! To add an endpoint, add a request with its model to a kind (`kinds.rs`). The property `objects` judges all answers by
 //! these models.
 
+mod engines;
+mod finale;
 mod identity;
 pub mod kinds;
 mod leases;
@@ -15,6 +17,7 @@ mod request;
 #[cfg(test)]
 mod rows;
 mod secrets;
+mod token_lifetimes;
 mod tokens;
 
 use std::collections::BTreeSet;
@@ -23,7 +26,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use futures_util::StreamExt;
 use futures_util::future::join_all;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -33,7 +35,6 @@ use self::request::{Notes, Request};
 use super::calm;
 use super::http::{Answer, Http, HttpError};
 use super::rounds::{Call, Reply, Round};
-use crate::check::objects::{Rewind, judge};
 use crate::check::tokens::SKEW;
 use crate::cluster::{Hands, Status};
 use crate::draw::Draw;
@@ -58,6 +59,8 @@ struct Load {
     hands: Hands,
     shape: Shape,
     root: String,
+    /// See [`Scene::has_kms`].
+    has_kms: Option<bool>,
     objects: Mutex<Vec<Arc<Object>>>,
     /// Kinds and variants of the single objects that have their round.
     taken: Mutex<BTreeSet<(&'static str, usize)>>,
@@ -78,6 +81,8 @@ struct Object {
     notes: Mutex<Notes>,
     /// Time at which the last call began that started the TTL.
     renewed: Mutex<Option<Instant>>,
+    /// The last act that had no effect and no answer, or the request at which the set-up stopped.
+    unanswered: Mutex<Option<Request>>,
 }
 
 const BURSTS: Range<u64> = 3..7;
@@ -85,25 +90,17 @@ const BURSTS: Range<u64> = 3..7;
 const UNKNOWN_MAX: usize = 4;
 /// Longest delays of the calls of a burst, in microseconds. The long ones let a call begin during the others' commits.
 const SPREADS: [u64; 4] = [0, 2_000, 10_000, 40_000];
-/// Number of probes of each object in the finale.
-const FINAL_PROBES: usize = 3;
-/// Time in which the background jobs must finish in the finale: a revocation that failed is tried again after up to
-/// five minutes.
-const JOBS_WITHIN: Duration = Duration::from_secs(360);
-/// The same if the services never failed. Each revocation by prefix reads all tokens, and a page may have only one.
-const JOBS_WITHIN_IF_WELL: Duration = Duration::from_secs(140);
-/// Time that the finale waits for an answer.
-const PATIENCE: Duration = Duration::from_secs(10);
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 impl Objects {
-    /// Creates the load. `root` is the root token.
-    pub fn new(hands: Hands, shape: Shape, root: &str) -> Objects {
+    /// Creates the load. `root` is the root token. `has_kms` says whether a KMS unseals the cluster, if that cannot
+    /// change.
+    pub fn new(hands: Hands, shape: Shape, root: &str, has_kms: Option<bool>) -> Objects {
         let (objects, taken, idle, counter, stop) = Default::default();
-        Objects(Arc::new(Load { hands, shape, root: root.into(), objects, taken, idle, counter, stop }))
+        Objects(Arc::new(Load { hands, shape, root: root.into(), has_kms, objects, taken, idle, counter, stop }))
     }
 
     /// Returns the clients' calls and their results.
@@ -118,19 +115,6 @@ impl Objects {
     /// Ends each client after its present burst.
     pub fn stop(&self) {
         self.0.stop.store(true, Ordering::Relaxed);
-    }
-
-    /// Reads every object on the healed cluster, and then removes the accounts of leases. Returns the calls that got no
-    /// answer, as texts. The checkers judge the answers.
-    pub async fn finale(&self, nodes: &[usize]) -> Vec<String> {
-        let load = &*self.0;
-        let were_well = load.hands.accounts().is_none_or(|accounts| accounts.outages().is_empty());
-        let end = Instant::now() + if were_well { JOBS_WITHIN_IF_WELL } else { JOBS_WITHIN };
-        let (objects, rewind) = (lock(&load.objects).clone(), load.hands.trace().look(Rewind::of));
-        // The futures are collected first: the compiler cannot prove that a closure in a stream is `Send`.
-        let all: Vec<_> = objects.iter().map(|object| load.finish(object, nodes, rewind, end)).collect();
-        let failed: Vec<Result<(), String>> = futures_util::stream::iter(all).buffer_unordered(6).collect().await;
-        failed.into_iter().filter_map(Result::err).collect()
     }
 }
 
@@ -162,15 +146,20 @@ impl Load {
         }
         let mut objects = lock(&self.objects);
         let name = format!("{}{}", kind.name, objects.len());
-        let ttl = if draw.percent(35) { Duration::from_secs(1 + draw.below(2)) } else { LONG };
+        let ttl = match kind.expires_unused {
+            true => Duration::from_secs(1),
+            false if draw.percent(35) => Duration::from_secs(1 + draw.below(2)),
+            false => LONG,
+        };
         objects.push(Arc::new(Object {
             kind,
             client,
             draw: Draw::new(self.hands.seed(), &name),
             round: Mutex::new(Round { name: name.clone(), ..Round::default() }),
-            scene: Scene { name, variant, ttl, serial: 0, part: 0 },
+            scene: Scene { name, variant, ttl, serial: 0, part: 0, has_kms: self.has_kms },
             notes: Mutex::default(),
             renewed: Mutex::default(),
+            unanswered: Mutex::default(),
         }));
         objects.last().cloned()
     }
@@ -186,22 +175,32 @@ impl Load {
         self.counter.fetch_add(1, Ordering::Relaxed)
     }
 
-    async fn round(&self, object: &Object) {
-        let (draw, plan) = (&object.draw, self.plan(object, object.draw_part()));
+    /// Creates an object. Returns whether all requests succeeded.
+    async fn set_up(&self, object: &Object, plan: &Plan) -> bool {
         for request in &plan.set_up {
             let mut reply = self.send(object, request).await;
-            while reply.is_none() && self.pause(draw).await {
+            while reply.is_none() && self.pause(&object.draw).await {
                 reply = self.send(object, request).await;
             }
             if !matches!(reply, Some(Reply::Done { .. })) {
-                return;
+                *lock(&object.unanswered) = reply.is_none().then(|| request.clone());
+                return false;
             }
         }
         lock(&object.round).ready_ns = Some(self.now_ns());
+        true
+    }
+
+    async fn round(&self, object: &Object) {
+        let (draw, plan) = (&object.draw, self.plan(object, object.draw_part()));
+        if !self.set_up(object, &plan).await {
+            return;
+        }
         if plan.must_age {
             sleep(SKEW).await;
         }
-        let mut last_moment = (object.scene.ttl != LONG).then(|| draw.below(2));
+        let mut last_moment =
+            (object.scene.ttl != LONG).then(|| if object.kind.expires_unused { 0 } else { draw.below(2) });
         for burst in 0..BURSTS.start + draw.below(BURSTS.end - BURSTS.start) {
             let unknown = lock(&object.round).calls.iter().filter(|call| !call.reply.is_known()).count();
             if unknown >= UNKNOWN_MAX || !self.pause(draw).await {
@@ -210,7 +209,8 @@ impl Load {
             let renewed = lock(&object.renewed).filter(|_| last_moment.take_if(|at| *at == burst).is_some());
             if let Some(renewed) = renewed {
                 // The TTL began when the server got the call, which is a few milliseconds after `renewed`.
-                let early = draw.duration(&(Duration::ZERO..Duration::from_millis(30)));
+                let earliest = Duration::from_millis(if object.kind.expires_unused { 70 } else { 30 });
+                let early = draw.duration(&(Duration::ZERO..earliest));
                 sleep_until(renewed + object.scene.ttl + Duration::from_millis(10) - early).await;
             }
             // If all acts were refused, the object is probably gone.
@@ -248,6 +248,12 @@ impl Load {
             });
         }
         let replies = join_all(sends).await;
+        for (act, reply) in requests[..act_count].iter().zip(&replies) {
+            // An act with several commits may take longer than the finale waits for an answer.
+            if reply.is_none() && act.completion.is_none() && act.filled(&lock(&object.notes)).is_some() {
+                *lock(&object.unanswered) = Some(act.clone());
+            }
+        }
         self.send(object, &probes[draw.index(probes.len())]).await;
         replies[..act_count].iter().any(|reply| !matches!(reply, Some(Reply::Refused { .. })))
     }
@@ -301,81 +307,17 @@ impl Load {
             format_args!("{id} c{client}->{text} of {name} {reply:?} after {took}"),
         );
         // This status invites a retry, so the request must have had no effect, unless it has several commits.
-        if status == 503 && request.completion.is_none() {
+        if status == 503 && request.completion.is_none() && !request.takes_use {
             return None;
         }
         let (end, end_ns) = if reply.is_known() { (self.count(), self.now_ns()) } else { (u64::MAX, u64::MAX) };
-        let model = request.model.clone();
-        let call = Call { id, text, model, start_ns, end_ns, order: (id, end), is_final: false, reply };
+        let (model, order, is_final, is_after_jobs) = (request.model.clone(), (id, end), false, false);
+        let call = Call { id, node, text, model, start_ns, end_ns, order, is_final, is_after_jobs, reply };
         let completion = request.completion.clone().filter(|_| status == 204).map(|model| {
             let order = (self.count(), self.count());
             Call { model, order, text: "has completed".into(), start_ns: end_ns, ..call.clone() }
         });
         Some([call].into_iter().chain(completion).collect())
-    }
-
-    /// Reads an object in the finale. An answer that shows unfinished background work counts only at `end`.
-    async fn finish(
-        &self,
-        object: &Object,
-        nodes: &[usize],
-        rewind: Option<Rewind>,
-        end: Instant,
-    ) -> Result<(), String> {
-        let Plan { mut probes, clean_up, .. } = self.plan(object, object.draw_part());
-        let is_ready = lock(&object.round).ready_ns.is_some();
-        while probes.len() > if is_ready { FINAL_PROBES } else { 0 } {
-            probes.swap_remove(object.draw.index(probes.len()));
-        }
-        probes.retain(|probe| probe.filled(&lock(&object.notes)).is_some());
-        // Each probe is judged without the others. An early one may show unfinished work that another order of the
-        // calls explains, and would then contradict a later one.
-        let before = lock(&object.round).clone();
-        let with = |call: &Call| {
-            let mut round = before.clone();
-            round.calls.push(call.clone());
-            round
-        };
-        for probe in &probes {
-            let is_settled = |call: &Call| {
-                call.reply == Reply::InternalError || call.reply.is_known() && judge(&with(call), rewind).is_none()
-            };
-            let call = self.repeat(object, probe, nodes, end, is_settled).await?;
-            let round = with(&call);
-            let is_wrong = call.reply == Reply::InternalError || judge(&round, rewind).is_some();
-            *lock(&object.round) = round;
-            if is_wrong {
-                break;
-            }
-        }
-        for request in &clean_up {
-            self.repeat(object, request, nodes, end + PATIENCE, |call| call.reply.is_known()).await?;
-        }
-        Ok(())
-    }
-
-    /// Repeats a request until its call is good, or has any answer after `end`.
-    async fn repeat(
-        &self,
-        object: &Object,
-        request: &Request,
-        nodes: &[usize],
-        end: Instant,
-        is_good: impl Fn(&Call) -> bool,
-    ) -> Result<Call, String> {
-        let mut pause = Duration::from_millis(200);
-        loop {
-            let calls = self.call(object, request, nodes[object.draw.index(nodes.len())], PATIENCE).await;
-            match calls.into_iter().flatten().next().map(|call| Call { is_final: true, ..call }) {
-                Some(call) if is_good(&call) || call.reply.is_known() && Instant::now() > end => return Ok(call),
-                last if Instant::now() > end + PATIENCE => {
-                    let reply = last.map(|call| call.reply);
-                    return Err(format!("on the healed cluster {} got no answer: {reply:?}", request.path));
-                }
-                _ => sleep(pause).await,
-            }
-            pause = (pause * 2).min(Duration::from_secs(5));
-        }
     }
 
     fn now_ns(&self) -> u64 {

@@ -31,6 +31,8 @@ pub struct Request {
     pub completion: Option<Model>,
     /// Whether the call starts the TTL of the round again.
     pub starts_ttl: bool,
+    /// Whether the call may take a use of its token, even if its status is 503.
+    pub takes_use: bool,
     pub shown: Shown,
     /// Names, and JSON pointers to their texts in the answer.
     pub notes: Vec<(&'static str, &'static str)>,
@@ -57,6 +59,7 @@ pub fn get(path: impl Into<String>) -> Request {
         model: Model::new(|_| Ok(())),
         completion: None,
         starts_ttl: false,
+        takes_use: false,
         shown: Shown::Nothing,
         notes: Vec::new(),
     }

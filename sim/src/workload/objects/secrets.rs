@@ -89,8 +89,9 @@ pub(super) fn keyring(scene: &Scene) -> Plan {
 
 /// A secret stays readable while the key of the seal is replaced. The steps of a scenario check that nodes unseal.
 pub(super) fn seal_key(scene: &Scene) -> Plan {
-    // A cluster without a KMS refuses this.
-    let rotate = post("sys/rotate/root", json!({})).model(|cells| need(cells.either(), 400));
+    let has_kms = scene.has_kms;
+    let rotate =
+        post("sys/rotate/root", json!({})).model(move |cells| need(has_kms.unwrap_or_else(|| cells.either()), 400));
     let acts = vec![rotate, post("sys/rotate", json!({})), write(scene, None)];
     Plan { acts, probes: vec![read(scene)], ..Plan::default() }
 }

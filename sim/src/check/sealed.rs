@@ -1,0 +1,102 @@
+//! No call that begins after the answer of `sys/seal` succeeds before the next share is entered at that site.
+//!
+//! If the seal was committed, this holds for every node, also for one that has not confirmed it: a node must apply all
+//! committed entries before it answers. Without a commit it holds only for the nodes that the answer does not name.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+
+use super::Evidence;
+use super::raft::RaftEvent;
+use crate::cluster::name_of;
+use crate::outcome::Violation;
+use crate::trace::Event;
+use crate::workload::rounds::Reply;
+
+/// Kind of the events: `committed` of a node, and the operator's `answer` and `share`.
+pub const SEAL: &str = "seal";
+
+/// Steps that may remove a seal from a disk. Then a KMS unseals the node.
+const LOSSES: [&str; 3] = ["wipe", "restore-image", "recover"];
+
+/// A call that a node has served.
+struct Served<'a> {
+    node: usize,
+    start_ns: u64,
+    end_ns: u64,
+    call: &'a dyn Display,
+}
+
+pub fn check(evidence: &Evidence) -> Vec<Violation> {
+    let (served, mut is_committed, mut found) = (served(evidence), false, Vec::new());
+    for (at, event) in evidence.events.iter().enumerate().filter(|(_, event)| event.kind == SEAL) {
+        let answer = RaftEvent::of(event);
+        is_committed |= answer.name == "committed";
+        if answer.name != "answer" {
+            continue;
+        }
+        let site = evidence.sites.of_name(answer.text("node"));
+        let may_lift = |event: &&Event| match (event.kind, RaftEvent::of(event)) {
+            (SEAL, share) => share.name == "share" && evidence.sites.of_name(share.text("node")) == site,
+            ("world", step) => {
+                step.name == "step" && event.text.split(' ').nth(2).is_some_and(|it| LOSSES.contains(&it))
+            }
+            _ => false,
+        };
+        let lifted_ns = evidence.events[at..].iter().find(may_lift).map_or(u64::MAX, |event| event.ns);
+        let excused: Vec<&str> = answer.text("unconfirmed").split(',').filter(|_| !is_committed).collect();
+        let is_sealed = |node: usize| evidence.sites.of(node) == site && !excused.contains(&name_of(node).as_str());
+        let wrong = served.iter().find(|it| event.ns < it.start_ns && it.end_ns < lifted_ns && is_sealed(it.node));
+        found.extend(wrong.map(|wrong| {
+            format!("a sealed cluster served {}, after the {} at {} ns", wrong.call, event.text, event.ns)
+        }));
+        is_committed = false;
+    }
+    found.into_iter().map(|what| Violation::safety("sealed-means-sealed", what)).collect()
+}
+
+fn served(evidence: &Evidence) -> Vec<Served<'_>> {
+    let ops = evidence.ops.iter().filter(|op| op.witness().is_some());
+    let ops = ops.map(|call| Served { node: call.node, start_ns: call.start_ns, end_ns: call.end_ns, call });
+    let acts = evidence.acts.iter().filter(|act| act.is_done());
+    let acts = acts.map(|call| Served { node: call.node, start_ns: call.start_ns, end_ns: call.end_ns, call });
+    // The completion of a call has its id, but is no request.
+    let mut ids = BTreeSet::new();
+    let calls = evidence.rounds.iter().flat_map(|round| &round.calls);
+    let calls = calls.filter(|call| ids.insert(call.id) && matches!(call.reply, Reply::Done { .. }));
+    let calls = calls.map(|call| Served { node: call.node, start_ns: call.start_ns, end_ns: call.end_ns, call });
+    ops.chain(acts).chain(calls).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::sample::{get, lost_put};
+    use super::*;
+    use crate::sites::Sites;
+    use crate::workload::history::Op;
+
+    /// n1 answers the seal at the time 10 without the confirmation of n2. It gets a share at the time 20.
+    fn holds(is_committed: bool, node: usize, op: Op) -> bool {
+        let lines =
+            [(9, "committed"), (10, "answer node=n1 unconfirmed=n2"), (15, "share node=n4"), (20, "share node=n1")];
+        let event = |(ns, text): (u64, &str)| Event { ns, node: "load".into(), kind: SEAL, text: text.into() };
+        let events = lines.into_iter().skip(usize::from(!is_committed)).map(event).collect();
+        let (ops, sites) = (vec![Op { node, ..op }], Sites { main: 3, dr: 1, dr2: 0 });
+        check(&Evidence { events, ops, sites, ..Evidence::default() }).is_empty()
+    }
+
+    #[test]
+    fn nothing_is_served_between_the_seal_and_the_next_share() {
+        assert!(!holds(true, 0, get(0, (11, 12), 1, 1)));
+        assert!(!holds(true, 2, get(0, (16, 17), 1, 1)), "the share was for the other site");
+        assert!(holds(true, 0, get(0, (8, 12), 1, 1)) && holds(true, 0, get(0, (19, 21), 1, 1)));
+        assert!(holds(true, 0, lost_put(0, 1, 11)));
+        assert!(holds(true, 3, get(0, (11, 12), 1, 1)), "a seal stays in its cluster");
+    }
+
+    #[test]
+    fn the_warning_excuses_a_node_only_without_a_commit() {
+        let read = || get(0, (11, 12), 1, 1);
+        assert!(holds(false, 1, read()) && !holds(true, 1, read()) && !holds(false, 2, read()));
+    }
+}

@@ -1,0 +1,74 @@
+//! Creates a root token from the shares, as operators do after they have lost the first one.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use hyper::Method;
+use serde_json::json;
+
+use super::api::{PAUSE, THRESHOLD};
+use super::rekey::fields;
+use super::replication::decoded;
+use super::{Carried, Driver};
+use crate::outcome::Violation;
+
+/// The paths that start an attempt, each with the path for its shares.
+const FORMS: [(&str, &str); 3] = [
+    ("/v1/sys/generate-root", "/v1/sys/generate-root/update"),
+    ("/v1/sys/generate-root/attempt", "/v1/sys/generate-root/update"),
+    ("/v1/sys/generate-root-token/attempt", "/v1/sys/generate-root-token/update"),
+];
+
+/// Time after which the operators give up.
+const PATIENCE: Duration = Duration::from_secs(60);
+
+const PROPERTY: &str = "root-from-shares";
+
+impl Driver {
+    /// Creates a root token, and checks that each running node accepts it.
+    pub(super) async fn generate_root(&mut self) -> Carried {
+        let end = tokio::time::Instant::now() + PATIENCE;
+        while tokio::time::Instant::now() < end {
+            if let Some(token) = self.attempt_root().await? {
+                self.operator.secrets.push(token.clone());
+                return self.expect_root(&token).await;
+            }
+            tokio::time::sleep(PAUSE).await;
+        }
+        Err(Violation::liveness("serves-again", format!("no root token could be created within {PATIENCE:?}")))
+    }
+
+    /// Makes one attempt. All shares beyond the last but one arrive at once, and only one of them may complete it.
+    async fn attempt_root(&self) -> Result<Option<String>, Violation> {
+        let active = self.wait_active(PATIENCE).await.map_err(|what| Violation::liveness("serves-again", what))?;
+        let (attempt, update) = FORMS[self.draw.index(FORMS.len())];
+        let _ = self.call(active, Method::DELETE, attempt, None).await;
+        let begun = fields(self.call(active, Method::PUT, attempt, Some(json!({}))).await);
+        let give = |share: &String| {
+            self.call(active, Method::PUT, update, Some(json!({ "key": share, "nonce": begun["nonce"] })))
+        };
+        let (first, last) = self.keys.shares.split_at(THRESHOLD - 1);
+        for share in first {
+            give(share).await;
+        }
+        let answers = join_all(last.iter().map(give)).await.into_iter().map(fields);
+        let mut tokens = answers.filter_map(|it| decoded(it["encoded_token"].as_str()?, begun["otp"].as_str()?));
+        match (tokens.next(), tokens.next()) {
+            (Some(_), Some(_)) => Err(Violation::safety(PROPERTY, "one attempt has created two root tokens")),
+            (token, _) => Ok(token),
+        }
+    }
+
+    /// A node that cannot answer is no error: the scenario may have a fault.
+    async fn expect_root(&self, token: &str) -> Carried {
+        for node in self.live_at(self.hands.primary()) {
+            let answer = self.call_as(token, node, Method::GET, "/v1/auth/token/lookup-self", None).await;
+            if let Some(answer) = answer.filter(|it| it.status < 500 && it.body["data"]["policies"] != json!(["root"]))
+            {
+                let what = format!("n{} does not accept the new root token: status {}", node + 1, answer.status);
+                return Err(Violation::safety(PROPERTY, what));
+            }
+        }
+        Ok(())
+    }
+}

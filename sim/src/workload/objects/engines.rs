@@ -1,0 +1,65 @@
+//! Records that the periodic work of an engine or an auth method reads page by page.
+
+use serde_json::json;
+
+use super::kinds::{Plan, Scene};
+use super::request::{delete, get, post};
+use crate::workload::model::need;
+
+/// Number of records in a mount: the largest page that a seed draws. Each has the cell with its number.
+const RECORDS: usize = 5;
+
+/// The secret ids of an AppRole role, which have the round's TTL.
+pub(super) fn secret_ids(scene: &Scene) -> Plan {
+    let (path, ttl, id) = (format!("auth/{}", scene.name), scene.ttl, scene.part % RECORDS);
+    let named =
+        |verb: &str, id: usize| post(format!("{path}/role/app/{verb}"), json!({ "secret_id": format!("id{id}") }));
+    // Clients log in with secret ids that have ended. This must not lock them out.
+    let mount = json!({ "type": "approle", "config": { "user_lockout_config": { "lockout_disable": true } } });
+    let role = json!({ "role_id": "role", "secret_id_ttl": ttl.as_secs() });
+    let mut set_up = vec![post(format!("sys/{path}"), mount), post(format!("{path}/role/app"), role)];
+    set_up.extend((0..RECORDS).map(|id| {
+        named("custom-secret-id", id).starting_ttl(true).effect(move |cells| {
+            cells.set(id, 1);
+            cells.expire(id, ttl);
+        })
+    }));
+    let log_in = |id: usize| {
+        let request = post(format!("{path}/login"), json!({ "role_id": "role", "secret_id": format!("id{id}") }));
+        request.by("").model(move |cells| cells.need(id, 400))
+    };
+    let acts = vec![log_in(id), log_in(id), log_in(id), named("secret-id/destroy", id).sets(id, 0)];
+    Plan { set_up, acts, probes: vec![log_in(id), log_in((id + 1) % RECORDS)], ..Plan::default() }
+}
+
+/// The keys of a transit mount. The cell of a key has its latest version.
+pub(super) fn transit_keys(scene: &Scene) -> Plan {
+    let (name, key) = (&scene.name, scene.part % RECORDS);
+    let mut set_up = vec![post(format!("sys/mounts/{name}"), json!({ "type": "transit" }))];
+    set_up.extend((0..RECORDS).map(|key| post(format!("{name}/keys/k{key}"), json!({})).sets(key, 1)));
+    let rotate = post(format!("{name}/keys/k{key}/rotate"), json!({}));
+    let acts = vec![rotate.effect(move |cells| cells.set(key, cells.last(key) + 1))];
+    let probes = [
+        get(format!("{name}/keys/k{key}")).showing("/data/latest_version"),
+        post(format!("{name}/encrypt/k{key}"), json!({ "plaintext": "" })).showing("/data/key_version"),
+    ];
+    let probes = probes.map(|probe| probe.model(move |cells| cells.show(cells.last(key)))).into();
+    Plan { set_up, acts, probes, ..Plan::default() }
+}
+
+/// A static role in the database of the load on leases. Its password is due every five seconds.
+pub(super) fn static_role(scene: &Scene) -> Plan {
+    /// The serial number in the role's statement.
+    const STATEMENT: usize = 0;
+    let (name, serial) = (&scene.name, scene.serial);
+    let path = format!("database/static-roles/{name}");
+    let statement = format!("ALTER ROLE \"{{{{name}}}}\" PASSWORD '{{{{password}}}}' CONNECTION LIMIT {serial}");
+    let role = json!({ "db_name": "main", "username": name, "rotation_period": 5, "rotation_statements": [statement] });
+    let write = post(&path, role).sets(STATEMENT, serial);
+    let probes = vec![
+        get(&path).showing("/data/rotation_statements").model(|cells| cells.show_or(STATEMENT, 404)),
+        get(format!("database/static-creds/{name}")).model(|cells| need(cells.has(STATEMENT), 400)),
+    ];
+    let acts = vec![write.clone(), post(format!("database/rotate-role/{name}"), json!({}))];
+    Plan { set_up: vec![write], acts, probes, clean_up: vec![delete(path)], ..Plan::default() }
+}
