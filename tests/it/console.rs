@@ -1,10 +1,10 @@
 //! The console in a real browser, as a user sees it.
 
-use std::path::Path;
 use std::process::Command;
 
 use crate::support::ports::Ports;
-use crate::support::{Node, lacks_node, until};
+use crate::support::programs::lacks;
+use crate::support::{Node, root, until};
 
 /// Signs in, writes a secret, follows a change of the leader, seals and unseals. axe-core checks the accessibility of
 /// each page.
@@ -19,18 +19,13 @@ fn mistakes_lose_nothing() {
     run("tests/mistakes.mjs");
 }
 
-/// Returns the command that runs a script of `console/` in a browser, or `None` if Node.js is missing.
+/// Returns the command that runs a script of `console/` in a browser, or `None` if its programs are missing.
 pub fn browser(script: &str) -> Option<Command> {
-    if lacks_node() {
+    if lacks(&["chromium", "node", "playwright-core"]) {
         return None;
     }
-    let console = Path::new(env!("CARGO_MANIFEST_DIR")).join("console");
-    let has_driver = console.join("node_modules/playwright-core").is_dir();
-    assert!(has_driver, "`console/node_modules` is missing: install `npm` and run `ci/setup --tests`");
-    let has_browser = Command::new("chromium").arg("--version").output().is_ok();
-    assert!(has_browser, "`chromium` is missing: run `ci/setup --tests`");
     let mut person = Command::new("node");
-    person.arg(script).current_dir(&console);
+    person.arg(script).current_dir(root().join("console"));
     Some(person)
 }
 

@@ -1,5 +1,6 @@
 //! All integration tests. They are one program, because each program would link RocksDB. `support/` has the servers and
-//! clients that they share, and `fixtures/` their data.
+//! clients that they share, and `fixtures/` their data. A test that runs a program of another project begins with
+//! `needs!("NAME")`.
 //!
 //! | topic | what it tests |
 //! |---|---|
@@ -21,6 +22,7 @@
 //! | `tidy` | house rules that the compiler does not check |
 #![allow(clippy::disallowed_methods, clippy::disallowed_types)]
 
+#[macro_use]
 mod support;
 
 mod agent;

@@ -195,6 +195,7 @@ fn the_agent_reads_wrapped_secret_ids_and_writes_wrapped_tokens() {
 
 #[test]
 fn logins_with_certificates_signed_tokens_passwords_and_aws_work() {
+    needs!("bao");
     let (cluster, bao) = stock_client::start();
     let root = bao.token(&cluster.root);
     let folder = cluster.folder.path().join("agents");

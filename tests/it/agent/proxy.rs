@@ -37,6 +37,7 @@ fn own(port: u16, path: &str, body: &Value) -> Answer {
 
 #[test]
 fn an_application_without_a_token_reads_secrets_that_are_never_stale() {
+    needs!("bao");
     let mut cluster = Cluster::formed(1);
     let folder = cluster.folder.path().join("agent");
     let rules = r#"path "secret/*" { capabilities = ["create", "read", "update"] }"#;
@@ -128,6 +129,7 @@ fn give_accounts(cluster: &Cluster, server: &Postgres) {
 
 #[test]
 fn leases_and_tokens_are_cached_until_they_are_revoked() {
+    needs!("postgresql");
     let server = Postgres::start();
     let mut cluster = Cluster::formed(1);
     give_accounts(&cluster, &server);
@@ -190,6 +192,7 @@ fn leases_and_tokens_are_cached_until_they_are_revoked() {
 /// Leases and tokens are revoked without the agent. The first refusal of the server must remove them from the cache.
 #[test]
 fn the_cache_drops_refused_leases_and_tokens() {
+    needs!("postgresql");
     let server = Postgres::start();
     let mut cluster = Cluster::formed(1);
     give_accounts(&cluster, &server);

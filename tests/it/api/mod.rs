@@ -13,3 +13,11 @@ mod system;
 mod token_settings;
 mod token_validity;
 mod wrapping;
+
+/// Cargo turns the feature `mutants` on only if it builds the simulator too. Without the feature, the tests that need it
+/// would vanish without a word.
+#[cfg(not(feature = "mutants"))]
+#[test]
+fn tests_with_planted_bugs_and_interruptions_are_built() {
+    crate::support::programs::skip("needs `cargo test --workspace`, as do the tests of the simulator");
+}

@@ -355,20 +355,10 @@ async fn every_operation_of_the_document_is_served_and_has_help() {
     }
 }
 
-/// Returns the Python interpreter with the validator that `ci/setup --tests` installs.
-fn validator() -> String {
-    let venv = std::env::var("HOLDFAST_VENV").ok().map(|venv| format!("{venv}/bin/python3"));
-    let has_it = |python: &String| {
-        let found = Command::new(python).args(["-c", "import openapi_spec_validator"]).output();
-        found.is_ok_and(|output| output.status.success())
-    };
-    let found = venv.into_iter().chain(["python3".to_string()]).find(has_it);
-    found.expect("`openapi-spec-validator` is missing: run `ci/setup --tests`")
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn the_document_is_valid() {
-    let python = validator();
+    needs!("openapi-spec-validator");
+    let validator = crate::support::programs::find("openapi-spec-validator").expect("the validator");
     let node = Local::start().await;
     node.write("sys/mounts/deep/kv", json!({ "type": "kv", "options": { "version": "2" } })).await;
     let folder = tempfile::tempdir().expect("a folder");
@@ -376,7 +366,7 @@ async fn the_document_is_valid() {
         let text = said(&node, Read, "sys/internal/specs/openapi", json!({ "generic_mount_paths": generic })).await;
         let file = folder.path().join("openapi.json");
         std::fs::write(&file, text).expect("a file");
-        let output = Command::new(&python).args(["-m", "openapi_spec_validator"]).arg(&file).output().expect("python");
+        let output = Command::new(&validator).arg(&file).output().expect("the validator starts");
         let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{said}");
     }

@@ -73,6 +73,7 @@ impl Backed {
 
 #[test]
 fn failures_are_reported_and_the_next_snapshot_succeeds() {
+    needs!("bao", "moto_server");
     let backed = Backed::formed(1);
     let url = backed.next(true)["last_snapshot_url"].as_str().unwrap_or_default().to_string();
     let name = url.strip_prefix("s3://backups/").expect("a URL of the bucket").to_string();
@@ -121,6 +122,7 @@ fn failures_are_reported_and_the_next_snapshot_succeeds() {
 
 #[test]
 fn a_node_that_dies_during_an_upload_leaves_no_partial_object() {
+    needs!("moto_server");
     let mut backed = Backed::formed(3);
     // The data is longer than one part, and cannot be compressed.
     let mut random = std::fs::File::open("/dev/urandom").expect("it is there");

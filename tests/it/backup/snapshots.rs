@@ -26,6 +26,7 @@ const AWS: &str = r#"aws() {
 
 #[test]
 fn a_snapshot_restores_all_nodes_and_a_damaged_one_is_refused() {
+    needs!("bao");
     let mut cluster = Cluster::formed(3);
     let folder = tempfile::tempdir().expect("a folder");
     let path = |name: &str| folder.path().join(name).display().to_string();
@@ -182,6 +183,7 @@ fn a_changed_snapshot_is_refused_with_the_reason() {
 
 #[test]
 fn a_new_cluster_restores_a_lost_ones_snapshot_and_its_old_nodes_stay_out() {
+    needs!("bao");
     let lost = Cluster::formed(1);
     let folder = tempfile::tempdir().expect("a folder");
     let saved = folder.path().join("saved.snap").display().to_string();
@@ -210,6 +212,7 @@ fn a_new_cluster_restores_a_lost_ones_snapshot_and_its_old_nodes_stay_out() {
 
 #[test]
 fn autopilot_can_be_configured_and_reports_its_state() {
+    needs!("bao");
     let cluster = Cluster::formed(3);
     let bao = cluster.bao(0);
     assert_has(bao.run("operator raft autopilot get-config").ok(), &["Cleanup Dead Servers", "24h0m0s"]);
@@ -236,6 +239,7 @@ fn autopilot_can_be_configured_and_reports_its_state() {
 /// The guide's script runs as written, only with another target folder.
 #[test]
 fn the_guides_backup_script_saves_a_restorable_snapshot() {
+    needs!("bao", "jq");
     let cluster = Cluster::formed(1);
     assert!(cluster.put(0, "app", "then"));
     let home = cluster.folder.path().join("backup");

@@ -17,6 +17,7 @@ use crate::support::{Bao, Cluster, Node, Shape, assert_has, until};
 
 #[test]
 fn development_servers_are_ready_to_use() {
+    needs!("bao");
     let folder = tempfile::tempdir().expect("a folder");
     let mut ports = Ports::reserve();
     let mut dev = Node::new("dev", folder.path().join("dev"), ports.next(), ports.next());
@@ -54,6 +55,7 @@ fn development_servers_are_ready_to_use() {
 
 #[test]
 fn a_development_server_is_ready_when_it_answers() {
+    needs!("bao");
     let folder = tempfile::tempdir().expect("a folder");
     let mut ports = Ports::reserve();
     let mut dev = Node::new("dev", folder.path().join("dev"), ports.next(), ports.next());
@@ -78,6 +80,7 @@ fn a_development_server_is_ready_when_it_answers() {
 
 #[test]
 fn a_development_server_accepts_a_configuration() {
+    needs!("bao");
     let folder = tempfile::tempdir().expect("a folder");
     let mut ports = Ports::reserve();
     let mut dev = Node::new("dev", folder.path().join("dev"), ports.next(), ports.next());
@@ -211,6 +214,7 @@ fn a_development_server_sees_its_environment() {
 
 #[test]
 fn three_development_nodes_are_a_cluster() {
+    needs!("bao");
     let folder = tempfile::tempdir().expect("a folder");
     let mut ports = Ports::reserve();
     let mut dev = Node::new("dev", folder.path().join("dev"), ports.next(), ports.next());
@@ -242,6 +246,7 @@ fn three_development_nodes_are_a_cluster() {
 
 #[test]
 fn other_storage_and_directories_of_configuration() {
+    needs!("bao");
     let mut cluster = Cluster::prepare(1, &Shape::default());
     let node = &mut cluster.nodes[0];
     let text = std::fs::read_to_string(node.config()).expect("a file");
@@ -296,6 +301,7 @@ fn other_storage_and_directories_of_configuration() {
 
 #[test]
 fn a_sighup_reloads_certificates_or_keeps_the_old_ones() {
+    needs!("curl");
     let mut cluster = Cluster::prepare(1, &Shape::default());
     let tls = cluster.folder.path().join("tls");
     let old = cluster.folder.path().join("old.crt");

@@ -111,6 +111,7 @@ fn a_node_whose_log_ends_in_zeros_does_not_vote() {
 
 #[test]
 fn a_leader_that_cannot_read_its_log_gives_up_leadership_and_reports_why() {
+    needs!("bao");
     let mut cluster = Cluster::formed(3);
     let used = |bytes: &[u8]| bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
     let log_of = |cluster: &Cluster, node: usize| {

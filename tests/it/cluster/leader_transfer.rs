@@ -45,6 +45,7 @@ fn a_stopping_leader_answers_forwarded_requests() {
 
 #[test]
 fn any_node_can_remove_the_leader() {
+    needs!("bao");
     let cluster = Cluster::formed(3);
     for asks_itself in [false, true] {
         let leader = cluster.active_index();

@@ -6,6 +6,7 @@ use crate::support::{Cluster, Node, assert_has, until};
 
 #[test]
 fn a_leader_steps_down_and_a_removed_node_stays_out() {
+    needs!("bao");
     let mut cluster = Cluster::formed(3);
     assert!(cluster.put(0, "app", "kept"));
     let old = cluster.active_index();
@@ -128,6 +129,7 @@ fn refuse_double(cluster: &mut Cluster, of: usize) {
 
 #[test]
 fn a_node_joins_on_request() {
+    needs!("bao");
     let mut cluster = Cluster::formed(1);
     assert!(cluster.put(0, "app", "kept"));
     let mut second = cluster.another("vault-2", "");
@@ -220,6 +222,7 @@ fn two_removals_at_once_leave_a_quorum() {
 
 #[test]
 fn a_dead_learner_does_not_block_other_nodes() {
+    needs!("bao");
     let mut cluster = Cluster::formed(1);
     assert!(cluster.put(0, "app", "kept"));
     // Any node can request a challenge. The answer does not contain the wrapped root key.

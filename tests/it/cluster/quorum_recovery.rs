@@ -108,6 +108,7 @@ fn two_of_five_continue_with_a_peers_file() {
 
 #[test]
 fn a_node_can_start_with_a_snapshot_or_test_one() {
+    needs!("bao");
     let mut cluster = Cluster::formed(1);
     let saved = cluster.folder.path().join("saved.snap").display().to_string();
     assert!(cluster.put(0, "app", "then") && cluster.put(0, "gone", "then"));
@@ -145,6 +146,7 @@ fn a_node_can_start_with_a_snapshot_or_test_one() {
 
 #[test]
 fn a_non_voter_has_all_data_and_can_be_promoted() {
+    needs!("bao");
     let mut cluster = Cluster::formed(3);
     let target = format!(
         "retry_join {{ leader_api_addr = \"{}\" }}\n retry_join_as_non_voter = true",

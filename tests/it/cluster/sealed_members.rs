@@ -6,6 +6,7 @@ use crate::support::{Cluster, assert_has, until};
 
 #[test]
 fn sealed_members_are_shown_and_do_not_count_for_the_tolerance() {
+    needs!("bao");
     let mut cluster = Cluster::formed(3);
     let state = |cluster: &Cluster, tolerance: u64| -> Value {
         until(&format!("a tolerance of {tolerance}"), 30, || {

@@ -31,6 +31,7 @@ compared! { "scripts.sh", "scripts", every_script_is_run:
 }
 
 fn compare(program: &str, what: &str) {
+    needs!("bao", "curl", "jq");
     let mut ports = Ports::reserve();
     let own = env!("CARGO_BIN_EXE_holdfast");
     let output = Command::new(root().join("tests/peer").join(program))
@@ -64,6 +65,10 @@ sequences! {
 }
 
 fn sequence(against: &str, area: &str) {
+    needs!("python3");
+    if against == "the peer" {
+        needs!("bao");
+    }
     let mut ports = Ports::reserve();
     let port = ports.next();
     let mut command = Command::new("python3");

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use crate::compat::differential::pair::Pair;
-use crate::support::lacks_node;
+use crate::support::programs::venv;
 
 /// A step, or the start of the names of several steps, whose output may differ, and the reason.
 type Meant = (&'static str, &'static str);
@@ -36,21 +36,20 @@ const OF_NODE_VAULT: &[Meant] = &[
 
 #[test]
 fn hvac_sees_no_difference() {
+    needs!("bao", "hvac");
     compare(&python(), "hvac_calls.py", &[], OF_HVAC);
 }
 
 #[test]
 fn node_vault_sees_no_difference() {
-    if lacks_node() {
-        return;
-    }
+    needs!("bao", "node", "node-vault");
     let modules = venv().join("node/node_modules");
-    assert!(modules.join("node-vault").is_dir(), "`node-vault` is missing: install `npm` and run `ci/setup --tests`");
     compare(Path::new("node"), "node_vault_calls.js", &[("NODE_PATH", &modules)], OF_NODE_VAULT);
 }
 
 #[test]
 fn a_client_generated_from_the_openapi_document_works() {
+    needs!("bao", "openapi-python-client");
     let pair = Pair::start("openapi-client");
     let folder = tempfile::tempdir().expect("a folder");
     // The generator needs this setting to treat a snapshot as bytes.
@@ -119,11 +118,6 @@ fn run(command: &mut Command) -> String {
 
 fn scripts() -> PathBuf {
     crate::support::root().join("tests/clients")
-}
-
-/// Returns the folder in which `ci/setup --tests` installed the clients.
-fn venv() -> PathBuf {
-    std::env::var_os("HOLDFAST_VENV").map(PathBuf::from).expect("HOLDFAST_VENV: source ci/env")
 }
 
 fn python() -> PathBuf {

@@ -51,6 +51,7 @@ fn every_path_field_command_and_flag_of_aafa7ad4_is_there() {
 }
 
 fn run(program: &str, arguments: &[&str]) {
+    needs!("curl", "jq", "python3", "xz");
     let folder = root().join("tests/releases");
     let mut ports = Ports::reserve();
     let port = ports.next().to_string();
@@ -85,6 +86,7 @@ async fn a_program_written_for_9ed32c6_runs() {
 /// A member that is down may come back with the older program and become the leader. It would ignore audit devices.
 #[test]
 fn new_features_wait_until_all_members_have_this_release() {
+    needs!("xz");
     let folder = tempfile::tempdir().expect("a folder");
     let archive = root().join("tests/releases/9ed32c6-three.tar.xz");
     let unpacked = Command::new("tar").arg("-xf").arg(archive).arg("-C").arg(folder.path()).status();

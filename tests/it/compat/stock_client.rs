@@ -13,6 +13,7 @@ const VAULT_ADMIN: &str = include_str!("../fixtures/vault-admin.hcl");
 
 #[test]
 fn a_stock_client_forms_a_cluster_and_works_on_it() {
+    needs!("bao");
     let mut cluster = Cluster::start(3, &Shape::default());
     form_with_the_client(&mut cluster);
     let bao = cluster.bao(0);
@@ -27,6 +28,7 @@ fn a_stock_client_forms_a_cluster_and_works_on_it() {
 
 #[test]
 fn the_guides_configuration_forms_a_cluster_over_tls_1_3() {
+    needs!("bao", "curl", "jq");
     let mut cluster = Cluster::prepare(3, &Shape::default());
     follow_the_guide(&mut cluster);
     for node in &mut cluster.nodes {
@@ -44,6 +46,7 @@ fn the_guides_configuration_forms_a_cluster_over_tls_1_3() {
 
 #[test]
 fn the_guides_admin_policy_is_enforced() {
+    needs!("bao");
     let cluster = Cluster::formed(1);
     let root = cluster.bao(0);
     root.feed("policy write vault-admin -", VAULT_ADMIN).ok();

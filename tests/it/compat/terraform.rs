@@ -109,6 +109,7 @@ fn imports(state: &Value) -> (String, usize) {
 
 #[test]
 fn resources_apply_plan_without_a_change_import_and_end() {
+    needs!("postgresql");
     let Some(program) = program("terraform") else { return };
     let database = Postgres::start();
     for user in ["static", "static2"] {

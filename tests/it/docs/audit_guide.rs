@@ -76,6 +76,7 @@ fn objects(text: &str) -> Vec<Value> {
 
 #[test]
 fn the_guides_devices_and_queries_work() {
+    needs!("bao", "jq");
     let forwarded = "x_forwarded_for_authorized_addrs = \"127.0.0.1\"\n x_forwarded_for_reject_not_present = false";
     let cluster = Cluster::formed_as(1, &Shape { listener: forwarded.into(), ..Shape::default() });
     let folder = cluster.folder.path();
@@ -189,6 +190,7 @@ fn the_guides_devices_and_queries_work() {
 
 #[test]
 fn unusable_audit_devices_are_refused_with_the_reason() {
+    needs!("bao");
     let cluster = Cluster::formed(1);
     let folder = cluster.folder.path();
     std::fs::write(folder.join("notes.txt"), "not an audit log\n").expect("a file");
@@ -267,6 +269,7 @@ fn count(cluster: &Cluster, path: &str, log: &Path) -> [usize; 2] {
 /// Uses the guide's configuration of `logrotate` with other paths and another owner.
 #[test]
 fn logrotate_loses_no_entry() {
+    needs!("logrotate");
     let folder = tempfile::tempdir().expect("a folder");
     let (log, pid) = (folder.path().join("audit.log"), folder.path().join("vault.pid"));
     let top = format!("pid_file = \"{}\"", pid.display());

@@ -174,31 +174,37 @@ impl Drop for Staging {
 
 #[test]
 fn one_node_is_lost() {
+    needs!("bao", "curl", "jq", "moto_server");
     Staging::formed().drill("node-lost", "");
 }
 
 #[test]
 fn the_quorum_is_lost_and_one_node_continues() {
+    needs!("bao", "curl", "jq", "moto_server");
     Staging::formed().drill("quorum-lost", "recover");
 }
 
 #[test]
 fn the_quorum_is_lost_and_a_snapshot_is_restored() {
+    needs!("bao", "curl", "jq", "moto_server");
     Staging::formed().drill("quorum-lost", "snapshot");
 }
 
 #[test]
 fn everything_is_lost_but_a_snapshot() {
+    needs!("bao", "curl", "jq", "moto_server");
     Staging::formed().drill("all-lost", "");
 }
 
 #[test]
 fn the_key_that_unseals_is_lost() {
+    needs!("bao", "curl", "jq", "moto_server");
     Staging::formed().drill("kms-lost", "");
 }
 
 #[test]
 fn a_site_is_lost() {
+    needs!("bao", "curl", "jq", "moto_server");
     let (first, second) = (Staging::formed(), Staging::formed());
     // The drill knows the second site's nodes as dr-1 to dr-3.
     let (folder, mut addresses) = (first.cluster.folder.path(), String::new());
@@ -221,12 +227,14 @@ fn a_site_is_lost() {
 
 #[test]
 fn a_new_version_is_installed() {
+    needs!("bao", "curl", "jq", "moto_server");
     Staging::formed().drill("upgrade", "");
 }
 
 #[test]
 #[ignore = "needs the program of release 9ed32c6: `ci/upgrade` builds it"]
 fn nodes_of_9ed32c6_and_of_this_version_are_one_cluster() {
+    needs!("bao", "curl", "jq");
     let old = std::env::var("HOLDFAST_OLD_PROGRAM").expect("HOLDFAST_OLD_PROGRAM names a program of release 9ed32c6");
     Staging::of_release(&old).drill("mixed-versions", "");
 }
@@ -234,6 +242,7 @@ fn nodes_of_9ed32c6_and_of_this_version_are_one_cluster() {
 #[test]
 #[ignore = "needs the program of release aafa7ad4: `ci/upgrade aafa7ad4` builds it"]
 fn nodes_of_aafa7ad4_and_of_this_version_are_one_cluster() {
+    needs!("bao", "curl", "jq");
     let old = std::env::var("HOLDFAST_OLD_PROGRAM").expect("HOLDFAST_OLD_PROGRAM names a program of release aafa7ad4");
     Staging::of_release(&old).drill("mixed-versions", "3");
 }

@@ -90,6 +90,7 @@ fn serve(node: &Node, root: &str, resolver: u16) {
 
 #[test]
 fn certbot_gets_renews_and_revokes_certificates() {
+    needs!("certbot", "openssl");
     let mut cluster = Cluster::formed(1);
     let (port, root) = (cluster.ports.next(), cluster.root.clone());
     let (home, names) = (cluster.folder.path().join("certbot"), cluster.folder.path().join("names"));

@@ -285,6 +285,7 @@ async fn until(what: &str, done: impl Fn() -> bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_postgresql_user_exists_as_long_as_its_lease() {
+    needs!("postgresql");
     let server = Postgres::start();
     let node = engine(&server).await;
     let root = node.root.clone();
@@ -337,6 +338,7 @@ async fn a_postgresql_user_exists_as_long_as_its_lease() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn credentials_end_and_passwords_change_although_the_database_was_down() {
+    needs!("postgresql");
     let server = Postgres::start();
     let node = engine(&server).await;
     let root = node.root.clone();
@@ -384,6 +386,7 @@ async fn replicated() -> (Postgres, Postgres, Arc<Local>, String) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_promoted_standby_gives_credentials_and_revokes_those_of_the_primary() {
+    needs!("postgresql");
     let (primary, standby, node, lease) = replicated().await;
     credentials(&node, &node.root, "app").await;
     until("the standby has the last user", || standby.made("first") == "6").await;
@@ -402,6 +405,7 @@ async fn a_promoted_standby_gives_credentials_and_revokes_those_of_the_primary()
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_silent_primary_delays_credentials_only_for_seconds() {
+    needs!("postgresql");
     let (primary, standby, node, _) = replicated().await;
     let _frozen = primary.freeze();
     standby.promote();
@@ -413,6 +417,7 @@ async fn a_silent_primary_delays_credentials_only_for_seconds() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mariadb_user_exists_as_long_as_its_lease() {
+    needs!("mariadbd");
     let server = Maria::start();
     let url = format!("{{{{username}}}}:{{{{password}}}}@tcp(127.0.0.1:{})/", server.port);
     let create = "CREATE USER '{{name}}'@'%' IDENTIFIED BY '{{password}}'; GRANT SELECT ON mysql.* TO '{{name}}'@'%'";
@@ -442,6 +447,7 @@ async fn a_mariadb_user_exists_as_long_as_its_lease() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_name_of_a_static_role_is_no_sql_and_errors_have_no_password() {
+    needs!("postgresql");
     let server = Postgres::start();
     let node = engine(&server).await;
     server.sql("root", "first", r#"CREATE ROLE app LOGIN; CREATE ROLE "we""ird" LOGIN"#).expect("two users");
@@ -467,6 +473,7 @@ async fn the_name_of_a_static_role_is_no_sql_and_errors_have_no_password() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn databases_are_reached_over_tls_and_users_are_made_by_policy_and_template() {
+    needs!("mariadbd", "postgresql");
     let server = Postgres::start();
     let node = engine(&server).await;
     let url = |mode: &str| {

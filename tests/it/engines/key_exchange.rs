@@ -79,6 +79,7 @@ fn reads(reader: &Side, maker: &Side, key: &str, context: Option<&str>) {
 
 #[test]
 fn a_backup_of_one_server_is_restored_by_the_other() {
+    needs!("bao");
     let pair = both("backups", &["transit"]);
     let mut ways = vec![(&pair.peer, &pair.own, "theirs"), (&pair.own, &pair.peer, "ours")];
     if let Some(vault) = &pair.vault {
@@ -117,6 +118,7 @@ fn a_backup_of_one_server_is_restored_by_the_other() {
 
 #[test]
 fn a_key_is_wrapped_for_the_other_server() {
+    needs!("bao");
     let pair = both("wrapped", &["transit"]);
     for (from, to, name) in [(&pair.peer, &pair.own, "theirs"), (&pair.own, &pair.peer, "ours")] {
         let public = read(to, "transit/wrapping_key")["public_key"].clone();
@@ -142,6 +144,7 @@ fn a_key_is_wrapped_for_the_other_server() {
 
 #[test]
 fn openssl_verifies_signatures() {
+    needs!("bao", "openssl");
     let pair = both("openssl", &["transit"]);
     let own = &pair.own;
     let folder = tempfile::tempdir().expect("a folder");
@@ -179,6 +182,7 @@ fn accepts(home: &Path, options: &[&str], root: &Value, between: &str, leaf: &Va
 
 #[test]
 fn one_servers_ca_can_be_an_intermediate_of_the_others() {
+    needs!("bao", "openssl");
     let pair = Pair::start("chain");
     let folder = tempfile::tempdir().expect("a folder");
     let home = folder.path();

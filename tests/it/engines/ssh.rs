@@ -32,6 +32,7 @@ fn serve(home: &Path, port: u16, trusted: &str) -> Running {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn ssh_logs_in_with_a_signed_key() {
+    needs!("ssh", "sshd");
     let (node, mut ports) = (Local::start().await, Ports::reserve());
     let folder = tempfile::tempdir().expect("a folder");
     let (home, port) = (folder.path(), ports.next());

@@ -27,6 +27,7 @@ fn peer(home: &Path, settings: &str) -> Running {
 
 #[test]
 fn openbao_is_unsealed_by_our_transit_engine() {
+    needs!("bao");
     let mut cluster = Cluster::formed(1);
     let (port, beside) = (cluster.ports.next(), cluster.ports.next());
     let home = cluster.folder.path().join("peer");

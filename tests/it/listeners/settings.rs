@@ -240,6 +240,7 @@ fn a_token_can_be_in_either_header() {
 
 #[test]
 fn a_panic_ends_only_its_own_request() {
+    needs!("curl");
     let mut cluster = Cluster::prepare(1, &Shape::default());
     let (port, ca) = cluster.add_tls_listener();
     let ca = ca.display().to_string();

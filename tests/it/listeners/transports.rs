@@ -8,6 +8,7 @@ use crate::support::{Cluster, Shape, assert_has, until};
 
 #[test]
 fn several_listeners_each_with_its_own_rules() {
+    needs!("bao", "curl");
     let mut cluster = Cluster::prepare(1, &Shape::default());
     let tls = cluster.folder.path().join("tls");
     let ca = Authority::new("test CA").write(&tls, "vault").display().to_string();

@@ -114,6 +114,7 @@ const STAFF: &str = "(&({{.UserAttr}}={{.Username}})(!(employeeType=contractor))
 
 #[tokio::test]
 async fn people_log_in_at_a_real_directory() {
+    needs!("slapd");
     let directory = Directory::start();
     let node = Local::start().await;
     node.write("sys/auth/ldap", json!({"type": "ldap"})).await;

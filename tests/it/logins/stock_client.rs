@@ -27,6 +27,7 @@ pub fn start() -> (Cluster, Bao) {
 
 #[test]
 fn the_stock_client_logs_in_by_each_method() {
+    needs!("bao");
     let (cluster, bao) = start();
     let root = bao.clone().token(&cluster.root);
     root.feed("policy write reader -", "path \"secret/*\" { capabilities = [\"read\"] }").ok();
@@ -186,6 +187,7 @@ fn lockouts_survive_a_change_of_the_leader() {
 /// The active node gets the client certificate that a standby received.
 #[test]
 fn a_certificate_logs_in_at_a_standby() {
+    needs!("bao");
     let mut cluster = Cluster::prepare(3, &Shape::default());
     let (port, ca) = cluster.add_tls_listener();
     for node in &mut cluster.nodes {

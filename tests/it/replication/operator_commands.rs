@@ -99,11 +99,13 @@ fn follow_the_guide(client: &Path, with_nonce: bool) {
 
 #[test]
 fn the_guide_works_with_our_client() {
+    needs!("bao");
     follow_the_guide(Path::new(OURS), false);
 }
 
 #[test]
 fn the_guide_works_with_the_client_of_vault() {
+    needs!("bao");
     if let Some(vault) = program("vault") {
         follow_the_guide(&vault, true);
     }
@@ -111,6 +113,7 @@ fn the_guide_works_with_the_client_of_vault() {
 
 #[test]
 fn a_secondary_obeys_only_operation_tokens() {
+    needs!("bao");
     let (a, mut b) = connected(Path::new(OURS), 1, &Shape::default());
     let (primary, node) = (&a.nodes[0], &b.nodes[0]);
     let log = a.folder.path().join("audit.log");
@@ -217,6 +220,7 @@ fn a_node_that_missed_the_end_of_a_rehearsal_does_not_stop_the_primary() {
 
 #[test]
 fn the_handover_of_the_root_key_and_a_demotion_by_a_claim_are_audited() {
+    needs!("bao");
     let (a, b) = (Cluster::formed(1), Cluster::formed(1));
     let log = a.folder.path().join("audit.log");
     a.bao(0).run(&format!("audit enable file file_path={}", log.display())).ok();

@@ -91,6 +91,7 @@ fn shown(path: &Path) -> String {
 
 #[test]
 fn encrypted_shares_can_be_decrypted_and_unseal() {
+    needs!("bao", "gpg");
     let mut cluster = Cluster::start(1, &Shape::default());
     let gpg = Gpg::new();
     let ann = gpg.make("ann@example.com", "rsa2048", "rsa2048");

@@ -37,6 +37,7 @@ fn remade(node: &Node, root: &str, old: &[String], wanted: &Value) -> (String, V
 
 #[test]
 fn new_shares_replace_the_old_ones_on_every_node() {
+    needs!("bao");
     let mut cluster = Cluster::formed(3);
     assert!(cluster.put(cluster.active_index(), "app", "kept"));
     let old = cluster.shares[..2].to_vec();
@@ -80,6 +81,7 @@ fn new_shares_replace_the_old_ones_on_every_node() {
 
 #[test]
 fn the_old_shares_are_valid_until_the_new_ones_are_verified() {
+    needs!("bao");
     let mut cluster = Cluster::formed(1);
     let old = cluster.shares[..2].to_vec();
     let bao = cluster.bao(0);

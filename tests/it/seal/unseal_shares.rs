@@ -12,6 +12,7 @@ use crate::support::{Cluster, Shape, assert_has, until};
 
 #[test]
 fn all_nodes_stay_sealed_until_the_shares_unseal_them() {
+    needs!("bao");
     let mut cluster = Cluster::formed(3);
     assert!(cluster.put(0, "app", "kept"));
     cluster.bao(cluster.standby_index()).run("operator seal").ok();
@@ -138,6 +139,7 @@ fn wrong_shares_get_a_clear_error() {
 
 #[test]
 fn shares_given_without_a_quorum_are_used_later() {
+    needs!("bao");
     let mut cluster = Cluster::formed(3);
     assert!(cluster.put(0, "app", "kept"));
     for node in &mut cluster.nodes {

@@ -5,7 +5,7 @@
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -14,6 +14,7 @@ use serde_json::{Value, json};
 
 use super::http::raw;
 use super::ports::Ports;
+use super::programs::find;
 use super::{Answer, bao, until};
 
 struct Program(Child);
@@ -105,9 +106,8 @@ pub struct Moto {
 
 impl Moto {
     pub fn start(port: u16, folder: &Path) -> Moto {
-        let venv = std::env::var_os("HOLDFAST_VENV").map(PathBuf::from).expect("HOLDFAST_VENV: source ci/env");
         let output = File::create(folder.join("moto")).expect("a file");
-        let mut command = Command::new(venv.join("bin/moto_server"));
+        let mut command = Command::new(find("moto_server").expect("`moto` is installed"));
         command.args(["-H", "127.0.0.1", "-p", &port.to_string()]).stdin(Stdio::null());
         command.env_clear().env("PATH", "/usr/bin:/bin").env("HOME", folder).env("AWS_EC2_METADATA_DISABLED", "true");
         command.stdout(output.try_clone().expect("a file")).stderr(output);

@@ -1,5 +1,8 @@
 //! Real servers, the stock client and a small HTTP client for the tests.
 
+#[macro_use]
+pub mod programs;
+
 pub mod agent;
 pub mod bao;
 pub mod cloud;
@@ -12,9 +15,7 @@ pub mod ports;
 pub mod relay;
 pub mod tls;
 
-use std::io::Write;
 use std::path::PathBuf;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 pub use bao::Bao;
@@ -22,6 +23,7 @@ pub use cluster::{Cluster, Shape};
 pub use http::{Answer, call};
 pub use local::Local;
 pub use node::Node;
+pub use programs::program;
 
 /// Keeps a program from asking the metadata service of the machine on which the tests run.
 pub const NO_METADATA: [(&str, &str); 1] = [("AWS_EC2_METADATA_DISABLED", "true")];
@@ -48,32 +50,6 @@ pub fn until<T>(what: &str, seconds: u64, mut look: impl FnMut() -> Option<T>) -
         assert!(Instant::now() < deadline, "after {seconds} s still waiting: {what}");
         std::thread::sleep(Duration::from_millis(20));
     }
-}
-
-/// Returns true if Node.js is missing. Node.js is optional, so the caller then skips its test. `ci/setup --tests`
-/// installs packages for Node.js only if `npm` exists.
-pub fn lacks_node() -> bool {
-    let is_missing = Command::new("node").arg("--version").output().is_err();
-    if is_missing {
-        assert!(std::env::var_os("HOLDFAST_NEEDS_ALL").is_none(), "there is no `node`");
-        // `eprintln!` would not work here, because the output of successful tests is hidden.
-        let test = std::thread::current().name().unwrap_or_default().to_string();
-        let _ = writeln!(std::io::stderr(), "SKIPPED {test}: there is no `node`");
-    }
-    is_missing
-}
-
-/// Returns the path of a program that `ci/setup --tests` installs from conda-forge. If it is missing, the caller skips
-/// its test; in CI the test fails.
-pub fn program(name: &str) -> Option<PathBuf> {
-    let file = PathBuf::from(std::env::var_os("HOLDFAST_PROGRAMS").unwrap_or_default()).join("bin").join(name);
-    if file.is_file() {
-        return Some(file);
-    }
-    assert!(std::env::var_os("HOLDFAST_NEEDS_ALL").is_none(), "{} is missing", file.display());
-    let test = std::thread::current().name().unwrap_or_default().to_string();
-    let _ = writeln!(std::io::stderr(), "SKIPPED {test}: there is no {}: run `ci/setup --tests`", file.display());
-    None
 }
 
 /// Checks that `text` contains all `parts`.

@@ -33,6 +33,7 @@ fn shared<'a>(document: &'a Value, places: &'a [Place]) -> Vec<(&'a str, &'a Val
 /// A row honours or refuses the field, or `tests/it/fixtures/ignored-fields.toml` says why ignoring it is harmless.
 #[test]
 fn no_field_of_vault_is_dropped_in_silence() {
+    needs!("bao");
     let Some(document) = document("vault-fields") else { return };
     let (places, ignored, mut dropped) = (places(), fixture("ignored-fields.toml"), Vec::new());
     let ignored = ignored["ignored"].as_array().expect("a list");
@@ -67,6 +68,7 @@ fn covers(entry: &Value, path: &str) -> bool {
 
 #[test]
 fn rows_know_create_where_vault_does() {
+    needs!("bao");
     let Some(document) = document("vault-create") else { return };
     let (places, mut faults) = (places(), Vec::new());
     for (path, described, place) in shared(&document, &places) {

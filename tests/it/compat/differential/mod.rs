@@ -60,6 +60,7 @@ fn every_endpoint_has_a_request() {
 
 #[test]
 fn all_endpoints_of_openbao_are_listed() {
+    needs!("bao");
     let book = Book::read();
     let pair = Pair::start("endpoints");
     let document = pair.peer.ask("GET", "/v1/sys/internal/specs/openapi", &[("X-Vault-Token", "root")], "").ok();
@@ -75,6 +76,7 @@ fn all_endpoints_of_openbao_are_listed() {
 /// An endpoint that is listed as missing, but works, would be hidden from users.
 #[test]
 fn endpoints_listed_as_missing_do_not_exist() {
+    needs!("bao");
     let book = Book::read();
     let pair = Pair::start("missing");
     let mut served = Vec::new();
@@ -114,6 +116,7 @@ fn the_report_is_current() {
 
 /// Sends the requests of an area to both servers and compares the answers.
 fn run(name: &str) {
+    needs!("bao");
     let book = Book::read();
     let area = book.areas.iter().find(|area| area.name == name).expect("the area's file");
     let pair = match (area.new, &area.without_vault) {

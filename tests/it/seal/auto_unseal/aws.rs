@@ -38,6 +38,7 @@ impl Service {
 
 #[test]
 fn nodes_wait_for_the_kms_and_then_unseal() {
+    needs!("moto_server");
     let service = Service::start();
     let mut cluster = started(3, &service.stanza(&service.moto.key(), ""), &[]);
     init(&mut cluster);
@@ -87,6 +88,7 @@ fn reload(cluster: &Cluster) {
 
 #[test]
 fn a_running_cluster_migrates_to_a_kms_to_another_key_and_back() {
+    needs!("bao", "moto_server");
     let service = Service::start();
     let mut cluster = Cluster::formed(3);
     assert!(cluster.put(0, "app", "kept"));
@@ -155,6 +157,7 @@ fn a_running_cluster_migrates_to_a_kms_to_another_key_and_back() {
 /// Follows the eight steps of the guide with the stock client.
 #[test]
 fn the_guides_migration_works_as_written() {
+    needs!("bao", "moto_server");
     let service = Service::start();
     let mut cluster = Cluster::formed(3);
     assert!(cluster.put(0, "app", "kept"));
@@ -187,6 +190,7 @@ fn the_guides_migration_works_as_written() {
 
 #[test]
 fn a_disabled_key_is_reported_and_two_seals_survive_a_lost_key() {
+    needs!("moto_server");
     let service = Service::start();
     let keys = [service.moto.key(), service.moto.key()];
     let seal = |number: usize| {

@@ -16,6 +16,7 @@ use crate::support::{Cluster, Node, assert_has, until};
 
 #[test]
 fn recovery_keys_create_a_root_token() {
+    needs!("bao");
     let mut cluster = started(1, SEAL, &[]);
     init(&mut cluster);
     let bao = cluster.bao(0);
@@ -108,6 +109,7 @@ fn a_token_with_sudo_creates_the_first_recovery_keys() {
 
 #[test]
 fn a_restored_snapshot_unseals_with_the_same_kms() {
+    needs!("bao");
     let (mut old, mut new) = (started(1, SEAL, &[]), started(1, SEAL, &[]));
     init(&mut old);
     init(&mut new);

@@ -17,6 +17,7 @@ fn stanza(address: &str, token: &str, key: &str) -> String {
 
 #[test]
 fn the_transit_engine_unseals_and_nodes_wait_during_its_outage() {
+    needs!("bao");
     let (mut ports, folder) = (Ports::reserve(), tempfile::tempdir().expect("a folder"));
     let server = TransitServer::start(&mut ports, folder.path());
     let relay = Relay::start(ports.next(), server.port);
@@ -67,6 +68,7 @@ fn the_transit_engine_unseals_and_nodes_wait_during_its_outage() {
 
 #[test]
 fn a_mistyped_name_creates_no_key() {
+    needs!("bao");
     let (mut ports, folder) = (Ports::reserve(), tempfile::tempdir().expect("a folder"));
     let server = TransitServer::start(&mut ports, folder.path());
     server.ask("POST", "transit/keys/unseal", &json!({})).ok();
@@ -79,6 +81,7 @@ fn a_mistyped_name_creates_no_key() {
 
 #[test]
 fn openbaos_static_seal_stanza_works_here() {
+    needs!("bao");
     let (mut ports, folder) = (Ports::reserve(), tempfile::tempdir().expect("a folder"));
     let (port, cluster_port) = (ports.next(), ports.next());
     let file = folder.path().join("peer.hcl");
