@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn the_line_contains_exactly_one_version() {
-        assert_eq!(text("Vault"), format!("Vault v2.0.1 (Holdfast 0.1), built {}", crate::BUILD_DATE));
-        assert_eq!(text("Holdfast"), "Holdfast v0.1.0 (the API of Vault 2.0)");
+        assert_eq!(text("Vault"), format!("Vault v2.0.1 (Holdfast 0.2), built {}", crate::BUILD_DATE));
+        assert_eq!(text("Holdfast"), "Holdfast v0.2.0 (the API of Vault 2.0)");
     }
 }
