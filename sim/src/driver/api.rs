@@ -40,7 +40,12 @@ impl Driver {
     /// look is at most one short pause after `end`.
     pub(super) async fn pause(&self, end: tokio::time::Instant) {
         let pause = calm::duration(&self.hands).map_or(PAUSE, |_| 10 * PAUSE);
-        tokio::time::sleep_until((tokio::time::Instant::now() + pause).min(end + PAUSE)).await;
+        tokio::time::sleep_until((tokio::time::Instant::now() + pause).min(self.prolonged(end) + PAUSE)).await;
+    }
+
+    /// Returns the deadline of the present step, which is later than `end` if the step has met unusually many stalls.
+    pub(super) fn prolonged(&self, end: tokio::time::Instant) -> tokio::time::Instant {
+        end + self.hands.delays().map(|delays| delays.beyond_allowance(self.step_began)).unwrap_or_default()
     }
 
     /// Calls a node with the root token. Returns `None` if it does not answer in time.
@@ -194,8 +199,14 @@ impl Driver {
                 tokio::time::sleep(PAUSE).await;
             }
         };
-        let found = tokio::time::timeout(within, search).await;
-        found.map_err(|_| format!("no node was active within {within:?}"))
+        let (mut search, end) = (std::pin::pin!(search), tokio::time::Instant::now() + within);
+        loop {
+            match tokio::time::timeout_at(self.prolonged(end), &mut search).await {
+                Ok(node) => return Ok(node),
+                Err(_) if tokio::time::Instant::now() < self.prolonged(end) => {}
+                Err(_) => return Err(format!("no node was active within {within:?}")),
+            }
+        }
     }
 
     /// Waits until all nodes are voters and there are no other voters, because before that one dead node may cost the

@@ -97,6 +97,8 @@ pub struct Driver {
     /// Nodes that may end by themselves, because their disk failed or was damaged.
     excused: BTreeSet<usize>,
     addresses: u8,
+    /// The time of the trace at which the present step began.
+    step_began: Duration,
     violations: Vec<Violation>,
 }
 
@@ -115,6 +117,7 @@ impl Driver {
             http: hands.http(),
             atlas: Atlas::new(scenario.sites),
             addresses: 1,
+            step_began: Duration::ZERO,
             hands,
             scenario,
             kv,
@@ -160,6 +163,7 @@ impl Driver {
         if let Some(delays) = self.hands.delays() {
             delays.end_stalls().await;
         }
+        self.step_began = self.hands.trace().now();
         self.finale().await
     }
 
@@ -236,6 +240,7 @@ impl Driver {
                 tokio::time::sleep(self.draw.duration(&RESUMING)).await;
             }
             self.hands.note(format_args!("step line={} {}", step.line, step.words));
+            self.step_began = self.hands.trace().now();
             Box::pin(self.step(step)).await?;
             self.watch_exits();
         }

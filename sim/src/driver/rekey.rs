@@ -159,13 +159,13 @@ impl Driver {
                 Some(status) if status["progress"] == json!(0) => {
                     given = self.give(node, "/v1/sys/unseal", &self.keys.void, &Value::Null).await.is_some();
                 }
-                _ if tokio::time::Instant::now() > end => return Err(late("did not check its shares")),
+                _ if tokio::time::Instant::now() > self.prolonged(end) => return Err(late("did not check its shares")),
                 _ => tokio::time::sleep(PAUSE).await,
             }
         }
         self.unseal(node, within).await.map_err(|what| Violation::liveness("serves-again", what))?;
         while !self.is_open(node).await {
-            if tokio::time::Instant::now() > end {
+            if tokio::time::Instant::now() > self.prolonged(end) {
                 return Err(late("was not unsealed by the valid shares"));
             }
             tokio::time::sleep(PAUSE).await;

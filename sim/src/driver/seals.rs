@@ -117,7 +117,7 @@ impl Driver {
             if is_so && (!seal.is_auto() || backends["fully_wrapped"] == json!(true)) {
                 return Ok(());
             }
-            if tokio::time::Instant::now() > end {
+            if tokio::time::Instant::now() > self.prolonged(end) {
                 let what =
                     format!("n{} did not use the seal {seal:?} within {within:?}: {status} {backends}", node + 1);
                 return Err(Violation::liveness("seal-changes", what));

@@ -31,7 +31,10 @@ impl Driver {
         }
         for node in &nodes {
             while let Some(what) = self.out_of_step(*node, head).await {
-                pause(end, || format!("n{} was not in step with {head:?} within {within:?}: {what}", node + 1)).await?;
+                pause(self.prolonged(end), || {
+                    format!("n{} was not in step with {head:?} within {within:?}: {what}", node + 1)
+                })
+                .await?;
             }
         }
         if nodes.len() == self.scenario.sites.nodes(site).len() {
@@ -90,7 +93,7 @@ impl Driver {
         for node in self.live_at(site) {
             while let Some(health) = Some(self.health(node).await).filter(|health| *health != Some(SECONDARY)) {
                 let what = || format!("n{} was no secondary within {within:?}: sys/health says {health:?}", node + 1);
-                pause(end, what).await?;
+                pause(self.prolonged(end), what).await?;
             }
         }
         Ok(())
@@ -112,7 +115,12 @@ impl Driver {
                         let what = format!("n{} served a read although the other site was promoted", node + 1);
                         return Err(Violation::safety("one-primary", what));
                     }
-                    _ => pause(end, || format!("n{} was no secondary within {within:?}: {answer:?}", node + 1)).await?,
+                    _ => {
+                        pause(self.prolonged(end), || {
+                            format!("n{} was no secondary within {within:?}: {answer:?}", node + 1)
+                        })
+                        .await?
+                    }
                 }
             }
         }

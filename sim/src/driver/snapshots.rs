@@ -35,7 +35,7 @@ impl Driver {
         self.snapshots.insert(name.to_string(), saved);
         let later = json!({ "data": { "v": 1 } });
         while self.call(node, Method::POST, LATER, Some(later.clone())).await.is_none_or(|said| said.status != 200) {
-            if tokio::time::Instant::now() > end {
+            if tokio::time::Instant::now() > self.prolonged(end) {
                 return Err(failed("a write after a snapshot failed".into()));
             }
             tokio::time::sleep(PAUSE).await;
@@ -47,7 +47,7 @@ impl Driver {
         loop {
             match self.raw(node, Method::GET, Bytes::new()).await {
                 Some((200, bytes)) => return Ok(bytes),
-                said if tokio::time::Instant::now() > end => {
+                said if tokio::time::Instant::now() > self.prolonged(end) => {
                     let status = said.map(|said| said.0);
                     return Err(failed(format!("n{} did not save a snapshot: {status:?}", node + 1)));
                 }
@@ -63,7 +63,7 @@ impl Driver {
             let snapshot = self.snapshot(self.members()[0], end).await?;
             let found = leftovers::find(&snapshot).map_err(|error| failed(format!("a saved snapshot: {error}")))?;
             let Some(first) = found.first() else { return Ok(()) };
-            if tokio::time::Instant::now() > end {
+            if tokio::time::Instant::now() > self.prolonged(end) {
                 let what = format!("{} records of deleted things are left after {WITHIN:?}: {first}", found.len());
                 return Err(Violation::safety("leftovers", what));
             }
@@ -97,7 +97,7 @@ impl Driver {
         }
         let end = tokio::time::Instant::now() + WITHIN;
         while said != Some(204) {
-            if tokio::time::Instant::now() > end {
+            if tokio::time::Instant::now() > self.prolonged(end) {
                 return Err(failed(format!("the snapshot was not restored within {WITHIN:?}: {said:?}")));
             }
             tokio::time::sleep(PAUSE).await;
@@ -117,7 +117,7 @@ impl Driver {
                         let what = format!("n{} still has data written after the snapshot", node + 1);
                         return Err(Violation::safety("restored", what));
                     }
-                    _ if tokio::time::Instant::now() > end => {
+                    _ if tokio::time::Instant::now() > self.prolonged(end) => {
                         return Err(failed(format!("n{} did not serve after a restore: {said:?}", node + 1)));
                     }
                     _ => tokio::time::sleep(PAUSE).await,
@@ -138,7 +138,7 @@ impl Driver {
         let made = loop {
             match self.call(node, Method::PUT, "/v1/sys/init", Some(one.clone())).await {
                 Some(answer) if answer.status == 200 => break answer.body,
-                said if tokio::time::Instant::now() > end => {
+                said if tokio::time::Instant::now() > self.prolonged(end) => {
                     return Err(failed(format!("the new cluster could not be initialised: {said:?}")));
                 }
                 _ => tokio::time::sleep(PAUSE).await,
@@ -152,7 +152,7 @@ impl Driver {
             if said == Some(204) {
                 break;
             }
-            if tokio::time::Instant::now() > end {
+            if tokio::time::Instant::now() > self.prolonged(end) {
                 return Err(failed(format!("the new cluster did not restore the snapshot: {said:?}")));
             }
             tokio::time::sleep(PAUSE).await;
@@ -188,7 +188,7 @@ impl Driver {
             if seen.len() > count {
                 return Ok(());
             }
-            if tokio::time::Instant::now() > end {
+            if tokio::time::Instant::now() > self.prolonged(end) {
                 return Err(failed(format!("only the snapshots {seen:?} were taken within {within:?}: {said:?}")));
             }
             self.pause(end).await;
@@ -207,7 +207,7 @@ impl Driver {
             if refused && deleted == Some(204) && saved == Some(200) {
                 return Ok(());
             }
-            if tokio::time::Instant::now() > end {
+            if tokio::time::Instant::now() > self.prolonged(end) {
                 let what = format!(
                     "n{} has little space and answers a write, a deletion and a snapshot with {write:?}, {deleted:?}, {saved:?}",
                     node + 1

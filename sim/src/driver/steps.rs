@@ -144,7 +144,7 @@ impl Driver {
                         bind.map(|name| self.bound.insert(name.to_string(), vec![node]));
                         return Ok(());
                     }
-                    if tokio::time::Instant::now() > end {
+                    if tokio::time::Instant::now() > self.prolonged(end) {
                         return Err(failed(format!("no node reached `{event}` within {within:?}")));
                     }
                     tokio::time::sleep(Duration::from_millis(1)).await;
@@ -430,7 +430,7 @@ impl Driver {
             if matches!(op.outcome, Outcome::Written { .. }) {
                 return Ok(());
             }
-            if tokio::time::Instant::now() > end {
+            if tokio::time::Instant::now() > self.prolonged(end) {
                 let what = format!("n{} accepted no write within {within:?}; the last one: {op}", node + 1);
                 return Err(Violation::liveness("serves-again", what));
             }
@@ -456,7 +456,7 @@ impl Driver {
             if answer.as_ref().is_some_and(|answer| answer.status < 300 || answer.body.to_string().contains("in use")) {
                 return Ok(());
             }
-            if tokio::time::Instant::now() > end {
+            if tokio::time::Instant::now() > self.prolonged(end) {
                 let what = format!("the cluster did not upgrade its version within {within:?}: {answer:?}");
                 return Err(Violation::liveness("serves-again", what));
             }
@@ -507,7 +507,7 @@ impl Driver {
             if servers.is_some_and(|servers| servers.len() == count) {
                 return Ok(());
             }
-            if tokio::time::Instant::now() > end {
+            if tokio::time::Instant::now() > self.prolonged(end) {
                 let what = format!("the cluster did not have {count} members within {within:?}: {answer:?}");
                 return Err(Violation::liveness("dead-are-removed", what));
             }
@@ -535,7 +535,7 @@ impl Driver {
             if answer.as_ref().is_some_and(|answer| answer.body["sealed"] == json!(true)) {
                 break;
             }
-            if tokio::time::Instant::now() > end {
+            if tokio::time::Instant::now() > self.prolonged(end) {
                 let what = format!("n{} was not sealed within {within:?}: {answer:?}", node + 1);
                 return Err(Violation::safety("sealed-means-sealed", what));
             }
@@ -552,7 +552,7 @@ impl Driver {
             if self.hands.refuses(node) || matches!(self.hands.status(node), Status::Exited(_)) {
                 return Ok(());
             }
-            if tokio::time::Instant::now() > end {
+            if tokio::time::Instant::now() > self.prolonged(end) {
                 return Err(Violation::safety("honest-recovery", format!("{name} takes part on a damaged disk")));
             }
             tokio::time::sleep(PAUSE).await;
@@ -570,7 +570,7 @@ impl Driver {
             if answer.as_ref().is_some_and(said) {
                 break;
             }
-            if tokio::time::Instant::now() > end {
+            if tokio::time::Instant::now() > self.prolonged(end) {
                 let what = format!("n{} did not report its removal within {within:?}: {answer:?}", node + 1);
                 return Err(violation(what));
             }

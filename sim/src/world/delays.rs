@@ -44,8 +44,22 @@ struct State {
     habits: BTreeMap<Wait, Habit>,
     /// The time for which each delay so far has held the cluster up. For a stall it includes an election.
     past: Vec<Range<Duration>>,
-    /// The end of the last stall, and of the election that it may cause.
-    stalled_until: Duration,
+    /// The times in which any stall has held the cluster up, in order and without overlaps.
+    stalled: Vec<Range<Duration>>,
+}
+
+impl State {
+    /// Returns the end of the last stall, and of the election that it may cause.
+    fn stalled_until(&self) -> Duration {
+        self.stalled.last().map_or(Duration::ZERO, |last| last.end)
+    }
+
+    fn add_stall(&mut self, stall: Range<Duration>) {
+        match self.stalled.last_mut() {
+            Some(last) if stall.start <= last.end => last.end = last.end.max(stall.end),
+            _ => self.stalled.push(stall),
+        }
+    }
 }
 
 /// How much a run is delayed.
@@ -106,7 +120,7 @@ impl Delays {
     pub async fn end_stalls(&self) {
         self.0.holds.release(None);
         self.state().may_stall = false;
-        let left = self.state().stalled_until.saturating_sub(self.0.trace.now());
+        let left = self.state().stalled_until().saturating_sub(self.0.trace.now());
         if !left.is_zero() {
             tokio::time::sleep(left).await;
         }
@@ -122,6 +136,13 @@ impl Delays {
         }
     }
 
+    /// Returns the time by which the stalls since `began` exceed the allowance. It is at most twice the allowance: stalls
+    /// may follow each other without end, and a cluster that never recovers must still miss its deadline.
+    pub fn beyond_allowance(&self, began: Duration) -> Duration {
+        let stalled: Duration = self.state().stalled.iter().map(|it| it.end.saturating_sub(it.start.max(began))).sum();
+        stalled.saturating_sub(self.allowance()).min(2 * self.allowance())
+    }
+
     /// Returns the sum of all delays and stalls that may have held up a call that began at this time.
     pub fn sum_since(&self, began: Duration) -> Duration {
         self.state().past.iter().map(|held| held.end.saturating_sub(held.start.max(began))).sum()
@@ -129,7 +150,7 @@ impl Delays {
 
     /// Returns whether a stall may have held up a call that began at this time.
     pub fn has_stalled_since(&self, began: Duration) -> bool {
-        self.state().stalled_until > began
+        self.state().stalled_until() > began
     }
 
     /// Returns the time in which the cluster has an active node again, even after a split vote.
@@ -201,7 +222,7 @@ impl DelaySource for Delays {
         let until = now + time + if is_stall { self.election() } else { Duration::ZERO };
         state.past.push(now..until);
         if is_stall {
-            state.stalled_until = state.stalled_until.max(until);
+            state.add_stall(now..until);
         }
         let word = if is_stall { "stall" } else { "delay" };
         self.0.trace.event(&node, "wait", format_args!("{word} {wait:?} {}ms", time.as_millis()));
@@ -246,6 +267,18 @@ mod tests {
             [Wait::Read, Wait::Lock, Wait::Disk].map(|wait| delays.draw(wait))
         };
         (0..6000).flat_map(|tick| wait(10 * tick)).flatten().max().unwrap_or_default()
+    }
+
+    #[test]
+    fn only_real_stalls_prolong_a_deadline_beyond_the_allowance() {
+        let (delays, at) = (delays(1, Level::Races), Duration::from_secs);
+        assert_eq!(delays.allowance(), at(6));
+        [at(0)..at(3), at(1)..at(4), at(5)..at(7)].into_iter().for_each(|stall| delays.state().add_stall(stall));
+        assert_eq!(delays.beyond_allowance(at(0)), at(0), "stalls at the same time count once");
+        delays.state().add_stall(at(9)..at(12));
+        assert_eq!([delays.beyond_allowance(at(0)), delays.beyond_allowance(at(2))], [at(3), at(1)]);
+        delays.state().add_stall(at(12)..at(99));
+        assert_eq!(delays.beyond_allowance(at(0)), at(12));
     }
 
     #[test]
