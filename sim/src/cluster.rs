@@ -11,6 +11,7 @@ use futures_util::future::BoxFuture;
 use crate::draw::Draw;
 use crate::outcome::Violation;
 use crate::scenario::{AuditFault, DiskFault};
+pub use crate::sites::name_of;
 use crate::sites::{Site, Sites};
 use crate::trace::TraceLog;
 use crate::workload::http::Http;
@@ -243,11 +244,6 @@ impl std::ops::Deref for Hands {
     fn deref(&self) -> &(dyn Cluster + 'static) {
         self.cluster.as_ref()
     }
-}
-
-/// Returns the name of a node, which is also its `node_id`.
-pub fn name_of(node: usize) -> String {
-    format!("n{}", node + 1)
 }
 
 /// Returns the names of nodes as the trace has them.

@@ -92,3 +92,8 @@ impl Sites {
         number.and_then(|number| number.checked_sub(1)).map_or(Site::Main, |node| self.of(node))
     }
 }
+
+/// Returns the name of a node, which is also its `node_id`.
+pub fn name_of(node: usize) -> String {
+    format!("n{}", node + 1)
+}

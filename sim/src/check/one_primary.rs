@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 
 use super::Evidence;
 use super::reigns::{Turn, turns};
-use crate::cluster::name_of;
 use crate::outcome::Violation;
+use crate::sites::name_of;
 use crate::trace::Event;
 use crate::workload::history::{Op, Outcome};
 

@@ -8,8 +8,8 @@ use std::fmt::Display;
 
 use super::Evidence;
 use super::raft::RaftEvent;
-use crate::cluster::name_of;
 use crate::outcome::Violation;
+use crate::sites::name_of;
 use crate::trace::Event;
 use crate::workload::rounds::Reply;
 
