@@ -22,7 +22,7 @@
 //! | [`audit`] | audit devices: the format of entries, hashing of secrets, writing to files, syslog and sockets |
 //! | [`token_store`] | stores service tokens, and encrypts batch tokens |
 //! | [`token`] [`policy`] [`lease`] | records and rules of access control |
-//! | [`objects`] | object stores for snapshots |
+//! | [`object_store`] | object stores for snapshots |
 //! | [`logical`] | requests and answers as plain values |
 //! | [`seal`] | unwraps the root key: with shares that operators hold, or with a KMS |
 //! | [`barrier`] | transactions over the replicated state, and encryption at rest |
@@ -71,7 +71,7 @@ pub mod limits;
 pub mod logical;
 pub mod mounts;
 pub mod node;
-pub mod objects;
+pub mod object_store;
 pub mod outbound;
 pub mod policy;
 pub mod raft;

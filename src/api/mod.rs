@@ -4,7 +4,7 @@
 
 pub(crate) mod endpoint;
 pub(crate) mod identity;
-pub(crate) mod spelling;
+pub(crate) mod path_case;
 pub(crate) mod sys;
 pub(crate) mod token;
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-use super::choice::Choice;
+use super::filter::Choice;
 use super::definition::Definition;
 use super::device::{Device, Reasons, Vote};
 use super::entry::{self, Event, Logged, Outcome};
@@ -150,7 +150,7 @@ impl Broker {
     /// If no device has accepted the entry. The response must not be sent.
     pub async fn response(&self, event: &Event<'_>, logged: &Logged, outcome: Outcome<'_>) -> Result<(), Refused> {
         let devices = self.devices();
-        if devices.is_empty() || crate::runtime::point::mutant("answers-unaudited") {
+        if devices.is_empty() || crate::runtime::failpoint::mutant("answers-unaudited") {
             return Ok(());
         }
         let began = self.runtime.clock.boot();
@@ -187,7 +187,7 @@ impl Broker {
         devices: &[Arc<Device>],
         accepted: oneshot::Receiver<Result<(), Reasons>>,
     ) -> Result<(), Refused> {
-        if crate::runtime::point::mutant("audit-not-awaited") {
+        if crate::runtime::failpoint::mutant("audit-not-awaited") {
             return Ok(());
         }
         let accepted = accepted.await;
@@ -241,7 +241,7 @@ impl Broker {
         if !able {
             devices.iter().for_each(|device| device.hurry());
         }
-        able || crate::runtime::point::mutant("leads-without-audit")
+        able || crate::runtime::failpoint::mutant("leads-without-audit")
     }
 
     /// Returns whether any audit device is enabled.

@@ -6,7 +6,7 @@
 
 pub mod broker;
 pub mod chain;
-pub mod choice;
+pub mod filter;
 pub mod condition;
 pub mod definition;
 mod device;
@@ -18,7 +18,7 @@ pub mod redact;
 mod tests;
 
 pub use broker::{Broker, DeviceHealth, Refused};
-pub use choice::Choice;
+pub use filter::Choice;
 pub use definition::{Definition, StandIn};
 pub use entry::{Event, Logged, MountInfo, Outcome};
 pub use options::{Confines, Options, Origin};

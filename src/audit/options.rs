@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
-use super::choice::{Choice, Exclusions};
+use super::filter::{Choice, Exclusions};
 
 /// Checked options of a device.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -86,7 +86,7 @@ impl Redactor {
 
     fn value(&self, out: &mut Vec<u8>, value: &Value, is_plain: bool, is_secret: bool, plain: &[String]) {
         match value {
-            Value::String(text) if !is_plain && !crate::runtime::point::mutant("audit-in-the-clear") => {
+            Value::String(text) if !is_plain && !crate::runtime::failpoint::mutant("audit-in-the-clear") => {
                 self.secret(out, text)
             }
             Value::Number(_) | Value::Bool(_) if is_secret && !is_plain => self.secret(out, &value.to_string()),

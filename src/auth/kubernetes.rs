@@ -8,7 +8,7 @@ use http::header::AUTHORIZATION;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::{roles, web};
+use super::{roles, http_client};
 use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::token_params::{OLDER, with_token_fields};
 use crate::backend::{Alias, Backend, Call, Effect, Login, Outside, Renewal, TokenParams, json as record, jws};
@@ -409,7 +409,7 @@ async fn review(question: &Value, outside: Outside<'_>) -> Result<Value> {
         "" => own(OWN_TOKEN).await.map(|token| String::from_utf8_lossy(&token).trim().to_string()),
         token => Some(token.to_string()),
     };
-    let http = web::client(&outside, ca);
+    let http = http_client::client(&outside, ca);
     let asked = question["audience"].as_str().filter(|audience| !audience.is_empty());
     let mut spec = json!({ "token": jwt });
     match (asked, &claims(jwt)["aud"]) {

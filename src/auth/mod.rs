@@ -9,4 +9,4 @@ pub mod ldap;
 mod private_keys;
 mod roles;
 pub mod userpass;
-mod web;
+mod http_client;

@@ -4,12 +4,12 @@
 //! Only this module names those crates and the cargo feature `aws`. Without the feature, no [`Client`] can be created.
 
 #[cfg_attr(feature = "aws", path = "sdk/mod.rs")]
-#[cfg_attr(not(feature = "aws"), path = "absent.rs")]
+#[cfg_attr(not(feature = "aws"), path = "disabled.rs")]
 mod client;
 
 #[cfg(all(test, feature = "aws"))]
 #[allow(dead_code, reason = "tests of the usual build compile and test it too")]
-mod absent;
+mod disabled;
 
 pub use client::{Client, check_built, sts_hosts};
 

@@ -7,7 +7,7 @@
 
 pub mod cipher;
 pub mod keyring;
-mod names;
+mod listing;
 pub mod root;
 mod storage_txn;
 #[cfg(test)]
@@ -23,7 +23,7 @@ pub use txn::BarrierTxn;
 pub(crate) use txn::NameHashing;
 
 use crate::records::plain;
-use crate::runtime::point::mark;
+use crate::runtime::failpoint::mark;
 use crate::runtime::{Entropy, UnixTime};
 
 /// The keyring of an unsealed node. Clones share the state.

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::names::Names;
+use super::listing::Names;
 use super::{BarrierError, Keyring};
 use crate::barrier::Txn;
 use crate::raft::command::Batch;
 use crate::raft::state::Versioned;
 use crate::records::codec::{self, Record};
 use crate::records::schema;
-use crate::runtime::point::marked;
+use crate::runtime::failpoint::marked;
 use crate::runtime::{Clock, Entropy};
 
 /// A [`Txn`] that encrypts and decrypts. Reads see the transaction's own writes. Each key is read from the store at

@@ -10,7 +10,7 @@ use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser};
 
 use super::commands::Command;
 use super::context::Global;
-use super::{near, output};
+use super::{suggest, output};
 
 #[derive(Debug, Parser)]
 #[command(
@@ -170,7 +170,7 @@ fn rewrite_flag(
     };
     let arg = find(command, name).ok_or_else(|| {
         let flags = command.get_arguments().filter(|arg| !arg.is_hide_set()).filter_map(Arg::get_long);
-        near::hint(format!("flag provided but not defined: -{name}"), name, "-", flags)
+        suggest::hint(format!("flag provided but not defined: -{name}"), name, "-", flags)
     })?;
     let long = arg.get_long().unwrap_or(name);
     if matches!(arg.get_action(), ArgAction::SetTrue) {

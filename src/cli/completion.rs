@@ -8,7 +8,7 @@ use serde_json::Value;
 
 use super::args::{self, Cli};
 use super::commands::kv::Mount;
-use super::commands::kv_place::Place;
+use super::commands::kv_path::Place;
 use super::commands::login_methods;
 use super::context::Context;
 use super::{Failure, Outcome, output};

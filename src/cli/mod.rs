@@ -14,7 +14,7 @@ pub mod context;
 pub mod data;
 pub mod env;
 pub mod help;
-pub mod near;
+pub mod suggest;
 pub mod output;
 pub mod policy_format;
 pub mod progress;

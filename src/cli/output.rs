@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use super::context::Context;
 use super::env::Brand;
-use super::{Failure, Outcome, near, table, value, yaml};
+use super::{Failure, Outcome, suggest, table, value, yaml};
 use crate::client::ApiSecret;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ impl Format {
             "raw" => Ok(Format::Raw),
             _ => {
                 let names = ["table", "json", "yaml", "pretty", "raw"];
-                Err(Failure::local(near::hint(format!("Invalid output format: {name}"), name, "-format=", names)))
+                Err(Failure::local(suggest::hint(format!("Invalid output format: {name}"), name, "-format=", names)))
             }
         }
     }

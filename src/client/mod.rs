@@ -17,7 +17,7 @@ pub mod config;
 pub mod encode;
 pub mod error;
 pub mod login;
-pub mod pass;
+pub mod forward;
 pub mod rate;
 pub mod secret;
 mod transfer;

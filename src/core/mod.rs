@@ -37,7 +37,7 @@ use crate::request::lease::Leases;
 use crate::request::limits::Limits;
 use crate::request::{Traffic, audit};
 use crate::runtime::Runtime;
-use crate::runtime::point::mutant;
+use crate::runtime::failpoint::mutant;
 use crate::state::SharedState;
 use crate::token::ttl::Bounds;
 
@@ -223,7 +223,7 @@ impl node::Above for AboveNode {
     }
 
     fn serves_clients(&self) -> bool {
-        self.0.upgrade().is_none_or(|core| match crate::runtime::point::mutant("claim-stays-on-standby") {
+        self.0.upgrade().is_none_or(|core| match crate::runtime::failpoint::mutant("claim-stays-on-standby") {
             true => !core.replication.is_secondary(),
             false => core.replication.serves_now(),
         })

@@ -26,7 +26,7 @@ pub mod router;
 pub mod self_signed;
 pub mod service;
 pub mod tls;
-mod to_the_end;
+mod detach;
 
 use std::sync::Arc;
 

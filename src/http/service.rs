@@ -27,7 +27,7 @@ use super::error::{self, Refusal};
 use super::forwarded_for;
 use super::headers::{Headers, Sent};
 use super::reply::{Answer, Reply};
-use super::to_the_end::ToTheEnd;
+use super::detach::ToTheEnd;
 use super::{Handler, cors, fields, health, response, router};
 
 /// State that all requests of a listener share.

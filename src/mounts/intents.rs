@@ -24,7 +24,7 @@ use crate::records::codec::{self, Record};
 use crate::records::schema::{self, Kind};
 use crate::runtime::UnixTime;
 use crate::runtime::delay::hold_point;
-use crate::runtime::point::{mark, marked, mutant};
+use crate::runtime::failpoint::{mark, marked, mutant};
 use crate::state::Unsealed;
 
 /// Wait between the first two attempts to undo an intent. Each further wait is twice as long.

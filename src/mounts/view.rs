@@ -7,7 +7,7 @@ use crate::backend::{MountTxn, passwords};
 use crate::barrier::BarrierTxn;
 use crate::logical::Result;
 use crate::records::{codec, schema};
-use crate::runtime::point::mutant;
+use crate::runtime::failpoint::mutant;
 
 /// The most keys that a commit can check in one range.
 const CHECKED_NAMES_MAX: u32 = 65_536;

@@ -24,7 +24,7 @@ use crate::records::plain;
 use crate::records::schema::Kind as Record;
 use crate::runtime::Entropy;
 use crate::runtime::delay::hold_point;
-use crate::runtime::point::mark;
+use crate::runtime::failpoint::mark;
 use crate::seal::{self, ChallengeKey};
 use crate::state::{Secrets, Unsealed};
 

@@ -237,7 +237,7 @@ impl Node {
             transport.address_book().learn(card, &cluster);
         }
         self.raft.identity().enter(cluster).await.map_err(|error| Error::Internal(error.to_string()))?;
-        crate::runtime::point::die_at("granted");
+        crate::runtime::failpoint::die_at("granted");
         transport.set_members(granted.members.clone());
         let mut joining = self.joining.state();
         (joining.challenge, joining.opened) = (None, None);

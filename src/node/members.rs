@@ -20,7 +20,7 @@ use crate::records::codec::{self, Record};
 use crate::records::plain;
 use crate::records::schema::{self, Kind};
 use crate::runtime::TaskLock;
-use crate::runtime::point::mutant;
+use crate::runtime::failpoint::mutant;
 use crate::state::Unsealed;
 
 /// Time that a removal waits until enough other voters are connected.
@@ -130,7 +130,7 @@ impl Node {
         self.mark_removal(unsealed, member, false).await?;
         let removed = async {
             self.raft.remove(member.incarnation).await?;
-            crate::runtime::point::die_at("a removal's commits");
+            crate::runtime::failpoint::die_at("a removal's commits");
             self.finish_removals(unsealed).await.map(drop)
         };
         removed.await.map_err(|error| Error::Unknown(format!("the removal started and continues by itself: {error}")))

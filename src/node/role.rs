@@ -14,7 +14,7 @@ use crate::node::node_info::HealthFacts;
 use crate::raft::types::Incarnation;
 use crate::runtime::UnixTime;
 use crate::runtime::delay::hold_point;
-use crate::runtime::point::{mark, marked};
+use crate::runtime::failpoint::{mark, marked};
 use crate::state::Unsealed;
 use crate::telemetry::Metric;
 

@@ -3,7 +3,7 @@
 use std::cmp::Ordering;
 
 use super::path::lower_case;
-use crate::runtime::point::mutant;
+use crate::runtime::failpoint::mutant;
 
 /// A path of a policy that ends with `*` (any rest), has `+` segments (any one segment), or both.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -208,7 +208,7 @@ impl AddressBook {
         let entry = entries.of.entry(incarnation).or_default();
         let doubled = entry.counter == start.counter && entry.nonce.is_some_and(|nonce| nonce != start.nonce);
         let outdated = start.counter < entry.counter || doubled || start.term < entry.term;
-        if outdated && !crate::runtime::point::mutant("old-copies-admitted") {
+        if outdated && !crate::runtime::failpoint::mutant("old-copies-admitted") {
             return Err(Unsound::Outdated);
         }
         // The hello does not report entries that were appended after the start. Entries that a later leader may have

@@ -8,7 +8,7 @@ use tokio::sync::watch;
 
 use super::node::ProposeError;
 use crate::limits;
-use crate::runtime::point::mark;
+use crate::runtime::failpoint::mark;
 
 /// The gate; it is open except while a [`Closed`] exists.
 pub(super) struct Gate {

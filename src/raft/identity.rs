@@ -23,7 +23,7 @@ use super::types::Incarnation;
 use super::version::{FIRST, KNOWN};
 use crate::runtime::Runtime;
 use crate::runtime::TaskLock;
-use crate::runtime::point::mutant;
+use crate::runtime::failpoint::mutant;
 
 /// The identity of a data directory in this process. Cheap to clone.
 #[derive(Clone)]

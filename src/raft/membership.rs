@@ -13,7 +13,7 @@ use super::node::ProposeError;
 use super::types::{Incarnation, Member, TypeConfig};
 use super::{MemberStatus, Raft};
 use crate::limits;
-use crate::runtime::point::marked;
+use crate::runtime::failpoint::marked;
 
 /// Interval at which the leader looks for interrupted changes.
 const FINISH_PAUSE: Duration = Duration::from_secs(1);

@@ -1,7 +1,7 @@
 //! Raft: openraft's types and settings, log, state machine, transport, membership.
 
 pub mod address_book;
-mod batcher;
+mod read_batcher;
 pub mod command;
 mod gate;
 #[cfg(test)]
@@ -9,14 +9,14 @@ mod golden;
 pub mod grant;
 pub mod identity;
 pub mod join;
-pub mod lead;
+pub mod leadership;
 pub mod lineage;
 pub mod log;
-mod log_tail;
+mod log_retention;
 mod membership;
 pub mod node;
 mod node_file;
-mod observe;
+mod trace_events;
 pub mod read_index;
 pub mod recover;
 pub mod restore;

@@ -261,7 +261,7 @@ impl Raft {
         if let Some(fault) = self.fault() {
             return Err(ProposeError::Refused(format!("this node is faulted: {fault}")));
         }
-        match self.0.log.has_space() || crate::runtime::point::mutant("leads-without-space") {
+        match self.0.log.has_space() || crate::runtime::failpoint::mutant("leads-without-space") {
             true => Ok(()),
             false => Err(ProposeError::Refused(
                 "the disk is nearly full: delete secrets or revoke leases, or enlarge the disk".into(),
@@ -286,7 +286,7 @@ impl Raft {
         let fresh = acked.is_some_and(|age| age < self.0.options.timing.without_leader())
             // A sole voter is its own quorum, and its acknowledgement is never renewed.
             || metrics.membership_config.membership().get_joint_config().iter().flatten().all(|id| *id == metrics.id)
-            || crate::runtime::point::mutant("read-without-leadership");
+            || crate::runtime::failpoint::mutant("read-without-leadership");
         fresh.then_some(metrics.current_term)
     }
 

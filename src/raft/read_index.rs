@@ -6,7 +6,7 @@ use std::time::Duration;
 use openraft::{RaftState, ReadPolicy};
 
 use super::Raft;
-use super::batcher::Batcher;
+use super::read_batcher::Batcher;
 use super::transport::Kind;
 use super::types::TypeConfig;
 use crate::runtime::delay::{Wait, delay};
@@ -104,7 +104,7 @@ impl Raft {
     /// include everything that the other node returns up to that index.
     pub(super) async fn read_index_for_other(&self) -> Answer {
         let index = self.confirm_leadership().await?;
-        if !crate::runtime::point::mutant("standbys-ahead") {
+        if !crate::runtime::failpoint::mutant("standbys-ahead") {
             self.inner().state.wait_applied(index).await.map_err(|error| ReadIndexError(error.to_string()))?;
         }
         Ok(index)

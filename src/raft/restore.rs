@@ -23,7 +23,7 @@ use super::version::RESTORES;
 use crate::limits::DISK_RESERVE;
 use crate::runtime::delay::hold_point;
 use crate::runtime::disk::{Disk, File, Open};
-use crate::runtime::point::mark;
+use crate::runtime::failpoint::mark;
 
 /// A file of keys and values in the directory of restores. [`crate::archive::pairs`] writes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -42,7 +42,7 @@ pub fn config(cluster_name: &str, timing: Timing, entries_max: u64) -> Config {
         // Without RocksDB's WAL the state of a restarted node is older than the state that it served before. If the
         // node continued as leader, it would serve that old state. So it must win an election first; the blank entry
         // of the new term makes it apply its log.
-        enable_leader_restore: Some(crate::runtime::point::mutant("restore-leadership")),
+        enable_leader_restore: Some(crate::runtime::failpoint::mutant("restore-leadership")),
         // A node starts sealed. A sealed node starts an election only if no other node does, by our own timer
         // (`lead.rs`).
         enable_elect: false,

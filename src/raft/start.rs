@@ -13,7 +13,7 @@ use super::Raft;
 use super::identity::{IDENTITY_FILE, Identity, IdentityError};
 use super::log::{self, Log};
 use super::node::{OpenRaft, Options};
-use super::observe;
+use super::trace_events;
 use super::recover;
 use super::restore;
 use super::settings;
@@ -231,7 +231,7 @@ impl Stored {
         if version > setup.options.knows {
             return Err(StartError::Newer { version, knows: setup.options.knows });
         }
-        observe::tell_start(runtime, &identity, &log, &state);
+        trace_events::tell_start(runtime, &identity, &log, &state);
         let last_log = log.last();
         if machine.outruns(last_log) {
             let what = format!("it ends at {}, before the last entry in the state", EndOf(last_log));

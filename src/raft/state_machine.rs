@@ -24,16 +24,16 @@ use super::snapshot::store::{Store, Unsealed};
 use super::snapshot::{Checkpoint, MAX_CHUNK, Origin};
 use super::state::apply::{self, Commit, ENTRY_ALLOWANCE, Note};
 use super::state::engine::{Blocking, Changes, Engine, EngineKind, Meta};
-use super::state::extent::Counted;
+use super::state::size::Counted;
 use super::state::hash::Hashes;
-use super::state::home::Home;
+use super::state::generations::Home;
 use super::state::shared::Shared;
 use super::state::{OpenError, Site, State};
 use super::types::{Entry, Incarnation, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::limits::Limits;
 use crate::runtime::delay::{Wait, delay, hold_point};
 use crate::runtime::disk::{Disk, Open};
-use crate::runtime::point::mutant;
+use crate::runtime::failpoint::mutant;
 use crate::runtime::{Pool, Runtime, Trace};
 
 /// Returns when all entries up to an index, and all truncations before it, are durable in the log. If the index is
@@ -415,7 +415,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         loop {
             let (chunk, responders) = next_chunk(&mut entries, self.home.limits).await?;
             let Some(first) = chunk.first() else { return Ok(()) };
-            if crate::runtime::point::mutant("standbys-ahead") {
+            if crate::runtime::failpoint::mutant("standbys-ahead") {
                 // Delays only this node, like a slow flush. The simulator cannot find this deliberate bug if the leader
                 // applies entries first.
                 tokio::time::sleep(std::time::Duration::from_millis(self.options.incarnation % 50)).await;

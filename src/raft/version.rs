@@ -17,7 +17,7 @@ use super::transport::Kind;
 use super::{MemberStatus, Raft};
 use crate::records::plain::ClusterVersion;
 use crate::records::{codec, schema};
-use crate::runtime::point::mutant;
+use crate::runtime::failpoint::mutant;
 
 /// Version of a cluster that has no record of its version: release 9ed32c6.
 pub const FIRST: u32 = 1;

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 
-use super::line::Line;
+use super::connection::Line;
 use super::messages::{About, Ask, Opened};
 use super::ranges::{self, Bounds, Range};
 use super::records::Primary;
@@ -27,7 +27,7 @@ use crate::records::schema::Kind;
 use crate::runtime::UnixTime;
 use crate::runtime::delay::hold_point;
 use crate::runtime::disk::Open;
-use crate::runtime::point::{mark, mutant};
+use crate::runtime::failpoint::{mark, mutant};
 use crate::telemetry::Metric;
 
 /// Number of ranges that are compared and fetched at the same time.

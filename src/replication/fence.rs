@@ -21,7 +21,7 @@ use crate::logical::Error;
 use crate::raft::sites::{Change, Mode};
 use crate::raft::state::Site;
 use crate::raft::transport::Kind;
-use crate::runtime::point::mutant;
+use crate::runtime::failpoint::mutant;
 
 /// Time that a primary's node waits for its secondaries before it serves its first request.
 const FIRST_ASK: Duration = Duration::from_secs(1);

@@ -9,7 +9,7 @@
 //! | `role` | the roles of a site, and all decisions that follow from them, without I/O |
 //! | `modes`, `promotion` | enable, disable and the choice of a primary; demote and promote |
 //! | `serve` | a primary's answers |
-//! | `line`, `pull`, `round` | a secondary's connection, its loop, and the order in which it asks the primary's members |
+//! | `connection`, `pull`, `peer_order` | a secondary's connection, its loop, and the order in which it asks the primary's members |
 //! | `ranges`, `copy` | the first copy, a gap in the log and a failback: compare ranges, fetch those that differ |
 //! | `seals` | a secondary's seal and secrets beside the primary's keys |
 //! | `fence` | stops a primary when a later one exists |
@@ -18,7 +18,7 @@
 mod activation;
 mod copy;
 mod fence;
-mod line;
+mod connection;
 mod messages;
 mod modes;
 mod promotion;
@@ -26,7 +26,7 @@ mod pull;
 mod ranges;
 mod records;
 mod role;
-mod round;
+mod peer_order;
 mod seals;
 mod serve;
 mod status;

@@ -16,7 +16,7 @@ use crate::logical::{Error, Result};
 use crate::raft::sites::{Change, Mode};
 use crate::raft::state::Site;
 use crate::runtime::delay::hold_point;
-use crate::runtime::point::{marked, mutant};
+use crate::runtime::failpoint::{marked, mutant};
 use crate::state::Unsealed;
 
 /// Time that a promotion waits for the answers of the other sites.

@@ -4,10 +4,10 @@
 use std::time::Duration;
 
 use super::copy::Partial;
-use super::line::Line;
+use super::connection::Line;
 use super::messages::{About, Ask, Pulled};
 use super::records::{self, Primary};
-use super::round::{Attempt, Round};
+use super::peer_order::{Attempt, Round};
 use super::status::Phase;
 use super::{LOOK, Replication, lock};
 use crate::logical::{Error, Result};
@@ -17,7 +17,7 @@ use crate::raft::state::Site;
 use crate::records::schema;
 use crate::runtime::UnixTime;
 use crate::runtime::delay::hold_point;
-use crate::runtime::point::{mark, mutant};
+use crate::runtime::failpoint::{mark, mutant};
 use crate::telemetry::LogThrottle;
 
 /// Shortest time between two requests of a secondary that is in step. Each answer then has the entries of this time,

@@ -16,7 +16,7 @@ use crate::raft::sites::{Mark, Position, Source};
 use crate::raft::snapshot::Contents;
 use crate::raft::state::{SetHash, Site};
 use crate::records::schema::{self, Kind};
-use crate::runtime::point::{marked, mutant};
+use crate::runtime::failpoint::{marked, mutant};
 
 /// Time that a request for steps waits for new entries. The lag of an idle secondary stays below it.
 const NEWS_WAIT: Duration = Duration::from_millis(400);

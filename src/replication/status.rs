@@ -19,7 +19,7 @@ use crate::raft::sites::{Mark, Mode};
 use crate::raft::state::Site;
 use crate::raft::transport::Kind;
 use crate::runtime::UnixTime;
-use crate::runtime::point::mutant;
+use crate::runtime::failpoint::mutant;
 use crate::telemetry::Metric;
 
 /// Allowance for the difference between the clocks of two members. Without it, a lag could look shorter than it is.

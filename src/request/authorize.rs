@@ -15,7 +15,7 @@ use crate::records::schema::Kind;
 use crate::request::batch_key::{self, BatchKeyView};
 use crate::request::cors::{self, CorsView};
 use crate::request::wrap;
-use crate::runtime::point::{marked, mutant};
+use crate::runtime::failpoint::{marked, mutant};
 use crate::runtime::{Runtime, UnixTime};
 use crate::secret::Secret;
 use crate::state::cache::WeightedCache;

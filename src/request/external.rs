@@ -26,7 +26,7 @@ use crate::mounts::view::MountView;
 use crate::records::codec;
 use crate::request::authorize::{Authorized, Routed};
 use crate::runtime::delay::{Wait, delay, hold_point};
-use crate::runtime::point::{mark, marked};
+use crate::runtime::failpoint::{mark, marked};
 use crate::state::Unsealed;
 
 /// Next step of a request after its backend was called.
@@ -64,7 +64,7 @@ impl Core {
         let _under_way = UnderWay::new(&self.mounts.intents, key.clone());
         self.state.commit(txn).await?;
         self.runtime.trace.event("outside", format_args!("intent committed"));
-        crate::runtime::point::panic_at("intent committed");
+        crate::runtime::failpoint::panic_at("intent committed");
         delay(Wait::Outside).await;
         let done = {
             let (backend, kept, mut txn) = self.mounts.open_outside(unsealed, mount)?;
@@ -74,7 +74,7 @@ impl Core {
             tokio::time::timeout(limits::OUTSIDE, act).await.unwrap_or_else(late)
         };
         self.runtime.trace.event("outside", format_args!("intent carried out"));
-        crate::runtime::point::panic_at("intent carried out");
+        crate::runtime::failpoint::panic_at("intent carried out");
         delay(Wait::Outside).await;
         let (error, is_over) = match done {
             Ok(done) => match self.commit_done(request, authorized, &key, done).await {

@@ -8,7 +8,7 @@ pub(crate) mod audit;
 pub(crate) mod authorize;
 pub(crate) mod batch_key;
 pub(crate) mod cors;
-pub(crate) mod documents;
+pub(crate) mod openapi_budget;
 pub(crate) mod external;
 pub(crate) mod in_flight;
 pub(crate) mod lease;
@@ -27,7 +27,7 @@ pub(crate) mod streamed_list;
 pub(crate) mod upgrades;
 pub(crate) mod wrap;
 
-use crate::request::documents::DocumentBudget;
+use crate::request::openapi_budget::DocumentBudget;
 use crate::request::in_flight::InFlight;
 use crate::state::commit::ConflictQueue;
 use crate::telemetry::LogThrottle;

@@ -19,7 +19,7 @@ use crate::records::codec::{self, Record};
 use crate::records::schema;
 use crate::request::authorize::Caller;
 use crate::runtime::UnixTime;
-use crate::runtime::point::mark;
+use crate::runtime::failpoint::mark;
 use crate::secret::Secret;
 use crate::state::Unsealed;
 use crate::token::{Entry, Hash};

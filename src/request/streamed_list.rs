@@ -13,7 +13,7 @@ use crate::logical::{Error, Raw, Request, Response, Result};
 use crate::mounts::table::Mount;
 use crate::mounts::view::MountView;
 use crate::request::authorize::{Authorized, Caller};
-use crate::runtime::point::mark;
+use crate::runtime::failpoint::mark;
 
 /// A list request whose next page can be read.
 struct LongList {

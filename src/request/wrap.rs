@@ -274,7 +274,7 @@ impl Core {
         let wrapped = Wrapped::from_record(&object).ok_or_else(invalid_token)?;
         cubbyhole.delete(&name);
         token_store::remove_record(txn, &unsealed.secrets.salt, hash, entry);
-        if crate::runtime::point::mutant("unwrap-twice") {
+        if crate::runtime::failpoint::mutant("unwrap-twice") {
             txn.below().forget_reads();
         }
         Ok(wrapped)

@@ -14,7 +14,7 @@ mod lock;
 pub mod mem_disk;
 pub mod net;
 pub mod offload;
-pub mod point;
+pub mod failpoint;
 pub mod raft_rt;
 pub mod real;
 pub mod trace;

@@ -6,7 +6,7 @@ pub mod bench;
 mod build;
 mod dev;
 pub mod diagnose;
-mod figures;
+mod metrics_export;
 mod join;
 mod otlp;
 mod process;
@@ -22,7 +22,7 @@ use futures_util::future::BoxFuture;
 use crate::api;
 use crate::barrier::Barrier;
 use crate::config::{Config, StorageKind};
-use crate::core::snapshots::at_start::begin_with;
+use crate::core::snapshots::startup_restore::begin_with;
 use crate::core::{AuditSettings, Core};
 use crate::http::{self, ForwardedAnswer, ForwardedRequest, Handler, HealthFacts};
 use crate::limits;
@@ -163,7 +163,7 @@ impl Node {
         let forwards = Forwards::default();
         serve_cluster_port(&core, &raft, &handler, &metrics, &forwards);
         let listeners = config.listeners.iter().map(|listener| build::listener(listener, config.ui)).collect();
-        let mut tasks = figures::start(&config.telemetry, &runtime, &metrics, &core);
+        let mut tasks = metrics_export::start(&config.telemetry, &runtime, &metrics, &core);
         let http = http::Server::bind(&runtime, listeners, handler, metrics).await?;
         open(&http);
         tasks.extend([

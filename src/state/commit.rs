@@ -10,7 +10,7 @@ use crate::records::codec;
 use crate::records::schema::{self, Kind};
 use crate::runtime::TaskLock;
 use crate::runtime::delay::hold_point;
-use crate::runtime::point::marked;
+use crate::runtime::failpoint::marked;
 use crate::state::SharedState;
 use crate::state::Unsealed;
 use crate::telemetry::Metric;
@@ -49,12 +49,12 @@ impl SharedState {
         let deletion = txn.deletes().then(|| self.runtime.clock.boot());
         let uses_reserve = txn.below().uses_reserve();
         let body = Body::Batch(txn.into_batch());
-        if crate::runtime::point::mutant("answer-before-commit") {
+        if crate::runtime::failpoint::mutant("answer-before-commit") {
             let state = self.clone();
             tokio::spawn(async move { state.propose(body).await });
             return Ok(());
         }
-        if crate::runtime::point::loses_answers() && self.runtime.entropy.below(5) == 0 {
+        if crate::runtime::failpoint::loses_answers() && self.runtime.entropy.below(5) == 0 {
             // As after a deadline, the command may be applied before or after the caller gets the error.
             let patience = std::time::Duration::from_millis(self.runtime.entropy.below(20));
             let _ = tokio::time::timeout(patience, self.propose_by(body, uses_reserve)).await;
@@ -141,7 +141,7 @@ impl SharedState {
 
     /// Ensures that later reads see all writes that were acknowledged before this call.
     pub(crate) async fn linearize(&self) -> Result<()> {
-        if crate::runtime::point::mutant("read-without-leadership") {
+        if crate::runtime::failpoint::mutant("read-without-leadership") {
             return Ok(());
         }
         self.raft.read_index().await.map(drop).map_err(|_| Error::Standby)

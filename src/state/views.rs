@@ -12,7 +12,7 @@ use crate::logical::Result;
 use crate::raft::state::State;
 use crate::records::schema;
 use crate::runtime::delay::{Wait, delay, misses_cache};
-use crate::runtime::point::{marked, mutant};
+use crate::runtime::failpoint::{marked, mutant};
 use crate::state::cache::WeightedCache;
 
 /// A decoded record and the revision it was decoded from.

@@ -171,6 +171,7 @@ const LOG_NAMES: &[(&str, &str)] = &[
     ("identity::cache", "core::identity"),
     ("identity::resolve", "core::identity::resolve"),
     ("barrier::storage_txn", "storage::txn"),
+    ("object_store", "objects"),
 ];
 
 /// Crates of the tools for tests. Their lines keep the crate's name, because they belong to no part of the server.

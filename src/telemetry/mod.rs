@@ -2,7 +2,7 @@
 //!
 //! [`table`] lists all metrics. [`metrics`] stores their values, with one registry for each node and none for the
 //! process. [`naming`] decides on their names, [`render`] prints them, [`export`] and [`otlp`] convert them for
-//! sending. [`times`] records the steps of a request, [`profile`] the use of the processors. [`log`] converts `tracing`
+//! sending. [`request_times`] records the steps of a request, [`profile`] the use of the processors. [`log`] converts `tracing`
 //! events to lines, [`log_file`] writes and rotates them, [`follow`] sends them to clients, and [`log_throttle`] limits lines
 //! that repeat. [`log_settings`] has the level, the format and the file of the log.
 
@@ -19,7 +19,7 @@ pub mod otlp;
 pub mod profile;
 pub mod render;
 pub mod table;
-pub mod times;
+pub mod request_times;
 pub mod window;
 
 pub use export::Exporter;
@@ -29,4 +29,4 @@ pub use log_throttle::LogThrottle;
 pub use metrics::Metrics;
 pub use naming::Naming;
 pub use table::Metric;
-pub use times::{Part, Times};
+pub use request_times::{Part, Times};

@@ -7,7 +7,7 @@ use tokio::sync::mpsc;
 
 use super::metrics::{BOUNDS, Metrics, Shown};
 use super::table::{ALL, Kind, Metric};
-use super::times::Times;
+use super::request_times::Times;
 use super::window::QUANTILES;
 use crate::runtime::{Entropy, UnixTime};
 
@@ -199,7 +199,7 @@ fn nanos(time: UnixTime) -> String {
 mod tests {
     use super::*;
     use crate::runtime::Runtime;
-    use crate::telemetry::times::Part;
+    use crate::telemetry::request_times::Part;
 
     #[test]
     fn incomplete_parents_are_ignored() {

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast::runtime::disk::Open;
-use holdfast::runtime::point::mutant;
+use holdfast::runtime::failpoint::mutant;
 use holdfast::runtime::{File, Runtime, TaskLock};
 use http_body_util::{BodyExt, Full};
 use hyper::{Method, Request, Response};

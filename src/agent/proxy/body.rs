@@ -11,7 +11,7 @@ use futures_util::stream::{self, BoxStream};
 use http_body_util::BodyExt;
 use hyper::body::{Body, Frame, Incoming, SizeHint};
 
-use crate::client::pass::Rest;
+use crate::client::forward::Rest;
 use crate::limits::agent as limits;
 
 /// Reads a body of up to [`limits::BODY_HELD`] bytes. Of a longer body, returns the part that was read, and the rest.

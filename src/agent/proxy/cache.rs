@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::asked::{Digest, Ends, digest, joined};
-use super::granted::{Granted, Kind};
+use super::request::{Digest, Ends, digest, joined};
+use super::renewable::{Granted, Kind};
 use crate::limits::agent as limits;
 use crate::secret::Secret;
 

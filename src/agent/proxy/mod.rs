@@ -1,23 +1,23 @@
 //! The proxy for applications. It forwards requests to the server, and adds the agent's own token to requests without
 //! one. It caches the tokens and leases in the answers, returns them for equal requests, and renews them.
 //!
-//! [`listener`] accepts connections, [`forward`] forwards requests, and [`own`] answers those for the agent itself.
-//! [`asked`] compares requests and finds which tokens and leases they end, [`granted`] reads the answers, [`cache`]
+//! [`listener`] accepts connections, [`forward`] forwards requests, and [`agent_api`] answers those for the agent itself.
+//! [`request`] compares requests and finds which tokens and leases they end, [`renewable`] reads the answers, [`cache`]
 //! stores them, [`renew`] keeps them alive, and [`persist`] saves them over a restart. Data without a lease, such as
 //! that of KV, is never cached.
 
-mod asked;
+mod request;
 mod body;
 mod cache;
-mod figures;
+mod metrics;
 mod forward;
-mod granted;
-mod inside;
+mod renewable;
+mod in_process;
 mod listener;
-mod own;
+mod agent_api;
 mod persist;
 mod renew;
-mod turns;
+mod single_flight;
 
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -26,10 +26,10 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 
 use self::cache::Cache;
-use self::figures::Figures;
+use self::metrics::Figures;
 pub use self::persist::Former;
 use self::persist::Writer;
-use self::turns::Turns;
+use self::single_flight::Turns;
 use super::{Login, Part, Shared};
 use crate::config::agent::AgentConfig;
 use crate::limits::agent as limits;

@@ -14,9 +14,9 @@ use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
-use super::asked::{Digest, digest};
+use super::request::{Digest, digest};
 use super::cache::{Cache, Entry, Kept};
-use super::granted::Kind;
+use super::renewable::Kind;
 use super::{Proxy, Store};
 use crate::barrier::cipher::Key;
 use crate::config::agent::Persist;

@@ -11,12 +11,12 @@ use http::{HeaderMap, HeaderValue, Method, StatusCode};
 use serde::Deserialize;
 use serde_json::json;
 
-use super::asked::{Asked, Ends, digest};
+use super::request::{Asked, Ends, digest};
 use super::body::hold;
 use super::cache::{Due, Renewal};
-use super::granted::Kind;
+use super::renewable::Kind;
 use super::{Proxy, Store};
-use crate::client::pass::{Broken, Passed, PassedBody};
+use crate::client::forward::{Broken, Passed, PassedBody};
 use crate::limits::agent as limits;
 
 /// Renews all entries that are due, until the agent is stopped.

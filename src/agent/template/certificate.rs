@@ -6,7 +6,7 @@ use std::time::Duration;
 use pem::Pem;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::answer::{SHORTEST, record};
+use super::response::{SHORTEST, record};
 use crate::runtime::UnixTime;
 use crate::template::Value;
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value as Json, json};
 
-use super::answer::{self, Next, Times};
+use super::response::{self, Next, Times};
 use super::certificate;
 use crate::client::{ApiRequest, ApiSecret, Client, ClientError};
 use crate::runtime::Runtime;
@@ -70,7 +70,7 @@ pub async fn fetch(client: &Client, query: &Query, files: &[PathBuf], times: Tim
         }
         Query::List(path) => {
             let listed = list(client, path).await?;
-            let value = answer::of_list(listed.as_ref());
+            let value = response::of_list(listed.as_ref());
             return Ok(Fetched { mark: value.to_json(), value, next: Next::Fetch, after: times.every });
         }
         Query::Certificate(path, arguments) => return issue(client, path, arguments, files).await,
@@ -86,9 +86,9 @@ pub async fn fetch(client: &Client, query: &Query, files: &[PathBuf], times: Tim
     for warning in secret.warnings() {
         tracing::warn!("{query}: {warning}");
     }
-    let (next, after) = answer::next(&secret, runtime.clock.now(), times);
+    let (next, after) = response::next(&secret, runtime.clock.now(), times);
     let mark = json!([secret.lease_id, secret.data, secret.auth.as_ref().map(|auth| &auth.accessor)]);
-    Ok(Fetched { value: answer::of_secret(&secret), mark, next, after })
+    Ok(Fetched { value: response::of_secret(&secret), mark, next, after })
 }
 
 /// Renews a lease. Returns its new duration.

@@ -4,7 +4,7 @@
 //! belong together. One loop ([`Renderer::run`]) renders changed templates, requests missing data, and sleeps until
 //! the next answer is due.
 
-mod answer;
+mod response;
 mod certificate;
 mod fetch;
 mod output;
@@ -23,7 +23,7 @@ use futures_util::{FutureExt, StreamExt};
 use serde_json::Value as Json;
 use tokio::sync::watch;
 
-use self::answer::{Next, SHORTEST, Times};
+use self::response::{Next, SHORTEST, Times};
 use self::fetch::{Fetched, Trouble};
 use super::{Part, Shared};
 use crate::client::Client;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 
-use super::answer;
+use super::response;
 use crate::client::ApiSecret;
 use crate::runtime::UnixTime;
 use crate::template::{Query, Stop, Syntax, Template, Value, World};
@@ -27,7 +27,7 @@ fn render_with(fixture: &Fixture, text: &str) -> Result<String, String> {
         Query::Read(path) => {
             // Templates may use the path of a KV version 2 secret without `data`.
             let path = path.replace("secret/app", "secret/data/app");
-            fixture.answers.get(&path).map(answer::of_secret)
+            fixture.answers.get(&path).map(response::of_secret)
         }
         Query::List(_) => Some(["app", "dir/", "other"].into_iter().map(Value::from).collect()),
         Query::File(path) if path == "/etc/greeting" => Some("from a file\n".into()),

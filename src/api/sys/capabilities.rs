@@ -5,7 +5,7 @@ use std::sync::Arc;
 use serde_json::{Map, json};
 
 use crate::api::endpoint::{Endpoint, EndpointContext, Serve, serve, update};
-use crate::api::spelling;
+use crate::api::path_case;
 use crate::core::Core;
 use crate::logical::endpoint::Served;
 use crate::logical::route::{Field, Kind};
@@ -103,8 +103,8 @@ async fn capabilities(
         let path = given.trim_start_matches('/');
         let caseless = match router.route(path) {
             Some((found, rest)) => {
-                let contract = spelling::contract_of(&core.mounts, path, &found.record, rest);
-                spelling::caseless_segments(&core.mounts, txn, contract, &found.record, rest).await?
+                let contract = path_case::contract_of(&core.mounts, path, &found.record, rest);
+                path_case::caseless_segments(&core.mounts, txn, contract, &found.record, rest).await?
             }
             None => Vec::new(),
         };

@@ -19,7 +19,7 @@ use crate::logical::route::{Field, Kind};
 use crate::logical::{Error, Request, Response, Result};
 use crate::records::{codec, schema};
 use crate::runtime::UnixTime;
-use crate::runtime::point::marked;
+use crate::runtime::failpoint::marked;
 use crate::state::Unsealed;
 use crate::state::settings;
 use crate::telemetry::Metric;
@@ -275,7 +275,7 @@ async fn revoke_below(core: &Core, context: &mut EndpointContext<'_>, force: boo
         let unsealed = core.node.unsealed().await.map_err(|error| goes_on(&error))?;
         match revoke_page(core, &unsealed, term, core.runtime.limits.revoke_page, &name).await {
             Ok(true) => {}
-            Err(Error::Conflict) => crate::runtime::point::mark("prefix-revoked-by-job-too"),
+            Err(Error::Conflict) => crate::runtime::failpoint::mark("prefix-revoked-by-job-too"),
             Ok(false) => return until_ended(core, &mark).await,
             Err(error) => return Err(goes_on(&error)),
         }

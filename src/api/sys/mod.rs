@@ -3,10 +3,10 @@
 
 mod audit;
 mod autopilot;
-mod backup;
+mod share_backup;
 mod capabilities;
 mod cluster;
-mod config;
+mod ui_headers;
 mod cors;
 mod describe;
 mod generate_root;
@@ -64,13 +64,13 @@ static TABLES: &[&[Endpoint]] = &[
     quotas::ENDPOINTS,
     locked_users::ENDPOINTS,
     mfa::ENDPOINTS,
-    config::ENDPOINTS,
+    ui_headers::ENDPOINTS,
     node::ENDPOINTS,
     monitor::ENDPOINTS,
     plugins::ENDPOINTS,
     openapi::ENDPOINTS,
     generate_root::ENDPOINTS,
-    backup::ENDPOINTS,
+    share_backup::ENDPOINTS,
     rekey::ENDPOINTS,
     replication::ENDPOINTS,
     public::ENDPOINTS,

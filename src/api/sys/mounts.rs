@@ -132,7 +132,7 @@ fn new_mount(core: &Core, request: &Request, class: Class, path: String) -> Resu
     let entropy = &core.runtime.entropy;
     let class_prefix = if class == Class::Auth { "auth_" } else { "" };
     Ok(Mount {
-        uuid: match crate::runtime::point::mutant("mount-keeps-its-data") {
+        uuid: match crate::runtime::failpoint::mutant("mount-keeps-its-data") {
             true => std::array::from_fn(|at| blake3::hash(path.as_bytes()).as_bytes()[at]),
             false => entropy.bytes(),
         },
@@ -222,7 +222,7 @@ async fn disable(core: &Core, context: &mut EndpointContext<'_>, class: Class) -
     let disabled = Mount { disabling: true, ..Mount::clone(&found.record) };
     context.txn.below().expect(&disabled.key(), found.revision);
     context.txn.put(disabled.key(), &disabled.encode());
-    if class == Class::Auth && !crate::runtime::point::mutant("logins-outlive-their-mount") {
+    if class == Class::Auth && !crate::runtime::failpoint::mutant("logins-outlive-their-mount") {
         end_all_below(context.txn, &core.runtime.entropy.uuid(), &path, all_until_now(core));
     }
     Ok(Response::empty())

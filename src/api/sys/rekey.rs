@@ -635,7 +635,7 @@ async fn replace_seal(core: &Core, unsealed: &Unsealed, term: u64, new: &New) ->
     let Some(config) = config else {
         return Err(Error::invalid("the unseal shares were replaced in the meantime: start again"));
     };
-    if !crate::runtime::point::mutant("old-shares-stay") {
+    if !crate::runtime::failpoint::mutant("old-shares-stay") {
         txn.below().put_plain(key, codec::encode(&config));
     }
     let secret = |name: &[u8]| schema::key(schema::Kind::ClusterSecret, name);

@@ -8,7 +8,7 @@ use crate::backend::{Call, Login};
 use crate::mounts::view::MountView;
 use crate::request::login::auth;
 use crate::request::login::given_policies;
-use crate::runtime::point::mutant;
+use crate::runtime::failpoint::mutant;
 use crate::token::{Role, ttl};
 use crate::token_store;
 

@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::records::schema;
-use crate::runtime::point::marked;
+use crate::runtime::failpoint::marked;
 use crate::token_store;
 
 /// Serves `revoke`.

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::chained::Chained;
+use super::chain_state::Chained;
 use super::joined;
 use crate::audit::chain;
 use crate::audit::options::FileTarget;

@@ -1,6 +1,6 @@
 //! An audit device: a queue, and a task that writes the queued entries in batches.
 
-mod chained;
+mod chain_state;
 mod file;
 mod socket;
 mod syslog;
@@ -22,7 +22,7 @@ use super::redact::Redactor;
 use crate::limits;
 use crate::runtime::{Offload, Pool, Runtime, UnixTime};
 use crate::telemetry::{Metric, Metrics};
-use chained::{Chained, Signer};
+use chain_state::{Chained, Signer};
 use file::LogFile;
 use socket::{Address, Socket};
 use syslog::Frame;
@@ -405,7 +405,7 @@ impl Writer {
                     self.shared.metrics.add(Metric::AuditWriteFailures, 1);
                     for line in &mut batch {
                         let vote =
-                            line.vote.take().filter(|_| crate::runtime::point::mutant("failed-write-is-accepted"));
+                            line.vote.take().filter(|_| crate::runtime::failpoint::mutant("failed-write-is-accepted"));
                         vote.iter().for_each(Vote::accept);
                     }
                     self.shared.begin_trouble(error.to_string());

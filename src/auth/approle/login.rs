@@ -6,7 +6,7 @@ use super::{Salt, key};
 use crate::auth::roles;
 use crate::backend::{Alias, Call, Effect, Login, json};
 use crate::logical::{Error, Result};
-use crate::runtime::point::mutant;
+use crate::runtime::failpoint::mutant;
 
 /// The same error for a wrong role id and a wrong secret id, so that it does not reveal which role ids exist.
 fn refused() -> Error {

@@ -14,7 +14,7 @@ use crate::backend::{Call, MountTxn, fields, json as record};
 use crate::cidr::Cidr;
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::UnixTime;
-use crate::runtime::point::marked;
+use crate::runtime::failpoint::marked;
 
 /// Folder of an index: secret ids in the order in which they expire.
 const ENDS: &str = "ends/";

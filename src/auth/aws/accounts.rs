@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::config::Config;
 use super::iam::failed;
-use crate::auth::web;
+use crate::auth::http_client;
 use crate::aws::{self, Keys, Service};
 use crate::backend::{Call, Outside, fields, json as record};
 use crate::logical::{Error, Response, Result};
@@ -70,7 +70,7 @@ pub(super) async fn client(
     let account: Option<Account> = record::get(outside.data, &key(number)).await?;
     let region = config.region().filter(|_| !config.sts_endpoint.is_empty()).unwrap_or(home);
     let failed = |error| failed(Service::Sts, error);
-    let (runtime, environment, http) = (outside.runtime, outside.environment, web::client(outside, None));
+    let (runtime, environment, http) = (outside.runtime, outside.environment, http_client::client(outside, None));
     let with = |keys: Option<Keys>| {
         let options = aws::Options { region: Some(region.into()), keys, ..aws::Options::default() };
         aws::Client::new(runtime, http.clone(), environment, options).map_err(failed)

@@ -13,7 +13,7 @@ use super::accounts;
 use super::config::{self, Config};
 use super::principal::{Identity, between};
 use super::role::Role;
-use crate::auth::{roles, web};
+use crate::auth::{roles, http_client};
 use crate::aws::{self, Refusal, Service};
 use crate::backend::Outside;
 use crate::logical::{Error, Result};
@@ -122,7 +122,7 @@ async fn look_up(arn: &str, config: &Config, outside: &mut Outside<'_>) -> Resul
     let body = format!("Action={action}&{parameter}={}&Version=2010-05-08", escaped(named.name));
     let home = aws::home_region(named.partition);
     let client = accounts::client(named.account, home, config, outside).await?;
-    let http = web::client(outside, None);
+    let http = http_client::client(outside, None);
     let answer = ask(&client, home, config, body, &http).await.map_err(|error| failed(Service::Iam, error))?;
     let known = Known::read(&answer, named.kind);
     let known = known.ok_or_else(|| Error::Unavailable(format!("AWS IAM returned no user or role for {arn}")))?;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::principal::Identity;
 use super::role::{Caller, Role};
-use super::{config, signed};
+use super::{config, signed_request};
 use crate::auth::roles;
 use crate::backend::{Alias, Call, Effect, Login};
 use crate::logical::{Error, Result};
@@ -15,7 +15,7 @@ pub(super) async fn log_in(call: Call<'_>) -> Result<Effect> {
         return Err(Error::invalid("logins by the identity of an EC2 instance are not supported: use the iam type"));
     }
     let config = config::get(call.txn).await?;
-    let question = signed::question(request, &config)?;
+    let question = signed_request::question(request, &config)?;
     let Some(told) = call.told else { return Ok(Effect::Ask(question)) };
     let refused = || Error::invalid("AWS refused the signature of the request");
     let identity: Option<Identity> = serde_json::from_value(told.clone()).map_err(|_| refused())?;

@@ -9,7 +9,7 @@ mod login;
 mod principal;
 mod role;
 mod routes;
-mod signed;
+mod signed_request;
 
 use std::collections::BTreeMap;
 
@@ -37,7 +37,7 @@ impl Backend for Aws {
         Box::pin(async move {
             match question.get(role::RESOLVE) {
                 Some(arns) => iam::unique_ids(arns, outside).await,
-                None => signed::send(question, outside).await,
+                None => signed_request::send(question, outside).await,
             }
         })
     }

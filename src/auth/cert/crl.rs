@@ -12,7 +12,7 @@ use super::crl_der::{Crl, Signed};
 use super::crl_store::{self, LISTS, LISTS_MAX};
 use super::role::Role;
 use super::{crl_source, ocsp, trust};
-use crate::auth::{roles, web};
+use crate::auth::{roles, http_client};
 use crate::backend::{Call, Effect, MountTxn, Outside, fields};
 use crate::limits::{self, CERT_CRL_BYTES};
 use crate::logical::{Error, Response, Result};
@@ -170,7 +170,7 @@ pub(super) async fn fetch(question: &Value, mut outside: Outside<'_>) -> Result<
 pub(super) async fn download(url: &str, outside: &mut Outside<'_>) -> Result<Bytes> {
     let failed = |reason: String| Error::invalid(format!("cannot fetch the revocation list from {url}: {reason}"));
     // A list in PEM has less than one and a half times its size in DER.
-    let http = web::downloader(outside, CERT_CRL_BYTES / 2 * 3);
+    let http = http_client::downloader(outside, CERT_CRL_BYTES / 2 * 3);
     let answer = http.fetch(url).await.map_err(|error| failed(error.to_string()))?;
     match answer.status.is_success() {
         true => Ok(answer.body),

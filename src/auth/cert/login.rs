@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::role::Role;
-use super::shown::Shown;
+use super::client_cert::Shown;
 use super::{config, crl_store, ocsp, trust};
 use crate::auth::roles;
 use crate::backend::{Alias, Call, Effect, Login, Renewal};

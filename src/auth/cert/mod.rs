@@ -9,7 +9,7 @@ mod login;
 mod ocsp;
 mod role;
 mod routes;
-mod shown;
+mod client_cert;
 mod trust;
 
 use std::collections::BTreeMap;

@@ -21,8 +21,8 @@ use x509_ocsp::{
 };
 
 use super::role::Role;
-use super::shown::Shown;
-use crate::auth::web;
+use super::client_cert::Shown;
+use crate::auth::http_client;
 use crate::backend::Outside;
 use crate::backend::der::decode;
 use crate::backend::signature::is_signed;
@@ -133,7 +133,7 @@ pub(super) fn question(role: &Role, shown: &Shown<'_>, chain: &[Vec<u8>]) -> Res
 /// Asks one service after the other; only until the first answer, unless all services must agree.
 pub(super) async fn ask(question: &Value, outside: Outside<'_>) -> Result<Value> {
     let request = STANDARD.decode(question["request"].as_str().unwrap_or_default()).unwrap_or_default();
-    let http = web::client(&outside, None);
+    let http = http_client::client(&outside, None);
     let (mut answers, mut reasons) = (Vec::new(), Vec::new());
     for server in question["ocsp"].as_array().into_iter().flatten().filter_map(Value::as_str) {
         let sent = outbound::Request::new(Method::POST, server, bytes::Bytes::from(request.clone()))

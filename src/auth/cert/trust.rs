@@ -13,7 +13,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::crl_der::{Signed, authority_key_id, subject_key_id};
 use super::crl_store::Lists;
-use super::shown::Shown;
+use super::client_cert::Shown;
 use crate::backend::Kept;
 use crate::logical::{Error, Result};
 use crate::runtime::UnixTime;

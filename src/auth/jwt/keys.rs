@@ -13,7 +13,7 @@ use jsonwebtoken::jwk::JwkSet;
 use serde_json::{Value, json};
 
 use super::config::{Config, Pair};
-use crate::auth::web;
+use crate::auth::http_client;
 use crate::backend::{Kept, Outside, jws};
 use crate::logical::{Error, Result};
 use crate::outbound::Http;
@@ -121,7 +121,7 @@ pub(super) fn keep(kept: &Kept, told: &Value, now: UnixTime) -> Result<Arc<Fetch
 /// An HTTP client for the issuer. It trusts the CA in the question, if there is one.
 pub(super) fn http(question: &Value, outside: &Outside<'_>) -> Http {
     let ca = question["ca"].as_str().filter(|pem| !pem.is_empty());
-    web::client(outside, ca.map(|pem| pem.as_bytes().to_vec()))
+    http_client::client(outside, ca.map(|pem| pem.as_bytes().to_vec()))
 }
 
 /// The configuration of an OpenID issuer.

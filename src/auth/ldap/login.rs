@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::config::{self, Config, DEREFERENCE, fill};
 use super::directory::{Directory, Found, Search};
 use super::filter::escaped;
-use super::names::{self, Kind};
+use super::mappings::{self, Kind};
 use crate::backend::{Alias, Call, Effect, Login, MountTxn, Outside, Renewal};
 use crate::limits;
 use crate::logical::{Error, Result};
@@ -112,11 +112,11 @@ pub(super) async fn renew(call: Call<'_>, remembered: &BTreeMap<String, String>)
 /// The login of a user whom the directory has accepted.
 async fn login_of(txn: &mut dyn MountTxn, config: Config, name: &str, answer: Answer) -> Result<Login> {
     let folded = name.to_lowercase();
-    let known = names::get(txn, Kind::User, &config.folded(name)).await?.unwrap_or_default();
+    let known = mappings::get(txn, Kind::User, &config.folded(name)).await?.unwrap_or_default();
     let groups: BTreeSet<String> = answer.groups.into_iter().chain(known.groups).collect();
     let mut policies = known.policies;
     for group in &groups {
-        if let Some(group) = names::get(txn, Kind::Group, &config.folded(group)).await? {
+        if let Some(group) = mappings::get(txn, Kind::Group, &config.folded(group)).await? {
             policies.extend(group.policies);
         }
     }

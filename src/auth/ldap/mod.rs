@@ -5,7 +5,7 @@ mod config;
 mod directory;
 mod filter;
 mod login;
-mod names;
+mod mappings;
 mod routes;
 
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
 //! The endpoints of `ldap`.
 
 use super::login::log_in;
-use super::{config, names};
+use super::{config, mappings};
 use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::fields::{AFTER, KEYS, LIMIT, ROOT_ROTATION};
 use crate::backend::token_params::with_token_fields;
@@ -121,32 +121,32 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "users",
         about: "All users with policies or further groups.",
         fields: &[AFTER, LIMIT],
-        verbs: &[list("Lists the names of the users.", serve!(names::list, (names::Kind::User))).answers(&[KEYS])],
+        verbs: &[list("Lists the names of the users.", serve!(mappings::list, (mappings::Kind::User))).answers(&[KEYS])],
     },
     Endpoint {
         path: "users/{name}",
         about: "Policies and further groups of a user.",
         fields: &[NAME, USER_FIELDS[0], USER_FIELDS[1]],
         verbs: &[
-            read("Returns the policies and groups.", serve!(names::read, 0, (names::Kind::User))).answers(USER_FIELDS),
-            update("Adds a user, or changes the given fields.", serve!(names::write, 0, (names::Kind::User))),
-            delete("Deletes the policies and groups.", serve!(names::delete, 0, (names::Kind::User))),
+            read("Returns the policies and groups.", serve!(mappings::read, 0, (mappings::Kind::User))).answers(USER_FIELDS),
+            update("Adds a user, or changes the given fields.", serve!(mappings::write, 0, (mappings::Kind::User))),
+            delete("Deletes the policies and groups.", serve!(mappings::delete, 0, (mappings::Kind::User))),
         ],
     },
     Endpoint {
         path: "groups",
         about: "All groups with policies.",
         fields: &[AFTER, LIMIT],
-        verbs: &[list("Lists the names of the groups.", serve!(names::list, (names::Kind::Group))).answers(&[KEYS])],
+        verbs: &[list("Lists the names of the groups.", serve!(mappings::list, (mappings::Kind::Group))).answers(&[KEYS])],
     },
     Endpoint {
         path: "groups/{name}",
         about: "Policies of a group.",
         fields: &[NAME, POLICIES],
         verbs: &[
-            read("Returns the policies.", serve!(names::read, 0, (names::Kind::Group))).answers(&[POLICIES]),
-            update("Adds a group, or changes its policies.", serve!(names::write, 0, (names::Kind::Group))),
-            delete("Deletes the policies.", serve!(names::delete, 0, (names::Kind::Group))),
+            read("Returns the policies.", serve!(mappings::read, 0, (mappings::Kind::Group))).answers(&[POLICIES]),
+            update("Adds a group, or changes its policies.", serve!(mappings::write, 0, (mappings::Kind::Group))),
+            delete("Deletes the policies.", serve!(mappings::delete, 0, (mappings::Kind::Group))),
         ],
     },
 ];

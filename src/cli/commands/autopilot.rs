@@ -6,7 +6,7 @@ use super::dr_token::DrToken;
 use super::incorrect;
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
-use crate::cli::{Failure, Outcome, near, table};
+use crate::cli::{Failure, Outcome, suggest, table};
 use crate::client::ApiRequest;
 
 /// This command groups the subcommands for autopilot, which monitors the members of a Raft cluster.
@@ -114,7 +114,7 @@ fn settings(set: SetConfig) -> Result<Map<String, Value>, Failure> {
         if !SETTINGS.iter().any(|(setting, _)| *setting == known) {
             let names = SETTINGS.map(|(setting, _)| setting.replace('_', "-"));
             let names = names.iter().map(String::as_str);
-            return Err(Failure::local(near::hint(format!("there is no setting {name:?}"), name, "", names)));
+            return Err(Failure::local(suggest::hint(format!("there is no setting {name:?}"), name, "", names)));
         }
         body.insert(known, value.into());
     }

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use super::exactly;
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format, wrap};
-use crate::cli::{Failure, Outcome, near};
+use crate::cli::{Failure, Outcome, suggest};
 use crate::server::diagnose::{CHECKS, Finding, Status, diagnose, to_json};
 
 #[derive(Debug, clap::Args)]
@@ -29,7 +29,7 @@ pub async fn run(context: &Context, args: Diagnose) -> Outcome {
     exactly::<0>(args.args)?;
     if let Some(unknown) = args.skip.iter().find(|name| !CHECKS.contains(&name.as_str())) {
         let message = format!("{unknown:?} is not a check: expected {}", CHECKS.join(", "));
-        return Err(Failure::local(near::hint(message, unknown, "-skip=", CHECKS)));
+        return Err(Failure::local(suggest::hint(message, unknown, "-skip=", CHECKS)));
     }
     let mut files = args.config;
     if files.is_empty() {

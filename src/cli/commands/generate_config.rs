@@ -7,7 +7,7 @@ use std::path::Path;
 use serde_json::{Map, Value};
 
 use super::kv::Mount;
-use super::kv_place::Place;
+use super::kv_path::Place;
 use super::{at_most_one, clean_path};
 use crate::cli::context::Context;
 use crate::cli::{Failure, Outcome, data, output};

@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use serde_json::{Map, Value, json};
 
-use super::{at_most_one, operator, share};
+use super::{at_most_one, operator, key_share};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format, wrap};
 use crate::cli::{Failure, Outcome, table};
@@ -147,7 +147,7 @@ async fn provide(attempt: &Attempt<'_>, key: Option<String>, mut nonce: String) 
     if attempt.is_for_secondary && nonce.is_empty() {
         nonce = status.get("nonce").and_then(Value::as_str).unwrap_or_default().into();
     }
-    let (key, nonce) = share::given(context, key.as_deref(), &nonce, &status, "Operation nonce")?;
+    let (key, nonce) = key_share::given(context, key.as_deref(), &nonce, &status, "Operation nonce")?;
     let body = json!({ "key": key, "nonce": nonce });
     let status = attempt.ask("update", |path| ApiRequest::put(path, body.clone())).await;
     let status = status.map_err(|failure| failure.context("Error posting unseal key"))?;
@@ -157,7 +157,7 @@ async fn provide(attempt: &Attempt<'_>, key: Option<String>, mut nonce: String) 
 fn decode(context: &Context, encoded: &str, otp: &str) -> Outcome {
     let encoded = match encoded {
         "-" => {
-            let text = share::from_stdin()?.trim().to_string();
+            let text = key_share::from_stdin()?.trim().to_string();
             if text.is_empty() {
                 return Err(Failure::local("Missing encoded value. When using -decode, pass the value to decode"));
             }

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::kv_metadata::{self, Metadata};
-use super::kv_place::Place;
+use super::kv_path::Place;
 use super::{data::Listing, exactly, first, mount};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 
 use super::exactly;
 use super::kv::{Mount, path_header, section};
-use super::kv_place::Place;
+use super::kv_path::Place;
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::{Failure, Outcome};

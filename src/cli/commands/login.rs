@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use super::{login_methods, login_oidc};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
-use crate::cli::{Failure, Outcome, data, near, prompt, token_helper};
+use crate::cli::{Failure, Outcome, data, suggest, prompt, token_helper};
 use crate::client::login::aws::{self, AwsLogin};
 use crate::client::secret::ApiAuth;
 use crate::client::{ApiRequest, ApiSecret, Client};
@@ -47,7 +47,7 @@ pub async fn run(context: &Context, login: Login) -> Outcome {
             context.brand.program
         );
         let names = login_methods::METHODS.iter().map(|method| method.name);
-        return Err(Failure::local(near::hint(text, &method, "-method=", names)));
+        return Err(Failure::local(suggest::hint(text, &method, "-method=", names)));
     }
     let args = arguments(context, &method, &login.args).await?;
     let client = context.client().await?;

@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{at_most_one, audit_override, bench, diagnose, exactly, generate_root, raft, rekey, share, status};
+use super::{at_most_one, audit_override, bench, diagnose, exactly, generate_root, raft, rekey, key_share, status};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::{EXIT_SERVER, Failure, Outcome, data, prompt, table, value};
@@ -248,7 +248,7 @@ async fn unseal(context: &Context, unseal: Unseal) -> Outcome {
         ApiRequest::put("sys/unseal", json!({ "reset": true }))
     } else {
         let key = match key {
-            Some(key) if key.trim() == "-" => share::from_stdin()?,
+            Some(key) if key.trim() == "-" => key_share::from_stdin()?,
             Some(key) => key,
             None => ask_for_key(context)?,
         };
@@ -266,7 +266,7 @@ fn ask_for_key(context: &Context) -> Result<String, Failure> {
             "Refusing to read from stdin with -non-interactive specified; specify unseal\nkey as an argument to this command",
         ));
     }
-    if let Some(key) = share::piped()? {
+    if let Some(key) = key_share::piped()? {
         return Ok(key);
     }
     prompt::hidden("Unseal Key (will be hidden): ", std::io::stdout()).map_err(|reason| {

@@ -4,7 +4,7 @@
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use super::{at_most_one, operator, share};
+use super::{at_most_one, operator, key_share};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format, wrap};
 use crate::cli::{Failure, Outcome, table, value};
@@ -219,7 +219,7 @@ impl Desk<'_> {
             );
             return Err(Failure::local(wrap(&text, 0)));
         }
-        let (key, nonce) = share::given(context, key.as_deref(), &self.args.nonce, &status, way.nonce)?;
+        let (key, nonce) = key_share::given(context, key.as_deref(), &self.args.nonce, &status, way.nonce)?;
         let to = if self.args.verify { "verify" } else { "update" };
         let given = self.ask(ApiRequest::put(self.path(to), json!({ "key": key, "nonce": nonce }))).await;
         let given = given.map_err(|failure| failure.context("Error posting unseal key"))?;

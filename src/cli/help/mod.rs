@@ -7,7 +7,7 @@ use clap::{ArgAction, CommandFactory};
 
 use super::args::{Cli, is_group};
 use super::env::Brand;
-use super::near;
+use super::suggest;
 use super::output::wrap;
 
 /// Returns the help of the command at `path`.
@@ -44,7 +44,7 @@ pub fn incomplete(path: &[String], unknown: Option<&str>, brand: &Brand) -> Stri
     for name in path {
         command = command.find_subcommand(name).unwrap_or(command);
     }
-    match near::nearest(unknown, command.get_subcommands().map(clap::Command::get_name)) {
+    match suggest::nearest(unknown, command.get_subcommands().map(clap::Command::get_name)) {
         Some(name) => format!("Unknown command {unknown:?}. Did you mean {name:?}?\n\n{help}"),
         None => format!("Unknown command {unknown:?}.\n\n{help}"),
     }

@@ -10,7 +10,7 @@ use crate::limits;
 use crate::logical::{Error, Request, Result};
 use crate::records::codec::{self, Record};
 use crate::records::{plain, schema};
-use crate::runtime::point::{marked, mutant};
+use crate::runtime::failpoint::{marked, mutant};
 use crate::state::Unsealed;
 use crate::state::settings;
 use crate::telemetry::Metric;

@@ -26,7 +26,7 @@ use crate::records::codec::{self, Added, Record};
 use crate::records::schema::{self, Kind};
 use crate::runtime::UnixTime;
 use crate::runtime::delay::hold_point;
-use crate::runtime::point::{marked, mutant};
+use crate::runtime::failpoint::{marked, mutant};
 use crate::state::Unsealed;
 use crate::state::settings;
 use crate::token::{self, Entry, Hash};
@@ -268,7 +268,7 @@ async fn end_page(core: &Core, term: u64, mount: &MountId, behind: [Option<Bytes
         .collect();
     let endings: Vec<Ending> = futures_util::stream::iter(endings).buffered(limits.leases_at_once).collect().await;
     page.took = asked.elapsed();
-    crate::runtime::point::panic_at("leases ended");
+    crate::runtime::failpoint::panic_at("leases ended");
     let writes = tokio::time::Instant::now();
     let mut txn = core.state.begin_in(&unsealed, term);
     places.into_iter().for_each(|place| txn.delete(place));

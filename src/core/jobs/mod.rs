@@ -30,7 +30,7 @@ use crate::logical::{Error, Result};
 use crate::node::admit::promote_learners;
 use crate::node::autopilot::remove_dead;
 use crate::node::non_voters::keep_non_voters;
-use crate::runtime::point::{mark, mutant};
+use crate::runtime::failpoint::{mark, mutant};
 use crate::state::Unsealed;
 use crate::telemetry::LogThrottle;
 

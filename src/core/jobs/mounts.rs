@@ -17,7 +17,7 @@ use crate::mounts::table::{Class, Mount};
 use crate::mounts::view::MountView;
 use crate::records::schema;
 use crate::runtime::UnixTime;
-use crate::runtime::point::{marked, mutant};
+use crate::runtime::failpoint::{marked, mutant};
 use crate::state::Unsealed;
 use crate::state::views::Found;
 
@@ -138,7 +138,7 @@ pub(crate) async fn delete_disabled_mounts(core: &Core, unsealed: &Unsealed, ter
             continue;
         }
         busy = true;
-        crate::runtime::point::panic_at("data of a disabled mount");
+        crate::runtime::failpoint::panic_at("data of a disabled mount");
         let more = core.state.delete_page(epoch, &schema::mount_prefix(mount.namespace, &mount.uuid)).await?;
         if marked("mount-data-second-page", more) && !mutant("deletes-one-page") {
             continue;

@@ -10,7 +10,7 @@ use crate::core::Core;
 use crate::lease::MountId;
 use crate::logical::Error;
 use crate::records::schema::Kind;
-use crate::runtime::point::{mark, mutant};
+use crate::runtime::failpoint::{mark, mutant};
 
 /// Undoes unfinished external changes, of this node and of earlier active nodes, as long as this node is active in the
 /// term. Several mounts are processed at the same time: a service that is down does not delay the others.

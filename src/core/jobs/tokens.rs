@@ -10,7 +10,7 @@ use crate::engines::cubbyhole;
 use crate::lease;
 use crate::logical::{Error, Result};
 use crate::records::schema::{self, Kind};
-use crate::runtime::point::{marked, mutant};
+use crate::runtime::failpoint::{marked, mutant};
 use crate::state::Unsealed;
 use crate::token::{Hash, keys};
 use crate::token_store;
@@ -40,7 +40,7 @@ pub(crate) async fn expire_tokens(core: &Core, unsealed: &Unsealed, term: u64, p
             }
             // The token was deleted or renewed: the index entry is outdated.
             _ => {
-                crate::runtime::point::mark("token-changed-during-expiry");
+                crate::runtime::failpoint::mark("token-changed-during-expiry");
                 txn.delete(keys::expiry(*at, hash))
             }
         }

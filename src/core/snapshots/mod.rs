@@ -2,7 +2,7 @@
 //!
 //! It uses `node`, `mounts` and `state`.
 
-pub(crate) mod at_start;
+pub(crate) mod startup_restore;
 pub(crate) mod changes;
 pub(crate) mod failback;
 pub(crate) mod records;

@@ -16,7 +16,7 @@ use crate::core::snapshots::restore::receive_archive;
 use crate::core::snapshots::save::save_archive;
 use crate::limits::DISK_RESERVE;
 use crate::logical::{Error, Result};
-use crate::objects::{Store, StoreError};
+use crate::object_store::{Store, StoreError};
 use crate::runtime::UnixTime;
 use crate::runtime::disk::{Disk, Open};
 use crate::state::Unsealed;

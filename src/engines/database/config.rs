@@ -5,8 +5,8 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::server::{self, Protocol};
-use super::{mysql, nothing, postgres_url, text};
+use super::sessions::{self, Protocol};
+use super::{mysql, nothing, postgres_url, statements};
 use crate::backend::{Call, Effect, MountTxn, json, passwords};
 use crate::duration;
 use crate::logical::{Error, Response, Result};
@@ -142,7 +142,7 @@ impl Connection {
     /// Returns a message if the connection string has restrictions that this server cannot keep. Writes refuse them, but
     /// earlier releases stored them.
     pub fn unsupported(&self) -> Option<String> {
-        let keys = match server::kind(&self.kind).ok()?.protocol {
+        let keys = match sessions::kind(&self.kind).ok()?.protocol {
             Protocol::Postgres => postgres_url::parse(&self.url).ok()?.unsupported,
             Protocol::Mysql => mysql::unsupported(&self.url),
         };
@@ -159,7 +159,7 @@ pub(super) async fn read(call: Call<'_>, name: &str) -> Result<Response> {
     let found: Connection = json::get(call.txn, &key(name)).await?.ok_or(Error::Absent)?;
     let warnings = found.unsupported().map(|message| format!("connection_url: {message}")).into_iter().collect();
     let mut details = found.other;
-    details.insert("connection_url".into(), json!(text::without_password(&found.url)));
+    details.insert("connection_url".into(), json!(statements::without_password(&found.url)));
     let texts = [
         ("username", found.username),
         ("tls_ca", found.tls_ca),
@@ -206,8 +206,8 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     let request = call.request;
     let before: Connection = json::get(call.txn, &key(name)).await?.unwrap_or_default();
     let mut root: Root = json::get(call.txn, &root_key(name)).await?.unwrap_or_default();
-    let kind = text::needed(request, "plugin_name", &before.kind)?;
-    let kind = server::kind(&kind)?;
+    let kind = statements::needed(request, "plugin_name", &before.kind)?;
+    let kind = sessions::kind(&kind)?;
     let or = |field: &str, before: String| Ok::<_, Error>(request.text(field)?.unwrap_or(before));
     let mut other = before.other;
     for field in SHOWN_ONLY {
@@ -232,10 +232,10 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     }
     let connection = Connection {
         kind: kind.name.to_string(),
-        url: text::needed(request, "connection_url", &before.url)?,
+        url: statements::needed(request, "connection_url", &before.url)?,
         username: or("username", before.username)?,
         allowed_roles: request.list("allowed_roles")?.unwrap_or(before.allowed_roles),
-        root_rotation: text::statements(request, "root_rotation_statements")?.unwrap_or(before.root_rotation),
+        root_rotation: statements::statements(request, "root_rotation_statements")?.unwrap_or(before.root_rotation),
         password_policy: or("password_policy", before.password_policy)?,
         username_template: or("username_template", before.username_template)?,
         tls_ca: or("tls_ca", before.tls_ca)?,
@@ -252,7 +252,7 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
         return Err(Error::field("connection_url", &message));
     }
     // Check the template and the password policy now, not when a client requests credentials.
-    let example = || text::username(kind, &connection.username_template, call.entropy, "token", "role", call.now);
+    let example = || statements::username(kind, &connection.username_template, call.entropy, "token", "role", call.now);
     if example()? == example()? {
         // If creating a user fails, that user is removed. With equal names, this would remove another client's user.
         return Err(Error::field("username_template", "it makes the same name twice: add {{random 12}} to it"));
@@ -269,7 +269,7 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     }
     json::put(call.txn, &key(name), &opening.connection);
     json::put(call.txn, &root_key(name), &opening.root);
-    match text::without_password(&opening.connection.url) == opening.connection.url {
+    match statements::without_password(&opening.connection.url) == opening.connection.url {
         true => Ok(nothing()),
         false => Ok(Response::empty().warn(PASSWORD_IN_URL).into()),
     }

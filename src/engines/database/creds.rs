@@ -10,13 +10,13 @@ use serde_json::{Value, json};
 
 use super::config::{self, Connection, Root};
 use super::role::{self, Role, StaticPassword, StaticRole};
-use super::server::{self, Failure, Kind};
-use super::{mysql, text};
+use super::sessions::{self, Failure, Kind};
+use super::{mysql, statements};
 use crate::backend::{Call, Done, Effect, Intent, NewLease, Outside, Write, json, passwords};
 use crate::logical::{Error, Response, Result};
 use crate::runtime::TaskLock;
 use crate::runtime::UnixTime;
-use crate::runtime::point::marked;
+use crate::runtime::failpoint::marked;
 use crate::token::ttl::lesser;
 
 /// Extra time that a user may log in after the lease ends, because the database's clock may differ.
@@ -70,8 +70,8 @@ pub(super) async fn make(call: Call<'_>, name: &str) -> Result<Effect> {
     if role.creation.is_empty() {
         return Err(Error::invalid("the role has no creation_statements"));
     }
-    let (kind, template) = (server::kind(&connection.kind)?, &connection.username_template);
-    if kind.protocol == server::Protocol::Mysql && role.revocation.is_empty() && mysql::names_hosts(&role.creation) {
+    let (kind, template) = (sessions::kind(&connection.kind)?, &connection.username_template);
+    if kind.protocol == sessions::Protocol::Mysql && role.revocation.is_empty() && mysql::names_hosts(&role.creation) {
         let text =
             "creation_statements create users for hosts other than '%': add revocation_statements to remove them";
         return Err(Error::invalid(text));
@@ -80,7 +80,7 @@ pub(super) async fn make(call: Call<'_>, name: &str) -> Result<Effect> {
     let life = if role.ttl.is_zero() { call.default_lease } else { role.ttl };
     let life = life.min(lesser(role.max_ttl, call.max_lease));
     let user = Leased {
-        username: text::username(kind, template, call.entropy, display_name, name, call.now)?,
+        username: statements::username(kind, template, call.entropy, display_name, name, call.now)?,
         database: role.database,
         revocation: role.revocation,
         renewal: role.renewal,
@@ -191,9 +191,9 @@ impl Task {
             Task::Create { user, password, creation, ttl, max_ttl, until } => {
                 let (name, until) = (user.username.clone(), until.plus(GRACE).rfc3339());
                 let connection = config::load(outside.data, &user.database).await?.connection;
-                let told = told(server::kind(&connection.kind)?, &connection, &password);
+                let told = told(sessions::kind(&connection.kind)?, &connection, &password);
                 let values = [("name", &*name), ("username", &*name), ("password", &*told), ("expiration", &*until)];
-                let done = server::run(outside, &user.database, |_| text::fill(&creation, &values)).await;
+                let done = sessions::run(outside, &user.database, |_| statements::fill(&creation, &values)).await;
                 done.map_err(|failure| without_password(failure, &told))?;
                 let data = json!({ "username": name, "password": password }).as_object().cloned();
                 let lease = NewLease { secret: value(&user)?, ttl, max_ttl, renewable: true };
@@ -217,7 +217,7 @@ impl Task {
                     }
                     tracing::warn!(database, %error, "could not rotate the root password, keeping the one that works");
                     let opening = config::load(outside.data, &database).await?;
-                    let root = server::known_root(outside.runtime, opening).await?;
+                    let root = sessions::known_root(outside.runtime, opening).await?;
                     Ok(vec![write(config::root_key(&database), &root)])
                 }
                 done => done,
@@ -288,14 +288,14 @@ impl Leased {
         until: &str,
     ) -> Result<(), Failure> {
         let values = [("name", &*self.username), ("username", &*self.username), ("expiration", until)];
-        server::run(outside, &self.database, |kind| text::fill_or(own, usual(kind), &values)).await
+        sessions::run(outside, &self.database, |kind| statements::fill_or(own, usual(kind), &values)).await
     }
 }
 
 /// Returns the password for a statement, between single quotes: as a hash if the connection requires it, otherwise with
 /// escaped characters.
 fn told(kind: &Kind, connection: &Connection, password: &str) -> String {
-    match connection.hashes_passwords && kind.protocol == server::Protocol::Postgres {
+    match connection.hashes_passwords && kind.protocol == sessions::Protocol::Postgres {
         true => scram_sha_256(password.as_bytes()),
         false => (kind.quote)(password),
     }
@@ -350,16 +350,16 @@ async fn set_password(
     own: &[String],
     password: &str,
 ) -> Result<()> {
-    let kind = server::kind(&connection.kind)?;
-    let (name, told) = (text::existing_name(kind, username, own)?, told(kind, connection, password));
+    let kind = sessions::kind(&connection.kind)?;
+    let (name, told) = (statements::existing_name(kind, username, own)?, told(kind, connection, password));
     let values = [("name", &*name), ("username", &*name), ("password", &*told)];
-    let done = server::run(outside, database, |kind| text::fill_or(own, kind.set_password, &values)).await;
+    let done = sessions::run(outside, database, |kind| statements::fill_or(own, kind.set_password, &values)).await;
     done.map_err(|failure| without_password(failure, &told))
 }
 
 /// Returns the error for a failure of statements with this password. The error goes to the client and into the log.
 fn without_password(failure: Failure, password: &str) -> Error {
-    let hide = |reason: String| text::without_parts_of(password, &reason);
+    let hide = |reason: String| statements::without_parts_of(password, &reason);
     Error::from(match failure {
         Failure::Refused(reason) => Failure::Refused(hide(reason)),
         Failure::Missing(reason) => Failure::Missing(hide(reason)),

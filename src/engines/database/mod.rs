@@ -12,10 +12,10 @@ mod postgres_url;
 mod role;
 mod routes;
 mod schedule;
-mod server;
+mod sessions;
 #[cfg(test)]
 mod tests;
-mod text;
+mod statements;
 
 use std::time::Duration;
 
@@ -46,7 +46,7 @@ impl Backend for Database {
 
     fn ask<'a>(&'a self, question: &'a Value, outside: Outside<'a>) -> BoxFuture<'a, Result<Value>> {
         Box::pin(async move {
-            server::verify(outside.runtime, &creds::parse(question)?).await?;
+            sessions::verify(outside.runtime, &creds::parse(question)?).await?;
             Ok(Value::Bool(true))
         })
     }

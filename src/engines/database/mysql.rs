@@ -11,7 +11,7 @@ use percent_encoding::percent_decode_str;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::config::Connection;
-use super::server::{Failure, Kind, Protocol, tls_files};
+use super::sessions::{Failure, Kind, Protocol, tls_files};
 use crate::outbound::tls;
 use crate::runtime::{Runtime, Stream};
 

@@ -16,7 +16,7 @@ use x509_parser::signature_algorithm::SignatureAlgorithm;
 
 use super::config::Connection;
 use super::postgres_url::{Mode, SCRAM, Target, parse};
-use super::server::{Failure, Kind, Protocol, tls_files};
+use super::sessions::{Failure, Kind, Protocol, tls_files};
 use crate::outbound::{TlsFiles, tls};
 use crate::runtime::{Runtime, Stream};
 

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::schedule::Schedule;
-use super::{config, creds, nothing, server, text};
+use super::{config, creds, nothing, sessions, statements};
 use crate::backend::{Call, Effect, json};
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::UnixTime;
@@ -187,16 +187,16 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Response> {
     let request = call.request;
     let before: Role = json::get(call.txn, &key(name)).await?.unwrap_or_default();
     let statements =
-        |field: &str, before: Vec<String>| Ok::<_, Error>(text::statements(request, field)?.unwrap_or(before));
+        |field: &str, before: Vec<String>| Ok::<_, Error>(statements::statements(request, field)?.unwrap_or(before));
     let role = Role {
-        database: text::needed(request, "db_name", &before.database)?,
+        database: statements::needed(request, "db_name", &before.database)?,
         creation: statements("creation_statements", before.creation)?,
         revocation: statements("revocation_statements", before.revocation)?,
         renewal: statements("renew_statements", before.renewal)?,
         rollback: statements("rollback_statements", before.rollback)?,
         ttl: request.duration("default_ttl")?.unwrap_or(before.ttl),
         max_ttl: request.duration("max_ttl")?.unwrap_or(before.max_ttl),
-        password_policy: text::password_policy(request, before.password_policy)?,
+        password_policy: statements::password_policy(request, before.password_policy)?,
     };
     json::put(call.txn, &key(name), &role);
     match !role.max_ttl.is_zero() && role.ttl > role.max_ttl {
@@ -234,13 +234,13 @@ pub(super) async fn write_static(mut call: Call<'_>, name: &str) -> Result<Effec
     let is_new = found.is_none();
     let before = found.unwrap_or_default();
     let mut role = StaticRole {
-        database: text::needed(request, "db_name", &before.database)?,
-        username: text::needed(request, "username", &before.username)?,
+        database: statements::needed(request, "db_name", &before.database)?,
+        username: statements::needed(request, "username", &before.username)?,
         period: before.period,
         schedule: before.schedule,
         window: before.window,
-        rotation: text::statements(request, "rotation_statements")?.unwrap_or(before.rotation),
-        password_policy: text::password_policy(request, before.password_policy)?,
+        rotation: statements::statements(request, "rotation_statements")?.unwrap_or(before.rotation),
+        password_policy: statements::password_policy(request, before.password_policy)?,
     };
     if !is_new && role.username != before.username {
         return Err(Error::invalid("cannot update static account username"));
@@ -248,7 +248,7 @@ pub(super) async fn write_static(mut call: Call<'_>, name: &str) -> Result<Effec
     role.take_times(request)?;
     let connection = config::load(call.txn, &role.database).await?.connection;
     connection.check_allows(name)?;
-    text::existing_name(server::kind(&connection.kind)?, &role.username, &role.rotation)?;
+    statements::existing_name(sessions::kind(&connection.kind)?, &role.username, &role.rotation)?;
     json::put(call.txn, &static_key(name), &role);
     match is_new {
         false => Ok(nothing()),

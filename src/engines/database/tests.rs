@@ -194,8 +194,8 @@ fn names_and_passwords_follow_the_settings() {
         assert_eq!(mysql::names_hosts(&[create]), elsewhere, "{user}");
     }
     // Both databases read the escaped text within single quotes as the original.
-    assert_eq!((server::kind("postgresql-database-plugin").unwrap().quote)(r"a'\b"), r"a''\b");
-    assert_eq!((server::kind("mysql-database-plugin").unwrap().quote)(r"a'\b"), r"a''\\b");
+    assert_eq!((sessions::kind("postgresql-database-plugin").unwrap().quote)(r"a'\b"), r"a''\b");
+    assert_eq!((sessions::kind("mysql-database-plugin").unwrap().quote)(r"a'\b"), r"a''\\b");
 }
 
 #[test]

@@ -8,7 +8,7 @@ use super::subkeys::without_values;
 use crate::backend::{Call, fields};
 use crate::logical::request::object;
 use crate::logical::{Error, Request, Response, Result};
-use crate::runtime::point::mutant;
+use crate::runtime::failpoint::mutant;
 
 /// Returns a version. A deleted version is 404, with its metadata.
 pub(super) async fn read(call: Call<'_>, path: &str) -> Result<Response> {

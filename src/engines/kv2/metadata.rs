@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::custom;
+use super::custom_metadata;
 use super::key;
 use super::record::{self, Config, METADATA, Metadata};
 use crate::backend::{Call, fields};
@@ -30,7 +30,7 @@ pub(super) async fn write(call: Call<'_>, path: &str) -> Result<Response> {
     let found = Metadata::load(call.txn, path).await?;
     change(call, path, found, |metadata, request| {
         if let Some(replacement) = request.text_map("custom_metadata")? {
-            custom::check(&replacement)?;
+            custom_metadata::check(&replacement)?;
             metadata.custom = replacement;
         }
         Ok(())
@@ -48,7 +48,7 @@ pub(super) async fn patch(call: Call<'_>, path: &str) -> Result<Response> {
             metadata.delete_version_after = 0;
         }
         match request.data.contains_key("custom_metadata") {
-            true => custom::patch(&mut metadata.custom, request.map("custom_metadata")?),
+            true => custom_metadata::patch(&mut metadata.custom, request.map("custom_metadata")?),
             false => Ok(()),
         }
     })

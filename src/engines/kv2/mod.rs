@@ -1,7 +1,7 @@
 //! KV version 2: objects with versions. Each key has one metadata record, which lists its versions, and one data record
 //! per version. A write reads the metadata, then stores both records in one transaction.
 
-mod custom;
+mod custom_metadata;
 mod data;
 mod metadata;
 mod record;

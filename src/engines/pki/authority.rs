@@ -10,7 +10,7 @@ use x509_cert::der::{Decode, Encode};
 use x509_cert::ext::pkix::NameConstraints;
 
 use super::certificate::{Urls, key_id, serial_text, unwritable};
-use super::pair::{Form, Pair};
+use super::key_pair::{Form, Pair};
 use crate::backend::{MountTxn, json};
 use crate::engines::transit::pem_text;
 use crate::limits;

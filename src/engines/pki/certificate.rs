@@ -26,7 +26,7 @@ use x509_cert::spki::SubjectPublicKeyInfoOwned;
 use x509_cert::time::{Time, Validity};
 
 use super::constraints::Constraints;
-use super::pair::{Form, Pair};
+use super::key_pair::{Form, Pair};
 use crate::logical::{Error, Result};
 use crate::runtime::{Entropy, UnixTime};
 

@@ -16,7 +16,7 @@ use x509_cert::serial_number::SerialNumber;
 
 use super::authority::{Authority, Issuer, subject_key_id};
 use super::certificate::{extension, octets, time, unwritable};
-use super::{pair, store};
+use super::{key_pair, store};
 use crate::backend::{Call, MountTxn, json};
 use crate::limits;
 use crate::logical::{Error, Result};
@@ -347,7 +347,7 @@ pub(super) fn is_by(certificate: &Certificate, issuer: &Issuer) -> Result<bool> 
     let own = issuer.certificate()?.tbs_certificate;
     let text = certificate.tbs_certificate.to_der().map_err(unwritable)?;
     let (algorithm, signature) = (certificate.signature_algorithm.oid, certificate.signature.raw_bytes());
-    let is_signed = || pair::is_signed(&own.subject_public_key_info, algorithm, &text, signature);
+    let is_signed = || key_pair::is_signed(&own.subject_public_key_info, algorithm, &text, signature);
     Ok(certificate.tbs_certificate.issuer == own.subject && is_signed())
 }
 

@@ -15,8 +15,8 @@ use super::authority::Authority;
 use super::certificate::{AltNames, Authority as Kind, COMMON_NAME, Content, SERIAL, Span, unwritable};
 use super::constraints::Constraints;
 use super::issuers::{add_private, made, shown, signed, signing, within};
-use super::pair::{self, Form, Pair};
-use super::requested::extensions;
+use super::key_pair::{self, Form, Pair};
+use super::csr_extensions::extensions;
 use super::role::{Role, merge};
 use super::subject::{self, Bounds, span};
 use super::{names, policy, request_csr, store};
@@ -56,7 +56,7 @@ pub(super) async fn issue(mut call: Call<'_>, role: &str, issuer: Option<&str>) 
         kind => kind.to_string(),
     };
     let bits = if role.key_type == "any" { request.integer("key_bits")?.unwrap_or(0) } else { role.key_bits };
-    let pair = made(&mut call, pair::kind(&kind, bits)?).await?;
+    let pair = made(&mut call, key_pair::kind(&kind, bits)?).await?;
     leaf(call, &role, issuer, Public::New(pair)).await
 }
 

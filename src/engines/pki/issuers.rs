@@ -15,10 +15,10 @@ use super::certificate::{
     unwritable,
 };
 use super::constraints::{Constraints, leave_out_forbidden};
-use super::pair::{self, Form, Pair, kind_name, unframed};
+use super::key_pair::{self, Form, Pair, kind_name, unframed};
 use super::role::Role;
 use super::subject::{self, Bounds, span};
-use super::{crl, names, request_csr, requested, store};
+use super::{crl, names, request_csr, csr_extensions, store};
 use crate::backend::Call;
 use crate::engines::transit::pem_text;
 use crate::logical::{Error, Request, Response, Result};
@@ -168,7 +168,7 @@ pub(super) async fn sign_intermediate(mut call: Call<'_>, reference: &str) -> Re
     let life = within(issuer, life, !is_strict)?;
     let mut content = of_authority(request, csr.info.public_key.clone(), life, authority.urls_of(id, Some(issuer))?)?;
     if request.flag("use_csr_values")?.unwrap_or(false) {
-        requested::apply(&csr, &mut content)?;
+        csr_extensions::apply(&csr, &mut content)?;
     }
     content.key_id = request.text("skid")?.filter(|id| !id.is_empty()).map(|id| key_id_of(&id)).transpose()?;
     let forbidden = leave_out_forbidden(&mut content, &authority.constraints_of(id)?)?;
@@ -609,7 +609,7 @@ async fn new_key(call: &mut Call<'_>, authority: &mut Authority, exported: &str)
     let name = request.text("key_name")?.unwrap_or_default();
     authority.check_key_name(&name, "")?;
     let kind = request.text("key_type")?.unwrap_or_else(|| "rsa".into());
-    let kind = pair::kind(&kind, request.integer("key_bits")?.unwrap_or(0))?;
+    let kind = key_pair::kind(&kind, request.integer("key_bits")?.unwrap_or(0))?;
     let pair = made(call, kind).await?;
     Ok((authority.add_key(call.entropy.uuid(), &name, pair.clone())?, pair))
 }

@@ -6,19 +6,19 @@ mod certificate;
 mod config;
 mod constraints;
 mod crl;
-mod foreign;
-mod international;
+mod cross_sign;
+mod idna;
 mod issue;
 mod issuers;
 mod names;
 mod ocsp;
-mod pair;
+mod key_pair;
 mod policy;
-mod requested;
+mod csr_extensions;
 mod role;
 mod routes;
 mod setting_fields;
-mod shown;
+mod fetch;
 mod store;
 mod subject;
 mod tidy;
@@ -126,7 +126,7 @@ async fn checked_csr(bytes: Vec<u8>, offload: &Offload) -> Result<CertReq> {
         let unread = |why| Error::invalid(format!("certificate request could not be parsed: {why}"));
         let csr: CertReq = der::decode(&bytes).map_err(unread)?;
         let signed = csr.info.to_der().map_err(|_| unread(der::DerError::Invalid))?;
-        match pair::is_signed(&csr.info.public_key, csr.algorithm.oid, &signed, csr.signature.raw_bytes()) {
+        match key_pair::is_signed(&csr.info.public_key, csr.algorithm.oid, &signed, csr.signature.raw_bytes()) {
             true => Ok(csr),
             false => Err(Error::invalid("request signature invalid")),
         }

@@ -8,7 +8,7 @@ use x509_cert::der::asn1::ContextSpecific;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-pub(super) use super::international::ascii;
+pub(super) use super::idna::ascii;
 use super::role::Role;
 use crate::cidr;
 use crate::logical::{Error, Result};

@@ -13,7 +13,7 @@ use x509_ocsp::{
 
 use super::authority::Authority;
 use super::certificate::{extension, key_id, octets, serial_text, unwritable};
-use super::pair::Form;
+use super::key_pair::Form;
 use super::{crl, store};
 use crate::backend::{Call, der};
 use crate::limits;

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::{pair, policy, subject};
+use super::{key_pair, policy, subject};
 use crate::backend::Call;
 use crate::logical::{Error, Request, Result};
 use crate::policy::template::{self, Allowed};
@@ -160,7 +160,7 @@ impl Role {
             return Err(Error::invalid("\"ttl\" value must be less than \"max_ttl\" value"));
         }
         if role.key_type != "any" {
-            role.key_bits = pair::bits(pair::kind(&role.key_type, role.key_bits)?).into();
+            role.key_bits = key_pair::bits(key_pair::kind(&role.key_type, role.key_bits)?).into();
         }
         match role.serial_number_source.as_str() {
             "json-csr" | "json" => {}

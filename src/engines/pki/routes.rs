@@ -2,7 +2,7 @@
 
 use super::authority::USAGES;
 use super::crl::Which;
-use super::{acme, config, foreign, issue, issuers, setting_fields, shown, store, tidy};
+use super::{acme, config, cross_sign, issue, issuers, setting_fields, fetch, store, tidy};
 use crate::backend::endpoint::{Endpoint, Serve, serve};
 use crate::backend::fields::{AFTER, KEYS as NAMES, LIMIT};
 use crate::logical::endpoint::{Served, delete, list, patch, read, update};
@@ -97,13 +97,13 @@ const OWN: &[Endpoint] = &[
         path: "root/sign-self-issued",
         about: SIGNS_ROOT,
         fields: joined![SIGNING_ROOT, &[ONLY_DEFAULT_ISSUER]],
-        verbs: &[answers("Cross-signs a root certificate.", serve!(foreign::sign_self_issued_by_default))[0].sudo()],
+        verbs: &[answers("Cross-signs a root certificate.", serve!(cross_sign::sign_self_issued_by_default))[0].sudo()],
     },
     Endpoint {
         path: "issuer/{issuer_ref}/sign-self-issued",
         about: SIGNS_ROOT,
         fields: SIGNING_ROOT,
-        verbs: &answers("Cross-signs a root certificate.", serve!(foreign::sign_self_issued, 0)),
+        verbs: &answers("Cross-signs a root certificate.", serve!(cross_sign::sign_self_issued, 0)),
     },
     Endpoint {
         path: "intermediate/cross-sign",
@@ -166,7 +166,7 @@ const OWN: &[Endpoint] = &[
         path: "issuer/{issuer_ref}/json",
         about: "The certificate of an issuer.",
         fields: &[],
-        verbs: &[read("Returns the certificate and its chain.", serve!(shown::issuer, 0))
+        verbs: &[read("Returns the certificate and its chain.", serve!(fetch::issuer, 0))
             .answers(&[
                 Field::new("certificate", Kind::Text, "The certificate, PEM."),
                 Field::new("ca_chain", Kind::List, "The certificate and its chain, PEM."),
@@ -179,25 +179,25 @@ const OWN: &[Endpoint] = &[
         path: "issuer/{issuer_ref}/crl",
         about: REVOKED,
         fields: &[],
-        verbs: &list_shown(serve!(shown::list, 0, (Which::Complete))),
+        verbs: &list_shown(serve!(fetch::list, 0, (Which::Complete))),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/crl/delta",
         about: REVOKED_SINCE,
         fields: &[],
-        verbs: &list_shown(serve!(shown::list, 0, (Which::Delta))),
+        verbs: &list_shown(serve!(fetch::list, 0, (Which::Delta))),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/crl/delta/der",
         about: REVOKED_SINCE,
         fields: &[],
-        verbs: &crl_file(CRL_DER, serve!(shown::list_file, 0, (Which::Delta), (false))),
+        verbs: &crl_file(CRL_DER, serve!(fetch::list_file, 0, (Which::Delta), (false))),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/crl/delta/pem",
         about: REVOKED_SINCE,
         fields: &[],
-        verbs: &crl_file(CRL_PEM, serve!(shown::list_file, 0, (Which::Delta), (true))),
+        verbs: &crl_file(CRL_PEM, serve!(fetch::list_file, 0, (Which::Delta), (true))),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/resign-crls",
@@ -209,7 +209,7 @@ const OWN: &[Endpoint] = &[
             NEXT,
             LIST_FORMAT,
         ],
-        verbs: &signs_list(serve!(foreign::resign_lists, 0)),
+        verbs: &signs_list(serve!(cross_sign::resign_lists, 0)),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/sign-revocation-list",
@@ -227,7 +227,7 @@ const OWN: &[Endpoint] = &[
             NEXT,
             LIST_FORMAT,
         ],
-        verbs: &signs_list(serve!(foreign::sign_given_list, 0)),
+        verbs: &signs_list(serve!(cross_sign::sign_given_list, 0)),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/issue/{role}",
@@ -257,25 +257,25 @@ const OWN: &[Endpoint] = &[
         path: "issuer/{issuer_ref}/der",
         about: "The certificate of an issuer.",
         fields: &[],
-        verbs: &file(DER, serve!(shown::issuer_file, 0, (false))),
+        verbs: &file(DER, serve!(fetch::issuer_file, 0, (false))),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/pem",
         about: "The certificate of an issuer.",
         fields: &[],
-        verbs: &file(PEM, serve!(shown::issuer_file, 0, (true))),
+        verbs: &file(PEM, serve!(fetch::issuer_file, 0, (true))),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/crl/der",
         about: REVOKED,
         fields: &[],
-        verbs: &crl_file(CRL_DER, serve!(shown::list_file, 0, (Which::Complete), (false))),
+        verbs: &crl_file(CRL_DER, serve!(fetch::list_file, 0, (Which::Complete), (false))),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/crl/pem",
         about: REVOKED,
         fields: &[],
-        verbs: &crl_file(CRL_PEM, serve!(shown::list_file, 0, (Which::Complete), (true))),
+        verbs: &crl_file(CRL_PEM, serve!(fetch::list_file, 0, (Which::Complete), (true))),
     },
     Endpoint {
         path: "issuer/{issuer_ref}",
@@ -422,7 +422,7 @@ const OWN: &[Endpoint] = &[
         path: "cert/{serial}",
         about: "A certificate by its serial number, or `ca`, `ca_chain` or `crl`.",
         fields: &[],
-        verbs: &[read("Returns the certificate.", serve!(shown::certificate, 0))
+        verbs: &[read("Returns the certificate.", serve!(fetch::certificate, 0))
             .answers(&[
                 Field::new("certificate", Kind::Text, "The certificate, PEM."),
                 Field::new(
@@ -440,67 +440,67 @@ const OWN: &[Endpoint] = &[
         path: "cert/{serial}/raw",
         about: "A certificate by its serial number.",
         fields: &[],
-        verbs: &file(DER, serve!(shown::certificate_file, 0, (false))),
+        verbs: &file(DER, serve!(fetch::certificate_file, 0, (false))),
     },
     Endpoint {
         path: "cert/{serial}/raw/pem",
         about: "A certificate by its serial number.",
         fields: &[],
-        verbs: &file(PEM, serve!(shown::certificate_file, 0, (true))),
+        verbs: &file(PEM, serve!(fetch::certificate_file, 0, (true))),
     },
     Endpoint {
         path: "ca",
         about: "The certificate of the default issuer.",
         fields: &[],
-        verbs: &file(DER, serve!(shown::default_file, (false))),
+        verbs: &file(DER, serve!(fetch::default_file, (false))),
     },
     Endpoint {
         path: "ca/pem",
         about: "The certificate of the default issuer.",
         fields: &[],
-        verbs: &file(PEM, serve!(shown::default_file, (true))),
+        verbs: &file(PEM, serve!(fetch::default_file, (true))),
     },
     Endpoint {
         path: "ca_chain",
         about: "The certificate of the default issuer, with its chain.",
         fields: &[],
-        verbs: &file(PEM, serve!(shown::chain_file)),
+        verbs: &file(PEM, serve!(fetch::chain_file)),
     },
     Endpoint {
         path: "crl",
         about: REVOKED,
         fields: &[],
-        verbs: &crl_file(CRL_DER, serve!(shown::list_file, ("default"), (Which::Complete), (false))),
+        verbs: &crl_file(CRL_DER, serve!(fetch::list_file, ("default"), (Which::Complete), (false))),
     },
     Endpoint {
         path: "crl/pem",
         about: REVOKED,
         fields: &[],
-        verbs: &crl_file(CRL_PEM, serve!(shown::list_file, ("default"), (Which::Complete), (true))),
+        verbs: &crl_file(CRL_PEM, serve!(fetch::list_file, ("default"), (Which::Complete), (true))),
     },
     Endpoint {
         path: "crl/delta",
         about: REVOKED_SINCE,
         fields: &[],
-        verbs: &crl_file(CRL_DER, serve!(shown::list_file, ("default"), (Which::Delta), (false))),
+        verbs: &crl_file(CRL_DER, serve!(fetch::list_file, ("default"), (Which::Delta), (false))),
     },
     Endpoint {
         path: "crl/delta/pem",
         about: REVOKED_SINCE,
         fields: &[],
-        verbs: &crl_file(CRL_PEM, serve!(shown::list_file, ("default"), (Which::Delta), (true))),
+        verbs: &crl_file(CRL_PEM, serve!(fetch::list_file, ("default"), (Which::Delta), (true))),
     },
     Endpoint {
         path: "crl/rotate",
         about: REVOKED,
         fields: &[],
-        verbs: &rotates(serve!(shown::rotate_lists, (Which::Complete))),
+        verbs: &rotates(serve!(fetch::rotate_lists, (Which::Complete))),
     },
     Endpoint {
         path: "crl/rotate-delta",
         about: REVOKED_SINCE,
         fields: &[],
-        verbs: &rotates(serve!(shown::rotate_lists, (Which::Delta))),
+        verbs: &rotates(serve!(fetch::rotate_lists, (Which::Delta))),
     },
     Endpoint {
         path: "revoke",

@@ -14,7 +14,7 @@ use super::authority::{Authority, serial};
 use super::certificate::{second_text, unwritable};
 use super::crl;
 use super::issuers::authority_key_id;
-use super::pair::Pair;
+use super::key_pair::Pair;
 use crate::backend::{Call, MountTxn, fields, json};
 use crate::engines::transit::pem_text;
 use crate::limits;

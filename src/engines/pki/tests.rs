@@ -171,7 +171,7 @@ fn a_csr_has_the_requested_names_and_its_serial_number_is_taken_over() {
     let made = data(mount.update("intermediate/generate/internal", body));
     let made = CertReq::from_der(&der(&made["csr"])).expect("a CSR");
     let asked: Vec<String> =
-        requested::extensions(&made).expect("extensions").iter().map(|asked| asked.extn_id.to_string()).collect();
+        csr_extensions::extensions(&made).expect("extensions").iter().map(|asked| asked.extn_id.to_string()).collect();
     assert_eq!(asked, ["2.5.29.17", "2.5.29.19"]);
 
     let text = csr(json!({ "common_name": "a.example.com", "serial_number": "device-7" }), Vec::new());
@@ -234,7 +234,7 @@ fn an_intermediate_issues_under_a_root() {
 fn csr(subject: Value, extensions: Vec<x509_cert::ext::Extension>) -> String {
     let now = crate::runtime::UnixTime(1_700_000_000_000_000_000);
     let entropy = crate::runtime::Entropy::seeded_u64(7);
-    let pair = pair::Pair::generate(crate::engines::transit::Kind::P256, &entropy, now).expect("a key");
+    let pair = key_pair::Pair::generate(crate::engines::transit::Kind::P256, &entropy, now).expect("a key");
     let request = crate::backend::testing::request(Update, "", subject);
     let asked = x509_cert::request::ExtensionReq(extensions);
     let info = x509_cert::request::CertReqInfo {
@@ -243,7 +243,7 @@ fn csr(subject: Value, extensions: Vec<x509_cert::ext::Extension>) -> String {
         public_key: pair.public().expect("a key"),
         attributes: vec![asked.try_into().expect("an attribute")].try_into().expect("a set"),
     };
-    let form = pair::Form::default();
+    let form = key_pair::Form::default();
     let signature = pair.sign(&info.to_der().expect("DER"), form).expect("a signature");
     let csr = CertReq { info, algorithm: pair.algorithm(form).expect("an algorithm"), signature };
     pem_text("CERTIFICATE REQUEST", &csr.to_der().expect("DER"))
@@ -490,8 +490,8 @@ fn an_rsa_issuer_signs_with_pss_if_the_role_requires_it() {
         assert_eq!((parameters.hash.oid.to_string().as_str(), parameters.salt_len), (hash, salt));
         let (key, text) =
             (&issuer.tbs_certificate.subject_public_key_info, leaf.tbs_certificate.to_der().expect("DER"));
-        assert!(pair::is_signed(key, algorithm.oid, &text, leaf.signature.raw_bytes()));
-        assert!(!pair::is_signed(key, algorithm.oid, &text[1..], leaf.signature.raw_bytes()));
+        assert!(key_pair::is_signed(key, algorithm.oid, &text, leaf.signature.raw_bytes()));
+        assert!(!key_pair::is_signed(key, algorithm.oid, &text[1..], leaf.signature.raw_bytes()));
     }
 }
 
@@ -512,7 +512,7 @@ fn a_foreign_root_is_cross_signed() {
     assert_eq!(authority::subject_key_id(content), authority::subject_key_id(&before));
     let text = content.to_der().expect("DER");
     let (key, algorithm) = (&issuer.subject_public_key_info, after.signature_algorithm.oid);
-    assert!(pair::is_signed(key, algorithm, &text, after.signature.raw_bytes()));
+    assert!(key_pair::is_signed(key, algorithm, &text, after.signature.raw_bytes()));
     let leaf = data(mount.update("issuer/root/issue/web", json!({ "common_name": "a.example.com" })));
     for (body, reason) in [
         (json!({}), "PEM"),
@@ -754,7 +754,7 @@ fn an_imported_rsa_key_may_have_another_length() {
     let (leaf, root) = (read(&issued["certificate"]), read(&issued["issuing_ca"]));
     let (text, signature) = (leaf.tbs_certificate.to_der().expect("DER"), leaf.signature.raw_bytes());
     let key = &root.tbs_certificate.subject_public_key_info;
-    assert!(pair::is_signed(key, leaf.signature_algorithm.oid, &text, signature));
+    assert!(key_pair::is_signed(key, leaf.signature_algorithm.oid, &text, signature));
     // During an upgrade, nodes of release d7c4f37 read this record. They know no other types of RSA keys.
     let stored: Value = decode("authority", &mount.stored("authority").expect("a record")).expect("JSON");
     let keys = stored["keys"].as_object().expect("keys").values();

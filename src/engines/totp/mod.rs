@@ -1,7 +1,7 @@
 //! TOTP: creates and checks time-based one-time passwords (RFC 6238).
 
 pub(crate) mod key;
-pub(crate) mod picture;
+pub(crate) mod qr;
 
 use serde_json::{Value, json};
 
@@ -113,7 +113,7 @@ fn shown_once(request: &Request, key: &Key) -> Result<Option<Value>> {
     let url = key.url();
     Ok(Some(match size {
         0 => json!({ "url": url }),
-        _ => json!({ "barcode": picture::draw(&url, size)?, "url": url }),
+        _ => json!({ "barcode": qr::draw(&url, size)?, "url": url }),
     }))
 }
 

@@ -11,7 +11,7 @@ use pkcs8::der::asn1::UintRef;
 use pkcs8::der::{Decode, Encode};
 use serde_json::{Value, json};
 
-use super::keep;
+use super::key_cache;
 use super::key::{Key, Moment, is_name, path};
 use super::kind::Kind;
 use super::version::{Version, ecdsa_private, pem_text, signing_curve};
@@ -29,7 +29,7 @@ pub(super) async fn backup(mut call: Call<'_>, name: &str) -> Result<Response> {
         "openbao" => true,
         other => return Err(Error::field("target", &format!("{other:?} must be vault or openbao"))),
     };
-    let found = keep::load(&mut call, name).await?;
+    let found = key_cache::load(&mut call, name).await?;
     let mut key = Key::clone(&*found.ok_or_else(|| Error::invalid(format!("key {name:?} not found")))?);
     key.usable()?;
     if !key.exportable {

@@ -5,7 +5,7 @@ use rustls::pki_types::PrivatePkcs8KeyDer;
 use serde_json::json;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::keep;
+use super::key_cache;
 use super::key::Key;
 use super::kind::Kind;
 use super::version::{Version, pem_text};
@@ -104,7 +104,7 @@ pub(in crate::engines) fn signing_pair(kind: Kind, version: &Version, is_long: b
 
 async fn signing_key(call: &mut Call<'_>, name: &str) -> Result<std::sync::Arc<Key>> {
     let missing = || Error::invalid(format!("key with provided name '{name}' not found"));
-    let key = keep::load(call, name).await?.ok_or_else(missing)?;
+    let key = key_cache::load(call, name).await?.ok_or_else(missing)?;
     key.usable()?;
     if !key.kind.signs() {
         return Err(Error::invalid(format!("key type '{}' does not support signing", key.kind.name())));

@@ -9,10 +9,10 @@ use serde_json::{Map, Value, json};
 use super::cipher::{self, Use};
 use super::config::Config;
 use super::items::{Answer, Item, Items};
-use super::keep;
+use super::key_cache;
 use super::key::{Key, Purpose};
 use super::kind::Kind;
-use super::text::{self, What};
+use super::versioned_text::{self, What};
 use super::version::Version;
 use crate::backend::Call;
 use crate::logical::{Error, Response, Result};
@@ -21,7 +21,7 @@ use crate::secret::Secret;
 
 /// Encrypts texts. Creates a missing key, if the settings allow it.
 pub(super) async fn encrypt(mut call: Call<'_>, name: &str) -> Result<Response> {
-    let found = keep::load(&mut call, name).await?;
+    let found = key_cache::load(&mut call, name).await?;
     let kind = found.as_ref().map_or(Kind::Aes256, |key| key.kind);
     let items = Items::of(call.request, kind)?;
     if !items.is_batch() && is_missing(&call, "plaintext") {
@@ -69,7 +69,7 @@ pub(super) async fn data_key(mut call: Call<'_>, form: &str, name: &str) -> Resu
     if !["plaintext", "wrapped"].contains(&form) {
         return Err(Error::invalid("Invalid path, must be 'plaintext' or 'wrapped'"));
     }
-    let key = keep::load(&mut call, name).await?.ok_or_else(|| Error::invalid("encryption key not found"))?;
+    let key = key_cache::load(&mut call, name).await?.ok_or_else(|| Error::invalid("encryption key not found"))?;
     able(&key, "encryption")?;
     let length = match call.request.integer("bits")? {
         None | Some(256) => 32,
@@ -95,7 +95,7 @@ async fn sealed_items(call: &mut Call<'_>, name: &str) -> Result<(Arc<Key>, (Ite
     if !is_batch && is_missing(call, "ciphertext") {
         return Err(missing_ciphertext());
     }
-    let key = keep::load(call, name).await?.ok_or_else(|| Error::invalid("encryption key not found"))?;
+    let key = key_cache::load(call, name).await?.ok_or_else(|| Error::invalid("encryption key not found"))?;
     able(&key, "decryption")?;
     let kind = key.kind;
     Ok((key, (Items::of(call.request, kind)?, kind)))
@@ -130,7 +130,7 @@ fn seal(key: &Key, item: &Item, version: i64, text: &[u8], entropy: &Entropy) ->
     let how = Use { context: context.as_deref(), convergent: key.convergent, associated: &associated };
     let sealed = cipher::seal(key.kind, version, how, text, entropy)?;
     Ok(Map::from_iter([
-        ("ciphertext".to_string(), json!(text::write(number, &STANDARD.encode(sealed)))),
+        ("ciphertext".to_string(), json!(versioned_text::write(number, &STANDARD.encode(sealed)))),
         ("key_version".to_string(), json!(number)),
     ]))
 }
@@ -139,7 +139,7 @@ fn seal(key: &Key, item: &Item, version: i64, text: &[u8], entropy: &Entropy) ->
 fn open(key: &Key, item: &Item) -> Result<Secret> {
     let sealed = item.text("ciphertext")?.filter(|text| !text.is_empty()).ok_or_else(missing_ciphertext)?;
     let (context, associated) = (item.context(key)?, associated(key, item)?);
-    let (_, version, sealed) = text::read(What::Ciphertext, key, sealed)?;
+    let (_, version, sealed) = versioned_text::read(What::Ciphertext, key, sealed)?;
     let unread = |_| Error::invalid("invalid ciphertext: could not decode base64");
     let sealed = crate::backend::tools::base64(sealed).map_err(unread)?;
     let how = Use { context: context.as_deref(), convergent: key.convergent, associated: &associated };

@@ -12,7 +12,7 @@ use serde_json::json;
 use super::key::{Key, Purpose};
 use super::kind::Kind;
 use super::version::Version;
-use super::{cipher, keep, keys};
+use super::{cipher, key_cache, keys};
 use crate::backend::tools::base64;
 use crate::backend::{Call, json};
 use crate::logical::{Error, Request, Response, Result};
@@ -32,7 +32,7 @@ pub(super) async fn import(mut call: Call<'_>, name: &str) -> Result<Response> {
         Some(text) => Kind::from_name(&text).ok_or_else(|| Error::invalid(format!("unknown key type: {text}")))?,
     };
     hash_function(request)?;
-    if keep::load(&mut call, name).await?.is_some() {
+    if key_cache::load(&mut call, name).await?.is_some() {
         let text = "the import path cannot be used with an existing key; use import-version to rotate an existing \
                     imported key";
         return Err(Error::invalid(text));
@@ -59,7 +59,7 @@ pub(super) async fn import(mut call: Call<'_>, name: &str) -> Result<Response> {
 /// Imports a new version, or the private key of a version that has only a public key.
 pub(super) async fn import_version(mut call: Call<'_>, name: &str) -> Result<Response> {
     hash_function(call.request)?;
-    let found = keep::load(&mut call, name).await?;
+    let found = key_cache::load(&mut call, name).await?;
     let missing =
         || Error::invalid(format!("no key found with name {name}; to import a new key, use the import/ endpoint"));
     let mut key = Key::clone(&*found.ok_or_else(missing)?);
@@ -99,7 +99,7 @@ pub(super) async fn derive_key(mut call: Call<'_>, name: &str) -> Result<Respons
     }
     let peer = request.text("peer_public_key")?.filter(|key| !key.is_empty());
     let peer = peer.ok_or_else(|| Error::invalid("peer public key not provided"))?;
-    let base = keep::load(&mut call, &request.text("base_key_name")?.unwrap_or_default()).await?;
+    let base = key_cache::load(&mut call, &request.text("base_key_name")?.unwrap_or_default()).await?;
     let base = base.ok_or_else(|| Error::invalid("specified base key not found"))?;
     base.usable()?;
     let curve = match base.kind {
@@ -108,7 +108,7 @@ pub(super) async fn derive_key(mut call: Call<'_>, name: &str) -> Result<Respons
         Kind::P521 => &ECDH_P521,
         other => return Err(Error::invalid(format!("base key type {} does not support key agreement", other.name()))),
     };
-    if keep::load(&mut call, name).await?.is_some() {
+    if key_cache::load(&mut call, name).await?.is_some() {
         return Err(Error::invalid(format!("key {name:?} already exists")));
     }
     let (_, version) = base.for_new(request.integer("base_key_version")?.unwrap_or(0), Purpose::Encryption)?;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::keep;
+use super::key_cache;
 use super::key::{self, Key};
 use super::kind::Kind;
 use super::version::Version;
@@ -10,7 +10,7 @@ use crate::backend::tools::base64;
 use crate::backend::{Call, fields};
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::Pool;
-use crate::runtime::point::marked;
+use crate::runtime::failpoint::marked;
 use futures_util::future::BoxFuture;
 
 /// Returns whether the key exists. A caller who may only use keys must not create one by an encryption.
@@ -24,7 +24,7 @@ pub(super) fn exists(call: Call<'_>) -> BoxFuture<'_, Result<bool>> {
 
 /// Creates a key. An existing key is returned unchanged.
 pub(super) async fn create(mut call: Call<'_>, name: &str) -> Result<Response> {
-    if let Some(key) = keep::load(&mut call, name).await? {
+    if let Some(key) = key_cache::load(&mut call, name).await? {
         return Ok(Response::data(key.to_json(name, None)?));
     }
     let request = call.request;
@@ -61,7 +61,7 @@ pub(super) async fn create(mut call: Call<'_>, name: &str) -> Result<Response> {
 }
 
 pub(super) async fn read(mut call: Call<'_>, name: &str) -> Result<Response> {
-    let key = keep::load(&mut call, name).await?.ok_or(Error::Absent)?;
+    let key = key_cache::load(&mut call, name).await?.ok_or(Error::Absent)?;
     let context = call.request.text("context")?.filter(|context| !context.is_empty());
     let context = context.map(|context| base64(&context)).transpose();
     let context = context.map_err(|_| Error::invalid("failed to base64-decode context"))?;
@@ -75,7 +75,7 @@ pub(super) async fn list(call: Call<'_>) -> Result<Response> {
 /// Deletes a key with all its versions, if its settings allow it.
 pub(super) async fn delete(mut call: Call<'_>, name: &str) -> Result<Response> {
     let refuse = |why: &str| Err(Error::invalid(format!("error deleting policy {name}: {why}")));
-    match keep::load(&mut call, name).await? {
+    match key_cache::load(&mut call, name).await? {
         None => return refuse("could not delete key; not found"),
         Some(key) if !key.deletable => return refuse("deletion is not allowed for this key"),
         Some(_) => Key::delete(call.txn, name),
@@ -85,7 +85,7 @@ pub(super) async fn delete(mut call: Call<'_>, name: &str) -> Result<Response> {
 
 /// Soft-deletes a key, or restores it.
 pub(super) async fn mark_deleted(mut call: Call<'_>, name: &str, deleted: bool) -> Result<Response> {
-    let Some(found) = keep::load(&mut call, name).await? else { return Ok(Response::empty()) };
+    let Some(found) = key_cache::load(&mut call, name).await? else { return Ok(Response::empty()) };
     let key = Key { soft_deleted: deleted, ..Key::clone(&found) };
     if found.soft_deleted != deleted {
         key.store(call.txn, name);
@@ -189,7 +189,7 @@ pub(super) async fn rotate_due(mut call: Call<'_>) -> Result<bool> {
     let after = after.as_deref().map_or("", String::as_str);
     let names = call.txn.list(key::KEYS, after, call.limits.tick_page).await?;
     for name in &names {
-        let Some(found) = keep::load(&mut call, name).await? else { continue };
+        let Some(found) = key_cache::load(&mut call, name).await? else { continue };
         if found.is_due(call.now) {
             let mut key = Key::clone(&found);
             key.add(generate(&mut call, key.kind, key.size).await?);
@@ -236,7 +236,7 @@ pub(super) fn rotation(request: &Request) -> Result<Option<u64>> {
 
 /// Returns a copy of a key to change.
 async fn changed(call: &mut Call<'_>, name: &str, missing: impl FnOnce() -> Error) -> Result<Key> {
-    Ok(Key::clone(&*keep::load(call, name).await?.ok_or_else(missing)?))
+    Ok(Key::clone(&*key_cache::load(call, name).await?.ok_or_else(missing)?))
 }
 
 const CURSOR: &str = "rotation";

@@ -9,14 +9,14 @@ mod export;
 mod hash;
 mod import;
 mod items;
-mod keep;
+mod key_cache;
 mod key;
 mod keys;
 mod kind;
 mod routes;
 mod signature;
 mod signing;
-mod text;
+mod versioned_text;
 mod version;
 
 use futures_util::future::BoxFuture;
@@ -68,4 +68,4 @@ async fn random(call: Call<'_>, first: Option<&str>, second: Option<&str>) -> Re
 #[cfg(test)]
 mod tests;
 #[cfg(test)]
-mod vectors;
+mod test_vectors;

@@ -8,18 +8,18 @@ use serde_json::{Map, Value, json};
 
 use super::hash::Hash;
 use super::items::{Item, Items};
-use super::keep;
+use super::key_cache;
 use super::key::{Key, Purpose};
 use super::kind::Kind;
 use super::signature::{self, Form, Marshaling, Padding, Salt};
-use super::text::{self, What};
+use super::versioned_text::{self, What};
 use crate::backend::Call;
 use crate::backend::tools::base64;
 use crate::logical::{Error, Request, Response, Result};
 
 pub(super) async fn sign(mut call: Call<'_>, name: &str, algorithm: Option<&str>) -> Result<Response> {
     let asked = call.request.integer("key_version")?.unwrap_or(0);
-    let key = keep::load(&mut call, name).await?.ok_or_else(|| Error::invalid("signing key not found"))?;
+    let key = key_cache::load(&mut call, name).await?.ok_or_else(|| Error::invalid("signing key not found"))?;
     if !key.kind.signs() {
         return Err(Error::invalid(format!("key type {} does not support signing", key.kind.name())));
     }
@@ -37,7 +37,7 @@ pub(super) async fn sign(mut call: Call<'_>, name: &str, algorithm: Option<&str>
         let context = item.context(&key)?;
         let made = signature::sign(kind, version, context.as_deref(), form, &input)?;
         let mut answer = Map::new();
-        answer.insert("signature".into(), json!(text::write(number, &form.marshaling.write(&made))));
+        answer.insert("signature".into(), json!(versioned_text::write(number, &form.marshaling.write(&made))));
         answer.insert("key_version".into(), json!(number));
         if let Some(context) = context {
             answer.insert("public_key".into(), json!(STANDARD.encode(signature::derived_public(version, &context)?)));
@@ -50,7 +50,7 @@ pub(super) async fn sign(mut call: Call<'_>, name: &str, algorithm: Option<&str>
 /// Checks signatures or HMACs.
 pub(super) async fn verify(mut call: Call<'_>, name: &str, algorithm: Option<&str>) -> Result<Response> {
     let is_hmac = proves_by_hmac(call.request)?;
-    let key = keep::load(&mut call, name).await?;
+    let key = key_cache::load(&mut call, name).await?;
     if is_hmac {
         let key = key.ok_or_else(|| Error::invalid("encryption key not found"))?;
         let hash = Hash::from_name(&named(call.request, algorithm, &["hash_algorithm", "algorithm"])?)?;
@@ -65,7 +65,7 @@ pub(super) async fn verify(mut call: Call<'_>, name: &str, algorithm: Option<&st
     let form = form(call.request, algorithm, kind)?;
     let work = move |item: &Item| {
         let input = item.input()?.unwrap_or_default();
-        let (_, version, given) = text::read(What::Signature, &key, item.text("signature")?.unwrap_or_default())?;
+        let (_, version, given) = versioned_text::read(What::Signature, &key, item.text("signature")?.unwrap_or_default())?;
         let given = form.marshaling.read(given)?;
         let context = item.context(&key)?;
         let valid = signature::verify(kind, version, context.as_deref(), form, &input, &given)?;
@@ -79,7 +79,7 @@ async fn verify_hmac(call: Call<'_>, key: Arc<Key>, hash: Hash) -> Result<Respon
     let items = Items::of(call.request, key.kind)?;
     let work = move |item: &Item| {
         let input = item.input()?.unwrap_or_default();
-        let (_, version, given) = text::read(What::Hmac, &key, item.text("hmac")?.unwrap_or_default())?;
+        let (_, version, given) = versioned_text::read(What::Hmac, &key, item.text("hmac")?.unwrap_or_default())?;
         let wrong = |error| Error::invalid(format!("unable to decode verification HMAC as base64: {error}"));
         let given = base64(given).map_err(wrong)?;
         let valid = hash.is_hmac(version.hmac.danger_expose(), &input, &given)?;
@@ -92,7 +92,7 @@ async fn verify_hmac(call: Call<'_>, key: Arc<Key>, hash: Hash) -> Result<Respon
 pub(super) async fn hmac(mut call: Call<'_>, name: &str, algorithm: Option<&str>) -> Result<Response> {
     let hash = Hash::from_name(&named(call.request, algorithm, &["algorithm"])?)?;
     let asked = call.request.integer("key_version")?.unwrap_or(0);
-    let key = keep::load(&mut call, name).await?.ok_or_else(|| Error::invalid("encryption key not found"))?;
+    let key = key_cache::load(&mut call, name).await?.ok_or_else(|| Error::invalid("encryption key not found"))?;
     key.usable()?;
     let latest = i64::from(key.latest);
     let number = match asked {
@@ -108,7 +108,7 @@ pub(super) async fn hmac(mut call: Call<'_>, name: &str, algorithm: Option<&str>
         let input = item.input()?.ok_or_else(|| Error::invalid("missing input for HMAC"))?;
         let (_, version) = key.for_new(i64::from(number), Purpose::Encryption)?;
         let tag = hash.hmac(version.hmac.danger_expose(), &input)?;
-        Ok(Map::from_iter([("hmac".to_string(), json!(text::write(number, &STANDARD.encode(tag))))]))
+        Ok(Map::from_iter([("hmac".to_string(), json!(versioned_text::write(number, &STANDARD.encode(tag))))]))
     };
     items.answer(0, call.offload, json!({}), false, work).await
 }

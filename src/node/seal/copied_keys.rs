@@ -6,7 +6,7 @@ use crate::logical::{Error, Result};
 use crate::node::Node;
 use crate::records::plain;
 use crate::records::schema::{self, Kind};
-use crate::runtime::point::marked;
+use crate::runtime::failpoint::marked;
 use crate::state::Secrets;
 
 impl Node {

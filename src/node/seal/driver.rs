@@ -16,7 +16,7 @@ use crate::node::seal::unseal::open_seal;
 use crate::node::seal::{commit_pending_seal, pending_seal};
 use crate::records::plain;
 use crate::records::schema::Kind;
-use crate::runtime::point::mark;
+use crate::runtime::failpoint::mark;
 use crate::seal::auto::AutoSeal;
 
 /// Pause between two attempts, if only an attempt can show whether the cluster has a leader again.

@@ -17,7 +17,7 @@ use crate::policy::builtin;
 use crate::records::schema::{self, Kind};
 use crate::records::{codec, plain};
 use crate::runtime::TaskLock;
-use crate::runtime::point::mark;
+use crate::runtime::failpoint::mark;
 use crate::runtime::{Pool, UnixTime};
 use crate::seal::auto::SealKeyCopy;
 use crate::seal::init::{AutoInit, share_texts};

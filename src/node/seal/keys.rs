@@ -9,7 +9,7 @@ use crate::node::Node;
 use crate::records::plain;
 use crate::records::schema::{self, Kind};
 use crate::runtime::TaskLock;
-use crate::runtime::point::marked;
+use crate::runtime::failpoint::marked;
 use crate::seal::{self, ChallengeKey, ClusterKey};
 use crate::state::{Secrets, Unsealed};
 use crate::telemetry::Metric;
@@ -103,7 +103,7 @@ impl Node {
     /// Seals this node or updates its keys, if a seal record or new keys were applied since the last check.
     pub(crate) async fn refresh_keys(&self) -> Result<()> {
         let Some(written) = self.keys.unchecked() else { return Ok(()) };
-        if crate::runtime::point::mutant("keys-checked-too-early") {
+        if crate::runtime::failpoint::mutant("keys-checked-too-early") {
             self.keys.set_checked(written);
         }
         // Set only after the check, so that other requests wait for it and none continues with old keys.

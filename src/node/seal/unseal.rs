@@ -19,7 +19,7 @@ use crate::raft::transport::REMOVED;
 use crate::raft::types::LogId;
 use crate::records::schema::{self, Kind};
 use crate::records::{codec, plain};
-use crate::runtime::point::{mark, marked};
+use crate::runtime::failpoint::{mark, marked};
 use crate::runtime::{Entropy, TaskLock};
 use crate::seal::auto::AutoSeal;
 use crate::seal::{SealKey, UnsealProgress};
@@ -421,7 +421,7 @@ async fn status_after_migration(node: &Node) -> Result<Response> {
 
 /// Lifts a deliberate seal of the cluster. Returns whether there is none now.
 async fn lift_seal_record(node: &Node, key: &SealKey) -> Result<bool> {
-    if crate::runtime::point::mutant("miss-seal-record") {
+    if crate::runtime::failpoint::mutant("miss-seal-record") {
         return Ok(true);
     }
     let key_of_record = schema::key(Kind::SealRecord, b"");
@@ -429,7 +429,7 @@ async fn lift_seal_record(node: &Node, key: &SealKey) -> Result<bool> {
     let record: plain::SealRecord = codec::decode(&key_of_record, &stored.value)?;
     let known = node.unsealing.known();
     let is_later = stored.revision > known.committed && !node.raft.log_held(known.log, stored.revision);
-    if is_later && !crate::runtime::point::mutant("old-shares-lift-seal") {
+    if is_later && !crate::runtime::failpoint::mutant("old-shares-lift-seal") {
         node.unsealing.drop_key();
         mark("sealed-after-shares");
         let text = "the cluster was sealed after these shares were entered: enter them again to lift the seal";

@@ -8,7 +8,7 @@
 //!
 //! **Damage or torn write.** Each group contains the position up to which the log was synced when the group was
 //! written, and the checksum of the group before. [`recover`] uses this; [`frame`] describes the format. The last
-//! groups have no later group that proves their sync. If the log was idle afterwards, the file of [`end`] proves it.
+//! groups have no later group that proves their sync. If the log was idle afterwards, the file of [`end_marker`] proves it.
 //! A leader also remembers the entries that followers have acknowledged to it (`address_book`).
 //!
 //! **Faults.** After a failed write or sync the content of the disk is unknown: the log is *faulted* until the
@@ -16,7 +16,7 @@
 //! nothing more. Only a vote fails at once. A full disk is not a fault: segments are created completely before they
 //! are needed, and if there is no space for a new one, the log waits.
 
-mod end;
+mod end_marker;
 mod frame;
 mod latency;
 mod memory;

@@ -11,14 +11,14 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 
 use super::OpenError;
-use super::end::End;
+use super::end_marker::End;
 use super::frame::{self, ALIGN, Frame, GROUP_HEADER, Header};
 use super::memory::{Memory, Segment, Slot, further, next_index};
 use super::segment;
 use super::writer::{Disked, Tail};
 use crate::raft::types::LogId;
 use crate::runtime::disk::Open;
-use crate::runtime::point::mutant;
+use crate::runtime::failpoint::mutant;
 use crate::runtime::{Disk, File};
 
 /// A log as read from disk.

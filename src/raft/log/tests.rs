@@ -3,7 +3,7 @@
 mod conformance;
 mod damage;
 mod model;
-mod world;
+mod test_disk;
 
 use std::io;
 use std::path::Path;
@@ -12,7 +12,7 @@ use std::time::Duration;
 use openraft::RaftLogReader;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 
-use self::world::{World, entry, id, options, payloads, run, vote};
+use self::test_disk::{World, entry, id, options, payloads, run, vote};
 use super::{Log, OpenError, Options};
 use crate::runtime::Runtime;
 

@@ -8,12 +8,12 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::Shared;
-use super::end::End;
+use super::end_marker::End;
 use super::frame::{self, Frame, Group, Head};
 use super::memory::{Item, Segment, Written, further, next_index};
 use super::segment::{self, Spare};
 use crate::raft::types::{LogId, Vote};
-use crate::runtime::point::mutant;
+use crate::runtime::failpoint::mutant;
 use crate::runtime::{Disk, File};
 
 pub(super) struct Tail {

@@ -15,7 +15,7 @@ use super::state::SetHash;
 use super::types::LogId;
 use crate::records::codec::Record;
 use crate::runtime::UnixTime;
-use crate::runtime::point::mutant;
+use crate::runtime::failpoint::mutant;
 
 /// The reason for everything that a secondary refuses. Clients know this text from Vault.
 pub const REFUSAL: &str = "path disabled in replication DR secondary mode";

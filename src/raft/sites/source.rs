@@ -16,7 +16,7 @@ use crate::raft::command::{Body, Write};
 use crate::raft::state::SetHash;
 use crate::raft::types::Entry;
 use crate::records::schema;
-use crate::runtime::point::{mark, mutant};
+use crate::runtime::failpoint::{mark, mutant};
 
 /// Maximum number of deletions by prefix in one answer: the secondary carries them out in one commit.
 const DELETIONS_MAX: usize = 8;

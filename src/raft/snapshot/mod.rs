@@ -18,7 +18,7 @@ pub use contents::Contents;
 pub use manifest::{FileEntry, Manifest, ManifestError};
 pub use staging::{Staging, StagingError};
 
-use crate::raft::state::extent::Counted;
+use crate::raft::state::size::Counted;
 use crate::runtime::Disk;
 use crate::runtime::disk::Open;
 

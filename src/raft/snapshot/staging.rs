@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::{Checkpoint, MAX_CHUNK, Manifest, Origin, hash_file, no_file};
 use crate::limits::DISK_RESERVE;
-use crate::raft::state::extent::Counted;
+use crate::raft::state::size::Counted;
 use crate::runtime::Runtime;
 use crate::runtime::disk::{Disk, File, Open};
 

@@ -10,10 +10,10 @@ use std::sync::{Mutex, PoisonError};
 use super::{Checkpoint, FileEntry, Manifest, Origin, hash_file};
 use crate::raft::state::Meta;
 use crate::raft::state::engine::{Engine, checkpoint_meta, is_checkpoint_file, is_immutable};
-use crate::raft::state::extent::Counted;
-use crate::raft::state::home::Home;
+use crate::raft::state::size::Counted;
+use crate::raft::state::generations::Home;
 use crate::runtime::delay::hold_point;
-use crate::runtime::point::mark;
+use crate::runtime::failpoint::mark;
 
 /// The checkpoints of one node.
 pub(crate) struct Store {

@@ -15,9 +15,9 @@ use openraft::EntryPayload;
 pub(crate) use sites::Note;
 
 use super::engine::{Blocking, Changes, Engine, Meta, Visitor};
-use super::extent::Extent;
+use super::size::Extent;
 use super::shared::Shared;
-use super::tally::{self, Moved};
+use super::lease_count::{self, Moved};
 use super::{Site, Versioned};
 use crate::limits::Limits;
 use crate::raft::command::{Applied, Batch, Body, Command, DecodeError, FORMAT, Outcome, RangeCheck, Write};
@@ -25,7 +25,7 @@ use crate::raft::types::{Entry, Incarnation, LogId, StoredMembership};
 use crate::records::codec;
 use crate::records::plain::{self, ClusterVersion, Init, Lifted, SealConfig, SealRecord, SealedCount};
 use crate::records::schema::{self, Kind};
-use crate::runtime::point::{mark, marked, mutant};
+use crate::runtime::failpoint::{mark, marked, mutant};
 
 /// The result of applying some entries.
 pub(crate) struct Commit {
@@ -332,7 +332,7 @@ impl Applier<'_> {
         if schema::is_of_site(&key) {
             self.site.note(&key, before.as_ref().map(|found| &found.value), after.as_ref().map(|found| &found.value));
         }
-        if before.is_some() != after.is_some() && tally::is_lease(&key) {
+        if before.is_some() != after.is_some() && lease_count::is_lease(&key) {
             self.leases.push((key.clone(), after.is_some()));
         }
         if before.is_some() || after.is_some() {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use super::hash::Hashes;
-use super::home::Home;
+use super::generations::Home;
 use super::mem::Memory;
 use super::rocks::Rocks;
 use super::{Pair, Versioned};

@@ -6,16 +6,16 @@
 
 pub(crate) mod apply;
 pub(crate) mod engine;
-pub(crate) mod extent;
+pub(crate) mod size;
 pub(crate) mod hash;
-pub(crate) mod home;
+pub(crate) mod generations;
 mod mem;
 mod pages;
-#[cfg_attr(not(feature = "rocksdb"), path = "rocks_absent.rs")]
+#[cfg_attr(not(feature = "rocksdb"), path = "rocks_disabled.rs")]
 mod rocks;
 pub(crate) mod shared;
 pub(crate) mod site;
-mod tally;
+mod lease_count;
 
 #[cfg(test)]
 mod tests;
@@ -27,9 +27,9 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 pub use engine::{EngineKind, Meta};
-pub use extent::Extent;
+pub use size::Extent;
 pub use hash::{Hashes, SetHash};
-pub use home::OpenError;
+pub use generations::OpenError;
 pub use pages::Pages;
 pub use shared::{Fingerprint, Listener};
 pub use site::Site;

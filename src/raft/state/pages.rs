@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::raft::state::Pair;
 use crate::raft::state::State;
 use crate::records::schema;
-use crate::runtime::point::marked;
+use crate::runtime::failpoint::marked;
 
 /// The next page of a read, and its end. A page is from one commit; later pages may include later writes.
 pub struct Pages<'a> {

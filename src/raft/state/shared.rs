@@ -12,7 +12,7 @@ use tokio::sync::{oneshot, watch};
 use super::engine::{Engine, Meta};
 use super::hash::Hashes;
 use super::site::{Site, Voids};
-use super::tally::Tally;
+use super::lease_count::Tally;
 use crate::limits::Limits;
 use crate::raft::sites::Mode;
 use crate::runtime::Offload;

@@ -22,7 +22,7 @@ use crate::raft::types::Entry;
 use crate::records::{codec, schema};
 use crate::runtime::Pool;
 use crate::runtime::disk::File;
-use crate::runtime::point::{die_at, marked, mutant};
+use crate::runtime::failpoint::{die_at, marked, mutant};
 
 /// The restore that an entry contains.
 pub(super) struct Restore {

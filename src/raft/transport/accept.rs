@@ -11,7 +11,7 @@ use super::admission::{self, Answer, Hello, Introduction, MAX_HELLO, Rules};
 use super::frame;
 use super::kind::Kind;
 use super::mux::Mux;
-use super::places::{Place, Places};
+use super::handshake_slots::{Place, Places};
 use super::{PeerInfo, Purpose, Transport, TransportConfig};
 use crate::raft::grant::PublicKey;
 use crate::raft::types::Incarnation;

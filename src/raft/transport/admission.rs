@@ -245,7 +245,7 @@ fn check_member(introduction: &Introduction, proven: PublicKey, cluster: &Cluste
 }
 
 fn removal(incarnation: Incarnation, rules: &Rules<'_>) -> Option<Answer> {
-    let index = (rules.removed)(incarnation).filter(|_| !crate::runtime::point::mutant("removed-come-back"))?;
+    let index = (rules.removed)(incarnation).filter(|_| !crate::runtime::failpoint::mutant("removed-come-back"))?;
     let refused = || Answer::Refused("this node was removed".into());
     Some(
         Removal::sign(rules.identity, incarnation, index)

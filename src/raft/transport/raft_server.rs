@@ -11,7 +11,7 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeader
 use openraft::storage::{RaftStateMachine, Snapshot};
 use openraft::{Raft, RaftState};
 
-use super::followers::is_question;
+use super::confirm_leadership::is_question;
 use super::messages::{encode, request};
 use super::snapshot::{Begin, Begun, Chunk, Finish, SnapshotSink, TransferId, transfer_id};
 use super::{Handler, Kind, PeerInfo, Transport};
@@ -20,7 +20,7 @@ use crate::raft::types::{LogId, TypeConfig, Vote};
 use crate::runtime::Clock;
 use crate::runtime::TaskLock;
 use crate::runtime::delay::hold_point;
-use crate::runtime::point::marked;
+use crate::runtime::failpoint::marked;
 
 /// Data about answered RPCs that openraft's metrics do not contain.
 #[derive(Clone, Debug, Default)]

@@ -210,7 +210,7 @@ async fn a_forwarded_request_is_sent_once() {
 #[cfg(feature = "mutants")]
 #[tokio::test]
 async fn the_simulated_bug_repeats_a_forwarded_request() {
-    crate::runtime::point::plant_here("repeat-forward");
+    crate::runtime::failpoint::plant_here("repeat-forward");
     assert!(arrivals_of_two_requests().await > 2);
 }
 

@@ -21,7 +21,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use crate::raft::grant::PublicKey;
 use crate::raft::identity::Identity;
-use crate::runtime::point::mutant;
+use crate::runtime::failpoint::mutant;
 use crate::runtime::{Clock, Stream};
 
 /// The TLS settings of a node, for both directions.
@@ -296,7 +296,7 @@ mod tests {
     #[cfg(feature = "mutants")]
     #[tokio::test]
     async fn the_simulated_bug_resumes_a_session() {
-        crate::runtime::point::plant_here("tls-resumption");
+        crate::runtime::failpoint::plant_here("tls-resumption");
         assert!(three_handshakes().await.contains(&Some(HandshakeKind::Resumed)));
     }
 

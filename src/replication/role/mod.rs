@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::raft::sites::{Mode, Standing};
-use crate::runtime::point::mutant;
+use crate::runtime::failpoint::mutant;
 
 /// A primary that has sent nothing for this time counts as lost.
 pub(super) const SILENCE: Duration = Duration::from_secs(5);

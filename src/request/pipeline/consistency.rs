@@ -7,7 +7,7 @@ use crate::logical::{Error, Operation, Request, Result};
 use crate::request::external::Next;
 use crate::request::pipeline::dispatch::AttemptResult;
 use crate::request::pipeline::progress::Progress;
-use crate::runtime::point::{mark, marked};
+use crate::runtime::failpoint::{mark, marked};
 
 /// Proof that a request has seen all writes that were acknowledged before it.
 ///
@@ -93,7 +93,7 @@ pub(super) async fn check_reads(
 ) -> Result<()> {
     // A read of a record that changes all the time must get its answer in the end, unless that is an internal error.
     let may_repeat = has_failed || progress.outdated_attempts < core.runtime.limits.conflict_retries;
-    if may_repeat && !crate::runtime::point::mutant("reads-not-checked") && txn.below().is_outdated().await? {
+    if may_repeat && !crate::runtime::failpoint::mutant("reads-not-checked") && txn.below().is_outdated().await? {
         mark("torn-read");
         progress.outdated_attempts += 1;
         return Err(Error::Conflict);

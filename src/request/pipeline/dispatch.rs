@@ -32,7 +32,7 @@ pub(super) async fn dispatch_and_wrap(
     progress: &mut Progress,
     authorized: Authorized,
 ) -> Result<AttemptResult> {
-    crate::runtime::point::panic_at(&request.path);
+    crate::runtime::failpoint::panic_at(&request.path);
     if progress.target.frees_space() {
         txn.below().use_reserve();
     }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::api::{Found, identity, spelling, token};
+use crate::api::{Found, identity, path_case, token};
 use crate::backend::{Call, endpoint};
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
@@ -19,7 +19,7 @@ use crate::request::pipeline::progress::Progress;
 use crate::request::pipeline::standby::leave_to_active;
 use crate::request::rate_limits::Counted;
 use crate::request::wrap::ends_own_token;
-use crate::runtime::point::marked;
+use crate::runtime::failpoint::marked;
 use crate::state::Unsealed;
 use crate::telemetry::{Metric, Part};
 
@@ -64,12 +64,12 @@ pub(super) async fn authorize_and_dispatch(
     }
     progress.is_refused = authorized.is_err();
     audit_once(core, unsealed, request, caller.as_ref(), mount, &authorized, progress).await?;
-    let free = authorized.is_err() && crate::runtime::point::mutant("free-denied-use");
+    let free = authorized.is_err() && crate::runtime::failpoint::mutant("free-denied-use");
     // An allowed unwrap needs no separate count of uses: its commit deletes the token together with the wrapped answer.
     let ends_with_it =
         |caller: &Caller| progress.target.wrapping() != Wrapping::None && ends_own_token(caller, request);
     let free = free || progress.target.is_free() || authorized.is_ok() && caller.as_ref().is_some_and(ends_with_it);
-    let is_counted = progress.use_consumed && !crate::runtime::point::mutant("use-taken-each-attempt");
+    let is_counted = progress.use_consumed && !crate::runtime::failpoint::mutant("use-taken-each-attempt");
     if !is_counted && !free && consume_use(core, unsealed, caller.as_ref(), progress.audited()?, proof).await? {
         progress.use_consumed = true;
         progress.record_time(core, Part::Raft);
@@ -132,7 +132,7 @@ async fn check_access(
                 progress.target.endpoint.map_or(progress.target.row.map(|row| row.contract()), Found::contract);
             let caseless = match routed.filter(|_| caller.is_some()) {
                 Some(Routed { mount, rest, .. }) => {
-                    spelling::caseless_segments(&core.mounts, txn, contract, mount, rest).await?
+                    path_case::caseless_segments(&core.mounts, txn, contract, mount, rest).await?
                 }
                 None => Vec::new(),
             };
@@ -213,7 +213,7 @@ async fn consume_use(
     proof: &mut Proof,
 ) -> Result<bool> {
     match caller {
-        Some(caller) if caller.entry.num_uses > 0 && !crate::runtime::point::mutant("uses-not-taken") => {
+        Some(caller) if caller.entry.num_uses > 0 && !crate::runtime::failpoint::mutant("uses-not-taken") => {
             prove(core, proof).await?;
             Box::pin(core.access.spend(unsealed, caller)).await?;
             Ok(true)

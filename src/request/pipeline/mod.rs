@@ -42,7 +42,7 @@ use crate::request::pipeline::standby::read_on_standby;
 use crate::request::pipeline::target::Target;
 use crate::request::rate_limits::Counting;
 use crate::request::upgrades::await_upgrades;
-use crate::runtime::point::{mark, marked};
+use crate::runtime::failpoint::{mark, marked};
 use crate::telemetry::{Part, Times};
 
 /// Serves a request.
@@ -189,7 +189,7 @@ async fn run_transaction(core: &Core, request: &Request, progress: &mut Progress
         let has_failed = matches!(done, Err(Error::Internal(_)));
         checked = check_reads(core, &mut txn, has_failed, progress).await;
     }
-    let skips_proof = done.is_err() && crate::runtime::point::mutant("refusal-without-proof");
+    let skips_proof = done.is_err() && crate::runtime::failpoint::mutant("refusal-without-proof");
     if (done.is_err() || txn.is_read_only()) && !skips_proof {
         let proven = prove(core, &mut proof).await;
         progress.record_time(core, Part::Quorum);

@@ -14,7 +14,7 @@ use crate::request::pipeline::consistency::{Proof, check_reads, has_no_effect};
 use crate::request::pipeline::dispatch::AttemptResult;
 use crate::request::pipeline::guards::authorize_and_dispatch;
 use crate::request::pipeline::progress::Progress;
-use crate::runtime::point::{marked, mutant};
+use crate::runtime::failpoint::{marked, mutant};
 use crate::state::Unsealed;
 use crate::telemetry::Part;
 

@@ -103,7 +103,7 @@ impl Target {
     pub(super) fn is_for_secondary(&self, request: &Request) -> bool {
         let reads = request.operation == Operation::Read;
         self.verb.is_some_and(|verb| verb.on_secondary)
-            || reads && crate::runtime::point::mutant("secondary-serves-reads")
+            || reads && crate::runtime::failpoint::mutant("secondary-serves-reads")
     }
 
     pub(super) fn audit(&self) -> Audit {

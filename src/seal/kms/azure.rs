@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use super::form::{form, form_request};
-use super::value::read_file;
+use super::secret_setting::read_file;
 use super::{Kms, KmsError, Setting, Wrapped, excerpt, in_path, token};
 use crate::outbound::{Answer, Http, Request, escaped};
 use crate::runtime::Runtime;

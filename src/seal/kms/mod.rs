@@ -4,11 +4,11 @@ mod aws;
 mod azure;
 mod form;
 mod google;
-mod open;
+mod factory;
 mod static_key;
 mod token;
 mod transit;
-mod value;
+mod secret_setting;
 
 use std::fmt;
 use std::time::Duration;
@@ -21,10 +21,10 @@ pub use aws::{AwsKms, AwsOptions};
 pub use azure::{AzureKeyVault, AzureOptions};
 pub(crate) use google::Tokens as GoogleTokens;
 pub use google::{GoogleKms, GoogleOptions};
-pub use open::open;
+pub use factory::open;
 pub use static_key::StaticKeys;
 pub use transit::{Transit, TransitOptions};
-pub use value::Setting;
+pub use secret_setting::Setting;
 
 use crate::outbound::{Answer, Broken};
 use crate::runtime::Entropy;

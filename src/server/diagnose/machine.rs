@@ -8,7 +8,7 @@ use bytes::Bytes;
 use rustix::process::{Resource, getrlimit};
 
 use super::Report;
-use super::unit::Unit;
+use super::systemd_unit::Unit;
 use crate::config::Config;
 use crate::limits::DISK_RESERVE;
 use crate::runtime::disk::Open;

@@ -6,8 +6,8 @@ mod certificate;
 mod machine;
 mod network;
 mod seal;
-mod sites;
-mod unit;
+mod replication;
+mod systemd_unit;
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -97,14 +97,14 @@ pub async fn diagnose(
             continue;
         }
         match check {
-            "limits" => machine::limits(&config, unit::Unit::of(&runtime.disk, files).await.as_ref(), &mut report),
+            "limits" => machine::limits(&config, systemd_unit::Unit::of(&runtime.disk, files).await.as_ref(), &mut report),
             "storage" => machine::storage(runtime, &config, &mut report).await,
             "disk" => machine::disk(runtime, &config, &mut report).await,
             "audit" => audit::devices(runtime, &config, &mut report).await,
             "tls" => certificate::listeners(runtime, &config, &mut report).await,
             "listen" => network::ports(runtime, &config, &mut report).await,
             "peers" => network::peers(runtime, &config, &mut report).await,
-            "sites" => sites::line(runtime, &config, &mut report).await,
+            "sites" => replication::line(runtime, &config, &mut report).await,
             _ => seal::services(runtime, &config, environment, &mut report).await,
         }
     }

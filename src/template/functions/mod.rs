@@ -4,9 +4,9 @@ mod data;
 mod digests;
 mod lists;
 mod numbers;
-mod outside;
+mod external;
 mod sprig;
-mod texts;
+mod strings;
 mod time;
 
 use std::fmt;
@@ -16,7 +16,7 @@ use super::run::{Failure, Machine};
 use super::value::Value;
 
 pub use numbers::numbers;
-pub use outside::scratch;
+pub use external::scratch;
 pub use time::layout;
 
 type Result<T> = std::result::Result<T, Failure>;
@@ -59,11 +59,11 @@ impl fmt::Debug for Function {
 }
 
 /// Go's own functions.
-const GO: &[&[Function]] = &[lists::GO, texts::GO];
+const GO: &[&[Function]] = &[lists::GO, strings::GO];
 
 /// Functions that Consul Template adds.
 const CONSUL_TEMPLATE: &[&[Function]] =
-    &[outside::ALL, texts::ALL, lists::ALL, numbers::ALL, data::ALL, digests::ALL, time::ALL, sprig::ALL];
+    &[external::ALL, strings::ALL, lists::ALL, numbers::ALL, data::ALL, digests::ALL, time::ALL, sprig::ALL];
 
 /// Functions of Consul Template that ask Consul or Nomad. Not supported.
 const OF_CONSUL: &[&str] = &[

@@ -11,7 +11,7 @@ use super::super::run::shared;
 use super::super::value::Value;
 use super::data::{for_pages, parse_json, pretty};
 use super::lists::holds;
-use super::{ANY, Args, Function, Result, function, texts};
+use super::{ANY, Args, Function, Result, function, strings};
 
 pub const ALL: &[Function] = &[
     function("sprig_default", 1, 2, |_, a| Ok(a.any(if a.any(1).is_true() { 1 } else { 0 }).clone())),
@@ -38,15 +38,15 @@ pub const ALL: &[Function] = &[
         Ok(all.into_iter().map(Value::from).collect())
     }),
     function("sprig_join", 2, 2, |_, a| match a.any(1) {
-        Value::List(values) => texts::join(a.text(0)?, values),
+        Value::List(values) => strings::join(a.text(0)?, values),
         other => Ok(other.to_text().into()),
     }),
-    function("sprig_splitList", 2, 2, |_, a| texts::split(a.text(0)?, a.text(1)?)),
+    function("sprig_splitList", 2, 2, |_, a| strings::split(a.text(0)?, a.text(1)?)),
     function("sprig_quote", 0, ANY, |_, a| Ok(each(a, |text| quoted(text.as_bytes())).into())),
     function("sprig_squote", 0, ANY, |_, a| Ok(each(a, |text| format!("'{text}'")).into())),
     function("sprig_upper", 1, 1, |_, a| Ok(a.text(0)?.to_uppercase().into())),
     function("sprig_lower", 1, 1, |_, a| Ok(a.text(0)?.to_lowercase().into())),
-    function("sprig_title", 1, 1, |_, a| Ok(texts::title(a.text(0)?).into())),
+    function("sprig_title", 1, 1, |_, a| Ok(strings::title(a.text(0)?).into())),
     function("sprig_trim", 1, 1, |_, a| Ok(a.text(0)?.trim().into())),
     function("sprig_trimAll", 2, 2, |_, a| {
         let cut = a.text(0)?;
@@ -60,7 +60,7 @@ pub const ALL: &[Function] = &[
         let (suffix, text) = (a.text(0)?, a.text(1)?);
         Ok(text.strip_suffix(suffix).unwrap_or(text).into())
     }),
-    function("sprig_replace", 3, 3, |_, a| texts::replace(a.text(0)?, a.text(1)?, a.text(2)?)),
+    function("sprig_replace", 3, 3, |_, a| strings::replace(a.text(0)?, a.text(1)?, a.text(2)?)),
     function("sprig_contains", 2, 2, |_, a| Ok(a.text(1)?.contains(a.text(0)?).into())),
     function("sprig_hasPrefix", 2, 2, |_, a| Ok(a.text(1)?.starts_with(a.text(0)?).into())),
     function("sprig_hasSuffix", 2, 2, |_, a| Ok(a.text(1)?.ends_with(a.text(0)?).into())),
@@ -71,7 +71,7 @@ pub const ALL: &[Function] = &[
     function("sprig_indent", 2, 2, |_, a| indented("", a.size(0)?, a.text(1)?)),
     function("sprig_nindent", 2, 2, |_, a| indented("\n", a.size(0)?, a.text(1)?)),
     function("sprig_b64enc", 1, 1, |_, a| Ok(base64::Engine::encode(&STANDARD, a.bytes(0)?).into())),
-    function("sprig_b64dec", 1, 1, |_, a| texts::decoded(&STANDARD, a.text(0)?)),
+    function("sprig_b64dec", 1, 1, |_, a| strings::decoded(&STANDARD, a.text(0)?)),
     function("sprig_toString", 1, 1, |_, a| Ok(a.any(0).to_text().into())),
     function("sprig_int", 1, 1, |_, a| Ok(whole(a.any(0)))),
     function("sprig_int64", 1, 1, |_, a| Ok(whole(a.any(0)))),
@@ -134,24 +134,24 @@ pub const ALL: &[Function] = &[
     function("sprig_pick", 1, ANY, |_, a| chosen(a, true)),
     function("sprig_omit", 1, ANY, |_, a| chosen(a, false)),
     function("sprig_split", 2, 2, |_, a| {
-        let Value::List(parts) = texts::split(a.text(0)?, a.text(1)?)? else { return Ok(Value::Nil) };
+        let Value::List(parts) = strings::split(a.text(0)?, a.text(1)?)? else { return Ok(Value::Nil) };
         Ok(parts.iter().enumerate().map(|(at, part)| (format!("_{at}"), part.clone())).collect())
     }),
-    function("sprig_regexMatch", 2, 2, |_, a| Ok(texts::pattern(a.text(0)?)?.is_match(a.text(1)?).into())),
+    function("sprig_regexMatch", 2, 2, |_, a| Ok(strings::pattern(a.text(0)?)?.is_match(a.text(1)?).into())),
     function("sprig_regexFind", 2, 2, |_, a| {
-        Ok(texts::pattern(a.text(0)?)?.find(a.text(1)?).map_or("", |found| found.as_str()).into())
+        Ok(strings::pattern(a.text(0)?)?.find(a.text(1)?).map_or("", |found| found.as_str()).into())
     }),
     function("sprig_regexFindAll", 3, 3, |_, a| {
         let most = usize::try_from(a.whole(2)?).unwrap_or(usize::MAX);
-        let pattern = texts::pattern(a.text(0)?)?;
+        let pattern = strings::pattern(a.text(0)?)?;
         Ok(pattern.find_iter(a.text(1)?).take(most).map(|found| Value::from(found.as_str())).collect())
     }),
-    function("sprig_regexReplaceAll", 3, 3, |_, a| texts::replace_pattern(a.text(0)?, a.text(2)?, a.text(1)?)),
+    function("sprig_regexReplaceAll", 3, 3, |_, a| strings::replace_pattern(a.text(0)?, a.text(2)?, a.text(1)?)),
     function("sprig_regexReplaceAllLiteral", 3, 3, |_, a| {
-        texts::replace_pattern(a.text(0)?, &a.text(2)?.replace('$', "$$"), a.text(1)?)
+        strings::replace_pattern(a.text(0)?, &a.text(2)?.replace('$', "$$"), a.text(1)?)
     }),
     function("sprig_regexSplit", 3, 3, |_, a| {
-        let (pattern, text) = (texts::pattern(a.text(0)?)?, a.text(1)?);
+        let (pattern, text) = (strings::pattern(a.text(0)?)?, a.text(1)?);
         Ok(match usize::try_from(a.whole(2)?) {
             Ok(most) => pattern.splitn(text, most).map(Value::from).collect(),
             Err(_) => pattern.split(text).map(Value::from).collect(),

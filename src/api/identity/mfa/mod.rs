@@ -13,7 +13,7 @@ use crate::api::identity::{optional_text, required_text};
 use crate::backend::{MountTxn, json as record};
 use crate::core::Core;
 use crate::engines::totp::key::{Algorithm, Key};
-use crate::engines::totp::picture;
+use crate::engines::totp::qr;
 use crate::identity::store;
 use crate::logical::{Error, Response, Result};
 use crate::request::second_factor::{ENFORCEMENTS, Enforcement, METHODS, Method, secret_key};
@@ -190,7 +190,7 @@ async fn generate_secret(core: &Core, context: &mut EndpointContext<'_>, entity:
     let url = key.url();
     Ok(Response::data(match method.qr_size {
         0 => json!({ "url": url }),
-        size => json!({ "barcode": picture::draw(&url, size)?, "url": url }),
+        size => json!({ "barcode": qr::draw(&url, size)?, "url": url }),
     }))
 }
 

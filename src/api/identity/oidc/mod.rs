@@ -22,7 +22,7 @@ use crate::logical::{Error, Operation, Response, Result};
 use crate::mounts::table::Mount;
 use crate::mounts::view::MountView;
 use crate::node::seal::bare;
-use crate::runtime::point::mutant;
+use crate::runtime::failpoint::mutant;
 
 pub(super) use provider::ENDPOINTS as PROVIDER_ENDPOINTS;
 pub(super) use routes::ENDPOINTS;

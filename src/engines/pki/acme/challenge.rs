@@ -11,7 +11,7 @@ use sha2::{Digest, Sha256};
 
 use super::account::Account;
 use super::problem::{Failure, Kind, Problem, malformed};
-use super::{Answer, Outcome, Place, authorization, dns, fence, tls_alpn};
+use super::{Answer, Outcome, Place, authorization, dns, allowed_addresses, tls_alpn};
 use crate::backend::{Call, Outside};
 use crate::logical::Result as Handled;
 use crate::outbound::{Address, Http, HttpOptions, Request, TlsFiles};
@@ -88,7 +88,7 @@ pub(in super::super) async fn ask(question: &Value, outside: Outside<'_>) -> Han
     let text = |name: &str| question[name].as_str().unwrap_or_default();
     let (name, expected) = (text("name"), text("expected"));
     let mut failure = String::new();
-    let runtime = fence::around(outside.runtime, &question["permitted"], &question["excluded"]);
+    let runtime = allowed_addresses::around(outside.runtime, &question["permitted"], &question["excluded"]);
     for pause in PAUSES {
         tokio::time::sleep(pause).await;
         let attempt = async {

@@ -9,7 +9,7 @@ mod authorization;
 mod binding;
 mod challenge;
 mod dns;
-mod fence;
+mod allowed_addresses;
 mod jws;
 mod nonce;
 mod order;

@@ -105,7 +105,7 @@ fn wait_for_seal(node: &Node, error: KmsError, failures: u32, throttle: &LogThro
         Remedy::Wait => (first * 2_u32.saturating_pow(failures.min(10) - 1)).min(longest),
         Remedy::Person | Remedy::Configuration => SLOW,
     };
-    let pause = if crate::runtime::point::mutant("kms-asked-once") { SLOW * 100 } else { pause };
+    let pause = if crate::runtime::failpoint::mutant("kms-asked-once") { SLOW * 100 } else { pause };
     // A random part, so that all nodes do not ask the KMS at the same time.
     let spread = u64::try_from(pause.as_millis() / 2).unwrap_or(0).max(1);
     let pause = pause + Duration::from_millis(node.runtime.entropy.below(spread));

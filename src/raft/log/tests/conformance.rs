@@ -8,7 +8,7 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::alias::SnapshotOf;
 
 use super::super::Log;
-use super::world::{World, run};
+use super::test_disk::{World, run};
 use crate::raft::types::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// A state machine that is always empty.

@@ -7,7 +7,7 @@ use openraft::storage::RaftLogStorage;
 
 use super::super::frame::{GROUP_HEADER, Header};
 use super::super::{Log, OpenError};
-use super::world::{World, entry, id, run, vote};
+use super::test_disk::{World, entry, id, run, vote};
 use crate::raft::types::{Entry, LogId, Vote};
 
 type Found = (Option<Vote>, Option<LogId>, Vec<Entry>);

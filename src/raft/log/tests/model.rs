@@ -7,7 +7,7 @@ use openraft::storage::RaftLogStorage;
 use proptest::prelude::*;
 
 use super::super::Log;
-use super::world::{Acknowledged, World, entry, id, run, vote};
+use super::test_disk::{Acknowledged, World, entry, id, run, vote};
 use crate::raft::types::{Entry, LogId, Vote};
 
 #[derive(Clone, Debug)]

@@ -12,7 +12,7 @@ use crate::raft::types::LogId;
 use crate::records::codec;
 use crate::records::plain::SealedCount;
 use crate::records::schema::{self, Kind};
-use crate::runtime::point::{mark, marked, mutant};
+use crate::runtime::failpoint::{mark, marked, mutant};
 
 /// A result of an entry that matters for replication.
 #[derive(Clone, Copy, Debug)]

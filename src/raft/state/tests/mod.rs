@@ -1,7 +1,7 @@
 //! Tests state, apply and snapshots with both engines, in a real directory.
 
 mod apply;
-mod cut_short;
+mod interrupted_install;
 mod model;
 mod restart;
 mod restore;

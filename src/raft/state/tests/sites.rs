@@ -137,7 +137,7 @@ async fn steps_give_the_secondary_the_primarys_content() {
 #[cfg(feature = "mutants")]
 #[tokio::test]
 async fn the_planted_bugs_of_steps_are_seen() {
-    use crate::runtime::point::plant_here;
+    use crate::runtime::failpoint::plant_here;
     let plants: [fn(); 4] = [
         || plant_here("ships-void-entries"),
         || plant_here("follow-twice"),
@@ -164,7 +164,7 @@ async fn a_wrong_record_marks_the_secondary_as_diverged() {
     assert!(notices_a_wrong_record().await);
     #[cfg(feature = "mutants")]
     {
-        crate::runtime::point::plant_here("content-not-compared");
+        crate::runtime::failpoint::plant_here("content-not-compared");
         assert!(!notices_a_wrong_record().await);
     }
 }
@@ -197,7 +197,7 @@ async fn a_demotion_is_the_last_entry_of_its_reign() {
     assert_eq!(write_after_demotion().await, Outcome::Refused { reason: REFUSAL.into() });
     #[cfg(feature = "mutants")]
     {
-        crate::runtime::point::plant_here("demotion-forgets-in-flight");
+        crate::runtime::failpoint::plant_here("demotion-forgets-in-flight");
         assert_eq!(write_after_demotion().await, DONE);
     }
 }

@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 use crate::outbound::{GOOGLE_CLOCK_MARGIN, Http, Request};
 use crate::runtime::Runtime;
 use crate::seal::kms::form::{form, form_request};
-use crate::seal::kms::value::read_file;
+use crate::seal::kms::secret_setting::read_file;
 use crate::seal::kms::{KmsError, token};
 use crate::secret::Secret;
 

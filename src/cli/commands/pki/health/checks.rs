@@ -5,7 +5,7 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 
-use super::reads::Mount;
+use super::pki_mount::Mount;
 use super::settings::{Settings, duration};
 use super::{Finding, Status};
 use crate::cli::commands::pki::issuer::{Issuer, certificate, has_signed, is_root};

@@ -1,7 +1,7 @@
 //! `pki health-check`: checks a mount against good practice, with the permissions of the token in use.
 
 mod checks;
-mod reads;
+mod pki_mount;
 mod settings;
 
 use std::path::PathBuf;
@@ -12,8 +12,8 @@ use serde_json::{Value, json};
 use crate::cli::commands::{clean_path, exactly};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
-use crate::cli::{Failure, Outcome, near, table};
-use reads::Mount;
+use crate::cli::{Failure, Outcome, suggest, table};
+use pki_mount::Mount;
 use settings::Settings;
 
 #[derive(Debug, clap::Args)]
@@ -121,7 +121,7 @@ fn least_status(indicator: &str) -> Result<Status, Failure> {
         "permission" => Status::InvalidVersion,
         _ => {
             let message = format!("Invalid flag -return-indicator={indicator}: expected {}", KNOWN.join(", "));
-            return Err(Failure::local(near::hint(message, indicator, "-return-indicator=", KNOWN)));
+            return Err(Failure::local(suggest::hint(message, indicator, "-return-indicator=", KNOWN)));
         }
     })
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 
 use crate::cli::context::Context;
-use crate::cli::{Failure, near};
+use crate::cli::{Failure, suggest};
 
 /// A parameter's default value.
 #[derive(Clone, Copy)]
@@ -83,7 +83,7 @@ impl Settings {
         }
         for (check, changes) in given {
             let Some((name, parameters)) = CHECKS.iter().find(|(name, _)| *name == check) else {
-                return Err(near::hint(
+                return Err(suggest::hint(
                     format!("unknown check {check:?}"),
                     &check,
                     "",
@@ -98,7 +98,7 @@ impl Settings {
                     None if key == ENABLED => value.is_boolean(),
                     None => {
                         let names = parameters.iter().map(|(name, _)| *name).chain([ENABLED]);
-                        return Err(near::hint(format!("{check}: unknown parameter {key:?}"), &key, "", names));
+                        return Err(suggest::hint(format!("{check}: unknown parameter {key:?}"), &key, "", names));
                     }
                 };
                 if !is_valid {

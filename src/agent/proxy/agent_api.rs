@@ -7,7 +7,7 @@ use hyper::body::Incoming;
 use serde_json::{Value, json};
 
 use super::Proxy;
-use super::asked::{Digest, Ends, digest, joined};
+use super::request::{Digest, Ends, digest, joined};
 use super::body::{Sent, hold};
 use super::cache::Cache;
 use crate::config::agent::AgentListener;
@@ -141,7 +141,7 @@ mod tests {
     use std::time::Duration;
 
     use super::super::cache::{Entry, Kept};
-    use super::super::granted::Kind;
+    use super::super::renewable::Kind;
     use super::*;
 
     #[test]

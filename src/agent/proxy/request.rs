@@ -8,7 +8,7 @@ use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-use super::granted::Kind;
+use super::renewable::Kind;
 use crate::secret::Secret;
 
 /// A hash that is compared instead of a secret or a whole request.

@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
-use super::server::Kind;
+use super::sessions::Kind;
 use crate::engines::template::{self, Values};
 use crate::logical::{Error, Request, Result};
 use crate::runtime::{Entropy, UnixTime};

@@ -19,7 +19,7 @@ use super::authority::{Authority, subject_key_id};
 use super::certificate::{OF_ISSUER, octets, of_issuer, time, unwritable};
 use super::crl;
 use super::issuers::signing;
-use super::pair::{self, Form, unframed};
+use super::key_pair::{self, Form, unframed};
 use crate::backend::{Call, der};
 use crate::engines::transit::pem_text;
 use crate::logical::{Error, Request, Response, Result};
@@ -86,7 +86,7 @@ pub(super) async fn resign_lists(call: Call<'_>, reference: &str) -> Result<Resp
         let read = move || {
             let list = der::decode_crl(pem::parse(text).map_err(|_| unfit())?.contents()).map_err(|_| unfit())?;
             let signed = list.tbs_cert_list.to_der().map_err(unwritable)?;
-            match pair::is_signed(&own, list.signature_algorithm.oid, &signed, list.signature.raw_bytes()) {
+            match key_pair::is_signed(&own, list.signature_algorithm.oid, &signed, list.signature.raw_bytes()) {
                 true => Ok(list),
                 false => Err(Error::invalid(format!("CRL index: {number} was not signed by requested issuer"))),
             }

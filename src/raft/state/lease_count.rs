@@ -10,7 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 
 use crate::records::schema::{self, Kind};
-use crate::runtime::point::marked;
+use crate::runtime::failpoint::marked;
 
 /// Kinds with one key for each lease of a token, and of a secret; the lower number first.
 const KINDS: [Kind; 2] = [Kind::TokenExpiry, Kind::Lease];

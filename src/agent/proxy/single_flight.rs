@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::watch;
 
-use super::asked::Digest;
+use super::request::Digest;
 use crate::limits::agent as limits;
 
 /// Requests in progress whose answers may be cached.

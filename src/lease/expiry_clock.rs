@@ -38,7 +38,7 @@ impl ExpiryClock {
         let before = seen.unwrap_or(Seen { wall, boot, leapt: None });
         let expected = before.wall.plus(boot.saturating_sub(before.boot));
         let off = wall.since(expected).max(expected.since(wall));
-        if off > LEAP && !crate::runtime::point::mutant("clock-believed-at-once") {
+        if off > LEAP && !crate::runtime::failpoint::mutant("clock-believed-at-once") {
             let leapt = before.leapt.unwrap_or_else(|| {
                 tracing::warn!(
                     seconds = off.as_secs(),

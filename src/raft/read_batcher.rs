@@ -60,7 +60,7 @@ impl Batcher {
                 std::mem::take(&mut waiting.waiters)
             };
             let answer = confirm().await;
-            if crate::runtime::point::mutant("late-readers-share") {
+            if crate::runtime::failpoint::mutant("late-readers-share") {
                 waiters.append(&mut self.lock().waiters);
             }
             for waiter in waiters {

@@ -11,7 +11,7 @@ use serde_json::{Map, Value, json};
 use super::config::Config;
 use super::iam;
 use super::principal::Identity;
-use crate::auth::web;
+use crate::auth::http_client;
 use crate::aws;
 use crate::backend::Outside;
 use crate::logical::{Error, Request, Result};
@@ -229,7 +229,7 @@ pub(super) async fn send(question: &Value, outside: Outside<'_>) -> Result<Value
     if request.headers.get(http::header::ACCEPT_ENCODING).is_some_and(|value| value != "identity") {
         request.headers.remove(http::header::ACCEPT_ENCODING);
     }
-    let answer = web::client(&outside, None).ask(request).await;
+    let answer = http_client::client(&outside, None).ask(request).await;
     let answer = answer.map_err(|error| Error::Unavailable(format!("AWS STS did not answer: {error}")))?;
     match answer.status.as_u16() {
         200 => {

@@ -134,7 +134,7 @@ impl Raft {
         let openraft = &self.inner().openraft;
         let state = openraft.with_raft_state(|state| (*state.vote_ref(), state.log_ids.last().copied())).await;
         let Ok((vote, last_log_id)) = state else { return };
-        let keeps_waiting = crate::runtime::point::mutant("transfer-without-end");
+        let keeps_waiting = crate::runtime::failpoint::mutant("transfer-without-end");
         if keeps_waiting || !vote.committed || vote.leader_id.voted_for != own {
             return;
         }
@@ -203,7 +203,7 @@ impl Raft {
                 leaderless = Duration::ZERO;
                 let disk_is_well = !self.is_stuck() && self.inner().log.has_space() && !self.transport().is_rotten();
                 let serves = fit && disk_is_well && self.fault().is_none();
-                if !serves && !crate::runtime::point::mutant("keep-leadership") {
+                if !serves && !crate::runtime::failpoint::mutant("keep-leadership") {
                     self.hand_over_if_possible().await;
                 }
             } else if !fit && self.fault().is_none() && self.is_voter() && !self.transport().is_removed() {
@@ -308,7 +308,7 @@ mod tests {
     #[cfg(feature = "mutants")]
     #[tokio::test]
     async fn the_planted_transfer_without_end_is_seen() {
-        crate::runtime::point::plant_here("transfer-without-end");
+        crate::runtime::failpoint::plant_here("transfer-without-end");
         let raft = hand_over_to_nobody().await;
         assert!(raft.leads());
         assert_eq!(raft.propose(Body::Noop).await.map(|_| ()), Err(ProposeError::NotLeader));
