@@ -19,7 +19,7 @@ fn main() -> io::Result<()> {
     let out = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
     fs::write(out.join("scenarios.rs"), scenarios()?)?;
     fs::write(out.join("mutants.rs"), names(&["mutant("])?)?;
-    fs::write(out.join("marks.rs"), names(&["mark(", "marked("])?)?;
+    fs::write(out.join("marks.rs"), names(&["mark(", "mark_if("])?)?;
     fs::write(out.join("hold_points.rs"), names(&["hold_point("])?)?;
     // Cargo compiles the whole package again when this script runs. So only a release follows the commit.
     if env::var("PROFILE").is_ok_and(|profile| profile == "release") {

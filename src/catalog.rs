@@ -29,8 +29,8 @@ use crate::telemetry::Metrics;
 
 pub use crate::backend::catalog::{check_options, is_versioned};
 
-/// The built-in backends, and those that [`bring`] adds.
-pub static ALL: Catalog = Catalog { engine_kinds: KINDS, auth_kinds: AUTH_KINDS, has, find };
+/// The built-in backends, and those that [`register_backends`] adds.
+pub static ALL: Catalog = Catalog { engine_kinds: KINDS, auth_kinds: AUTH_KINDS, has: is_mountable, find };
 
 /// Types of secret engines that an operator may mount.
 pub const KINDS: &[&str] = &["database", "kv", "pki", "ssh", "totp", "transit"];
@@ -39,7 +39,7 @@ pub const KINDS: &[&str] = &["database", "kv", "pki", "ssh", "totp", "transit"];
 pub const AUTH_KINDS: &[&str] = &["approle", "aws", "cert", "jwt", "kubernetes", "ldap", "oidc", "userpass"];
 
 /// A backend from a program that embeds the server, such as the simulator.
-pub struct Brought {
+pub struct ExtraBackend {
     /// Type of its mounts.
     pub kind: &'static str,
     /// Whether the backend is an auth method.
@@ -47,20 +47,20 @@ pub struct Brought {
     pub backend: &'static dyn Backend,
 }
 
-static BROUGHT: OnceLock<&'static [Brought]> = OnceLock::new();
+static BROUGHT: OnceLock<&'static [ExtraBackend]> = OnceLock::new();
 
 /// Adds backends to the catalog. Works once per process.
-pub fn bring(backends: &'static [Brought]) {
+pub fn register_backends(backends: &'static [ExtraBackend]) {
     BROUGHT.get_or_init(|| backends);
 }
 
 /// Returns whether an operator may mount this type.
-pub fn has(kind: &str, is_auth: bool) -> bool {
+pub fn is_mountable(kind: &str, is_auth: bool) -> bool {
     let own = if is_auth { AUTH_KINDS } else { KINDS };
-    own.contains(&kind) || brought(kind).is_some_and(|brought| brought.is_auth == is_auth)
+    own.contains(&kind) || find_extra_backend(kind).is_some_and(|brought| brought.is_auth == is_auth)
 }
 
-fn brought(kind: &str) -> Option<&'static Brought> {
+fn find_extra_backend(kind: &str) -> Option<&'static ExtraBackend> {
     BROUGHT.get()?.iter().find(|brought| brought.kind == kind)
 }
 
@@ -83,7 +83,7 @@ pub fn find(kind: &str, options: &BTreeMap<String, String>) -> Option<&'static d
         "kubernetes" => Some(&Kubernetes),
         "ldap" => Some(&Ldap),
         "userpass" => Some(&Userpass),
-        kind => brought(kind).map(|brought| brought.backend),
+        kind => find_extra_backend(kind).map(|brought| brought.backend),
     }
 }
 
@@ -105,12 +105,12 @@ mod tests {
     use crate::audit::redact::SECRET_FIELDS;
     use crate::backend::Effect;
     use crate::backend::endpoint::Endpoint;
-    use crate::backend::testing::write_to;
-    use crate::logical::route::{Field, Kind};
+    use crate::backend::testing::write_to_endpoint;
+    use crate::logical::route::{Field, FieldKind};
     use crate::logical::{Operation, pattern};
 
     /// All endpoints that can be written to.
-    fn written() -> impl Iterator<Item = &'static Endpoint> {
+    fn writable_endpoints() -> impl Iterator<Item = &'static Endpoint> {
         let options = [BTreeMap::new(), BTreeMap::from([("version".to_string(), "2".to_string())])];
         let kinds = KINDS.iter().chain(AUTH_KINDS);
         let backends = kinds.flat_map(move |kind| options.clone().map(|options| find(kind, &options)));
@@ -120,13 +120,13 @@ mod tests {
     /// Sends a write with the required fields. The field `name` gets `value`, or is left out. Returns whether the write
     /// is refused.
     fn is_refused(endpoint: &'static Endpoint, name: &str, value: Option<&str>) -> bool {
-        let usual = |field: &Field| if field.kind == Kind::List { json!(["1"]) } else { json!("1") };
+        let usual = |field: &Field| if field.kind == FieldKind::List { json!(["1"]) } else { json!("1") };
         let others = endpoint.fields.iter().filter(|field| field.required && field.name != name);
         let mut data: Map<String, Value> = others.map(|field| (field.name.to_string(), usual(field))).collect();
         data.extend(value.map(|value| (name.to_string(), json!(value))));
-        let path = pattern::names(endpoint.path)
+        let path = pattern::param_names(endpoint.path)
             .fold(endpoint.path.replace("...}", "}"), |path, name| path.replace(&format!("{{{name}}}"), "x"));
-        match write_to(endpoint, &path, Value::Object(data)) {
+        match write_to_endpoint(endpoint, &path, Value::Object(data)) {
             Ok(Effect::Answer(response)) => response.raw.is_some_and(|raw| raw.status >= 400),
             Ok(effect) => matches!(effect, Effect::Refuse { .. } | Effect::RefuseUnknown { .. }),
             Err(_) => true,
@@ -134,8 +134,8 @@ mod tests {
     }
 
     /// Returns the path and the name of each chosen field for which a request with `value` is not refused.
-    fn accepted(is_chosen: fn(&&Field) -> bool, value: Option<&str>) -> Vec<(&'static str, &'static str)> {
-        let chosen = written().flat_map(|endpoint| {
+    fn accepted_fields(is_chosen: fn(&&Field) -> bool, value: Option<&str>) -> Vec<(&'static str, &'static str)> {
+        let chosen = writable_endpoints().flat_map(|endpoint| {
             let fields = endpoint.fields.iter().filter(is_chosen);
             fields.map(move |field| (endpoint, field.name))
         });
@@ -145,13 +145,13 @@ mod tests {
     /// Clients that are generated from the OpenAPI document cannot leave required fields out.
     #[test]
     fn a_write_without_a_required_field_is_refused() {
-        assert_eq!(accepted(|field| field.required, None), []);
+        assert_eq!(accepted_fields(|field| field.required, None), []);
     }
 
     /// Clients that are generated from the OpenAPI document cannot send other values.
     #[test]
     fn a_write_with_a_value_that_is_not_listed_is_refused() {
-        assert_eq!(accepted(|field| !field.values.is_empty(), Some("another")), []);
+        assert_eq!(accepted_fields(|field| !field.values.is_empty(), Some("another")), []);
     }
 
     /// Otherwise the audit log would have a secret that a client sends as a number.

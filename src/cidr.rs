@@ -22,7 +22,7 @@ impl Cidr {
             Some((address, bits)) => (address, Some(bits.parse::<u8>().map_err(|_| malformed())?)),
         };
         let address: IpAddr = address.parse().map_err(|_| malformed())?;
-        let width = width(address);
+        let width = address_bits(address);
         match bits.unwrap_or(width) {
             bits if bits <= width => Ok(Cidr { address, bits }),
             _ => Err(malformed()),
@@ -37,35 +37,35 @@ impl Cidr {
     /// Returns whether the address is within the block. An IPv4 address that is mapped into IPv6 is an IPv4 address.
     pub fn contains(&self, address: IpAddr) -> bool {
         let (own, other) = (self.address, address.to_canonical());
-        if width(own) != width(other) {
+        if address_bits(own) != address_bits(other) {
             return false;
         }
-        let shift = u32::from(width(own) - self.bits);
-        let network = |address| number(address).checked_shr(shift).unwrap_or(0);
+        let shift = u32::from(address_bits(own) - self.bits);
+        let network = |address| address_to_u128(address).checked_shr(shift).unwrap_or(0);
         network(own) == network(other)
     }
 }
 
 /// Returns whether `client` is in one of the blocks. Also returns true if there are no blocks. A client at a Unix
 /// socket has no address, so it is in no block.
-pub fn allows(blocks: &[Cidr], client: &str) -> bool {
+pub fn allows_client(blocks: &[Cidr], client: &str) -> bool {
     blocks.is_empty()
         || client.parse::<IpAddr>().is_ok_and(|address| blocks.iter().any(|block| block.contains(address)))
 }
 
 /// Returns whether the text is a block and the address is in it.
-pub fn holds(block: &str, address: IpAddr) -> bool {
+pub fn block_contains(block: &str, address: IpAddr) -> bool {
     Cidr::parse(block).is_ok_and(|block| block.contains(address))
 }
 
 /// Returns the blocks as text.
-pub fn texts(blocks: &[Cidr]) -> Vec<String> {
+pub fn to_strings(blocks: &[Cidr]) -> Vec<String> {
     blocks.iter().map(ToString::to_string).collect()
 }
 
 impl std::fmt::Display for Cidr {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self.bits == width(self.address) {
+        match self.bits == address_bits(self.address) {
             true => write!(f, "{}", self.address),
             false => write!(f, "{}/{}", self.address, self.bits),
         }
@@ -76,11 +76,11 @@ impl std::fmt::Display for Cidr {
 #[error("error parsing address {0:?}: Unable to convert {0:?} to an IPv4 or IPv6 address, or a UNIX Socket")]
 pub struct CidrError(String);
 
-fn width(address: IpAddr) -> u8 {
+fn address_bits(address: IpAddr) -> u8 {
     if address.is_ipv4() { 32 } else { 128 }
 }
 
-fn number(address: IpAddr) -> u128 {
+fn address_to_u128(address: IpAddr) -> u128 {
     match address {
         IpAddr::V4(address) => u128::from(address.to_bits()),
         IpAddr::V6(address) => address.to_bits(),
@@ -105,10 +105,10 @@ mod tests {
         ] {
             let parsed = Cidr::parse(block).expect(block);
             assert_eq!(parsed.to_string(), shown);
-            assert!(allows(&[parsed], inside) && !allows(&[parsed], outside), "{block}");
-            assert!(!allows(&[parsed], ""), "{block}");
+            assert!(allows_client(&[parsed], inside) && !allows_client(&[parsed], outside), "{block}");
+            assert!(!allows_client(&[parsed], ""), "{block}");
         }
-        assert!(allows(&[], "") && allows(&[], "1.2.3.4"));
+        assert!(allows_client(&[], "") && allows_client(&[], "1.2.3.4"));
         for bad in
             ["", "localhost", "1.2.3.4/33", "1.2.3.4/-1", "1.2.3.4:80", "::1/129", "1.2.3/8", "1.2.3.4/", "/tmp/x"]
         {

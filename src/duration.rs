@@ -36,7 +36,7 @@ pub fn parse(text: &str) -> Option<Duration> {
 }
 
 /// Formats a duration like Go, in whole seconds: `1h30m0s`, `768h0m0s`, `45s`, `0s`.
-pub fn go_text(duration: Duration) -> String {
+pub fn format_like_go(duration: Duration) -> String {
     let seconds = duration.as_secs();
     let (h, m, s) = (seconds / 3600, seconds / 60 % 60, seconds % 60);
     match (h, m) {
@@ -63,8 +63,8 @@ mod tests {
 
     #[test]
     fn prints_as_go() {
-        assert_eq!(go_text(Duration::from_secs(2_764_800)), "768h0m0s");
-        assert_eq!(go_text(Duration::from_secs(61)), "1m1s");
-        assert_eq!(go_text(Duration::ZERO), "0s");
+        assert_eq!(format_like_go(Duration::from_secs(2_764_800)), "768h0m0s");
+        assert_eq!(format_like_go(Duration::from_secs(61)), "1m1s");
+        assert_eq!(format_like_go(Duration::ZERO), "0s");
     }
 }

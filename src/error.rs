@@ -95,8 +95,8 @@ impl From<std::io::Error> for Error {
     }
 }
 
-impl From<crate::records::codec::Unreadable> for Error {
-    fn from(error: crate::records::codec::Unreadable) -> Error {
+impl From<crate::records::codec::UnreadableRecord> for Error {
+    fn from(error: crate::records::codec::UnreadableRecord) -> Error {
         Error::Internal(error.to_string())
     }
 }

@@ -93,10 +93,10 @@ pub mod token_store;
 /// The paths that earlier releases had for the transactions of [`barrier`].
 #[doc(hidden)]
 pub mod storage {
-    pub use crate::barrier::{Sealed, Txn};
+    pub use crate::barrier::{EncryptedValue, Txn};
 
     pub mod txn {
-        pub use crate::barrier::{Sealed, Txn};
+        pub use crate::barrier::{EncryptedValue, Txn};
     }
 }
 

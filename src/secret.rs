@@ -26,7 +26,7 @@ impl Secret {
     }
 
     /// Returns whether the secret is equal to `other`. For equal lengths this takes constant time.
-    pub fn same(&self, other: &[u8]) -> bool {
+    pub fn constant_time_eq(&self, other: &[u8]) -> bool {
         self.0.as_slice().ct_eq(other).into()
     }
 

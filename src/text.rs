@@ -10,7 +10,7 @@ use std::borrow::Cow;
 /// The reason why bytes cannot be read as text. The message contains the encoding and a remedy.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {found}; save it as UTF-8")]
-pub struct NotText {
+pub struct DecodeError {
     /// Number of the line, from 1.
     pub line: usize,
     /// The encoding or the damage that was found.
@@ -21,58 +21,58 @@ pub struct NotText {
 ///
 /// # Errors
 /// If the text has another encoding. The error names it, if the bytes reveal it.
-pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
-    let first = |found: &str| Err(NotText { line: 1, found: found.to_string() });
+pub fn decode(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
+    let first = |found: &str| Err(DecodeError { line: 1, found: found.to_string() });
     match bytes {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => first("it is UTF-32"),
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest),
+        [0xff, 0xfe, rest @ ..] => decode_utf16(rest, u16::from_le_bytes),
+        [0xfe, 0xff, rest @ ..] => decode_utf16(rest, u16::from_be_bytes),
+        [0xef, 0xbb, 0xbf, rest @ ..] => decode_utf8(rest),
         // Without a byte order mark, zeros in the first characters reveal UTF-16.
-        [a, 0, b, 0, ..] if is_plain(*a) && is_plain(*b) => utf16(bytes, u16::from_le_bytes),
-        [0, a, 0, b, ..] if is_plain(*a) && is_plain(*b) => utf16(bytes, u16::from_be_bytes),
-        _ => utf8(bytes),
+        [a, 0, b, 0, ..] if is_ascii_text(*a) && is_ascii_text(*b) => decode_utf16(bytes, u16::from_le_bytes),
+        [0, a, 0, b, ..] if is_ascii_text(*a) && is_ascii_text(*b) => decode_utf16(bytes, u16::from_be_bytes),
+        _ => decode_utf8(bytes),
     }
 }
 
-fn is_plain(byte: u8) -> bool {
+fn is_ascii_text(byte: u8) -> bool {
     matches!(byte, b' '..=b'~' | b'\t' | b'\r' | b'\n')
 }
 
-fn utf8(bytes: &[u8]) -> Result<Cow<'_, str>, NotText> {
+fn decode_utf8(bytes: &[u8]) -> Result<Cow<'_, str>, DecodeError> {
     std::str::from_utf8(bytes).map(Cow::Borrowed).map_err(|error| {
         let (before, rest) = bytes.split_at(error.valid_up_to());
         let byte = rest.first().copied().unwrap_or_default();
         let found =
             format!("the byte {byte:#04x} is not UTF-8: the text is in an older encoding, such as Windows-1252 or GBK");
-        NotText { line: line_of(&String::from_utf8_lossy(before)), found }
+        DecodeError { line: line_number(&String::from_utf8_lossy(before)), found }
     })
 }
 
-fn utf16(bytes: &[u8], unit: impl Fn([u8; 2]) -> u16) -> Result<Cow<'static, str>, NotText> {
+fn decode_utf16(bytes: &[u8], unit: impl Fn([u8; 2]) -> u16) -> Result<Cow<'static, str>, DecodeError> {
     let (pairs, rest) = bytes.as_chunks::<2>();
     let mut text = String::with_capacity(pairs.len());
     for c in char::decode_utf16(pairs.iter().map(|pair| unit(*pair))) {
         match c {
             Ok(c) => text.push(c),
-            Err(_) => return Err(NotText { line: line_of(&text), found: "it is invalid UTF-16".to_string() }),
+            Err(_) => return Err(DecodeError { line: line_number(&text), found: "it is invalid UTF-16".to_string() }),
         }
     }
     if !rest.is_empty() {
-        return Err(NotText {
-            line: line_of(&text),
+        return Err(DecodeError {
+            line: line_number(&text),
             found: "it is UTF-16 with half a character at its end".to_string(),
         });
     }
     Ok(Cow::Owned(text))
 }
 
-fn line_of(before: &str) -> usize {
-    lines(before).matches('\n').count() + 1
+fn line_number(before: &str) -> usize {
+    normalize_line_ends(before).matches('\n').count() + 1
 }
 
 /// Returns a text with the line ends of this system.
-pub fn lines(text: &str) -> Cow<'_, str> {
+pub fn normalize_line_ends(text: &str) -> Cow<'_, str> {
     match text.contains('\r') {
         true => Cow::Owned(text.replace("\r\n", "\n").replace('\r', "\n")),
         false => Cow::Borrowed(text),
@@ -83,7 +83,7 @@ pub fn lines(text: &str) -> Cow<'_, str> {
 mod tests {
     use super::*;
 
-    fn utf16(text: &str, bytes: impl Fn(u16) -> [u8; 2]) -> Vec<u8> {
+    fn encode_utf16(text: &str, bytes: impl Fn(u16) -> [u8; 2]) -> Vec<u8> {
         text.encode_utf16().flat_map(bytes).collect()
     }
 
@@ -94,15 +94,15 @@ mod tests {
         for bytes in [
             text.as_bytes().to_vec(),
             marked.as_bytes().to_vec(),
-            utf16(&marked, u16::to_le_bytes),
-            utf16(&marked, u16::to_be_bytes),
-            utf16(text, u16::to_le_bytes),
-            utf16(text, u16::to_be_bytes),
+            encode_utf16(&marked, u16::to_le_bytes),
+            encode_utf16(&marked, u16::to_be_bytes),
+            encode_utf16(text, u16::to_le_bytes),
+            encode_utf16(text, u16::to_be_bytes),
         ] {
             assert_eq!(decode(&bytes).as_deref(), Ok(text), "{bytes:x?}");
         }
         assert_eq!(decode(b"").as_deref(), Ok(""));
-        assert_eq!(lines("a\r\nb\rc\n"), "a\nb\nc\n");
+        assert_eq!(normalize_line_ends("a\r\nb\rc\n"), "a\nb\nc\n");
     }
 
     #[test]

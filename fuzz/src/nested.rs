@@ -17,13 +17,13 @@ pub fn json(data: &[u8]) {
     let [first, repeated, last] = [(); 3].map(|()| lines.next().unwrap_or_default());
     for bytes in REPEATED_TO {
         let text = [first, &repeated.repeat(bytes / repeated.len().max(1)), last].concat();
-        let _ = fields::of_body(&text, false);
+        let _ = fields::parse_body(&text, false);
         let mut request = Request::internal("");
         request.data.insert("options".into(), String::from_utf8_lossy(&text).into());
         let _ = request.map("options");
         let part = URL_SAFE_NO_PAD.encode(&text);
         for token in [format!("{part}.e30."), format!("e30.{part}.")] {
-            let _ = (jws::Head::of(&token), jws::unverified(&token));
+            let _ = (jws::JwsHeader::from_token(&token), jws::unverified_claims(&token));
         }
     }
 }

@@ -7,7 +7,7 @@ use holdfast::core::Core;
 use holdfast::http::{error, response, router};
 use holdfast::logical::{Client, Error, Operation};
 use holdfast::runtime::Runtime;
-use holdfast::server::{Node, in_memory};
+use holdfast::server::{Node, start_in_memory};
 
 use crate::wire;
 
@@ -50,7 +50,7 @@ struct Fresh {
 
 impl Fresh {
     fn start() -> Fresh {
-        let (node, token) = block_on(in_memory(Runtime::real())).expect("a server in memory");
+        let (node, token) = block_on(start_in_memory(Runtime::real())).expect("a server in memory");
         Fresh { node, token, inputs: 0 }
     }
 
@@ -58,7 +58,7 @@ impl Fresh {
         if !parts.headers.contains_key("x-vault-token") && !parts.headers.contains_key("authorization") {
             parts.headers.insert("x-vault-token", self.token.parse().expect("a header"));
         }
-        let Ok(head) = router::head(&parts) else { return };
+        let Ok(head) = router::parse_head(&parts) else { return };
         if SPARED.iter().any(|path| head.path.trim_end_matches('/') == *path) {
             return;
         }
@@ -67,9 +67,9 @@ impl Fresh {
         let Ok(request) = head.request("id".into(), &parts.headers, body, Client::default()) else { return };
         let core: &Core = self.node.core();
         let status = match block_on(holdfast::request::pipeline::process_request(core, &request)) {
-            Ok(answer) => response::reply(answer, "id").status,
+            Ok(answer) => response::success_reply(answer, "id").status,
             Err(Error::Standby) => 503,
-            Err(failure) => error::reply(&failure, "id").status,
+            Err(failure) => error::error_reply(&failure, "id").status,
         };
         assert!(!matches!(status, 500..=502 | 504..), "{status} to {operation:?} {path:?}");
     }
@@ -79,7 +79,7 @@ impl Fresh {
         let (mut parts, ()) =
             http::Request::get("/v1/auth/token/lookup-self").body(()).expect("a request").into_parts();
         parts.headers.insert("x-vault-token", self.token.parse().expect("a header"));
-        let Ok(head) = router::head(&parts) else { return false };
+        let Ok(head) = router::parse_head(&parts) else { return false };
         debug_assert_eq!(head.operation, Operation::Read);
         let Ok(request) = head.request("id".into(), &parts.headers, b"", Client::default()) else { return false };
         block_on(holdfast::request::pipeline::process_request(self.node.core(), &request)).is_ok()

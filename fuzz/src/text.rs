@@ -5,10 +5,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use holdfast::logical::Operation;
-use holdfast::policy::{Acl, Ask, Policy, name, path as paths};
+use holdfast::policy::{Acl, AclRequest, Policy, name, path as paths};
 use holdfast::runtime::UnixTime;
 use holdfast::runtime::mem_disk::MemDisk;
-use holdfast::template::{OUTPUT_MAX, Query, Syntax, Template, Value, World};
+use holdfast::template::{OUTPUT_MAX, Query, RenderContext, Syntax, Template, Value};
 
 use crate::server::block_on;
 
@@ -16,11 +16,11 @@ use crate::server::block_on;
 /// interpret differently.
 pub fn path(data: &[u8]) {
     let raw = String::from_utf8_lossy(data);
-    if let Ok(canonical) = paths::canonical(&raw) {
-        assert_eq!(paths::canonical(&canonical).as_ref(), Ok(&canonical), "not stable");
+    if let Ok(canonical) = paths::canonicalize(&raw) {
+        assert_eq!(paths::canonicalize(&canonical).as_ref(), Ok(&canonical), "not stable");
         assert!(!canonical.split('/').any(|segment| segment == "." || segment == ".."), "{canonical:?}");
         assert!(!canonical.contains("//") && !canonical.chars().any(char::is_control), "{canonical:?}");
-        let listed = paths::listed(canonical.clone());
+        let listed = paths::with_trailing_slash(canonical.clone());
         assert_eq!(listed.trim_end_matches('/'), canonical.trim_end_matches('/'));
     }
 }
@@ -30,12 +30,12 @@ pub fn path(data: &[u8]) {
 pub fn policy(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let (path, text) = text.split_once('\n').unwrap_or(("secret/data/a", &text));
-    let (Ok(path), Ok(policy)) = (paths::canonical(path), Policy::parse("fuzz", text)) else { return };
+    let (Ok(path), Ok(policy)) = (paths::canonicalize(path), Policy::parse("fuzz", text)) else { return };
     let acl = Acl::new([&Arc::new(policy)], holdfast::runtime::UnixTime(0));
     let capabilities = acl.capabilities(&path);
     let denied = capabilities.contains(&"deny");
     for operation in [Operation::Read, Operation::Update, Operation::Create, Operation::Delete, Operation::Patch] {
-        let ask = Ask { operation, path: &path, data: &serde_json::Map::new(), wrap_ttl: None };
+        let ask = AclRequest { operation, path: &path, data: &serde_json::Map::new(), wrap_ttl: None };
         assert!(!(denied && acl.check(&ask).allowed), "{operation:?} of {path:?} is allowed and denied");
     }
     let _ = acl.resultant();
@@ -44,11 +44,11 @@ pub fn policy(data: &[u8]) {
 /// Only `root` is folded to the name of the policy that allows everything, and no client can write that policy.
 pub fn policy_name(data: &[u8]) {
     let raw = String::from_utf8_lossy(data);
-    if let Ok(writable) = name::writable(&raw) {
+    if let Ok(writable) = name::check_writable(&raw) {
         assert_ne!(writable, "root");
-        assert_eq!(name::fold(&writable), writable, "not stable");
+        assert_eq!(name::normalize(&writable), writable, "not stable");
     }
-    let _ = name::deletable(&raw);
+    let _ = name::check_deletable(&raw);
 }
 
 pub fn config(data: &[u8]) {
@@ -65,12 +65,13 @@ pub fn config(data: &[u8]) {
 /// A template of the agent. Its output stays within the size limit.
 pub fn template(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
-    let Ok(template) = Template::parse(&text, Syntax::usual("fuzz")) else { return };
+    let Ok(template) = Template::parse(&text, Syntax::consul_template("fuzz")) else { return };
     let known = |query: &Query| match query {
         Query::Read(path) if path.ends_with('b') => None,
         query => Some(Value::from(query.to_string())),
     };
-    let world = World { known: &known, variable: &|_| None, now: UnixTime(0), strict: text.len().is_multiple_of(2) };
+    let world =
+        RenderContext { known: &known, variable: &|_| None, now: UnixTime(0), strict: text.len().is_multiple_of(2) };
     if let Ok(rendered) = template.render(&world).1 {
         assert!(rendered.output.len() <= OUTPUT_MAX);
     }

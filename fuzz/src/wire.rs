@@ -3,14 +3,14 @@
 use bytes::{Bytes, BytesMut};
 use holdfast::http::{ForwardedRequest, fields, forward, router};
 use holdfast::logical::Client;
-use holdfast::policy::path::canonical;
+use holdfast::policy::path::canonicalize;
 use holdfast::raft::transport::frame as frames;
 
 /// The headers of a request as text: a line `METHOD PATH`, then the header lines.
 pub fn head(data: &[u8]) {
     let Some((head, body)) = parse(data) else { return };
-    if let Ok(head) = router::head(&head) {
-        assert_eq!(canonical(&head.path).as_ref(), Ok(&head.path), "a path that is routed and would be refused");
+    if let Ok(head) = router::parse_head(&head) {
+        assert_eq!(canonicalize(&head.path).as_ref(), Ok(&head.path), "a path that is routed and would be refused");
         let _ = head.request("id".into(), &http::HeaderMap::new(), &body, Client::default());
     }
 }
@@ -18,16 +18,16 @@ pub fn head(data: &[u8]) {
 /// A request's body, as JSON and as a form.
 pub fn body(data: &[u8]) {
     for is_form in [false, true] {
-        let _ = fields::of_body(data, is_form);
+        let _ = fields::parse_body(data, is_form);
     }
 }
 
 /// A stream of frames, and the messages in their bodies.
 pub fn frame(data: &[u8]) {
     let mut buffer = BytesMut::from(data);
-    while let Ok(Some(frame)) = frames::take(&mut buffer, 1 << 20) {
+    while let Ok(Some(frame)) = frames::take_frame(&mut buffer, 1 << 20) {
         let _ = ForwardedRequest::decode(&frame.body);
-        let _ = forward::served(&frame.body);
+        let _ = forward::decode_reply(&frame.body);
         let _ = holdfast::raft::join::decode::<holdfast::node::admit::JoinReply>(&frame.body);
         let _ = holdfast::raft::command::Command::decode(&command(frame.body));
     }

@@ -28,14 +28,14 @@ impl Deployment {
         let config = tasks.map_err(|error| error.to_string())?.block_on(async {
             let (runtime, paths) = (Runtime::real(), [path.to_path_buf()]);
             let interfaces = runtime.net.interfaces().unwrap_or_default();
-            let mut variables = holdfast::server::variables();
-            if let Ok(config) = config::load_on(&runtime.disk, &paths, &variables, &interfaces).await {
+            let mut variables = holdfast::server::environment_variables();
+            if let Ok(config) = config::load_with_interfaces(&runtime.disk, &paths, &variables, &interfaces).await {
                 return Ok(config);
             }
             // Many nodes get their own addresses from variables, which only the server's process has.
             variables.insert("VAULT_API_ADDR".into(), "https://node.invalid:8200".into());
             variables.insert("VAULT_CLUSTER_ADDR".into(), "https://node.invalid:8201".into());
-            config::load_on(&runtime.disk, &paths, &variables, &interfaces).await
+            config::load_with_interfaces(&runtime.disk, &paths, &variables, &interfaces).await
         });
         config.map(|config| Deployment::of(&config)).map_err(|error| format!("--from-config: {error}"))
     }

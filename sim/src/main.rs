@@ -233,7 +233,7 @@ fn run_one(what: &What, trace: Option<&str>, log: Option<LevelFilter>, cost: boo
         Err(error) => return harness(&error.to_string()),
     };
     if let Some(name) = &what.mutant {
-        holdfast::runtime::failpoint::plant(name);
+        holdfast::runtime::failpoint::activate_mutant(name);
     }
     let output = match trace.map(open).transpose() {
         Ok(output) => output,

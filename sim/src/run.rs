@@ -73,8 +73,9 @@ fn reached(events: &[Event]) -> Reached {
     let steps = events.iter().filter(|event| event.text.starts_with("step line=")).filter_map(words).collect();
     let first = |event: &Event| event.text.split(' ').next().map(|name| format!("raft:{name}"));
     let of_raft = events.iter().filter(|event| event.kind == "raft").filter_map(first);
-    let points = of_raft.chain(holdfast::runtime::failpoint::reached().into_iter().map(str::to_string)).collect();
-    let marks = holdfast::runtime::failpoint::marks().into_iter().map(str::to_string).collect();
+    let points =
+        of_raft.chain(holdfast::runtime::failpoint::reached_mutants().into_iter().map(str::to_string)).collect();
+    let marks = holdfast::runtime::failpoint::reached_marks().into_iter().map(str::to_string).collect();
     Reached { steps, points, marks }
 }
 

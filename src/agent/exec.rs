@@ -8,7 +8,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
 use super::template::{self, Variables};
-use super::{Part, Shared};
+use super::{AgentContext, TaskResult};
 use crate::config::agent::{AgentConfig, Exec};
 use crate::runtime::child::Child;
 
@@ -17,7 +17,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Starts the program of the `exec` stanza when its variables are ready, restarts it when they change, and ends the
 /// agent with the program's exit code when the program ends by itself.
-pub async fn run(shared: Shared, config: Arc<AgentConfig>) -> Part {
+pub async fn run(shared: AgentContext, config: Arc<AgentConfig>) -> TaskResult {
     let Some(exec) = config.exec.clone() else { return Ok(()) };
     let (sender, variables) = watch::channel(None);
     let renders = template::run_variables(shared.clone(), config, sender);
@@ -34,7 +34,7 @@ pub async fn run(shared: Shared, config: Arc<AgentConfig>) -> Part {
     }
 }
 
-async fn supervise(shared: &Shared, exec: &Exec, mut variables: watch::Receiver<Variables>) -> Part {
+async fn supervise(shared: &AgentContext, exec: &Exec, mut variables: watch::Receiver<Variables>) -> TaskResult {
     let stop = shared.stop.clone();
     let first = async {
         let known = variables.wait_for(Option::is_some).await.ok().and_then(|known| known.clone());
@@ -45,7 +45,7 @@ async fn supervise(shared: &Shared, exec: &Exec, mut variables: watch::Receiver<
     };
     let mut known = tokio::select! {
         biased;
-        _ = stop.asked() => return Ok(()),
+        _ = stop.wait() => return Ok(()),
         known = first => known,
     };
     let failed = |error: std::io::Error| format!("{:?}: {error}", exec.command[0]);
@@ -72,46 +72,46 @@ async fn supervise(shared: &Shared, exec: &Exec, mut variables: watch::Receiver<
             let [one, two, three, four] = &mut passed;
             let name = tokio::select! {
                 biased;
-                code = child.ended() => {
+                code = child.wait() => {
                     let code = code.map_err(failed)?;
                     tracing::info!("{:?} ended with code {code}", exec.command[0]);
-                    stop.ask(code);
+                    stop.trigger(code);
                     return Ok(());
                 }
-                _ = stop.asked() => {
-                    end(&mut child, &exec.restart_stop_signal).await;
+                _ = stop.wait() => {
+                    terminate(&mut child, &exec.restart_stop_signal).await;
                     return Ok(());
                 }
                 () = changed => {
                     known = variables.borrow_and_update().clone().unwrap_or_default();
                     tracing::info!("secrets have changed: restarting {:?}", exec.command[0]);
-                    end(&mut child, &exec.restart_stop_signal).await;
-                    if stop.is_asked() {
+                    terminate(&mut child, &exec.restart_stop_signal).await;
+                    if stop.is_triggered() {
                         return Ok(());
                     }
                     break;
                 }
-                name = next(one) => name,
-                name = next(two) => name,
-                name = next(three) => name,
-                name = next(four) => name,
+                name = next_signal(one) => name,
+                name = next_signal(two) => name,
+                name = next_signal(three) => name,
+                name = next_signal(four) => name,
             };
             let _ = child.signal(name);
         }
     }
 }
 
-type Kind = fn() -> SignalKind;
+type SignalKindFn = fn() -> SignalKind;
 
 /// Signals that the agent passes on to the program.
-const PASSED: [(Kind, &str); 4] = [
+const PASSED: [(SignalKindFn, &str); 4] = [
     (SignalKind::hangup, "SIGHUP"),
     (SignalKind::user_defined1, "SIGUSR1"),
     (SignalKind::user_defined2, "SIGUSR2"),
     (SignalKind::window_change, "SIGWINCH"),
 ];
 
-async fn next(from: &mut (std::io::Result<tokio::signal::unix::Signal>, &'static str)) -> &'static str {
+async fn next_signal(from: &mut (std::io::Result<tokio::signal::unix::Signal>, &'static str)) -> &'static str {
     let received = match &mut from.0 {
         Ok(signals) => signals.recv().await,
         Err(_) => None,
@@ -123,11 +123,11 @@ async fn next(from: &mut (std::io::Result<tokio::signal::unix::Signal>, &'static
 }
 
 /// Asks the program to end, and kills it if it does not.
-async fn end(child: &mut Child, name: &str) {
+async fn terminate(child: &mut Child, name: &str) {
     let _ = child.signal(name);
-    if tokio::time::timeout(PATIENCE, child.ended()).await.is_err() {
+    if tokio::time::timeout(PATIENCE, child.wait()).await.is_err() {
         tracing::warn!("the program did not stop within {PATIENCE:?}: killing it");
         let _ = child.signal("SIGKILL");
-        let _ = child.ended().await;
+        let _ = child.wait().await;
     }
 }

@@ -5,12 +5,12 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use crate::runtime::disk::Open;
+use crate::runtime::disk::FileOptions;
 use crate::runtime::{Pool, Runtime, real};
 
 /// Owner and permissions of a file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Access {
+pub struct FileAccess {
     /// The permissions. `None` keeps those of the existing file, or uses `default_mode` for a new one.
     pub mode: Option<u32>,
     /// The permissions of a new file if `mode` is `None`.
@@ -26,27 +26,33 @@ pub struct Access {
 ///
 /// # Errors
 /// If the user or group does not exist, or if this process may not set them. The old file stays then.
-pub async fn write(runtime: &Runtime, path: &Path, bytes: Bytes, access: &Access) -> io::Result<()> {
+pub async fn write(runtime: &Runtime, path: &Path, bytes: Bytes, access: &FileAccess) -> io::Result<()> {
     let path = runtime.disk.real_path(path).await?;
     let mut temporary = path.as_os_str().to_os_string();
     temporary.push(format!(".{}", runtime.entropy.uuid()));
     let temporary = PathBuf::from(temporary);
-    let written = write_by(runtime, &path, &temporary, bytes, access).await;
+    let written = write_and_rename(runtime, &path, &temporary, bytes, access).await;
     if written.is_err() {
         let _ = runtime.disk.remove(&temporary).await;
     }
     written
 }
 
-async fn write_by(runtime: &Runtime, path: &Path, temporary: &Path, bytes: Bytes, access: &Access) -> io::Result<()> {
+async fn write_and_rename(
+    runtime: &Runtime,
+    path: &Path,
+    temporary: &Path,
+    bytes: Bytes,
+    access: &FileAccess,
+) -> io::Result<()> {
     // Only the owner may read the file until its permissions are set.
-    let file = runtime.disk.open(temporary, Open::NEW).await?;
+    let file = runtime.disk.open(temporary, FileOptions::NEW).await?;
     file.write_at(0, bytes).await?;
     file.sync().await?;
     let (access, old, new) = (access.clone(), path.to_path_buf(), temporary.to_path_buf());
     let given = move || {
-        let mode = access.mode.or_else(|| real::mode(&old).ok()).unwrap_or(access.default_mode);
-        real::give(&new, access.user.as_deref(), access.group.as_deref(), Some(mode))
+        let mode = access.mode.or_else(|| real::file_mode(&old).ok()).unwrap_or(access.default_mode);
+        real::set_owner_and_mode(&new, access.user.as_deref(), access.group.as_deref(), Some(mode))
     };
     runtime.offload.run(Pool::Disk, given).await?;
     runtime.disk.rename(temporary, path).await?;
@@ -62,19 +68,19 @@ mod tests {
     async fn a_file_is_replaced_with_its_permissions() {
         let home = tempfile::tempdir().unwrap();
         let (runtime, path) = (Runtime::real(), home.path().join("token"));
-        let mode = || real::mode(&path).unwrap();
-        let write = |access: Access| {
+        let mode = || real::file_mode(&path).unwrap();
+        let write = |access: FileAccess| {
             let (runtime, path) = (runtime.clone(), path.clone());
             async move { write(&runtime, &path, Bytes::from_static(b"text"), &access).await }
         };
-        write(Access { default_mode: 0o644, ..Access::default() }).await.unwrap();
+        write(FileAccess { default_mode: 0o644, ..FileAccess::default() }).await.unwrap();
         assert_eq!(mode(), 0o644);
-        write(Access { mode: Some(0o640), ..Access::default() }).await.unwrap();
+        write(FileAccess { mode: Some(0o640), ..FileAccess::default() }).await.unwrap();
         assert_eq!(mode(), 0o640);
-        write(Access { default_mode: 0o644, ..Access::default() }).await.unwrap();
+        write(FileAccess { default_mode: 0o644, ..FileAccess::default() }).await.unwrap();
         assert_eq!(mode(), 0o640);
         // If the owner cannot be set, nothing is changed, and no temporary file is left.
-        let nobody = Access { user: Some("no such user".into()), mode: Some(0o600), ..Access::default() };
+        let nobody = FileAccess { user: Some("no such user".into()), mode: Some(0o600), ..FileAccess::default() };
         assert!(write(nobody).await.is_err());
         assert_eq!((mode(), runtime.disk.list(home.path()).await.unwrap().len()), (0o640, 1));
     }

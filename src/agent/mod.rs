@@ -3,7 +3,7 @@
 //! variables.
 //!
 //! [`run`] starts the parts, and ends when the first of them gives a reason to. A part is a function that takes
-//! [`Shared`] and the configuration and returns a [`Part`]. It reaches the server only through [`Shared::client`].
+//! [`AgentContext`] and the configuration and returns a [`TaskResult`]. It reaches the server only through [`AgentContext::client`].
 
 mod auto_auth;
 mod exec;
@@ -19,20 +19,20 @@ use std::sync::Arc;
 use tokio::sync::{Notify, watch};
 
 pub use process::{load, serve};
-pub use run::{Start, run};
+pub use run::{StartParams, run};
 
 use crate::client::Client;
 use crate::runtime::Runtime;
 use crate::secret::Secret;
 
-/// The result of a part. `Ok` means that the part has finished: it was stopped ([`Shared::stop`]), or, with
+/// The result of a part. `Ok` means that the part has finished: it was stopped ([`AgentContext::stop`]), or, with
 /// `exit_after_auth`, it has done its work once. An error ends the agent with code 1. Its text is for operators, and
 /// names the file or address.
-pub type Part = Result<(), String>;
+pub type TaskResult = Result<(), String>;
 
 /// The data that all parts share. Cheap to clone.
 #[derive(Clone)]
-pub struct Shared {
+pub struct AgentContext {
     pub runtime: Runtime,
     /// A client for the server in the `vault` stanza, the environment and the flags, with their namespace and
     /// retries, but **without a token**. `client.with(|config| config.token = ...)` returns a client with a token.
@@ -45,8 +45,8 @@ pub struct Shared {
     /// Number of signals to reload files (SIGHUP), such as the certificates of listeners.
     pub reloads: watch::Receiver<u64>,
     /// Stops the agent, and reports that it is stopping.
-    pub stop: Stop,
-    doubt: Arc<Notify>,
+    pub stop: StopSignal,
+    token_refused: Arc<Notify>,
 }
 
 /// The token from a login of the agent.
@@ -60,7 +60,7 @@ pub struct Login {
     pub number: u64,
 }
 
-impl Shared {
+impl AgentContext {
     /// Waits for the agent's own token. Returns `None` if the agent is stopped before.
     pub async fn token(&self) -> Option<Login> {
         let mut tokens = self.tokens.clone();
@@ -74,28 +74,28 @@ impl Shared {
         tokio::select! {
             biased;
             login = token => login,
-            _ = self.stop.asked() => None,
+            _ = self.stop.wait() => None,
         }
     }
 
     /// Reports that the server has refused (403) a request with the agent's own token. Auto-auth then checks the
     /// token, and logs in again if the token is invalid. The call is cheap and may be made at each refusal.
-    pub fn doubt_token(&self) {
-        self.doubt.notify_one();
+    pub fn report_token_refused(&self) {
+        self.token_refused.notify_one();
     }
 }
 
 /// Stops the agent. Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Stop(Arc<watch::Sender<Option<u8>>>);
+pub struct StopSignal(Arc<watch::Sender<Option<u8>>>);
 
-impl Stop {
-    fn new() -> Stop {
-        Stop(Arc::new(watch::Sender::new(None)))
+impl StopSignal {
+    fn new() -> StopSignal {
+        StopSignal(Arc::new(watch::Sender::new(None)))
     }
 
     /// Stops the agent with this exit code. Only the first call counts.
-    pub fn ask(&self, code: u8) {
+    pub fn trigger(&self, code: u8) {
         self.0.send_if_modified(|asked| match asked {
             None => {
                 *asked = Some(code);
@@ -106,12 +106,12 @@ impl Stop {
     }
 
     /// Returns whether the agent is stopping.
-    pub fn is_asked(&self) -> bool {
+    pub fn is_triggered(&self) -> bool {
         self.0.borrow().is_some()
     }
 
     /// Waits until the agent is stopped, and returns its exit code. Each part then has [`DRAIN`] to finish its work.
-    pub async fn asked(&self) -> u8 {
+    pub async fn wait(&self) -> u8 {
         let mut asked = self.0.subscribe();
         let code = asked.wait_for(Option::is_some).await.ok().and_then(|code| *code);
         match code {

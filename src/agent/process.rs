@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::watch;
 
-use super::{Start, Stop, run};
+use super::{StartParams, StopSignal, run};
 use crate::client::Client;
 use crate::config::agent::{self, AgentConfig};
 use crate::runtime::Runtime;
@@ -26,7 +26,7 @@ pub async fn load(
 ) -> Result<AgentConfig, String> {
     let config = agent::load(&runtime.disk, files, variables, &server::interfaces(runtime)).await;
     let mut config = config.map_err(|error| error.to_string())?;
-    args.set(&mut config.log)?;
+    args.apply_to(&mut config.log)?;
     Ok(config)
 }
 
@@ -44,7 +44,7 @@ where
     F: Future<Output = Result<AgentConfig, String>>,
 {
     let runtime = client.runtime().clone();
-    let mut hang_up = server::hold_signals()?;
+    let mut hang_up = server::install_signal_handlers()?;
     let listen = |kind| signal(kind).map_err(|error| error.to_string());
     let (mut terminate, mut interrupt) = (listen(SignalKind::terminate())?, listen(SignalKind::interrupt())?);
     let log = log::init(&config.log, &runtime, &Metrics::new(runtime.clock.clone())).await;
@@ -61,23 +61,23 @@ where
     }
     tracing::info!(server = client.config().address, version = crate::VERSION, "the agent is starting");
     let (reloaded, reloads) = watch::channel(0);
-    let stop = Stop::new();
-    let started = Start { runtime: runtime.clone(), client, environment, config, reloads, stop: stop.clone() };
+    let stop = StopSignal::new();
+    let started = StartParams { runtime: runtime.clone(), client, environment, config, reloads, stop: stop.clone() };
     let mut running = std::pin::pin!(run(started));
-    crate::runtime::real::tell_manager(sd_notify::NotifyState::Ready);
+    crate::runtime::real::notify_systemd(sd_notify::NotifyState::Ready);
     let code = loop {
         tokio::select! {
             biased;
             code = &mut running => break code,
-            _ = terminate.recv() => stop.ask(0),
-            _ = interrupt.recv() => stop.ask(0),
+            _ = terminate.recv() => stop.trigger(0),
+            _ = interrupt.recv() => stop.trigger(0),
             _ = hang_up.recv() => {
                 reload(&log, load().await);
                 reloaded.send_modify(|count| *count += 1);
             }
         }
     };
-    crate::runtime::real::tell_manager(sd_notify::NotifyState::Stopping);
+    crate::runtime::real::notify_systemd(sd_notify::NotifyState::Stopping);
     tracing::info!(code, "the agent has stopped");
     if let Some(path) = pid_file {
         let _ = runtime.disk.remove(&path).await;

@@ -6,16 +6,16 @@ use std::sync::Arc;
 use tokio::sync::{Notify, watch};
 use tokio::task::{JoinError, JoinSet};
 
-use super::auto_auth::{self, Outlets, sink};
+use super::auto_auth::{self, TokenChannels, sink};
 use super::proxy::Proxy;
-use super::{DRAIN, Part, Shared, Stop, exec, template};
+use super::{AgentContext, DRAIN, StopSignal, TaskResult, exec, template};
 use crate::client::Client;
 use crate::config::agent::AgentConfig;
 use crate::runtime::Runtime;
 use crate::secret::Secret;
 
 /// The data to start an agent.
-pub struct Start {
+pub struct StartParams {
     pub runtime: Runtime,
     /// A client for the server, without a token.
     pub client: Client,
@@ -24,23 +24,24 @@ pub struct Start {
     pub config: AgentConfig,
     /// Number of signals to reload files.
     pub reloads: watch::Receiver<u64>,
-    pub stop: Stop,
+    pub stop: StopSignal,
 }
 
 /// Runs an agent until it is stopped, a part fails, or, with `exit_after_auth`, all parts have done their work once.
 /// Returns the exit code.
-pub async fn run(start: Start) -> u8 {
-    let Start { runtime, client, environment, config, reloads, stop } = start;
+pub async fn run(start: StartParams) -> u8 {
+    let StartParams { runtime, client, environment, config, reloads, stop } = start;
     let (tokens, known) = watch::channel(None);
     let (sinks, written) = watch::channel(None);
     let doubt = Arc::new(Notify::new());
     let environment = Arc::new(environment);
-    let shared = Shared { runtime, client, environment, tokens: known, reloads, stop: stop.clone(), doubt };
+    let shared =
+        AgentContext { runtime, client, environment, tokens: known, reloads, stop: stop.clone(), token_refused: doubt };
     let config = Arc::new(config);
 
     let proxy = Proxy::new(shared.clone(), Arc::clone(&config));
     // Parts that serve clients until the agent ends.
-    let mut servers: JoinSet<Part> = JoinSet::new();
+    let mut servers: JoinSet<TaskResult> = JoinSet::new();
     let former = match prepare(&shared, &config, &proxy, &mut servers).await {
         Ok(former) => former,
         Err(error) => {
@@ -50,14 +51,14 @@ pub async fn run(start: Start) -> u8 {
     };
 
     // Parts that end by themselves with `exit_after_auth`.
-    let mut makers: JoinSet<Part> = JoinSet::new();
-    let outlets = Arc::new(Outlets { tokens, sinks });
+    let mut makers: JoinSet<TaskResult> = JoinSet::new();
+    let outlets = Arc::new(TokenChannels { tokens, sinks });
     if config.auto_auth.is_some() {
         makers.spawn(auto_auth::run(shared.clone(), Arc::clone(&config), Arc::clone(&outlets), former));
         makers.spawn(sink::run(shared.clone(), Arc::clone(&config), written));
     }
     // Leases for templates and variables are cached too, and so survive a restart.
-    let through_cache = Shared { client: proxy.client(), ..shared.clone() };
+    let through_cache = AgentContext { client: proxy.client(), ..shared.clone() };
     if !config.templates.is_empty() {
         makers.spawn(template::run(through_cache.clone(), Arc::clone(&config)));
     }
@@ -68,22 +69,22 @@ pub async fn run(start: Start) -> u8 {
     loop {
         let ended = tokio::select! {
             biased;
-            _ = stop.asked() => break,
+            _ = stop.wait() => break,
             Some(ended) = servers.join_next() => ended,
             ended = makers.join_next(), if config.exit_after_auth || !makers.is_empty() => match ended {
                 Some(ended) => ended,
                 None => {
-                    stop.ask(0);
+                    stop.trigger(0);
                     break;
                 }
             },
         };
-        if let Err(error) = outcome(ended) {
+        if let Err(error) = flatten_join_result(ended) {
             tracing::error!("{error}");
-            stop.ask(1);
+            stop.trigger(1);
         }
     }
-    let code = stop.asked().await;
+    let code = stop.wait().await;
     let parts = async {
         while servers.join_next().await.is_some() {}
         while makers.join_next().await.is_some() {}
@@ -98,10 +99,10 @@ pub async fn run(start: Start) -> u8 {
 /// Does everything that can fail before the first login. A login may use up a secret id, which must not be lost in a
 /// start that fails. Returns the token of the agent's previous run, if there is one.
 async fn prepare(
-    shared: &Shared,
+    shared: &AgentContext,
     config: &Arc<AgentConfig>,
     proxy: &Arc<Proxy>,
-    servers: &mut JoinSet<Part>,
+    servers: &mut JoinSet<TaskResult>,
 ) -> Result<Option<Secret>, String> {
     template::check(shared, config).await?;
     let former = proxy.restore().await?;
@@ -109,13 +110,13 @@ async fn prepare(
         servers.spawn(Arc::clone(proxy).run());
         tokio::select! {
             biased;
-            Some(ended) = servers.join_next() => outcome(ended)?,
-            () = proxy.listens() => {}
+            Some(ended) = servers.join_next() => flatten_join_result(ended)?,
+            () = proxy.wait_until_listening() => {}
         }
     }
     Ok(former.map(|former| former.token))
 }
 
-fn outcome(ended: Result<Part, JoinError>) -> Part {
+fn flatten_join_result(ended: Result<TaskResult, JoinError>) -> TaskResult {
     ended.unwrap_or_else(|panic| Err(format!("a part of the agent failed: {panic}")))
 }

@@ -6,20 +6,20 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 
-use crate::api::Found;
+use crate::api::BuiltinEndpoint;
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
-use crate::logical::endpoint::{self, Served};
+use crate::logical::endpoint::{self, OperationHandler};
 use crate::logical::{Error, Operation, Request, Response, Result};
 use crate::mounts::table::Mount;
 use crate::mounts::view::MountView;
-use crate::request::authorize::Authorized;
-use crate::request::external::Next;
+use crate::request::authorize::AuthorizedRequest;
+use crate::request::external::NextStep;
 use crate::runtime::UnixTime;
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 
 pub(crate) use crate::logical::endpoint::{delete, list, patch, read, update};
-use crate::logical::route::{Access, Params};
+use crate::logical::route::{AccessRule, Params};
 
 /// One of the server's own paths, with the functions that serve it.
 pub(crate) type Endpoint = endpoint::Endpoint<Serve>;
@@ -28,60 +28,61 @@ pub(crate) type Endpoint = endpoint::Endpoint<Serve>;
 #[derive(Clone, Copy)]
 pub(crate) struct Serve {
     /// Serves a request after its token and policies were checked.
-    pub checked: Option<Checked>,
+    pub checked: Option<AuthorizedHandler>,
     /// Serves a request without a check of its token.
-    pub open: Option<Open>,
+    pub open: Option<AnonymousHandler>,
 }
 
 /// A function that serves a request in the request's transaction.
-pub(crate) type Checked = for<'a, 'b> fn(&'a Core, &'a mut EndpointContext<'b>) -> BoxFuture<'a, Result<Response>>;
+pub(crate) type AuthorizedHandler =
+    for<'a, 'b> fn(&'a Core, &'a mut EndpointContext<'b>) -> BoxFuture<'a, Result<Response>>;
 
 /// A function that also works if the node is sealed or has no cluster.
 #[derive(Clone, Copy)]
-pub(crate) struct Open {
+pub(crate) struct AnonymousHandler {
     /// The requests that the function serves.
-    pub door: Door,
+    pub access: AnonymousAccess,
     /// The function. It returns `None` if the request needs a token after all.
     pub serve: for<'a> fn(&'a Core, &'a Request) -> BoxFuture<'a, Result<Option<Response>>>,
 }
 
 /// The requests that are served without a check of their token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Door {
+pub(crate) enum AnonymousAccess {
     /// All requests.
-    Anybody,
+    Always,
     /// All requests, but the function may decide that a token is needed.
-    Unsure,
+    HandlerDecides,
     /// Requests without a token.
     WithoutToken,
     /// Requests from a listener that allows access to the list of requests in progress without a token.
     InFlight,
 }
 
-impl Open {
+impl AnonymousHandler {
     /// Runs the function with the fields that its endpoint declares.
     pub async fn run(self, endpoint: Option<&Endpoint>, core: &Core, request: &Request) -> Result<Option<Response>> {
         let contract = endpoint.ok_or_else(Error::unsupported_path)?.contract();
-        let admitted = contract.admit(request)?;
-        contract.watch(&admitted, (self.serve)(core, &admitted)).await
+        let admitted = contract.filter_request(request)?;
+        contract.run_with_field_check(&admitted, (self.serve)(core, &admitted)).await
     }
 
     /// Returns whether the function serves the request.
-    pub fn lets(&self, request: &Request) -> bool {
-        match self.door {
-            Door::Anybody | Door::Unsure => true,
-            Door::WithoutToken => request.token.is_none(),
-            Door::InFlight => request.client.access.in_flight_requests,
+    pub fn accepts_request(&self, request: &Request) -> bool {
+        match self.access {
+            AnonymousAccess::Always | AnonymousAccess::HandlerDecides => true,
+            AnonymousAccess::WithoutToken => request.token.is_none(),
+            AnonymousAccess::InFlight => request.client.access.in_flight_requests,
         }
     }
 }
 
 /// An authorized request to one of the server's own endpoints, with all that is needed to serve it.
 pub(crate) struct EndpointContext<'a> {
-    pub unsealed: &'a Unsealed,
+    pub unsealed: &'a UnsealedKeys,
     pub txn: &'a mut BarrierTxn,
     /// The caller and the permissions from its policies.
-    pub authorized: &'a Authorized,
+    pub authorized: &'a AuthorizedRequest,
     pub request: &'a Request,
     /// Parameters of the path, in order.
     pub params: Params<'a>,
@@ -112,7 +113,7 @@ impl<'a> EndpointContext<'a> {
 /// - `serve!(rotate)`: `rotate(core, context)` serves authorized callers.
 /// - `serve!(revoke, true)`: `revoke(core, context, true)` serves authorized callers.
 /// - `serve!(openly init)`: `init(core, request)` serves all callers, without a token.
-/// - `serve!(mounts; WithoutToken mounts_for_all)`: `mounts_for_all(core, request)` serves requests of this [`Door`].
+/// - `serve!(mounts; WithoutToken mounts_for_all)`: `mounts_for_all(core, request)` serves requests of this [`AnonymousAccess`].
 /// - `serve!(cancel; unsure cancel_own)`: `cancel_own(core, request)` returns `None` if the request needs a token.
 macro_rules! serve {
     ($checked:path $(, $more:expr)*) => {
@@ -124,8 +125,8 @@ macro_rules! serve {
     (openly $open:path $(, $more:expr)*) => {
         $crate::api::endpoint::Serve {
             checked: None,
-            open: Some($crate::api::endpoint::Open {
-                door: $crate::api::endpoint::Door::Anybody,
+            open: Some($crate::api::endpoint::AnonymousHandler {
+                access: $crate::api::endpoint::AnonymousAccess::Always,
                 serve: |core, request| Box::pin(async move { $open(core, request $(, $more)*).await.map(Some) }),
             }),
         }
@@ -133,8 +134,8 @@ macro_rules! serve {
     ($checked:path $(, $more:expr)*; unsure $open:path) => {
         $crate::api::endpoint::Serve {
             checked: Some(|core, context| Box::pin($checked(core, context $(, $more)*))),
-            open: Some($crate::api::endpoint::Open {
-                door: $crate::api::endpoint::Door::Unsure,
+            open: Some($crate::api::endpoint::AnonymousHandler {
+                access: $crate::api::endpoint::AnonymousAccess::HandlerDecides,
                 serve: |core, request| Box::pin($open(core, request $(, $more)*)),
             }),
         }
@@ -142,8 +143,8 @@ macro_rules! serve {
     ($checked:path; $door:ident $open:path) => {
         $crate::api::endpoint::Serve {
             checked: Some(|core, context| Box::pin($checked(core, context))),
-            open: Some($crate::api::endpoint::Open {
-                door: $crate::api::endpoint::Door::$door,
+            open: Some($crate::api::endpoint::AnonymousHandler {
+                access: $crate::api::endpoint::AnonymousAccess::$door,
                 serve: |core, request| Box::pin(async move { $open(core, request).await.map(Some) }),
             }),
         }
@@ -157,13 +158,13 @@ pub(crate) use serve;
 /// If the path has no endpoint, its endpoint has no such operation, or the function fails.
 pub(crate) async fn call(
     core: &Core,
-    found: Found,
-    unsealed: &Unsealed,
+    found: BuiltinEndpoint,
+    unsealed: &UnsealedKeys,
     txn: &mut BarrierTxn,
-    authorized: &Authorized,
+    authorized: &AuthorizedRequest,
     request: &Request,
     external_answer: Option<&Value>,
-) -> Result<Next> {
+) -> Result<NextStep> {
     let (path, operation) = (authorized.rest.as_str(), authorized.operation);
     if operation.writes() && path.ends_with('/') {
         return Err(Error::invalid("cannot write to a path ending in '/'"));
@@ -171,29 +172,31 @@ pub(crate) async fn call(
     let endpoint = found.endpoint().ok_or_else(Error::unsupported_path)?;
     let served = endpoint.verb(operation).ok_or_else(|| match found {
         // Vault has no path that ends with a slash here, as lists do.
-        Found::Token(_) if operation == Operation::List => Error::unsupported_path(),
+        BuiltinEndpoint::Token(_) if operation == Operation::List => Error::unsupported_path(),
         _ => Error::Unsupported,
     })?;
     let params = endpoint.params(path).ok_or_else(Error::unsupported_path)?;
     let serve = served.serve.checked.ok_or(Error::Unsupported)?;
     let now = core.runtime.clock.now();
-    let admitted = endpoint.contract().admit(request)?;
+    let admitted = endpoint.contract().filter_request(request)?;
     let mut context =
         EndpointContext { unsealed, txn, authorized, request: &admitted, params, now, external_answer, question: None };
-    let response = endpoint.contract().watch(&admitted, serve(core, &mut context)).await?;
+    let response = endpoint.contract().run_with_field_check(&admitted, serve(core, &mut context)).await?;
     Ok(match context.question {
-        Some((mount, question)) => Next::Ask(mount, question),
-        None => Next::Answer(endpoint.warn(request, response)),
+        Some((mount, question)) => NextStep::Ask(mount, question),
+        None => NextStep::Respond(endpoint.warn(request, response)),
     })
 }
 
 /// Returns whether all operations of the endpoint work without a token.
-pub(crate) fn is_for_all(endpoint: &Endpoint) -> bool {
-    endpoint.verbs.iter().all(|served| served.access == Access::Open)
+pub(crate) fn needs_no_token(endpoint: &Endpoint) -> bool {
+    endpoint.verbs.iter().all(|served| served.access == AccessRule::Open)
 }
 
 /// Makes operations work without a token, with answers that have no envelope.
-pub(crate) const fn open_and_bare<const N: usize>(mut verbs: [Served<Serve>; N]) -> [Served<Serve>; N] {
+pub(crate) const fn make_open_and_bare<const N: usize>(
+    mut verbs: [OperationHandler<Serve>; N],
+) -> [OperationHandler<Serve>; N] {
     let mut at = 0;
     while at < N {
         verbs[at] = verbs[at].open().bare();

@@ -9,17 +9,17 @@ pub(crate) mod sys;
 pub(crate) mod token;
 
 #[doc(hidden)]
-pub use crate::request::pipeline::{BodyLimit, admit, process_request as handle, refuse};
+pub use crate::request::pipeline::{BodyLimit, admit_body, process_request as handle, refuse_body};
 
 use crate::logical::Operation;
 
-use crate::logical::contract::Contract;
-use crate::logical::endpoint::Row;
-use crate::logical::route::Verb;
+use crate::logical::contract::EndpointContract;
+use crate::logical::endpoint::EndpointInfo;
+use crate::logical::route::OperationSpec;
 
 /// The endpoint of a request to one of the server's own mounts; `None` if the mount has no such path.
 #[derive(Clone, Copy)]
-pub(crate) enum Found {
+pub(crate) enum BuiltinEndpoint {
     /// An endpoint of `sys/`.
     System(Option<&'static endpoint::Endpoint>),
     /// An endpoint of `auth/token/`.
@@ -30,37 +30,39 @@ pub(crate) enum Found {
 
 /// Finds the endpoint of a request; `None` if a backend serves the request. The server's own mounts have fixed paths,
 /// so this needs no mount table, which a sealed node could not read.
-pub(crate) fn find(path: &str) -> Option<Found> {
+pub(crate) fn find_endpoint(path: &str) -> Option<BuiltinEndpoint> {
     let (first, rest) = path.split_once('/')?;
     match first {
-        "sys" => Some(Found::System(sys::find(rest))),
-        "identity" => Some(Found::Identity(identity::find(rest))),
-        "auth" => rest.strip_prefix("token/").map(|rest| Found::Token(token::find(rest))),
+        "sys" => Some(BuiltinEndpoint::System(sys::find_endpoint(rest))),
+        "identity" => Some(BuiltinEndpoint::Identity(identity::find_endpoint(rest))),
+        "auth" => rest.strip_prefix("token/").map(|rest| BuiltinEndpoint::Token(token::find_endpoint(rest))),
         _ => None,
     }
 }
 
 /// Returns the server's own mounts: the path of each, with its endpoints.
-pub fn rows() -> [(&'static str, Vec<Row>); 3] {
+pub fn builtin_endpoint_rows() -> [(&'static str, Vec<EndpointInfo>); 3] {
     [
-        ("sys/", sys::rows().collect()),
-        ("auth/token/", token::rows().collect()),
-        ("identity/", identity::rows().collect()),
+        ("sys/", sys::endpoint_rows().collect()),
+        ("auth/token/", token::endpoint_rows().collect()),
+        ("identity/", identity::endpoint_rows().collect()),
     ]
 }
 
-impl Found {
+impl BuiltinEndpoint {
     pub fn endpoint(self) -> Option<&'static endpoint::Endpoint> {
-        let (Found::System(endpoint) | Found::Token(endpoint) | Found::Identity(endpoint)) = self;
+        let (BuiltinEndpoint::System(endpoint)
+        | BuiltinEndpoint::Token(endpoint)
+        | BuiltinEndpoint::Identity(endpoint)) = self;
         endpoint
     }
 
-    pub fn contract(self) -> Option<Contract> {
+    pub fn contract(self) -> Option<EndpointContract> {
         Some(self.endpoint()?.contract())
     }
 
     /// Returns the properties of an operation on the endpoint, if the endpoint has this operation.
-    pub fn verb(self, operation: Operation) -> Option<&'static Verb> {
+    pub fn operation_spec(self, operation: Operation) -> Option<&'static OperationSpec> {
         self.endpoint()?.verb(operation).map(|served| &served.verb)
     }
 }

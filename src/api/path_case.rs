@@ -4,14 +4,14 @@
 use crate::api;
 use crate::barrier::BarrierTxn;
 use crate::logical::Result;
-use crate::logical::contract::Contract;
+use crate::logical::contract::EndpointContract;
 use crate::mounts::Mounts;
 use crate::mounts::table::Mount;
 use crate::mounts::view::MountView;
 
 /// Returns the row for the whole `path`. `rest` is the part of the path behind its mount.
-pub(crate) fn contract_of(mounts: &Mounts, path: &str, mount: &Mount, rest: &str) -> Option<Contract> {
-    match api::find(path) {
+pub(crate) fn find_contract(mounts: &Mounts, path: &str, mount: &Mount, rest: &str) -> Option<EndpointContract> {
+    match api::find_endpoint(path) {
         Some(found) => found.contract(),
         None => Some(mounts.backend(mount)?.find(rest)?.contract()),
     }
@@ -21,7 +21,7 @@ pub(crate) fn contract_of(mounts: &Mounts, path: &str, mount: &Mount, rest: &str
 pub(crate) async fn caseless_segments(
     mounts: &Mounts,
     txn: &mut BarrierTxn,
-    contract: Option<Contract>,
+    contract: Option<EndpointContract>,
     mount: &Mount,
     rest: &str,
 ) -> Result<Vec<usize>> {

@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-pub use reader::{Part, Reader};
+pub use reader::{ArchivePart, Reader};
 pub use writer::Writer;
 
 /// Names of the files in an archive, in their order.
@@ -56,13 +56,13 @@ pub struct Meta {
     pub size: u64,
     /// Fields that only Holdfast writes.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub holdfast: Option<Own>,
+    pub holdfast: Option<HoldfastMeta>,
 }
 
 /// Fields of `meta.json` that only Holdfast writes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub struct Own {
+pub struct HoldfastMeta {
     /// Format of `state.bin`.
     pub format: u32,
     /// Cluster version. A node that does not know this version would misread the records.
@@ -109,9 +109,9 @@ pub enum ArchiveError {
     State(String),
 }
 
-impl Own {
+impl HoldfastMeta {
     /// Returns the name of a key's kind; for `logical` with the UUID of the mount.
-    pub fn name(&self, key: &[u8]) -> String {
+    pub fn kind_name(&self, key: &[u8]) -> String {
         let kind = key.first().copied().unwrap_or(0);
         match (self.kinds.get(&kind).map(String::as_str), key.get(5..21)) {
             (Some("logical"), Some(mount)) => format!("logical/{}", hex::encode(mount)),
@@ -122,7 +122,7 @@ impl Own {
 }
 
 /// Formats the sums as `sha256sum` does.
-pub fn sums_text(sums: &[(String, [u8; 32])]) -> String {
+pub fn format_checksums(sums: &[(String, [u8; 32])]) -> String {
     sums.iter().map(|(name, sum)| format!("{}  {name}\n", hex::encode(sum))).collect()
 }
 

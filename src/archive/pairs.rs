@@ -12,13 +12,13 @@ const KEY: u8 = 1 << 3 | 2;
 const VALUE: u8 = 2 << 3 | 2;
 
 /// Returns the length of a record with a key and a value of these lengths, in bytes.
-pub fn length(key: usize, value: usize) -> usize {
+pub fn record_length(key: usize, value: usize) -> usize {
     let message = message_length(key, value);
     varint_length(message) + message
 }
 
 /// Appends a record to `out`.
-pub fn put(out: &mut Vec<u8>, key: &[u8], value: &[u8]) {
+pub fn append_record(out: &mut Vec<u8>, key: &[u8], value: &[u8]) {
     put_varint(out, message_length(key.len(), value.len()));
     for (tag, bytes) in [(KEY, key), (VALUE, value)] {
         out.push(tag);
@@ -29,11 +29,11 @@ pub fn put(out: &mut Vec<u8>, key: &[u8], value: &[u8]) {
 
 /// Reads records from data that arrives in pieces.
 #[derive(Default)]
-pub struct Pairs {
+pub struct PairReader {
     buffer: BytesMut,
 }
 
-impl Pairs {
+impl PairReader {
     /// Adds the next piece.
     pub fn push(&mut self, piece: &[u8]) {
         self.buffer.extend_from_slice(piece);
@@ -55,7 +55,7 @@ impl Pairs {
         let at = self.buffer.len() - head.len();
         self.buffer.advance(at);
         let record = self.buffer.split_to(length).freeze();
-        read(record).map(Some).ok_or_else(|| ArchiveError::State("a malformed record".into()))
+        parse_record(record).map(Some).ok_or_else(|| ArchiveError::State("a malformed record".into()))
     }
 
     /// Returns whether all data was read.
@@ -65,14 +65,14 @@ impl Pairs {
 }
 
 /// Parses a message and ignores unknown fields.
-fn read(mut record: Bytes) -> Option<(Bytes, Bytes)> {
+fn parse_record(mut record: Bytes) -> Option<(Bytes, Bytes)> {
     let (mut key, mut value) = (Bytes::new(), Bytes::new());
     while !record.is_empty() {
-        let tag = varint(&mut record)?;
+        let tag = read_varint(&mut record)?;
         match tag & 7 {
-            0 => drop(varint(&mut record)?),
+            0 => drop(read_varint(&mut record)?),
             2 => {
-                let length = varint(&mut record)?;
+                let length = read_varint(&mut record)?;
                 if length > record.len() {
                     return None;
                 }
@@ -89,7 +89,7 @@ fn read(mut record: Bytes) -> Option<(Bytes, Bytes)> {
     Some((key, value))
 }
 
-fn varint(record: &mut Bytes) -> Option<usize> {
+fn read_varint(record: &mut Bytes) -> Option<usize> {
     let mut rest = &record[..];
     let value = take_varint(&mut rest).ok()??;
     let read = record.len() - rest.len();

@@ -7,14 +7,14 @@ use flate2::write::GzDecoder;
 use sha2::{Digest, Sha256};
 
 use super::writer::BLOCK;
-use super::{ArchiveError, META, Meta, SEALED_SUMS, STATE, SUMS, sums_text};
+use super::{ArchiveError, META, Meta, SEALED_SUMS, STATE, SUMS, format_checksums};
 
 /// Maximum size in bytes of each file in an archive, except for the state itself. One of these files lists the members
 /// of the cluster.
 const SMALL: u64 = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Part {
+pub enum ArchivePart {
     /// Content of `meta.json`.
     Meta(Box<Meta>),
     /// Next bytes of `state.bin`.
@@ -25,15 +25,15 @@ pub enum Part {
 pub struct Reader {
     gzip: GzDecoder<Vec<u8>>,
     buffer: BytesMut,
-    file: Option<File>,
+    file: Option<TarEntry>,
     /// Size of the next file, if a separate header gave it, as for large files.
     long: Option<u64>,
     sums: Vec<(String, [u8; 32])>,
-    given: Option<String>,
+    listed_sums: Option<String>,
     sealed: Option<Bytes>,
 }
 
-struct File {
+struct TarEntry {
     name: String,
     left: u64,
     padding: usize,
@@ -50,7 +50,7 @@ impl Default for Reader {
             file: None,
             long: None,
             sums: Vec::new(),
-            given: None,
+            listed_sums: None,
             sealed: None,
         }
     }
@@ -61,20 +61,20 @@ impl Reader {
     ///
     /// # Errors
     /// If the data is not a valid archive.
-    pub fn push(&mut self, bytes: &[u8]) -> Result<Vec<Part>, ArchiveError> {
+    pub fn push(&mut self, bytes: &[u8]) -> Result<Vec<ArchivePart>, ArchiveError> {
         let mut parts = Vec::new();
         // Decompress small pieces, because a few bytes can expand to a thousand times as many.
         for piece in bytes.chunks(PIECE) {
-            self.unfold(piece).map_err(|error| ArchiveError::Gzip(error.to_string()))?;
+            self.decompress(piece).map_err(|error| ArchiveError::Gzip(error.to_string()))?;
             self.buffer.extend_from_slice(&std::mem::take(self.gzip.get_mut()));
-            while self.step(&mut parts)? {}
+            while self.read_next_part(&mut parts)? {}
         }
         Ok(parts)
     }
 
     /// Decompresses `piece` completely. The decoder returns its last output only on the next write, so
     /// this writes once more.
-    fn unfold(&mut self, piece: &[u8]) -> io::Result<()> {
+    fn decompress(&mut self, piece: &[u8]) -> io::Result<()> {
         self.gzip.write_all(piece)?;
         loop {
             let before = self.gzip.get_ref().len();
@@ -92,10 +92,10 @@ impl Reader {
     pub fn finish(mut self) -> Result<(String, Bytes), ArchiveError> {
         // gzip reports cut and changed data with the same error. The checksums inside tell them apart.
         let ended = self.gzip.try_finish();
-        let (Some(given), Some(sealed)) = (self.given, self.sealed) else { return Err(ArchiveError::Cut) };
+        let (Some(given), Some(sealed)) = (self.listed_sums, self.sealed) else { return Err(ArchiveError::Cut) };
         for name in [META, STATE] {
             let sum = self.sums.iter().find(|(known, _)| known == name).ok_or(ArchiveError::Cut)?;
-            let line = sums_text(std::slice::from_ref(sum));
+            let line = format_checksums(std::slice::from_ref(sum));
             if !given.lines().any(|known| known == line.trim_end()) {
                 return Err(ArchiveError::Checksum(name.into()));
             }
@@ -104,7 +104,7 @@ impl Reader {
     }
 
     /// Processes the next part. Returns whether there was enough data for it.
-    fn step(&mut self, parts: &mut Vec<Part>) -> Result<bool, ArchiveError> {
+    fn read_next_part(&mut self, parts: &mut Vec<ArchivePart>) -> Result<bool, ArchiveError> {
         let Some(mut file) = self.file.take() else { return self.begin_file() };
         if file.left > 0 {
             let length = self.buffer.len().min(usize::try_from(file.left).unwrap_or(usize::MAX));
@@ -116,7 +116,7 @@ impl Reader {
             file.left -= length as u64;
             file.hash.update(&bytes);
             match file.name == STATE {
-                true => parts.push(Part::State(bytes)),
+                true => parts.push(ArchivePart::State(bytes)),
                 false => file.small.extend_from_slice(&bytes),
             }
             self.file = Some(file);
@@ -167,11 +167,11 @@ impl Reader {
             return Err(layout(&format!("it contains {name} twice")));
         }
         let padding = (BLOCK - (size % BLOCK as u64) as usize) % BLOCK;
-        self.file = Some(File { name, left: size, padding, hash: Sha256::new(), small: Vec::new() });
+        self.file = Some(TarEntry { name, left: size, padding, hash: Sha256::new(), small: Vec::new() });
         Ok(true)
     }
 
-    fn end_file(&mut self, file: File) -> Result<Option<Part>, ArchiveError> {
+    fn end_file(&mut self, file: TarEntry) -> Result<Option<ArchivePart>, ArchiveError> {
         let layout = |error: String| ArchiveError::Layout(format!("{}: {error}", file.name));
         let text = |bytes: Vec<u8>| String::from_utf8(bytes).map_err(|error| layout(error.to_string()));
         if file.name == EXTENSION {
@@ -185,9 +185,9 @@ impl Reader {
         match file.name.as_str() {
             META => {
                 let meta = serde_json::from_slice(&file.small).map_err(|error| layout(error.to_string()))?;
-                return Ok(Some(Part::Meta(Box::new(meta))));
+                return Ok(Some(ArchivePart::Meta(Box::new(meta))));
             }
-            SUMS => self.given = Some(text(file.small)?),
+            SUMS => self.listed_sums = Some(text(file.small)?),
             SEALED_SUMS => self.sealed = Some(file.small.into()),
             _ => {}
         }

@@ -1,4 +1,4 @@
-use super::pairs::Pairs;
+use super::pairs::PairReader;
 use super::*;
 use crate::runtime::UnixTime;
 
@@ -7,18 +7,18 @@ fn state() -> Vec<u8> {
     for at in 0..2000u32 {
         let value = vec![at as u8; at as usize % 300];
         let before = state.len();
-        pairs::put(&mut state, &at.to_be_bytes(), &value);
-        assert_eq!(state.len() - before, pairs::length(4, value.len()));
+        pairs::append_record(&mut state, &at.to_be_bytes(), &value);
+        assert_eq!(state.len() - before, pairs::record_length(4, value.len()));
     }
     state
 }
 
 fn archive(state: &[u8]) -> Vec<u8> {
-    let meta = Meta { index: 7, size: state.len() as u64, holdfast: Some(Own::default()), ..Meta::default() };
+    let meta = Meta { index: 7, size: state.len() as u64, holdfast: Some(HoldfastMeta::default()), ..Meta::default() };
     let mut writer = Writer::begin(&meta, UnixTime(0));
     let mut bytes = Vec::new();
     for piece in state.chunks(1000) {
-        writer.state(piece);
+        writer.write_state(piece);
         bytes.extend_from_slice(&writer.take());
     }
     let sums = writer.end_state();
@@ -31,8 +31,8 @@ fn read(bytes: &[u8], pieces: usize) -> Result<(Meta, Vec<u8>, Bytes), ArchiveEr
     for piece in bytes.chunks(pieces) {
         for part in reader.push(piece)? {
             match part {
-                Part::Meta(found) => meta = *found,
-                Part::State(bytes) => state.extend_from_slice(&bytes),
+                ArchivePart::Meta(found) => meta = *found,
+                ArchivePart::State(bytes) => state.extend_from_slice(&bytes),
             }
         }
     }
@@ -50,7 +50,7 @@ fn an_archive_can_be_read_in_any_pieces() {
         assert_eq!((meta.index, meta.size, sealed.as_ref()), (7, state.len() as u64, b"sealed".as_slice()));
         assert!(found == state);
     }
-    let mut pairs = Pairs::default();
+    let mut pairs = PairReader::default();
     let mut count = 0u32;
     for piece in state.chunks(77) {
         pairs.push(piece);
@@ -83,7 +83,7 @@ proptest::proptest! {
     #[test]
     fn no_bytes_panic(bytes: Vec<u8>) {
         let _ = read(&bytes, 100);
-        let mut pairs = Pairs::default();
+        let mut pairs = PairReader::default();
         pairs.push(&bytes);
         while let Ok(Some(_)) = pairs.next_pair() {}
     }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use flate2::Crc;
 use sha2::{Digest, Sha256};
 
-use super::{META, Meta, SEALED_SUMS, STATE, SUMS, sums_text};
+use super::{META, Meta, SEALED_SUMS, STATE, SUMS, format_checksums};
 use crate::runtime::UnixTime;
 
 /// Writes an archive: call `begin`, `state` for all of the state, `end_state`, and `finish`. `take`
@@ -33,8 +33,8 @@ impl Writer {
         let (out, block) = (GZIP_HEAD.to_vec(), GZIP_HEAD.len());
         let mut writer = Writer { out, block, crc: Crc::new(), now, meta_sum, state: Sha256::new(), state_length: 0 };
         writer.out.extend_from_slice(&[0; STORED_HEAD]);
-        writer.file(META, &text);
-        writer.head(STATE, meta.size);
+        writer.write_file(META, &text);
+        writer.write_header(STATE, meta.size);
         writer
     }
 
@@ -44,25 +44,25 @@ impl Writer {
     }
 
     /// Adds the next bytes of the state.
-    pub fn state(&mut self, bytes: &[u8]) {
+    pub fn write_state(&mut self, bytes: &[u8]) {
         self.state.update(bytes);
         self.state_length += bytes.len() as u64;
-        self.put(bytes);
+        self.write_bytes(bytes);
     }
 
     /// Ends the state. Returns the checksums, for the caller to seal.
     pub fn end_state(&mut self) -> String {
         self.pad(self.state_length);
         let state = std::mem::take(&mut self.state).finalize().into();
-        sums_text(&[(META.into(), self.meta_sum), (STATE.into(), state)])
+        format_checksums(&[(META.into(), self.meta_sum), (STATE.into(), state)])
     }
 
     /// Writes the checksums and their sealed form, and ends the archive.
     pub fn finish(mut self, sums: &str, sealed: &[u8]) -> Bytes {
-        self.file(SUMS, sums.as_bytes());
-        self.file(SEALED_SUMS, sealed);
+        self.write_file(SUMS, sums.as_bytes());
+        self.write_file(SEALED_SUMS, sealed);
         // A tar ends with two empty blocks.
-        self.put(&[0; 2 * BLOCK]);
+        self.write_bytes(&[0; 2 * BLOCK]);
         self.end_block(true);
         self.out.extend_from_slice(&self.crc.sum().to_le_bytes());
         self.out.extend_from_slice(&self.crc.amount().to_le_bytes());
@@ -76,13 +76,13 @@ impl Writer {
         std::mem::replace(&mut self.out, growing).into()
     }
 
-    fn file(&mut self, name: &str, bytes: &[u8]) {
-        self.head(name, bytes.len() as u64);
-        self.put(bytes);
+    fn write_file(&mut self, name: &str, bytes: &[u8]) {
+        self.write_header(name, bytes.len() as u64);
+        self.write_bytes(bytes);
         self.pad(bytes.len() as u64);
     }
 
-    fn head(&mut self, name: &str, length: u64) {
+    fn write_header(&mut self, name: &str, length: u64) {
         let mut head = tar::Header::new_gnu();
         head.set_path(name).expect("a short name");
         head.set_size(length);
@@ -90,17 +90,17 @@ impl Writer {
         head.set_mtime(self.now);
         head.set_entry_type(tar::EntryType::Regular);
         head.set_cksum();
-        self.put(head.as_bytes());
+        self.write_bytes(head.as_bytes());
     }
 
     fn pad(&mut self, length: u64) {
         let over = (length % BLOCK as u64) as usize;
         if over > 0 {
-            self.put(&[0; BLOCK][over..]);
+            self.write_bytes(&[0; BLOCK][over..]);
         }
     }
 
-    fn put(&mut self, mut bytes: &[u8]) {
+    fn write_bytes(&mut self, mut bytes: &[u8]) {
         self.crc.update(bytes);
         while !bytes.is_empty() {
             let left = STORED_MAX - self.block_length();

@@ -8,14 +8,14 @@ use std::time::Duration;
 use serde_json::{Map, Value};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-use super::filter::Choice;
 use super::definition::Definition;
-use super::device::{Device, Reasons, Vote};
-use super::entry::{self, Event, Logged, Outcome};
+use super::device::{Device, RefusalReasons, WriteAck};
+use super::entry::{self, Event, LoggedRequest, Outcome};
+use super::filter::EntryFilter;
 use super::options::Options;
 use super::redact::Redactor;
 use crate::limits;
-use crate::runtime::delay::{Wait, delay};
+use crate::runtime::delay::{DelayPoint, delay};
 use crate::runtime::{Offload, Runtime};
 use crate::telemetry::{Metric, Metrics};
 
@@ -27,18 +27,18 @@ pub struct Broker {
     metrics: Metrics,
     devices: RwLock<Devices>,
     /// Number for the next device.
-    numbers: AtomicU64,
+    next_device_id: AtomicU64,
     /// Limits the devices that are tested at the same time, before they are enabled.
-    trials: Arc<Semaphore>,
+    test_permits: Arc<Semaphore>,
 }
 
 /// Permit to test a device that is not enabled yet.
-pub type Trial = OwnedSemaphorePermit;
+pub type DeviceTestPermit = OwnedSemaphorePermit;
 
 /// No device has accepted an entry. The text has the reason of each device.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("no audit device accepts entries: {0}")]
-pub struct Refused(String);
+pub struct AuditError(String);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DeviceHealth {
@@ -54,7 +54,7 @@ pub struct DeviceHealth {
 }
 
 /// Definition of a device to run, with its checked options and its salt.
-pub struct Wanted {
+pub struct DeviceSpec {
     pub definition: Definition,
     /// The options of the definition, checked.
     pub options: Options,
@@ -69,53 +69,53 @@ impl Broker {
     /// Creates a broker without devices, which accepts every entry.
     pub fn new(runtime: Runtime, metrics: Metrics) -> Broker {
         let trials = Arc::new(Semaphore::new(limits::AUDIT_TRIALS));
-        Broker { runtime, metrics, devices: RwLock::default(), numbers: AtomicU64::new(1), trials }
+        Broker { runtime, metrics, devices: RwLock::default(), next_device_id: AtomicU64::new(1), test_permits: trials }
     }
 
     /// Starts and stops devices, so that exactly these run. Unchanged devices keep running.
-    pub fn set(&self, wanted: Vec<Wanted>) {
+    pub fn set_devices(&self, wanted: Vec<DeviceSpec>) {
         let mut devices = self.devices.write().unwrap_or_else(PoisonError::into_inner);
         let known: BTreeMap<String, Arc<Device>> =
             devices.iter().map(|device| (device.definition.path.clone(), Arc::clone(device))).collect();
-        let device = |wanted: Wanted| match known.get(&wanted.definition.path) {
-            Some(known) if known.is(&wanted) && known.salt == wanted.salt => Arc::clone(known),
-            Some(known) if known.is(&wanted) => Arc::new(known.with_salt(self.number(), wanted)),
-            _ => Arc::new(self.start(wanted, None)),
+        let device = |wanted: DeviceSpec| match known.get(&wanted.definition.path) {
+            Some(known) if known.matches_spec(&wanted) && known.salt == wanted.salt => Arc::clone(known),
+            Some(known) if known.matches_spec(&wanted) => Arc::new(known.with_salt(self.allocate_device_id(), wanted)),
+            _ => Arc::new(self.start_device(wanted, None)),
         };
         *devices = Arc::new(wanted.into_iter().map(device).collect());
     }
 
-    fn number(&self) -> u64 {
-        self.numbers.fetch_add(1, Ordering::Relaxed)
+    fn allocate_device_id(&self) -> u64 {
+        self.next_device_id.fetch_add(1, Ordering::Relaxed)
     }
 
-    fn start(&self, wanted: Wanted, trial: Option<Trial>) -> Device {
-        Device::start(self.number(), wanted, &self.runtime, &self.metrics, trial)
+    fn start_device(&self, wanted: DeviceSpec, trial: Option<DeviceTestPermit>) -> Device {
+        Device::start(self.allocate_device_id(), wanted, &self.runtime, &self.metrics, trial)
     }
 
     /// Returns a permit to test a device. Returns `None` if too many earlier tests still hang: a hanging disk blocks a
     /// thread until it answers, even after the client has given up, and the enabled devices need threads too.
-    pub fn trial(&self) -> Option<Trial> {
-        Arc::clone(&self.trials).try_acquire_owned().ok()
+    pub fn acquire_test_permit(&self) -> Option<DeviceTestPermit> {
+        Arc::clone(&self.test_permits).try_acquire_owned().ok()
     }
 
     /// Writes a test entry to a device that is not enabled yet.
     ///
     /// # Errors
     /// If the device did not accept the entry, with the reason.
-    pub async fn try_out(&self, wanted: Wanted) -> Result<(), Refused> {
+    pub async fn test_device(&self, wanted: DeviceSpec) -> Result<(), AuditError> {
         let deadline = wanted.options.write_timeout * 2;
-        let trial = self.trial().ok_or_else(|| Refused(OTHERS_HANG.into()))?;
+        let trial = self.acquire_test_permit().ok_or_else(|| AuditError(OTHERS_HANG.into()))?;
         // Without a checkpoint: the test writes a single entry, and the enabled device continues after it.
-        let device = self.start(Wanted { signs: false, ..wanted }, Some(trial));
-        let (vote, accepted) = Vote::new();
-        let notice = entry::notice(self.runtime.clock.now(), "request", "sys/audit/test", None);
-        device.offer(notice, Some(&vote));
+        let device = self.start_device(DeviceSpec { signs: false, ..wanted }, Some(trial));
+        let (vote, accepted) = WriteAck::new();
+        let notice = entry::notice_line(self.runtime.clock.now(), "request", "sys/audit/test", None);
+        device.enqueue(notice, Some(&vote));
         drop(vote);
         match tokio::time::timeout(deadline, accepted).await {
             Ok(Ok(Ok(()))) => Ok(()),
-            Ok(Ok(Err(reasons))) => Err(refused(std::slice::from_ref(&device), &reasons)),
-            _ => Err(refused(std::slice::from_ref(&device), &[])),
+            Ok(Ok(Err(reasons))) => Err(audit_error(std::slice::from_ref(&device), &reasons)),
+            _ => Err(audit_error(std::slice::from_ref(&device), &[])),
         }
     }
 
@@ -123,24 +123,28 @@ impl Broker {
     ///
     /// # Errors
     /// If no device has accepted the entry. The request must not be served.
-    pub async fn request(&self, event: &Event<'_>) -> Result<Logged, Refused> {
+    pub async fn log_request(&self, event: &Event<'_>) -> Result<LoggedRequest, AuditError> {
         let devices = self.devices();
         if devices.is_empty() {
-            return Ok(Logged::default());
+            return Ok(LoggedRequest::default());
         }
         let began = self.runtime.clock.boot();
-        let (vote, accepted) = Vote::new();
-        let mut logged = Logged { shown: Vec::with_capacity(devices.len()) };
-        self.runtime.offload.in_place(is_long(&event.request.data), || {
-            for device in takers(&devices, event) {
-                let common = entry::common(event, &device.redactor);
-                device.offer(entry::request_line(event, &common, &device.redactor), Some(&vote));
-                logged.shown.push((device.number, common));
+        let (vote, accepted) = WriteAck::new();
+        let mut logged = LoggedRequest { common_fields: Vec::with_capacity(devices.len()) };
+        self.runtime.offload.in_place(is_slow_to_hash(&event.request.data), || {
+            for device in select_devices(&devices, event) {
+                let common = entry::format_common_fields(event, &device.redactor);
+                device.enqueue(entry::request_line(event, &common, &device.redactor), Some(&vote));
+                logged.common_fields.push((device.number, common));
             }
         });
         drop(vote);
-        let result = self.wait(&devices, accepted).await;
-        self.count(began, &result, [Metric::AuditRequest, Metric::AuditRequestSeconds, Metric::AuditRequestFailures]);
+        let result = self.wait_for_acceptance(&devices, accepted).await;
+        self.record_metrics(
+            began,
+            &result,
+            [Metric::AuditRequest, Metric::AuditRequestSeconds, Metric::AuditRequestFailures],
+        );
         result.map(|()| logged)
     }
 
@@ -148,33 +152,38 @@ impl Broker {
     ///
     /// # Errors
     /// If no device has accepted the entry. The response must not be sent.
-    pub async fn response(&self, event: &Event<'_>, logged: &Logged, outcome: Outcome<'_>) -> Result<(), Refused> {
+    pub async fn log_response(
+        &self,
+        event: &Event<'_>,
+        logged: &LoggedRequest,
+        outcome: Outcome<'_>,
+    ) -> Result<(), AuditError> {
         let devices = self.devices();
         if devices.is_empty() || crate::runtime::failpoint::mutant("answers-unaudited") {
             return Ok(());
         }
         let began = self.runtime.clock.boot();
-        let (vote, accepted) = Vote::new();
+        let (vote, accepted) = WriteAck::new();
         let answer = outcome.ok();
-        let is_long = answer.and_then(|answer| answer.data.as_ref()).is_some_and(is_long)
+        let is_long = answer.and_then(|answer| answer.data.as_ref()).is_some_and(is_slow_to_hash)
             || answer.and_then(|answer| answer.raw.as_ref()).is_some_and(|raw| !Offload::is_short(raw.body.len()));
         self.runtime.offload.in_place(is_long, || {
-            for device in takers(&devices, event) {
-                let shown = logged.shown.iter().find(|(number, _)| *number == device.number);
+            for device in select_devices(&devices, event) {
+                let shown = logged.common_fields.iter().find(|(number, _)| *number == device.number);
                 let line = match shown {
                     Some((_, common)) => entry::response_line(event, outcome, common, &device.redactor),
                     // The device was added while the request was served.
                     None => {
-                        let common = entry::common(event, &device.redactor);
+                        let common = entry::format_common_fields(event, &device.redactor);
                         entry::response_line(event, outcome, &common, &device.redactor)
                     }
                 };
-                device.offer(line, Some(&vote));
+                device.enqueue(line, Some(&vote));
             }
         });
         drop(vote);
-        let result = self.wait(&devices, accepted).await;
-        self.count(
+        let result = self.wait_for_acceptance(&devices, accepted).await;
+        self.record_metrics(
             began,
             &result,
             [Metric::AuditResponse, Metric::AuditResponseSeconds, Metric::AuditResponseFailures],
@@ -182,24 +191,29 @@ impl Broker {
         result
     }
 
-    async fn wait(
+    async fn wait_for_acceptance(
         &self,
         devices: &[Arc<Device>],
-        accepted: oneshot::Receiver<Result<(), Reasons>>,
-    ) -> Result<(), Refused> {
+        accepted: oneshot::Receiver<Result<(), RefusalReasons>>,
+    ) -> Result<(), AuditError> {
         if crate::runtime::failpoint::mutant("audit-not-awaited") {
             return Ok(());
         }
         let accepted = accepted.await;
-        delay(Wait::Audit).await;
-        let Err(reasons) = accepted.unwrap_or_else(|_| Err(Reasons::new())) else { return Ok(()) };
-        let Refused(why) = refused(devices, &reasons);
+        delay(DelayPoint::Audit).await;
+        let Err(reasons) = accepted.unwrap_or_else(|_| Err(RefusalReasons::new())) else { return Ok(()) };
+        let AuditError(why) = audit_error(devices, &reasons);
         // If a device works, only this entry was refused.
-        let remedy = if devices.iter().any(|device| device.works()) { "" } else { REMEDY };
-        Err(Refused(why + remedy))
+        let remedy = if devices.iter().any(|device| device.is_healthy()) { "" } else { REMEDY };
+        Err(AuditError(why + remedy))
     }
 
-    fn count(&self, began: Duration, result: &Result<(), Refused>, [summary, histogram, failures]: [Metric; 3]) {
+    fn record_metrics(
+        &self,
+        began: Duration,
+        result: &Result<(), AuditError>,
+        [summary, histogram, failures]: [Metric; 3],
+    ) {
         let took = self.runtime.clock.boot().saturating_sub(began);
         self.metrics.observe(summary, took);
         self.metrics.observe(histogram, took);
@@ -209,9 +223,9 @@ impl Broker {
     }
 
     /// Writes an entry of type `kind` about the audit log itself to all devices. Does not wait for it.
-    pub fn note(&self, kind: &str, said: &Value) {
+    pub fn log_notice(&self, kind: &str, said: &Value) {
         for device in self.devices().iter() {
-            device.offer(entry::notice(self.runtime.clock.now(), kind, "sys/audit", Some(said)), None);
+            device.enqueue(entry::notice_line(self.runtime.clock.now(), kind, "sys/audit", Some(said)), None);
         }
     }
 
@@ -219,27 +233,27 @@ impl Broker {
     ///
     /// # Errors
     /// If no device has accepted the entry.
-    pub async fn event(&self, kind: &str, path: &str, said: &Value) -> Result<(), Refused> {
+    pub async fn log_event(&self, kind: &str, path: &str, said: &Value) -> Result<(), AuditError> {
         let devices = self.devices();
         if devices.is_empty() {
             return Ok(());
         }
-        let (vote, accepted) = Vote::new();
+        let (vote, accepted) = WriteAck::new();
         for device in devices.iter() {
-            device.offer(entry::notice(self.runtime.clock.now(), kind, path, Some(said)), Some(&vote));
+            device.enqueue(entry::notice_line(self.runtime.clock.now(), kind, path, Some(said)), Some(&vote));
         }
         drop(vote);
-        self.wait(&devices, accepted).await
+        self.wait_for_acceptance(&devices, accepted).await
     }
 
     /// Returns whether the devices would accept all entries, judged by their last writes. If not, tells the
     /// devices to retry soon.
     pub fn can_audit(&self) -> bool {
         let devices = self.devices();
-        let able =
-            devices.is_empty() || devices.iter().any(|device| device.options.choice.is_whole() && device.works());
+        let able = devices.is_empty()
+            || devices.iter().any(|device| device.options.choice.covers_all_entries() && device.is_healthy());
         if !able {
-            devices.iter().for_each(|device| device.hurry());
+            devices.iter().for_each(|device| device.retry_soon());
         }
         able || crate::runtime::failpoint::mutant("leads-without-audit")
     }
@@ -300,28 +314,28 @@ impl Broker {
 
 /// Returns the devices for an entry: those that want it and have room in their queue. Includes the fallback device if
 /// no other working device wants the entry.
-fn takers<'a>(devices: &'a [Arc<Device>], event: &'a Event<'_>) -> impl Iterator<Item = &'a Arc<Device>> {
+fn select_devices<'a>(devices: &'a [Arc<Device>], event: &'a Event<'_>) -> impl Iterator<Item = &'a Arc<Device>> {
     let wanting = devices.iter().filter(|device| match device.options.choice {
-        Choice::Rest => !devices.iter().any(|other| other.options.choice.wants(event) && other.works()),
-        _ => device.options.choice.wants(event),
+        EntryFilter::Rest => !devices.iter().any(|other| other.options.choice.matches(event) && other.is_healthy()),
+        _ => device.options.choice.matches(event),
     });
-    wanting.filter(|device| !device.passes_over())
+    wanting.filter(|device| !device.is_backlogged())
 }
 
 /// Returns whether hashing the data takes so long that it must not block this thread.
-fn is_long(data: &Map<String, Value>) -> bool {
-    fn takes(left: &mut usize, value: &Value) -> bool {
+fn is_slow_to_hash(data: &Map<String, Value>) -> bool {
+    fn exceeds_budget(left: &mut usize, value: &Value) -> bool {
         let own = if let Value::String(text) = value { text.len() } else { 0 } + VALUE_BYTES;
         *left = left.saturating_sub(own);
         *left == 0
             || match value {
-                Value::Array(values) => values.iter().any(|value| takes(left, value)),
-                Value::Object(fields) => fields.values().any(|value| takes(left, value)),
+                Value::Array(values) => values.iter().any(|value| exceeds_budget(left, value)),
+                Value::Object(fields) => fields.values().any(|value| exceeds_budget(left, value)),
                 _ => false,
             }
     }
     let mut left = LONG_BYTES;
-    data.values().any(|value| takes(&mut left, value))
+    data.values().any(|value| exceeds_budget(&mut left, value))
 }
 
 /// Maximum size of data that is hashed on the thread of the request.
@@ -330,11 +344,11 @@ const LONG_BYTES: usize = 64 << 10;
 /// Extra cost per value, in bytes, because the hash works in blocks.
 const VALUE_BYTES: usize = 128;
 
-fn refused<D: std::borrow::Borrow<Device>>(devices: &[D], reasons: &[(String, String)]) -> Refused {
+fn audit_error<D: std::borrow::Borrow<Device>>(devices: &[D], reasons: &[(String, String)]) -> AuditError {
     let why = |device: &D| {
         let device: &Device = device.borrow();
         let no_trouble = match device.options.choice {
-            Choice::Those(_) => "its filter excludes the entry",
+            EntryFilter::Those(_) => "its filter excludes the entry",
             _ => "no answer in time",
         };
         let path = &device.definition.path;
@@ -342,7 +356,7 @@ fn refused<D: std::borrow::Borrow<Device>>(devices: &[D], reasons: &[(String, St
         let trouble = device.health().trouble.or(reason).unwrap_or_else(|| no_trouble.into());
         format!("{path}: {trouble}")
     };
-    Refused(devices.iter().map(why).collect::<Vec<_>>().join("; "))
+    AuditError(devices.iter().map(why).collect::<Vec<_>>().join("; "))
 }
 
 /// What operators can do if all devices fail, for example because they came with the snapshot of another cluster.

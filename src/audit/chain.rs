@@ -9,14 +9,14 @@ use ed25519_dalek::{Signature, Signer, SigningKey, VerifyingKey};
 use serde_json::{Value, json};
 
 /// Hash at the end of a line. The hash of the next line includes it.
-pub type Link = [u8; 32];
+pub type ChainHash = [u8; 32];
 
 /// Maximum number of lines without a checkpoint. Checkpoints are written after half as many lines, but only at the
 /// end of a write.
 pub const UNSIGNED_LINES: usize = 2000;
 
 /// Hash before the first line of a chain.
-pub const START: Link = [0; 32];
+pub const START: ChainHash = [0; 32];
 
 const BEGIN: &[u8] = b",\"chain\":\"";
 const END: &[u8] = b"\"}\n";
@@ -24,7 +24,7 @@ const END: &[u8] = b"\"}\n";
 /// Length of a link at the end of a line, including the line's end.
 pub const TAIL_BYTES: usize = BEGIN.len() + 64 + END.len();
 
-fn link(before: &Link, line: &[u8]) -> Link {
+fn hash_line(before: &ChainHash, line: &[u8]) -> ChainHash {
     let mut context = Context::new(&SHA256);
     context.update(before);
     context.update(line);
@@ -34,9 +34,9 @@ fn link(before: &Link, line: &[u8]) -> Link {
 }
 
 /// Appends a line, which must end in `}` and a line break, and adds its link. Returns the link.
-pub(super) fn append(out: &mut Vec<u8>, before: &Link, line: &[u8]) -> Link {
+pub(super) fn append(out: &mut Vec<u8>, before: &ChainHash, line: &[u8]) -> ChainHash {
     let body = line.strip_suffix(b"}\n").unwrap_or(line);
-    let link = link(before, body);
+    let link = hash_line(before, body);
     out.extend_from_slice(body);
     out.extend_from_slice(BEGIN);
     out.extend_from_slice(hex::encode(link).as_bytes());
@@ -45,7 +45,7 @@ pub(super) fn append(out: &mut Vec<u8>, before: &Link, line: &[u8]) -> Link {
 }
 
 /// Returns a line without the hash at its end, and the hash. Returns `None` if the line has no hash.
-pub fn split(line: &[u8]) -> Option<(&[u8], Link)> {
+pub fn split_hash(line: &[u8]) -> Option<(&[u8], ChainHash)> {
     let rest = line.strip_suffix(END)?;
     let (rest, digits) = rest.split_at_checked(rest.len().checked_sub(64)?)?;
     let mut link = START;
@@ -54,42 +54,42 @@ pub fn split(line: &[u8]) -> Option<(&[u8], Link)> {
 }
 
 /// Returns whether the line continues the chain after `before`.
-pub fn follows(before: &Link, line: &[u8]) -> bool {
-    split(line).is_some_and(|(body, found)| link(before, body) == found)
+pub fn continues_chain(before: &ChainHash, line: &[u8]) -> bool {
+    split_hash(line).is_some_and(|(body, found)| hash_line(before, body) == found)
 }
 
 /// Signs the checkpoints of a device. The key is derived from the cluster's secrets, so that it outlives every node.
-pub(super) struct Signs(SigningKey);
+pub(super) struct CheckpointSigner(SigningKey);
 
-impl Signs {
-    pub(super) fn new(salt: &[u8; 32]) -> Signs {
+impl CheckpointSigner {
+    pub(super) fn new(salt: &[u8; 32]) -> CheckpointSigner {
         // The signing key is derived separately from the salt for hashes, because the API returns such hashes to
         // clients.
-        Signs(SigningKey::from_bytes(&blake3::derive_key("holdfast audit checkpoints 1", salt)))
+        CheckpointSigner(SigningKey::from_bytes(&blake3::derive_key("holdfast audit checkpoints 1", salt)))
     }
 
     /// Returns the public key, as text.
-    pub(super) fn key(&self) -> String {
+    pub(super) fn public_key(&self) -> String {
         STANDARD.encode(self.0.verifying_key().as_bytes())
     }
 
     /// Returns the content of a checkpoint after `before`.
-    pub(super) fn checkpoint(&self, before: &Link) -> Value {
-        let signature = STANDARD.encode(self.0.sign(&signed(before)).to_bytes());
-        json!({ "after": hex::encode(before), "key": self.key(), "signature": signature })
+    pub(super) fn sign_checkpoint(&self, before: &ChainHash) -> Value {
+        let signature = STANDARD.encode(self.0.sign(&message_to_sign(before)).to_bytes());
+        json!({ "after": hex::encode(before), "key": self.public_key(), "signature": signature })
     }
 }
 
-fn signed(before: &Link) -> Vec<u8> {
+fn message_to_sign(before: &ChainHash) -> Vec<u8> {
     [b"holdfast audit checkpoint\n".as_slice(), before].concat()
 }
 
 /// Returns the public key of a checkpoint, if its signature is valid and it follows `before`.
-pub fn signer(checkpoint: &Value, before: &Link) -> Option<String> {
+pub fn verify_checkpoint(checkpoint: &Value, before: &ChainHash) -> Option<String> {
     let bytes = |name: &str| STANDARD.decode(checkpoint[name].as_str()?).ok();
     let key = VerifyingKey::from_bytes(&bytes("key")?.try_into().ok()?).ok()?;
     let signature = Signature::from_slice(&bytes("signature")?).ok()?;
-    key.verify_strict(&signed(before), &signature).ok()?;
+    key.verify_strict(&message_to_sign(before), &signature).ok()?;
     Some(STANDARD.encode(key.as_bytes()))
 }
 
@@ -103,22 +103,26 @@ mod tests {
         let first = append(&mut log, &START, b"{\"a\":1}\n");
         let second = append(&mut log, &first, b"{\"b\":2}\n");
         let lines: Vec<_> = log.split_inclusive(|byte| *byte == b'\n').collect();
-        assert!(follows(&START, lines[0]) && follows(&first, lines[1]) && !follows(&START, lines[1]));
-        assert_eq!(split(&log[log.len() - TAIL_BYTES..]).unwrap().1, second);
+        assert!(
+            continues_chain(&START, lines[0])
+                && continues_chain(&first, lines[1])
+                && !continues_chain(&START, lines[1])
+        );
+        assert_eq!(split_hash(&log[log.len() - TAIL_BYTES..]).unwrap().1, second);
         let line: Value = serde_json::from_slice(lines[0]).unwrap();
         assert_eq!(line, json!({ "a": 1, "chain": hex::encode(first) }));
         let changed = String::from_utf8(lines[1].to_vec()).unwrap().replace("\"b\":2", "\"b\":3");
-        assert!(!follows(&first, changed.as_bytes()));
+        assert!(!continues_chain(&first, changed.as_bytes()));
     }
 
     #[test]
     fn only_the_cluster_signs_checkpoints() {
-        let signs = Signs::new(&[7; 32]);
-        let checkpoint = signs.checkpoint(&[5; 32]);
-        assert_eq!(signer(&checkpoint, &[5; 32]), Some(signs.key()));
-        assert_eq!(signer(&checkpoint, &[6; 32]), None);
+        let signs = CheckpointSigner::new(&[7; 32]);
+        let checkpoint = signs.sign_checkpoint(&[5; 32]);
+        assert_eq!(verify_checkpoint(&checkpoint, &[5; 32]), Some(signs.public_key()));
+        assert_eq!(verify_checkpoint(&checkpoint, &[6; 32]), None);
         let mut other = checkpoint.clone();
-        other["key"] = json!(Signs::new(&[8; 32]).key());
-        assert_eq!(signer(&other, &[5; 32]), None);
+        other["key"] = json!(CheckpointSigner::new(&[8; 32]).public_key());
+        assert_eq!(verify_checkpoint(&other, &[5; 32]), None);
     }
 }

@@ -10,7 +10,7 @@ use serde_json::Value;
 #[derive(Clone, Debug)]
 pub struct Condition {
     text: String,
-    root: Node,
+    root: Expression,
 }
 
 impl PartialEq for Condition {
@@ -22,15 +22,15 @@ impl PartialEq for Condition {
 impl Eq for Condition {}
 
 #[derive(Clone, Debug)]
-enum Node {
-    Any(Vec<Node>),
-    All(Vec<Node>),
-    Not(Box<Node>),
-    Is(String, Test),
+enum Expression {
+    Any(Vec<Expression>),
+    All(Vec<Expression>),
+    Not(Box<Expression>),
+    Is(String, Comparison),
 }
 
 #[derive(Clone, Debug)]
-enum Test {
+enum Comparison {
     Equals(String),
     Contains(String),
     Matches(Regex),
@@ -38,10 +38,10 @@ enum Test {
 }
 
 /// Function that checks a selector; see [`Condition::parse`].
-pub type Selector = fn(&str, Option<&mut String>) -> Result<String, String>;
+pub type SelectorCheck = fn(&str, Option<&mut String>) -> Result<String, String>;
 
 /// Function that returns the value of a selector in an entry, if the entry has it.
-pub type Find<'a> = dyn Fn(&str) -> Option<Cow<'a, Value>> + 'a;
+pub type ValueLookup<'a> = dyn Fn(&str) -> Option<Cow<'a, Value>> + 'a;
 
 impl Condition {
     /// Parses a condition. `selector` checks the name of each selector and returns its standard form. It may also
@@ -49,12 +49,12 @@ impl Condition {
     ///
     /// # Errors
     /// If the condition is invalid, with the reason and the position.
-    pub fn parse(text: &str, selector: Selector) -> Result<Condition, String> {
+    pub fn parse(text: &str, selector: SelectorCheck) -> Result<Condition, String> {
         if text.len() > TEXT_BYTES {
             return Err(format!("longer than {TEXT_BYTES} bytes"));
         }
-        let mut parser = Parser { tokens: tokens(text)?, at: 0, depth: 0, selector };
-        let root = parser.any()?;
+        let mut parser = Parser { tokens: tokenize(text)?, at: 0, depth: 0, selector };
+        let root = parser.parse_or()?;
         match parser.next() {
             None => Ok(Condition { text: text.into(), root }),
             Some(token) => Err(format!("expected \"and\", \"or\" or the end before {token}")),
@@ -63,40 +63,42 @@ impl Condition {
 
     /// Returns whether the condition matches the values that `find` returns. A missing value is
     /// empty and equals nothing.
-    pub fn holds(&self, find: &Find<'_>) -> bool {
-        self.root.holds(find)
+    pub fn evaluate(&self, find: &ValueLookup<'_>) -> bool {
+        self.root.evaluate(find)
     }
 }
 
-impl Node {
-    fn holds(&self, find: &Find<'_>) -> bool {
+impl Expression {
+    fn evaluate(&self, find: &ValueLookup<'_>) -> bool {
         match self {
-            Node::Any(nodes) => nodes.iter().any(|node| node.holds(find)),
-            Node::All(nodes) => nodes.iter().all(|node| node.holds(find)),
-            Node::Not(node) => !node.holds(find),
-            Node::Is(selector, test) => test.fits(find(selector).as_deref().unwrap_or(&Value::Null)),
+            Expression::Any(nodes) => nodes.iter().any(|node| node.evaluate(find)),
+            Expression::All(nodes) => nodes.iter().all(|node| node.evaluate(find)),
+            Expression::Not(node) => !node.evaluate(find),
+            Expression::Is(selector, test) => test.matches(find(selector).as_deref().unwrap_or(&Value::Null)),
         }
     }
 }
 
-impl Test {
-    fn fits(&self, value: &Value) -> bool {
+impl Comparison {
+    fn matches(&self, value: &Value) -> bool {
         match (self, value) {
-            (Test::Equals(wanted), value) => is(value, wanted),
-            (Test::Contains(wanted), Value::String(text)) => text.contains(wanted),
-            (Test::Contains(wanted), Value::Array(values)) => values.iter().any(|value| is(value, wanted)),
-            (Test::Contains(wanted), Value::Object(fields)) => fields.contains_key(wanted),
-            (Test::Matches(pattern), Value::String(text)) => pattern.is_match(text),
-            (Test::Empty, Value::Null) => true,
-            (Test::Empty, Value::String(text)) => text.is_empty(),
-            (Test::Empty, Value::Array(values)) => values.is_empty(),
-            (Test::Empty, Value::Object(fields)) => fields.is_empty(),
+            (Comparison::Equals(wanted), value) => equals_text(value, wanted),
+            (Comparison::Contains(wanted), Value::String(text)) => text.contains(wanted),
+            (Comparison::Contains(wanted), Value::Array(values)) => {
+                values.iter().any(|value| equals_text(value, wanted))
+            }
+            (Comparison::Contains(wanted), Value::Object(fields)) => fields.contains_key(wanted),
+            (Comparison::Matches(pattern), Value::String(text)) => pattern.is_match(text),
+            (Comparison::Empty, Value::Null) => true,
+            (Comparison::Empty, Value::String(text)) => text.is_empty(),
+            (Comparison::Empty, Value::Array(values)) => values.is_empty(),
+            (Comparison::Empty, Value::Object(fields)) => fields.is_empty(),
             _ => false,
         }
     }
 }
 
-fn is(value: &Value, wanted: &str) -> bool {
+fn equals_text(value: &Value, wanted: &str) -> bool {
     match value {
         Value::String(text) => text == wanted,
         Value::Number(number) => number.to_string() == wanted,
@@ -127,7 +129,7 @@ impl std::fmt::Display for Token {
     }
 }
 
-fn tokens(text: &str) -> Result<Vec<Token>, String> {
+fn tokenize(text: &str) -> Result<Vec<Token>, String> {
     let mut tokens = Vec::new();
     let mut rest = text.trim_start();
     while let Some(first) = rest.chars().next() {
@@ -136,7 +138,7 @@ fn tokens(text: &str) -> Result<Vec<Token>, String> {
             ')' => (Token::Close, 1),
             '=' if rest.starts_with("==") => (Token::Equal, 2),
             '!' if rest.starts_with("!=") => (Token::Unequal, 2),
-            '"' | '`' => quoted(rest, first)?,
+            '"' | '`' => scan_quoted(rest, first)?,
             _ => {
                 let len = rest.find(|c: char| c.is_whitespace() || "()=!\"`".contains(c)).unwrap_or(rest.len());
                 if len == 0 {
@@ -152,7 +154,7 @@ fn tokens(text: &str) -> Result<Vec<Token>, String> {
 }
 
 /// Reads a quoted text at the start of `rest`. Returns its length with the quotes. Backticks allow no escapes.
-fn quoted(rest: &str, quote: char) -> Result<(Token, usize), String> {
+fn scan_quoted(rest: &str, quote: char) -> Result<(Token, usize), String> {
     let mut is_escaped = false;
     let end = rest[1..].find(|c| {
         let ends = c == quote && !is_escaped;
@@ -171,7 +173,7 @@ struct Parser {
     tokens: Vec<Token>,
     at: usize,
     depth: usize,
-    selector: Selector,
+    selector: SelectorCheck,
 }
 
 impl Parser {
@@ -182,91 +184,91 @@ impl Parser {
     }
 
     /// Consumes the word if it comes next.
-    fn takes(&mut self, word: &str) -> bool {
+    fn consume_word(&mut self, word: &str) -> bool {
         let is_next = matches!(self.tokens.get(self.at), Some(Token::Word(text)) if text == word);
         self.at += usize::from(is_next);
         is_next
     }
 
-    fn any(&mut self) -> Result<Node, String> {
-        let mut nodes = vec![self.all()?];
-        while self.takes("or") {
-            nodes.push(self.all()?);
+    fn parse_or(&mut self) -> Result<Expression, String> {
+        let mut nodes = vec![self.parse_and()?];
+        while self.consume_word("or") {
+            nodes.push(self.parse_and()?);
         }
-        Ok(Node::Any(nodes))
+        Ok(Expression::Any(nodes))
     }
 
-    fn all(&mut self) -> Result<Node, String> {
-        let mut nodes = vec![self.one()?];
-        while self.takes("and") {
-            nodes.push(self.one()?);
+    fn parse_and(&mut self) -> Result<Expression, String> {
+        let mut nodes = vec![self.parse_unary()?];
+        while self.consume_word("and") {
+            nodes.push(self.parse_unary()?);
         }
-        Ok(Node::All(nodes))
+        Ok(Expression::All(nodes))
     }
 
-    fn one(&mut self) -> Result<Node, String> {
+    fn parse_unary(&mut self) -> Result<Expression, String> {
         self.depth += 1;
         if self.depth > DEPTH {
             return Err("the condition is nested too deeply".into());
         }
-        let node = if self.takes("not") {
-            Node::Not(Box::new(self.one()?))
+        let node = if self.consume_word("not") {
+            Expression::Not(Box::new(self.parse_unary()?))
         } else if self.tokens.get(self.at) == Some(&Token::Open) {
             self.at += 1;
-            let inner = self.any()?;
+            let inner = self.parse_or()?;
             match self.next() {
                 Some(Token::Close) => inner,
                 _ => return Err("a \")\" is missing".into()),
             }
         } else {
-            self.test()?
+            self.parse_comparison()?
         };
         self.depth -= 1;
         Ok(node)
     }
 
-    fn test(&mut self) -> Result<Node, String> {
-        let first = self.text("a selector such as mount_type")?;
-        let is_negated = self.takes("not");
+    fn parse_comparison(&mut self) -> Result<Expression, String> {
+        let first = self.parse_text("a selector such as mount_type")?;
+        let is_negated = self.consume_word("not");
         let node = match self.next() {
             Some(operator @ (Token::Equal | Token::Unequal)) if !is_negated => {
-                let mut value = self.value()?;
-                let node = Node::Is((self.selector)(&first, Some(&mut value))?, Test::Equals(value));
-                if operator == Token::Equal { node } else { Node::Not(Box::new(node)) }
+                let mut value = self.parse_value()?;
+                let node = Expression::Is((self.selector)(&first, Some(&mut value))?, Comparison::Equals(value));
+                if operator == Token::Equal { node } else { Expression::Not(Box::new(node)) }
             }
             Some(Token::Word(word)) => match word.as_str() {
                 "in" => {
-                    let selector = self.text("a selector")?;
-                    Node::Is((self.selector)(&selector, None)?, Test::Contains(first))
+                    let selector = self.parse_text("a selector")?;
+                    Expression::Is((self.selector)(&selector, None)?, Comparison::Contains(first))
                 }
-                "contains" => Node::Is((self.selector)(&first, None)?, Test::Contains(self.value()?)),
+                "contains" => Expression::Is((self.selector)(&first, None)?, Comparison::Contains(self.parse_value()?)),
                 "matches" => {
-                    let pattern = self.value()?;
+                    let pattern = self.parse_value()?;
                     let pattern =
                         Regex::new(&pattern).map_err(|_| format!("{pattern:?} is not a valid regular expression"))?;
-                    Node::Is((self.selector)(&first, None)?, Test::Matches(pattern))
+                    Expression::Is((self.selector)(&first, None)?, Comparison::Matches(pattern))
                 }
                 "is" if !is_negated => {
-                    let is_not = self.takes("not");
-                    if !self.takes("empty") {
+                    let is_not = self.consume_word("not");
+                    if !self.consume_word("empty") {
                         return Err("expected \"empty\" behind \"is\"".into());
                     }
-                    let node = Node::Is((self.selector)(&first, None)?, Test::Empty);
-                    if is_not { Node::Not(Box::new(node)) } else { node }
+                    let node = Expression::Is((self.selector)(&first, None)?, Comparison::Empty);
+                    if is_not { Expression::Not(Box::new(node)) } else { node }
                 }
                 other => return Err(format!("unknown operator {other:?}, expected one of {OPERATORS}")),
             },
             Some(other) => return Err(format!("unknown operator {other}, expected one of {OPERATORS}")),
             None => return Err(format!("missing operator after {first:?}, expected one of {OPERATORS}")),
         };
-        Ok(if is_negated { Node::Not(Box::new(node)) } else { node })
+        Ok(if is_negated { Expression::Not(Box::new(node)) } else { node })
     }
 
-    fn value(&mut self) -> Result<String, String> {
-        self.text("a value")
+    fn parse_value(&mut self) -> Result<String, String> {
+        self.parse_text("a value")
     }
 
-    fn text(&mut self, expected: &str) -> Result<String, String> {
+    fn parse_text(&mut self, expected: &str) -> Result<String, String> {
         match self.next() {
             Some(Token::Word(text) | Token::Quoted(text)) => Ok(text),
             Some(other) => Err(format!("expected {expected}, not {other}")),
@@ -291,9 +293,11 @@ mod tests {
         Condition::parse(text, |name, _| Ok(name.to_string()))
     }
 
-    fn holds(text: &str) -> bool {
+    fn evaluate(text: &str) -> bool {
         let entry = serde_json::json!({ "type": "kv", "path": "secret/a b", "n": 5, "list": ["x", "y"], "none": "" });
-        parse(text).unwrap_or_else(|error| panic!("{text}: {error}")).holds(&|name| entry.get(name).map(Cow::Borrowed))
+        parse(text)
+            .unwrap_or_else(|error| panic!("{text}: {error}"))
+            .evaluate(&|name| entry.get(name).map(Cow::Borrowed))
     }
 
     #[test]
@@ -314,12 +318,12 @@ mod tests {
             "not (type == kv and n == 6)",
             "absent != \"anything\"",
         ] {
-            assert!(holds(text), "{text}");
-            assert!(!holds(&format!("not ({text})")), "not ({text})");
+            assert!(evaluate(text), "{text}");
+            assert!(!evaluate(&format!("not ({text})")), "not ({text})");
         }
         // "and" binds more tightly than "or".
-        assert!(holds("type == kv or type == kv and n == 6"));
-        assert!(!holds("(type == kv or type == kv) and n == 6"));
+        assert!(evaluate("type == kv or type == kv and n == 6"));
+        assert!(!evaluate("(type == kv or type == kv) and n == 6"));
     }
 
     #[test]

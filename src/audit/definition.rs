@@ -24,7 +24,7 @@ pub struct Definition {
 /// Emergency device: replaces all devices of the cluster on one node. An operator defines it in a file in the data
 /// directory, if no device accepts entries and so none can be disabled through the API.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StandIn {
+pub struct EmergencyDevice {
     /// Operator who defined it.
     pub by: String,
     /// Time of the definition (RFC 3339).
@@ -35,7 +35,7 @@ pub struct StandIn {
     pub options: BTreeMap<String, String>,
 }
 
-impl StandIn {
+impl EmergencyDevice {
     /// Returns the definition for lists of devices.
     pub fn definition(&self) -> Definition {
         Definition {

@@ -52,25 +52,25 @@ pub type Outcome<'a> = Result<&'a Response, &'a Error>;
 
 /// A request whose entry was accepted. The entry of its response repeats these parts.
 #[derive(Debug, Default)]
-pub struct Logged {
+pub struct LoggedRequest {
     /// The fields `auth` and `request` as written, by device number.
-    pub(super) shown: Vec<(u64, Vec<u8>)>,
+    pub(super) common_fields: Vec<(u64, Vec<u8>)>,
 }
 
 /// Writes the fields of a JSON object.
-pub(super) struct Object<'a> {
+pub(super) struct ObjectWriter<'a> {
     out: &'a mut Vec<u8>,
     first: bool,
 }
 
-impl<'a> Object<'a> {
-    fn begin(out: &'a mut Vec<u8>) -> Object<'a> {
+impl<'a> ObjectWriter<'a> {
+    fn begin(out: &'a mut Vec<u8>) -> ObjectWriter<'a> {
         out.push(b'{');
-        Object { out, first: true }
+        ObjectWriter { out, first: true }
     }
 
     /// Starts a field and returns the buffer for its value.
-    fn field(&mut self, name: &str) -> &mut Vec<u8> {
+    fn begin_field(&mut self, name: &str) -> &mut Vec<u8> {
         if !std::mem::take(&mut self.first) {
             self.out.push(b',');
         }
@@ -80,8 +80,8 @@ impl<'a> Object<'a> {
         self.out
     }
 
-    /// Does the same as [`Object::field`], but escapes the name.
-    fn named(&mut self, name: &str) -> &mut Vec<u8> {
+    /// Does the same as [`ObjectWriter::begin_field`], but escapes the name.
+    fn begin_escaped_field(&mut self, name: &str) -> &mut Vec<u8> {
         if !std::mem::take(&mut self.first) {
             self.out.push(b',');
         }
@@ -90,21 +90,21 @@ impl<'a> Object<'a> {
         self.out
     }
 
-    fn value<T: Serialize + ?Sized>(&mut self, name: &str, value: &T) {
-        write_json(self.field(name), value);
+    fn write_value<T: Serialize + ?Sized>(&mut self, name: &str, value: &T) {
+        write_json(self.begin_field(name), value);
     }
 
     /// Writes a field with a JSON value, unless the value is empty.
-    fn ready(&mut self, name: &str, json: &[u8]) {
+    fn write_raw_json(&mut self, name: &str, json: &[u8]) {
         if !json.is_empty() {
-            self.field(name).extend_from_slice(json);
+            self.begin_field(name).extend_from_slice(json);
         }
     }
 
     /// Writes a text field, unless the text is empty.
-    fn text(&mut self, name: &str, text: &str) {
+    fn write_text(&mut self, name: &str, text: &str) {
         if !text.is_empty() {
-            self.value(name, text);
+            self.write_value(name, text);
         }
     }
 
@@ -114,35 +114,35 @@ impl<'a> Object<'a> {
 }
 
 /// Returns `"auth":{...},"request":{...}`, the common part of a request's entry and its response's entry.
-pub(super) fn common(event: &Event<'_>, redactor: &Redactor) -> Vec<u8> {
-    let mut names = Names::default();
+pub(super) fn format_common_fields(event: &Event<'_>, redactor: &Redactor) -> Vec<u8> {
+    let mut names = TokenFields::default();
     if let Some(token) = event.request.token.as_ref().filter(|token| !token.is_empty()) {
-        redactor.secret(&mut names.token, token.danger_expose_text());
+        redactor.write_secret(&mut names.token, token.danger_expose_text());
     }
     if let Some(accessor) = event.caller.map(|caller| &caller.accessor).filter(|accessor| !accessor.is_empty()) {
-        redactor.accessor(&mut names.accessor, accessor);
+        redactor.write_accessor(&mut names.accessor, accessor);
     }
     let mut out = Vec::with_capacity(1536);
     out.extend_from_slice(b"\"auth\":");
-    caller(&mut out, event, &names);
+    write_caller(&mut out, event, &names);
     out.extend_from_slice(b",\"request\":");
-    request(&mut out, event, &names, redactor);
+    write_request(&mut out, event, &names, redactor);
     out
 }
 
 /// The client's token and its accessor as JSON, because an entry contains both twice; empty without a token.
 #[derive(Default)]
-struct Names {
+struct TokenFields {
     token: Vec<u8>,
     accessor: Vec<u8>,
 }
 
 /// Returns the entry of a request.
 pub(super) fn request_line(event: &Event<'_>, common: &[u8], redactor: &Redactor) -> Vec<u8> {
-    let mut out = begin(event.time, "request", common);
+    let mut out = begin_entry(event.time, "request", common);
     if let Some(refusal) = event.refusal {
         out.extend_from_slice(b",\"error\":");
-        write_json(&mut out, &redactor.failure(refusal));
+        write_json(&mut out, &redactor.redact_error(refusal));
     }
     out.push(b'}');
     out
@@ -150,12 +150,12 @@ pub(super) fn request_line(event: &Event<'_>, common: &[u8], redactor: &Redactor
 
 /// Returns the entry of a response.
 pub(super) fn response_line(event: &Event<'_>, outcome: Outcome<'_>, common: &[u8], redactor: &Redactor) -> Vec<u8> {
-    let mut out = begin(event.time, "response", common);
+    let mut out = begin_entry(event.time, "response", common);
     out.extend_from_slice(b",\"response\":");
-    response(&mut out, event, outcome, redactor);
+    write_response(&mut out, event, outcome, redactor);
     if let Err(error) = outcome {
         out.extend_from_slice(b",\"error\":");
-        write_json(&mut out, &redactor.failure(error));
+        write_json(&mut out, &redactor.redact_error(error));
     }
     out.push(b'}');
     out
@@ -163,8 +163,8 @@ pub(super) fn response_line(event: &Event<'_>, outcome: Outcome<'_>, common: &[u
 
 /// Returns an entry that belongs to no request. Its content is in a field with the name of its type. Includes the
 /// fields that queries expect in every entry.
-pub(super) fn notice(time: UnixTime, kind: &str, path: &str, said: Option<&Value>) -> Vec<u8> {
-    let mut out = begin(time, kind, br#""auth":{"policies":[]},"request":{"#);
+pub(super) fn notice_line(time: UnixTime, kind: &str, path: &str, said: Option<&Value>) -> Vec<u8> {
+    let mut out = begin_entry(time, kind, br#""auth":{"policies":[]},"request":{"#);
     out.extend_from_slice(b"\"operation\":\"update\",\"namespace\":{\"id\":\"root\"},\"path\":");
     write_json(&mut out, path);
     out.extend_from_slice(b",\"remote_address\":\"\"}");
@@ -178,85 +178,84 @@ pub(super) fn notice(time: UnixTime, kind: &str, path: &str, said: Option<&Value
     out
 }
 
-fn begin(time: UnixTime, kind: &str, common: &[u8]) -> Vec<u8> {
+fn begin_entry(time: UnixTime, kind: &str, common: &[u8]) -> Vec<u8> {
     let mut out = Vec::with_capacity(common.len() + 512);
-    let mut entry = Object::begin(&mut out);
-    entry.value("time", &time.rfc3339());
-    entry.value("type", kind);
+    let mut entry = ObjectWriter::begin(&mut out);
+    entry.write_value("time", &time.rfc3339());
+    entry.write_value("type", kind);
     out.push(b',');
     out.extend_from_slice(common);
     out
 }
 
 /// Writes the client's token and policies.
-fn caller(out: &mut Vec<u8>, event: &Event<'_>, names: &Names) {
-    let mut auth = Object::begin(out);
+fn write_caller(out: &mut Vec<u8>, event: &Event<'_>, names: &TokenFields) {
+    let mut auth = ObjectWriter::begin(out);
     let Some(caller) = event.caller else {
         // Queries expect this field in every entry.
-        auth.value("policies", &[""; 0]);
-        auth.value("token_type", "default");
+        auth.write_value("policies", &[""; 0]);
+        auth.write_value("token_type", "default");
         return auth.end();
     };
-    auth.ready("client_token", &names.token);
-    auth.ready("accessor", &names.accessor);
-    auth.text("display_name", &caller.display_name);
+    auth.write_raw_json("client_token", &names.token);
+    auth.write_raw_json("accessor", &names.accessor);
+    auth.write_text("display_name", &caller.display_name);
     match event.identity_policies.is_empty() {
-        true => auth.value("policies", &caller.policies),
-        false => {
-            auth.value("policies", &caller.policies.iter().chain(event.identity_policies).collect::<BTreeSet<_>>())
-        }
+        true => auth.write_value("policies", &caller.policies),
+        false => auth
+            .write_value("policies", &caller.policies.iter().chain(event.identity_policies).collect::<BTreeSet<_>>()),
     }
-    auth.value("token_policies", &caller.policies);
+    auth.write_value("token_policies", &caller.policies);
     if !event.identity_policies.is_empty() {
-        auth.value("identity_policies", event.identity_policies);
+        auth.write_value("identity_policies", event.identity_policies);
     }
-    let mut results = Object::begin(auth.field("policy_results"));
-    results.value("allowed", &event.refusal.is_none());
+    let mut results = ObjectWriter::begin(auth.begin_field("policy_results"));
+    results.write_value("allowed", &event.refusal.is_none());
     results.end();
     if !caller.metadata.is_empty() {
-        auth.value("metadata", &caller.metadata);
+        auth.write_value("metadata", &caller.metadata);
     }
-    auth.text("entity_id", &caller.entity_id);
+    auth.write_text("entity_id", &caller.entity_id);
     if caller.num_uses > 0 {
-        auth.value("remaining_uses", &caller.shown_uses().max(0));
+        auth.write_value("remaining_uses", &caller.remaining_uses().max(0));
     }
-    auth.value("token_type", if caller.batch { "batch" } else { "service" });
+    auth.write_value("token_type", if caller.batch { "batch" } else { "service" });
     if caller.creation_ttl > Duration::ZERO {
-        auth.value("token_ttl", &caller.last_ttl().as_secs());
+        auth.write_value("token_ttl", &caller.last_ttl().as_secs());
     }
-    auth.value("token_issue_time", &UnixTime(caller.created.seconds().saturating_mul(1_000_000_000)).rfc3339());
+    auth.write_value("token_issue_time", &UnixTime(caller.created.seconds().saturating_mul(1_000_000_000)).rfc3339());
     auth.end();
 }
 
-fn request(out: &mut Vec<u8>, event: &Event<'_>, names: &Names, redactor: &Redactor) {
+fn write_request(out: &mut Vec<u8>, event: &Event<'_>, names: &TokenFields, redactor: &Redactor) {
     let request = event.request;
-    let mut shown = Object::begin(out);
-    shown.value("id", &request.id);
-    shown.value("operation", &event.operation);
+    let mut shown = ObjectWriter::begin(out);
+    shown.write_value("id", &request.id);
+    shown.write_value("operation", &event.operation);
     if let Some(mount) = &event.mount {
-        mounted(&mut shown, mount);
-        shown.value("mount_running_version", VERSION);
+        write_mount(&mut shown, mount);
+        shown.write_value("mount_running_version", VERSION);
     }
-    shown.ready("client_token", &names.token);
-    shown.ready("client_token_accessor", &names.accessor);
-    shown.field("namespace").extend_from_slice(br#"{"id":"root"}"#);
-    shown.value("path", &redactor.path(&request.path));
+    shown.write_raw_json("client_token", &names.token);
+    shown.write_raw_json("client_token_accessor", &names.accessor);
+    shown.begin_field("namespace").extend_from_slice(br#"{"id":"root"}"#);
+    shown.write_value("path", &redactor.redact_path(&request.path));
     if !request.data.is_empty() {
         let plain = event.mount.map(|mount| mount.plain_request_keys).unwrap_or_default();
-        redactor.data(shown.field("data"), &request.data, plain);
+        redactor.write_data(shown.begin_field("data"), &request.data, plain);
     }
-    shown.value("remote_address", &*request.client.address);
-    shown.value("remote_port", &request.client.port);
-    shown.value("wrap_ttl", &request.wraps_for().map_or(0, |ttl| ttl.as_secs()));
+    shown.write_value("remote_address", &*request.client.address);
+    shown.write_value("remote_port", &request.client.port);
+    shown.write_value("wrap_ttl", &request.requested_wrap_ttl().map_or(0, |ttl| ttl.as_secs()));
     let sent = event.headers.iter().filter_map(|(name, hashed)| Some((name, *hashed, request.headers.get(name)?)));
     let mut sent = sent.peekable();
     if sent.peek().is_some() {
-        let mut headers = Object::begin(shown.field("headers"));
+        let mut headers = ObjectWriter::begin(shown.begin_field("headers"));
         for (name, hashed, value) in sent {
-            let out = headers.named(name);
+            let out = headers.begin_escaped_field(name);
             out.push(b'[');
             if hashed {
-                redactor.secret(out, value)
+                redactor.write_secret(out, value)
             } else {
                 write_json(out, value)
             }
@@ -267,89 +266,91 @@ fn request(out: &mut Vec<u8>, event: &Event<'_>, names: &Names, redactor: &Redac
     shown.end();
 }
 
-fn response(out: &mut Vec<u8>, event: &Event<'_>, outcome: Outcome<'_>, redactor: &Redactor) {
-    let mut shown = Object::begin(out);
+fn write_response(out: &mut Vec<u8>, event: &Event<'_>, outcome: Outcome<'_>, redactor: &Redactor) {
+    let mut shown = ObjectWriter::begin(out);
     if let Ok(Response { auth: Some(auth), .. }) = outcome {
-        made_token(shown.field("auth"), auth, redactor);
+        write_issued_token(shown.begin_field("auth"), auth, redactor);
     }
     if let Some(mount) = &event.mount {
-        mounted(&mut shown, mount);
-        shown.value("mount_running_plugin_version", VERSION);
-        shown.value("mount_running_version", VERSION);
-        shown.value("mount_is_external_plugin", &false);
+        write_mount(&mut shown, mount);
+        shown.write_value("mount_running_plugin_version", VERSION);
+        shown.write_value("mount_running_version", VERSION);
+        shown.write_value("mount_is_external_plugin", &false);
     }
     if let Ok(Response { lease: Some(lease), .. }) = outcome {
-        let mut secret = Object::begin(shown.field("secret"));
-        secret.value("lease_id", &lease.id);
+        let mut secret = ObjectWriter::begin(shown.begin_field("secret"));
+        secret.write_value("lease_id", &lease.id);
         secret.end();
     }
     match outcome {
         Err(error) => {
-            let mut data = Object::begin(shown.field("data"));
-            data.value("error", &redactor.failure(error));
+            let mut data = ObjectWriter::begin(shown.begin_field("data"));
+            data.write_value("error", &redactor.redact_error(error));
             data.end();
         }
-        Ok(response) => answer(&mut shown, event, response, redactor),
+        Ok(response) => write_response_fields(&mut shown, event, response, redactor),
     }
     shown.end();
 }
 
-fn answer(shown: &mut Object<'_>, event: &Event<'_>, response: &Response, redactor: &Redactor) {
+fn write_response_fields(shown: &mut ObjectWriter<'_>, event: &Event<'_>, response: &Response, redactor: &Redactor) {
     let plain = event.mount.map(|mount| mount.plain_response_keys).unwrap_or_default();
     match (&response.raw, &response.data) {
         (Some(raw), _) => {
-            let mut data = Object::begin(shown.field("data"));
-            data.value("http_content_type", raw.content_type);
+            let mut data = ObjectWriter::begin(shown.begin_field("data"));
+            data.write_value("http_content_type", raw.content_type);
             // A body that is sent in pieces is not complete yet, so its length is unknown.
             if response.rest.is_none() {
-                redactor.secret(data.field("http_raw_body"), &String::from_utf8_lossy(&raw.body));
+                redactor.write_secret(data.begin_field("http_raw_body"), &String::from_utf8_lossy(&raw.body));
             }
-            data.value("http_status_code", &raw.status);
+            data.write_value("http_status_code", &raw.status);
             data.end();
         }
-        (None, Some(data)) if event.operation == Operation::List => redactor.list(shown.field("data"), data, plain),
-        (None, Some(data)) => redactor.data(shown.field("data"), data, plain),
+        (None, Some(data)) if event.operation == Operation::List => {
+            redactor.write_list_data(shown.begin_field("data"), data, plain)
+        }
+        (None, Some(data)) => redactor.write_data(shown.begin_field("data"), data, plain),
         (None, None) => {}
     }
     if let Some(info) = &response.wrap_info {
-        let mut wrap = Object::begin(shown.field("wrap_info"));
-        wrap.value("ttl", &info.ttl.as_secs());
-        redactor.secret(wrap.field("token"), &info.token);
-        redactor.accessor(wrap.field("accessor"), &info.accessor);
-        wrap.value("creation_time", &info.creation_time.rfc3339());
-        wrap.value("creation_path", &redactor.path(&info.creation_path));
+        let mut wrap = ObjectWriter::begin(shown.begin_field("wrap_info"));
+        wrap.write_value("ttl", &info.ttl.as_secs());
+        redactor.write_secret(wrap.begin_field("token"), &info.token);
+        redactor.write_accessor(wrap.begin_field("accessor"), &info.accessor);
+        wrap.write_value("creation_time", &info.creation_time.rfc3339());
+        wrap.write_value("creation_path", &redactor.redact_path(&info.creation_path));
         if let Some(accessor) = &info.wrapped_accessor {
-            redactor.accessor(wrap.field("wrapped_accessor"), accessor);
+            redactor.write_accessor(wrap.begin_field("wrapped_accessor"), accessor);
         }
         wrap.end();
     }
 }
 
 /// Writes a token that the request created or renewed.
-fn made_token(out: &mut Vec<u8>, auth: &Auth, redactor: &Redactor) {
-    let mut shown = Object::begin(out);
-    redactor.secret(shown.field("client_token"), &auth.client_token);
+fn write_issued_token(out: &mut Vec<u8>, auth: &Auth, redactor: &Redactor) {
+    let mut shown = ObjectWriter::begin(out);
+    redactor.write_secret(shown.begin_field("client_token"), &auth.client_token);
     if !auth.accessor.is_empty() {
-        redactor.accessor(shown.field("accessor"), &auth.accessor);
+        redactor.write_accessor(shown.begin_field("accessor"), &auth.accessor);
     }
-    shown.value("policies", &auth.policies);
-    shown.value("token_policies", &auth.token_policies);
+    shown.write_value("policies", &auth.policies);
+    shown.write_value("token_policies", &auth.token_policies);
     if !auth.metadata.is_empty() {
-        shown.value("metadata", &auth.metadata);
+        shown.write_value("metadata", &auth.metadata);
     }
     if auth.num_uses > 0 {
-        shown.value("num_uses", &auth.num_uses);
+        shown.write_value("num_uses", &auth.num_uses);
     }
-    shown.value("token_type", auth.token_type);
-    shown.value("token_ttl", &auth.lease_duration.as_secs());
+    shown.write_value("token_type", auth.token_type);
+    shown.write_value("token_ttl", &auth.lease_duration.as_secs());
     shown.end();
 }
 
-fn mounted(shown: &mut Object<'_>, mount: &MountInfo<'_>) {
-    shown.value("mount_point", mount.path);
-    shown.value("mount_type", mount.kind);
-    shown.value("mount_accessor", mount.accessor);
-    shown.value("mount_class", mount.class);
+fn write_mount(shown: &mut ObjectWriter<'_>, mount: &MountInfo<'_>) {
+    shown.write_value("mount_point", mount.path);
+    shown.write_value("mount_type", mount.kind);
+    shown.write_value("mount_accessor", mount.accessor);
+    shown.write_value("mount_class", mount.class);
 }
 
 /// Version of the engines and auth methods, which are part of the server.

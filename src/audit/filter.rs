@@ -10,7 +10,7 @@ use super::entry::Event;
 
 /// Entries that a device gets.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub enum Choice {
+pub enum EntryFilter {
     /// All entries.
     #[default]
     All,
@@ -20,40 +20,40 @@ pub enum Choice {
     Rest,
 }
 
-impl Choice {
+impl EntryFilter {
     /// Reads the options.
     ///
     /// # Errors
     /// If an option is invalid; the text names it.
-    pub(super) fn parse(filter: Option<&str>, fallback: bool) -> Result<Choice, String> {
+    pub(super) fn parse(filter: Option<&str>, fallback: bool) -> Result<EntryFilter, String> {
         match (filter, fallback) {
-            (None, false) => Ok(Choice::All),
-            (None, true) => Ok(Choice::Rest),
+            (None, false) => Ok(EntryFilter::All),
+            (None, true) => Ok(EntryFilter::Rest),
             (Some(_), true) => Err("filter: a fallback device cannot have a filter".into()),
-            (Some(text), false) => {
-                Ok(Choice::Those(Condition::parse(text, property).map_err(|error| format!("filter: {error}"))?))
-            }
+            (Some(text), false) => Ok(EntryFilter::Those(
+                Condition::parse(text, check_property).map_err(|error| format!("filter: {error}"))?,
+            )),
         }
     }
 
     /// Returns whether the device wants the entry, regardless of other devices.
-    pub(super) fn wants(&self, event: &Event<'_>) -> bool {
+    pub(super) fn matches(&self, event: &Event<'_>) -> bool {
         match self {
-            Choice::All => true,
-            Choice::Those(condition) => condition.holds(&|name| value(event, name).map(Cow::Owned)),
-            Choice::Rest => false,
+            EntryFilter::All => true,
+            EntryFilter::Those(condition) => condition.evaluate(&|name| property_value(event, name).map(Cow::Owned)),
+            EntryFilter::Rest => false,
         }
     }
 
     /// Returns whether a device with this choice is enough to log every entry.
-    pub fn is_whole(&self) -> bool {
-        !matches!(self, Choice::Those(_))
+    pub fn covers_all_entries(&self) -> bool {
+        !matches!(self, EntryFilter::Those(_))
     }
 }
 
 /// Checks the name of a property in a filter. Accepts a leading slash, and adds a missing slash at the end
 /// of a mount's path.
-fn property(name: &str, equal_to: Option<&mut String>) -> Result<String, String> {
+fn check_property(name: &str, equal_to: Option<&mut String>) -> Result<String, String> {
     let known = name.strip_prefix('/').unwrap_or(name);
     if let Some(path) = equal_to.filter(|path| known == "mount_point" && !path.is_empty() && !path.ends_with('/')) {
         path.push('/');
@@ -66,7 +66,7 @@ fn property(name: &str, equal_to: Option<&mut String>) -> Result<String, String>
 
 const PROPERTIES: [&str; 5] = ["mount_point", "mount_type", "namespace", "operation", "path"];
 
-fn value(event: &Event<'_>, name: &str) -> Option<Value> {
+fn property_value(event: &Event<'_>, name: &str) -> Option<Value> {
     Some(match name {
         "mount_point" => event.mount?.path.into(),
         "mount_type" => event.mount?.kind.into(),
@@ -91,7 +91,7 @@ struct Exclusion {
 /// An exclusion as given in the option.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Given {
+struct ExclusionInput {
     #[serde(default)]
     condition: String,
     fields: Vec<String>,
@@ -105,14 +105,15 @@ impl Exclusions {
     pub(super) fn parse(text: Option<&str>) -> Result<Exclusions, String> {
         let Some(text) = text else { return Ok(Exclusions::default()) };
         let unpacked = serde_json::from_str::<String>(text).unwrap_or_else(|_| text.to_string());
-        let given: Vec<Given> = crate::text::json::parse_field(&unpacked).map_err(|error| {
+        let given: Vec<ExclusionInput> = crate::text::json::parse_field(&unpacked).map_err(|error| {
             format!("exclude: expected [{{\"condition\": \"...\", \"fields\": [\"/...\"]}}]: {error}")
         })?;
-        let exclusion = |given: Given| {
+        let exclusion = |given: ExclusionInput| {
             let condition = Some(given.condition.as_str()).filter(|text| !text.trim().is_empty());
-            let condition =
-                condition.map(|text| Condition::parse(text, |name, _| Ok(way(name).join("/")))).transpose()?;
-            let fields: Vec<_> = given.fields.iter().map(|field| way(field)).collect();
+            let condition = condition
+                .map(|text| Condition::parse(text, |name, _| Ok(split_pointer(name).join("/"))))
+                .transpose()?;
+            let fields: Vec<_> = given.fields.iter().map(|field| split_pointer(field)).collect();
             match fields.iter().find(|way| KEPT.contains(&way.join("/").as_str())) {
                 Some(kept) => Err(format!("\"/{}\" cannot be excluded from entries", kept.join("/"))),
                 None => Ok(Exclusion { condition, fields }),
@@ -128,11 +129,11 @@ impl Exclusions {
             return entry;
         }
         let Ok(whole) = serde_json::from_slice::<Value>(&entry) else { return entry };
-        let find = |name: &str| at(&whole, name.split('/')).map(Cow::Borrowed);
+        let find = |name: &str| value_at(&whole, name.split('/')).map(Cow::Borrowed);
         let mut left = whole.clone();
         for exclusion in &self.0 {
-            if exclusion.condition.as_ref().is_none_or(|condition| condition.holds(&find)) {
-                exclusion.fields.iter().for_each(|way| remove(&mut left, way));
+            if exclusion.condition.as_ref().is_none_or(|condition| condition.evaluate(&find)) {
+                exclusion.fields.iter().for_each(|way| remove_at(&mut left, way));
             }
         }
         // Every entry starts with its time and type.
@@ -154,29 +155,29 @@ impl Exclusions {
 }
 
 /// Splits a JSON pointer (RFC 6901) into names. The first slash may be missing.
-fn way(pointer: &str) -> Vec<String> {
+fn split_pointer(pointer: &str) -> Vec<String> {
     let name = |part: &str| part.replace("~1", "/").replace("~0", "~");
     pointer.strip_prefix('/').unwrap_or(pointer).split('/').map(name).collect()
 }
 
-fn at(value: &Value, way: impl Iterator<Item = impl AsRef<str>>) -> Option<&Value> {
+fn value_at(value: &Value, way: impl Iterator<Item = impl AsRef<str>>) -> Option<&Value> {
     way.into_iter().try_fold(value, |value, name| match value {
         Value::Array(values) => values.get(name.as_ref().parse::<usize>().ok()?),
         other => other.get(name.as_ref()),
     })
 }
 
-fn remove(value: &mut Value, way: &[String]) {
+fn remove_at(value: &mut Value, way: &[String]) {
     match (way, value) {
         ([last], Value::Object(fields)) => drop(fields.remove(last)),
         ([next, rest @ ..], Value::Object(fields)) => {
             if let Some(value) = fields.get_mut(next) {
-                remove(value, rest);
+                remove_at(value, rest);
             }
         }
         ([next, rest @ ..], Value::Array(values)) if !rest.is_empty() => {
             if let Some(value) = next.parse::<usize>().ok().and_then(|index| values.get_mut(index)) {
-                remove(value, rest);
+                remove_at(value, rest);
             }
         }
         _ => {}
@@ -192,7 +193,7 @@ mod tests {
 
     const ENTRY: &str = r#"{"time":"now","type":"request","auth":{"client_token":"hmac-sha256:ab","entity_id":"e"},"request":{"mount_type":"transit","data":{"a":1,"b":[{"c":2}]}}}"#;
 
-    fn without(exclude: &str) -> String {
+    fn apply_exclusions(exclude: &str) -> String {
         let exclusions = Exclusions::parse(Some(exclude)).unwrap();
         String::from_utf8(exclusions.apply(ENTRY.into())).unwrap()
     }
@@ -200,20 +201,24 @@ mod tests {
     #[test]
     fn fields_are_removed_if_the_condition_matches() {
         let data = r#","data":{"a":1,"b":[{"c":2}]}"#;
-        assert_eq!(without("[]"), ENTRY);
-        let sorted = without(r#"[{"fields":["/absent/x"]}]"#);
+        assert_eq!(apply_exclusions("[]"), ENTRY);
+        let sorted = apply_exclusions(r#"[{"fields":["/absent/x"]}]"#);
         assert!(sorted.starts_with(r#"{"time":"now","type":"request","#), "{sorted}");
-        let left = without(r#"[{"condition":"\"/request/mount_type\" == transit","fields":["/request/data"]}]"#);
+        let left =
+            apply_exclusions(r#"[{"condition":"\"/request/mount_type\" == transit","fields":["/request/data"]}]"#);
         assert!(!left.contains("data") && left.contains("transit"), "{left}");
-        assert_eq!(without(r#"[{"condition":"\"/request/mount_type\" == kv","fields":["/request/data"]}]"#), sorted);
+        assert_eq!(
+            apply_exclusions(r#"[{"condition":"\"/request/mount_type\" == kv","fields":["/request/data"]}]"#),
+            sorted
+        );
         assert!(sorted.contains(&data[1..]));
         // The second condition still sees the field that the first exclusion removes.
         let both = r#"[{"fields":["/auth/client_token"]},
                        {"condition":"\"/auth/client_token\" matches \"hmac.+\"","fields":["auth/entity_id"]}]"#;
-        assert!(without(both).contains(r#""auth":{}"#), "{}", without(both));
-        assert!(without(r#"[{"fields":["/request/data/b/0/c"]}]"#).contains(r#""b":[{}]"#));
+        assert!(apply_exclusions(both).contains(r#""auth":{}"#), "{}", apply_exclusions(both));
+        assert!(apply_exclusions(r#"[{"fields":["/request/data/b/0/c"]}]"#).contains(r#""b":[{}]"#));
         // JSON within a JSON text.
-        assert!(!without(r#""[{\"fields\":[\"/request\"]}]""#).contains("request\":"));
+        assert!(!apply_exclusions(r#""[{\"fields\":[\"/request\"]}]""#).contains("request\":"));
     }
 
     #[test]
@@ -228,7 +233,7 @@ mod tests {
             let error = Exclusions::parse(Some(exclude)).unwrap_err();
             assert!(error.starts_with("exclude: ") && error.contains(word), "{exclude}: {error}");
         }
-        assert!(Choice::parse(Some("mount == kv"), false).unwrap_err().contains("mount_type"));
-        assert!(Choice::parse(Some("path == a"), true).unwrap_err().contains("fallback"));
+        assert!(EntryFilter::parse(Some("mount == kv"), false).unwrap_err().contains("mount_type"));
+        assert!(EntryFilter::parse(Some("path == a"), true).unwrap_err().contains("fallback"));
     }
 }

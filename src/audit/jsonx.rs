@@ -3,15 +3,15 @@
 use serde_json::Value;
 
 /// Converts an entry to JSONx, on one line.
-pub(super) fn of(json: &[u8]) -> Vec<u8> {
+pub(super) fn from_json(json: &[u8]) -> Vec<u8> {
     let mut out = String::with_capacity(json.len() * 2);
     // An entry that is not valid JSON is still logged, as a text.
     let entry: Value = serde_json::from_slice(json).unwrap_or_else(|_| String::from_utf8_lossy(json).into());
-    element(&mut out, None, &entry, true);
+    write_element(&mut out, None, &entry, true);
     out.into_bytes()
 }
 
-fn element(out: &mut String, name: Option<&str>, value: &Value, is_root: bool) {
+fn write_element(out: &mut String, name: Option<&str>, value: &Value, is_root: bool) {
     let kind = match value {
         Value::Null => "null",
         Value::Bool(_) => "boolean",
@@ -35,8 +35,8 @@ fn element(out: &mut String, name: Option<&str>, value: &Value, is_root: bool) {
     }
     out.push('>');
     match value {
-        Value::Array(values) => values.iter().for_each(|value| element(out, None, value, false)),
-        Value::Object(fields) => fields.iter().for_each(|(name, value)| element(out, Some(name), value, false)),
+        Value::Array(values) => values.iter().for_each(|value| write_element(out, None, value, false)),
+        Value::Object(fields) => fields.iter().for_each(|(name, value)| write_element(out, Some(name), value, false)),
         Value::String(text) => escape(out, text),
         other => out.push_str(&other.to_string()),
     }

@@ -6,19 +6,19 @@
 
 pub mod broker;
 pub mod chain;
-pub mod filter;
 pub mod condition;
 pub mod definition;
 mod device;
 pub mod entry;
+pub mod filter;
 mod jsonx;
 pub mod options;
 pub mod redact;
 #[cfg(test)]
 mod tests;
 
-pub use broker::{Broker, DeviceHealth, Refused};
-pub use filter::Choice;
-pub use definition::{Definition, StandIn};
-pub use entry::{Event, Logged, MountInfo, Outcome};
-pub use options::{Confines, Options, Origin};
+pub use broker::{AuditError, Broker, DeviceHealth};
+pub use definition::{Definition, EmergencyDevice};
+pub use entry::{Event, LoggedRequest, MountInfo, Outcome};
+pub use filter::EntryFilter;
+pub use options::{DefinitionSource, DeviceLimits, Options};

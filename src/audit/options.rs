@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
-use super::filter::{Choice, Exclusions};
+use super::filter::{EntryFilter, Exclusions};
 
 /// Checked options of a device.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub struct Options {
     /// Time after which a write counts as blocked.
     pub write_timeout: Duration,
     /// Entries that the device gets.
-    pub choice: Choice,
+    pub choice: EntryFilter,
     /// Fields that are removed from the entries.
     pub exclusions: Exclusions,
     /// Whether each line contains a hash of itself and of the previous line.
@@ -109,16 +109,16 @@ pub struct Rotation {
 
 /// Source of a device's definition.
 #[derive(Clone, Copy, Debug)]
-pub enum Origin<'a> {
+pub enum DefinitionSource<'a> {
     /// The configuration. Its author can read and write the server's files anyway.
     Config,
     /// The API. The client has a token, but may have no account on the machine.
-    Api(&'a Confines),
+    Api(&'a DeviceLimits),
 }
 
 /// Limits for devices that are enabled through the API.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Confines {
+pub struct DeviceLimits {
     /// Directories in which devices may write; empty allows all.
     pub allowed: Vec<PathBuf>,
     /// Directories in which devices may never write: data, configuration, keys, plugins.
@@ -127,7 +127,7 @@ pub struct Confines {
     pub prefix: bool,
 }
 
-impl Confines {
+impl DeviceLimits {
     /// Checks that a device may write to this file.
     ///
     /// # Errors
@@ -148,14 +148,14 @@ impl Confines {
 }
 
 /// Reads options by name, and remembers which names were read.
-struct Given<'a> {
+struct OptionReader<'a> {
     options: &'a BTreeMap<String, String>,
-    asked: RefCell<BTreeSet<String>>,
+    read_names: RefCell<BTreeSet<String>>,
 }
 
-impl Given<'_> {
+impl OptionReader<'_> {
     fn untrimmed(&self, name: &str) -> Option<&str> {
-        self.asked.borrow_mut().insert(name.to_string());
+        self.read_names.borrow_mut().insert(name.to_string());
         self.options.get(name).map(String::as_str)
     }
 
@@ -164,8 +164,8 @@ impl Given<'_> {
     }
 
     /// Returns the names of options that were never read.
-    fn unknown(&self) -> Vec<String> {
-        let asked = self.asked.borrow();
+    fn unread_names(&self) -> Vec<String> {
+        let asked = self.read_names.borrow();
         self.options.keys().filter(|name| !asked.contains(*name)).cloned().collect()
     }
 
@@ -200,7 +200,7 @@ impl Options {
     }
 
     /// Sets whether the device comes from the configuration. Then its file needs no checks.
-    pub fn trust(&mut self, trusted: bool) {
+    pub fn set_trusted(&mut self, trusted: bool) {
         if let Target::File(file) = &mut self.target {
             file.careful = !trusted;
         }
@@ -210,16 +210,20 @@ impl Options {
     ///
     /// # Errors
     /// If an option is invalid; the text names it.
-    pub fn parse(kind: &str, options: &BTreeMap<String, String>, origin: Origin<'_>) -> Result<Options, String> {
-        let given = Given { options, asked: RefCell::default() };
+    pub fn parse(
+        kind: &str,
+        options: &BTreeMap<String, String>,
+        origin: DefinitionSource<'_>,
+    ) -> Result<Options, String> {
+        let given = OptionReader { options, read_names: RefCell::default() };
         let target = match kind {
-            "file" => file(&given, origin)?,
-            "syslog" => syslog(&given)?,
-            "socket" => socket(&given, origin)?,
+            "file" => parse_file_target(&given, origin)?,
+            "syslog" => parse_syslog_target(&given)?,
+            "socket" => parse_socket_target(&given, origin)?,
             other => return Err(format!("unknown backend type: {other:?}")),
         };
         let prefix = given.untrimmed("prefix").unwrap_or_default().to_string();
-        if !prefix.is_empty() && matches!(origin, Origin::Api(confines) if !confines.prefix) {
+        if !prefix.is_empty() && matches!(origin, DefinitionSource::Api(confines) if !confines.prefix) {
             return Err("prefix: only the configuration can set it (allow_audit_log_prefixing)".into());
         }
         if prefix.contains(['\n', '\r']) {
@@ -250,15 +254,15 @@ impl Options {
                         format!("write_timeout: expected a duration up to 30s such as \"2s\", not {text:?}")
                     })?,
             },
-            choice: Choice::parse(given.text("filter"), given.flag("fallback", false)?)?,
+            choice: EntryFilter::parse(given.text("filter"), given.flag("fallback", false)?)?,
             exclusions: Exclusions::parse(given.text("exclude"))?,
             // Must be last, after all options were read.
-            unknown: given.unknown(),
+            unknown: given.unread_names(),
         })
     }
 }
 
-fn file(given: &Given<'_>, origin: Origin<'_>) -> Result<Target, String> {
+fn parse_file_target(given: &OptionReader<'_>, origin: DefinitionSource<'_>) -> Result<Target, String> {
     // `path` is the old name of the option.
     let path = given.text("file_path").or(given.text("path")).ok_or("file_path is required")?;
     match path {
@@ -270,9 +274,9 @@ fn file(given: &Given<'_>, origin: Origin<'_>) -> Result<Target, String> {
     let path = PathBuf::from(path);
     let mode = match given.text("mode") {
         None => Some(0o600),
-        Some(text) => mode(text)?,
+        Some(text) => parse_mode(text)?,
     };
-    if let Origin::Api(confines) = origin {
+    if let DefinitionSource::Api(confines) = origin {
         confines.check(&path)?;
         if mode.is_some_and(|mode| mode & 0o111 != 0) {
             return Err("mode: an audit log must not be executable".into());
@@ -284,11 +288,11 @@ fn file(given: &Given<'_>, origin: Origin<'_>) -> Result<Target, String> {
         Some(other) => return Err(format!("sync: expected \"none\" or \"data\", not {other:?}")),
     };
     let low_space = given.number("low_space_bytes")?.unwrap_or(LOW_SPACE);
-    let careful = matches!(origin, Origin::Api(_));
-    Ok(Target::File(FileTarget { path, mode, careful, sync, rotation: rotation(given)?, low_space }))
+    let careful = matches!(origin, DefinitionSource::Api(_));
+    Ok(Target::File(FileTarget { path, mode, careful, sync, rotation: parse_rotation(given)?, low_space }))
 }
 
-fn rotation(given: &Given<'_>) -> Result<Rotation, String> {
+fn parse_rotation(given: &OptionReader<'_>) -> Result<Rotation, String> {
     let age = given.text("rotate_duration").map(|text| {
         let age = crate::duration::parse(text);
         age.ok_or_else(|| format!("rotate_duration: expected a duration such as \"24h\", not {text:?}"))
@@ -302,7 +306,7 @@ fn rotation(given: &Given<'_>) -> Result<Rotation, String> {
 }
 
 /// Reads permissions in octal digits. Returns `None` if an existing file keeps its permissions.
-fn mode(text: &str) -> Result<Option<u32>, String> {
+fn parse_mode(text: &str) -> Result<Option<u32>, String> {
     match u32::from_str_radix(text.trim_start_matches("0o"), 8) {
         Ok(0) => Ok(None),
         Ok(mode) if mode <= 0o777 => Ok(Some(mode)),
@@ -310,7 +314,7 @@ fn mode(text: &str) -> Result<Option<u32>, String> {
     }
 }
 
-fn syslog(given: &Given<'_>) -> Result<Target, String> {
+fn parse_syslog_target(given: &OptionReader<'_>) -> Result<Target, String> {
     let facility = given.text("facility").unwrap_or("AUTH");
     let number = FACILITIES.iter().position(|known| !known.is_empty() && known.eq_ignore_ascii_case(facility));
     let tag = given.text("tag").unwrap_or("vault").to_string();
@@ -331,10 +335,10 @@ fn syslog(given: &Given<'_>) -> Result<Target, String> {
     })
 }
 
-fn tls(given: &Given<'_>, origin: Origin<'_>) -> Result<Option<TlsTarget>, String> {
+fn parse_tls_target(given: &OptionReader<'_>, origin: DefinitionSource<'_>) -> Result<Option<TlsTarget>, String> {
     let file = |name: &str| match (given.text(name), origin) {
         // Clients of the API must not find out which files exist.
-        (Some(_), Origin::Api(_)) => Err(format!("{name}: only the configuration can set TLS files")),
+        (Some(_), DefinitionSource::Api(_)) => Err(format!("{name}: only the configuration can set TLS files")),
         (path, _) => Ok(path.map(PathBuf::from)),
     };
     let target = TlsTarget {
@@ -354,13 +358,13 @@ fn tls(given: &Given<'_>, origin: Origin<'_>) -> Result<Option<TlsTarget>, Strin
     }
 }
 
-fn socket(given: &Given<'_>, origin: Origin<'_>) -> Result<Target, String> {
+fn parse_socket_target(given: &OptionReader<'_>, origin: DefinitionSource<'_>) -> Result<Target, String> {
     let address = given.required("address")?.to_string();
     let has_port = || match address.rsplit_once(':') {
         Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok_and(|port| port > 0) => Ok(()),
         _ => Err(format!("address: expected HOST:PORT, not {address:?}")),
     };
-    let (kind, tls) = (given.text("socket_type").unwrap_or("tcp"), tls(given, origin)?);
+    let (kind, tls) = (given.text("socket_type").unwrap_or("tcp"), parse_tls_target(given, origin)?);
     if tls.is_some() && kind != "tcp" {
         return Err("tls: only sockets of the type tcp support it".into());
     }
@@ -391,7 +395,7 @@ const WRITE_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 mod tests {
     use super::*;
 
-    fn parse(kind: &str, options: &[(&str, &str)], origin: Origin<'_>) -> Result<Options, String> {
+    fn parse(kind: &str, options: &[(&str, &str)], origin: DefinitionSource<'_>) -> Result<Options, String> {
         let options = options.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
         Options::parse(kind, &options, origin)
     }
@@ -411,7 +415,7 @@ mod tests {
             ("syslog", &[("tag", "vault"), ("facility", "AUTH")]),
             ("socket", &[("address", "logstash.internal:9200"), ("socket_type", "tcp")]),
         ];
-        let targets = guide.map(|(kind, options)| parse(kind, options, Origin::Config).unwrap().target);
+        let targets = guide.map(|(kind, options)| parse(kind, options, DefinitionSource::Config).unwrap().target);
         let path = PathBuf::from("/var/log/vault/audit.log");
         let rotation = Rotation::default();
         let file = FileTarget { path, mode: Some(0o600), careful: false, sync: false, rotation, low_space: LOW_SPACE };
@@ -422,7 +426,8 @@ mod tests {
 
     #[test]
     fn unknown_options_are_listed() {
-        let unknown = |kind: &str, options: &[(&str, &str)]| parse(kind, options, Origin::Config).unwrap().unknown;
+        let unknown =
+            |kind: &str, options: &[(&str, &str)]| parse(kind, options, DefinitionSource::Config).unwrap().unknown;
         let file =
             [("file_path", "/a"), ("hmac_accesor", "false"), ("prefix", ""), ("rotate_bytes", "1"), ("tag", "a")];
         assert_eq!(unknown("file", &file), ["hmac_accesor", "tag"]);
@@ -432,8 +437,9 @@ mod tests {
 
     #[test]
     fn bad_options_are_named_in_errors() {
-        let confines = Confines { closed: vec!["/opt/vault/data".into()], ..Confines::default() };
-        let said = |kind: &str, options: &[(&str, &str)]| parse(kind, options, Origin::Api(&confines)).unwrap_err();
+        let confines = DeviceLimits { closed: vec!["/opt/vault/data".into()], ..DeviceLimits::default() };
+        let said =
+            |kind: &str, options: &[(&str, &str)]| parse(kind, options, DefinitionSource::Api(&confines)).unwrap_err();
         for (options, word) in [
             (&[][..], "file_path is required"),
             (&[("file_path", "/a"), ("mode", "99")], "mode"),
@@ -457,8 +463,8 @@ mod tests {
         assert!(said("socket", &[("address", "host:1"), ("tls_ca_file", "/a")]).contains("configuration"));
         assert!(said("socket", &[("address", "host:1"), ("tls", "1"), ("socket_type", "udp")]).contains("tls: only"));
         assert!(said("nope", &[]).contains("unknown backend type"));
-        let only = Confines { allowed: vec!["/var/log".into()], ..Confines::default() };
-        assert!(parse("file", &[("file_path", "/var/log/a")], Origin::Api(&only)).is_ok());
-        assert!(parse("file", &[("file_path", "/var/logs/a")], Origin::Api(&only)).is_err());
+        let only = DeviceLimits { allowed: vec!["/var/log".into()], ..DeviceLimits::default() };
+        assert!(parse("file", &[("file_path", "/var/log/a")], DefinitionSource::Api(&only)).is_ok());
+        assert!(parse("file", &[("file_path", "/var/logs/a")], DefinitionSource::Api(&only)).is_err());
     }
 }

@@ -45,7 +45,7 @@ impl Redactor {
     }
 
     /// Appends a token or another secret text as JSON, hashed.
-    pub(super) fn secret(&self, out: &mut Vec<u8>, text: &str) {
+    pub(super) fn write_secret(&self, out: &mut Vec<u8>, text: &str) {
         if self.raw {
             return write_json(out, text);
         }
@@ -60,17 +60,17 @@ impl Redactor {
     }
 
     /// Appends an accessor as JSON.
-    pub(super) fn accessor(&self, out: &mut Vec<u8>, text: &str) {
-        if self.hides_accessors { self.secret(out, text) } else { write_json(out, text) }
+    pub(super) fn write_accessor(&self, out: &mut Vec<u8>, text: &str) {
+        if self.hides_accessors { self.write_secret(out, text) } else { write_json(out, text) }
     }
 
     /// Appends an object as JSON. Strings in the fields named in `plain` stay readable.
-    pub(super) fn data(&self, out: &mut Vec<u8>, data: &Map<String, Value>, plain: &[String]) {
-        if self.raw { write_json(out, data) } else { self.object(out, data, false, plain) }
+    pub(super) fn write_data(&self, out: &mut Vec<u8>, data: &Map<String, Value>, plain: &[String]) {
+        if self.raw { write_json(out, data) } else { self.write_object(out, data, false, plain) }
     }
 
     /// `is_secret` says whether the object is within a field of [`SECRET_FIELDS`].
-    fn object(&self, out: &mut Vec<u8>, data: &Map<String, Value>, is_secret: bool, plain: &[String]) {
+    fn write_object(&self, out: &mut Vec<u8>, data: &Map<String, Value>, is_secret: bool, plain: &[String]) {
         out.push(b'{');
         for (index, (name, value)) in data.iter().enumerate() {
             if index > 0 {
@@ -79,25 +79,25 @@ impl Redactor {
             write_json(out, name);
             out.push(b':');
             let is_secret = is_secret || !value.is_string() && SECRET_FIELDS.contains(&name.as_str());
-            self.value(out, value, plain.iter().any(|known| known == name), is_secret, plain);
+            self.write_value(out, value, plain.iter().any(|known| known == name), is_secret, plain);
         }
         out.push(b'}');
     }
 
-    fn value(&self, out: &mut Vec<u8>, value: &Value, is_plain: bool, is_secret: bool, plain: &[String]) {
+    fn write_value(&self, out: &mut Vec<u8>, value: &Value, is_plain: bool, is_secret: bool, plain: &[String]) {
         match value {
             Value::String(text) if !is_plain && !crate::runtime::failpoint::mutant("audit-in-the-clear") => {
-                self.secret(out, text)
+                self.write_secret(out, text)
             }
-            Value::Number(_) | Value::Bool(_) if is_secret && !is_plain => self.secret(out, &value.to_string()),
-            Value::Object(object) => self.object(out, object, is_secret, plain),
+            Value::Number(_) | Value::Bool(_) if is_secret && !is_plain => self.write_secret(out, &value.to_string()),
+            Value::Object(object) => self.write_object(out, object, is_secret, plain),
             Value::Array(values) => {
                 out.push(b'[');
                 for (index, value) in values.iter().enumerate() {
                     if index > 0 {
                         out.push(b',');
                     }
-                    self.value(out, value, is_plain, is_secret, plain);
+                    self.write_value(out, value, is_plain, is_secret, plain);
                 }
                 out.push(b']');
             }
@@ -106,9 +106,9 @@ impl Redactor {
     }
 
     /// Appends the data of a list response as JSON: the names, or their number.
-    pub(super) fn list(&self, out: &mut Vec<u8>, data: &Map<String, Value>, plain: &[String]) {
+    pub(super) fn write_list_data(&self, out: &mut Vec<u8>, data: &Map<String, Value>, plain: &[String]) {
         if !self.elides_lists {
-            return self.data(out, data, plain);
+            return self.write_data(out, data, plain);
         }
         let count = |value: &Value| match value {
             Value::Array(names) => names.len(),
@@ -120,7 +120,7 @@ impl Redactor {
     }
 
     /// Returns the path of a request, with hashes for tokens and accessors, which old endpoints have in their paths.
-    pub(super) fn path<'a>(&self, path: &'a str) -> Cow<'a, str> {
+    pub(super) fn redact_path<'a>(&self, path: &'a str) -> Cow<'a, str> {
         if self.raw {
             return Cow::Borrowed(path);
         }
@@ -137,7 +137,7 @@ impl Redactor {
     }
 
     /// Returns the kind of an error. The full text could repeat secrets that the client sent.
-    pub(super) fn failure<'a>(&self, error: &'a Error) -> Cow<'a, str> {
+    pub(super) fn redact_error<'a>(&self, error: &'a Error) -> Cow<'a, str> {
         if self.raw {
             return Cow::Owned(error.to_string());
         }
@@ -149,7 +149,7 @@ impl Redactor {
             Error::Unsupported => "unsupported operation",
             Error::TooLarge | Error::EntryTooLarge => "request too large",
             Error::TooMany { .. } => "quota exceeded",
-            Error::With { error, .. } => return self.failure(error),
+            Error::With { error, .. } => return self.redact_error(error),
             Error::Sealed => "Vault is sealed",
             Error::Unavailable(_) | Error::Conflict => "not carried out, may be sent again",
             Error::Standby => "this node is not the active node",

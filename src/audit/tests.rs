@@ -11,11 +11,11 @@ use proptest::prelude::*;
 use serde_json::{Map, Value, json};
 use tokio::sync::RwLock;
 
-use super::broker::Wanted;
+use super::broker::DeviceSpec;
 use super::*;
 use crate::limits;
 use crate::logical::{Client, Error, Operation, Request, Response};
-use crate::runtime::disk::{DiskSource, Entry, FileSource, Open};
+use crate::runtime::disk::{DirEntry, DiskSource, FileOptions, FileSource};
 use crate::runtime::mem_disk::MemDisk;
 use crate::runtime::net::{Listener, NetworkSource, SocketFile, Stream};
 use crate::runtime::{Disk, Network, Offload, Runtime, UnixTime};
@@ -35,7 +35,7 @@ struct SmallDisk {
 struct SmallFile(Box<dyn FileSource>, Arc<AtomicBool>);
 
 impl DiskSource for SmallDisk {
-    fn open(&self, path: PathBuf, open: Open) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>> {
+    fn open(&self, path: PathBuf, open: FileOptions) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>> {
         let (opening, full) = (DiskSource::open(&self.inner, path, open), Arc::clone(&self.full));
         let hung = Arc::clone(&self.hung);
         Box::pin(async move {
@@ -55,7 +55,7 @@ impl DiskSource for SmallDisk {
     fn create_dir_all(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
         self.inner.create_dir_all(path)
     }
-    fn list(&self, path: PathBuf) -> BoxFuture<'static, io::Result<Vec<Entry>>> {
+    fn list(&self, path: PathBuf) -> BoxFuture<'static, io::Result<Vec<DirEntry>>> {
         self.inner.list(path)
     }
     fn sync_dir(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
@@ -96,11 +96,11 @@ impl FileSource for SmallFile {
 
 /// Connects to a receiver that never reads.
 #[derive(Default)]
-struct DeafNetwork {
+struct StalledNetwork {
     other_side: Arc<Mutex<Vec<tokio::io::DuplexStream>>>,
 }
 
-impl NetworkSource for DeafNetwork {
+impl NetworkSource for StalledNetwork {
     fn connect(&self, _address: String) -> BoxFuture<'static, io::Result<Stream>> {
         let (ours, theirs) = tokio::io::duplex(4096);
         self.other_side.lock().unwrap().push(theirs);
@@ -117,7 +117,7 @@ impl NetworkSource for DeafNetwork {
     }
 }
 
-struct World {
+struct Fixture {
     disk: SmallDisk,
     /// Other ends of all connections.
     connected: Arc<Mutex<Vec<tokio::io::DuplexStream>>>,
@@ -125,8 +125,8 @@ struct World {
 }
 
 /// Returns a node whose time the test controls.
-fn world() -> World {
-    let (disk, net) = (SmallDisk::default(), DeafNetwork::default());
+fn make_fixture() -> Fixture {
+    let (disk, net) = (SmallDisk::default(), StalledNetwork::default());
     let connected = Arc::clone(&net.other_side);
     let runtime = Runtime {
         disk: Disk::new(disk.clone()),
@@ -135,18 +135,18 @@ fn world() -> World {
         ..Runtime::real()
     };
     let metrics = Metrics::new(runtime.clock.clone());
-    World { disk, connected, broker: Broker::new(runtime, metrics) }
+    Fixture { disk, connected, broker: Broker::new(runtime, metrics) }
 }
 
-fn wanted(path: &str, kind: &str, options: &[(&str, &str)]) -> Wanted {
+fn device_spec(path: &str, kind: &str, options: &[(&str, &str)]) -> DeviceSpec {
     let options: BTreeMap<_, _> = options.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
-    let checked = Options::parse(kind, &options, Origin::Config).unwrap();
+    let checked = Options::parse(kind, &options, DefinitionSource::Config).unwrap();
     let definition = Definition { path: path.into(), kind: kind.into(), options, ..Definition::default() };
-    Wanted { definition, options: checked, salt: [7; 32], signs: true }
+    DeviceSpec { definition, options: checked, salt: [7; 32], signs: true }
 }
 
-fn file(path: &str, more: &[(&str, &str)]) -> Wanted {
-    wanted(path, "file", &[&[("file_path", "/log/audit.log")], more].concat())
+fn file_device(path: &str, more: &[(&str, &str)]) -> DeviceSpec {
+    device_spec(path, "file", &[&[("file_path", "/log/audit.log")], more].concat())
 }
 
 fn request(data: Value) -> Request {
@@ -176,7 +176,7 @@ fn caller() -> token::Entry {
 const HEADERS: &[(&str, bool)] = &[("x-app", false), ("x-key", true)];
 
 /// Writes the entries of a request and its response.
-async fn log(broker: &Broker, request: &Request, outcome: Outcome<'_>) -> Result<(), Refused> {
+async fn log(broker: &Broker, request: &Request, outcome: Outcome<'_>) -> Result<(), AuditError> {
     let headers: Vec<_> = HEADERS.iter().map(|(name, hashed)| (name.to_string(), *hashed)).collect();
     let caller = caller();
     let plain = ["user".to_string()];
@@ -198,11 +198,11 @@ async fn log(broker: &Broker, request: &Request, outcome: Outcome<'_>) -> Result
         refusal: None,
         headers: &headers,
     };
-    let logged = broker.request(&event).await?;
-    broker.response(&event, &logged, outcome).await
+    let logged = broker.log_request(&event).await?;
+    broker.log_response(&event, &logged, outcome).await
 }
 
-impl World {
+impl Fixture {
     /// Returns the lines of the log. Each must be complete.
     fn lines(&self) -> Vec<Value> {
         let text = String::from_utf8(self.disk.inner.bytes(Path::new("/log/audit.log")).unwrap_or_default()).unwrap();
@@ -212,7 +212,7 @@ impl World {
 }
 
 /// Waits until the condition is true.
-async fn until(is_so: impl Fn() -> bool) {
+async fn wait_until(is_so: impl Fn() -> bool) {
     let wait = async {
         while !is_so() {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -223,8 +223,8 @@ async fn until(is_so: impl Fn() -> bool) {
 
 #[tokio::test]
 async fn entries_have_the_fields_that_the_guides_query() {
-    let world = world();
-    world.broker.set(vec![file("file/", &[])]);
+    let world = make_fixture();
+    world.broker.set_devices(vec![file_device("file/", &[])]);
     let sent = request(json!({"data": {"user": "me", "pass": "hunter2", "n": 5}}));
     let answered = Response::data(json!({"version": 1, "note": "hunter2"}));
     log(&world.broker, &sent, Ok(&answered)).await.unwrap();
@@ -254,39 +254,43 @@ async fn entries_have_the_fields_that_the_guides_query() {
 
 #[tokio::test]
 async fn a_hanging_device_delays_no_request() {
-    let world = world();
-    let socket = wanted("deaf/", "socket", &[("address", "elk:9200"), ("write_timeout", "20ms")]);
-    world.broker.set(vec![socket, file("file/", &[])]);
+    let world = make_fixture();
+    let socket = device_spec("deaf/", "socket", &[("address", "elk:9200"), ("write_timeout", "20ms")]);
+    world.broker.set_devices(vec![socket, file_device("file/", &[])]);
     for _ in 0..100 {
         log(&world.broker, &request(json!({"x": "y"})), Ok(&Response::empty())).await.unwrap();
     }
     assert_eq!(world.lines().len(), 200);
-    until(|| world.broker.health()[0].trouble.is_some()).await;
+    wait_until(|| world.broker.health()[0].trouble.is_some()).await;
     assert_eq!(world.broker.health()[1].trouble, None);
     assert!(world.broker.can_audit());
 }
 
 #[tokio::test]
 async fn the_only_device_is_retried_often_while_it_hangs() {
-    let world = world();
-    world.broker.set(vec![wanted("deaf/", "socket", &[("address", "elk:9200"), ("write_timeout", "20ms")])]);
+    let world = make_fixture();
+    world.broker.set_devices(vec![device_spec(
+        "deaf/",
+        "socket",
+        &[("address", "elk:9200"), ("write_timeout", "20ms")],
+    )]);
     let long = request(json!({"list": vec![1; 6000]}));
     assert!(log(&world.broker, &long, Ok(&Response::empty())).await.is_err());
     // With growing pauses this would take 20 seconds.
     let began = tokio::time::Instant::now();
-    until(|| !world.broker.can_audit() && world.connected.lock().unwrap().len() > 8).await;
+    wait_until(|| !world.broker.can_audit() && world.connected.lock().unwrap().len() > 8).await;
     assert!(began.elapsed() < Duration::from_secs(12));
 }
 
 #[tokio::test]
 async fn a_device_with_a_full_queue_counts_each_lost_entry_once() {
-    let world = world();
-    let socket = wanted("deaf/", "socket", &[("address", "elk:9200"), ("write_timeout", "20ms")]);
-    world.broker.set(vec![socket, file("file/", &[])]);
+    let world = make_fixture();
+    let socket = device_spec("deaf/", "socket", &[("address", "elk:9200"), ("write_timeout", "20ms")]);
+    world.broker.set_devices(vec![socket, file_device("file/", &[])]);
     let long = request(json!({"list": vec![1; 6000]}));
     let missed = || world.broker.health()[0].missed;
     log(&world.broker, &long, Ok(&Response::empty())).await.unwrap();
-    until(|| world.broker.health()[0].trouble.is_some()).await;
+    wait_until(|| world.broker.health()[0].trouble.is_some()).await;
     while missed() == 0 {
         log(&world.broker, &long, Ok(&Response::empty())).await.unwrap();
     }
@@ -297,8 +301,8 @@ async fn a_device_with_a_full_queue_counts_each_lost_entry_once() {
 
 #[tokio::test]
 async fn lost_entries_are_counted_in_the_log() {
-    let world = world();
-    world.broker.set(vec![file("file/", &[])]);
+    let world = make_fixture();
+    world.broker.set_devices(vec![file_device("file/", &[])]);
     log(&world.broker, &request(json!({})), Ok(&Response::empty())).await.unwrap();
     world.disk.full.store(true, Ordering::SeqCst);
     // Four of these entries are longer than the queue of a device.
@@ -310,7 +314,7 @@ async fn lost_entries_are_counted_in_the_log() {
     let missed = world.broker.health()[0].missed;
     assert!(missed > 0);
     world.disk.full.store(false, Ordering::SeqCst);
-    until(|| world.broker.can_audit()).await;
+    wait_until(|| world.broker.can_audit()).await;
     log(&world.broker, &request(json!({})), Ok(&Response::empty())).await.unwrap();
     let told: Vec<Value> = world.lines().iter().filter_map(|line| line.get("missed").cloned()).collect();
     assert_eq!(told, [json!(missed)]);
@@ -318,8 +322,8 @@ async fn lost_entries_are_counted_in_the_log() {
 
 #[tokio::test]
 async fn a_full_disk_refuses_entries_and_leaves_no_partial_line() {
-    let world = world();
-    world.broker.set(vec![file("file/", &[])]);
+    let world = make_fixture();
+    world.broker.set_devices(vec![file_device("file/", &[])]);
     let sent = request(json!({"a": "b"}));
     log(&world.broker, &sent, Ok(&Response::empty())).await.unwrap();
     world.disk.full.store(true, Ordering::SeqCst);
@@ -327,7 +331,7 @@ async fn a_full_disk_refuses_entries_and_leaves_no_partial_line() {
     assert!(refused.to_string().contains("file/: "), "{refused}");
     assert_eq!(world.lines().len(), 2);
     world.disk.full.store(false, Ordering::SeqCst);
-    until(|| world.broker.can_audit()).await;
+    wait_until(|| world.broker.can_audit()).await;
     log(&world.broker, &sent, Ok(&Response::empty())).await.unwrap();
     // The log has the refused request too, because the device caught up.
     assert_eq!(world.lines().len(), 5);
@@ -335,11 +339,11 @@ async fn a_full_disk_refuses_entries_and_leaves_no_partial_line() {
 
 #[tokio::test]
 async fn a_device_is_tested_before_it_is_enabled() {
-    let world = world();
-    world.broker.try_out(file("file/", &[])).await.unwrap();
+    let world = make_fixture();
+    world.broker.test_device(file_device("file/", &[])).await.unwrap();
     assert_eq!(world.lines()[0]["request"]["path"], "sys/audit/test");
     world.disk.full.store(true, Ordering::SeqCst);
-    let refused = world.broker.try_out(file("file/", &[])).await.unwrap_err();
+    let refused = world.broker.test_device(file_device("file/", &[])).await.unwrap_err();
     assert!(refused.to_string().starts_with("no audit device accepts entries: file/: "), "{refused}");
     assert!(!world.broker.is_on());
 }
@@ -349,14 +353,14 @@ async fn a_refusal_names_the_socket_and_the_reason() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("log");
     let at = path.display().to_string();
-    let device = || wanted("log/", "socket", &[("socket_type", "unix"), ("address", &at)]);
+    let device = || device_spec("log/", "socket", &[("socket_type", "unix"), ("address", &at)]);
     let runtime = Runtime::real();
     let broker = Broker::new(runtime.clone(), Metrics::new(runtime.clock));
-    let refused = broker.try_out(device()).await.unwrap_err().to_string();
+    let refused = broker.test_device(device()).await.unwrap_err().to_string();
     assert!(refused.contains(&format!("log/: {at}: No such file")), "{refused}");
     let receiver = socket2::Socket::new(socket2::Domain::UNIX, socket2::Type::DGRAM, None).unwrap();
     receiver.bind(&socket2::SockAddr::unix(&path).unwrap()).unwrap();
-    broker.set(vec![device()]);
+    broker.set_devices(vec![device()]);
     log(&broker, &request(json!({})), Ok(&Response::empty())).await.unwrap();
     let long = request(json!({ "list": vec![1; 500_000] }));
     let refused = log(&broker, &long, Ok(&Response::empty())).await.unwrap_err().to_string();
@@ -369,9 +373,9 @@ async fn a_refusal_names_the_socket_and_the_reason() {
 
 #[tokio::test]
 async fn a_hanging_disk_allows_only_a_few_tests() {
-    let world = world();
+    let world = make_fixture();
     let hung = world.disk.hung.write().await;
-    let tried = || world.broker.try_out(file("file/", &[("write_timeout", "20ms")]));
+    let tried = || world.broker.test_device(file_device("file/", &[("write_timeout", "20ms")]));
     for _ in 0..limits::AUDIT_TRIALS {
         let refused = tried().await.unwrap_err();
         assert!(refused.to_string().contains("no answer within"), "{refused}");
@@ -379,28 +383,28 @@ async fn a_hanging_disk_allows_only_a_few_tests() {
     let refused = tried().await.unwrap_err();
     assert!(refused.to_string().contains("still waiting for an answer"), "{refused}");
     drop(hung);
-    until(|| world.broker.trial().is_some()).await;
-    world.broker.try_out(file("file/", &[])).await.unwrap();
+    wait_until(|| world.broker.acquire_test_permit().is_some()).await;
+    world.broker.test_device(file_device("file/", &[])).await.unwrap();
 }
 
 #[tokio::test]
 async fn a_filter_chooses_and_the_fallback_device_takes_the_rest() {
-    let world = world();
+    let world = make_fixture();
     let writes = |path: &str, options: &[(&str, &str)]| {
-        wanted(path, "file", &[&[("file_path", format!("/log/{path}").as_str())], options].concat())
+        device_spec(path, "file", &[&[("file_path", format!("/log/{path}").as_str())], options].concat())
     };
     let lines =
         |path: &str| world.disk.inner.bytes(Path::new(path)).unwrap_or_default().split(|b| *b == b'\n').count() - 1;
     let kv = writes("kv", &[("filter", "mount_type == kv and mount_point == \"secret\" and operation == create")]);
-    world.broker.set(vec![kv, writes("rest", &[("fallback", "true")])]);
+    world.broker.set_devices(vec![kv, writes("rest", &[("fallback", "true")])]);
     log(&world.broker, &request(json!({})), Ok(&Response::empty())).await.unwrap();
     assert_eq!((lines("/log/kv"), lines("/log/rest")), (2, 0));
     let ssh = writes("ssh", &[("filter", "mount_type == ssh")]);
-    world.broker.set(vec![ssh, writes("rest", &[("fallback", "true")])]);
+    world.broker.set_devices(vec![ssh, writes("rest", &[("fallback", "true")])]);
     log(&world.broker, &request(json!({})), Ok(&Response::empty())).await.unwrap();
     assert_eq!((lines("/log/ssh"), lines("/log/rest")), (0, 2));
     // Such fields cannot be excluded.
-    world.broker.set(vec![writes("ssh", &[("filter", "mount_type == ssh")])]);
+    world.broker.set_devices(vec![writes("ssh", &[("filter", "mount_type == ssh")])]);
     let refused = log(&world.broker, &request(json!({})), Ok(&Response::empty())).await.unwrap_err();
     assert!(refused.to_string().contains("filter"), "{refused}");
     assert!(!world.broker.can_audit());
@@ -408,9 +412,9 @@ async fn a_filter_chooses_and_the_fallback_device_takes_the_rest() {
 
 #[tokio::test]
 async fn a_long_log_is_rotated_and_its_chain_continues() {
-    let world = world();
+    let world = make_fixture();
     let options = [("chain", "true"), ("rotate_bytes", "4000"), ("rotate_max_files", "3")];
-    world.broker.set(vec![file("file/", &options)]);
+    world.broker.set_devices(vec![file_device("file/", &options)]);
     let names = async || {
         let entries = DiskSource::list(&world.disk, "/log".into()).await.unwrap();
         entries.into_iter().map(|entry| entry.name).collect::<Vec<_>>()
@@ -427,8 +431,8 @@ async fn a_long_log_is_rotated_and_its_chain_continues() {
     let whole: Vec<u8> = archives.iter().flat_map(read).chain(read(&"audit.log".into())).collect();
     let mut before = chain::START;
     for line in whole.split_inclusive(|byte| *byte == b'\n') {
-        assert!(chain::follows(&before, line), "{}", String::from_utf8_lossy(line));
-        before = chain::split(line).unwrap().1;
+        assert!(chain::continues_chain(&before, line), "{}", String::from_utf8_lossy(line));
+        before = chain::split_hash(line).unwrap().1;
     }
     for _ in 0..20 {
         log(&world.broker, &request(json!({})), Ok(&Response::empty())).await.unwrap();
@@ -438,12 +442,12 @@ async fn a_long_log_is_rotated_and_its_chain_continues() {
 
 #[tokio::test]
 async fn an_incomplete_entry_after_a_crash_is_cut_off() {
-    let world = world();
+    let world = make_fixture();
     let whole = "{\"time\":\"2026-03-23T10:15:30Z\"}\n";
     let disk = Disk::new(world.disk.clone());
     disk.create_dir_all(Path::new("/log")).await.unwrap();
     disk.replace(Path::new("/log/audit.log"), format!("{whole}{{\"time\":\"20").into()).await.unwrap();
-    world.broker.set(vec![file("file/", &[])]);
+    world.broker.set_devices(vec![file_device("file/", &[])]);
     log(&world.broker, &request(json!({})), Ok(&Response::empty())).await.unwrap();
     assert_eq!(world.lines().len(), 3);
 }
@@ -457,7 +461,7 @@ async fn rotated_and_deleted_files_are_followed() {
     let disk = runtime.disk.clone();
     let path = folder.path().join("vault/audit.log");
     let broker = Broker::new(runtime.clone(), Metrics::new(runtime.clock.clone()));
-    broker.set(vec![wanted("file/", "file", &[("file_path", path.to_str().unwrap()), ("mode", "0640")])]);
+    broker.set_devices(vec![device_spec("file/", "file", &[("file_path", path.to_str().unwrap()), ("mode", "0640")])]);
     let one = || async { log(&broker, &request(json!({})), Ok(&Response::empty())).await.unwrap() };
     let lines = async |path: &Path| {
         let text = disk.read_if_exists(path).await.unwrap().unwrap_or_default();
@@ -472,7 +476,7 @@ async fn rotated_and_deleted_files_are_followed() {
     broker.reopen();
     one().await;
     assert_eq!((lines(&rotated).await, lines(&path).await), (4, 2));
-    let copied = disk.open(&path, Open::WRITE).await.unwrap();
+    let copied = disk.open(&path, FileOptions::WRITE).await.unwrap();
     copied.set_len(0).await.unwrap();
     one().await;
     assert_eq!(copied.read_at(0, 1).await.unwrap()[0], b'{', "zeros before the first line");
@@ -482,7 +486,7 @@ async fn rotated_and_deleted_files_are_followed() {
 }
 
 /// Any JSON, with a mark in each string.
-fn marked() -> impl Strategy<Value = Value> {
+fn marked_json() -> impl Strategy<Value = Value> {
     let leaf = prop_oneof![
         Just(Value::Null),
         any::<bool>().prop_map(Value::from),
@@ -500,10 +504,10 @@ fn marked() -> impl Strategy<Value = Value> {
 
 #[test]
 fn numbers_in_secret_fields_are_hashed_like_their_texts() {
-    let redactor = redact::Redactor::new(&[1; 32], &file("file/", &[]).options);
+    let redactor = redact::Redactor::new(&[1; 32], &file_device("file/", &[]).options);
     let data = json!({ "password": 1234, "mfa_payload": { "method": [1234] }, "ttl": 1234 });
     let mut out = Vec::new();
-    redactor.data(&mut out, data.as_object().unwrap(), &[]);
+    redactor.write_data(&mut out, data.as_object().unwrap(), &[]);
     let hash = redactor.hash(b"1234");
     let expected = json!({ "password": hash, "mfa_payload": { "method": [hash] }, "ttl": 1234 });
     assert_eq!(serde_json::from_slice::<Value>(&out).unwrap(), expected);
@@ -511,8 +515,8 @@ fn numbers_in_secret_fields_are_hashed_like_their_texts() {
 
 proptest! {
     #[test]
-    fn no_string_of_a_request_or_an_answer_can_be_read(sent in marked(), answered in marked(), path in "MARK[a-z]{4}") {
-        let redactor = redact::Redactor::new(&[1; 32], &file("file/", &[]).options);
+    fn no_string_of_a_request_or_an_answer_can_be_read(sent in marked_json(), answered in marked_json(), path in "MARK[a-z]{4}") {
+        let redactor = redact::Redactor::new(&[1; 32], &file_device("file/", &[]).options);
         let mut sent = request(json!({ "x": sent }));
         sent.token = Some(Secret::from("MARK"));
         sent.path = format!("auth/token/lookup/{path}");
@@ -520,7 +524,7 @@ proptest! {
             time: UnixTime(0), request: &sent, operation: Operation::Update, caller: None, identity_policies: &[],
             mount: None, refusal: None, headers: &[],
         };
-        let common = entry::common(&event, &redactor);
+        let common = entry::format_common_fields(&event, &redactor);
         let failure = Error::Invalid(vec!["MARK".into()]);
         let response = Response::data(json!({ "x": answered }));
         for line in [
@@ -531,7 +535,7 @@ proptest! {
             let text = String::from_utf8(line).unwrap();
             prop_assert!(!text.contains("MARK") && !text.contains('\n'), "{}", text);
             prop_assert!(serde_json::from_str::<Value>(&text).is_ok(), "{}", text);
-            let xml = String::from_utf8(jsonx::of(text.as_bytes())).unwrap();
+            let xml = String::from_utf8(jsonx::from_json(text.as_bytes())).unwrap();
             prop_assert!(xml.starts_with("<json:object") && xml.ends_with("</json:object>"));
         }
     }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::backend::Outside;
+use crate::backend::ExternalContext;
 use crate::outbound::{Http, HttpOptions, Proxies, TlsFiles};
 use crate::runtime::UnixTime;
 
@@ -20,33 +20,33 @@ const OF_CLUSTER: &str = "svc,cluster.local,kubernetes.default";
 /// A new client replaces the old one after this time, since the CAs of the system may have changed.
 const FRESH: Duration = Duration::from_secs(3600);
 
-struct Client {
-    made: UnixTime,
+struct CachedClient {
+    created: UnixTime,
     /// The trusted CAs in PEM; `None` for those of the system.
     ca: Option<Vec<u8>>,
     http: Http,
 }
 
 /// Returns the client of the mount. It trusts the CAs in `ca` (PEM), or else those of the system.
-pub(super) fn client(outside: &Outside<'_>, ca: Option<Vec<u8>>) -> Http {
-    let fits = |client: &Arc<Client>| client.ca == ca && outside.now.since(client.made) < FRESH;
-    if let Some(known) = outside.kept.get::<Client>(KEPT).filter(fits) {
+pub(super) fn client(outside: &ExternalContext<'_>, ca: Option<Vec<u8>>) -> Http {
+    let fits = |client: &Arc<CachedClient>| client.ca == ca && outside.now.since(client.created) < FRESH;
+    if let Some(known) = outside.kept.get::<CachedClient>(KEPT).filter(fits) {
         return known.http.clone();
     }
     let tls = TlsFiles { ca_cert_bytes: ca.clone(), ..TlsFiles::default() };
     let options = HttpOptions { tls, proxies: proxies(outside), deadline: DEADLINE, ..HttpOptions::default() };
     let http = Http::new(outside.runtime.clone(), options);
-    outside.kept.put(KEPT, Arc::new(Client { made: outside.now, ca, http: http.clone() }));
+    outside.kept.put(KEPT, Arc::new(CachedClient { created: outside.now, ca, http: http.clone() }));
     http
 }
 
 /// Returns a client for a single download of at most `bytes_max` bytes. It trusts the CAs of the system.
-pub(super) fn downloader(outside: &Outside<'_>, bytes_max: usize) -> Http {
+pub(super) fn download_client(outside: &ExternalContext<'_>, bytes_max: usize) -> Http {
     let options = HttpOptions { proxies: proxies(outside), answer_bytes_max: bytes_max, ..HttpOptions::default() };
     Http::new(outside.runtime.clone(), options)
 }
 
-fn proxies(outside: &Outside<'_>) -> Proxies {
+fn proxies(outside: &ExternalContext<'_>) -> Proxies {
     let mut proxies = Proxies::from_env(|name| outside.environment.get(name).cloned());
     proxies.except = format!("{},{OF_CLUSTER}", proxies.except);
     if let Some(host) = outside.environment.get("KUBERNETES_SERVICE_HOST") {

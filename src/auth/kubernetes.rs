@@ -8,13 +8,15 @@ use http::header::AUTHORIZATION;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::{roles, http_client};
+use super::{http_client, roles};
 use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::token_params::{OLDER, with_token_fields};
-use crate::backend::{Alias, Backend, Call, Effect, Login, Outside, Renewal, TokenParams, json as record, jws};
+use crate::backend::{
+    Alias, Backend, Call, Effect, ExternalContext, Login, RenewalLimits, TokenParams, json as record, jws,
+};
 use crate::limits;
 use crate::logical::endpoint::{read, update};
-use crate::logical::route::{Field, Kind, joined};
+use crate::logical::route::{Field, FieldKind, joined};
 use crate::logical::{Error, Request, Response, Result};
 use crate::outbound::{self, Http};
 
@@ -27,40 +29,44 @@ const OWN_TOKEN: &str = "/var/run/secrets/kubernetes.io/serviceaccount/token";
 const OWN_CA: &str = "/var/run/secrets/kubernetes.io/serviceaccount/ca.crt";
 
 const CONFIG_FIELDS: &[Field] = &[
-    Field::new("kubernetes_host", Kind::Text, "The URL of the API server.").required(),
+    Field::new("kubernetes_host", FieldKind::Text, "The URL of the API server.").required(),
     Field::new(
         "kubernetes_ca_cert",
-        Kind::Text,
+        FieldKind::Text,
         "The API server's CA certificate in PEM; by default that of this server's own pod.",
     )
     .user_data(),
     Field::new(
         "token_reviewer_jwt",
-        Kind::Text,
+        FieldKind::Text,
         "A token that may review other tokens; by default that of this server's own pod, or else the token that logs \
          in. Never returned.",
     )
     .secret(),
     Field::new(
         "disable_local_ca_jwt",
-        Kind::Flag,
+        FieldKind::Flag,
         "Ignores the CA certificate and the token of this server's own pod.",
     ),
     Field::new(
         "pem_keys",
-        Kind::List,
+        FieldKind::List,
         "Public keys of the cluster in PEM. A token that none of them has signed is refused without asking the API \
          server.",
     ),
     Field::new(
         "disable_iss_validation",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether tokens of any issuer are sent to the API server, which checks the issuer, too; true by default.",
     ),
-    Field::new("issuer", Kind::Text, "With disable_iss_validation=false, the issuer that tokens must name in `iss`."),
+    Field::new(
+        "issuer",
+        FieldKind::Text,
+        "With disable_iss_validation=false, the issuer that tokens must name in `iss`.",
+    ),
     Field::new(
         "use_annotations_as_alias_metadata",
-        Kind::Flag,
+        FieldKind::Flag,
         "Copies the annotations `vault.hashicorp.com/alias-metadata-KEY` of a service account into the metadata of \
          its alias, for templates of policies. The token that reviews others needs permission to read service \
          accounts.",
@@ -74,30 +80,34 @@ const CONFIG_SHOWN: &[Field] = &[
     CONFIG_FIELDS[5],
     CONFIG_FIELDS[6],
     CONFIG_FIELDS[7],
-    Field::new("token_reviewer_jwt_set", Kind::Flag, "Whether a token_reviewer_jwt is stored."),
+    Field::new("token_reviewer_jwt_set", FieldKind::Flag, "Whether a token_reviewer_jwt is stored."),
 ];
 const ROLE_FIELDS: &[Field] = with_token_fields![
     Field::new(
         "bound_service_account_names",
-        Kind::List,
+        FieldKind::List,
         "Service accounts that may log in; `*` is any. A new role needs this.",
     ),
     Field::new(
         "bound_service_account_namespaces",
-        Kind::List,
+        FieldKind::List,
         "Namespaces whose service accounts may log in; `*` is any. A new role needs this, or a namespace selector.",
     ),
     Field::new(
         "audience",
-        Kind::Text,
+        FieldKind::Text,
         "The audience that the service account's token must have. Without it, tokens that were made for other services \
          can log in, too.",
     ),
-    Field::new("alias_name_source", Kind::Text, "The name of the caller's alias; `serviceaccount_uid` by default.")
-        .one_of(&[BY_UID, BY_NAME]),
+    Field::new(
+        "alias_name_source",
+        FieldKind::Text,
+        "The name of the caller's alias; `serviceaccount_uid` by default."
+    )
+    .one_of(&[BY_UID, BY_NAME]),
     Field::new(
         "bound_service_account_namespace_selector",
-        Kind::Text,
+        FieldKind::Text,
         "Further namespaces whose service accounts may log in: a label selector of Kubernetes in JSON or YAML. The \
          token that reviews others needs permission to read namespaces.",
     ),
@@ -108,8 +118,8 @@ static ENDPOINTS: &[Endpoint] = &[
         path: "login",
         about: "Logs a pod in.",
         fields: &[
-            Field::new("role", Kind::Text, "The name of the role.").required(),
-            Field::new("jwt", Kind::Text, "The token of the pod's service account.").required().secret(),
+            Field::new("role", FieldKind::Text, "The name of the role.").required(),
+            Field::new("jwt", FieldKind::Text, "The token of the pod's service account.").required().secret(),
         ],
         verbs: &[update("Returns a token.", serve!(log_in)).open()],
     },
@@ -122,12 +132,12 @@ static ENDPOINTS: &[Endpoint] = &[
             update("Replaces the configuration.", serve!(write_config)),
         ],
     },
-    roles::list_of::<Role>("role"),
+    roles::list_endpoint::<Role>("role"),
     Endpoint {
         path: "role/{name}",
         about: "A role: which service accounts may log in, and the settings of their tokens.",
         fields: joined![ROLE_FIELDS, &[roles::NAME], &crate::backend::token_params::OLDER_FIELDS],
-        verbs: &roles::verbs::<Role>(ROLE_FIELDS),
+        verbs: &roles::role_operations::<Role>(ROLE_FIELDS),
     },
 ];
 
@@ -165,7 +175,7 @@ struct Role {
 }
 
 /// The service account of a token, as the API server reports it.
-struct Account {
+struct ServiceAccount {
     namespace: String,
     name: String,
     uid: String,
@@ -180,17 +190,17 @@ impl Backend for Kubernetes {
         ENDPOINTS
     }
 
-    fn ask<'a>(&'a self, question: &'a Value, outside: Outside<'a>) -> BoxFuture<'a, Result<Value>> {
-        Box::pin(review(question, outside))
+    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
+        Box::pin(review_token(question, outside))
     }
 
     fn renew_login<'a>(
         &'a self,
         call: Call<'a>,
         remembered: &'a BTreeMap<String, String>,
-    ) -> BoxFuture<'a, Result<Renewal>> {
+    ) -> BoxFuture<'a, Result<RenewalLimits>> {
         Box::pin(async move {
-            let role: Role = roles::of_renewal(call.txn, remembered, "role").await?;
+            let role: Role = roles::load_for_renewal(call.txn, remembered, "role").await?;
             Ok(role.token.renewal())
         })
     }
@@ -198,7 +208,7 @@ impl Backend for Kubernetes {
 
 async fn read_config(call: Call<'_>) -> Result<Response> {
     let config: Config = record::get(call.txn, CONFIG).await?.ok_or(Error::Absent)?;
-    Ok(Response::data(super::private_keys::without(json!({
+    Ok(Response::data(super::private_keys::strip_from_json(json!({
         "kubernetes_host": config.kubernetes_host,
         "kubernetes_ca_cert": config.kubernetes_ca_cert,
         "token_reviewer_jwt_set": !config.token_reviewer_jwt.is_empty(),
@@ -226,7 +236,7 @@ async fn write_config(call: Call<'_>) -> Result<Response> {
     if config.host().is_empty() {
         return Err(Error::invalid("no host provided"));
     }
-    if !config.pem_keys.iter().all(|pem| super::jwt::is_key(pem)) {
+    if !config.pem_keys.iter().all(|pem| super::jwt::is_public_key_pem(pem)) {
         return Err(Error::field("pem_keys", "expected public keys or certificates in PEM"));
     }
     record::put(call.txn, CONFIG, &config);
@@ -242,7 +252,7 @@ const BY_UID: &str = "serviceaccount_uid";
 impl roles::Role for Role {
     const FOLDER: &'static str = "role/";
 
-    fn show(&mut self, data: &mut Map<String, Value>) {
+    fn add_to_json(&mut self, data: &mut Map<String, Value>) {
         data.insert("bound_service_account_names".into(), json!(self.bound_service_account_names));
         data.insert("bound_service_account_namespaces".into(), json!(self.bound_service_account_namespaces));
         data.insert("bound_service_account_namespace_selector".into(), json!(self.namespace_selector));
@@ -252,13 +262,13 @@ impl roles::Role for Role {
         }
     }
 
-    fn token(&self) -> &TokenParams {
+    fn token_params(&self) -> &TokenParams {
         &self.token
     }
 
     async fn write(call: Call<'_>, name: &str, found: Option<Role>) -> Result<Effect> {
         let mut role = found.unwrap_or_default();
-        take(&mut role, call.request)?;
+        apply_role_fields(&mut role, call.request)?;
         roles::put(call.txn, name, &role);
         Ok(match role.audience.is_empty() {
             true => Response::empty().warn(NO_AUDIENCE).into(),
@@ -267,7 +277,7 @@ impl roles::Role for Role {
     }
 }
 
-fn take(role: &mut Role, request: &Request) -> Result<()> {
+fn apply_role_fields(role: &mut Role, request: &Request) -> Result<()> {
     if let Some(names) = request.list("bound_service_account_names")? {
         role.bound_service_account_names = names;
     }
@@ -280,7 +290,7 @@ fn take(role: &mut Role, request: &Request) -> Result<()> {
             return Err(Error::field("bound_service_account_namespace_selector", &reason));
         }
         if !selector.trim().is_empty() {
-            Selector::parse(&selector)
+            LabelSelector::parse(&selector)
                 .map_err(|reason| Error::field("bound_service_account_namespace_selector", &reason))?;
         }
         role.namespace_selector = selector;
@@ -310,7 +320,7 @@ fn take(role: &mut Role, request: &Request) -> Result<()> {
 
 async fn log_in(call: Call<'_>) -> Result<Effect> {
     let request = call.request;
-    let wanted = |field: &str| needed(request, field);
+    let wanted = |field: &str| required_text(request, field);
     let (name, jwt) = (wanted("role")?.to_lowercase(), wanted("jwt")?);
     jws::check_size("jwt", &jwt)?;
     let role: Option<Role> = roles::get(call.txn, &name).await?;
@@ -320,7 +330,7 @@ async fn log_in(call: Call<'_>) -> Result<Effect> {
     if !config.pem_keys.is_empty() && !super::jwt::is_signed(&jwt, &config.pem_keys) {
         return Err(Error::denied());
     }
-    let claims = claims(&jwt);
+    let claims = unverified_claims(&jwt);
     if !config.disable_iss_validation && !config.issuer.is_empty() && claims["iss"] != config.issuer.as_str() {
         return Err(Error::Denied(vec!["invalid issuer (iss) claim".into()]));
     }
@@ -329,17 +339,19 @@ async fn log_in(call: Call<'_>) -> Result<Effect> {
         let question = json!({ "config": config, "audience": role.audience, "jwt": jwt, "by_labels": by_labels });
         return Ok(Effect::Ask(question));
     };
-    let account = account(told).ok_or_else(Error::denied)?;
-    let allows = |list: &[String], name: &str| list.iter().any(|allowed| crate::token::role::glob(allowed, name));
+    let account = parse_service_account(told).ok_or_else(Error::denied)?;
+    let allows =
+        |list: &[String], name: &str| list.iter().any(|allowed| crate::token::role::matches_glob(allowed, name));
     let has_labels = !role.namespace_selector.is_empty()
-        && Selector::parse(&role.namespace_selector).is_ok_and(|selector| selector.fits(&told["namespace_labels"]));
+        && LabelSelector::parse(&role.namespace_selector)
+            .is_ok_and(|selector| selector.matches_labels(&told["namespace_labels"]));
     if !allows(&role.bound_service_account_namespaces, &account.namespace) && !has_labels {
         return Err(Error::Denied(vec!["namespace not authorized".into()]));
     }
     if !allows(&role.bound_service_account_names, &account.name) {
         return Err(Error::Denied(vec!["service account name not authorized".into()]));
     }
-    let Account { namespace, name: service_account, uid } = account;
+    let ServiceAccount { namespace, name: service_account, uid } = account;
     let alias = if role.by_name { format!("{namespace}/{service_account}") } else { uid.clone() };
     let metadata = BTreeMap::from([
         ("role".to_string(), name.clone()),
@@ -348,7 +360,7 @@ async fn log_in(call: Call<'_>) -> Result<Effect> {
         ("service_account_secret_name".to_string(), claims[OWN_SECRET].as_str().unwrap_or_default().to_string()),
         ("service_account_uid".to_string(), uid),
     ]);
-    let annotated = annotated(&told["annotations"]);
+    let annotated = annotations_to_metadata(&told["annotations"]);
     if let Some(taken) = annotated.keys().find(|key| key.starts_with("service_account_") && metadata.contains_key(*key))
     {
         return Err(Error::invalid(format!(
@@ -374,25 +386,25 @@ const ANNOTATION: &str = "vault.hashicorp.com/alias-metadata-";
 const OWN_SECRET: &str = "kubernetes.io/serviceaccount/secret.name";
 
 /// The claims of a token. Its signature is not verified here, since the API server reviews the token.
-fn claims(jwt: &str) -> Value {
-    jws::unverified(jwt).unwrap_or_default()
+fn unverified_claims(jwt: &str) -> Value {
+    jws::unverified_claims(jwt).unwrap_or_default()
 }
 
 /// The metadata in a service account's annotations, which are an object of strings or null.
-fn annotated(annotations: &Value) -> BTreeMap<String, String> {
+fn annotations_to_metadata(annotations: &Value) -> BTreeMap<String, String> {
     let metadata = |(key, value): (&String, &Value)| {
         Some((key.strip_prefix(ANNOTATION)?.to_string(), value.as_str()?.to_string()))
     };
     annotations.as_object().into_iter().flatten().filter_map(metadata).collect()
 }
 
-fn needed(request: &Request, field: &str) -> Result<String> {
+fn required_text(request: &Request, field: &str) -> Result<String> {
     let given = request.text(field)?.map(|text| text.trim().to_string()).filter(|text| !text.is_empty());
     given.ok_or_else(|| Error::invalid(format!("missing {field}")))
 }
 
 /// Sends the token to the API server for a review, and returns the `status` of the review.
-async fn review(question: &Value, outside: Outside<'_>) -> Result<Value> {
+async fn review_token(question: &Value, outside: ExternalContext<'_>) -> Result<Value> {
     let config: Config = serde_json::from_value(question["config"].clone()).map_err(|error| {
         Error::Internal(format!("cannot read the stored question to the Kubernetes API server: {error}"))
     })?;
@@ -412,7 +424,7 @@ async fn review(question: &Value, outside: Outside<'_>) -> Result<Value> {
     let http = http_client::client(&outside, ca);
     let asked = question["audience"].as_str().filter(|audience| !audience.is_empty());
     let mut spec = json!({ "token": jwt });
-    match (asked, &claims(jwt)["aud"]) {
+    match (asked, &unverified_claims(jwt)["aud"]) {
         (Some(audience), _) => spec["audiences"] = json!([audience]),
         // Without an audience in the request, the API server accepts only tokens for itself.
         (None, Value::String(own)) => spec["audiences"] = json!([own]),
@@ -423,7 +435,7 @@ async fn review(question: &Value, outside: Outside<'_>) -> Result<Value> {
     let review = json!({ "apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": spec });
     let bearer = format!("Bearer {}", reviewer.as_deref().unwrap_or(jwt));
     let request = outbound::Request::json(url, &review).with_secret(AUTHORIZATION, &bearer);
-    let answer = http.ask(request.map_err(no_answer)?).await.map_err(no_answer)?;
+    let answer = http.send_idempotent(request.map_err(unreachable_error)?).await.map_err(unreachable_error)?;
     let review: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     match answer.status.as_u16() {
         200 | 201 if review.is_object() => {}
@@ -432,7 +444,7 @@ async fn review(question: &Value, outside: Outside<'_>) -> Result<Value> {
             tracing::warn!(
                 mount = outside.mount,
                 status,
-                reason = reason(&review),
+                reason = refusal_reason(&review),
                 "login refused: the Kubernetes API server does not allow this server to review tokens"
             );
             return Err(Error::denied());
@@ -440,7 +452,7 @@ async fn review(question: &Value, outside: Outside<'_>) -> Result<Value> {
         status => {
             return Err(Error::Unavailable(format!(
                 "the Kubernetes API server returned status {status}: {}",
-                reason(&review)
+                refusal_reason(&review)
             )));
         }
     }
@@ -459,15 +471,15 @@ async fn review(question: &Value, outside: Outside<'_>) -> Result<Value> {
         return Ok(Value::Null);
     }
     let mut status = review["status"].clone();
-    let Some(account) = account(&status) else { return Ok(status) };
+    let Some(account) = parse_service_account(&status) else { return Ok(status) };
     let namespace = format!("{}/api/v1/namespaces/{}", config.host(), account.namespace);
     if question["by_labels"] == true {
-        match get(&http, namespace.clone(), &bearer).await? {
+        match fetch_json(&http, namespace.clone(), &bearer).await? {
             (200, found) => status["namespace_labels"] = found["metadata"]["labels"].clone(),
             (status, refused) => tracing::warn!(
                 mount = outside.mount,
                 status,
-                reason = reason(&refused),
+                reason = refusal_reason(&refused),
                 "cannot read the labels of a namespace from the Kubernetes API server: the namespace selector matches \
                  nothing"
             ),
@@ -477,13 +489,13 @@ async fn review(question: &Value, outside: Outside<'_>) -> Result<Value> {
         if reviewer.is_none() {
             return Err(Error::invalid("cannot read the annotations of service accounts without a token_reviewer_jwt"));
         }
-        match get(&http, format!("{namespace}/serviceaccounts/{}", account.name), &bearer).await? {
+        match fetch_json(&http, format!("{namespace}/serviceaccounts/{}", account.name), &bearer).await? {
             (200, found) => status["annotations"] = found["metadata"]["annotations"].clone(),
             (status, refused) => {
                 return Err(Error::Unavailable(format!(
                     "cannot read the annotations of a service account: the Kubernetes API server returned status \
                      {status}: {}",
-                    reason(&refused)
+                    refusal_reason(&refused)
                 )));
             }
         }
@@ -492,32 +504,32 @@ async fn review(question: &Value, outside: Outside<'_>) -> Result<Value> {
 }
 
 /// The reason in the API server's answer to a request that it refused.
-fn reason(answer: &Value) -> &str {
+fn refusal_reason(answer: &Value) -> &str {
     answer["message"].as_str().unwrap_or("no reason")
 }
 
 /// Gets a URL of the API server: the status and the body.
-async fn get(http: &Http, url: String, bearer: &str) -> Result<(u16, Value)> {
-    let request = outbound::Request::get(url).with_secret(AUTHORIZATION, bearer).map_err(no_answer)?;
-    let answer = http.ask(request).await.map_err(no_answer)?;
+async fn fetch_json(http: &Http, url: String, bearer: &str) -> Result<(u16, Value)> {
+    let request = outbound::Request::get(url).with_secret(AUTHORIZATION, bearer).map_err(unreachable_error)?;
+    let answer = http.send_idempotent(request).await.map_err(unreachable_error)?;
     Ok((answer.status.as_u16(), serde_json::from_slice(&answer.body).unwrap_or_default()))
 }
 
-fn no_answer(error: outbound::Broken) -> Error {
+fn unreachable_error(error: outbound::TransportError) -> Error {
     Error::Unavailable(format!("the Kubernetes API server did not answer: {error}"))
 }
 
 /// A label selector: kubernetes.io/docs/reference/kubernetes-api/common-definitions/label-selector.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, deny_unknown_fields, rename_all = "camelCase")]
-struct Selector {
+struct LabelSelector {
     match_labels: BTreeMap<String, String>,
-    match_expressions: Vec<Expression>,
+    match_expressions: Vec<LabelExpression>,
 }
 
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Expression {
+struct LabelExpression {
     key: String,
     operator: Operator,
     #[serde(default)]
@@ -532,9 +544,9 @@ enum Operator {
     DoesNotExist,
 }
 
-impl Selector {
-    fn parse(text: &str) -> Result<Selector, String> {
-        let selector: Selector = serde_yaml_ng::from_str(text).map_err(|error| error.to_string())?;
+impl LabelSelector {
+    fn parse(text: &str) -> Result<LabelSelector, String> {
+        let selector: LabelSelector = serde_yaml_ng::from_str(text).map_err(|error| error.to_string())?;
         match selector.match_labels.is_empty() && selector.match_expressions.is_empty() {
             true => Err("it selects all namespaces: use the namespace `*` for that".into()),
             false => Ok(selector),
@@ -542,9 +554,9 @@ impl Selector {
     }
 
     /// Whether the selector matches these labels, which are an object of strings or null.
-    fn fits(&self, labels: &Value) -> bool {
+    fn matches_labels(&self, labels: &Value) -> bool {
         let label = |key: &str| labels.get(key).and_then(Value::as_str);
-        let holds = |expression: &Expression| {
+        let holds = |expression: &LabelExpression| {
             let found = label(&expression.key);
             let is_listed = found.is_some_and(|found| expression.values.iter().any(|value| value == found));
             match expression.operator {
@@ -562,13 +574,13 @@ impl Selector {
 }
 
 /// The service account in a review's `status`, if the token is valid and belongs to a service account.
-fn account(status: &Value) -> Option<Account> {
+fn parse_service_account(status: &Value) -> Option<ServiceAccount> {
     if status["authenticated"] != true {
         return None;
     }
     let mut parts = status["user"]["username"].as_str()?.strip_prefix("system:serviceaccount:")?.splitn(2, ':');
     let (namespace, name) = (parts.next()?.to_string(), parts.next()?.to_string());
-    Some(Account { namespace, name, uid: status["user"]["uid"].as_str()?.to_string() })
+    Some(ServiceAccount { namespace, name, uid: status["user"]["uid"].as_str()?.to_string() })
 }
 
 #[cfg(test)]
@@ -577,15 +589,15 @@ mod tests {
     use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 
     use super::*;
-    use crate::backend::testing::Mount;
+    use crate::backend::testing::TestMount;
     use crate::logical::Operation::Update;
-    use crate::outbound::testing::{Web, answer};
+    use crate::outbound::testing::{FakeWebServer, make_response};
 
-    fn mount(role: Value) -> Mount<Kubernetes> {
-        let mut mount = Mount::new(Kubernetes);
+    fn mount(role: Value) -> TestMount<Kubernetes> {
+        let mut mount = TestMount::new(Kubernetes);
         mount.update("config", json!({"kubernetes_host": "http://cluster.test"})).unwrap();
         mount.update("role/Web", role).unwrap();
-        mount.told = Some(json!({
+        mount.external_reply = Some(json!({
             "authenticated": true,
             "user": {"username": "system:serviceaccount:shop:web", "uid": "u-1"},
             "namespace_labels": {"team": "a"},
@@ -632,7 +644,7 @@ mod tests {
     fn annotations_are_metadata_of_the_alias() {
         let mut mount = mount(json!({"bound_service_account_names": "*", "bound_service_account_namespaces": "*"}));
         let mut log_in = |annotations: Value| {
-            mount.told.as_mut().unwrap()["annotations"] = annotations;
+            mount.external_reply.as_mut().unwrap()["annotations"] = annotations;
             mount.login("login", json!({"role": "web", "jwt": "x"}))
         };
         let login = log_in(json!({"vault.hashicorp.com/alias-metadata-team": "a", "other": "b"})).unwrap();
@@ -648,18 +660,18 @@ mod tests {
     }
 
     /// A token without a signature, which only the API server checks.
-    fn token(claims: &Value) -> String {
+    fn unsigned_token(claims: &Value) -> String {
         format!("e30.{}.x", URL_SAFE_NO_PAD.encode(claims.to_string()))
     }
 
     /// The API server accepts a token only for an audience that the request names, or for itself.
     #[tokio::test]
     async fn a_token_is_reviewed_for_its_own_audience() {
-        let web = Web::new(|asked| {
+        let web = FakeWebServer::new(|asked| {
             let review: Value = serde_json::from_str(&asked.body).unwrap();
             let audiences = &review["spec"]["audiences"];
             let user = json!({"username": "system:serviceaccount:shop:web", "uid": "u-1"});
-            answer(
+            make_response(
                 201,
                 match audiences == &json!(["vault"]) {
                     true => json!({"status": {"authenticated": true, "audiences": audiences, "user": user}}),
@@ -677,13 +689,13 @@ mod tests {
             ("other", json!(["vault"]), false),
         ] {
             let mut mount = mount(role(audience));
-            let login = json!({"role": "web", "jwt": token(&json!({ "aud": aud }))});
-            mount.told = None;
-            let question = match mount.effect(Update, "login", login.clone()) {
+            let login = json!({"role": "web", "jwt": unsigned_token(&json!({ "aud": aud }))});
+            mount.external_reply = None;
+            let question = match mount.run_for_effect(Update, "login", login.clone()) {
                 Ok(Effect::Ask(question)) => question,
                 other => panic!("{other:?}"),
             };
-            mount.told = Some(mount.ask(&question, &runtime).await.unwrap());
+            mount.external_reply = Some(mount.query_external(&question, &runtime).await.unwrap());
             assert_eq!(mount.login("login", login).is_ok(), fits, "{audience} {aud}");
         }
     }
@@ -692,7 +704,7 @@ mod tests {
     fn the_issuer_is_compared_if_the_configuration_says_so() {
         let mut mount = mount(json!({"bound_service_account_names": "*", "bound_service_account_namespaces": "*"}));
         let claims = json!({"iss": "https://a/", "kubernetes.io/serviceaccount/secret.name": "web-token"});
-        let login = json!({"role": "web", "jwt": token(&claims)});
+        let login = json!({"role": "web", "jwt": unsigned_token(&claims)});
         for (issuer, disabled, fits) in
             [("https://a/", false, true), ("https://b", false, false), ("https://b", true, true), ("", false, true)]
         {
@@ -707,16 +719,16 @@ mod tests {
 
     #[tokio::test]
     async fn later_logins_reuse_the_connection() {
-        let web = Web::new(|_| answer(201, json!({"status": {"authenticated": false}})));
+        let web = FakeWebServer::new(|_| make_response(201, json!({"status": {"authenticated": false}})));
         let runtime = web.runtime();
         let mut mount = mount(json!({"bound_service_account_names": "*", "bound_service_account_namespaces": "*"}));
-        mount.told = None;
+        mount.external_reply = None;
         let login = json!({"role": "web", "jwt": "x"});
-        let Ok(Effect::Ask(question)) = mount.effect(Update, "login", login) else { panic!("no question") };
+        let Ok(Effect::Ask(question)) = mount.run_for_effect(Update, "login", login) else { panic!("no question") };
         for _ in 0..3 {
-            mount.ask(&question, &runtime).await.unwrap();
+            mount.query_external(&question, &runtime).await.unwrap();
         }
-        assert!(web.asked().iter().all(|asked| asked.connection == 1));
+        assert!(web.take_requests().iter().all(|asked| asked.connection == 1));
     }
 
     #[test]
@@ -734,9 +746,13 @@ mod tests {
         }
         for unfit in ["{}", "a", "matchLabel: {a: b}"] {
             let role = json!({"bound_service_account_names": "web", "bound_service_account_namespace_selector": unfit});
-            let refused = Mount::new(Kubernetes).update("role/web", role).unwrap_err().to_string();
+            let refused = TestMount::new(Kubernetes).update("role/web", role).unwrap_err().to_string();
             assert!(refused.contains("selector"), "{refused}");
         }
-        assert!(!Selector::parse("matchExpressions: [{key: x, operator: DoesNotExist}]").unwrap().fits(&Value::Null));
+        assert!(
+            !LabelSelector::parse("matchExpressions: [{key: x, operator: DoesNotExist}]")
+                .unwrap()
+                .matches_labels(&Value::Null)
+        );
     }
 }

@@ -3,10 +3,10 @@
 pub mod approle;
 pub mod aws;
 pub mod cert;
+mod http_client;
 pub mod jwt;
 pub mod kubernetes;
 pub mod ldap;
 mod private_keys;
 mod roles;
 pub mod userpass;
-mod http_client;

@@ -19,19 +19,19 @@ pub(super) fn remove(text: &mut String) -> bool {
 }
 
 /// Returns the data of a read without private keys in any of its texts.
-pub(super) fn without(mut data: Value) -> Value {
-    remove_below(&mut data);
+pub(super) fn strip_from_json(mut data: Value) -> Value {
+    remove_recursively(&mut data);
     data
 }
 
 /// Removes private keys from all texts in a value.
-pub(super) fn remove_below(value: &mut Value) {
+pub(super) fn remove_recursively(value: &mut Value) {
     match value {
         Value::String(text) => {
             remove(text);
         }
-        Value::Array(values) => values.iter_mut().for_each(remove_below),
-        Value::Object(fields) => fields.values_mut().for_each(remove_below),
+        Value::Array(values) => values.iter_mut().for_each(remove_recursively),
+        Value::Object(fields) => fields.values_mut().for_each(remove_recursively),
         _ => {}
     }
 }
@@ -48,7 +48,7 @@ mod tests {
         let certificate = block("CERTIFICATE");
         for label in ["PRIVATE KEY", "EC PRIVATE KEY", "ENCRYPTED PRIVATE KEY"] {
             let given = format!("our CA\n{0}{certificate}{0}", block(label));
-            assert_eq!(without(json!({ "a": [given] })), json!({ "a": [format!("our CA\n{certificate}")] }));
+            assert_eq!(strip_from_json(json!({ "a": [given] })), json!({ "a": [format!("our CA\n{certificate}")] }));
         }
         assert!(!remove(&mut (certificate + &block("PUBLIC KEY"))));
     }

@@ -11,8 +11,8 @@ use serde_json::{Map, Value};
 use crate::backend::endpoint::{Endpoint, Serve, serve};
 use crate::backend::{Call, Effect, MountTxn, TokenParams, fields, json as record};
 use crate::limits;
-use crate::logical::endpoint::{self, Served, update};
-use crate::logical::route::{Field, Kind};
+use crate::logical::endpoint::{self, OperationHandler, update};
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Response, Result};
 
 /// A role of an auth method, stored as JSON.
@@ -21,10 +21,10 @@ pub(super) trait Role: Serialize + DeserializeOwned + Send + Sync + 'static {
     const FOLDER: &'static str;
 
     /// Adds the fields that only this method has to the data that a read returns.
-    fn show(&mut self, data: &mut Map<String, Value>);
+    fn add_to_json(&mut self, data: &mut Map<String, Value>);
 
     /// Settings of the tokens of a login.
-    fn token(&self) -> &TokenParams;
+    fn token_params(&self) -> &TokenParams;
 
     /// Creates a role, or changes the fields that the request gives, and stores the role with [`put`].
     fn write(call: Call<'_>, name: &str, found: Option<Self>) -> impl Future<Output = Result<Effect>> + Send;
@@ -32,7 +32,7 @@ pub(super) trait Role: Serialize + DeserializeOwned + Send + Sync + 'static {
     /// Deletes the role's record and everything else that the method stores for the role.
     fn delete(call: Call<'_>, name: &str) -> impl Future<Output = Result<()>> + Send {
         async move {
-            call.txn.delete(&key::<Self>(name));
+            call.txn.delete(&storage_key::<Self>(name));
             Ok(())
         }
     }
@@ -40,10 +40,10 @@ pub(super) trait Role: Serialize + DeserializeOwned + Send + Sync + 'static {
 
 /// The parameter `{name}` in the path of a role.
 pub(super) const NAME: Field =
-    Field::new("name", Kind::Text, "The name; upper and lower case are the same.").ignores_case();
+    Field::new("name", FieldKind::Text, "The name; upper and lower case are the same.").ignores_case();
 
 /// The endpoint that lists all roles.
-pub(super) const fn list_of<R: Role>(path: &'static str) -> Endpoint {
+pub(super) const fn list_endpoint<R: Role>(path: &'static str) -> Endpoint {
     Endpoint {
         path,
         about: "All roles.",
@@ -53,7 +53,7 @@ pub(super) const fn list_of<R: Role>(path: &'static str) -> Endpoint {
 }
 
 /// The operations of the endpoint of one role; a read returns the fields in `shown`.
-pub(super) const fn verbs<R: Role>(shown: &'static [Field]) -> [Served<Serve>; 3] {
+pub(super) const fn role_operations<R: Role>(shown: &'static [Field]) -> [OperationHandler<Serve>; 3] {
     [
         endpoint::read("Returns the role.", serve!(read::<R>, 0)).answers(shown),
         update("Creates a role, or changes the given fields.", serve!(write::<R>, 0)).creates_unless(exists::<R>),
@@ -62,12 +62,12 @@ pub(super) const fn verbs<R: Role>(shown: &'static [Field]) -> [Served<Serve>; 3
 }
 
 pub(super) async fn list<R: Role>(call: Call<'_>) -> Result<Response> {
-    fields::answer_list(call, R::FOLDER, "").await
+    fields::serve_list(call, R::FOLDER, "").await
 }
 
 pub(super) async fn read<R: Role>(call: Call<'_>, name: &str) -> Result<Response> {
     let role: R = get(call.txn, &name.to_lowercase()).await?.ok_or(Error::Absent)?;
-    Ok(Response { data: Some(shown(role)), ..Response::default() })
+    Ok(Response { data: Some(role_to_json(role)), ..Response::default() })
 }
 
 pub(super) async fn write<R: Role>(call: Call<'_>, name: &str) -> Result<Effect> {
@@ -82,10 +82,10 @@ pub(super) async fn delete<R: Role>(call: Call<'_>, name: &str) -> Result<Respon
 }
 
 /// The fields that a read of a role returns.
-pub(super) fn shown<R: Role>(mut role: R) -> Map<String, Value> {
+pub(super) fn role_to_json<R: Role>(mut role: R) -> Map<String, Value> {
     let mut data = Map::new();
-    role.show(&mut data);
-    role.token().show(&mut data);
+    role.add_to_json(&mut data);
+    role.token_params().show(&mut data);
     data
 }
 
@@ -93,27 +93,27 @@ pub(super) fn shown<R: Role>(mut role: R) -> Map<String, Value> {
 pub(super) fn exists<R: Role>(call: Call<'_>) -> BoxFuture<'_, Result<bool>> {
     Box::pin(async move {
         let name = call.params.first().copied().unwrap_or_default();
-        Ok(call.txn.get(&key::<R>(&name.to_lowercase())).await?.is_some())
+        Ok(call.txn.get(&storage_key::<R>(&name.to_lowercase())).await?.is_some())
     })
 }
 
 /// Reads a role by its name in lower case.
 pub(super) async fn get<R: Role>(txn: &mut dyn MountTxn, name: &str) -> Result<Option<R>> {
-    record::get(txn, &key::<R>(name)).await
+    record::get(txn, &storage_key::<R>(name)).await
 }
 
 /// Stores a role under its name in lower case.
 pub(super) fn put<R: Role>(txn: &mut dyn MountTxn, name: &str, role: &R) {
-    record::put(txn, &key::<R>(name), role);
+    record::put(txn, &storage_key::<R>(name), role);
 }
 
 /// The names of a page of roles: those behind `after`, [`limits::LIST_PAGE`] of them at most.
-pub(super) async fn page<R: Role>(txn: &mut dyn MountTxn, after: &str) -> Result<Vec<String>> {
+pub(super) async fn list_page<R: Role>(txn: &mut dyn MountTxn, after: &str) -> Result<Vec<String>> {
     txn.list(R::FOLDER, after, limits::LIST_PAGE).await
 }
 
 /// The role of a token that is being renewed. The token remembers the role's name as `field`.
-pub(super) async fn of_renewal<R: Role>(
+pub(super) async fn load_for_renewal<R: Role>(
     txn: &mut dyn MountTxn,
     remembered: &BTreeMap<String, String>,
     field: &str,
@@ -123,6 +123,6 @@ pub(super) async fn of_renewal<R: Role>(
 }
 
 /// The storage key of a role.
-pub(super) fn key<R: Role>(name: &str) -> String {
+pub(super) fn storage_key<R: Role>(name: &str) -> String {
     format!("{}{name}", R::FOLDER)
 }

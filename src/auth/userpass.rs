@@ -12,18 +12,18 @@ use zeroize::Zeroizing;
 use super::roles::{self, Role};
 use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::token_params::{FIELDS, OLDER, OLDER_FIELDS, TokenParams, with_token_fields};
-use crate::backend::{Alias, Backend, Call, Effect, Login, MountTxn, Renewal, fields};
+use crate::backend::{Alias, Backend, Call, Effect, Login, MountTxn, RenewalLimits, fields};
 use crate::limits;
 use crate::logical::endpoint::{delete, list, read, update};
-use crate::logical::route::{Field, Kind, joined};
+use crate::logical::route::{Field, FieldKind, joined};
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::{Entropy, Offload, Pool};
 
 pub struct Userpass;
 
 const NAME: Field =
-    Field::new("username", Kind::Text, "The user's name; upper and lower case are the same.").ignores_case();
-const PASSWORD: Field = Field::new("password", Kind::Text, "The user's password.").secret();
+    Field::new("username", FieldKind::Text, "The user's name; upper and lower case are the same.").ignores_case();
+const PASSWORD: Field = Field::new("password", FieldKind::Text, "The user's password.").secret();
 
 static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -39,8 +39,12 @@ static ENDPOINTS: &[Endpoint] = &[
             with_token_fields![
                 NAME,
                 PASSWORD,
-                Field::new("password_hash", Kind::Text, "An argon2 hash of the password, instead of the password.")
-                    .secret(),
+                Field::new(
+                    "password_hash",
+                    FieldKind::Text,
+                    "An argon2 hash of the password, instead of the password."
+                )
+                .secret(),
             ],
             &OLDER_FIELDS
         ],
@@ -64,7 +68,11 @@ static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "users/{username}/policies",
         about: "The policies of a user.",
-        fields: &[NAME, Field::new("token_policies", Kind::List, "Policies of the user's tokens."), OLDER_FIELDS[4]],
+        fields: &[
+            NAME,
+            Field::new("token_policies", FieldKind::List, "Policies of the user's tokens."),
+            OLDER_FIELDS[4],
+        ],
         verbs: &[update("Changes the policies.", serve!(change_policies, 0))],
     },
     Endpoint {
@@ -97,7 +105,7 @@ impl Backend for Userpass {
         &'a self,
         call: Call<'a>,
         remembered: &'a std::collections::BTreeMap<String, String>,
-    ) -> BoxFuture<'a, Result<Renewal>> {
+    ) -> BoxFuture<'a, Result<RenewalLimits>> {
         Box::pin(async move {
             let name = remembered.get("username").map(String::as_str).unwrap_or_default();
             let user: Option<User> = roles::get(call.txn, name).await?;
@@ -111,9 +119,9 @@ impl Backend for Userpass {
 impl Role for User {
     const FOLDER: &'static str = "users/";
 
-    fn show(&mut self, _: &mut Map<String, Value>) {}
+    fn add_to_json(&mut self, _: &mut Map<String, Value>) {}
 
-    fn token(&self) -> &TokenParams {
+    fn token_params(&self) -> &TokenParams {
         &self.token
     }
 
@@ -121,21 +129,21 @@ impl Role for User {
         let request = call.request;
         let is_new = found.is_none();
         let mut user = found.unwrap_or_default();
-        match (password(request)?, request.text("password_hash")?.filter(|hash| !hash.is_empty())) {
-            (Some(password), _) => user.password_hash = hash(call.offload, call.entropy, password).await?,
+        match (parse_password(request)?, request.text("password_hash")?.filter(|hash| !hash.is_empty())) {
+            (Some(password), _) => user.password_hash = hash_password(call.offload, call.entropy, password).await?,
             (None, Some(hash)) => {
                 let parsed = PasswordHash::new(&hash).ok();
                 parsed.filter(|hash| hash.algorithm.as_str().starts_with("argon2")).ok_or_else(|| {
                     Error::field("password_hash", "expected an argon2 hash in its `$argon2id$...` form")
                 })?;
-                if !is_affordable(&hash, 1) {
+                if !is_within_cost_limits(&hash, 1) {
                     let (memory, work, lanes) = (limits::ARGON2_MEMORY, limits::ARGON2_WORK, limits::ARGON2_LANES);
                     let text = format!("expected m up to {memory}, m times t up to {work}, and p up to {lanes}");
                     return Err(Error::field("password_hash", &text));
                 }
                 user.password_hash = hash;
             }
-            (None, None) if is_new => return Err(without_password()),
+            (None, None) if is_new => return Err(missing_password_error()),
             (None, None) => {}
         }
         user.token.take_by_either_name(request, &OLDER)?;
@@ -146,35 +154,35 @@ impl Role for User {
 
 async fn change_password(call: Call<'_>, name: &str) -> Result<Response> {
     let name = name.to_lowercase();
-    let mut user = existing(call.txn, &name).await?;
-    let password = password(call.request)?.ok_or_else(without_password)?;
-    user.password_hash = hash(call.offload, call.entropy, password).await?;
+    let mut user = require_user(call.txn, &name).await?;
+    let password = parse_password(call.request)?.ok_or_else(missing_password_error)?;
+    user.password_hash = hash_password(call.offload, call.entropy, password).await?;
     roles::put(call.txn, &name, &user);
     Ok(Response::empty())
 }
 
 async fn change_policies(call: Call<'_>, name: &str) -> Result<Response> {
     let name = name.to_lowercase();
-    let mut user = existing(call.txn, &name).await?;
-    user.token.take_by_either_name(&call.request.only(&["token_policies", "policies"]), &OLDER)?;
+    let mut user = require_user(call.txn, &name).await?;
+    user.token.take_by_either_name(&call.request.with_only_fields(&["token_policies", "policies"]), &OLDER)?;
     roles::put(call.txn, &name, &user);
     Ok(Response::empty())
 }
 
-async fn existing(txn: &mut dyn MountTxn, name: &str) -> Result<User> {
+async fn require_user(txn: &mut dyn MountTxn, name: &str) -> Result<User> {
     roles::get(txn, name).await?.ok_or_else(|| Error::invalid("username does not exist"))
 }
 
-fn without_password() -> Error {
+fn missing_password_error() -> Error {
     Error::invalid("missing password")
 }
 
 async fn log_in(call: Call<'_>, name: &str) -> Result<Effect> {
     let name = name.to_lowercase();
-    let password = password(call.request)?.ok_or_else(without_password)?;
+    let password = parse_password(call.request)?.ok_or_else(missing_password_error)?;
     let user: Option<User> = roles::get(call.txn, &name).await?;
     let user = user.filter(|user| {
-        let is_usable = is_affordable(&user.password_hash, STORED_HASH_FACTOR);
+        let is_usable = is_within_cost_limits(&user.password_hash, STORED_HASH_FACTOR);
         if !is_usable {
             tracing::warn!(
                 user = name,
@@ -185,7 +193,7 @@ async fn log_in(call: Call<'_>, name: &str) -> Result<Effect> {
     });
     // A hash is checked also for an unknown user: neither the time nor the error reveals which users exist.
     let known = user.as_ref().map_or_else(|| HASH_OF_NOBODY.clone(), |user| user.password_hash.clone());
-    let fits = call.offload.run(Pool::Compute, move || verify(&known, &password)).await;
+    let fits = call.offload.run(Pool::Compute, move || verify_password(&known, &password)).await;
     let error = Error::invalid("invalid username or password");
     let user = match user {
         Some(user) if fits => user,
@@ -203,7 +211,7 @@ async fn log_in(call: Call<'_>, name: &str) -> Result<Effect> {
     })))
 }
 
-fn password(request: &Request) -> Result<Option<Zeroizing<String>>> {
+fn parse_password(request: &Request) -> Result<Option<Zeroizing<String>>> {
     Ok(request.text("password")?.filter(|password| !password.is_empty()).map(Zeroizing::new))
 }
 
@@ -213,7 +221,7 @@ fn argon2() -> Argon2<'static> {
     Argon2::new(Algorithm::Argon2id, Version::V0x13, params)
 }
 
-async fn hash(offload: &Offload, entropy: &Entropy, password: Zeroizing<String>) -> Result<String> {
+async fn hash_password(offload: &Offload, entropy: &Entropy, password: Zeroizing<String>) -> Result<String> {
     let salt: [u8; 16] = entropy.bytes();
     let made = offload.run(Pool::Compute, move || {
         let salt = SaltString::encode_b64(&salt)?;
@@ -226,7 +234,7 @@ async fn hash(offload: &Offload, entropy: &Entropy, password: Zeroizing<String>)
 const STORED_HASH_FACTOR: u64 = 2;
 
 /// Returns whether the memory and time of a hash are within `factor` times the limits.
-fn is_affordable(hash: &str, factor: u64) -> bool {
+fn is_within_cost_limits(hash: &str, factor: u64) -> bool {
     let Ok(hash) = PasswordHash::new(hash) else { return false };
     // Reads the numbers before the library does, because it multiplies the lanes without a check for overflow.
     let largest = |name: &str, default: u32| {
@@ -239,7 +247,7 @@ fn is_affordable(hash: &str, factor: u64) -> bool {
         && largest("p", Params::DEFAULT_P_COST) <= limits::ARGON2_LANES * factor
 }
 
-fn verify(known: &str, password: &str) -> bool {
+fn verify_password(known: &str, password: &str) -> bool {
     PasswordHash::new(known).is_ok_and(|hash| argon2().verify_password(password.as_bytes(), &hash).is_ok())
 }
 
@@ -255,11 +263,11 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::backend::testing::Mount;
+    use crate::backend::testing::TestMount;
 
     #[test]
     fn a_user_logs_in_with_the_password_alone() {
-        let mut mount = Mount::new(Userpass);
+        let mut mount = TestMount::new(Userpass);
         let wrong = Err(Error::invalid("invalid username or password"));
         mount.update("users/Ann", json!({"password": "sesame", "token_policies": "dev", "token_ttl": "1h"})).unwrap();
         let login = mount.login("login/ANN", json!({"password": "sesame"})).unwrap();
@@ -281,7 +289,7 @@ mod tests {
 
     #[test]
     fn costly_hashes_are_refused() {
-        let mut mount = Mount::new(Userpass);
+        let mut mount = TestMount::new(Userpass);
         let mut write = |costs| mount.update("users/me", json!({ "password_hash": hash_with(costs) }));
         for costs in ["m=65536,t=3,p=4", "m=102400,t=2,p=8", "m=7168,t=5,p=1"] {
             assert!(write(costs).is_ok(), "{costs}");
@@ -293,11 +301,11 @@ mod tests {
 
     #[test]
     fn a_stored_costly_hash_is_not_computed() {
-        let mut mount = Mount::new(Userpass);
+        let mut mount = TestMount::new(Userpass);
         let user = User { password_hash: hash_with("m=4294967295,t=1,p=1"), ..User::default() };
         mount.store("users/me", &crate::backend::json::encode(&user));
         let refused = mount.login("login/me", json!({"password": "any"})).map(|login| login.display_name);
         assert_eq!(refused, Err(Error::invalid("invalid username or password")));
-        assert!(is_affordable(&hash_with("m=262144,t=3,p=1"), STORED_HASH_FACTOR));
+        assert!(is_within_cost_limits(&hash_with("m=262144,t=3,p=1"), STORED_HASH_FACTOR));
     }
 }

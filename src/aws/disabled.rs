@@ -13,12 +13,12 @@ use crate::runtime::Runtime;
 /// Has no value, so its methods are never called.
 pub enum Client {}
 
-fn absent() -> Error {
+fn not_built_error() -> Error {
     Error::Settings("this program was built without support for AWS: build it with the cargo feature \"aws\"".into())
 }
 
-pub fn check_built() -> Result<(), Error> {
-    Err(absent())
+pub fn check_supported() -> Result<(), Error> {
+    Err(not_built_error())
 }
 
 pub fn sts_hosts(_region: &str) -> Vec<String> {
@@ -27,7 +27,7 @@ pub fn sts_hosts(_region: &str) -> Vec<String> {
 
 impl Client {
     pub fn new(_: &Runtime, _: Http, _: &Arc<BTreeMap<String, String>>, _: Options) -> Result<Client, Error> {
-        Err(absent())
+        Err(not_built_error())
     }
 
     pub async fn region(&self) -> Option<String> {
@@ -38,7 +38,7 @@ impl Client {
         match *self {}
     }
 
-    pub fn forget(&self) {
+    pub fn clear_cache(&self) {
         match *self {}
     }
 
@@ -72,7 +72,7 @@ mod tests {
     async fn a_build_without_aws_gives_the_reason() {
         let runtime = Runtime::real();
         let http = Http::new(runtime.clone(), HttpOptions::default());
-        for error in [Client::new(&runtime, http, &Arc::default(), Options::default()).err(), check_built().err()] {
+        for error in [Client::new(&runtime, http, &Arc::default(), Options::default()).err(), check_supported().err()] {
             assert!(error.unwrap().to_string().contains("cargo feature \"aws\""));
         }
     }

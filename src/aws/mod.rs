@@ -11,9 +11,9 @@ mod client;
 #[allow(dead_code, reason = "tests of the usual build compile and test it too")]
 mod disabled;
 
-pub use client::{Client, check_built, sts_hosts};
+pub use client::{Client, check_supported, sts_hosts};
 
-use crate::outbound::Broken;
+use crate::outbound::TransportError;
 use crate::runtime::UnixTime;
 use crate::secret::Secret;
 
@@ -48,7 +48,7 @@ impl Keys {
     ///
     /// # Errors
     /// If only one of id and secret is set.
-    pub fn of(
+    pub fn from_settings(
         id: Option<Secret>,
         secret: Option<Secret>,
         session_token: Option<Secret>,
@@ -114,7 +114,7 @@ pub enum Error {
     Credentials { text: String, passes: bool },
     /// The service sent no usable answer.
     #[error("{0}")]
-    Unanswered(Broken),
+    Unanswered(TransportError),
     #[error("{}: {}", .0.code, .0.message)]
     Refused(Refusal),
 }
@@ -133,7 +133,7 @@ pub struct Refusal {
 }
 
 /// Returns the region in which IAM of a partition (the second part of an ARN) takes signatures.
-pub fn home_region(partition: &str) -> &'static str {
+pub fn iam_signing_region(partition: &str) -> &'static str {
     match partition {
         "aws-cn" => "cn-north-1",
         "aws-us-gov" => "us-gov-west-1",

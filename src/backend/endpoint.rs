@@ -4,7 +4,7 @@
 use futures_util::future::BoxFuture;
 
 use crate::backend::{Backend, Call, Effect};
-use crate::logical::endpoint::{self, Served};
+use crate::logical::endpoint::{self, OperationHandler};
 use crate::logical::{Error, Operation, Result};
 
 pub type Endpoint = endpoint::Endpoint<Serve>;
@@ -15,15 +15,15 @@ pub struct Serve {
     /// Serves the operation within the transaction of the request. It may be called again after a conflict.
     pub run: for<'a> fn(Call<'a>) -> BoxFuture<'a, Result<Effect>>,
     /// Returns whether the object that a write names exists.
-    pub exists: Option<Exists>,
+    pub exists: Option<ExistsCheck>,
 }
 
 /// Returns whether the object that a write names exists. The call has the parameters of the path.
-pub type Exists = for<'a> fn(Call<'a>) -> BoxFuture<'a, Result<bool>>;
+pub type ExistsCheck = for<'a> fn(Call<'a>) -> BoxFuture<'a, Result<bool>>;
 
-impl Served<Serve> {
+impl OperationHandler<Serve> {
     /// Policies distinguish here between `create`, if `exists` does not find the object, and `update`.
-    pub const fn creates_unless(mut self, exists: Exists) -> Served<Serve> {
+    pub const fn creates_unless(mut self, exists: ExistsCheck) -> OperationHandler<Serve> {
         self.serve.exists = Some(exists);
         self.creates()
     }
@@ -36,7 +36,7 @@ macro_rules! serve {
         $crate::backend::endpoint::Serve {
             run: |call| {
                 Box::pin(async move {
-                    let (call, _params) = $crate::backend::endpoint::split(call);
+                    let (call, _params) = $crate::backend::endpoint::split_params(call);
                     $function(call $(, $crate::backend::endpoint::argument!(_params, $more))*).await.map(Into::into)
                 })
             },
@@ -63,7 +63,7 @@ macro_rules! argument {
 pub(crate) use {argument, serve};
 
 /// Separates the parameters of the path from the call.
-pub(crate) fn split(mut call: Call<'_>) -> (Call<'_>, Vec<&str>) {
+pub(crate) fn split_params(mut call: Call<'_>) -> (Call<'_>, Vec<&str>) {
     let params = std::mem::take(&mut call.params);
     (call, params)
 }
@@ -81,9 +81,9 @@ pub async fn run(endpoint: &'static Endpoint, call: Call<'_>) -> Result<Effect> 
     }
     let params = endpoint.params(call.path).ok_or_else(Error::unsupported_path)?;
     let contract = endpoint.contract();
-    let admitted = contract.admit(request)?;
+    let admitted = contract.filter_request(request)?;
     let call = Call { request: &admitted, txn: &mut *call.txn, params, ..call };
-    Ok(match contract.watch(&admitted, (served.serve.run)(call)).await? {
+    Ok(match contract.run_with_field_check(&admitted, (served.serve.run)(call)).await? {
         Effect::Answer(response) => endpoint.warn(request, response).into(),
         Effect::Lease(response, lease) => Effect::Lease(endpoint.warn(request, response), lease),
         effect => effect,

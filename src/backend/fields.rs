@@ -3,22 +3,22 @@
 use serde_json::Value;
 
 use crate::backend::{Call, MountTxn};
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Request, Response, Result};
 
 /// Name after which a list starts.
 pub(crate) const AFTER: Field =
-    Field::new("after", Kind::Text, "Name after which the list starts. It does not have to exist.");
+    Field::new("after", FieldKind::Text, "Name after which the list starts. It does not have to exist.");
 
 /// Maximum length of a list.
-pub(crate) const LIMIT: Field = Field::new("limit", Kind::Integer, "Maximum number of names; by default all.");
+pub(crate) const LIMIT: Field = Field::new("limit", FieldKind::Integer, "Maximum number of names; by default all.");
 
 /// Names in the answer to a list operation.
 pub(crate) const KEYS: Field =
-    Field::new("keys", Kind::List, "Names in byte order. Names of folders end with a slash.");
+    Field::new("keys", FieldKind::List, "Names in byte order. Names of folders end with a slash.");
 
 /// Any field, for writes that store the whole body.
-pub(crate) const FREE: Field = Field::new("*", Kind::Any, "Any fields to store.");
+pub(crate) const FREE: Field = Field::new("*", FieldKind::Any, "Any fields to store.");
 
 /// Fields with which Vault Enterprise rotates a mount's own password by time.
 pub(crate) const ROOT_ROTATION: [Field; 3] = {
@@ -31,7 +31,7 @@ pub(crate) const ROOT_ROTATION: [Field; 3] = {
 };
 
 /// Returns the path of a write, which must be neither empty nor a folder.
-pub(crate) fn writable(path: &str) -> Result<&str> {
+pub(crate) fn check_write_path(path: &str) -> Result<&str> {
     if path.is_empty() || path.ends_with('/') {
         return Err(Error::invalid("cannot write to a path ending in '/'"));
     }
@@ -39,7 +39,7 @@ pub(crate) fn writable(path: &str) -> Result<&str> {
 }
 
 /// Returns a duration that may be negative, in whole seconds. Fractions are cut off.
-pub(crate) fn signed_seconds(request: &Request, field: &str) -> Result<Option<i64>> {
+pub(crate) fn parse_signed_seconds(request: &Request, field: &str) -> Result<Option<i64>> {
     let Some(text) = request.text(field)? else { return Ok(None) };
     let text = text.trim();
     if text.is_empty() {
@@ -53,7 +53,7 @@ pub(crate) fn signed_seconds(request: &Request, field: &str) -> Result<Option<i6
 }
 
 /// Returns the fields `after` and `limit` of a list request.
-pub(crate) fn page(request: &Request) -> Result<(String, usize)> {
+pub(crate) fn parse_page_params(request: &Request) -> Result<(String, usize)> {
     let after = request.text("after")?.unwrap_or_default();
     let limit = match request.integer("limit")? {
         Some(limit @ 1..) => usize::try_from(limit).unwrap_or(usize::MAX),
@@ -63,9 +63,9 @@ pub(crate) fn page(request: &Request) -> Result<(String, usize)> {
 }
 
 /// Returns the names below `root` + `folder`, one page at a time. A wrapped answer contains the complete list.
-pub(crate) async fn answer_list(call: Call<'_>, root: &str, folder: &str) -> Result<Response> {
-    let (after, asked) = page(call.request)?;
-    let limit = if call.request.wraps_for().is_some() { asked } else { asked.min(call.limits.list_page) };
+pub(crate) async fn serve_list(call: Call<'_>, root: &str, folder: &str) -> Result<Response> {
+    let (after, asked) = parse_page_params(call.request)?;
+    let limit = if call.request.requested_wrap_ttl().is_some() { asked } else { asked.min(call.limits.list_page) };
     let names = list(call.txn, root, folder, &after, limit).await?;
     Ok(Response { more: names.len() == limit && limit < asked, ..Response::keys(names) })
 }

@@ -22,7 +22,7 @@ const COORDINATE: usize = 66;
 
 /// The header of a token. Its signature is not verified.
 #[derive(Debug, Deserialize)]
-pub struct Head {
+pub struct JwsHeader {
     #[serde(rename = "alg")]
     pub algorithm: String,
     #[serde(rename = "kid")]
@@ -34,10 +34,10 @@ pub struct Head {
     b64: Value,
 }
 
-impl Head {
+impl JwsHeader {
     /// Returns the header of a token; `None` if the text is no signed JWT within the limits.
-    pub fn of(token: &str) -> Option<Head> {
-        decoded(parts(token)?[0])
+    pub fn from_token(token: &str) -> Option<JwsHeader> {
+        decode_part(split_token(token)?[0])
     }
 }
 
@@ -50,16 +50,16 @@ pub(crate) fn check_size(field: &str, token: &str) -> Result<()> {
 }
 
 /// Returns the claims of a token without a check of its signature.
-pub fn unverified(token: &str) -> Option<Value> {
-    decoded(token.split('.').nth(1).filter(|_| token.len() <= limits::JWT_BYTES)?)
+pub fn unverified_claims(token: &str) -> Option<Value> {
+    decode_part(token.split('.').nth(1).filter(|_| token.len() <= limits::JWT_BYTES)?)
 }
 
 /// Returns the claims of a token if the key has signed it with this algorithm. Checks neither times nor audiences.
-pub(crate) fn verified(token: &str, algorithm: &str, key: &DecodingKey) -> Option<Map<String, Value>> {
+pub(crate) fn verify(token: &str, algorithm: &str, key: &DecodingKey) -> Option<Map<String, Value>> {
     // The library has no limits.
-    Head::of(token)?;
+    JwsHeader::from_token(token)?;
     if algorithm == ES512 {
-        return verified_by_es512(token, key);
+        return verify_es512(token, key);
     }
     let mut validation = Validation::new(algorithm.parse().ok()?);
     (validation.validate_exp, validation.validate_aud) = (false, false);
@@ -67,8 +67,8 @@ pub(crate) fn verified(token: &str, algorithm: &str, key: &DecodingKey) -> Optio
     decode(token.as_bytes(), key, &validation).ok().map(|decoded| decoded.claims)
 }
 
-fn verified_by_es512(token: &str, key: &DecodingKey) -> Option<Map<String, Value>> {
-    let head = Head::of(token)?;
+fn verify_es512(token: &str, key: &DecodingKey) -> Option<Map<String, Value>> {
+    let head = JwsHeader::from_token(token)?;
     if head.algorithm != ES512 || !head.crit.is_null() || !head.b64.is_null() || key.family() != AlgorithmFamily::Ec {
         return None;
     }
@@ -76,32 +76,32 @@ fn verified_by_es512(token: &str, key: &DecodingKey) -> Option<Map<String, Value
     let signature = URL_SAFE_NO_PAD.decode(signature).ok()?;
     let public = UnparsedPublicKey::new(&ECDSA_P521_SHA512_FIXED, key.try_get_as_bytes().ok()?);
     public.verify(signed.as_bytes(), &signature).ok()?;
-    decoded(signed.split_once('.')?.1)
+    decode_part(signed.split_once('.')?.1)
 }
 
-fn parts(token: &str) -> Option<[&str; 3]> {
+fn split_token(token: &str) -> Option<[&str; 3]> {
     if token.len() > limits::JWT_BYTES {
         return None;
     }
     token.splitn(4, '.').collect::<Vec<_>>().try_into().ok()
 }
 
-fn decoded<T: serde::de::DeserializeOwned>(part: &str) -> Option<T> {
+fn decode_part<T: serde::de::DeserializeOwned>(part: &str) -> Option<T> {
     parse_field(URL_SAFE_NO_PAD.decode(part).ok()?).ok()
 }
 
 /// A private key for ES512.
-pub(crate) struct Es512(EcdsaKeyPair);
+pub(crate) struct Es512Key(EcdsaKeyPair);
 
-impl Es512 {
+impl Es512Key {
     /// Reads a key in PKCS #8 and PEM; `None` if it is no key of the curve P-521.
-    pub(crate) fn of_pem(text: &str) -> Option<Es512> {
+    pub(crate) fn from_pem(text: &str) -> Option<Es512Key> {
         let der = pem::parse(text).ok()?;
-        EcdsaKeyPair::from_pkcs8(&ECDSA_P521_SHA512_FIXED_SIGNING, der.contents()).ok().map(Es512)
+        EcdsaKeyPair::from_pkcs8(&ECDSA_P521_SHA512_FIXED_SIGNING, der.contents()).ok().map(Es512Key)
     }
 
     /// Returns the public key as a JWK without an id.
-    pub(crate) fn public(&self) -> Value {
+    pub(crate) fn public_jwk(&self) -> Value {
         // Format of an uncompressed point: 4, x, y.
         let point = &self.0.public_key().as_ref()[1..];
         let [x, y] = [&point[..COORDINATE], &point[COORDINATE..]].map(|half| URL_SAFE_NO_PAD.encode(half));
@@ -144,23 +144,23 @@ mod tests {
     fn only_the_right_key_verifies_a_token() {
         let key = || {
             let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P521_SHA512).unwrap();
-            Es512::of_pem(&pair.serialize_pem()).unwrap()
+            Es512Key::from_pem(&pair.serialize_pem()).unwrap()
         };
-        let public = |key: &Es512| {
-            let jwk = serde_json::from_value(key.public()).unwrap();
+        let public = |key: &Es512Key| {
+            let jwk = serde_json::from_value(key.public_jwk()).unwrap();
             DecodingKey::from_jwk(&jwk).unwrap()
         };
         let (own, other) = (key(), key());
         let claims = Map::from_iter([("sub".to_string(), json!("ann"))]);
         let token = own.sign("k1", &claims).unwrap();
-        let head = Head::of(&token).unwrap();
+        let head = JwsHeader::from_token(&token).unwrap();
         assert_eq!((head.algorithm.as_str(), head.key_id.as_deref()), (ES512, Some("k1")));
-        assert_eq!(verified(&token, ES512, &public(&own)), Some(claims));
-        assert_eq!(verified(&token, ES512, &public(&other)), None);
-        assert_eq!(verified(&token, "ES384", &public(&own)), None);
+        assert_eq!(verify(&token, ES512, &public(&own)), Some(claims));
+        assert_eq!(verify(&token, ES512, &public(&other)), None);
+        assert_eq!(verify(&token, "ES384", &public(&own)), None);
         let (signed, signature) = token.rsplit_once('.').unwrap();
         let changed = format!("{}.{signature}", signed.replace('.', ".e30"));
-        assert_eq!(verified(&changed, ES512, &public(&own)), None);
+        assert_eq!(verify(&changed, ES512, &public(&own)), None);
     }
 
     #[test]
@@ -169,11 +169,11 @@ mod tests {
             let part = URL_SAFE_NO_PAD.encode(format!(r#"{{"alg":"RS256","crit":{crit}}}"#));
             format!("{part}.{part}.")
         };
-        assert!(Head::of(&token("[]")).is_some() && unverified(&token("[]")).is_some());
+        assert!(JwsHeader::from_token(&token("[]")).is_some() && unverified_claims(&token("[]")).is_some());
         let long = token(&format!("[{}0]", r#"{"":0},"#.repeat(20_000)));
         assert!(check_size("jwt", &long).unwrap_err().to_string().contains("longer than 131072 bytes"));
         for token in [long, token(&("[".repeat(110) + &"]".repeat(110)))] {
-            assert!(Head::of(&token).is_none() && unverified(&token).is_none());
+            assert!(JwsHeader::from_token(&token).is_none() && unverified_claims(&token).is_none());
         }
     }
 }

@@ -39,7 +39,7 @@ use serde_json::{Map, Value};
 
 use crate::backend::endpoint::Endpoint;
 use crate::limits::Limits;
-use crate::logical::endpoint::Row;
+use crate::logical::endpoint::EndpointInfo;
 use crate::logical::pattern::Params;
 use crate::logical::{Error, Operation, Request, Response, Result};
 use crate::runtime::{Entropy, Offload, Runtime, UnixTime};
@@ -101,9 +101,9 @@ pub trait MountTxn: Send {
 /// node is sealed and when mounts change, and it is not replicated. A backend must check that a value is still valid
 /// before it uses the value, and must limit the size of all values.
 #[derive(Default)]
-pub struct Kept(Mutex<BTreeMap<String, Arc<dyn Any + Send + Sync>>>);
+pub struct MountCache(Mutex<BTreeMap<String, Arc<dyn Any + Send + Sync>>>);
 
-impl Kept {
+impl MountCache {
     /// Returns the value with this name, if it has the type `T`.
     pub fn get<T: Any + Send + Sync>(&self, name: &str) -> Option<Arc<T>> {
         let kept = self.0.lock().unwrap_or_else(PoisonError::into_inner).get(name).cloned()?;
@@ -116,7 +116,7 @@ impl Kept {
     }
 
     /// Returns the value with this name. If there is no value of the type `T`, it stores the default value first.
-    pub fn keep<T: Any + Send + Sync + Default>(&self, name: &str) -> Arc<T> {
+    pub fn get_or_default<T: Any + Send + Sync + Default>(&self, name: &str) -> Arc<T> {
         self.get_or_make(name, T::default)
     }
 
@@ -184,7 +184,7 @@ pub struct Call<'a> {
     /// Sizes of pages.
     pub limits: &'static Limits,
     /// Memory of the backend for this mount.
-    pub kept: &'a Kept,
+    pub kept: &'a MountCache,
 }
 
 /// Result of a request to a backend.
@@ -215,7 +215,7 @@ pub enum Effect {
     /// A question to another service. The writes of this transaction are discarded.
     Ask(Value),
     /// A planned change in another service. The core commits it together with the writes of this transaction.
-    Act(Intent),
+    Act(ExternalIntent),
 }
 
 impl From<Response> for Effect {
@@ -247,11 +247,11 @@ pub struct NewLease {
 
 /// A planned change in another service, with all data that any node needs to carry it out or to undo it.
 #[derive(Clone, Debug)]
-pub struct Intent(pub Value);
+pub struct ExternalIntent(pub Value);
 
 /// Result of a change in another service.
 #[derive(Clone, Debug, Default)]
-pub struct Done {
+pub struct ExternalResult {
     /// Data of the answer; `None` for an empty answer.
     pub data: Option<Map<String, Value>>,
     /// Warnings that clients show to the user.
@@ -259,13 +259,13 @@ pub struct Done {
     /// Lease of the created secret. Its revocation undoes the change.
     pub lease: Option<NewLease>,
     /// Records of the mount about the change. They are written in the commit that stores the result.
-    pub writes: Vec<Write>,
+    pub writes: Vec<RecordWrite>,
 }
 
 /// A write after a change in another service. It replaces any present value without a check, so each fact needs its own
 /// key.
 #[derive(Clone, Debug)]
-pub struct Write {
+pub struct RecordWrite {
     /// Key relative to the mount.
     pub key: String,
     /// New value; `None` deletes the key.
@@ -273,7 +273,7 @@ pub struct Write {
 }
 
 /// Access to other services and to the mount's present data.
-pub struct Outside<'a> {
+pub struct ExternalContext<'a> {
     /// Network, clocks and random numbers. [`crate::outbound`] contains an HTTP client.
     pub runtime: &'a Runtime,
     /// The mount's data, for reading. Writes are lost: the result contains the data to store.
@@ -283,7 +283,7 @@ pub struct Outside<'a> {
     /// Wall time at the start of the call.
     pub now: UnixTime,
     /// Memory of the backend for this mount.
-    pub kept: &'a Kept,
+    pub kept: &'a MountCache,
     /// Environment variables of the server, which may contain the credentials of a cloud.
     pub environment: &'a Arc<BTreeMap<String, String>>,
 }
@@ -318,13 +318,13 @@ pub trait Backend: Send + Sync + 'static {
     }
 
     /// Returns all endpoints without their functions.
-    fn rows(&self) -> Vec<Row> {
+    fn rows(&self) -> Vec<EndpointInfo> {
         self.endpoints().iter().map(Endpoint::row).collect()
     }
 
     /// Answers the question of an [`Effect::Ask`]. It must not change anything, because the same question may be
     /// repeated.
-    fn ask<'a>(&'a self, question: &'a Value, outside: Outside<'a>) -> BoxFuture<'a, Result<Value>> {
+    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
         let _ = (question, outside);
         Box::pin(std::future::ready(Err(Error::Internal("this backend asks nobody".into()))))
     }
@@ -332,28 +332,33 @@ pub trait Backend: Send + Sync + 'static {
     /// Carries out a committed intent, exactly once. It needs a deadline, because the client waits.
     /// [`Error::Unavailable`] means that nothing was changed. [`Error::Invalid`] means that nothing will change later.
     /// After any other error, the change may still happen within [`limits::OUTSIDE_LATE`](crate::limits::OUTSIDE_LATE).
-    fn act<'a>(&'a self, intent: &'a Value, outside: Outside<'a>) -> BoxFuture<'a, Result<Done>> {
+    fn act<'a>(&'a self, intent: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<ExternalResult>> {
         let _ = (intent, outside);
         Box::pin(std::future::ready(Err(Error::Internal("this backend does not act outside".into()))))
     }
 
     /// Undoes an intent that was carried out completely, partly or not at all. The core retries until this succeeds,
     /// and calls it again later if the change may happen late. Returns the records for the mount to store.
-    fn undo<'a>(&'a self, intent: &'a Value, outside: Outside<'a>) -> BoxFuture<'a, Result<Vec<Write>>> {
+    fn undo<'a>(&'a self, intent: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Vec<RecordWrite>>> {
         let _ = (intent, outside);
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
 
     /// Extends a lease in the other service, if the service knows its end. `secret` is [`NewLease::secret`], `until`
     /// the new end. The call may be repeated.
-    fn renew<'a>(&'a self, secret: &'a Value, until: UnixTime, outside: Outside<'a>) -> BoxFuture<'a, Result<()>> {
+    fn renew<'a>(
+        &'a self,
+        secret: &'a Value,
+        until: UnixTime,
+        outside: ExternalContext<'a>,
+    ) -> BoxFuture<'a, Result<()>> {
         let _ = (secret, until, outside);
         Box::pin(std::future::ready(Ok(())))
     }
 
     /// Revokes the secret of a lease. The core retries until this succeeds, so a secret that no longer exists is a
     /// success.
-    fn revoke<'a>(&'a self, secret: &'a Value, outside: Outside<'a>) -> BoxFuture<'a, Result<()>> {
+    fn revoke<'a>(&'a self, secret: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<()>> {
         let _ = (secret, outside);
         Box::pin(std::future::ready(Ok(())))
     }
@@ -372,20 +377,20 @@ pub trait Backend: Send + Sync + 'static {
     }
 
     /// Returns whether the token of an earlier login may be renewed, with the limits that apply now. `remembered` is
-    /// [`Login::remembered`]. A method that needs another service for this returns [`Renewal::asking`].
+    /// [`Login::remembered`]. A method that needs another service for this returns [`RenewalLimits::with_question`].
     fn renew_login<'a>(
         &'a self,
         call: Call<'a>,
         remembered: &'a BTreeMap<String, String>,
-    ) -> BoxFuture<'a, Result<Renewal>> {
+    ) -> BoxFuture<'a, Result<RenewalLimits>> {
         let _ = (call, remembered);
-        Box::pin(std::future::ready(Ok(Renewal::default())))
+        Box::pin(std::future::ready(Ok(RenewalLimits::default())))
     }
 
     /// Returns changes in other services that are due without a request, such as the rotation of an old password. The
     /// core commits each of them as an intent, together with the writes of this transaction, and then calls
     /// [`Backend::undo`] to complete it. Called before [`Backend::tick`].
-    fn due<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Vec<Intent>>> {
+    fn due<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Vec<ExternalIntent>>> {
         let _ = call;
         Box::pin(std::future::ready(Ok(Vec::new())))
     }
@@ -405,7 +410,7 @@ pub trait Backend: Send + Sync + 'static {
 
 /// Limits of an auth method for the renewal of a token; 0 for no limit.
 #[derive(Clone, Debug, Default)]
-pub struct Renewal {
+pub struct RenewalLimits {
     /// TTL after each renewal.
     pub ttl: Duration,
     /// Maximum TTL since the login.
@@ -420,9 +425,9 @@ pub struct Renewal {
     pub question: Option<Value>,
 }
 
-impl Renewal {
+impl RenewalLimits {
     /// Returns a question that another service must answer before the renewal.
-    pub fn asking(question: Value) -> Renewal {
-        Renewal { question: Some(question), ..Renewal::default() }
+    pub fn with_question(question: Value) -> RenewalLimits {
+        RenewalLimits { question: Some(question), ..RenewalLimits::default() }
     }
 }

@@ -12,17 +12,17 @@ use crate::runtime::Entropy;
 
 /// A stored password policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stored {
+pub struct StoredPolicy {
     /// Text of the policy, as it was written.
     pub text: String,
 }
 
-impl Record for Stored {
+impl Record for StoredPolicy {
     const NAME: &'static str = "password policy";
 }
 
 /// Returns the storage key of a policy. An empty name returns the prefix of all policies.
-pub fn key(name: &str) -> Bytes {
+pub fn policy_key(name: &str) -> Bytes {
     schema::key(Kind::Setting, format!("password-policy/{name}").as_bytes())
 }
 
@@ -30,9 +30,9 @@ pub fn key(name: &str) -> Bytes {
 ///
 /// # Errors
 /// If the policy does not exist, or if no password can follow it.
-pub async fn make(txn: &mut dyn MountTxn, policy: &str, entropy: &Entropy) -> Result<String> {
+pub async fn generate(txn: &mut dyn MountTxn, policy: &str, entropy: &Entropy) -> Result<String> {
     let rules = match policy {
-        "" => PasswordPolicy::usual(),
+        "" => PasswordPolicy::default_policy(),
         name => {
             let text = txn.password_policy(name).await?;
             let text = text.ok_or_else(|| Error::invalid(format!("there is no password policy {name:?}")))?;
@@ -51,6 +51,9 @@ mod tests {
 
     #[test]
     fn golden_bytes() {
-        crate::records::codec::assert_stored_as(&Stored { text: "length = 8".into() }, "010a6c656e677468203d2038");
+        crate::records::codec::assert_stored_as(
+            &StoredPolicy { text: "length = 8".into() },
+            "010a6c656e677468203d2038",
+        );
     }
 }

@@ -2,7 +2,7 @@
 
 /// Whether the role allows a redirect URI. For a program on the user's own machine the port makes no difference, since
 /// the program listens at any free port (RFC 8252, section 7.3).
-pub(crate) fn is_same_place(allowed: &str, given: &str) -> bool {
+pub(crate) fn matches_redirect_uri(allowed: &str, given: &str) -> bool {
     let own = |uri: &str| {
         let rest = uri.strip_prefix("http://")?;
         let (place, path) = rest.split_once('/')?;
@@ -33,8 +33,8 @@ mod tests {
             ("http://localhost.example:8250/oidc/callback", false),
             ("http://localhost:8250@example/oidc/callback", false),
         ] {
-            assert_eq!(is_same_place(allowed, given), same, "{given}");
+            assert_eq!(matches_redirect_uri(allowed, given), same, "{given}");
         }
-        assert!(!is_same_place("https://vault.example:1/cb", "https://vault.example:2/cb"));
+        assert!(!matches_redirect_uri("https://vault.example:1/cb", "https://vault.example:2/cb"));
     }
 }

@@ -6,7 +6,7 @@ use pkcs8::der::asn1::UintRef;
 use zeroize::Zeroizing;
 
 /// Numbers of an RSA private key, each in big-endian order.
-pub(crate) struct Numbers<'a> {
+pub(crate) struct RsaComponents<'a> {
     pub modulus: &'a [u8],
     pub public_exponent: &'a [u8],
     pub private_exponent: &'a [u8],
@@ -15,9 +15,9 @@ pub(crate) struct Numbers<'a> {
     pub coefficient: &'a [u8],
 }
 
-impl Numbers<'_> {
+impl RsaComponents<'_> {
     /// Encodes the key as PKCS #1, which has two more numbers. Returns `None` if a number is invalid.
-    pub fn pkcs1(&self) -> Option<Zeroizing<Vec<u8>>> {
+    pub fn to_pkcs1(&self) -> Option<Zeroizing<Vec<u8>>> {
         let private = BigUint::from_bytes_be(self.private_exponent);
         let exponent = |prime: &[u8]| {
             let prime = Some(BigUint::from_bytes_be(prime)).filter(|prime| prime.bits() > 1)?;

@@ -12,14 +12,14 @@ use serde_json::{Map, Value};
 use crate::backend::Login;
 
 use crate::backend::endpoint::{self, Endpoint};
-use crate::backend::{Backend, Call, Effect, Intent, Kept, MountTxn, Outside, Renewal};
+use crate::backend::{Backend, Call, Effect, ExternalContext, ExternalIntent, MountCache, MountTxn, RenewalLimits};
 use crate::limits::Limits;
 use crate::logical::{Client, Operation, Request, Response, Result};
 use crate::runtime::{Entropy, Offload, Runtime, UnixTime};
 use crate::token::Hash;
 
 /// An engine with its own data, and a clock that the test sets.
-pub struct Mount<B> {
+pub struct TestMount<B> {
     backend: B,
     data: MemTxn,
     /// Wall time of the next request.
@@ -29,50 +29,50 @@ pub struct Mount<B> {
     /// Client that sends the next request.
     pub client: Client,
     /// Answer of another service to the next request's question.
-    pub told: Option<Value>,
+    pub external_reply: Option<Value>,
     /// Id of the next request.
     pub request_id: String,
     /// The variables that the server was started with.
     pub environment: Arc<BTreeMap<String, String>>,
-    kept: Kept,
+    cache: MountCache,
 }
 
 /// A transaction on a map, which writes directly to the map. The number is the cluster version that the writes need.
 #[derive(Clone, Default)]
 struct MemTxn(BTreeMap<String, Bytes>, u32);
 
-impl<B: Backend> Mount<B> {
-    pub fn new(backend: B) -> Mount<B> {
+impl<B: Backend> TestMount<B> {
+    pub fn new(backend: B) -> TestMount<B> {
         let now = UnixTime(1_700_000_000_000_000_000);
-        Mount {
+        TestMount {
             backend,
             data: MemTxn::default(),
             now,
             cubbyhole: None,
             client: Client::default(),
-            told: None,
+            external_reply: None,
             request_id: String::new(),
             environment: Arc::default(),
-            kept: Kept::default(),
+            cache: MountCache::default(),
         }
     }
 
     /// Runs a request whose effect must be an answer.
     pub fn run(&mut self, operation: Operation, path: &str, data: Value) -> Result<Response> {
-        match self.effect(operation, path, data)? {
+        match self.run_for_effect(operation, path, data)? {
             Effect::Answer(response) => Ok(response),
             other => panic!("not an answer: {other:?}"),
         }
     }
 
     /// Runs a request. A failed request writes nothing.
-    pub fn effect(&mut self, operation: Operation, path: &str, data: Value) -> Result<Effect> {
+    pub fn run_for_effect(&mut self, operation: Operation, path: &str, data: Value) -> Result<Effect> {
         let before = self.data.clone();
         let request =
             Request { id: self.request_id.clone(), client: self.client.clone(), ..request(operation, path, data) };
         let backend = &self.backend;
-        let call = call(&mut self.data, &request, path, self.now, self.cubbyhole.as_ref(), &self.kept);
-        let call = Call { told: self.told.as_ref(), ..call };
+        let call = call(&mut self.data, &request, path, self.now, self.cubbyhole.as_ref(), &self.cache);
+        let call = Call { told: self.external_reply.as_ref(), ..call };
         let result = endpoint::handle(backend, call).now_or_never().expect("nothing to wait for");
         if result.is_err() {
             self.data = before;
@@ -82,7 +82,7 @@ impl<B: Backend> Mount<B> {
 
     /// Runs a login.
     pub fn login(&mut self, path: &str, data: Value) -> Result<Login> {
-        match self.effect(Operation::Update, path, data)? {
+        match self.run_for_effect(Operation::Update, path, data)? {
             Effect::Login(login) => Ok(*login),
             Effect::Refuse { error, .. } | Effect::RefuseUnknown { error, .. } => Err(error),
             other => panic!("not a login: {other:?}"),
@@ -90,14 +90,14 @@ impl<B: Backend> Mount<B> {
     }
 
     /// Answers a question of the backend by asking services over this runtime.
-    pub async fn ask(&mut self, question: &Value, runtime: &Runtime) -> Result<Value> {
-        let (backend, outside) = self.outside(runtime);
+    pub async fn query_external(&mut self, question: &Value, runtime: &Runtime) -> Result<Value> {
+        let (backend, outside) = self.external_context(runtime);
         backend.ask(question, outside).await
     }
 
-    /// Carries out an intent of [`Mount::due`], and stores the result.
-    pub async fn undo(&mut self, intent: &Intent, runtime: &Runtime) -> Result<()> {
-        let (backend, outside) = self.outside(runtime);
+    /// Carries out an intent of [`TestMount::due_intents`], and stores the result.
+    pub async fn undo(&mut self, intent: &ExternalIntent, runtime: &Runtime) -> Result<()> {
+        let (backend, outside) = self.external_context(runtime);
         for write in backend.undo(&intent.0, outside).await? {
             match write.value {
                 Some(value) => self.data.put(&write.key, &value),
@@ -107,26 +107,26 @@ impl<B: Backend> Mount<B> {
         Ok(())
     }
 
-    fn outside<'a>(&'a mut self, runtime: &'a Runtime) -> (&'a B, Outside<'a>) {
-        let Mount { backend, data, now, environment, kept, .. } = self;
-        (backend, Outside { runtime, data, mount: "mount/", now: *now, kept, environment })
+    fn external_context<'a>(&'a mut self, runtime: &'a Runtime) -> (&'a B, ExternalContext<'a>) {
+        let TestMount { backend, data, now, environment, cache: kept, .. } = self;
+        (backend, ExternalContext { runtime, data, mount: "mount/", now: *now, kept, environment })
     }
 
     /// Ends the lease with this secret.
-    pub fn ended(&mut self, secret: &Value) -> Result<()> {
+    pub fn end_lease(&mut self, secret: &Value) -> Result<()> {
         let request = request(Operation::Update, "", Value::Object(Map::new()));
-        let call = call(&mut self.data, &request, "", self.now, None, &self.kept);
+        let call = call(&mut self.data, &request, "", self.now, None, &self.cache);
         self.backend.ended(secret, call).now_or_never().expect("nothing to wait for")
     }
 
     /// Asks the method for the renewal of a token. `remembered` is from its login.
-    pub fn renew(&mut self, remembered: &BTreeMap<String, String>) -> Result<Renewal> {
+    pub fn renew(&mut self, remembered: &BTreeMap<String, String>) -> Result<RenewalLimits> {
         let request = Request {
             client: self.client.clone(),
             ..request(Operation::Update, "auth/token/renew-self", Value::Object(Map::new()))
         };
-        let call = call(&mut self.data, &request, "", self.now, None, &self.kept);
-        let call = Call { told: self.told.as_ref(), ..call };
+        let call = call(&mut self.data, &request, "", self.now, None, &self.cache);
+        let call = Call { told: self.external_reply.as_ref(), ..call };
         self.backend.renew_login(call, remembered).now_or_never().expect("nothing to wait for")
     }
 
@@ -145,7 +145,7 @@ impl<B: Backend> Mount<B> {
 
     pub fn exists(&mut self, path: &str) -> Option<bool> {
         let request = request(Operation::Update, path, Value::Object(Map::new()));
-        let call = call(&mut self.data, &request, path, self.now, self.cubbyhole.as_ref(), &self.kept);
+        let call = call(&mut self.data, &request, path, self.now, self.cubbyhole.as_ref(), &self.cache);
         let endpoint = self.backend.find(path)?;
         endpoint::exists(endpoint, call).now_or_never().expect("nothing to wait for").unwrap()
     }
@@ -153,19 +153,19 @@ impl<B: Backend> Mount<B> {
     /// Runs one step of the periodic work.
     pub fn tick(&mut self) -> Result<bool> {
         let request = request(Operation::Update, "", Value::Object(Map::new()));
-        let call = call(&mut self.data, &request, "", self.now, None, &self.kept);
+        let call = call(&mut self.data, &request, "", self.now, None, &self.cache);
         self.backend.tick(call).now_or_never().expect("nothing to wait for")
     }
 
     /// Returns the changes in other services that are due now.
-    pub fn due(&mut self) -> Result<Vec<Intent>> {
+    pub fn due_intents(&mut self) -> Result<Vec<ExternalIntent>> {
         let request = request(Operation::Update, "", Value::Object(Map::new()));
-        let call = call(&mut self.data, &request, "", self.now, None, &self.kept);
+        let call = call(&mut self.data, &request, "", self.now, None, &self.cache);
         self.backend.due(call).now_or_never().expect("nothing to wait for")
     }
 
     /// Returns the value that is stored at a key.
-    pub fn stored(&self, key: &str) -> Option<Bytes> {
+    pub fn stored_value(&self, key: &str) -> Option<Bytes> {
         self.data.0.get(key).cloned()
     }
 
@@ -181,7 +181,7 @@ impl<B: Backend> Mount<B> {
 
     /// Clears the backend's memory, like a change of the active node.
     pub fn restart(&mut self) {
-        self.kept = Kept::default();
+        self.cache = MountCache::default();
     }
 
     /// Returns all keys of the mount.
@@ -191,9 +191,9 @@ impl<B: Backend> Mount<B> {
 }
 
 /// Sends a write to one endpoint of an empty mount.
-pub fn write_to(endpoint: &'static Endpoint, path: &str, data: Value) -> Result<Effect> {
+pub fn write_to_endpoint(endpoint: &'static Endpoint, path: &str, data: Value) -> Result<Effect> {
     let (mut txn, request) = (MemTxn::default(), request(Operation::Update, path, data));
-    let kept = Kept::default();
+    let kept = MountCache::default();
     let call = call(&mut txn, &request, path, UnixTime(1_700_000_000_000_000_000), None, &kept);
     endpoint::run(endpoint, call).now_or_never().expect("nothing to wait for")
 }
@@ -219,7 +219,7 @@ fn call<'a>(
     path: &'a str,
     now: UnixTime,
     cubbyhole: Option<&'a Hash>,
-    kept: &'a Kept,
+    kept: &'a MountCache,
 ) -> Call<'a> {
     static OPTIONS: BTreeMap<String, String> = BTreeMap::new();
     static ENTROPY: std::sync::LazyLock<Entropy> = std::sync::LazyLock::new(|| Entropy::seeded_u64(1));

@@ -6,10 +6,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use crate::backend::Renewal;
+use crate::backend::RenewalLimits;
 use crate::cidr::{self, Cidr};
 use crate::logical::metadata::check_metadata;
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Request, Result};
 use crate::token::role::TokenType;
 
@@ -44,33 +44,40 @@ pub struct TokenParams {
 
 /// The `token_*` fields for the endpoints of auth methods.
 pub const FIELDS: [Field; 11] = [
-    Field::new("token_bound_cidrs", Kind::List, "Address blocks from which the token can be used; empty for no limit."),
+    Field::new(
+        "token_bound_cidrs",
+        FieldKind::List,
+        "Address blocks from which the token can be used; empty for no limit.",
+    ),
     Field::new(
         "token_explicit_max_ttl",
-        Kind::Duration,
+        FieldKind::Duration,
         "Maximum TTL of the token, including all renewals; 0 for no maximum.",
     ),
-    Field::new("token_max_ttl", Kind::Duration, "Maximum TTL of the token; 0 for the mount's maximum."),
-    Field::new("token_no_default_policy", Kind::Flag, "Whether to omit the policy `default`."),
-    Field::new("token_num_uses", Kind::Integer, "Number of requests that the token allows; 0 for no limit."),
-    Field::new("token_period", Kind::Duration, "TTL after each renewal. A token with a period can be renewed forever."),
-    Field::new("token_policies", Kind::List, "Policies of the token."),
-    Field::new("token_ttl", Kind::Duration, "TTL of the token until its first renewal; 0 for the mount's default."),
-    Field::new("token_type", Kind::Text, "Type of the token; `default` for the type that the mount sets.").one_of(&[
-        "default",
-        "service",
-        "batch",
-        "default-service",
-        "default-batch",
-    ]),
+    Field::new("token_max_ttl", FieldKind::Duration, "Maximum TTL of the token; 0 for the mount's maximum."),
+    Field::new("token_no_default_policy", FieldKind::Flag, "Whether to omit the policy `default`."),
+    Field::new("token_num_uses", FieldKind::Integer, "Number of requests that the token allows; 0 for no limit."),
+    Field::new(
+        "token_period",
+        FieldKind::Duration,
+        "TTL after each renewal. A token with a period can be renewed forever.",
+    ),
+    Field::new("token_policies", FieldKind::List, "Policies of the token."),
+    Field::new(
+        "token_ttl",
+        FieldKind::Duration,
+        "TTL of the token until its first renewal; 0 for the mount's default.",
+    ),
+    Field::new("token_type", FieldKind::Text, "Type of the token; `default` for the type that the mount sets.")
+        .one_of(&["default", "service", "batch", "default-service", "default-batch"]),
     Field::new(
         "token_strictly_bind_ip",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether the token can only be used from the address of its login.",
     ),
     Field::new(
         "alias_metadata",
-        Kind::Map,
+        FieldKind::Map,
         "`custom_metadata` of the alias that the first login of a caller creates. Policy templates can use it.",
     ),
 ];
@@ -80,12 +87,12 @@ pub const OLDER: [&str; 6] = ["bound_cidrs", "max_ttl", "num_uses", "period", "p
 
 /// The fields with the names of [`OLDER`], in the same order.
 pub const OLDER_FIELDS: [Field; 6] = [
-    Field::new("bound_cidrs", Kind::List, "The older name of token_bound_cidrs."),
-    Field::new("max_ttl", Kind::Duration, "The older name of token_max_ttl."),
-    Field::new("num_uses", Kind::Integer, "The older name of token_num_uses."),
-    Field::new("period", Kind::Duration, "The older name of token_period."),
-    Field::new("policies", Kind::List, "The older name of token_policies."),
-    Field::new("ttl", Kind::Duration, "The older name of token_ttl."),
+    Field::new("bound_cidrs", FieldKind::List, "The older name of token_bound_cidrs."),
+    Field::new("max_ttl", FieldKind::Duration, "The older name of token_max_ttl."),
+    Field::new("num_uses", FieldKind::Integer, "The older name of token_num_uses."),
+    Field::new("period", FieldKind::Duration, "The older name of token_period."),
+    Field::new("policies", FieldKind::List, "The older name of token_policies."),
+    Field::new("ttl", FieldKind::Duration, "The older name of token_ttl."),
 ];
 
 /// Returns the fields of an auth method, followed by the `token_*` fields.
@@ -99,8 +106,8 @@ pub(crate) use with_token_fields;
 
 impl TokenParams {
     /// Returns the limits for the renewal of a token with these settings.
-    pub fn renewal(&self) -> Renewal {
-        Renewal { ttl: self.ttl, max_ttl: self.max_ttl, period: self.period, ..Renewal::default() }
+    pub fn renewal(&self) -> RenewalLimits {
+        RenewalLimits { ttl: self.ttl, max_ttl: self.max_ttl, period: self.period, ..RenewalLimits::default() }
     }
 
     /// Like [`TokenParams::take`], but also accepts the names without `token_`. They are from before 2020, and many
@@ -109,7 +116,7 @@ impl TokenParams {
     /// # Errors
     /// See [`TokenParams::take`].
     pub fn take_by_either_name(&mut self, request: &Request, older: &[&str]) -> Result<()> {
-        let mut request = request.only(&[&FIELDS.map(|field| field.name)[..], older].concat());
+        let mut request = request.with_only_fields(&[&FIELDS.map(|field| field.name)[..], older].concat());
         for name in older {
             let newer = format!("token_{name}");
             let given = request.data.get(*name).filter(|value| !value.is_null()).cloned();
@@ -158,7 +165,7 @@ impl TokenParams {
             self.num_uses = u64::try_from(uses).map_err(|_| Error::invalid("'token_num_uses' cannot be negative"))?;
         }
         if let Some(policies) = request.list("token_policies")? {
-            self.policies = crate::policy::name::fold_all(&policies);
+            self.policies = crate::policy::name::normalize_for_token(&policies);
         }
         if let Some(name) = request.text("token_type")? {
             self.kind = match name.as_str() {
@@ -189,7 +196,7 @@ impl TokenParams {
 
     /// Adds the fields to the answer for a role or user.
     pub fn show(&self, data: &mut Map<String, Value>) {
-        data.insert("token_bound_cidrs".into(), json!(cidr::texts(&self.bound_cidrs)));
+        data.insert("token_bound_cidrs".into(), json!(cidr::to_strings(&self.bound_cidrs)));
         for (name, duration) in [
             ("token_explicit_max_ttl", self.explicit_max_ttl),
             ("token_max_ttl", self.max_ttl),

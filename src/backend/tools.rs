@@ -6,23 +6,23 @@ use base64::{DecodeError, Engine};
 use serde_json::json;
 use sha2::Digest;
 
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::Entropy;
 
 pub(crate) const FORMAT: Field =
-    Field::new("format", Kind::Text, "Encoding of the result: `hex` or `base64`.").one_of(&["hex", "base64"]);
+    Field::new("format", FieldKind::Text, "Encoding of the result: `hex` or `base64`.").one_of(&["hex", "base64"]);
 pub(crate) const BYTES: Field =
-    Field::new("bytes", Kind::Integer, "Number of random bytes, at most 131072; default 32.");
+    Field::new("bytes", FieldKind::Integer, "Number of random bytes, at most 131072; default 32.");
 pub(crate) const SOURCE: Field =
-    Field::new("source", Kind::Text, "`platform`, `seal` or `all`. All three use the platform's random source.");
+    Field::new("source", FieldKind::Text, "`platform`, `seal` or `all`. All three use the platform's random source.");
 const SOURCES: &[&str] = &["platform", "seal", "all"];
-pub(crate) const COUNT: Field = Field::new("urlbytes", Kind::Text, "Number of random bytes, at most 131072.");
-pub(crate) const SUM: &[Field] = &[Field::new("sum", Kind::Text, "The hash.")];
+pub(crate) const COUNT: Field = Field::new("urlbytes", FieldKind::Text, "Number of random bytes, at most 131072.");
+pub(crate) const SUM: &[Field] = &[Field::new("sum", FieldKind::Text, "The hash.")];
 pub(crate) const RANDOM: &[Field] =
-    &[Field::new("random_bytes", Kind::Text, "The random bytes in the chosen encoding.")];
-pub(crate) const HASHED: Field = Field::new("input", Kind::Text, "Data to hash, base64-encoded.").user_data();
-pub(crate) const ALGORITHM: Field = Field::new("algorithm", Kind::Text, "Hash algorithm; default `sha2-256`.")
+    &[Field::new("random_bytes", FieldKind::Text, "The random bytes in the chosen encoding.")];
+pub(crate) const HASHED: Field = Field::new("input", FieldKind::Text, "Data to hash, base64-encoded.").user_data();
+pub(crate) const ALGORITHM: Field = Field::new("algorithm", FieldKind::Text, "Hash algorithm; default `sha2-256`.")
     .one_of(&["sha2-224", "sha2-256", "sha2-384", "sha2-512", "sha3-224", "sha3-256", "sha3-384", "sha3-512"]);
 
 /// Maximum number of random bytes in one response.
@@ -36,8 +36,9 @@ pub fn hash(request: &Request, in_path: Option<&str>) -> Result<Response> {
     let given = request.text("algorithm")?.filter(|name| !name.is_empty());
     let algorithm = in_path.map(String::from).or(given).unwrap_or_else(|| "sha2-256".into());
     let input = request.text("input")?.unwrap_or_default();
-    let input = base64(&input).map_err(|error| Error::invalid(format!("unable to decode input as base64: {error}")))?;
-    let format = format(request, "hex", |format| {
+    let input =
+        decode_base64(&input).map_err(|error| Error::invalid(format!("unable to decode input as base64: {error}")))?;
+    let format = find_encoder(request, "hex", |format| {
         format!("unsupported encoding format {format}; must be \"hex\" or \"base64\"")
     })?;
     let sum = match algorithm.as_str() {
@@ -58,7 +59,7 @@ pub fn hash(request: &Request, in_path: Option<&str>) -> Result<Response> {
 ///
 /// # Errors
 /// 400 with the position of the first invalid byte.
-pub fn base64(text: &str) -> Result<Vec<u8>> {
+pub fn decode_base64(text: &str) -> Result<Vec<u8>> {
     const LENIENT: GeneralPurpose =
         GeneralPurpose::new(&alphabet::STANDARD, GeneralPurposeConfig::new().with_decode_allow_trailing_bits(true));
     let decoded = match text.contains(['\r', '\n']) {
@@ -93,7 +94,7 @@ pub fn random(request: &Request, in_path: &[&str], entropy: &Entropy) -> Result<
         })?,
         None => request.integer("bytes")?.unwrap_or(32),
     };
-    let format = format(request, "base64", |format| {
+    let format = find_encoder(request, "base64", |format| {
         format!("unsupported encoding format {format:?}; must be \"hex\" or \"base64\"")
     })?;
     match bytes {
@@ -115,7 +116,7 @@ pub fn random(request: &Request, in_path: &[&str], entropy: &Entropy) -> Result<
 }
 
 /// Returns the encoder that the field `format` names. The empty text is an unknown format.
-fn format(request: &Request, default: &str, unknown: impl Fn(&str) -> String) -> Result<fn(&[u8]) -> String> {
+fn find_encoder(request: &Request, default: &str, unknown: impl Fn(&str) -> String) -> Result<fn(&[u8]) -> String> {
     let format = request.text("format")?;
     match format.as_deref().unwrap_or(default) {
         "hex" => Ok(|bytes| hex::encode(bytes)),

@@ -43,7 +43,7 @@ impl Key {
     }
 
     /// Compares in constant time.
-    pub fn same(&self, other: &Key) -> bool {
+    pub fn constant_time_eq(&self, other: &Key) -> bool {
         self.0.as_slice().ct_eq(other.0.as_slice()).into()
     }
 
@@ -124,7 +124,7 @@ mod tests {
         for end in 0..sealed.len() {
             assert!(a.decrypt(b"ctx", &sealed[..end]).is_none());
         }
-        assert!(a.same(&a.clone()) && !a.same(&b));
+        assert!(a.constant_time_eq(&a.clone()) && !a.constant_time_eq(&b));
         assert!(Key::from_slice(&[0; 31]).is_none());
     }
 

@@ -14,7 +14,7 @@ use zeroize::Zeroizing;
 
 use super::cipher::{self, Key};
 use super::{BarrierError, RootKey};
-use crate::barrier::Sealed;
+use crate::barrier::EncryptedValue;
 use crate::records::plain;
 use crate::records::schema::{self, Kind};
 use crate::runtime::{Entropy, UnixTime};
@@ -22,11 +22,11 @@ use crate::runtime::{Entropy, UnixTime};
 /// The keyring. It has no `Debug`, and its keys are wiped when dropped.
 pub struct Keyring {
     active: u32,
-    terms: BTreeMap<u32, Arc<Term>>,
+    terms: BTreeMap<u32, Arc<TermKey>>,
 }
 
 /// A term, with its key already expanded.
-struct Term {
+struct TermKey {
     key: Key,
     cipher: Aes256Gcm,
     installed: UnixTime,
@@ -42,7 +42,7 @@ pub struct KeyInfo {
 impl Keyring {
     /// Returns a keyring with a random key for term 1.
     pub fn generate(entropy: &Entropy, now: UnixTime) -> Keyring {
-        Keyring { active: 1, terms: BTreeMap::from([(1, Arc::new(Term::new(Key::generate(entropy), now)))]) }
+        Keyring { active: 1, terms: BTreeMap::from([(1, Arc::new(TermKey::new(Key::generate(entropy), now)))]) }
     }
 
     /// Returns a copy of this keyring with a new active term.
@@ -53,7 +53,7 @@ impl Keyring {
     pub fn rotate(&self, entropy: &Entropy, now: UnixTime) -> Keyring {
         let active = self.active.checked_add(1).expect("fewer than 2^32 rotations");
         let mut terms = self.terms.clone();
-        terms.insert(active, Arc::new(Term::new(Key::generate(entropy), now)));
+        terms.insert(active, Arc::new(TermKey::new(Key::generate(entropy), now)));
         Keyring { active, terms }
     }
 
@@ -66,11 +66,11 @@ impl Keyring {
     }
 
     /// Encrypts a value with the active term; `key` is its storage key.
-    pub fn seal(&self, entropy: &Entropy, key: &[u8], plaintext: &[u8]) -> Sealed {
+    pub fn seal(&self, entropy: &Entropy, key: &[u8], plaintext: &[u8]) -> EncryptedValue {
         let mut header = [FORMAT; HEADER];
         header[1..].copy_from_slice(&self.active.to_be_bytes());
         let bytes = cipher::encrypt(&self.terms[&self.active].cipher, entropy, key, plaintext, &header);
-        Sealed { term: self.active, bytes: bytes.into() }
+        EncryptedValue { term: self.active, bytes: bytes.into() }
     }
 
     /// Decrypts the value that is stored under `key`.
@@ -89,7 +89,7 @@ impl Keyring {
 
     /// Encrypts the keyring with the root key, for storage.
     pub fn encrypt(&self, root: &RootKey, entropy: &Entropy) -> plain::Keyring {
-        let encrypted = root.key().encrypt(entropy, &context(self.active), &self.serialize());
+        let encrypted = root.key().encrypt(entropy, &associated_data(self.active), &self.serialize());
         plain::Keyring { active: self.active, encrypted: encrypted.into() }
     }
 
@@ -99,7 +99,8 @@ impl Keyring {
     /// [`BarrierError::Tampered`] if the root key is another one or the record was changed; [`BarrierError::Format`] if
     /// this build does not know the format of the keyring.
     pub fn decrypt(root: &RootKey, stored: &plain::Keyring) -> Result<Keyring, BarrierError> {
-        let bytes = root.key().decrypt(&context(stored.active), &stored.encrypted).ok_or(BarrierError::Tampered)?;
+        let bytes =
+            root.key().decrypt(&associated_data(stored.active), &stored.encrypted).ok_or(BarrierError::Tampered)?;
         Keyring::deserialize(&bytes).filter(|keyring| keyring.active == stored.active).ok_or(BarrierError::Format)
     }
 
@@ -127,21 +128,21 @@ impl Keyring {
         for entry in rest.chunks_exact(TERM) {
             let number = u32::from_be_bytes(entry[..4].try_into().ok()?);
             let installed = UnixTime(i64::from_be_bytes(entry[4..12].try_into().ok()?));
-            terms.insert(number, Arc::new(Term::new(Key::from_slice(&entry[12..])?, installed)));
+            terms.insert(number, Arc::new(TermKey::new(Key::from_slice(&entry[12..])?, installed)));
         }
         terms.contains_key(&active).then_some(Keyring { active, terms })
     }
 }
 
-impl Term {
-    fn new(key: Key, installed: UnixTime) -> Term {
+impl TermKey {
+    fn new(key: Key, installed: UnixTime) -> TermKey {
         let cipher = key.cipher();
-        Term { key, cipher, installed }
+        TermKey { key, cipher, installed }
     }
 }
 
 /// Returns the associated data of the encrypted keyring: its storage key and its active term.
-fn context(active: u32) -> Bytes {
+fn associated_data(active: u32) -> Bytes {
     schema::key(Kind::Keyring, &active.to_be_bytes())
 }
 

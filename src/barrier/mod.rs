@@ -18,7 +18,7 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 pub use keyring::{KeyInfo, Keyring};
 pub use root::RootKey;
-pub use storage_txn::{Sealed, Txn};
+pub use storage_txn::{EncryptedValue, Txn};
 pub use txn::BarrierTxn;
 pub(crate) use txn::NameHashing;
 
@@ -65,7 +65,7 @@ impl Barrier {
     /// # Errors
     /// [`BarrierError::Sealed`]. [`BarrierError::UnknownTerm`] or [`BarrierError::Tampered`] if this node missed so
     /// many rotations that its keyring cannot decrypt the new one; then an operator has to seal and unseal the node.
-    pub fn follow(&self, keyring: &plain::Keyring, root: &plain::RootKey) -> Result<(), BarrierError> {
+    pub fn reload_keyring(&self, keyring: &plain::Keyring, root: &plain::RootKey) -> Result<(), BarrierError> {
         let held = self.keyring()?;
         let root = RootKey::unwrap_under(&held, root)?;
         let newer = Keyring::decrypt(&root, keyring)?;
@@ -84,7 +84,7 @@ impl Barrier {
 /// Returns `keyring` with a new active term, and the record to commit for it.
 ///
 /// Only the record of the keyring changes, and the record of the root key must stay. A node with the present keyring
-/// needs that record to decrypt the next keyring, and does not have the new term yet ([`Barrier::follow`]).
+/// needs that record to decrypt the next keyring, and does not have the new term yet ([`Barrier::reload_keyring`]).
 ///
 /// # Errors
 /// Like [`Keyring::open`], if `root` is not the present record of the root key.
@@ -117,7 +117,7 @@ pub enum BarrierError {
     Tampered,
     /// The value was decrypted, but this build cannot read the record.
     #[error(transparent)]
-    Unreadable(#[from] crate::records::codec::Unreadable),
+    Unreadable(#[from] crate::records::codec::UnreadableRecord),
     /// The storage engine failed.
     #[error(transparent)]
     Io(#[from] std::io::Error),
@@ -153,18 +153,21 @@ mod tests {
 
         let (second, record) = rotate(&barrier.keyring().unwrap(), &wrapped, &entropy, UnixTime(2)).unwrap();
         // If the root key's record used the new term, no node could load it.
-        let too_new = barrier.follow(&record, &root.wrap_under(&second, &entropy));
+        let too_new = barrier.reload_keyring(&record, &root.wrap_under(&second, &entropy));
         assert!(matches!(too_new, Err(BarrierError::UnknownTerm(2))));
-        barrier.follow(&record, &wrapped).unwrap();
+        barrier.reload_keyring(&record, &wrapped).unwrap();
         assert_eq!(barrier.keyring().unwrap().active(), 2);
 
         let new_root = RootKey::generate(&entropy);
         let rewrapped = new_root.wrap_under(&second, &entropy);
-        barrier.follow(&second.encrypt(&new_root, &entropy), &rewrapped).unwrap();
-        assert!(barrier.follow(&second.encrypt(&root, &entropy), &rewrapped).is_err());
+        barrier.reload_keyring(&second.encrypt(&new_root, &entropy), &rewrapped).unwrap();
+        assert!(barrier.reload_keyring(&second.encrypt(&root, &entropy), &rewrapped).is_err());
 
         barrier.seal();
         assert!(barrier.keyring().is_err());
-        assert!(matches!(barrier.follow(&second.encrypt(&root, &entropy), &wrapped), Err(BarrierError::Sealed)));
+        assert!(matches!(
+            barrier.reload_keyring(&second.encrypt(&root, &entropy), &wrapped),
+            Err(BarrierError::Sealed)
+        ));
     }
 }

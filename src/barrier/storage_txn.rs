@@ -6,14 +6,14 @@ use std::io;
 
 use bytes::Bytes;
 
-use crate::raft::command::{Batch, Check, RangeCheck, Write};
-use crate::raft::state::{Pair, State, Versioned};
+use crate::raft::command::{Batch, KeyCheck, RangeCheck, Write};
+use crate::raft::state::{Pair, State, VersionedValue};
 use crate::records::schema;
 
 /// Bytes that the barrier has encrypted for one key. Only `barrier/` creates them, so the storage never gets a plain
 /// value of an encrypted kind.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Sealed {
+pub struct EncryptedValue {
     pub(crate) term: u32,
     pub(crate) bytes: Bytes,
 }
@@ -104,32 +104,32 @@ impl Txn {
 
     /// Returns the stored bytes of `key`, which becomes part of the read set. A key that this transaction has written
     /// cannot be read again: keep the value.
-    pub async fn get(&mut self, key: &[u8]) -> io::Result<Option<Versioned>> {
+    pub async fn get(&mut self, key: &[u8]) -> io::Result<Option<VersionedValue>> {
         debug_assert!(!self.writes.contains_key(key), "a transaction reads a key it has written");
         let found = self.state.get(key).await?;
-        self.expect(key, found.as_ref().map_or(0, |found| found.revision));
+        self.expect_revision(key, found.as_ref().map_or(0, |found| found.revision));
         Ok(found)
     }
 
     /// Like [`Txn::get`], for many keys at once.
-    pub async fn get_all(&mut self, keys: &[Bytes]) -> io::Result<Vec<Option<Versioned>>> {
+    pub async fn get_all(&mut self, keys: &[Bytes]) -> io::Result<Vec<Option<VersionedValue>>> {
         let found = self.state.get_all(keys.to_vec()).await?;
         for (key, found) in keys.iter().zip(&found) {
-            self.expect(key, found.as_ref().map_or(0, |found| found.revision));
+            self.expect_revision(key, found.as_ref().map_or(0, |found| found.revision));
         }
         Ok(found)
     }
 
     /// Adds a key that was read elsewhere (in a view) to the read set. If the key is already in the read set, its
     /// first revision stays.
-    pub fn expect(&mut self, key: &[u8], revision: u64) {
+    pub fn expect_revision(&mut self, key: &[u8], revision: u64) {
         self.checks.entry(Bytes::copy_from_slice(key)).or_insert(revision);
     }
 
     /// Returns whether a key of the read set has changed. If none has, all were read as they are at one moment. This
     /// reads nothing if no entry was applied during the transaction.
     pub async fn is_outdated(&mut self) -> io::Result<bool> {
-        if self.state.seen() <= self.began {
+        if self.state.observed_index() <= self.began {
             return Ok(false);
         }
         for (key, revision) in &self.checks {
@@ -160,15 +160,15 @@ impl Txn {
     }
 
     /// Writes an encrypted value. It must have been encrypted for `key`.
-    pub fn put(&mut self, key: Bytes, value: Sealed) {
-        debug_assert!(schema::is_sealed(&key), "a sealed value under a plain key");
+    pub fn put(&mut self, key: Bytes, value: EncryptedValue) {
+        debug_assert!(schema::is_encrypted(&key), "a sealed value under a plain key");
         *self.sealed.entry(value.term).or_insert(0) += 1;
         self.writes.insert(key, Some(value.bytes));
     }
 
     /// Writes a plain record, which sealed nodes can read.
     pub fn put_plain(&mut self, key: Bytes, value: Bytes) {
-        assert!(!schema::is_sealed(&key), "a plain value under a sealed key");
+        assert!(!schema::is_encrypted(&key), "a plain value under a sealed key");
         self.writes.insert(key, Some(value));
     }
 
@@ -185,7 +185,7 @@ impl Txn {
         Batch {
             epoch: self.epoch,
             term: self.term,
-            checks: self.checks.into_iter().map(|(key, revision)| Check { key, revision }).collect(),
+            checks: self.checks.into_iter().map(|(key, revision)| KeyCheck { key, revision }).collect(),
             ranges: self.ranges,
             writes: self
                 .writes

@@ -8,7 +8,7 @@ use openraft::EntryPayload;
 
 use super::{BarrierTxn, Keyring};
 use crate::barrier::Txn;
-use crate::raft::command::{Body, Command, Outcome};
+use crate::raft::command::{Command, CommandBody, Outcome};
 use crate::raft::state::{EngineKind, State};
 use crate::raft::state_machine::{Options, StateMachine};
 use crate::raft::types::{Entry, LogId, Member};
@@ -48,13 +48,13 @@ impl Store {
     }
 
     pub(crate) async fn commit(&mut self, txn: BarrierTxn) -> Outcome {
-        self.apply(EntryPayload::Normal(Command::encode(&Body::Batch(txn.into_batch())))).await
+        self.apply(EntryPayload::Normal(Command::encode(&CommandBody::Batch(txn.into_batch())))).await
     }
 
     /// Returns the keys of all encrypted records.
     pub(crate) async fn keys(&self) -> Vec<Bytes> {
         let keys = self.state.keys(&[], &[0xff; 8], usize::MAX).await.unwrap();
-        keys.into_iter().filter(|key| schema::is_sealed(key)).collect()
+        keys.into_iter().filter(|key| schema::is_encrypted(key)).collect()
     }
 
     async fn apply(&mut self, payload: EntryPayload<Command, u64, Member>) -> Outcome {

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::listing::Names;
+use super::listing::NameLister;
 use super::{BarrierError, Keyring};
 use crate::barrier::Txn;
 use crate::raft::command::Batch;
-use crate::raft::state::Versioned;
+use crate::raft::state::VersionedValue;
 use crate::records::codec::{self, Record};
 use crate::records::schema;
-use crate::runtime::failpoint::marked;
+use crate::runtime::failpoint::mark_if;
 use crate::runtime::{Clock, Entropy};
 
 /// A [`Txn`] that encrypts and decrypts. Reads see the transaction's own writes. Each key is read from the store at
@@ -22,14 +22,14 @@ pub struct BarrierTxn {
     txn: Txn,
     keyring: Arc<Keyring>,
     entropy: Entropy,
-    known: BTreeMap<Bytes, Known>,
+    cached: BTreeMap<Bytes, CachedValue>,
     /// Keys and plain values of [`BarrierTxn::put_ahead`].
     ahead: Vec<(Bytes, Bytes)>,
     name_hashing: Option<NameHashing>,
     /// Measures reads of the store; `None` if the times are not needed.
     clock: Option<Clock>,
-    took: Vec<Duration>,
-    lists_took: Vec<Duration>,
+    read_times: Vec<Duration>,
+    list_times: Vec<Duration>,
 }
 
 /// How secret names are hashed in storage keys, which are not encrypted.
@@ -42,7 +42,7 @@ pub(crate) struct NameHashing {
 }
 
 /// A plain value that this transaction has read or written. The bytes are wiped when the last handle is dropped.
-enum Known {
+enum CachedValue {
     Read(Option<Bytes>),
     Written(Option<Bytes>),
 }
@@ -54,12 +54,12 @@ impl BarrierTxn {
             txn,
             keyring,
             entropy,
-            known: BTreeMap::new(),
+            cached: BTreeMap::new(),
             ahead: Vec::new(),
             name_hashing: None,
             clock: None,
-            took: Vec::new(),
-            lists_took: Vec::new(),
+            read_times: Vec::new(),
+            list_times: Vec::new(),
         }
     }
 
@@ -70,7 +70,7 @@ impl BarrierTxn {
     }
 
     #[must_use]
-    pub(crate) fn hashing_names(self, hashing: NameHashing) -> BarrierTxn {
+    pub(crate) fn with_name_hashing(self, hashing: NameHashing) -> BarrierTxn {
         BarrierTxn { name_hashing: Some(hashing), ..self }
     }
 
@@ -80,16 +80,16 @@ impl BarrierTxn {
 
     /// Returns the duration of each read since the last call.
     pub fn take_read_times(&mut self) -> Vec<Duration> {
-        std::mem::take(&mut self.took)
+        std::mem::take(&mut self.read_times)
     }
 
     /// Returns the duration of each list since the last call.
     pub fn take_list_times(&mut self) -> Vec<Duration> {
-        std::mem::take(&mut self.lists_took)
+        std::mem::take(&mut self.list_times)
     }
 
     /// Returns the time since `begun`; `None` if times are not measured.
-    fn since(&self, begun: Option<Duration>) -> Option<Duration> {
+    fn elapsed_since(&self, begun: Option<Duration>) -> Option<Duration> {
         Some(self.clock.as_ref()?.boot().saturating_sub(begun?))
     }
 
@@ -98,13 +98,13 @@ impl BarrierTxn {
     /// # Errors
     /// If the store fails or the value cannot be decrypted.
     pub async fn get(&mut self, key: &[u8]) -> Result<Option<Bytes>, BarrierError> {
-        if let Some(Known::Read(value) | Known::Written(value)) = self.known.get(key) {
+        if let Some(CachedValue::Read(value) | CachedValue::Written(value)) = self.cached.get(key) {
             return Ok(value.clone());
         }
         let begun = self.clock.as_ref().map(Clock::boot);
         let found = self.txn.get(key).await?;
-        let value = self.learn(Bytes::copy_from_slice(key), found);
-        self.took.extend(self.since(begun));
+        let value = self.decrypt_and_cache(Bytes::copy_from_slice(key), found);
+        self.read_times.extend(self.elapsed_since(begun));
         value
     }
 
@@ -113,35 +113,35 @@ impl BarrierTxn {
     /// # Errors
     /// Like [`BarrierTxn::get`].
     pub async fn fetch(&mut self, mut keys: Vec<Bytes>) -> Result<(), BarrierError> {
-        keys.retain(|key| !self.known.contains_key(key));
+        keys.retain(|key| !self.cached.contains_key(key));
         let found = self.txn.get_all(&keys).await?;
         for (key, found) in keys.into_iter().zip(found) {
-            self.learn(key, found)?;
+            self.decrypt_and_cache(key, found)?;
         }
         Ok(())
     }
 
     /// Decrypts and keeps a value that was read.
-    fn learn(&mut self, key: Bytes, found: Option<Versioned>) -> Result<Option<Bytes>, BarrierError> {
+    fn decrypt_and_cache(&mut self, key: Bytes, found: Option<VersionedValue>) -> Result<Option<Bytes>, BarrierError> {
         let value = match found {
             Some(found) => Some(Bytes::from_owner(self.keyring.open(&key, &found.value)?)),
             None => None,
         };
-        self.known.insert(key, Known::Read(value.clone()));
+        self.cached.insert(key, CachedValue::Read(value.clone()));
         Ok(value)
     }
 
     /// Writes a value. `key` must be of an encrypted kind.
     pub fn put(&mut self, key: Bytes, value: &[u8]) {
-        assert!(schema::is_sealed(&key), "a value to be sealed under a plain key");
+        assert!(schema::is_encrypted(&key), "a value to be sealed under a plain key");
         let value = Bytes::from_owner(zeroize::Zeroizing::new(value.to_vec()));
-        self.known.insert(key, Known::Written(Some(value)));
+        self.cached.insert(key, CachedValue::Written(Some(value)));
     }
 
     /// Writes a value in a separate commit before this transaction's, and on the same conditions. The value stays if
     /// this transaction fails afterwards. Reads of this transaction do not return it.
     pub fn put_ahead(&mut self, key: Bytes, value: &[u8]) {
-        assert!(schema::is_sealed(&key), "a value to be sealed under a plain key");
+        assert!(schema::is_encrypted(&key), "a value to be sealed under a plain key");
         self.ahead.push((key, Bytes::from_owner(zeroize::Zeroizing::new(value.to_vec()))));
     }
 
@@ -161,7 +161,7 @@ impl BarrierTxn {
 
     /// Deletes a key, which may be absent. It must be of an encrypted kind.
     pub fn delete(&mut self, key: Bytes) {
-        self.known.insert(key, Known::Written(None));
+        self.cached.insert(key, CachedValue::Written(None));
     }
 
     /// Lists at most `limit` names directly below `prefix`, after `after`, in byte order. A folder ends with `/` and
@@ -171,26 +171,26 @@ impl BarrierTxn {
     /// If the store fails.
     pub async fn list(&mut self, prefix: &[u8], after: &str, limit: usize) -> Result<Vec<String>, BarrierError> {
         let begun = self.clock.as_ref().map(Clock::boot);
-        let mut names = Names::new(prefix.to_vec(), after, limit);
+        let mut names = NameLister::new(prefix.to_vec(), after, limit);
         let limits = self.txn.state().limits();
         let mut size = limits.list_keys_min;
-        while let Some((from, to)) = names.range() {
+        while let Some((from, to)) = names.next_range() {
             let before = names.len();
             let page = self.txn.state().keys(&from, &to, size).await?;
-            let complete = !marked("list-second-page", page.len() >= size);
-            names.feed(page.iter().map(AsRef::as_ref), complete, |key| {
-                matches!(self.known.get(key), Some(Known::Written(None)))
+            let complete = !mark_if("list-second-page", page.len() >= size);
+            names.add_keys(page.iter().map(AsRef::as_ref), complete, |key| {
+                matches!(self.cached.get(key), Some(CachedValue::Written(None)))
             });
             // A folder needs only one of its keys, but each name needs its own key. So pages grow only while most keys
             // are used.
             let is_useful = names.len() - before > size / 2;
             size = if is_useful { (2 * size).min(limits.list_keys_max) } else { limits.list_keys_min };
         }
-        self.lists_took.extend(self.since(begun));
-        let own = self.known.range(Bytes::copy_from_slice(prefix)..);
+        self.list_times.extend(self.elapsed_since(begun));
+        let own = self.cached.range(Bytes::copy_from_slice(prefix)..);
         Ok(names.finish(
             own.take_while(|(key, _)| key.starts_with(prefix))
-                .filter(|(_, known)| matches!(known, Known::Written(Some(_))))
+                .filter(|(_, known)| matches!(known, CachedValue::Written(Some(_))))
                 .map(|(key, _)| key.as_ref()),
         ))
     }
@@ -211,7 +211,7 @@ impl BarrierTxn {
     /// Like [`BarrierTxn::get`].
     pub async fn scan(&mut self, from: &[u8], to: &[u8], limit: u32) -> Result<Vec<(Bytes, u64, Bytes)>, BarrierError> {
         let pairs = self.txn.list(from, to, limit).await?;
-        let open = |(key, found): (Bytes, Versioned)| {
+        let open = |(key, found): (Bytes, VersionedValue)| {
             let plain = self.keyring.open(&key, &found.value)?;
             Ok((key, found.revision, Bytes::from_owner(plain)))
         };
@@ -225,7 +225,7 @@ impl BarrierTxn {
     /// Like [`BarrierTxn::get`].
     pub async fn peek(&mut self, from: &[u8], to: &[u8], limit: usize) -> Result<Vec<(Bytes, Bytes)>, BarrierError> {
         let pairs = self.txn.state().scan(from, to, limit).await?;
-        let open = |(key, found): (Bytes, Versioned)| {
+        let open = |(key, found): (Bytes, VersionedValue)| {
             let plain = self.keyring.open(&key, &found.value)?;
             Ok((key, Bytes::from_owner(plain)))
         };
@@ -234,27 +234,27 @@ impl BarrierTxn {
 
     /// Returns the transaction below the barrier, for data that is not encrypted: plain records, expected revisions
     /// of views, the Raft term.
-    pub fn below(&mut self) -> &mut Txn {
+    pub fn raw_txn(&mut self) -> &mut Txn {
         &mut self.txn
     }
 
     /// Returns true if there is nothing to commit.
     pub fn is_read_only(&self) -> bool {
-        self.txn.is_read_only() && !self.known.values().any(|known| matches!(known, Known::Written(_)))
+        self.txn.is_read_only() && !self.cached.values().any(|known| matches!(known, CachedValue::Written(_)))
     }
 
     /// Returns true if the transaction deletes a key.
-    pub fn deletes(&self) -> bool {
-        self.known.values().any(|known| matches!(known, Known::Written(None)))
+    pub fn has_deletes(&self) -> bool {
+        self.cached.values().any(|known| matches!(known, CachedValue::Written(None)))
     }
 
     /// Encrypts the written values, in the order of their keys, and returns the batch to propose.
     pub fn into_batch(mut self) -> Batch {
-        for (key, known) in self.known {
+        for (key, known) in self.cached {
             match known {
-                Known::Read(_) => {}
-                Known::Written(None) => self.txn.delete(key),
-                Known::Written(Some(value)) => {
+                CachedValue::Read(_) => {}
+                CachedValue::Written(None) => self.txn.delete(key),
+                CachedValue::Written(Some(value)) => {
                     let sealed = self.keyring.seal(&self.entropy, &key, &value);
                     self.txn.put(key, sealed);
                 }
@@ -277,7 +277,7 @@ mod tests {
         let is_done = |outcome| matches!(outcome, Outcome::Done { .. });
         for (term, works) in [(TERM, true), (TERM - 1, false), (TERM + 1, false)] {
             let mut txn = store.begin();
-            txn.below().bind_to_term(term);
+            txn.raw_txn().bind_to_term(term);
             txn.put(name.clone(), b"1");
             assert_eq!(is_done(store.commit(txn).await), works, "term {term}");
         }

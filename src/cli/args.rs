@@ -9,8 +9,8 @@ use clap::error::{ContextKind, ContextValue};
 use clap::{Arg, ArgAction, CommandFactory, FromArgMatches, Parser};
 
 use super::commands::Command;
-use super::context::Global;
-use super::{suggest, output};
+use super::context::GlobalFlags;
+use super::{output, suggest};
 
 #[derive(Debug, Parser)]
 #[command(
@@ -23,7 +23,7 @@ use super::{suggest, output};
 )]
 pub struct Cli {
     #[command(flatten)]
-    pub global: Global,
+    pub global: GlobalFlags,
     #[command(subcommand)]
     pub command: Command,
 }
@@ -53,17 +53,17 @@ pub fn parse(args: Vec<String>) -> Invocation {
         Some("-autocomplete-uninstall" | "--autocomplete-uninstall") => words("completion -uninstall"),
         _ => args,
     };
-    let plain = match rewrite(&root, args) {
+    let plain = match rewrite_for_clap(&root, args) {
         Ok(plain) => plain,
         Err(invocation) => return invocation,
     };
     match root.try_get_matches_from_mut(plain).and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => Invocation::Run(Box::new(cli)),
-        Err(error) => Invocation::Failed(describe(&error)),
+        Err(error) => Invocation::Failed(describe_clap_error(&error)),
     }
 }
 
-fn rewrite(root: &clap::Command, args: Vec<String>) -> Result<Vec<String>, Invocation> {
+fn rewrite_for_clap(root: &clap::Command, args: Vec<String>) -> Result<Vec<String>, Invocation> {
     let mut command = root;
     let mut path = Vec::new();
     // `-help` counts anywhere before "--".
@@ -72,7 +72,7 @@ fn rewrite(root: &clap::Command, args: Vec<String>) -> Result<Vec<String>, Invoc
     let mut args = args.into_iter();
     while let Some(arg) = args.next() {
         if arg == "--" {
-            break_off(&mut plain, args.by_ref(), None);
+            end_flags(&mut plain, args.by_ref(), None);
         } else if arg.len() > 1 && arg.starts_with('-') {
             if helps {
                 continue;
@@ -93,11 +93,11 @@ fn rewrite(root: &clap::Command, args: Vec<String>) -> Result<Vec<String>, Invoc
             let rest: Vec<String> = args.by_ref().collect();
             // The words after the host are flags of OpenSSH.
             if command.get_name() == "ssh" {
-                break_off(&mut plain, std::iter::once(arg).chain(rest), None);
+                end_flags(&mut plain, std::iter::once(arg).chain(rest), None);
                 continue;
             }
-            plain.extend(late_format(&rest).filter(|_| find(command, "format").is_some()));
-            break_off(&mut plain, rest.into_iter(), Some(arg));
+            plain.extend(trailing_format_flag(&rest).filter(|_| find_flag(command, "format").is_some()));
+            end_flags(&mut plain, rest.into_iter(), Some(arg));
         }
     }
     if helps {
@@ -128,12 +128,12 @@ fn help_path(command: &clap::Command, mut path: Vec<String>, words: impl Iterato
 }
 
 /// Treats all further arguments as positional. A warning names those that look like flags.
-fn break_off(plain: &mut Vec<String>, rest: impl Iterator<Item = String>, first: Option<String>) {
+fn end_flags(plain: &mut Vec<String>, rest: impl Iterator<Item = String>, first: Option<String>) {
     let told = first.is_some();
     let rest: Vec<String> = first.into_iter().chain(rest).collect();
     let flags: Vec<&str> = rest.iter().filter(|arg| looks_like_flag(arg)).map(String::as_str).collect();
     if told && !flags.is_empty() {
-        output::err(&format!(
+        output::print_error(&format!(
             "Command flags must be provided before positional arguments. The following arguments will not be parsed as \
              flags: [{}]",
             flags.join(",")
@@ -144,7 +144,7 @@ fn break_off(plain: &mut Vec<String>, rest: impl Iterator<Item = String>, first:
 }
 
 /// Returns the last `-format` among the positional words: it still counts, as in Vault.
-fn late_format(rest: &[String]) -> Option<String> {
+fn trailing_format_flag(rest: &[String]) -> Option<String> {
     let own = rest.iter().take_while(|arg| *arg != "--");
     let format = |arg: &String| arg.trim_start_matches('-').strip_prefix("format=").map(String::from);
     own.filter(|arg| arg.starts_with('-')).filter_map(format).last().map(|format| format!("--format={format}"))
@@ -168,13 +168,13 @@ fn rewrite_flag(
         Some((name, value)) => (name, Some(value.to_string())),
         None => (flag, None),
     };
-    let arg = find(command, name).ok_or_else(|| {
+    let arg = find_flag(command, name).ok_or_else(|| {
         let flags = command.get_arguments().filter(|arg| !arg.is_hide_set()).filter_map(Arg::get_long);
-        suggest::hint(format!("flag provided but not defined: -{name}"), name, "-", flags)
+        suggest::add_suggestion(format!("flag provided but not defined: -{name}"), name, "-", flags)
     })?;
     let long = arg.get_long().unwrap_or(name);
     if matches!(arg.get_action(), ArgAction::SetTrue) {
-        let on = value.as_deref().map_or(Ok(true), boolean).map_err(|reason| {
+        let on = value.as_deref().map_or(Ok(true), parse_boolean).map_err(|reason| {
             format!("invalid boolean value {:?} for -{name}: {reason}", value.as_deref().unwrap_or(""))
         })?;
         return Ok(on.then(|| format!("--{long}")));
@@ -194,14 +194,14 @@ fn rewrite_flag(
 const MAY_BE_EMPTY: &[&str] = &["cas", "description", "namespace", "pgp-key", "root-token-pgp-key"];
 
 /// Finds the flag of a command by name or alias.
-pub fn find<'a>(command: &'a clap::Command, name: &str) -> Option<&'a Arg> {
+pub fn find_flag<'a>(command: &'a clap::Command, name: &str) -> Option<&'a Arg> {
     command.get_arguments().find(|arg| {
         arg.get_long() == Some(name) || arg.get_all_aliases().is_some_and(|aliases| aliases.contains(&name))
     })
 }
 
 /// Describes a value that clap's parsers refused, in the words of Go's flag package.
-fn describe(error: &clap::Error) -> String {
+fn describe_clap_error(error: &clap::Error) -> String {
     let text = |kind| match error.get(kind) {
         Some(ContextValue::String(text)) => text.clone(),
         _ => String::new(),
@@ -217,24 +217,24 @@ fn describe(error: &clap::Error) -> String {
 }
 
 /// Parses a duration flag: `30s`, `5m`, `1h30m`, `30d`, or seconds.
-pub fn duration(text: &str) -> Result<std::time::Duration, String> {
+pub fn parse_duration(text: &str) -> Result<std::time::Duration, String> {
     crate::duration::parse(text).ok_or_else(|| format!("time: invalid duration {text:?}"))
 }
 
-pub fn integer(text: &str) -> Result<i64, String> {
+pub fn parse_integer(text: &str) -> Result<i64, String> {
     text.trim().parse().map_err(|_| format!("strconv.ParseInt: parsing {text:?}: invalid syntax"))
 }
 
 /// Parses an integer flag that must not be negative.
-pub fn unsigned(text: &str) -> Result<u64, String> {
+pub fn parse_unsigned(text: &str) -> Result<u64, String> {
     text.trim().parse().map_err(|_| format!("strconv.ParseUint: parsing {text:?}: invalid syntax"))
 }
 
-pub fn boolean(text: &str) -> Result<bool, String> {
+pub fn parse_boolean(text: &str) -> Result<bool, String> {
     crate::flag::parse(text).ok_or_else(|| format!("strconv.ParseBool: parsing {text:?}: invalid syntax"))
 }
 
-pub fn pair(text: &str) -> Result<(String, String), String> {
+pub fn parse_pair(text: &str) -> Result<(String, String), String> {
     let (key, value) = text.split_once('=').ok_or_else(|| format!("missing = in KV pair: {text:?}"))?;
     Ok((key.to_string(), value.to_string()))
 }
@@ -247,10 +247,10 @@ fn words(text: &str) -> Vec<String> {
 mod tests {
     use super::*;
 
-    fn plain(line: &str) -> String {
+    fn rewrite_line(line: &str) -> String {
         let mut root = Cli::command();
         root.build();
-        match rewrite(&root, words(line)) {
+        match rewrite_for_clap(&root, words(line)) {
             Ok(plain) => plain[1..].join(" "),
             Err(invocation) => format!("{invocation:?}"),
         }
@@ -258,28 +258,31 @@ mod tests {
 
     #[test]
     fn rewrites_flags() {
-        assert_eq!(plain("operator init -key-shares=5 -t 3"), "operator init --key-shares=5 --key-threshold=3");
-        assert_eq!(plain("write -f sys/rotate"), "write --force -- sys/rotate");
-        assert_eq!(plain("write --force=true a b=-1 -f"), "write --force -- a b=-1 -f");
-        assert_eq!(plain("write -force=false a"), "write -- a");
-        assert_eq!(plain("kv put -cas= -format= -wrap-ttl= -ns= a b=c"), "kv put --cas= --namespace= -- a b=c");
-        assert_eq!(plain("kv put -cas -1 secret/a k=-"), "kv put --cas=-1 -- secret/a k=-");
-        assert_eq!(plain("policy write p -"), "policy write -- p -");
-        assert_eq!(plain("read -- -x"), "read -- -x");
-        assert_eq!(plain("token create -renewable=false -policy a"), "token create --renewable=false --policy=a");
-        assert_eq!(plain("read a -format=json"), "read --format=json -- a -format=json");
-        assert_eq!(plain("kv put a format=json -- -format=x"), "kv put -- a format=json -- -format=x");
-        assert_eq!(plain("read -field data -ns a x"), "read --field=data --namespace=a -- x");
-        assert_eq!(plain("agent -config a.hcl"), "agent --config=a.hcl");
-        assert_eq!(plain("agent generate-config -type x y"), "agent generate-config --type=x -- y");
+        assert_eq!(rewrite_line("operator init -key-shares=5 -t 3"), "operator init --key-shares=5 --key-threshold=3");
+        assert_eq!(rewrite_line("write -f sys/rotate"), "write --force -- sys/rotate");
+        assert_eq!(rewrite_line("write --force=true a b=-1 -f"), "write --force -- a b=-1 -f");
+        assert_eq!(rewrite_line("write -force=false a"), "write -- a");
+        assert_eq!(rewrite_line("kv put -cas= -format= -wrap-ttl= -ns= a b=c"), "kv put --cas= --namespace= -- a b=c");
+        assert_eq!(rewrite_line("kv put -cas -1 secret/a k=-"), "kv put --cas=-1 -- secret/a k=-");
+        assert_eq!(rewrite_line("policy write p -"), "policy write -- p -");
+        assert_eq!(rewrite_line("read -- -x"), "read -- -x");
+        assert_eq!(
+            rewrite_line("token create -renewable=false -policy a"),
+            "token create --renewable=false --policy=a"
+        );
+        assert_eq!(rewrite_line("read a -format=json"), "read --format=json -- a -format=json");
+        assert_eq!(rewrite_line("kv put a format=json -- -format=x"), "kv put -- a format=json -- -format=x");
+        assert_eq!(rewrite_line("read -field data -ns a x"), "read --field=data --namespace=a -- x");
+        assert_eq!(rewrite_line("agent -config a.hcl"), "agent --config=a.hcl");
+        assert_eq!(rewrite_line("agent generate-config -type x y"), "agent generate-config --type=x -- y");
     }
 
     #[test]
     fn errors_name_the_wrong_flag() {
-        assert_eq!(plain("token create -foo"), r#"Failed("flag provided but not defined: -foo")"#);
-        assert_eq!(plain("read -field"), r#"Failed("flag needs an argument: -field")"#);
-        assert!(plain("write -force=maybe a").contains("invalid boolean value"));
-        assert_eq!(plain("kv gte"), r#"Incomplete { path: ["kv"], unknown: Some("gte") }"#);
+        assert_eq!(rewrite_line("token create -foo"), r#"Failed("flag provided but not defined: -foo")"#);
+        assert_eq!(rewrite_line("read -field"), r#"Failed("flag needs an argument: -field")"#);
+        assert!(rewrite_line("write -force=maybe a").contains("invalid boolean value"));
+        assert_eq!(rewrite_line("kv gte"), r#"Incomplete { path: ["kv"], unknown: Some("gte") }"#);
         for (line, path) in [
             ("kv put -h", r#"["kv", "put"]"#),
             ("kv put secret/a -cas=x --help", r#"["kv", "put"]"#),
@@ -292,10 +295,10 @@ mod tests {
             ("agent -h", r#"["agent"]"#),
             ("agent generate-config -h", r#"["agent", "generate-config"]"#),
         ] {
-            assert_eq!(plain(line), format!("Help({path})"), "{line}");
+            assert_eq!(rewrite_line(line), format!("Help({path})"), "{line}");
         }
-        assert_eq!(plain("read -- -h"), "read -- -h");
-        let near = |line: &str| plain(line).contains("Did you mean");
+        assert_eq!(rewrite_line("read -- -h"), "read -- -h");
+        let near = |line: &str| rewrite_line(line).contains("Did you mean");
         assert!(near("read -fromat=json x") && near("kv put -case=1 a b=c") && !near("read -xyz a"));
         let failed = |line: &str| match parse(words(line)) {
             Invocation::Failed(message) => message,

@@ -7,8 +7,8 @@ use clap::{Arg, CommandFactory};
 use serde_json::Value;
 
 use super::args::{self, Cli};
-use super::commands::kv::Mount;
-use super::commands::kv_path::Place;
+use super::commands::kv::MountFlag;
+use super::commands::kv_path::KvPath;
 use super::commands::login_methods;
 use super::context::Context;
 use super::{Failure, Outcome, output};
@@ -30,7 +30,7 @@ pub struct Completion {
 
 /// Names that only the server knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Names {
+enum ServerNames {
     Policies,
     Engines,
     Methods,
@@ -40,27 +40,27 @@ enum Names {
     Secrets,
 }
 
-impl Names {
+impl ServerNames {
     /// Returns the kind of names for a command's first argument.
-    fn of(command: &[&str]) -> Option<Names> {
+    fn for_command(command: &[&str]) -> Option<ServerNames> {
         match command {
-            ["policy", "read" | "write" | "delete"] => Some(Names::Policies),
-            ["secrets", "disable" | "tune" | "move"] => Some(Names::Engines),
-            ["auth", "disable" | "tune"] => Some(Names::Methods),
-            ["read" | "write" | "patch" | "delete" | "list"] | ["pki", ..] => Some(Names::Paths),
-            ["kv", ..] => Some(Names::Secrets),
+            ["policy", "read" | "write" | "delete"] => Some(ServerNames::Policies),
+            ["secrets", "disable" | "tune" | "move"] => Some(ServerNames::Engines),
+            ["auth", "disable" | "tune"] => Some(ServerNames::Methods),
+            ["read" | "write" | "patch" | "delete" | "list"] | ["pki", ..] => Some(ServerNames::Paths),
+            ["kv", ..] => Some(ServerNames::Secrets),
             _ => None,
         }
     }
 
     /// Lists the names that begin with `last`.
-    async fn ask(self, context: &Context, last: &str) -> Option<Vec<String>> {
+    async fn fetch(self, context: &Context, last: &str) -> Option<Vec<String>> {
         let client = context.client().await.ok()?;
         let folder = &last[..last.rfind('/').map_or(0, |slash| slash + 1)];
         let mounts = match self {
-            Names::Methods => Some("auth"),
-            Names::Policies => None,
-            _ => (self == Names::Engines || folder.is_empty()).then_some("secret"),
+            ServerNames::Methods => Some("auth"),
+            ServerNames::Policies => None,
+            _ => (self == ServerNames::Engines || folder.is_empty()).then_some("secret"),
         };
         let names: Vec<String> = match mounts {
             Some(class) => {
@@ -69,9 +69,9 @@ impl Names {
             }
             None => {
                 let path = match self {
-                    Names::Policies => "sys/policies/acl".to_string(),
-                    Names::Secrets => {
-                        Place::find(context, &client, &Mount::default(), folder).await.ok()?.path("metadata")
+                    ServerNames::Policies => "sys/policies/acl".to_string(),
+                    ServerNames::Secrets => {
+                        KvPath::find(context, &client, &MountFlag::default(), folder).await.ok()?.path("metadata")
                     }
                     _ => folder.to_string(),
                 };
@@ -88,17 +88,17 @@ impl Names {
 /// `COMP_POINT`. If needed it asks the server, with the address and token from the environment. If the server does
 /// not answer soon, there are no completions.
 pub async fn candidates(context: &Context, line: &str, point: Option<usize>) -> Vec<String> {
-    let (known, asked) = known(line, point);
+    let (known, asked) = local_candidates(line, point);
     match asked {
         None => known,
         Some((names, last)) => {
-            tokio::time::timeout(PATIENCE, names.ask(context, last)).await.ok().flatten().unwrap_or_default()
+            tokio::time::timeout(PATIENCE, names.fetch(context, last)).await.ok().flatten().unwrap_or_default()
         }
     }
 }
 
 /// Returns completions that need no server, or the kind of names to ask for and how they begin.
-fn known(line: &str, point: Option<usize>) -> (Vec<String>, Option<(Names, &str)>) {
+fn local_candidates(line: &str, point: Option<usize>) -> (Vec<String>, Option<(ServerNames, &str)>) {
     let line = point.and_then(|point| line.get(..point)).unwrap_or(line);
     let mut words: Vec<&str> = line.split_whitespace().collect();
     let last = if line.ends_with(char::is_whitespace) { "" } else { words.pop().unwrap_or_default() };
@@ -109,7 +109,7 @@ fn known(line: &str, point: Option<usize>) -> (Vec<String>, Option<(Names, &str)
     let mut value_of = None;
     for word in words.into_iter().skip(1) {
         let flag = word.trim_start_matches('-');
-        let takes = (word.starts_with('-') && !flag.contains('=')).then(|| args::find(command, flag)).flatten();
+        let takes = (word.starts_with('-') && !flag.contains('=')).then(|| args::find_flag(command, flag)).flatten();
         match (value_of.take(), command.find_subcommand(word)) {
             (None, Some(sub)) => {
                 command = sub;
@@ -119,11 +119,11 @@ fn known(line: &str, point: Option<usize>) -> (Vec<String>, Option<(Names, &str)
         }
     }
     if let Some(arg) = value_of {
-        return (values(arg, last), None);
+        return (flag_values(arg, last), None);
     }
     if let Some((flag, value)) = last.split_once('=').filter(|_| last.starts_with('-')) {
-        let arg = args::find(command, flag.trim_start_matches('-'));
-        let values = arg.map(|arg| values(arg, value)).unwrap_or_default();
+        let arg = args::find_flag(command, flag.trim_start_matches('-'));
+        let values = arg.map(|arg| flag_values(arg, value)).unwrap_or_default();
         return (values.into_iter().map(|value| format!("{flag}={value}")).collect(), None);
     }
     let names = |visible: &mut dyn Iterator<Item = &str>, before: &str| -> Vec<String> {
@@ -138,11 +138,11 @@ fn known(line: &str, point: Option<usize>) -> (Vec<String>, Option<(Names, &str)
         return (names(flags, dashes), None);
     }
     let commands = names(&mut command.get_subcommands().map(clap::Command::get_name), "");
-    (commands, Names::of(&path).filter(|_| !args::is_group(command)).map(|names| (names, last)))
+    (commands, ServerNames::for_command(&path).filter(|_| !args::is_group(command)).map(|names| (names, last)))
 }
 
 /// Returns the possible values of a flag that begin with `begin`.
-fn values(arg: &Arg, begin: &str) -> Vec<String> {
+fn flag_values(arg: &Arg, begin: &str) -> Vec<String> {
     let known: Vec<&str> = match arg.get_long() {
         _ if matches!(arg.get_action(), clap::ArgAction::SetTrue) => vec!["false", "true"],
         Some("format") => FORMATS.to_vec(),
@@ -156,7 +156,7 @@ fn values(arg: &Arg, begin: &str) -> Vec<String> {
 
 /// Returns the part of a completion that bash expects: an equals sign ends a word there, so in `-flag=value` only the
 /// value.
-pub fn for_bash(candidate: &str) -> &str {
+pub fn trim_for_bash(candidate: &str) -> &str {
     match candidate.split_once('=') {
         Some((_, value)) if candidate.starts_with('-') => value,
         _ => candidate,
@@ -186,7 +186,7 @@ pub async fn run(context: &Context, completion: Completion) -> Outcome {
         _ => return Err(Failure::local("Give the name of a shell: bash, zsh or fish")),
     };
     if !completion.install && !completion.uninstall {
-        output::out_raw(&script);
+        output::print_raw(&script);
         return Ok(0);
     }
     let home = context.env.home().ok_or_else(|| Failure::local("HOME is not set"))?;
@@ -194,16 +194,16 @@ pub async fn run(context: &Context, completion: Completion) -> Outcome {
     let failed = |error: std::io::Error| Failure::local(format!("{}: {error}", path.display()));
     if completion.uninstall {
         context.runtime.disk.remove(&path).await.map_err(failed)?;
-        output::out(&format!("Removed {}", path.display()));
+        output::print_line(&format!("Removed {}", path.display()));
         return Ok(0);
     }
     if let Some(directory) = path.parent() {
         context.runtime.disk.create_dir_all(directory).await.map_err(failed)?;
     }
     context.runtime.disk.replace(&path, script.into()).await.map_err(failed)?;
-    output::out(&format!("Installed {}", path.display()));
+    output::print_line(&format!("Installed {}", path.display()));
     if named.as_deref() == Some("zsh") {
-        output::out("Add ~/.zfunc to fpath before compinit in ~/.zshrc");
+        output::print_line("Add ~/.zfunc to fpath before compinit in ~/.zshrc");
     }
     Ok(0)
 }
@@ -215,7 +215,7 @@ const FORMATS: [&str; 4] = ["json", "pretty", "table", "yaml"];
 
 #[cfg(test)]
 mod tests {
-    use super::{Names, known};
+    use super::{ServerNames, local_candidates};
 
     #[test]
     fn completes_commands_flags_and_values() {
@@ -238,17 +238,17 @@ mod tests {
             ("vault kv get secret/", ""),
             ("vault nothing ", "agent audit auth"),
         ] {
-            let got = known(line, None).0.join(" ");
+            let got = local_candidates(line, None).0.join(" ");
             match line {
                 // A word that is not a command is ignored.
                 "vault nothing " => assert!(got.starts_with(expected), "{line}: {got}"),
                 _ => assert_eq!(got, expected, "{line}"),
             }
         }
-        assert_eq!(known("vault kv put", Some(8)).0.join(" "), "kv");
-        assert_eq!(known("é", Some(1)), (Vec::new(), None));
-        assert_eq!(known("vault kv get secret/", None).1, Some((Names::Secrets, "secret/")));
-        assert_eq!(known("vault kv get -fie", None).1, None);
-        assert_eq!(["-format=json", "a=b", "json"].map(super::for_bash), ["json", "a=b", "json"]);
+        assert_eq!(local_candidates("vault kv put", Some(8)).0.join(" "), "kv");
+        assert_eq!(local_candidates("é", Some(1)), (Vec::new(), None));
+        assert_eq!(local_candidates("vault kv get secret/", None).1, Some((ServerNames::Secrets, "secret/")));
+        assert_eq!(local_candidates("vault kv get -fie", None).1, None);
+        assert_eq!(["-format=json", "a=b", "json"].map(super::trim_for_bash), ["json", "a=b", "json"]);
     }
 }

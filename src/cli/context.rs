@@ -12,7 +12,7 @@ use crate::runtime::Runtime;
 
 /// Flags that every command takes.
 #[derive(Clone, Debug, Default, clap::Args)]
-pub struct Global {
+pub struct GlobalFlags {
     /// Address of the server. The default is https://127.0.0.1:8200; also from VAULT_ADDR.
     #[arg(long, global = true, value_name = "string", help_heading = HTTP)]
     pub address: Option<String>,
@@ -35,7 +35,7 @@ pub struct Global {
     #[arg(long, global = true, help_heading = HTTP)]
     pub disable_redirects: bool,
     /// A header to send, key=value; not one that begins with X-Vault-. May be given several times.
-    #[arg(long, global = true, value_name = "key=value", value_parser = super::args::pair, help_heading = HTTP)]
+    #[arg(long, global = true, value_name = "key=value", value_parser = super::args::parse_pair, help_heading = HTTP)]
     pub header: Vec<(String, String)>,
     /// Second-factor credentials; also from VAULT_MFA.
     #[arg(long, global = true, value_name = "string", help_heading = HTTP)]
@@ -65,7 +65,7 @@ pub struct Global {
     #[arg(long, global = true, value_name = "string", help_heading = HTTP)]
     pub unlock_key: Option<String>,
     /// Return the answer in a one-time wrapping token with this lifetime; also from VAULT_WRAP_TTL.
-    #[arg(long, global = true, value_name = "duration", value_parser = super::args::duration, help_heading = HTTP)]
+    #[arg(long, global = true, value_name = "duration", value_parser = super::args::parse_duration, help_heading = HTTP)]
     pub wrap_ttl: Option<std::time::Duration>,
     /// Print only this field, without a newline when standard output is not a terminal.
     #[arg(long, global = true, value_name = "string", help_heading = OUTPUT)]
@@ -83,14 +83,14 @@ pub struct Context {
     /// The name and texts of the program.
     pub brand: Brand,
     pub env: Env,
-    pub global: Global,
+    pub global: GlobalFlags,
     /// `-format`.
     pub format: Format,
 }
 
 impl Context {
     /// Checks the global flags.
-    pub fn new(runtime: Runtime, brand: Brand, env: Env, global: Global) -> Result<Context, Failure> {
+    pub fn new(runtime: Runtime, brand: Brand, env: Env, global: GlobalFlags) -> Result<Context, Failure> {
         let format = global.format.clone().or_else(|| env.setting("FORMAT"));
         let format = Format::parse(format.as_deref().unwrap_or("table"))?;
         Ok(Context { runtime, brand, env, global, format })
@@ -101,7 +101,7 @@ impl Context {
     }
 
     pub fn detailed(&self) -> bool {
-        self.global.detailed || self.env.setting("DETAILED").is_some_and(|v| super::args::boolean(&v) == Ok(true))
+        self.global.detailed || self.env.setting("DETAILED").is_some_and(|v| super::args::parse_boolean(&v) == Ok(true))
     }
 
     /// Creates a client from the flags, the environment and the token helper, in this order.
@@ -113,7 +113,7 @@ impl Context {
 
     /// Returns the client's settings.
     pub async fn settings(&self) -> Result<ClientConfig, Failure> {
-        let config = ClientConfig::from_env(|name| self.env.named(name));
+        let config = ClientConfig::from_env(|name| self.env.setting_with_name(name));
         let mut config = config.map_err(|reason| Failure::server(format!("failed to read environment: {reason}")))?;
         if config.proxies.all.is_none() {
             config.proxies = Proxies::from_env(|name| self.env.var(name));
@@ -122,11 +122,11 @@ impl Context {
         if self.env.setting("MAX_RETRIES").is_none() {
             config.max_retries = 0;
         }
-        self.flags_to(&mut config)?;
+        self.apply_flags(&mut config)?;
         if config.token.is_empty() {
             config.token = token_helper::get(&self.runtime, &self.env, &config.address).await?;
         }
-        config.namespace = config.namespace.take().and_then(|name| in_root(&name));
+        config.namespace = config.namespace.take().and_then(|name| normalize_namespace(&name));
         Ok(config)
     }
 
@@ -135,17 +135,17 @@ impl Context {
     pub fn agent_settings(&self, file: impl Fn(&str) -> Option<String>) -> Result<ClientConfig, Failure> {
         let config = ClientConfig::from_env(|name| match name {
             "AGENT_ADDR" | "MFA" | "TOKEN" | "WRAP_TTL" => None,
-            name => self.env.named(name).or_else(|| Some((name.to_string(), file(name)?))),
+            name => self.env.setting_with_name(name).or_else(|| Some((name.to_string(), file(name)?))),
         });
         let mut config = config.map_err(|reason| Failure::local(format!("could not set up the client: {reason}")))?;
         if config.proxies.all.is_none() {
             config.proxies = Proxies::from_env(|name| self.env.var(name));
         }
         let address = self.global.address.clone().unwrap_or(config.address.clone());
-        self.flags_to(&mut config)?;
+        self.apply_flags(&mut config)?;
         config.address = address;
         config.wrap_ttl = None;
-        config.namespace = config.namespace.take().and_then(|name| in_root(&name));
+        config.namespace = config.namespace.take().and_then(|name| normalize_namespace(&name));
         Ok(config)
     }
 
@@ -162,7 +162,7 @@ impl Context {
         }
     }
 
-    fn flags_to(&self, config: &mut ClientConfig) -> Result<(), Failure> {
+    fn apply_flags(&self, config: &mut ClientConfig) -> Result<(), Failure> {
         let global = &self.global;
         let set = |to: &mut Option<std::path::PathBuf>, from: &Option<String>| {
             if let Some(path) = from {
@@ -185,7 +185,7 @@ impl Context {
             config.mfa = global.mfa.clone();
         }
         if let Some(ttl) = global.wrap_ttl {
-            config.wrap_ttl = (!ttl.is_zero()).then(|| crate::duration::go_text(ttl));
+            config.wrap_ttl = (!ttl.is_zero()).then(|| crate::duration::format_like_go(ttl));
         }
         for (name, value) in &global.header {
             if name.to_ascii_lowercase().starts_with("x-vault-") {
@@ -204,52 +204,52 @@ impl Context {
     /// Sends a request, or prints it if a flag says so. The exit code of a failure is 2, its message is the text of the
     /// error.
     pub async fn send(&self, client: &Client, request: ApiRequest) -> Result<ApiResponse, Failure> {
-        self.shown_instead(client, &request)?;
-        progress::during(WAITING, client.send(request)).await.map_err(failure)
+        self.check_dry_run(client, &request)?;
+        progress::with_spinner(WAITING, client.send(request)).await.map_err(to_failure)
     }
 
     /// Like [`Context::send`], for an answer that continues without end, see [`Client::follow`].
-    pub async fn follow(
+    pub async fn send_streaming(
         &self,
         client: &Client,
         request: ApiRequest,
         take: impl FnMut(&[u8]) -> bool,
     ) -> Result<(), Failure> {
-        self.shown_instead(client, &request)?;
-        client.follow(request, take).await.map_err(failure)
+        self.check_dry_run(client, &request)?;
+        client.follow(request, take).await.map_err(to_failure)
     }
 
     /// Like [`Context::send`]; `None` if the path does not exist.
-    pub async fn logical(&self, client: &Client, request: ApiRequest) -> Result<Option<ApiSecret>, Failure> {
-        self.shown_instead(client, &request)?;
-        progress::during(WAITING, client.logical(request)).await.map_err(failure)
+    pub async fn send_optional(&self, client: &Client, request: ApiRequest) -> Result<Option<ApiSecret>, Failure> {
+        self.check_dry_run(client, &request)?;
+        progress::with_spinner(WAITING, client.logical(request)).await.map_err(to_failure)
     }
 
     /// Like [`Context::send`], for writes. Prints the warnings of a 404 after the error.
     pub async fn write(&self, client: &Client, request: ApiRequest) -> Result<Option<ApiSecret>, Failure> {
-        self.shown_instead(client, &request)?;
-        match progress::during(WAITING, client.send(request)).await {
+        self.check_dry_run(client, &request)?;
+        match progress::with_spinner(WAITING, client.send(request)).await {
             Ok(response) => Ok(response.secret()),
             Err(ClientError::Api(error)) => Err(api_failure(self, &error)),
-            Err(error) => Err(failure(error)),
+            Err(error) => Err(to_failure(error)),
         }
     }
 
     /// Like [`Context::send`]; parses the body as `T`.
-    pub async fn typed<T: serde::de::DeserializeOwned>(
+    pub async fn send_and_parse<T: serde::de::DeserializeOwned>(
         &self,
         client: &Client,
         request: ApiRequest,
     ) -> Result<T, Failure> {
-        self.send(client, request).await?.parse().map_err(failure)
+        self.send(client, request).await?.parse().map_err(to_failure)
     }
 
     /// Prints the request for `-output-curl-string` or `-output-policy`, and ends the command.
-    pub fn shown_instead(&self, client: &Client, request: &ApiRequest) -> Result<(), Failure> {
+    pub fn check_dry_run(&self, client: &Client, request: &ApiRequest) -> Result<(), Failure> {
         let text = if self.global.output_curl_string {
-            curl(client, request, &self.brand)
+            format_curl_command(client, request, &self.brand)
         } else if self.global.output_policy {
-            policy(request)
+            format_required_policy(request)
         } else {
             return Ok(());
         };
@@ -257,24 +257,24 @@ impl Context {
     }
 
     /// Returns whether `-output-curl-string` or `-output-policy` was given.
-    pub fn only_shows(&self) -> bool {
+    pub fn is_dry_run(&self) -> bool {
         self.global.output_curl_string || self.global.output_policy
     }
 }
 
 /// Returns the name in the form of the API; `None` for the root namespace.
-fn in_root(name: &str) -> Option<String> {
+fn normalize_namespace(name: &str) -> Option<String> {
     let name = format!("{}/", name.trim_matches('/'));
     Some(name).filter(|name| name != "/" && name != "root/")
 }
 
 /// Returns a failure with exit code 2.
-pub fn failure(error: ClientError) -> Failure {
+pub fn to_failure(error: ClientError) -> Failure {
     Failure::server(error.to_string())
 }
 
 fn api_failure(context: &Context, error: &ApiError) -> Failure {
-    let warnings = error.secret().map(|secret| super::output::warnings(secret.warnings(), &context.brand));
+    let warnings = error.secret().map(|secret| super::output::format_warnings(secret.warnings(), &context.brand));
     let mut message = error.to_string();
     if let Some(warnings) = warnings.filter(|text| !text.is_empty()) {
         message = format!("{message}\n{warnings}");
@@ -282,7 +282,7 @@ fn api_failure(context: &Context, error: &ApiError) -> Failure {
     Failure::server(message)
 }
 
-fn curl(client: &Client, request: &ApiRequest, brand: &Brand) -> String {
+fn format_curl_command(client: &Client, request: &ApiRequest, brand: &Brand) -> String {
     let mut text = "curl ".to_string();
     if client.config().tls.skip_verify {
         text.push_str("--insecure ");
@@ -312,7 +312,7 @@ fn curl(client: &Client, request: &ApiRequest, brand: &Brand) -> String {
     text
 }
 
-fn policy(request: &ApiRequest) -> String {
+fn format_required_policy(request: &ApiRequest) -> String {
     let listing = request.query.iter().any(|(key, value)| key == "list" && value == "true");
     let capabilities: &[&str] = match request.method.as_str() {
         "GET" if listing => &["list"],

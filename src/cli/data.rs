@@ -17,30 +17,30 @@ pub async fn parse(runtime: &Runtime, args: &[String]) -> Result<Map<String, Val
     for arg in args {
         let bad = |reason: String| Failure::local(format!("invalid key/value pair {arg:?}: {reason}"));
         if arg == "-" {
-            data.extend(object(&stdin.take().map_err(bad)?).map_err(bad)?);
+            data.extend(parse_object(&stdin.take().map_err(bad)?).map_err(bad)?);
             continue;
         }
         if let Some(path) = arg.strip_prefix('@') {
-            data.extend(object(&read(runtime, path).await.map_err(bad)?).map_err(bad)?);
+            data.extend(parse_object(&read_file_or_stdin(runtime, path).await.map_err(bad)?).map_err(bad)?);
             continue;
         }
         let (key, value) = arg.split_once('=').ok_or_else(|| bad("format must be key=value".to_string()))?;
         // The value may be a password that begins with @, so the error does not repeat it.
         let bad = |reason: String| Failure::local(format!("invalid key/value pair for {key:?}: {reason}"));
         let value = match value {
-            "-" => text(&stdin.take().map_err(bad)?).map_err(bad)?,
+            "-" => decode_text(&stdin.take().map_err(bad)?).map_err(bad)?,
             _ if value.starts_with('@') => {
-                let bytes = bytes_of(runtime, &value[1..]).await.map_err(|error| {
-                    let reason = plain_reason(&error);
+                let bytes = read_bytes(runtime, &value[1..]).await.map_err(|error| {
+                    let reason = io_error_reason(&error);
                     bad(format!(
                         "the file named by the value cannot be read: {reason}. To begin a value with @ write \\@"
                     ))
                 })?;
-                text(&bytes).map_err(bad)?
+                decode_text(&bytes).map_err(bad)?
             }
             _ => value.strip_prefix('\\').filter(|rest| rest.starts_with('@')).unwrap_or(value).to_string(),
         };
-        add(&mut data, key, value);
+        add_field(&mut data, key, value);
     }
     Ok(data)
 }
@@ -51,11 +51,11 @@ pub async fn parse_kv(runtime: &Runtime, args: &[String]) -> Result<Map<String, 
 }
 
 /// Reads a file, or standard input for one of its names.
-pub async fn read(runtime: &Runtime, path: &str) -> Result<Vec<u8>, String> {
-    bytes_of(runtime, path).await.map_err(|error| open_error(path, &error))
+pub async fn read_file_or_stdin(runtime: &Runtime, path: &str) -> Result<Vec<u8>, String> {
+    read_bytes(runtime, path).await.map_err(|error| open_error(path, &error))
 }
 
-async fn bytes_of(runtime: &Runtime, path: &str) -> std::io::Result<Vec<u8>> {
+async fn read_bytes(runtime: &Runtime, path: &str) -> std::io::Result<Vec<u8>> {
     if matches!(path, "/dev/stdin" | "/dev/fd/0" | "/proc/self/fd/0") {
         return Stdin::default().take().map_err(std::io::Error::other);
     }
@@ -64,10 +64,10 @@ async fn bytes_of(runtime: &Runtime, path: &str) -> std::io::Result<Vec<u8>> {
 
 /// Returns the error of opening a file, in Go's words.
 pub fn open_error(path: &str, error: &std::io::Error) -> String {
-    format!("open {path}: {}", plain_reason(error))
+    format!("open {path}: {}", io_error_reason(error))
 }
 
-fn plain_reason(error: &std::io::Error) -> String {
+fn io_error_reason(error: &std::io::Error) -> String {
     error.to_string().split(" (os error").next().unwrap_or_default().to_lowercase()
 }
 
@@ -89,19 +89,19 @@ impl Stdin {
     }
 }
 
-fn object(bytes: &[u8]) -> Result<Map<String, Value>, String> {
-    let text = text(bytes)?;
+fn parse_object(bytes: &[u8]) -> Result<Map<String, Value>, String> {
+    let text = decode_text(bytes)?;
     if text.trim().is_empty() {
         return Err("EOF".to_string());
     }
     serde_json::from_str(&text).map_err(|error| format!("invalid JSON object: {error}"))
 }
 
-fn text(bytes: &[u8]) -> Result<String, String> {
+fn decode_text(bytes: &[u8]) -> Result<String, String> {
     crate::text::decode(bytes).map(Cow::into_owned).map_err(|error| error.to_string())
 }
 
-fn add(data: &mut Map<String, Value>, key: &str, value: String) {
+fn add_field(data: &mut Map<String, Value>, key: &str, value: String) {
     match data.get_mut(key) {
         None => drop(data.insert(key.to_string(), Value::String(value))),
         Some(Value::Array(values)) => values.push(Value::String(value)),

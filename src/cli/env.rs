@@ -16,21 +16,21 @@ pub struct Env {
 impl Env {
     /// Leaves out variables that are not UTF-8.
     pub fn of_process(brand: &Brand) -> Env {
-        Env { variables: crate::server::variables(), prefix: brand.prefix }
+        Env { variables: crate::server::environment_variables(), prefix: brand.prefix }
     }
 
     /// Returns an environment with these variables, for tests.
-    pub fn of(pairs: &[(&str, &str)]) -> Env {
+    pub fn from_pairs(pairs: &[(&str, &str)]) -> Env {
         Env { variables: pairs.iter().map(|(k, v)| (k.to_string(), v.to_string())).collect(), prefix: PREFIXES[0] }
     }
 
     /// Reads a variable without its prefix: `setting("ADDR")`.
     pub fn setting(&self, name: &str) -> Option<String> {
-        self.named(name).map(|(_, value)| value)
+        self.setting_with_name(name).map(|(_, value)| value)
     }
 
     /// Like [`Env::setting`], with the full name of the variable.
-    pub fn named(&self, name: &str) -> Option<(String, String)> {
+    pub fn setting_with_name(&self, name: &str) -> Option<(String, String)> {
         std::iter::once(&self.prefix)
             .chain(&PREFIXES)
             .map(|prefix| format!("{prefix}{name}"))
@@ -85,10 +85,11 @@ mod tests {
 
     #[test]
     fn holdfast_variables_have_priority_over_those_of_bao_and_vault() {
-        let env = Env::of(&[("VAULT_ADDR", "v"), ("BAO_ADDR", "b"), ("HOLDFAST_ADDR", ""), ("VAULT_TOKEN", "t")]);
+        let env =
+            Env::from_pairs(&[("VAULT_ADDR", "v"), ("BAO_ADDR", "b"), ("HOLDFAST_ADDR", ""), ("VAULT_TOKEN", "t")]);
         assert_eq!(env.setting("ADDR").as_deref(), Some("b"));
         assert_eq!(env.setting("TOKEN").as_deref(), Some("t"));
-        assert_eq!(env.named("TOKEN"), Some(("VAULT_TOKEN".into(), "t".into())));
+        assert_eq!(env.setting_with_name("TOKEN"), Some(("VAULT_TOKEN".into(), "t".into())));
         assert_eq!(env.setting("FORMAT"), None);
         let env = Env { prefix: Brand::of_program(OsStr::new("vault")).prefix, ..env };
         assert_eq!(env.setting("ADDR").as_deref(), Some("v"));

@@ -14,11 +14,11 @@ pub mod context;
 pub mod data;
 pub mod env;
 pub mod help;
-pub mod suggest;
 pub mod output;
 pub mod policy_format;
 pub mod progress;
 pub mod prompt;
+pub mod suggest;
 pub mod table;
 pub mod token_helper;
 pub mod value;
@@ -47,10 +47,10 @@ fn run_with(args: &mut dyn Iterator<Item = OsString>) -> ExitCode {
         let point = env.var("COMP_POINT").and_then(|point| point.parse().ok());
         // Only bash sets this variable.
         let in_bash = env.var("COMP_TYPE").is_some();
-        return wait_for(async {
-            if let Ok(context) = Context::new(Runtime::real(), brand, env, context::Global::default()) {
+        return block_on(async {
+            if let Ok(context) = Context::new(Runtime::real(), brand, env, context::GlobalFlags::default()) {
                 for name in completion::candidates(&context, &line, point).await {
-                    output::out(if in_bash { completion::for_bash(&name) } else { &name });
+                    output::print_line(if in_bash { completion::trim_for_bash(&name) } else { &name });
                 }
             }
             0
@@ -63,29 +63,29 @@ fn run_with(args: &mut dyn Iterator<Item = OsString>) -> ExitCode {
     let cli = match invocation {
         Invocation::Run(cli) => *cli,
         Invocation::Help(path) => {
-            output::out(&help::text(&path, &brand));
+            output::print_line(&help::command_help(&path, &brand));
             return ExitCode::SUCCESS;
         }
         Invocation::Incomplete { path, unknown } => {
-            output::err(&help::incomplete(&path, unknown.as_deref(), &brand));
+            output::print_error(&help::incomplete_command_help(&path, unknown.as_deref(), &brand));
             return ExitCode::from(if path.is_empty() { EXIT_NO_COMMAND } else { EXIT_LOCAL });
         }
         Invocation::Failed(message) => {
-            output::err(&message);
+            output::print_error(&message);
             return ExitCode::from(EXIT_LOCAL);
         }
     };
     if let commands::Command::Server(server) = cli.command {
         return crate::server::run(server.into_args(&brand, &env));
     }
-    wait_for(run_client(brand, env, cli))
+    block_on(run_client(brand, env, cli))
 }
 
-fn wait_for(work: impl Future<Output = u8>) -> ExitCode {
+fn block_on(work: impl Future<Output = u8>) -> ExitCode {
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            output::err(&format!("Error starting: {error}"));
+            output::print_error(&format!("Error starting: {error}"));
             return ExitCode::from(EXIT_LOCAL);
         }
     };
@@ -104,22 +104,22 @@ async fn run_client(brand: Brand, env: Env, cli: args::Cli) -> u8 {
     };
     match result {
         Ok(_) if curl => {
-            output::err("Could not generate cURL command");
+            output::print_error("Could not generate cURL command");
             EXIT_LOCAL
         }
         Ok(code) => code,
         Err(failure) => {
             if let Some(instead) = failure.instead {
-                output::out(&instead);
+                output::print_line(&instead);
                 return 0;
             }
             if !failure.message.is_empty() {
-                output::err(&failure.message);
+                output::print_error(&failure.message);
             }
             if curl {
-                output::err("Unable to generate cURL string from command");
+                output::print_error("Unable to generate cURL string from command");
             } else if policy {
-                output::err("Unable to generate policy from command");
+                output::print_error("Unable to generate policy from command");
             }
             failure.code
         }
@@ -154,7 +154,7 @@ impl Failure {
     }
 
     /// Changes the exit code.
-    pub fn exit(self, code: u8) -> Failure {
+    pub fn with_exit_code(self, code: u8) -> Failure {
         Failure { code, ..self }
     }
 }

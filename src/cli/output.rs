@@ -35,34 +35,39 @@ impl Format {
             "raw" => Ok(Format::Raw),
             _ => {
                 let names = ["table", "json", "yaml", "pretty", "raw"];
-                Err(Failure::local(suggest::hint(format!("Invalid output format: {name}"), name, "-format=", names)))
+                Err(Failure::local(suggest::add_suggestion(
+                    format!("Invalid output format: {name}"),
+                    name,
+                    "-format=",
+                    names,
+                )))
             }
         }
     }
 }
 
 /// Prints a line to standard output. A closed standard output is not an error.
-pub fn out(text: &str) {
+pub fn print_line(text: &str) {
     let stdout = std::io::stdout();
-    let text = if stdout.is_terminal() { harmless(text) } else { text.into() };
+    let text = if stdout.is_terminal() { strip_control_chars(text) } else { text.into() };
     let _ = writeln!(stdout.lock(), "{text}");
 }
 
 /// Prints to standard output without a newline.
-pub fn out_raw(text: &str) {
+pub fn print_raw(text: &str) {
     let mut stdout = std::io::stdout().lock();
     let _ = stdout.write_all(text.as_bytes()).and_then(|()| stdout.flush());
 }
 
-pub fn err(text: &str) {
+pub fn print_error(text: &str) {
     let stderr = std::io::stderr();
-    let text = if stderr.is_terminal() { harmless(text) } else { text.into() };
+    let text = if stderr.is_terminal() { strip_control_chars(text) } else { text.into() };
     let _ = writeln!(stderr.lock(), "{text}");
 }
 
 /// Removes control characters that a terminal would obey, for example to set the clipboard: the author of a secret
 /// must not control the terminal of its reader.
-fn harmless(text: &str) -> Cow<'_, str> {
+fn strip_control_chars(text: &str) -> Cow<'_, str> {
     let is_command = |c: char| c.is_control() && !matches!(c, '\n' | '\t');
     if !text.contains(is_command) {
         return text.into();
@@ -71,33 +76,33 @@ fn harmless(text: &str) -> Cow<'_, str> {
 }
 
 /// Prints an answer according to `-field` and `-format`.
-pub fn secret(context: &Context, secret: &ApiSecret) -> Outcome {
+pub fn print_secret(context: &Context, secret: &ApiSecret) -> Outcome {
     if let Some(name) = context.field() {
-        return field(context, value::secret_field(secret, name), name, "secret");
+        return print_field(context, value::secret_field(secret, name), name, "secret");
     }
     match context.format {
         Format::Table => {
-            let warnings = warnings(secret.warnings(), &context.brand);
+            let warnings = format_warnings(secret.warnings(), &context.brand);
             if !warnings.is_empty() {
-                err(&warnings);
+                print_error(&warnings);
             }
             let rows = table::secret_rows(secret);
             if !rows.is_empty() {
-                out(&table::key_value(&rows));
+                print_line(&table::format_key_values(&rows));
             }
             Ok(0)
         }
-        _ => structured(context, secret),
+        _ => print_structured(context, secret),
     }
 }
 
 /// Prints the answer of a write, or the text `success` if there is no answer.
-pub fn written(context: &Context, answer: Option<&ApiSecret>, success: &str) -> Outcome {
+pub fn print_write_result(context: &Context, answer: Option<&ApiSecret>, success: &str) -> Outcome {
     match answer {
-        Some(answer) => secret(context, answer),
+        Some(answer) => print_secret(context, answer),
         None => {
             if context.format == Format::Table {
-                out(success);
+                print_line(success);
             }
             Ok(0)
         }
@@ -105,35 +110,35 @@ pub fn written(context: &Context, answer: Option<&ApiSecret>, success: &str) -> 
 }
 
 /// Prints one field, with a newline only on a terminal. `what` is used in the error for a missing field.
-pub fn field(context: &Context, value: Option<Value>, name: &str, what: &str) -> Outcome {
+pub fn print_field(context: &Context, value: Option<Value>, name: &str, what: &str) -> Outcome {
     let Some(value) = value.filter(|value| !value.is_null()) else {
         return Err(Failure::local(format!("Field {name:?} not present in {what}")));
     };
     let text = match context.format {
-        Format::Json => json_text(&value),
-        Format::Yaml => yaml::document(&value),
-        _ => value::go_text(&value),
+        Format::Json => format_json(&value),
+        Format::Yaml => yaml::format_document(&value),
+        _ => value::format_like_go(&value),
     };
     if std::io::stdout().is_terminal() {
-        out(text.trim_end_matches('\n'));
+        print_line(text.trim_end_matches('\n'));
     } else {
-        out_raw(&text);
+        print_raw(&text);
     }
     Ok(0)
 }
 
 /// Prints as JSON or YAML.
-pub fn structured(context: &Context, data: &impl Serialize) -> Outcome {
+pub fn print_structured(context: &Context, data: &impl Serialize) -> Outcome {
     match context.format {
         Format::Yaml => {
             let value = serde_json::to_value(data).map_err(|error| Failure::local(error.to_string()))?;
-            out(yaml::document(&value).trim_end_matches('\n'));
+            print_line(yaml::format_document(&value).trim_end_matches('\n'));
             Ok(0)
         }
         Format::Pretty => Err(Failure::local("Could not parse output: cannot use the pretty formatter for this type")),
         Format::Raw => Err(Failure::local("This command does not support the -format=raw option.")),
         Format::Json | Format::Table => {
-            out(&json_text(data));
+            print_line(&format_json(data));
             Ok(0)
         }
     }
@@ -141,61 +146,61 @@ pub fn structured(context: &Context, data: &impl Serialize) -> Outcome {
 
 /// Prints names: one a line below `Keys`, or as a list. An empty list is a failure with the text `none`, unless the
 /// server explains it.
-pub fn list(context: &Context, answer: Option<&ApiSecret>, none: &str) -> Outcome {
+pub fn print_list(context: &Context, answer: Option<&ApiSecret>, none: &str) -> Outcome {
     let keys = answer.and_then(|answer| answer.get("keys")).and_then(Value::as_array);
     let Some(keys) = keys.filter(|keys| !keys.is_empty()) else {
         if context.format == Format::Table {
             return match answer.map(ApiSecret::warnings).filter(|warnings| !warnings.is_empty()) {
                 Some(why) => {
-                    err(&warnings(why, &context.brand));
+                    print_error(&format_warnings(why, &context.brand));
                     Ok(0)
                 }
                 None => Err(Failure::server(none)),
             };
         }
-        structured(context, &json!({}))?;
+        print_structured(context, &json!({}))?;
         return Ok(super::EXIT_SERVER);
     };
     if context.format != Format::Table {
         return match answer.filter(|_| context.detailed()) {
-            Some(answer) => structured(context, answer),
-            None => structured(context, keys),
+            Some(answer) => print_structured(context, answer),
+            None => print_structured(context, keys),
         };
     }
     if let Some(answer) = answer.filter(|answer| !answer.warnings().is_empty()) {
-        err(&warnings(answer.warnings(), &context.brand));
+        print_error(&format_warnings(answer.warnings(), &context.brand));
     }
     let info = answer.and_then(|answer| answer.get("key_info")).and_then(Value::as_object);
     match info.filter(|_| context.detailed()) {
-        Some(info) => out(&table::detailed_keys(keys, info)),
+        Some(info) => print_line(&table::detailed_keys(keys, info)),
         None => {
-            let mut rows: Vec<Vec<String>> = keys.iter().map(|key| vec![value::go_text(key)]).collect();
+            let mut rows: Vec<Vec<String>> = keys.iter().map(|key| vec![value::format_like_go(key)]).collect();
             rows.sort();
-            out(&table::table(&["Keys"], &rows));
+            print_line(&table::format_table(&["Keys"], &rows));
         }
     }
     Ok(0)
 }
 
 /// Prints a sorted table of `Key` and `Value`, or JSON or YAML.
-pub fn map(context: &Context, data: &Map<String, Value>) -> Outcome {
+pub fn print_map(context: &Context, data: &Map<String, Value>) -> Outcome {
     match context.format {
         Format::Table => {
-            out(&table::map(data));
+            print_line(&table::format_map(data));
             Ok(0)
         }
-        _ => structured(context, data),
+        _ => print_structured(context, data),
     }
 }
 
 /// Returns the warnings as text; empty if there are none.
-pub fn warnings(warnings: &[String], brand: &Brand) -> String {
+pub fn format_warnings(warnings: &[String], brand: &Brand) -> String {
     if warnings.is_empty() {
         return String::new();
     }
     let mut text = format!("WARNING! The following warnings were returned from {}:\n\n", brand.product);
     for warning in warnings {
-        text.push_str(&wrap(&format!("* {warning}"), 2));
+        text.push_str(&wrap_text(&format!("* {warning}"), 2));
         text.push_str("\n\n");
     }
     text.pop();
@@ -203,7 +208,7 @@ pub fn warnings(warnings: &[String], brand: &Brand) -> String {
 }
 
 /// Formats JSON like Go's encoder: indented by two spaces, with `<`, `>` and `&` escaped.
-pub fn json_text(data: &impl Serialize) -> String {
+pub fn format_json(data: &impl Serialize) -> String {
     let text = serde_json::to_string_pretty(data).unwrap_or_else(|error| error.to_string());
     // These characters occur only within strings.
     text.replace('<', "\\u003c")
@@ -214,15 +219,15 @@ pub fn json_text(data: &impl Serialize) -> String {
 }
 
 /// Wraps text like Vault's client: at most 78 columns including the indent, and lines of similar length.
-pub fn wrap(text: &str, indent: usize) -> String {
+pub fn wrap_text(text: &str, indent: usize) -> String {
     let pad = " ".repeat(indent);
-    let lines = text.split('\n').flat_map(|paragraph| even_lines(paragraph, LINE_COLUMNS - indent));
+    let lines = text.split('\n').flat_map(|paragraph| balance_lines(paragraph, LINE_COLUMNS - indent));
     lines.map(|line| format!("{pad}{line}")).collect::<Vec<_>>().join("\n")
 }
 
 /// Breaks a paragraph so that the sum of the squared free columns of its lines is smallest. The last line does not
 /// count.
-fn even_lines(paragraph: &str, columns: usize) -> Vec<String> {
+fn balance_lines(paragraph: &str, columns: usize) -> Vec<String> {
     let words: Vec<&str> = paragraph.split(' ').collect();
     // For each word: the lowest cost from there on, and the start of the next line.
     let mut best = vec![(0, words.len()); words.len() + 1];
@@ -268,13 +273,13 @@ mod tests {
                         * Supplying a custom ID for the token uses the weaker SHA1 hashing instead\n  \
                         of the more secure SHA2-256 HMAC for token obfuscation. SHA1 hashed tokens\n  \
                         on the wire leads to less secure lookups.\n";
-        assert_eq!(warnings(&[long.to_string()], &brand), expected);
+        assert_eq!(format_warnings(&[long.to_string()], &brand), expected);
     }
 
     #[test]
     fn control_characters_are_removed() {
-        assert_eq!(harmless("a\tb\nc é"), "a\tb\nc é");
-        assert_eq!(harmless("\u{1b}]52;c;eA==\u{7}\u{9b}2J\r"), "\\u{1b}]52;c;eA==\\u{7}\\u{9b}2J\\u{d}");
+        assert_eq!(strip_control_chars("a\tb\nc é"), "a\tb\nc é");
+        assert_eq!(strip_control_chars("\u{1b}]52;c;eA==\u{7}\u{9b}2J\r"), "\\u{1b}]52;c;eA==\\u{7}\\u{9b}2J\\u{d}");
     }
 
     #[test]
@@ -284,15 +289,15 @@ mod tests {
         let expected = "  * Invalid path for a versioned K/V secrets engine. See the API docs for\n  \
                         the appropriate API endpoints to use. If using the OpenBao CLI, use 'bao kv\n  \
                         list' for this operation.";
-        assert_eq!(wrap(text, 2), expected);
+        assert_eq!(wrap_text(text, 2), expected);
         let long = "x".repeat(100);
-        assert_eq!(wrap(&format!("a {long} b\n\nc"), 0), format!("a\n{long}\nb\n\nc"));
-        assert_eq!(wrap("", 2), "  ");
+        assert_eq!(wrap_text(&format!("a {long} b\n\nc"), 0), format!("a\n{long}\nb\n\nc"));
+        assert_eq!(wrap_text("", 2), "  ");
     }
 
     #[test]
     fn json_has_the_format_of_go() {
         let expected = "{\n  \"a\": \"\\u003c\\u0026\\u003e\",\n  \"l\": [],\n  \"m\": {}\n}";
-        assert_eq!(json_text(&json!({ "m": {}, "l": [], "a": "<&>" })), expected);
+        assert_eq!(format_json(&json!({ "m": {}, "l": [], "a": "<&>" })), expected);
     }
 }

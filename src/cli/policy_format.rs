@@ -9,16 +9,16 @@ use crate::policy::Policy;
 /// Formats a policy. The error says why the text is not a policy.
 pub fn format(text: &str) -> Result<String, String> {
     Policy::parse("policy", text).map_err(|error| error.to_string())?;
-    let body: Body = braces_moved(text).parse().map_err(|error: hcl_edit::parser::Error| error.to_string())?;
+    let body: Body = normalize_braces(text).parse().map_err(|error: hcl_edit::parser::Error| error.to_string())?;
     let mut out = String::new();
     write_body(&body, 0, &mut out);
-    out.push_str(&comments(body.decor().suffix(), 0));
+    out.push_str(&leading_comments(body.decor().suffix(), 0));
     Ok(out)
 }
 
 /// Moves braces to the places where the parser of HCL 2 needs them; only that parser keeps comments. An opening brace
 /// must end the line of the block's head, and a closing one needs its own line. Policies may have them anywhere.
-fn braces_moved(text: &str) -> String {
+fn normalize_braces(text: &str) -> String {
     let mut out = String::new();
     let (mut depth, mut in_string, mut in_comment) = (0_usize, false, false);
     let mut chars = text.chars().peekable();
@@ -66,8 +66,9 @@ fn write_body(body: &Body, depth: usize, out: &mut String) {
             Structure::Attribute(attribute) => attribute.decor().prefix(),
             Structure::Block(block) => block.decor().prefix(),
         };
-        let comments = comments(prefix, depth);
-        let apart = !is_short(structure, depth) || at > 0 && !is_short(structures[at - 1], depth);
+        let comments = leading_comments(prefix, depth);
+        let apart =
+            !is_one_line_attribute(structure, depth) || at > 0 && !is_one_line_attribute(structures[at - 1], depth);
         if at > 0 && (apart || !comments.is_empty()) {
             out.push('\n');
         }
@@ -76,9 +77,9 @@ fn write_body(body: &Body, depth: usize, out: &mut String) {
             Structure::Block(block) => write_block(block, depth, out),
             Structure::Attribute(attribute) => {
                 let width = key_width(&structures, at, depth);
-                let value = expression(&attribute.value, depth);
-                out.push_str(&format!("{}{:width$} = {value}", pad(depth), attribute.key.as_str()));
-                out.push_str(&trailing(attribute.decor().suffix().or(attribute.value.decor().suffix())));
+                let value = format_expression(&attribute.value, depth);
+                out.push_str(&format!("{}{:width$} = {value}", indentation(depth), attribute.key.as_str()));
+                out.push_str(&trailing_comment(attribute.decor().suffix().or(attribute.value.decor().suffix())));
                 out.push('\n');
             }
         }
@@ -94,8 +95,8 @@ fn write_block(block: &Block, depth: usize, out: &mut String) {
             hcl_edit::structure::BlockLabel::String(text) => format!(" {:?}", text.as_str()),
         })
         .collect();
-    out.push_str(&format!("{}{}{} {{", pad(depth), Ident::as_str(&block.ident), labels.concat()));
-    let inner_end = comments(block.body.decor().suffix(), depth + 1);
+    out.push_str(&format!("{}{}{} {{", indentation(depth), Ident::as_str(&block.ident), labels.concat()));
+    let inner_end = leading_comments(block.body.decor().suffix(), depth + 1);
     if block.body.is_empty() && inner_end.is_empty() {
         out.push_str("}\n");
         return;
@@ -103,25 +104,27 @@ fn write_block(block: &Block, depth: usize, out: &mut String) {
     out.push('\n');
     write_body(&block.body, depth + 1, out);
     out.push_str(&inner_end);
-    out.push_str(&format!("{}}}\n", pad(depth)));
+    out.push_str(&format!("{}}}\n", indentation(depth)));
 }
 
 /// Formats a value. A list on one line stays on one line; otherwise each element gets a line.
-fn expression(value: &Expression, depth: usize) -> String {
+fn format_expression(value: &Expression, depth: usize) -> String {
     match value {
         Expression::Array(array) => {
             let source = value.to_string();
-            let elements: Vec<String> = array.iter().map(|element| expression(element, depth + 1)).collect();
+            let elements: Vec<String> = array.iter().map(|element| format_expression(element, depth + 1)).collect();
             if !source.contains('\n') {
                 return format!("[{}]", elements.join(", "));
             }
-            let pad_in = pad(depth + 1);
+            let pad_in = indentation(depth + 1);
             let lines: Vec<String> = array
                 .iter()
                 .zip(elements)
-                .map(|(element, text)| format!("{}{pad_in}{text},\n", comments(element.decor().prefix(), depth + 1)))
+                .map(|(element, text)| {
+                    format!("{}{pad_in}{text},\n", leading_comments(element.decor().prefix(), depth + 1))
+                })
                 .collect();
-            format!("[\n{}{}]", lines.concat(), pad(depth))
+            format!("[\n{}{}]", lines.concat(), indentation(depth))
         }
         Expression::Object(object) => {
             let entries: Vec<(String, String)> = object
@@ -129,9 +132,9 @@ fn expression(value: &Expression, depth: usize) -> String {
                 .map(|(key, value)| {
                     let key = match key {
                         hcl_edit::expr::ObjectKey::Ident(ident) => format!("{:?}", ident.as_str()),
-                        hcl_edit::expr::ObjectKey::Expression(key) => expression(key, depth + 1),
+                        hcl_edit::expr::ObjectKey::Expression(key) => format_expression(key, depth + 1),
                     };
-                    (key, expression(value.expr(), depth + 1))
+                    (key, format_expression(value.expr(), depth + 1))
                 })
                 .collect();
             if entries.is_empty() {
@@ -140,25 +143,27 @@ fn expression(value: &Expression, depth: usize) -> String {
             // Aligns entries that have one line each; others are separate.
             let is_column = value.to_string().trim().contains('\n') && entries.iter().all(|(_, v)| !v.contains('\n'));
             let width = if is_column { entries.iter().map(|(key, _)| key.len()).max().unwrap_or(0) } else { 0 };
-            let lines: Vec<String> =
-                entries.iter().map(|(key, value)| format!("{}{key:width$} = {value}\n", pad(depth + 1))).collect();
-            format!("{{\n{}{}}}", lines.join(if is_column { "" } else { "\n" }), pad(depth))
+            let lines: Vec<String> = entries
+                .iter()
+                .map(|(key, value)| format!("{}{key:width$} = {value}\n", indentation(depth + 1)))
+                .collect();
+            format!("{{\n{}{}}}", lines.join(if is_column { "" } else { "\n" }), indentation(depth))
         }
         other => other.to_string().trim().to_string(),
     }
 }
 
 /// Returns whether this is an attribute on one line.
-fn is_short(structure: &Structure, depth: usize) -> bool {
-    matches!(structure, Structure::Attribute(attribute) if !expression(&attribute.value, depth).contains('\n'))
+fn is_one_line_attribute(structure: &Structure, depth: usize) -> bool {
+    matches!(structure, Structure::Attribute(attribute) if !format_expression(&attribute.value, depth).contains('\n'))
 }
 
 /// Returns the width of the keys of a short attribute and its neighbours.
 fn key_width(structures: &[&Structure], at: usize, depth: usize) -> usize {
-    if !is_short(structures[at], depth) {
+    if !is_one_line_attribute(structures[at], depth) {
         return 0;
     }
-    let short = |structure: &&&Structure| is_short(structure, depth);
+    let short = |structure: &&&Structure| is_one_line_attribute(structure, depth);
     let before = structures[..at].iter().rev().take_while(short);
     let keys = structures[at..].iter().take_while(short).chain(before).filter_map(|structure| match structure {
         Structure::Attribute(attribute) => Some(attribute.key.as_str().len()),
@@ -168,14 +173,14 @@ fn key_width(structures: &[&Structure], at: usize, depth: usize) -> usize {
 }
 
 /// Returns the comments before a structure, one a line, indented.
-fn comments(raw: Option<&hcl_edit::RawString>, depth: usize) -> String {
+fn leading_comments(raw: Option<&hcl_edit::RawString>, depth: usize) -> String {
     let text = raw.map(|raw| raw.to_string()).unwrap_or_default();
     let lines = text.lines().map(str::trim).filter(|line| !line.is_empty());
-    lines.map(|line| format!("{}{line}\n", pad(depth))).collect()
+    lines.map(|line| format!("{}{line}\n", indentation(depth))).collect()
 }
 
 /// Returns the comment at the end of a line.
-fn trailing(raw: Option<&hcl_edit::RawString>) -> String {
+fn trailing_comment(raw: Option<&hcl_edit::RawString>) -> String {
     let text = raw.map(|raw| raw.to_string()).unwrap_or_default();
     match text.trim() {
         "" => String::new(),
@@ -183,7 +188,7 @@ fn trailing(raw: Option<&hcl_edit::RawString>) -> String {
     }
 }
 
-fn pad(depth: usize) -> String {
+fn indentation(depth: usize) -> String {
     "  ".repeat(depth)
 }
 

@@ -21,7 +21,7 @@ struct Counts {
 
 impl Progress {
     /// Sets the total number of bytes.
-    pub fn expect(&self, bytes: u64) {
+    pub fn set_total(&self, bytes: u64) {
         self.0.all.store(bytes, Ordering::Relaxed);
     }
 
@@ -38,12 +38,12 @@ impl Progress {
 }
 
 /// Waits for `work`. If it takes long, a terminal shows `what`.
-pub async fn during<T>(what: &str, work: impl Future<Output = T>) -> T {
-    measured(what, &Progress::default(), work).await
+pub async fn with_spinner<T>(what: &str, work: impl Future<Output = T>) -> T {
+    with_progress_bar(what, &Progress::default(), work).await
 }
 
-/// Like [`during`], for work that counts its progress.
-pub async fn measured<T>(what: &str, progress: &Progress, work: impl Future<Output = T>) -> T {
+/// Like [`with_spinner`], for work that counts its progress.
+pub async fn with_progress_bar<T>(what: &str, progress: &Progress, work: impl Future<Output = T>) -> T {
     if !std::io::stderr().is_terminal() {
         return work.await;
     }
@@ -61,8 +61,8 @@ pub async fn measured<T>(what: &str, progress: &Progress, work: impl Future<Outp
             }
             _ = ticks.tick() => {
                 let text = match progress.percent() {
-                    Some(percent) => share(what, percent, started.elapsed()),
-                    None => line(what, step, started.elapsed()),
+                    Some(percent) => format_progress_bar(what, percent, started.elapsed()),
+                    None => format_spinner(what, step, started.elapsed()),
                 };
                 draw(&format!("\r{text}\x1b[K"));
             }
@@ -77,7 +77,7 @@ fn draw(text: &str) {
 }
 
 /// Formats `[  ====    ] Waiting for the server, 3 s`. The duration is unknown, so the bar only moves.
-fn line(what: &str, step: usize, elapsed: Duration) -> String {
+fn format_spinner(what: &str, step: usize, elapsed: Duration) -> String {
     let ways = BAR_COLUMNS - BAR.len();
     let at = match step % (2 * ways) {
         there if there <= ways => there,
@@ -87,7 +87,7 @@ fn line(what: &str, step: usize, elapsed: Duration) -> String {
 }
 
 /// Formats `[=======             ] Restoring the snapshot, 35 %, 3 s`.
-fn share(what: &str, percent: usize, elapsed: Duration) -> String {
+fn format_progress_bar(what: &str, percent: usize, elapsed: Duration) -> String {
     let full = BAR_COLUMNS * percent / 100;
     let (done, left) = ("=".repeat(full), " ".repeat(BAR_COLUMNS - full));
     format!("[{done}{left}] {what}, {percent} %, {} s", elapsed.as_secs())
@@ -104,7 +104,7 @@ mod tests {
 
     #[test]
     fn the_bar_moves_back_and_forth() {
-        let bar = |step| line("Moving", step, Duration::from_secs(3));
+        let bar = |step| format_spinner("Moving", step, Duration::from_secs(3));
         assert_eq!(bar(0), "[====                ] Moving, 3 s");
         assert_eq!(bar(2), "[  ====              ] Moving, 3 s");
         assert_eq!(bar(16), "[                ====] Moving, 3 s");
@@ -117,18 +117,24 @@ mod tests {
     fn a_known_share_fills_the_bar() {
         let progress = Progress::default();
         assert_eq!(progress.percent(), None);
-        progress.expect(200);
+        progress.set_total(200);
         progress.add(71);
         assert_eq!(progress.percent(), Some(35));
-        assert_eq!(share("Reading", 35, Duration::from_secs(3)), "[=======             ] Reading, 35 %, 3 s");
+        assert_eq!(
+            format_progress_bar("Reading", 35, Duration::from_secs(3)),
+            "[=======             ] Reading, 35 %, 3 s"
+        );
         // A log may grow while it is read.
         progress.add(1000);
         assert_eq!(progress.percent(), Some(100));
-        assert_eq!(share("Reading", 100, Duration::from_secs(4)), "[====================] Reading, 100 %, 4 s");
+        assert_eq!(
+            format_progress_bar("Reading", 100, Duration::from_secs(4)),
+            "[====================] Reading, 100 %, 4 s"
+        );
     }
 
     #[tokio::test]
     async fn returns_the_result_of_the_work() {
-        assert_eq!(during("x", async { 7 }).await, 7);
+        assert_eq!(with_spinner("x", async { 7 }).await, 7);
     }
 }

@@ -6,14 +6,14 @@ use rustix::termios::{LocalModes, OptionalActions, tcgetattr, tcsetattr};
 
 /// Prints `question` to `to` and reads a line from standard input without echo. If standard input is not a terminal,
 /// the error has the text of Vault's client. Ctrl-C cancels.
-pub fn hidden(question: &str, mut to: impl Write) -> Result<String, String> {
+pub fn read_hidden(question: &str, mut to: impl Write) -> Result<String, String> {
     let _ = write!(to, "{question}").and_then(|()| to.flush());
-    let answer = without_echo();
+    let answer = read_without_echo();
     let _ = writeln!(to);
     answer
 }
 
-fn without_echo() -> Result<String, String> {
+fn read_without_echo() -> Result<String, String> {
     let stdin = std::io::stdin();
     let before = tcgetattr(&stdin).map_err(|_| "file descriptor 0 is not a terminal".to_string())?;
     let mut quiet = before.clone();

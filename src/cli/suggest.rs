@@ -2,7 +2,7 @@
 
 /// Returns the candidate that is nearest to `word`. Returns `None` if even that has more than one mistake, or more
 /// than one in three letters. A name that begins with `word` counts as near.
-pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
+pub fn closest_match<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let word = word.to_lowercase();
     let distance = |name: &str| match name.strip_prefix(&word) {
         Some(rest) if word.chars().count() >= BEGINNING_MIN => Some(rest.len().min(1)),
@@ -12,8 +12,13 @@ pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) ->
 }
 
 /// Adds the nearest name to `message`, with the text `before` in front of it.
-pub fn hint<'a>(message: String, word: &str, before: &str, names: impl IntoIterator<Item = &'a str>) -> String {
-    match nearest(word, names) {
+pub fn add_suggestion<'a>(
+    message: String,
+    word: &str,
+    before: &str,
+    names: impl IntoIterator<Item = &'a str>,
+) -> String {
+    match closest_match(word, names) {
         Some(name) => format!("{message}\nDid you mean {before}{name}?"),
         None => message,
     }
@@ -39,9 +44,9 @@ mod tests {
             ("", None),
             ("é", None),
         ] {
-            assert_eq!(nearest(word, names), meant, "{word}");
+            assert_eq!(closest_match(word, names), meant, "{word}");
         }
-        assert_eq!(hint("no -x".into(), "lst", "-", names), "no -x\nDid you mean -list?");
-        assert_eq!(hint("no".into(), "quux", "-", names), "no");
+        assert_eq!(add_suggestion("no -x".into(), "lst", "-", names), "no -x\nDid you mean -list?");
+        assert_eq!(add_suggestion("no".into(), "quux", "-", names), "no");
     }
 }

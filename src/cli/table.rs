@@ -2,32 +2,32 @@
 
 use serde_json::{Map, Value};
 
-use super::value::{field_text, go_text, go_time, human_duration, quoted_list};
+use super::value::{field_text, format_go_time, format_like_go, human_duration, quoted_list};
 use crate::client::ApiSecret;
 
 pub type Row = (String, String);
 
-pub fn table(header: &[&str], rows: &[Vec<String>]) -> String {
+pub fn format_table(header: &[&str], rows: &[Vec<String>]) -> String {
     let dashes = header.iter().map(|title| "-".repeat(title.len())).collect();
     let mut lines: Vec<Vec<String>> = vec![header.iter().map(|title| title.to_string()).collect(), dashes];
     lines.extend(rows.iter().cloned());
-    columns(&lines)
+    format_columns(&lines)
 }
 
-pub fn key_value(rows: &[Row]) -> String {
+pub fn format_key_values(rows: &[Row]) -> String {
     let rows: Vec<Vec<String>> = rows.iter().map(|(key, value)| vec![key.clone(), value.clone()]).collect();
-    table(&["Key", "Value"], &rows)
+    format_table(&["Key", "Value"], &rows)
 }
 
 /// Returns a map as a sorted table of `Key` and `Value`.
-pub fn map(data: &Map<String, Value>) -> String {
-    let mut rows: Vec<Row> = data.iter().map(|(key, value)| (key.clone(), go_text(value))).collect();
+pub fn format_map(data: &Map<String, Value>) -> String {
+    let mut rows: Vec<Row> = data.iter().map(|(key, value)| (key.clone(), format_like_go(value))).collect();
     rows.sort();
-    key_value(&rows)
+    format_key_values(&rows)
 }
 
 /// Returns aligned columns without a header.
-pub fn columns(lines: &[Vec<String>]) -> String {
+pub fn format_columns(lines: &[Vec<String>]) -> String {
     let cell = |text: &str| match text.trim() {
         "" => "n/a".to_string(),
         text => text.to_string(),
@@ -45,7 +45,7 @@ pub fn columns(lines: &[Vec<String>]) -> String {
     for line in &lines {
         let mut text = String::new();
         for (at, cell) in line.iter().enumerate() {
-            text.push_str(&indented(cell, text.chars().count()));
+            text.push_str(&indent_continuation(cell, text.chars().count()));
             if at + 1 < line.len() {
                 text.push_str(&" ".repeat(widths[at] - cell.chars().count() + GAP));
             }
@@ -57,7 +57,7 @@ pub fn columns(lines: &[Vec<String>]) -> String {
 
 /// Indents the further lines of a value to its column, if one of them could pass for a row. Lines of PEM cannot, and stay
 /// as they are for copying.
-fn indented(value: &str, column: usize) -> String {
+fn indent_continuation(value: &str, column: usize) -> String {
     let looks_like_row = |line: &str| line.trim().contains(char::is_whitespace) && !line.starts_with("-----");
     match value.lines().skip(1).any(looks_like_row) {
         true => value.replace('\n', &format!("\n{}", " ".repeat(column))),
@@ -68,11 +68,11 @@ fn indented(value: &str, column: usize) -> String {
 /// Returns `=== Title ===`, as wide as a table of `data` would be if each value had five characters.
 pub fn map_header(title: &str, data: &Map<String, Value>) -> String {
     let longest = data.keys().map(String::len).max().unwrap_or(0);
-    padded(title, longest + GAP + "value".len())
+    pad_title(title, longest + GAP + "value".len())
 }
 
 /// Returns `=== Title ===`, at least `total` wide if there is space for the signs.
-pub fn padded(title: &str, total: usize) -> String {
+pub fn pad_title(title: &str, total: usize) -> String {
     let mut signs = total.saturating_sub(title.len() + 2);
     if signs == 0 {
         signs = 4;
@@ -109,14 +109,14 @@ pub fn secret_rows(secret: &ApiSecret) -> Vec<Row> {
         add("identity_policies", quoted_list(auth.identity_policies.as_ref()));
         add("policies", quoted_list(auth.policies.as_ref()));
         for (key, value) in auth.metadata.iter().flatten() {
-            add(&format!("token_meta_{key}"), go_text(value));
+            add(&format!("token_meta_{key}"), format_like_go(value));
         }
     }
     if let Some(wrap) = &secret.wrap_info {
         add("wrapping_token:", wrap.token.clone());
         add("wrapping_accessor:", wrap.accessor.clone());
         add("wrapping_token_ttl:", human_duration(wrap.ttl));
-        add("wrapping_token_creation_time:", go_time(&wrap.creation_time));
+        add("wrapping_token_creation_time:", format_go_time(&wrap.creation_time));
         add("wrapping_token_creation_path:", wrap.creation_path.clone());
         if !wrap.wrapped_accessor.is_empty() {
             add("wrapped_accessor:", wrap.wrapped_accessor.clone());
@@ -138,14 +138,14 @@ pub fn detailed_keys(keys: &[Value], info: &Map<String, Value>) -> String {
     let header: Vec<&str> = std::iter::once("Keys").chain(fields.iter().map(|field| field.as_str())).collect();
     let rows: Vec<Vec<String>> = keys
         .iter()
-        .map(go_text)
+        .map(format_like_go)
         .map(|key| {
             let values = fields.iter().map(|field| info.get(&key).and_then(|info| info.get(field.as_str())));
-            let cells = values.map(|value| value.map_or_else(String::new, go_text)).collect::<Vec<_>>();
+            let cells = values.map(|value| value.map_or_else(String::new, format_like_go)).collect::<Vec<_>>();
             std::iter::once(key.clone()).chain(cells).collect()
         })
         .collect();
-    table(&header, &rows)
+    format_table(&header, &rows)
 }
 
 const GAP: usize = 4;
@@ -160,16 +160,16 @@ mod tests {
         let rows =
             vec![("created_time".to_string(), "2026".to_string()), ("deletion_time".to_string(), " ".to_string())];
         let expected = "Key              Value\n---              -----\ncreated_time     2026\ndeletion_time    n/a";
-        assert_eq!(key_value(&rows), expected);
+        assert_eq!(format_key_values(&rows), expected);
         let peers = [vec!["n1".into(), "127.0.0.1:18401".into(), "leader".into(), "true".into()]];
         let expected = "Node    Address            State     Voter\n----    -------            -----     -----\n\
                         n1      127.0.0.1:18401    leader    true";
-        assert_eq!(table(&["Node", "Address", "State", "Voter"], &peers), expected);
+        assert_eq!(format_table(&["Node", "Address", "State", "Voter"], &peers), expected);
     }
 
     #[test]
     fn a_line_break_makes_no_row() {
-        let row = |key: &str, value: &str| columns(&[vec![key.to_string(), value.to_string()]]);
+        let row = |key: &str, value: &str| format_columns(&[vec![key.to_string(), value.to_string()]]);
         assert_eq!(row("note", "x\npolicies    [root]"), "note    x\n        policies    [root]");
         assert_eq!(row("a\nb", "c"), "a\\nb    c");
         let pem = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----";
@@ -178,9 +178,9 @@ mod tests {
 
     #[test]
     fn headers_have_the_format_of_vaults_client() {
-        assert_eq!(padded("Secret Path", "secret/data/a".len()), "== Secret Path ==");
-        assert_eq!(padded("Secret Path", "secret/data/b/c".len()), "= Secret Path =");
-        assert_eq!(padded("Secret Path", 33), "========== Secret Path ==========");
+        assert_eq!(pad_title("Secret Path", "secret/data/a".len()), "== Secret Path ==");
+        assert_eq!(pad_title("Secret Path", "secret/data/b/c".len()), "= Secret Path =");
+        assert_eq!(pad_title("Secret Path", 33), "========== Secret Path ==========");
         let data = |value: Value| value.as_object().cloned().unwrap();
         assert_eq!(map_header("Data", &data(json!({ "x": 1 }))), "== Data ==");
         assert_eq!(map_header("Data", &data(json!({ "arr": 1 }))), "=== Data ===");
@@ -199,6 +199,6 @@ mod tests {
                         token_accessor       a\ntoken_duration       ∞\ntoken_renewable      false\n\
                         token_policies       [\"root\"]\nidentity_policies    []\npolicies             [\"root\"]\n\
                         token_meta_a         b";
-        assert_eq!(key_value(&secret_rows(&secret)), expected);
+        assert_eq!(format_key_values(&secret_rows(&secret)), expected);
     }
 }

@@ -11,10 +11,10 @@ use crate::secret::Secret;
 
 /// Returns the stored token for the server at `address`; empty if there is none.
 pub async fn get(runtime: &Runtime, env: &Env, address: &str) -> Result<Secret, Failure> {
-    if let Some(helper) = helper(runtime, env).await? {
-        return Ok(Secret::new(ask(runtime, helper, address, "get", Vec::new()).await?.trim_ascii().to_vec()));
+    if let Some(helper) = find_helper(runtime, env).await? {
+        return Ok(Secret::new(run_helper(runtime, helper, address, "get", Vec::new()).await?.trim_ascii().to_vec()));
     }
-    let Some(path) = path(env) else {
+    let Some(path) = token_file_path(env) else {
         return Ok(Secret::default());
     };
     let stored = runtime.disk.read_if_exists(&path).await;
@@ -24,23 +24,23 @@ pub async fn get(runtime: &Runtime, env: &Env, address: &str) -> Result<Secret, 
 }
 
 pub async fn store(runtime: &Runtime, env: &Env, address: &str, token: &str) -> Result<(), Failure> {
-    if let Some(helper) = helper(runtime, env).await? {
-        return ask(runtime, helper, address, "store", token.trim().into()).await.map(drop);
+    if let Some(helper) = find_helper(runtime, env).await? {
+        return run_helper(runtime, helper, address, "store", token.trim().into()).await.map(drop);
     }
-    let path = path(env).ok_or_else(|| Failure::server("HOME is not set"))?;
+    let path = token_file_path(env).ok_or_else(|| Failure::server("HOME is not set"))?;
     let bytes = bytes::Bytes::copy_from_slice(token.trim().as_bytes());
     let stored = runtime.disk.replace_shared(&path, bytes, &runtime.entropy).await;
     stored.map_err(|error| Failure::server(format!("{}: {error}", path.display())))
 }
 
 /// Returns the path in `VAULT_TOKEN_PATH`, or else that of the file in the home directory.
-fn path(env: &Env) -> Option<PathBuf> {
+fn token_file_path(env: &Env) -> Option<PathBuf> {
     env.setting("TOKEN_PATH").map(PathBuf::from).or_else(|| Some(env.home()?.join(".vault-token")))
 }
 
 /// Returns the program `token_helper` of the client's configuration: the file in `VAULT_CONFIG_PATH`, else `~/.vault`
 /// or `~/.bao`.
-async fn helper(runtime: &Runtime, env: &Env) -> Result<Option<String>, Failure> {
+async fn find_helper(runtime: &Runtime, env: &Env) -> Result<Option<String>, Failure> {
     let files = match (env.setting("CONFIG_PATH"), env.home()) {
         (Some(path), _) => vec![PathBuf::from(path)],
         (None, Some(home)) => vec![home.join(".vault"), home.join(".bao")],
@@ -66,7 +66,7 @@ async fn helper(runtime: &Runtime, env: &Env) -> Result<Option<String>, Failure>
 
 /// Runs a helper. It stores one token for each server, and identifies the server by these variables, which a flag may
 /// have overridden.
-async fn ask(
+async fn run_helper(
     runtime: &Runtime,
     helper: String,
     address: &str,
@@ -75,7 +75,7 @@ async fn ask(
 ) -> Result<Vec<u8>, Failure> {
     let command = format!("{helper} {operation}");
     let variables = ["HOLDFAST_ADDR", "BAO_ADDR", "VAULT_ADDR"].map(|name| (name, address.to_string()));
-    let answer = runtime.offload.run(Pool::Compute, move || real::shell(&command, &variables, &input)).await;
+    let answer = runtime.offload.run(Pool::Compute, move || real::run_shell(&command, &variables, &input)).await;
     answer.map_err(|error| Failure::server(format!("token helper: {error}")))
 }
 
@@ -90,7 +90,7 @@ mod tests {
         let file = home.path().join("client.hcl");
         let helper = "token_helper = \"echo $VAULT_ADDR-$BAO_ADDR; true\"\n";
         runtime.disk.replace(&file, helper.into()).await.unwrap();
-        let env = Env::of(&[("CONFIG_PATH", "x"), ("VAULT_CONFIG_PATH", file.to_str().unwrap())]);
+        let env = Env::from_pairs(&[("CONFIG_PATH", "x"), ("VAULT_CONFIG_PATH", file.to_str().unwrap())]);
         let token = get(&runtime, &env, "https://a:1").await.unwrap();
         assert_eq!(token.danger_expose_text(), "https://a:1-https://a:1");
     }

@@ -8,21 +8,21 @@ use crate::client::ApiSecret;
 use crate::client::secret::{ApiAuth, WrapInfo};
 
 /// Formats a value like Go: `map[a:1 b:[x y]]`, `<nil>`, `true`, `text`.
-pub fn go_text(value: &Value) -> String {
+pub fn format_like_go(value: &Value) -> String {
     match value {
         Value::Null => "<nil>".to_string(),
         Value::Bool(flag) => flag.to_string(),
         Value::Number(number) => number.to_string(),
         Value::String(text) => text.clone(),
-        Value::Array(values) => format!("[{}]", values.iter().map(go_text).collect::<Vec<_>>().join(" ")),
-        Value::Object(map) => go_map(map),
+        Value::Array(values) => format!("[{}]", values.iter().map(format_like_go).collect::<Vec<_>>().join(" ")),
+        Value::Object(map) => format_go_map(map),
     }
 }
 
-fn go_map(map: &Map<String, Value>) -> String {
+fn format_go_map(map: &Map<String, Value>) -> String {
     let mut pairs: Vec<_> = map.iter().collect();
     pairs.sort_by_key(|(key, _)| *key);
-    let pairs: Vec<String> = pairs.iter().map(|(key, value)| format!("{key}:{}", go_text(value))).collect();
+    let pairs: Vec<String> = pairs.iter().map(|(key, value)| format!("{key}:{}", format_like_go(value))).collect();
     format!("map[{}]", pairs.join(" "))
 }
 
@@ -37,9 +37,9 @@ pub fn field_text(key: &str, value: &Value) -> String {
     match value {
         Value::Number(_) if is_duration(key) => match value.as_i64() {
             Some(seconds) => human_duration(seconds),
-            None => go_text(value),
+            None => format_like_go(value),
         },
-        _ => go_text(value),
+        _ => format_like_go(value),
     }
 }
 
@@ -50,7 +50,7 @@ fn is_duration(key: &str) -> bool {
 
 /// Formats seconds like Go, but without zero parts at the end: `768h`, `1h30m`, `45s`, `0s`.
 pub fn human_duration(seconds: i64) -> String {
-    let mut text = crate::duration::go_text(Duration::from_secs(seconds.unsigned_abs()));
+    let mut text = crate::duration::format_like_go(Duration::from_secs(seconds.unsigned_abs()));
     if text.ends_with("m0s") {
         text.truncate(text.len() - 2);
     }
@@ -65,7 +65,7 @@ pub fn secret_field(secret: &ApiSecret, name: &str) -> Option<Value> {
     let special = match (&secret.auth, &secret.wrap_info) {
         (Some(auth), _) => auth_field(auth, name),
         (None, Some(wrap)) => wrap_field(wrap, name),
-        (None, None) => plain_field(secret, name),
+        (None, None) => envelope_field(secret, name),
     };
     special.or_else(|| secret.get(name).cloned())
 }
@@ -96,7 +96,7 @@ fn wrap_field(wrap: &WrapInfo, name: &str) -> Option<Value> {
     })
 }
 
-fn plain_field(secret: &ApiSecret, name: &str) -> Option<Value> {
+fn envelope_field(secret: &ApiSecret, name: &str) -> Option<Value> {
     Some(match name {
         "lease_duration" | "refresh_interval" => secret.lease_duration.into(),
         "lease_id" => secret.lease_id.clone().into(),
@@ -112,7 +112,7 @@ fn plain_field(secret: &ApiSecret, name: &str) -> Option<Value> {
 }
 
 /// Converts RFC 3339 to the form in which Go prints a time: `2026-11-24 22:56:13.92222391 +0000 UTC`.
-pub fn go_time(rfc3339: &str) -> String {
+pub fn format_go_time(rfc3339: &str) -> String {
     match rfc3339.strip_suffix('Z').and_then(|text| text.split_once('T')) {
         Some((date, time)) => format!("{date} {time} +0000 UTC"),
         None => rfc3339.to_string(),
@@ -127,9 +127,9 @@ mod tests {
     #[test]
     fn values_have_the_format_of_go() {
         let value = json!({"arr":[1,"a",null],"b":true,"e":"","m":{"x":1,"y":{"z":[]}},"nul":null});
-        assert_eq!(go_text(&value), "map[arr:[1 a <nil>] b:true e: m:map[x:1 y:map[z:[]]] nul:<nil>]");
+        assert_eq!(format_like_go(&value), "map[arr:[1 a <nil>] b:true e: m:map[x:1 y:map[z:[]]] nul:<nil>]");
         assert_eq!(quoted_list(Some(&vec!["default".into(), "x".into()])), r#"["default" "x"]"#);
-        assert_eq!(go_time("2026-11-24T22:56:13.92222391Z"), "2026-11-24 22:56:13.92222391 +0000 UTC");
+        assert_eq!(format_go_time("2026-11-24T22:56:13.92222391Z"), "2026-11-24 22:56:13.92222391 +0000 UTC");
     }
 
     #[test]

@@ -84,7 +84,7 @@ impl ClientConfig {
         config.namespace = text("NAMESPACE");
         // Invalid values are sent unchanged, and the server refuses them.
         config.wrap_ttl = text("WRAP_TTL").map(|text| match crate::duration::parse(&text) {
-            Some(ttl) if !ttl.is_zero() => crate::duration::go_text(ttl),
+            Some(ttl) if !ttl.is_zero() => crate::duration::format_like_go(ttl),
             _ => text,
         });
         config.mfa = text("MFA").into_iter().collect();
@@ -100,7 +100,7 @@ impl ClientConfig {
                 _ => return Err("both client cert and client key must be provided".to_string()),
             },
             server_name: text("TLS_SERVER_NAME"),
-            skip_verify: boolean(&get, "SKIP_VERIFY")?,
+            skip_verify: read_bool_variable(&get, "SKIP_VERIFY")?,
             any_name: false,
         };
         if config.tls.client_cert.is_some() != config.tls.client_key.is_some() {
@@ -118,16 +118,16 @@ impl ClientConfig {
             let limit = RateLimit::parse(&text);
             config.rate_limit = Some(limit.ok_or_else(|| format!("{name} was provided but incorrectly formatted"))?);
         }
-        if let (Some((name, _)), true) = (get("SRV_LOOKUP"), boolean(&get, "SRV_LOOKUP")?) {
+        if let (Some((name, _)), true) = (get("SRV_LOOKUP"), read_bool_variable(&get, "SRV_LOOKUP")?) {
             return Err(format!("{name} is not supported: give the address with its port"));
         }
-        config.disable_redirects = boolean(&get, "DISABLE_REDIRECTS")?;
+        config.disable_redirects = read_bool_variable(&get, "DISABLE_REDIRECTS")?;
         config.proxies.all = text("PROXY_ADDR").or_else(|| text("HTTP_PROXY"));
         Ok(config)
     }
 }
 
-fn boolean(get: &impl Fn(&str) -> Option<(String, String)>, name: &str) -> Result<bool, String> {
+fn read_bool_variable(get: &impl Fn(&str) -> Option<(String, String)>, name: &str) -> Result<bool, String> {
     let Some((name, value)) = get(name) else {
         return Ok(false);
     };
@@ -174,7 +174,7 @@ mod tests {
         ]);
         let config = config.unwrap();
         assert_eq!(config.address, "http://agent");
-        assert!(config.token.same(b"t"));
+        assert!(config.token.constant_time_eq(b"t"));
         assert_eq!((config.namespace.as_deref(), config.wrap_ttl.as_deref()), (Some("ns"), Some("30s")));
         assert_eq!(config.mfa, ["m:1"]);
         let tls = &config.tls;

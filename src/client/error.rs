@@ -13,7 +13,7 @@ pub enum ClientError {
     #[error("{0}")]
     Api(Box<ApiError>),
     /// No answer arrived.
-    #[error("{} {url:?}: {reason}", title(.method))]
+    #[error("{} {url:?}: {reason}", capitalize_method(.method))]
     Transport {
         method: Method,
         url: String,
@@ -103,7 +103,7 @@ impl fmt::Display for ApiError {
 }
 
 /// Returns `Get`, `Put` and so on, the start of error messages of Go's HTTP client.
-fn title(method: &Method) -> String {
+fn capitalize_method(method: &Method) -> String {
     let (first, rest) = method.as_str().split_at(1);
     format!("{first}{}", rest.to_ascii_lowercase())
 }

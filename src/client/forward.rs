@@ -11,10 +11,10 @@ use http::{HeaderMap, Method, StatusCode};
 use hyper::body::{Body as _, Frame, Incoming, SizeHint};
 
 use super::Client;
-use crate::outbound::pool::{Outgoing, Sender, describe};
+use crate::outbound::pool::{OutgoingRequest, Sender, innermost_reason};
 use crate::outbound::{Address, Body};
 
-pub use crate::outbound::Broken;
+pub use crate::outbound::TransportError;
 
 /// A request of another client.
 pub struct Passed {
@@ -56,18 +56,18 @@ impl Client {
     ///
     /// # Errors
     /// If no answer starts within the client's timeout.
-    pub async fn pass(&self, request: Passed) -> Result<PassedAnswer, Broken> {
-        let address = self.0.address.clone().map_err(|reason| Broken { reason, sent: false })?;
+    pub async fn pass(&self, request: Passed) -> Result<PassedAnswer, TransportError> {
+        let address = self.0.address.clone().map_err(|reason| TransportError { reason, sent: false })?;
         let Passed { method, path, headers, body } = request;
         let path = format!("{}{path}", address.path());
         let body = match body {
             PassedBody::Whole(body) => body,
             PassedBody::Parts(parts) => {
-                let outgoing = Outgoing { method, path, headers, body: Body::stream(parts) };
-                return self.begin(&address, outgoing).await;
+                let outgoing = OutgoingRequest { method, path, headers, body: Body::stream(parts) };
+                return self.start_request(&address, outgoing).await;
             }
         };
-        let outgoing = |path: &str| Outgoing {
+        let outgoing = |path: &str| OutgoingRequest {
             method: method.clone(),
             path: path.to_string(),
             headers: headers.clone(),
@@ -77,7 +77,7 @@ impl Client {
             let reads = method == Method::GET || method == Method::HEAD;
             let mut retries = 0;
             let answer = loop {
-                match self.begin(&address, outgoing(&path)).await {
+                match self.start_request(&address, outgoing(&path)).await {
                     Err(broken) if (reads || !broken.sent) && retries < self.0.config.max_retries => {
                         retries += 1;
                         tokio::time::sleep(PAUSE).await;
@@ -85,19 +85,23 @@ impl Client {
                     answer => break answer?,
                 }
             };
-            match redirect(&address, &path, &answer) {
-                Some((target, path)) => self.begin(&target, outgoing(&path)).await,
+            match standby_redirect(&address, &path, &answer) {
+                Some((target, path)) => self.start_request(&target, outgoing(&path)).await,
                 None => Ok(answer),
             }
         };
         match tokio::time::timeout(self.0.config.timeout, passed).await {
             Ok(answer) => answer,
-            Err(_) => Err(Broken { reason: "no answer in time".to_string(), sent: true }),
+            Err(_) => Err(TransportError { reason: "no answer in time".to_string(), sent: true }),
         }
     }
 
-    async fn begin(&self, address: &Address, outgoing: Outgoing) -> Result<PassedAnswer, Broken> {
-        let (sender, response) = self.0.pool.begin(address, outgoing).await?;
+    async fn start_request(
+        &self,
+        address: &Address,
+        outgoing: OutgoingRequest,
+    ) -> Result<PassedAnswer, TransportError> {
+        let (sender, response) = self.0.pool.start_request(address, outgoing).await?;
         let (head, body) = response.into_parts();
         let body = Rest { client: self.clone(), address: address.clone(), sender: Some(sender), body };
         Ok(PassedAnswer { status: head.status, headers: head.headers, body })
@@ -109,7 +113,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 
 /// Returns the address to which a standby redirects API clients. Redirects for browsers are returned to the client,
 /// and a redirect from TLS to plain text is not followed.
-fn redirect(address: &Address, path: &str, answer: &PassedAnswer) -> Option<(Address, String)> {
+fn standby_redirect(address: &Address, path: &str, answer: &PassedAnswer) -> Option<(Address, String)> {
     let is_api = path.contains("/v1/") && matches!(answer.status.as_u16(), 307 | 308);
     let location = answer.headers.get(http::header::LOCATION).filter(|_| is_api)?;
     let (target, path) = address.resolve(location.to_str().ok()?)?;
@@ -122,7 +126,7 @@ impl hyper::body::Body for Rest {
 
     fn poll_frame(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<io::Result<Frame<Bytes>>>> {
         let frame = Pin::new(&mut self.body).poll_frame(cx);
-        frame.map(|frame| frame.map(|frame| frame.map_err(|error| io::Error::other(describe(&error)))))
+        frame.map(|frame| frame.map(|frame| frame.map_err(|error| io::Error::other(innermost_reason(&error)))))
     }
 
     fn is_end_stream(&self) -> bool {
@@ -137,7 +141,7 @@ impl hyper::body::Body for Rest {
 impl Drop for Rest {
     fn drop(&mut self) {
         if let Some(sender) = self.sender.take().filter(|_| self.body.is_end_stream()) {
-            self.client.0.pool.keep(&self.address, sender);
+            self.client.0.pool.put_idle(&self.address, sender);
         }
     }
 }

@@ -16,8 +16,8 @@ pub mod api;
 pub mod config;
 pub mod encode;
 pub mod error;
-pub mod login;
 pub mod forward;
+pub mod login;
 pub mod rate;
 pub mod secret;
 mod transfer;
@@ -31,8 +31,8 @@ use http::{HeaderMap, Method, StatusCode};
 use http_body_util::BodyExt;
 use serde_json::Value;
 
-use crate::outbound::pool::{self, Broken, Outgoing, Pool};
-use crate::outbound::{Answer, HttpOptions};
+use crate::outbound::pool::{self, OutgoingRequest, Pool, TransportError};
+use crate::outbound::{BufferedResponse, HttpOptions};
 use crate::runtime::Runtime;
 
 pub use crate::outbound::{Address, TlsFiles, address, proxy, tls};
@@ -42,13 +42,13 @@ pub use secret::ApiSecret;
 
 /// A client for one server address. Clones are cheap and share connections.
 #[derive(Clone)]
-pub struct Client(Arc<Inner>);
+pub struct Client(Arc<ClientState>);
 
-struct Inner {
+struct ClientState {
     runtime: Runtime,
     config: ClientConfig,
     address: Result<Address, String>,
-    gate: Option<rate::Gate>,
+    rate_limiter: Option<rate::Gate>,
     pool: Pool,
 }
 
@@ -123,7 +123,7 @@ impl ApiRequest {
         self
     }
 
-    pub fn once(mut self) -> ApiRequest {
+    pub fn without_retries(mut self) -> ApiRequest {
         self.once = true;
         self
     }
@@ -181,7 +181,13 @@ impl Client {
             deadline: config.timeout,
             answer_bytes_max: config.answer_bytes_max,
         };
-        Client(Arc::new(Inner { pool: Pool::new(runtime.clone(), options), runtime, config, address, gate }))
+        Client(Arc::new(ClientState {
+            pool: Pool::new(runtime.clone(), options),
+            runtime,
+            config,
+            address,
+            rate_limiter: gate,
+        }))
     }
 
     pub fn config(&self) -> &ClientConfig {
@@ -203,7 +209,7 @@ impl Client {
     /// first request.
     pub async fn prepare(&self) -> Result<(), ClientError> {
         match &self.0.address {
-            Ok(address) if address.is_tls() || self.0.config.tls.names_files() => {
+            Ok(address) if address.is_tls() || self.0.config.tls.has_files() => {
                 self.0.pool.tls().await.map(drop).map_err(ClientError::Setup)
             }
             _ => Ok(()),
@@ -228,7 +234,7 @@ impl Client {
         let (url, method, takes_any) = (self.url(&request), request.method.clone(), request.takes_any);
         let response = self.send_any(request).await?;
         if response.status.as_u16() >= 400 {
-            return Err(refused(method, url, response));
+            return Err(api_error(method, url, response));
         }
         if response.body.is_none() && !response.raw.is_empty() && !takes_any {
             response.parse::<Value>()?;
@@ -248,19 +254,19 @@ impl Client {
             outcome_unknown: false,
         };
         let address = self.0.address.clone().map_err(broken)?;
-        let begun = self.0.pool.begin(&address, self.http_request(&request)?.into());
+        let begun = self.0.pool.start_request(&address, self.http_request(&request)?.into());
         let begun = tokio::time::timeout(self.0.config.timeout, begun).await;
         let (sender, response) = match begun {
             Ok(begun) => begun.map_err(|error| broken(error.reason))?,
             Err(_) => return Err(broken("context deadline exceeded".to_string())),
         };
         if response.status() != StatusCode::OK {
-            let response = self.0.pool.finish(&address, sender, response).await;
-            return Err(refused(method.clone(), url.clone(), response.map_err(|error| broken(error.reason))?.into()));
+            let response = self.0.pool.read_response(&address, sender, response).await;
+            return Err(api_error(method.clone(), url.clone(), response.map_err(|error| broken(error.reason))?.into()));
         }
         let mut body = response.into_body();
         while let Some(frame) = body.frame().await {
-            let frame = frame.map_err(|error| broken(pool::describe(&error)))?;
+            let frame = frame.map_err(|error| broken(pool::innermost_reason(&error)))?;
             if frame.into_data().is_ok_and(|part| !take(&part)) {
                 break;
             }
@@ -280,12 +286,12 @@ impl Client {
         let mut http = self.http_request(&request)?;
         http.path.insert_str(0, address.path());
         let retries = if request.once { 0 } else { self.0.config.max_retries };
-        if let Some(gate) = &self.0.gate {
+        if let Some(gate) = &self.0.rate_limiter {
             gate.pass().await;
         }
         match tokio::time::timeout(self.0.config.timeout, self.send_with_retries(&address, http, retries)).await {
             Ok(Ok(response)) => Ok(response),
-            Ok(Err(Broken { reason, sent })) => Err(broken(reason, sent)),
+            Ok(Err(TransportError { reason, sent })) => Err(broken(reason, sent)),
             Err(_) => Err(broken("context deadline exceeded".to_string(), true)),
         }
     }
@@ -351,13 +357,13 @@ impl Client {
         address: &Address,
         request: HttpRequest,
         max: u32,
-    ) -> Result<ApiResponse, Broken> {
+    ) -> Result<ApiResponse, TransportError> {
         let reads = request.method == Method::GET || request.method == Method::HEAD;
         let mut retries = 0;
         loop {
             let result = self.send_with_redirect(address, &request).await;
             let again = match &result {
-                Ok(response) => retry_status(response.status, reads),
+                Ok(response) => is_retryable_status(response.status, reads),
                 Err(broken) => reads || !broken.sent,
             };
             if !again || retries >= max {
@@ -371,7 +377,11 @@ impl Client {
 
     /// Sends a request and follows one redirect with all headers, because the node that reports the active node's
     /// address is trusted. A redirect from TLS to plain text is refused.
-    async fn send_with_redirect(&self, address: &Address, request: &HttpRequest) -> Result<ApiResponse, Broken> {
+    async fn send_with_redirect(
+        &self,
+        address: &Address,
+        request: &HttpRequest,
+    ) -> Result<ApiResponse, TransportError> {
         let response = ApiResponse::from(self.0.pool.send(address, request.clone().into()).await?);
         if !matches!(response.status.as_u16(), 301 | 302 | 307 | 308) || self.0.config.disable_redirects {
             return Ok(response);
@@ -380,10 +390,10 @@ impl Client {
             return Ok(response);
         };
         let Some((target, path)) = address.resolve(location) else {
-            return Err(Broken { reason: format!("cannot follow the redirect to {location:?}"), sent: false });
+            return Err(TransportError { reason: format!("cannot follow the redirect to {location:?}"), sent: false });
         };
         if address.is_tls() && !target.is_tls() {
-            return Err(Broken { reason: "redirect would cause protocol downgrade".to_string(), sent: false });
+            return Err(TransportError { reason: "redirect would cause protocol downgrade".to_string(), sent: false });
         }
         self.0.pool.send(&target, HttpRequest { path, ..request.clone() }.into()).await.map(ApiResponse::from)
     }
@@ -404,29 +414,29 @@ struct HttpRequest {
     body: Bytes,
 }
 
-impl From<HttpRequest> for Outgoing {
-    fn from(request: HttpRequest) -> Outgoing {
+impl From<HttpRequest> for OutgoingRequest {
+    fn from(request: HttpRequest) -> OutgoingRequest {
         let HttpRequest { method, path, mut headers, body } = request;
         // As in Go's client, `-header` cannot replace the host.
         headers.remove(http::header::HOST);
-        Outgoing { method, path, headers, body: body.into() }
+        OutgoingRequest { method, path, headers, body: body.into() }
     }
 }
 
-impl From<Answer> for ApiResponse {
-    fn from(Answer { status, headers, body: raw }: Answer) -> ApiResponse {
+impl From<BufferedResponse> for ApiResponse {
+    fn from(BufferedResponse { status, headers, body: raw }: BufferedResponse) -> ApiResponse {
         ApiResponse { status, headers, body: serde_json::from_slice(&raw).ok(), raw }
     }
 }
 
-fn refused(method: Method, url: String, response: ApiResponse) -> ClientError {
+fn api_error(method: Method, url: String, response: ApiResponse) -> ClientError {
     let namespace = response.headers.get("x-vault-namespace").and_then(|value| value.to_str().ok());
     let namespace = namespace.filter(|name| !name.is_empty()).map(str::to_string);
     ClientError::Api(Box::new(ApiError { method, url, namespace, response }))
 }
 
 fn path_and_query(request: &ApiRequest) -> String {
-    let mut text = format!("/v1/{}", encode::path(&clean(&request.path)));
+    let mut text = format!("/v1/{}", encode::path(&clean_path(&request.path)));
     if !request.query.is_empty() {
         text.push('?');
         text.push_str(&encode::query(&request.query));
@@ -436,7 +446,7 @@ fn path_and_query(request: &ApiRequest) -> String {
 
 /// Cleans a path like Vault's client: removes the slash at the end, doubled slashes and relative segments. The server
 /// refuses all of these in a write.
-fn clean(path: &str) -> String {
+fn clean_path(path: &str) -> String {
     let mut segments = Vec::new();
     for segment in path.split('/') {
         match segment {
@@ -448,7 +458,7 @@ fn clean(path: &str) -> String {
     segments.join("/")
 }
 
-fn retry_status(status: StatusCode, reads: bool) -> bool {
+fn is_retryable_status(status: StatusCode, reads: bool) -> bool {
     match status.as_u16() {
         412 | 429 | 503 => true,
         501 => false,

@@ -23,7 +23,7 @@ impl RateLimit {
             None => (text.trim(), None),
         };
         let per_second = rate.parse::<f64>().ok().filter(|rate| rate.is_finite() && *rate > 0.0)?;
-        let burst = burst.unwrap_or_else(|| whole(per_second));
+        let burst = burst.unwrap_or_else(|| truncate_rate(per_second));
         Some(RateLimit { per_second, burst: burst.max(1) })
     }
 }
@@ -42,10 +42,10 @@ impl Gate {
 
     /// Waits until a request may start.
     pub async fn pass(&self) {
-        tokio::time::sleep_until(self.turn(Instant::now())).await;
+        tokio::time::sleep_until(self.reserve_start_time(Instant::now())).await;
     }
 
-    fn turn(&self, now: Instant) -> Instant {
+    fn reserve_start_time(&self, now: Instant) -> Instant {
         let step = Duration::from_secs_f64((1.0 / self.limit.per_second).min(STEP_SECONDS_MAX));
         let mut next = self.next.lock().unwrap_or_else(PoisonError::into_inner);
         let saved = step * (self.limit.burst - 1);
@@ -56,7 +56,7 @@ impl Gate {
     }
 }
 
-fn whole(rate: f64) -> u32 {
+fn truncate_rate(rate: f64) -> u32 {
     // A cast of a float saturates.
     rate as u32
 }
@@ -90,10 +90,10 @@ mod tests {
     async fn a_burst_starts_at_once_and_the_rest_at_the_rate() {
         let gate = Gate::new(RateLimit { per_second: 10.0, burst: 3 });
         let now = Instant::now() + Duration::from_secs(60);
-        let waits: Vec<u128> = (0..5).map(|_| (gate.turn(now) - now).as_millis()).collect();
+        let waits: Vec<u128> = (0..5).map(|_| (gate.reserve_start_time(now) - now).as_millis()).collect();
         assert_eq!(waits, [0, 0, 0, 100, 200]);
         let later = now + Duration::from_secs(60);
-        let waits: Vec<u128> = (0..4).map(|_| (gate.turn(later) - later).as_millis()).collect();
+        let waits: Vec<u128> = (0..4).map(|_| (gate.reserve_start_time(later) - later).as_millis()).collect();
         assert_eq!(waits, [0, 0, 0, 100]);
     }
 }

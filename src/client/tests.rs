@@ -17,7 +17,7 @@ use crate::runtime::{Listener, Network, Runtime, Stream};
 
 /// The server's reaction to the next request.
 #[derive(Clone)]
-pub(crate) enum Answer {
+pub(crate) enum Reaction {
     /// Answer with this status, header and body.
     Send(&'static str, &'static str, &'static str),
     /// Close without an answer.
@@ -25,14 +25,14 @@ pub(crate) enum Answer {
 }
 
 #[derive(Clone, Default)]
-pub(crate) struct Fake {
-    answers: Arc<Mutex<VecDeque<Answer>>>,
+pub(crate) struct FakeServer {
+    answers: Arc<Mutex<VecDeque<Reaction>>>,
     /// The requests, with lower-case headers.
-    pub(crate) seen: Arc<Mutex<Vec<String>>>,
+    pub(crate) requests: Arc<Mutex<Vec<String>>>,
     dials: Arc<Mutex<Vec<String>>>,
 }
 
-impl NetworkSource for Fake {
+impl NetworkSource for FakeServer {
     fn connect(&self, address: String) -> BoxFuture<'static, io::Result<Stream>> {
         self.dials.lock().unwrap().push(address.clone());
         let this = self.clone();
@@ -59,12 +59,12 @@ impl NetworkSource for Fake {
     }
 }
 
-impl Fake {
+impl FakeServer {
     async fn serve(self, mut stream: DuplexStream) {
         while let Some(request) = read_request(&mut stream).await {
-            self.seen.lock().unwrap().push(request);
+            self.requests.lock().unwrap().push(request);
             let answer = self.answers.lock().unwrap().pop_front();
-            let Some(Answer::Send(status, headers, body)) = answer else {
+            let Some(Reaction::Send(status, headers, body)) = answer else {
                 return;
             };
             let length = body.len();
@@ -82,16 +82,16 @@ impl Fake {
         Client::new(Runtime { net: Network::new(self.clone()), ..Runtime::real() }, config)
     }
 
-    pub(crate) fn answer(&self, answers: &[Answer]) {
+    pub(crate) fn queue_reactions(&self, answers: &[Reaction]) {
         self.answers.lock().unwrap().extend(answers.iter().cloned());
     }
 
-    fn dials(&self) -> usize {
+    fn connection_count(&self) -> usize {
         self.dials.lock().unwrap().len()
     }
 
-    fn lines(&self) -> Vec<String> {
-        self.seen.lock().unwrap().iter().map(|request| request.lines().next().unwrap().to_string()).collect()
+    fn request_lines(&self) -> Vec<String> {
+        self.requests.lock().unwrap().iter().map(|request| request.lines().next().unwrap().to_string()).collect()
     }
 }
 
@@ -111,23 +111,23 @@ fn run<F: Future>(future: F) -> F::Output {
     tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap().block_on(future)
 }
 
-const OK: Answer = Answer::Send("200 OK", "", r#"{"data":{"a":1}}"#);
-const BUSY: Answer = Answer::Send("503 Service Unavailable", "retry-after: 1\r\n", r#"{"errors":["busy"]}"#);
-const NOT_NOW: Answer = Answer::Send("503 Service Unavailable", "", r#"{"errors":["busy"]}"#);
-const UNKNOWN: Answer = Answer::Send("500 Internal Server Error", "", r#"{"errors":["lost"]}"#);
+const OK: Reaction = Reaction::Send("200 OK", "", r#"{"data":{"a":1}}"#);
+const BUSY: Reaction = Reaction::Send("503 Service Unavailable", "retry-after: 1\r\n", r#"{"errors":["busy"]}"#);
+const NOT_NOW: Reaction = Reaction::Send("503 Service Unavailable", "", r#"{"errors":["busy"]}"#);
+const UNKNOWN: Reaction = Reaction::Send("500 Internal Server Error", "", r#"{"errors":["lost"]}"#);
 
 #[test]
 fn connections_are_reused() {
     run(async {
-        let fake = Fake::default();
-        fake.answer(&[OK, OK, Answer::Send("200 OK", "connection: close\r\n", "{}"), OK]);
+        let fake = FakeServer::default();
+        fake.queue_reactions(&[OK, OK, Reaction::Send("200 OK", "connection: close\r\n", "{}"), OK]);
         let client = fake.client(|_| {});
         for _ in 0..4 {
             client.send(ApiRequest::get("x")).await.unwrap();
             tokio::task::yield_now().await;
         }
-        assert_eq!(fake.dials(), 2);
-        let first = fake.seen.lock().unwrap()[0].clone();
+        assert_eq!(fake.connection_count(), 2);
+        let first = fake.requests.lock().unwrap()[0].clone();
         assert!(first.contains("x-vault-token: tok\r\n") && first.contains("x-vault-request: true\r\n"), "{first}");
         assert!(first.contains("host: a:8200\r\n"), "{first}");
     });
@@ -136,17 +136,20 @@ fn connections_are_reused() {
 #[test]
 fn a_redirect_keeps_token_and_body() {
     run(async {
-        let fake = Fake::default();
-        fake.answer(&[Answer::Send("307 Temporary Redirect", "location: http://b:8200/v1/x?y=1\r\n", ""), OK]);
+        let fake = FakeServer::default();
+        fake.queue_reactions(&[
+            Reaction::Send("307 Temporary Redirect", "location: http://b:8200/v1/x?y=1\r\n", ""),
+            OK,
+        ]);
         let client = fake.client(|_| {});
         client.send(ApiRequest::put("x", json!({ "k": "v" })).query("y", "1")).await.unwrap();
         assert_eq!(*fake.dials.lock().unwrap(), ["a:8200", "b:8200"]);
-        let second = fake.seen.lock().unwrap()[1].clone();
+        let second = fake.requests.lock().unwrap()[1].clone();
         assert!(second.starts_with("put /v1/x?y=1 "), "{second}");
         assert!(second.contains("x-vault-token: tok\r\n") && second.ends_with(r#"{"k":"v"}"#), "{second}");
         // One redirect only.
-        let again = Answer::Send("307 Temporary Redirect", "location: http://b:8200/v1/x\r\n", "");
-        fake.answer(&[again.clone(), again]);
+        let again = Reaction::Send("307 Temporary Redirect", "location: http://b:8200/v1/x\r\n", "");
+        fake.queue_reactions(&[again.clone(), again]);
         assert_eq!(client.send(ApiRequest::get("x")).await.unwrap().status.as_u16(), 307);
     });
 }
@@ -154,30 +157,30 @@ fn a_redirect_keeps_token_and_body() {
 #[test]
 fn refused_requests_are_repeated_after_the_time_in_retry_after() {
     run(async {
-        let fake = Fake::default();
-        fake.answer(&[BUSY, BUSY, OK]);
+        let fake = FakeServer::default();
+        fake.queue_reactions(&[BUSY, BUSY, OK]);
         let begin = tokio::time::Instant::now();
         fake.client(|_| {}).send(ApiRequest::put("x", json!({}))).await.unwrap();
         assert!(begin.elapsed() >= Duration::from_secs(2));
-        fake.answer(&[NOT_NOW, NOT_NOW, NOT_NOW]);
+        fake.queue_reactions(&[NOT_NOW, NOT_NOW, NOT_NOW]);
         let error = fake.client(|_| {}).send(ApiRequest::get("x")).await.unwrap_err();
-        assert_eq!((error.status(), error.outcome_unknown(), fake.lines().len()), (Some(503), false, 6));
+        assert_eq!((error.status(), error.outcome_unknown(), fake.request_lines().len()), (Some(503), false, 6));
     });
 }
 
 #[test]
 fn a_write_with_an_unknown_outcome_is_not_repeated() {
     run(async {
-        let fake = Fake::default();
-        fake.answer(&[UNKNOWN, Answer::Close]);
+        let fake = FakeServer::default();
+        fake.queue_reactions(&[UNKNOWN, Reaction::Close]);
         let error = fake.client(|_| {}).send(ApiRequest::put("x", json!({}))).await.unwrap_err();
         assert!(error.outcome_unknown() && error.status() == Some(500));
         let error = fake.client(|_| {}).send(ApiRequest::put("x", json!({}))).await.unwrap_err();
         assert_eq!(error.to_string(), r#"Put "http://a:8200/v1/x": EOF"#);
         assert!(error.outcome_unknown());
-        assert_eq!(fake.lines().len(), 2);
+        assert_eq!(fake.request_lines().len(), 2);
         // A read is repeated.
-        fake.answer(&[UNKNOWN, Answer::Close, OK]);
+        fake.queue_reactions(&[UNKNOWN, Reaction::Close, OK]);
         fake.client(|_| {}).send(ApiRequest::get("x")).await.unwrap();
     });
 }
@@ -185,27 +188,27 @@ fn a_write_with_an_unknown_outcome_is_not_repeated() {
 #[test]
 fn the_outcome_is_known_if_there_was_no_connection() {
     run(async {
-        let fake = Fake::default();
+        let fake = FakeServer::default();
         let client = fake.client(|config| config.address = "http://refused:1".to_string());
         let error = client.send(ApiRequest::put("x", json!({}))).await.unwrap_err();
         let text = r#"Put "http://refused:1/v1/x": dial tcp refused:1: connect: connection refused"#;
         assert_eq!(error.to_string(), text);
         assert!(!error.outcome_unknown());
-        assert_eq!(fake.dials(), 3);
+        assert_eq!(fake.connection_count(), 3);
     });
 }
 
 #[test]
 fn api_errors_have_the_format_of_vaults_client() {
     run(async {
-        let fake = Fake::default();
+        let fake = FakeServer::default();
         let client = fake.client(|config| config.max_retries = 0);
         let text = |error: ClientError| error.to_string();
-        fake.answer(&[
-            Answer::Send("403 Forbidden", "", r#"{"errors":["permission denied","x"]}"#),
-            Answer::Send("404 Not Found", "", ""),
-            Answer::Send("404 Not Found", "", r#"{"errors":[]}"#),
-            Answer::Send("404 Not Found", "", r#"{"data":{"data":null,"metadata":{"version":2}}}"#),
+        fake.queue_reactions(&[
+            Reaction::Send("403 Forbidden", "", r#"{"errors":["permission denied","x"]}"#),
+            Reaction::Send("404 Not Found", "", ""),
+            Reaction::Send("404 Not Found", "", r#"{"errors":[]}"#),
+            Reaction::Send("404 Not Found", "", r#"{"data":{"data":null,"metadata":{"version":2}}}"#),
         ]);
         let error = client.request(Method::GET, "a b", &[("list", "true")], None).await.unwrap_err();
         let expected = "Error making API request.\n\nURL: GET http://a:8200/v1/a%20b?list=true\nCode: 403. Errors:\n\n\
@@ -223,12 +226,12 @@ fn api_errors_have_the_format_of_vaults_client() {
 #[test]
 fn a_request_to_a_stuck_server_ends_at_its_deadline() {
     run(async {
-        let fake = Fake::default();
+        let fake = FakeServer::default();
         let slow = fake.client(|config| {
             config.timeout = Duration::from_millis(200);
             config.max_retries = 9;
         });
-        fake.answer(&[BUSY]);
+        fake.queue_reactions(&[BUSY]);
         let begin = tokio::time::Instant::now();
         let error = slow.send(ApiRequest::get("x")).await.unwrap_err();
         assert_eq!(error.to_string(), r#"Get "http://a:8200/v1/x": context deadline exceeded"#);

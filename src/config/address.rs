@@ -36,7 +36,7 @@ impl HostPort {
                 (host, if rest.is_empty() { None } else { Some(rest.strip_prefix(':').ok_or_else(expected)?) })
             }
             None => match text.rsplit_once(':') {
-                Some((host, port)) if host.contains(':') => match bare_v6(host, port) {
+                Some((host, port)) if host.contains(':') => match last_group_is_port(host, port) {
                     Some(true) => (host, Some(port)),
                     Some(false) => (text, None),
                     None => {
@@ -64,7 +64,7 @@ impl HostPort {
     ///
     /// # Errors
     /// The error says what was expected.
-    pub fn listen(text: &str, default_port: Option<u16>) -> Result<HostPort, String> {
+    pub fn parse_listen(text: &str, default_port: Option<u16>) -> Result<HostPort, String> {
         match text.strip_prefix(':').filter(|port| port.parse::<u16>().is_ok()) {
             Some(port) => HostPort::parse(&format!("[::]:{port}"), None),
             None => HostPort::parse(text, default_port),
@@ -96,7 +96,7 @@ impl HostPort {
 }
 
 /// Returns whether the last group of an IPv6 address without brackets is a port, or `None` if that is unclear.
-fn bare_v6(before: &str, last: &str) -> Option<bool> {
+fn last_group_is_port(before: &str, last: &str) -> Option<bool> {
     let is_address = |text: &str| text.parse::<std::net::Ipv6Addr>().is_ok();
     let is_port = last.parse::<u16>().is_ok() && !last.starts_with(['0', '+']);
     match (is_address(before) && is_port, is_address(&format!("{before}:{last}"))) {
@@ -170,9 +170,9 @@ mod tests {
         assert!(HostPort::parse("a", None).is_err());
         assert!(HostPort::parse("2001:db8::11:443", Some(99)).unwrap_err().contains("in brackets"));
         assert_eq!(Url::parse("http://2001:db8::11:8200").unwrap().to_string(), "http://[2001:db8::11]:8200");
-        assert_eq!(HostPort::listen(":8200", Some(99)).unwrap().to_string(), "[::]:8200");
-        assert_eq!(HostPort::listen("::", Some(99)).unwrap().to_string(), "[::]:99");
-        assert!(HostPort::listen(":", Some(99)).is_err() && HostPort::listen(":a", Some(99)).is_err());
+        assert_eq!(HostPort::parse_listen(":8200", Some(99)).unwrap().to_string(), "[::]:8200");
+        assert_eq!(HostPort::parse_listen("::", Some(99)).unwrap().to_string(), "[::]:99");
+        assert!(HostPort::parse_listen(":", Some(99)).is_err() && HostPort::parse_listen(":a", Some(99)).is_err());
         for (text, shown) in
             [("https://a", "https://a:443"), ("http://[::1]:8200/", "http://[::1]:8200"), ("http://a", "http://a:80")]
         {

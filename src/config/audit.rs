@@ -42,24 +42,26 @@ impl AuditKind {
 
 pub(super) fn read(top: &Section<'_>, notes: &mut Notes) -> Result<Vec<AuditStanza>, ConfigError> {
     let mut devices: Vec<AuditStanza> = Vec::new();
-    for (labels, section) in top.devices("audit", KEYS)? {
+    for (labels, section) in top.device_blocks("audit", KEYS)? {
         let mut labels = labels.into_iter();
         let kind = match section.text("type")?.or(labels.next()) {
-            None => return Err(section.missing("the type is missing: audit \"file\" \"NAME\" { ... }")),
+            None => return Err(section.block_error("the type is missing: audit \"file\" \"NAME\" { ... }")),
             Some(kind) => AuditKind::parse(&kind).ok_or_else(|| {
-                section.missing(&format!("{kind:?} is not a type of audit device: expected file, syslog or socket"))
+                section.block_error(&format!("{kind:?} is not a type of audit device: expected file, syslog or socket"))
             })?,
         };
         let path = section.text("path")?.or(labels.next()).unwrap_or_else(|| kind.name().to_string());
         let path = path.trim_matches('/').to_string();
         if path.is_empty() || devices.iter().any(|device| device.path == path) {
-            return Err(section.missing(&format!("the path {path:?} must be a name that no other audit stanza has")));
+            return Err(
+                section.block_error(&format!("the path {path:?} must be a name that no other audit stanza has"))
+            );
         }
         let description = section.text("description")?.unwrap_or_default();
         section.flag("local")?;
         let mut options = section.options(&[])?;
         for block in section.blocks("options")? {
-            options.settings.extend(block.any_options()?.settings);
+            options.settings.extend(block.all_options()?.settings);
             block.finish(notes)?;
         }
         section.finish(notes)?;

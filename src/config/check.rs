@@ -2,32 +2,34 @@
 
 use super::section::Section;
 use super::storage::StorageKind;
-use super::{Bind, Config, ConfigError, HostPort, Serves};
+use super::{BindAddress, Config, ConfigError, HostPort, ServedPaths};
 
 /// Refuses contradictions and adds warnings.
 pub(super) fn check(config: &mut Config) -> Result<(), ConfigError> {
-    sockets(config)?;
-    advertised(config)?;
-    node_id(config)
+    check_sockets(config)?;
+    check_advertised_address(config)?;
+    check_node_id(config)
 }
 
 /// Refuses TTLs that contradict each other; the error names the line.
-pub(super) fn lease_ttls(top: &Section<'_>, config: &Config) -> Result<(), ConfigError> {
+pub(super) fn check_lease_ttls(top: &Section<'_>, config: &Config) -> Result<(), ConfigError> {
     if config.default_lease_ttl > config.max_lease_ttl {
         return Err(match top.get("default_lease_ttl") {
-            Some(_) => top.fault("default_lease_ttl", "is longer than max_lease_ttl"),
-            None => top.fault("max_lease_ttl", "is shorter than default_lease_ttl, which is 768h if it is left out"),
+            Some(_) => top.key_error("default_lease_ttl", "is longer than max_lease_ttl"),
+            None => {
+                top.key_error("max_lease_ttl", "is shorter than default_lease_ttl, which is 768h if it is left out")
+            }
         });
     }
     Ok(())
 }
 
-fn sockets(config: &Config) -> Result<(), ConfigError> {
+fn check_sockets(config: &Config) -> Result<(), ConfigError> {
     let mut seen = Vec::new();
     let is_raft = config.storage.kind == StorageKind::Raft;
     for listener in &config.listeners {
-        if let Bind::Tcp { address, cluster_address } = &listener.bind {
-            let has_cluster_port = is_raft && listener.serves != Serves::OnlyMetrics;
+        if let BindAddress::Tcp { address, cluster_address } = &listener.bind {
+            let has_cluster_port = is_raft && listener.serves != ServedPaths::OnlyMetrics;
             for one in std::iter::once(address).chain(has_cluster_port.then_some(cluster_address)) {
                 if seen.contains(&one) && one.port != 0 {
                     return fail(&format!("two listeners use the address {one}"));
@@ -44,7 +46,7 @@ fn sockets(config: &Config) -> Result<(), ConfigError> {
 
 /// Checks that other nodes can use this node's address. If not, they could not replicate: the cluster would form and
 /// then fail, so the start is refused.
-fn advertised(config: &mut Config) -> Result<(), ConfigError> {
+fn check_advertised_address(config: &mut Config) -> Result<(), ConfigError> {
     let is_alone = config.storage.kind != StorageKind::Raft || config.storage.retry_join.is_empty();
     for (key, variable, address) in [
         ("cluster_addr", "VAULT_CLUSTER_ADDR", &mut config.cluster_addr),
@@ -59,7 +61,7 @@ fn advertised(config: &mut Config) -> Result<(), ConfigError> {
             return fail(&message);
         }
         // A single node needs the address only for redirects.
-        *address = super::reachable(address);
+        *address = super::reachable_address(address);
         config.warnings.push(format!("{message}; until then it is {address}"));
     }
     let cluster = &config.cluster_addr;
@@ -99,7 +101,7 @@ fn advertised(config: &mut Config) -> Result<(), ConfigError> {
     }
 }
 
-fn node_id(config: &Config) -> Result<(), ConfigError> {
+fn check_node_id(config: &Config) -> Result<(), ConfigError> {
     match config.storage.node_id.as_deref() {
         Some(id) if id.len() > 128 || id.chars().any(|c| c.is_control() || c.is_whitespace()) => {
             fail(&format!("node_id {id:?} must not be longer than 128 bytes or contain white space"))

@@ -6,7 +6,7 @@ use std::time::Duration;
 use super::address::HostPort;
 use super::error::ConfigError;
 use super::response_headers;
-pub use super::response_headers::ForStatus;
+pub use super::response_headers::StatusPattern;
 use super::section::{Notes, Section};
 use crate::cidr::Cidr;
 use crate::runtime::net::SocketFile;
@@ -14,7 +14,7 @@ use crate::runtime::net::SocketFile;
 /// A socket that serves the API, and its limits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Listener {
-    pub bind: Bind,
+    pub bind: BindAddress,
     /// `None` for plain text and for Unix sockets.
     pub tls: Option<Tls>,
     /// True to offer HTTP/2 (by ALPN).
@@ -28,7 +28,7 @@ pub struct Listener {
     /// An idle connection is closed after this time.
     pub http_idle_timeout: Duration,
     /// The parts of the API that the listener serves.
-    pub serves: Serves,
+    pub serves: ServedPaths,
     /// The path of the metrics in addition to `/metrics`, on a listener that serves nothing else.
     pub metrics_path: Option<String>,
     /// Fields that are empty in answers to clients without a token.
@@ -50,12 +50,12 @@ pub struct Listener {
     /// Load balancers whose PROXY protocol header is trusted; `None` if no header is expected.
     pub proxy_protocol: Option<ProxyProtocol>,
     /// Additional headers of answers: statuses, name, value.
-    pub response_headers: Vec<(ForStatus, String, String)>,
+    pub response_headers: Vec<(StatusPattern, String, String)>,
 }
 
 /// The parts of the API that a listener serves: metrics can have their own listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Serves {
+pub enum ServedPaths {
     /// All endpoints.
     All,
     /// All endpoints except `sys/metrics`.
@@ -65,7 +65,7 @@ pub enum Serves {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Bind {
+pub enum BindAddress {
     Tcp {
         /// Address for the API.
         address: HostPort,
@@ -160,7 +160,7 @@ pub enum ProxyBehavior {
 
 impl Listener {
     /// Returns a plain text listener with default limits.
-    pub fn plain(bind: Bind) -> Listener {
+    pub fn plain(bind: BindAddress) -> Listener {
         Listener {
             bind,
             tls: None,
@@ -169,7 +169,7 @@ impl Listener {
             max_request_duration: DEFAULT_REQUEST_DURATION,
             http_read_header_timeout: Duration::from_secs(10),
             http_idle_timeout: Duration::from_secs(300),
-            serves: Serves::All,
+            serves: ServedPaths::All,
             metrics_path: None,
             hidden: Vec::new(),
             unauthenticated_metrics_access: false,
@@ -200,10 +200,14 @@ pub(super) fn read(
     let bind = match label.to_ascii_lowercase().as_str() {
         "tcp" => read_tcp(&section)?,
         "unix" => read_unix(&section)?,
-        _ => return Err(section.missing("this type is not supported: tcp or unix")),
+        _ => return Err(section.block_error("this type is not supported: tcp or unix")),
     };
-    let tls = if matches!(bind, Bind::Tcp { .. }) { read_tls(&section, notes)? } else { skip_tls(&section).map(Ok)? };
-    let tls = tls.map_err(|missing| section.missing(missing));
+    let tls = if matches!(bind, BindAddress::Tcp { .. }) {
+        read_tls(&section, notes)?
+    } else {
+        skip_tls(&section).map(Ok)?
+    };
+    let tls = tls.map_err(|missing| section.block_error(missing));
     let mut listener = Listener::plain(bind);
     if let Some(duration) =
         section.duration("max_request_duration")?.or(default_duration).filter(|duration| !duration.is_zero())
@@ -236,41 +240,43 @@ pub(super) fn read(
     listener.proxy_protocol = read_proxy_protocol(&section)?;
     listener.response_headers = response_headers::read(&section, notes)?;
     if section.text("chroot_namespace")?.is_some() {
-        return Err(section
-            .fault("chroot_namespace", "is not supported: without it the listener would serve more than it should"));
+        return Err(section.key_error(
+            "chroot_namespace",
+            "is not supported: without it the listener would serve more than it should",
+        ));
     }
-    section.later(LATER);
-    section.later_flags(LATER_FLAGS)?;
+    section.ignore_keys(LATER);
+    section.ignore_flags(LATER_FLAGS)?;
     section.finish(notes)?;
     // The error is reported after unknown keys, because one of them may be the missing key with a typing mistake.
     listener.tls = tls?;
     Ok(listener)
 }
 
-fn read_tcp(section: &Section<'_>) -> Result<Bind, ConfigError> {
+fn read_tcp(section: &Section<'_>) -> Result<BindAddress, ConfigError> {
     let default = HostPort { host: "127.0.0.1".to_string(), port: DEFAULT_PORT };
-    let listen = |key, port| section.parsed(key, |text| HostPort::listen(text, Some(port)));
+    let listen = |key, port| section.parse_with(key, |text| HostPort::parse_listen(text, Some(port)));
     let address = listen("address", DEFAULT_PORT)?.unwrap_or(default);
     let cluster_address = match listen("cluster_address", DEFAULT_PORT + 1)? {
         Some(cluster) => cluster,
         None => address
             .next_port()
-            .ok_or_else(|| section.fault("address", "leaves no port for the cluster: set cluster_address"))?,
+            .ok_or_else(|| section.key_error("address", "leaves no port for the cluster: set cluster_address"))?,
     };
     if address == cluster_address && address.port != 0 {
-        return Err(section.fault("cluster_address", "must differ from address"));
+        return Err(section.key_error("cluster_address", "must differ from address"));
     }
-    Ok(Bind::Tcp { address, cluster_address })
+    Ok(BindAddress::Tcp { address, cluster_address })
 }
 
-fn read_unix(section: &Section<'_>) -> Result<Bind, ConfigError> {
+fn read_unix(section: &Section<'_>) -> Result<BindAddress, ConfigError> {
     let Some(path) = section.path("address")? else {
-        return Err(section.missing("\"address\" is missing: the path of the socket"));
+        return Err(section.block_error("\"address\" is missing: the path of the socket"));
     };
     let mode = section.permissions("socket_mode")?;
     let (user, group) = (section.text("socket_user")?, section.text("socket_group")?);
-    section.later(&["cluster_address"]);
-    Ok(Bind::Unix(SocketFile { mode: mode.unwrap_or(0o600), user, group, ..SocketFile::private(path) }))
+    section.ignore_keys(&["cluster_address"]);
+    Ok(BindAddress::Unix(SocketFile { mode: mode.unwrap_or(0o600), user, group, ..SocketFile::private(path) }))
 }
 
 fn skip_tls(section: &Section<'_>) -> Result<Option<Tls>, ConfigError> {
@@ -283,7 +289,7 @@ fn read_tls(section: &Section<'_>, notes: &mut Notes) -> Result<Result<Option<Tl
     let disabled = section.flag("tls_disable")?.unwrap_or(false);
     let (certificate, key) = (section.path("tls_cert_file")?, section.path("tls_key_file")?);
     let version = |key| {
-        section.parsed(key, |text| match text {
+        section.parse_with(key, |text| match text {
             "tls12" => Ok(TlsVersion::Tls12),
             "tls13" => Ok(TlsVersion::Tls13),
             "tls10" | "tls11" => Err(format!("{text} is no longer safe and not supported: expected tls12 or tls13")),
@@ -293,7 +299,7 @@ fn read_tls(section: &Section<'_>, notes: &mut Notes) -> Result<Result<Option<Tl
     let min_version = version("tls_min_version")?.unwrap_or(TlsVersion::Tls12);
     let max_version = version("tls_max_version")?.unwrap_or(TlsVersion::Tls13);
     if min_version > max_version {
-        return Err(section.fault("tls_max_version", "is older than tls_min_version"));
+        return Err(section.key_error("tls_max_version", "is older than tls_min_version"));
     }
     let cipher_suites = read_cipher_suites(section, notes)?;
     let client_auth = read_client_auth(section)?;
@@ -326,7 +332,7 @@ fn read_cipher_suites(section: &Section<'_>, notes: &mut Notes) -> Result<Vec<St
     if !unknown.is_empty() {
         let instead = if suites.is_empty() { "; all safe ones are used instead" } else { "" };
         let message = format!("ignored, because they are unsafe or unknown: {}{instead}", unknown.join(", "));
-        notes.warnings.push(section.fault("tls_cipher_suites", &message).to_string());
+        notes.warnings.push(section.key_error("tls_cipher_suites", &message).to_string());
     }
     Ok(suites)
 }
@@ -336,9 +342,10 @@ fn read_client_auth(section: &Section<'_>) -> Result<ClientAuth, ConfigError> {
     let disabled = section.flag("tls_disable_client_certs")?.unwrap_or(false);
     match (section.path("tls_client_ca_file")?, required, disabled) {
         (_, true, true) => {
-            Err(section.fault("tls_disable_client_certs", "and tls_require_and_verify_client_cert exclude each other"))
+            Err(section
+                .key_error("tls_disable_client_certs", "and tls_require_and_verify_client_cert exclude each other"))
         }
-        (None, true, false) => Err(section.fault("tls_require_and_verify_client_cert", "needs tls_client_ca_file")),
+        (None, true, false) => Err(section.key_error("tls_require_and_verify_client_cert", "needs tls_client_ca_file")),
         (Some(ca), true, false) => Ok(ClientAuth::Required(ca)),
         (ca, false, false) => Ok(ClientAuth::Optional(ca)),
         (_, false, true) => Ok(ClientAuth::None),
@@ -351,25 +358,25 @@ fn read_access(section: &Section<'_>, listener: &mut Listener, notes: &mut Notes
         listener.unauthenticated_metrics_access = flag(&telemetry, "unauthenticated_metrics_access")?;
         listener.serves = match (flag(&telemetry, "metrics_only")?, flag(&telemetry, "disallow_metrics")?) {
             (true, true) => {
-                return Err(telemetry.fault("metrics_only", "and disallow_metrics exclude each other"));
+                return Err(telemetry.key_error("metrics_only", "and disallow_metrics exclude each other"));
             }
-            (true, false) => Serves::OnlyMetrics,
-            (false, true) => Serves::AllButMetrics,
-            (false, false) => Serves::All,
+            (true, false) => ServedPaths::OnlyMetrics,
+            (false, true) => ServedPaths::AllButMetrics,
+            (false, false) => ServedPaths::All,
         };
         listener.metrics_path =
-            telemetry.parsed("metrics_path", |text| Ok(format!("/{}", text.trim_start_matches('/'))))?;
-        if listener.metrics_path.is_some() && listener.serves != Serves::OnlyMetrics {
+            telemetry.parse_with("metrics_path", |text| Ok(format!("/{}", text.trim_start_matches('/'))))?;
+        if listener.metrics_path.is_some() && listener.serves != ServedPaths::OnlyMetrics {
             listener.metrics_path = None;
             let message = "has no effect without metrics_only = true";
-            notes.warnings.push(telemetry.fault("metrics_path", message).to_string());
+            notes.warnings.push(telemetry.key_error("metrics_path", message).to_string());
         }
         telemetry.finish(notes)?;
     }
     for profiling in section.blocks("profiling")? {
         if flag(&profiling, "unauthenticated_pprof_access")? {
             let message = "has no effect: sys/pprof always needs a token";
-            notes.warnings.push(profiling.fault("unauthenticated_pprof_access", message).to_string());
+            notes.warnings.push(profiling.key_error("unauthenticated_pprof_access", message).to_string());
         }
         listener.unauthenticated_in_flight_requests_access |=
             flag(&profiling, "unauthenticated_in_flight_request_access")?;
@@ -396,7 +403,7 @@ fn read_forwarded_for(section: &Section<'_>) -> Result<ForwardedFor, ConfigError
 
 fn read_proxy_protocol(section: &Section<'_>) -> Result<Option<ProxyProtocol>, ConfigError> {
     let authorized = section.networks("proxy_protocol_authorized_addrs")?;
-    let behavior = section.parsed("proxy_protocol_behavior", |text| match text {
+    let behavior = section.parse_with("proxy_protocol_behavior", |text| match text {
         "use_always" => Ok(ProxyBehavior::UseAlways),
         "allow_authorized" => Ok(ProxyBehavior::AllowAuthorized),
         "deny_unauthorized" => Ok(ProxyBehavior::DenyUnauthorized),
@@ -405,7 +412,7 @@ fn read_proxy_protocol(section: &Section<'_>) -> Result<Option<ProxyProtocol>, C
     match behavior {
         None => Ok(None),
         Some(behavior) if behavior != ProxyBehavior::UseAlways && authorized.is_empty() => {
-            Err(section.fault("proxy_protocol_behavior", "needs proxy_protocol_authorized_addrs"))
+            Err(section.key_error("proxy_protocol_behavior", "needs proxy_protocol_authorized_addrs"))
         }
         Some(behavior) => Ok(Some(ProxyProtocol { behavior, authorized })),
     }

@@ -28,12 +28,12 @@ const METHODS: [&str; 4] = ["all", "approle", "ldap", "userpass"];
 
 pub(super) fn read(top: &Section<'_>, env: &Environment<'_>, notes: &mut Notes) -> Result<Lockouts, ConfigError> {
     let mut all = Lockouts::new();
-    for (label, section) in top.labelled("user_lockout")? {
+    for (label, section) in top.labelled_blocks("user_lockout")? {
         let method = label.to_lowercase();
         if !METHODS.contains(&method.as_str()) {
             let known = METHODS.join(", ");
             return Err(
-                section.missing(&format!("{label:?} is not an auth method with user lockout: expected {known}"))
+                section.block_error(&format!("{label:?} is not an auth method with user lockout: expected {known}"))
             );
         }
         let lockout = Lockout {
@@ -46,7 +46,7 @@ pub(super) fn read(top: &Section<'_>, env: &Environment<'_>, notes: &mut Notes) 
         all.insert(method, lockout);
     }
     let mut disabled = false;
-    env.set("DISABLE_USER_LOCKOUT", &mut disabled, |text| {
+    env.override_value("DISABLE_USER_LOCKOUT", &mut disabled, |text| {
         crate::flag::parse(text).ok_or_else(|| format!("expected true or false, got {text:?}"))
     })?;
     if disabled {

@@ -5,7 +5,7 @@ use super::section::{Environment, Section};
 pub use crate::telemetry::log_settings::{Level, Log, LogFormat};
 
 /// Reads `log_rotate_max_files`: 0 keeps all files, -1 none.
-pub fn archives_kept(number: i64) -> Option<u32> {
+pub fn parse_max_files(number: i64) -> Option<u32> {
     match number {
         0 => None,
         number => Some(u32::try_from(number).unwrap_or(0)),
@@ -15,14 +15,14 @@ pub fn archives_kept(number: i64) -> Option<u32> {
 pub(super) fn read(top: &Section<'_>, env: &Environment<'_>) -> Result<Log, ConfigError> {
     let default = Log::default();
     let mut log = Log {
-        level: top.parsed("log_level", Level::parse)?.unwrap_or(default.level),
-        format: top.parsed("log_format", LogFormat::parse)?.unwrap_or(default.format),
+        level: top.parse_with("log_level", Level::parse)?.unwrap_or(default.level),
+        format: top.parse_with("log_format", LogFormat::parse)?.unwrap_or(default.format),
         file: top.path("log_file")?,
         rotate_bytes: top.number("log_rotate_bytes", 0, i64::MAX)?.unwrap_or(0).unsigned_abs(),
         rotate_duration: top.duration("log_rotate_duration")?.unwrap_or(default.rotate_duration),
-        rotate_max_files: archives_kept(top.number("log_rotate_max_files", -1, i64::from(u32::MAX))?.unwrap_or(0)),
+        rotate_max_files: parse_max_files(top.number("log_rotate_max_files", -1, i64::from(u32::MAX))?.unwrap_or(0)),
     };
-    env.set("LOG_LEVEL", &mut log.level, Level::parse)?;
-    env.set("LOG_FORMAT", &mut log.format, LogFormat::parse)?;
+    env.override_value("LOG_LEVEL", &mut log.level, Level::parse)?;
+    env.override_value("LOG_FORMAT", &mut log.format, LogFormat::parse)?;
     Ok(log)
 }

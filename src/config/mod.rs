@@ -28,7 +28,7 @@ use std::time::Duration;
 pub use address::{HostPort, Url};
 pub use audit::AuditStanza;
 pub use error::ConfigError;
-pub use listener::{Bind, Listener, Serves, Tls};
+pub use listener::{BindAddress, Listener, ServedPaths, Tls};
 pub use logging::Log;
 pub use registration::ServiceRegistration;
 pub use seal::{SealKind, SealStanza};
@@ -100,20 +100,20 @@ pub struct Config {
 /// # Errors
 /// The first problem, with file, line and key.
 pub async fn load(disk: &Disk, paths: &[PathBuf], env: &BTreeMap<String, String>) -> Result<Config, ConfigError> {
-    load_on(disk, paths, env, &[]).await
+    load_with_interfaces(disk, paths, env, &[]).await
 }
 
 /// Like [`load`], for a machine with these interfaces: templates in addresses choose one of them.
 ///
 /// # Errors
 /// Like [`load`].
-pub async fn load_on(
+pub async fn load_with_interfaces(
     disk: &Disk,
     paths: &[PathBuf],
     env: &BTreeMap<String, String>,
     interfaces: &[Interface],
 ) -> Result<Config, ConfigError> {
-    let sources = sources(disk, paths, env).await?;
+    let sources = load_sources(disk, paths, env).await?;
     if sources.is_empty() {
         return Err(match paths.first() {
             Some(directory) => {
@@ -122,7 +122,7 @@ pub async fn load_on(
             None => ConfigError::Whole("no configuration: give -config=FILE, or -dev to try it out".to_string()),
         });
     }
-    let mut config = of_sources(sources, env, interfaces)?;
+    let mut config = config_from_sources(sources, env, interfaces)?;
     check::check(&mut config)?;
     Ok(config)
 }
@@ -130,12 +130,14 @@ pub async fn load_on(
 /// Keeps a single listener at the development server's address. A listener of the files replaces the development
 /// server's if it has the same address, or the same port on all interfaces. It keeps its settings but uses plain
 /// text, because the server prints an `http://` address.
-fn one_listener(config: &mut Config) {
+fn keep_dev_listener(config: &mut Config) {
     let own = config.listeners.remove(0);
-    let Bind::Tcp { address: at, .. } = &own.bind else { return config.listeners.insert(0, own) };
+    let BindAddress::Tcp { address: at, .. } = &own.bind else { return config.listeners.insert(0, own) };
     let is_same = |listener: &Listener| match &listener.bind {
-        Bind::Tcp { address, .. } => address.port == at.port && (address.host == at.host || address.is_unspecified()),
-        Bind::Unix(_) => false,
+        BindAddress::Tcp { address, .. } => {
+            address.port == at.port && (address.host == at.host || address.is_unspecified())
+        }
+        BindAddress::Unix(_) => false,
     };
     let Some(place) = config.listeners.iter().position(is_same).filter(|_| at.port != 0) else {
         return config.listeners.insert(0, own);
@@ -160,7 +162,7 @@ pub async fn load_dev(
     listen: &str,
 ) -> Result<Config, ConfigError> {
     let dev = Config::dev(listen)?;
-    let mut sources = sources(disk, paths, env).await?;
+    let mut sources = load_sources(disk, paths, env).await?;
     let mut left_out = Vec::new();
     for Source { file, body } in &mut sources {
         let is_storage = |key: &str| matches!(key, "storage" | "backend" | "ha_storage");
@@ -176,20 +178,24 @@ pub async fn load_dev(
     let own = format!(
         "storage \"inmem\" {{}}\ndisable_mlock = true\nlistener \"tcp\" {{ address = \"{listen}\" tls_disable = true }}"
     );
-    sources.insert(0, source("-dev".to_string(), &own)?);
-    let mut config = of_sources(sources, env, interfaces)?;
+    sources.insert(0, parse_source("-dev".to_string(), &own)?);
+    let mut config = config_from_sources(sources, env, interfaces)?;
     config.storage = dev.storage;
     config.warnings.extend(left_out);
-    one_listener(&mut config);
+    keep_dev_listener(&mut config);
     check::check(&mut config)?;
     Ok(config)
 }
 
 /// Parses the files, directories and the variable of [`load`].
-async fn sources(disk: &Disk, paths: &[PathBuf], env: &BTreeMap<String, String>) -> Result<Vec<Source>, ConfigError> {
+async fn load_sources(
+    disk: &Disk,
+    paths: &[PathBuf],
+    env: &BTreeMap<String, String>,
+) -> Result<Vec<Source>, ConfigError> {
     let mut sources = Vec::new();
     for path in paths {
-        for file in files(disk, path).await {
+        for file in list_config_files(disk, path).await {
             let bytes = disk.read(&file).await.map_err(|source| ConfigError::Read { path: file.clone(), source })?;
             let name = file.display().to_string();
             let text = crate::text::decode(&bytes).map_err(|error| ConfigError::At {
@@ -197,7 +203,7 @@ async fn sources(disk: &Disk, paths: &[PathBuf], env: &BTreeMap<String, String>)
                 line: error.line,
                 message: format!("{}; save it as UTF-8", error.found),
             })?;
-            let read = source(name, &text)?;
+            let read = parse_source(name, &text)?;
             // A file that is named twice counts once, in its last place: operators name a directory and a file in it,
             // and a mounted directory contains links.
             sources.retain(|known: &Source| known.body != read.body);
@@ -205,7 +211,7 @@ async fn sources(disk: &Disk, paths: &[PathBuf], env: &BTreeMap<String, String>)
         }
     }
     if let Some((variable, text)) = Environment(env).get("LOCAL_CONFIG") {
-        let local = source(variable, text)?;
+        let local = parse_source(variable, text)?;
         // The entry point of Vault's container writes the variable to a file of the directory that it then names.
         if sources.iter().all(|known| known.body != local.body) {
             sources.push(local);
@@ -214,13 +220,13 @@ async fn sources(disk: &Disk, paths: &[PathBuf], env: &BTreeMap<String, String>)
     Ok(sources)
 }
 
-fn of_sources(
+fn config_from_sources(
     mut sources: Vec<Source>,
     env: &BTreeMap<String, String>,
     interfaces: &[Interface],
 ) -> Result<Config, ConfigError> {
     for source in &mut sources {
-        expand(&source.file, &mut source.body, interfaces)?;
+        expand_address_templates(&source.file, &mut source.body, interfaces)?;
     }
     let env = Environment(env);
     let mut expanded = env.0.clone();
@@ -235,7 +241,7 @@ fn of_sources(
 }
 
 /// Replaces the templates of addresses in a body and all blocks below it.
-fn expand(file: &str, body: &mut Body, interfaces: &[Interface]) -> Result<(), ConfigError> {
+fn expand_address_templates(file: &str, body: &mut Body, interfaces: &[Interface]) -> Result<(), ConfigError> {
     for item in &mut body.items {
         let is_address = item.keys.len() == 1 && TEMPLATED.contains(&item.key());
         let (key, line) = (item.key().to_string(), item.line);
@@ -247,11 +253,11 @@ fn expand(file: &str, body: &mut Body, interfaces: &[Interface]) -> Result<(), C
                     message: format!("{key:?}: {message}"),
                 })?;
             }
-            Value::Object(body) => expand(file, body, interfaces)?,
+            Value::Object(body) => expand_address_templates(file, body, interfaces)?,
             Value::List(nodes) => {
                 for node in nodes {
                     if let Value::Object(body) = &mut node.value {
-                        expand(file, body, interfaces)?;
+                        expand_address_templates(file, body, interfaces)?;
                     }
                 }
             }
@@ -272,13 +278,13 @@ impl Config {
     /// If `listen` is not an address, or no port follows it for the cluster.
     pub fn dev(listen: &str) -> Result<Config, ConfigError> {
         let invalid = |message: String| ConfigError::Whole(format!("-dev-listen-address: {message}"));
-        let address = HostPort::listen(listen, Some(8200)).map_err(invalid)?;
+        let address = HostPort::parse_listen(listen, Some(8200)).map_err(invalid)?;
         let cluster_addr = address.next_port().ok_or_else(|| invalid("leaves no port for the cluster".to_string()))?;
         Ok(Config {
             storage: Storage { performance_multiplier: 1, ..Storage::inmem() },
-            api_addr: Url { tls: false, at: reachable(&address) },
-            cluster_addr: reachable(&cluster_addr),
-            listeners: vec![Listener::plain(Bind::Tcp { address, cluster_address: cluster_addr })],
+            api_addr: Url { tls: false, at: reachable_address(&address) },
+            cluster_addr: reachable_address(&cluster_addr),
+            listeners: vec![Listener::plain(BindAddress::Tcp { address, cluster_address: cluster_addr })],
             cluster_name: None,
             node_key_path: None,
             log: Log::default(),
@@ -329,16 +335,16 @@ impl Config {
     /// Returns the addresses for the cluster port, one for each TCP listener with the API.
     pub fn cluster_listen(&self) -> Vec<HostPort> {
         let cluster = |listener: &Listener| match &listener.bind {
-            Bind::Tcp { cluster_address, .. } => Some(cluster_address.clone()),
-            Bind::Unix(_) => None,
+            BindAddress::Tcp { cluster_address, .. } => Some(cluster_address.clone()),
+            BindAddress::Unix(_) => None,
         };
-        let with_api = self.listeners.iter().filter(|listener| listener.serves != Serves::OnlyMetrics);
+        let with_api = self.listeners.iter().filter(|listener| listener.serves != ServedPaths::OnlyMetrics);
         with_api.filter_map(cluster).collect()
     }
 }
 
 /// Returns the file itself, or the configuration files of a directory.
-async fn files(disk: &Disk, path: &Path) -> Vec<PathBuf> {
+async fn list_config_files(disk: &Disk, path: &Path) -> Vec<PathBuf> {
     // The path is not a directory. If it cannot be read as a file either, reading it returns the error.
     let Ok(entries) = disk.list(path).await else { return vec![path.to_path_buf()] };
     let is_config = |name: &str| !name.starts_with('.') && (name.ends_with(".hcl") || name.ends_with(".json"));
@@ -346,7 +352,7 @@ async fn files(disk: &Disk, path: &Path) -> Vec<PathBuf> {
     files.map(|entry| path.join(&entry.name)).collect()
 }
 
-fn source(file: String, text: &str) -> Result<Source, ConfigError> {
+fn parse_source(file: String, text: &str) -> Result<Source, ConfigError> {
     match crate::hcl::parse(text) {
         Ok(body) => Ok(Source { file, body }),
         Err(error) => Err(ConfigError::At { file, line: error.line, message: error.message }),
@@ -354,7 +360,7 @@ fn source(file: String, text: &str) -> Result<Source, ConfigError> {
 }
 
 fn read(sources: &[Source], env: &Environment<'_>) -> Result<Config, ConfigError> {
-    let top = Section::top(sources);
+    let top = Section::top_level(sources);
     let mut notes = Notes::default();
     let storage = storage::read(&top, env, &mut notes)?;
     let listeners = read_listeners(&top, &mut notes)?;
@@ -364,23 +370,23 @@ fn read(sources: &[Source], env: &Environment<'_>) -> Result<Config, ConfigError
     let log = logging::read(&top, env)?;
     let telemetry = telemetry::read(&top, &mut notes)?;
     let mut api_addr = top.url("api_addr")?;
-    env.set("API_ADDR", &mut api_addr, |text| Url::parse(text).map(Some))?;
+    env.override_value("API_ADDR", &mut api_addr, |text| Url::parse(text).map(Some))?;
     // `redirect_addr` is the old name.
     let api_addr = match api_addr.or(top.url("redirect_addr")?) {
         Some(address) => address,
         None => default_api_addr(&listeners),
     };
     let mut cluster_addr = top.url("cluster_addr")?;
-    env.set("CLUSTER_ADDR", &mut cluster_addr, |text| Url::parse(text).map(Some))?;
+    env.override_value("CLUSTER_ADDR", &mut cluster_addr, |text| Url::parse(text).map(Some))?;
     let cluster_addr = match cluster_addr {
         Some(address) => address.at,
         None => api_addr
             .at
             .next_port()
-            .ok_or_else(|| top.fault("api_addr", "leaves no port for the cluster: set cluster_addr"))?,
+            .ok_or_else(|| top.key_error("api_addr", "leaves no port for the cluster: set cluster_addr"))?,
     };
     let mut disable_mlock = top.flag("disable_mlock")?.unwrap_or(false);
-    env.set("DISABLE_MLOCK", &mut disable_mlock, |text| {
+    env.override_value("DISABLE_MLOCK", &mut disable_mlock, |text| {
         text.parse().map_err(|_| format!("expected true or false, got {text:?}"))
     })?;
     // The names in OpenBao and in Vault.
@@ -420,21 +426,21 @@ fn read(sources: &[Source], env: &Environment<'_>) -> Result<Config, ConfigError
         later: Vec::new(),
         warnings: Vec::new(),
     };
-    check::lease_ttls(&top, &config)?;
-    top.later(LATER);
-    top.later_flags(LATER_FLAGS)?;
+    check::check_lease_ttls(&top, &config)?;
+    top.ignore_keys(LATER);
+    top.ignore_flags(LATER_FLAGS)?;
     top.finish(&mut notes)?;
-    (config.later, config.warnings) = (notes.later, notes.warnings);
+    (config.later, config.warnings) = (notes.ignored_keys, notes.warnings);
     Ok(config)
 }
 
 fn read_listeners(top: &Section<'_>, notes: &mut Notes) -> Result<Vec<Listener>, ConfigError> {
     let default_duration = top.duration("default_max_request_duration")?;
     let mut listeners = Vec::new();
-    for (label, section) in top.labelled("listener")? {
+    for (label, section) in top.labelled_blocks("listener")? {
         listeners.push(listener::read(label, section, default_duration, notes)?);
     }
-    close_unlisted(top, &mut listeners, notes)?;
+    restrict_unauthenticated(top, &mut listeners, notes)?;
     if listeners.is_empty() {
         return Err(ConfigError::Whole("no listener stanza: add listener \"tcp\" { address = \"...\" }".to_string()));
     }
@@ -442,7 +448,11 @@ fn read_listeners(top: &Section<'_>, notes: &mut Notes) -> Result<Vec<Listener>,
 }
 
 /// Reads `enable_unauthenticated_access`. If it is set, all listeners refuse the endpoints that it does not name.
-fn close_unlisted(top: &Section<'_>, listeners: &mut [Listener], notes: &mut Notes) -> Result<(), ConfigError> {
+fn restrict_unauthenticated(
+    top: &Section<'_>,
+    listeners: &mut [Listener],
+    notes: &mut Notes,
+) -> Result<(), ConfigError> {
     const KEY: &str = "enable_unauthenticated_access";
     const NAMES: [&str; 3] = ["rekey", "generate-root", "generate-operation-token"];
     if top.get(KEY).is_none() {
@@ -451,7 +461,7 @@ fn close_unlisted(top: &Section<'_>, listeners: &mut [Listener], notes: &mut Not
     let open = top.list(KEY)?;
     for unknown in open.iter().filter(|name| !NAMES.contains(&name.as_str())) {
         let message = format!("{unknown:?} has no effect: expected one of {}", NAMES.join(", "));
-        notes.warnings.push(top.fault(KEY, &message).to_string());
+        notes.warnings.push(top.key_error(KEY, &message).to_string());
     }
     let [rekey, root, operation_token] = NAMES.map(|name| !open.iter().any(|given| given == name));
     for listener in listeners {
@@ -466,16 +476,18 @@ fn close_unlisted(top: &Section<'_>, listeners: &mut [Listener], notes: &mut Not
 fn default_api_addr(listeners: &[Listener]) -> Url {
     listeners
         .iter()
-        .filter(|listener| listener.serves != Serves::OnlyMetrics)
+        .filter(|listener| listener.serves != ServedPaths::OnlyMetrics)
         .find_map(|listener| match &listener.bind {
-            Bind::Tcp { address, .. } => Some(Url { tls: listener.tls.is_some(), at: reachable(address) }),
-            Bind::Unix(_) => None,
+            BindAddress::Tcp { address, .. } => {
+                Some(Url { tls: listener.tls.is_some(), at: reachable_address(address) })
+            }
+            BindAddress::Unix(_) => None,
         })
         .unwrap_or_else(|| Url { tls: false, at: HostPort { host: "127.0.0.1".to_string(), port: 8200 } })
 }
 
 /// Returns the address itself, or the loopback address for all interfaces.
-fn reachable(address: &HostPort) -> HostPort {
+fn reachable_address(address: &HostPort) -> HostPort {
     let host = match address.host.as_str() {
         _ if !address.is_unspecified() => &address.host,
         host if host.contains(':') => "::1",

@@ -47,7 +47,7 @@ impl Options {
     /// # Errors
     /// If the option is absent or empty.
     pub fn required(&self, key: &str) -> Result<&str, ConfigError> {
-        self.text(key).ok_or_else(|| self.missing(&format!("{key:?} is missing")))
+        self.text(key).ok_or_else(|| self.stanza_error(&format!("{key:?} is missing")))
     }
 
     /// Accepts a boolean, a number or a string.
@@ -55,7 +55,7 @@ impl Options {
     /// # Errors
     /// If the value is not a boolean.
     pub fn flag(&self, key: &str) -> Result<Option<bool>, ConfigError> {
-        self.parsed(key, "true or false", crate::flag::parse)
+        self.parse_with(key, "true or false", crate::flag::parse)
     }
 
     /// Parses a duration such as `90s`; a number is in seconds.
@@ -63,7 +63,7 @@ impl Options {
     /// # Errors
     /// If the value is not a duration.
     pub fn duration(&self, key: &str) -> Result<Option<Duration>, ConfigError> {
-        self.parsed(key, "a duration such as \"90s\" or \"1h30m\"", crate::duration::parse)
+        self.parse_with(key, "a duration such as \"90s\" or \"1h30m\"", crate::duration::parse)
     }
 
     /// Parses a whole number from 0.
@@ -71,17 +71,17 @@ impl Options {
     /// # Errors
     /// If the value is not such a number.
     pub fn number(&self, key: &str) -> Result<Option<u64>, ConfigError> {
-        self.parsed(key, "a whole number", |text| text.parse().ok())
+        self.parse_with(key, "a whole number", |text| text.parse().ok())
     }
 
-    fn parsed<T>(
+    fn parse_with<T>(
         &self,
         key: &str,
         expected: &str,
         parse: impl Fn(&str) -> Option<T>,
     ) -> Result<Option<T>, ConfigError> {
         let Some(text) = self.text(key) else { return Ok(None) };
-        parse(text).map(Some).ok_or_else(|| self.wrong(key, &format!("expected {expected}, got {text:?}")))
+        parse(text).map(Some).ok_or_else(|| self.option_error(key, &format!("expected {expected}, got {text:?}")))
     }
 
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Setting)> {
@@ -89,19 +89,19 @@ impl Options {
     }
 
     /// Returns an error of one option, with its line.
-    pub fn wrong(&self, key: &str, message: &str) -> ConfigError {
+    pub fn option_error(&self, key: &str, message: &str) -> ConfigError {
         match self.settings.get(key) {
-            Some(setting) => self.at(&setting.origin, format!("{key:?}: {message}")),
-            None => self.missing(&format!("{key:?}: {message}")),
+            Some(setting) => self.error_at(&setting.origin, format!("{key:?}: {message}")),
+            None => self.stanza_error(&format!("{key:?}: {message}")),
         }
     }
 
     /// Returns an error of the whole stanza, with its first line.
-    pub fn missing(&self, message: &str) -> ConfigError {
-        self.at(&self.origin, message.to_string())
+    pub fn stanza_error(&self, message: &str) -> ConfigError {
+        self.error_at(&self.origin, message.to_string())
     }
 
-    fn at(&self, origin: &Origin, message: String) -> ConfigError {
+    fn error_at(&self, origin: &Origin, message: String) -> ConfigError {
         let message = format!("{}: {message}", self.stanza);
         match origin {
             Origin::File(file, line) => ConfigError::At { file: file.clone(), line: *line, message },

@@ -19,17 +19,21 @@ pub(super) fn read(
     env: &Environment<'_>,
     notes: &mut Notes,
 ) -> Result<Option<ServiceRegistration>, ConfigError> {
-    let Some((label, section)) = Section::last_of(top.labelled("service_registration")?)? else { return Ok(None) };
+    let Some((label, section)) = Section::last_block(top.labelled_blocks("service_registration")?)? else {
+        return Ok(None);
+    };
     if !label.eq_ignore_ascii_case("kubernetes") {
         notes.warnings.push(
-            section.missing("this type is not supported and has no effect; the only type is kubernetes").to_string(),
+            section
+                .block_error("this type is not supported and has no effect; the only type is kubernetes")
+                .to_string(),
         );
         return Ok(None);
     }
     let mut namespace = section.text("namespace")?;
     let mut pod_name = section.text("pod_name")?;
-    env.set("K8S_NAMESPACE", &mut namespace, |text| Ok(Some(text.to_string())))?;
-    env.set("K8S_POD_NAME", &mut pod_name, |text| Ok(Some(text.to_string())))?;
+    env.override_value("K8S_NAMESPACE", &mut namespace, |text| Ok(Some(text.to_string())))?;
+    env.override_value("K8S_POD_NAME", &mut pod_name, |text| Ok(Some(text.to_string())))?;
     section.finish(notes)?;
     Ok(Some(ServiceRegistration::Kubernetes { namespace, pod_name }))
 }

@@ -59,7 +59,7 @@ impl SealKind {
         SealKind::ALL.into_iter().find(|kind| kind.name().eq_ignore_ascii_case(text))
     }
 
-    fn keys(self) -> &'static [Key] {
+    fn option_specs(self) -> &'static [OptionSpec] {
         match self {
             SealKind::Shamir => &[],
             SealKind::Transit => TRANSIT,
@@ -73,11 +73,11 @@ impl SealKind {
 
 /// An option, the variables that override the files, and the variables that are used only if the files do not have the
 /// option. A star at the start of a variable stands for the prefixes `HOLDFAST_`, `BAO_` and `VAULT_`.
-type Key = (&'static str, &'static [&'static str], &'static [&'static str]);
+type OptionSpec = (&'static str, &'static [&'static str], &'static [&'static str]);
 
 /// Variables for the command line, such as `VAULT_ADDR`, usually name this server and not the one with the key. So they
 /// never override the files.
-const TRANSIT: &[Key] = &[
+const TRANSIT: &[OptionSpec] = &[
     ("address", &["*TRANSIT_SEAL_ADDR", "TRANSIT_WRAPPER_ADDR"], &["*ADDR"]),
     ("token", &["*TRANSIT_SEAL_TOKEN", "TRANSIT_WRAPPER_TOKEN"], &["*TOKEN"]),
     ("namespace", &["*NAMESPACE"], &[]),
@@ -93,14 +93,14 @@ const TRANSIT: &[Key] = &[
     ("tls_skip_verify", &[], &["*SKIP_VERIFY"]),
 ];
 
-const STATIC: &[Key] = &[
+const STATIC: &[OptionSpec] = &[
     ("current_key_id", &["*STATIC_SEAL_CURRENT_KEY_ID"], &[]),
     ("current_key", &["*STATIC_SEAL_CURRENT_KEY"], &[]),
     ("previous_key_id", &["*STATIC_SEAL_PREVIOUS_KEY_ID"], &[]),
     ("previous_key", &["*STATIC_SEAL_PREVIOUS_KEY"], &[]),
 ];
 
-const AWSKMS: &[Key] = &[
+const AWSKMS: &[OptionSpec] = &[
     ("region", &["AWS_REGION", "AWS_DEFAULT_REGION"], &[]),
     ("access_key", &["AWS_ACCESS_KEY_ID"], &[]),
     ("secret_key", &["AWS_SECRET_ACCESS_KEY"], &[]),
@@ -114,7 +114,7 @@ const AWSKMS: &[Key] = &[
     ("web_identity_token_file", &["AWS_WEB_IDENTITY_TOKEN_FILE"], &[]),
 ];
 
-const AZUREKEYVAULT: &[Key] = &[
+const AZUREKEYVAULT: &[OptionSpec] = &[
     ("tenant_id", &["AZURE_TENANT_ID"], &[]),
     ("client_id", &["AZURE_CLIENT_ID"], &[]),
     ("client_secret", &["AZURE_CLIENT_SECRET"], &[]),
@@ -124,7 +124,7 @@ const AZUREKEYVAULT: &[Key] = &[
     ("resource", &["AZURE_AD_RESOURCE"], &[]),
 ];
 
-const GCPCKMS: &[Key] = &[
+const GCPCKMS: &[OptionSpec] = &[
     ("credentials", &["GOOGLE_CREDENTIALS", "GOOGLE_APPLICATION_CREDENTIALS"], &[]),
     ("project", &["GOOGLE_PROJECT"], &[]),
     ("region", &["GOOGLE_REGION"], &[]),
@@ -147,13 +147,13 @@ pub(super) fn read(
     env: &Environment<'_>,
     notes: &mut Notes,
 ) -> Result<Vec<SealStanza>, ConfigError> {
-    let mut stanzas = top.labelled("seal")?;
+    let mut stanzas = top.labelled_blocks("seal")?;
     // The older name.
-    stanzas.extend(top.labelled("kms")?);
-    let from_environment = kind_of_environment(env)?;
+    stanzas.extend(top.labelled_blocks("kms")?);
+    let from_environment = kind_from_environment(env)?;
     let mut seals = Vec::new();
     for (label, section) in stanzas {
-        seals.push(read_one(label, section, from_environment.as_ref().map(|(_, kind)| *kind), notes)?);
+        seals.push(read_stanza(label, section, from_environment.as_ref().map(|(_, kind)| *kind), notes)?);
     }
     match from_environment {
         Some((variable, kind)) if seals.is_empty() && kind != SealKind::Shamir => {
@@ -168,20 +168,20 @@ pub(super) fn read(
     Ok(seals)
 }
 
-fn kind_of_environment(env: &Environment<'_>) -> Result<Option<(String, SealKind)>, ConfigError> {
+fn kind_from_environment(env: &Environment<'_>) -> Result<Option<(String, SealKind)>, ConfigError> {
     let Some((variable, text)) = env.get("SEAL_TYPE") else { return Ok(None) };
     match SealKind::parse(text) {
         Some(kind) => Ok(Some((variable, kind))),
-        None => Err(ConfigError::Environment { variable, message: unknown(text) }),
+        None => Err(ConfigError::Environment { variable, message: unknown_type_message(text) }),
     }
 }
 
-fn unknown(kind: &str) -> String {
+fn unknown_type_message(kind: &str) -> String {
     let known: Vec<&str> = SealKind::ALL.iter().map(|kind| kind.name()).collect();
     format!("seal type {kind:?} is not known: {}", known.join(", "))
 }
 
-fn read_one(
+fn read_stanza(
     label: &str,
     section: Section<'_>,
     from_environment: Option<SealKind>,
@@ -190,18 +190,19 @@ fn read_one(
     let disabled = section.flag("disabled")?.unwrap_or(false);
     let kind = match from_environment.filter(|_| !disabled) {
         Some(kind) => kind,
-        None => SealKind::parse(label).ok_or_else(|| section.missing(&unknown(label)))?,
+        None => SealKind::parse(label).ok_or_else(|| section.block_error(&unknown_type_message(label)))?,
     };
     let name = match section.text("name")? {
         Some(name) if name.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_')) => name,
         Some(name) => {
-            return Err(section.fault("name", &format!("{name:?} must consist of letters, digits, - and _")));
+            return Err(section.key_error("name", &format!("{name:?} must consist of letters, digits, - and _")));
         }
         None if disabled => format!("{}-disabled", kind.name()),
         None => kind.name().to_string(),
     };
     let priority = section.number("priority", 1, i64::from(u32::MAX))?.unwrap_or(0);
-    let keys: Vec<&'static str> = kind.keys().iter().map(|(key, ..)| *key).chain(COMMON.iter().copied()).collect();
+    let keys: Vec<&'static str> =
+        kind.option_specs().iter().map(|(key, ..)| *key).chain(COMMON.iter().copied()).collect();
     let options = section.options(&keys)?;
     section.finish(notes)?;
     Ok(SealStanza { kind, name, priority: u32::try_from(priority).unwrap_or(0), disabled, options })
@@ -216,14 +217,14 @@ fn fill_from_environment(seals: &mut [SealStanza], env: &Environment<'_>) -> Res
         let is_only = kinds.iter().filter(|kind| **kind == seal.kind).count() == 1;
         let has_tls = seal.options.settings.keys().any(|key| key.starts_with("tls_"));
         let mut given = Vec::new();
-        for (key, over, under) in seal.kind.keys() {
-            let own = over.iter().chain(*under).find_map(|name| env.any(&format!("{name}_{}", seal.name)));
+        for (key, over, under) in seal.kind.option_specs() {
+            let own = over.iter().chain(*under).find_map(|name| env.get_by_full_name(&format!("{name}_{}", seal.name)));
             let is_absent = seal.options.text(key).is_none();
-            let common = over.iter().filter(|_| is_only || is_absent).find_map(|name| env.any(name));
+            let common = over.iter().filter(|_| is_only || is_absent).find_map(|name| env.get_by_full_name(name));
             let stand_in = under
                 .iter()
                 .filter(|_| is_absent && !(has_tls && key.starts_with("tls_")))
-                .find_map(|name| env.any(name));
+                .find_map(|name| env.get_by_full_name(name));
             given.extend(own.or(common).or(stand_in).map(|(variable, value)| (*key, variable, value.to_string())));
         }
         for (key, variable, value) in given {
@@ -236,7 +237,7 @@ fn fill_from_environment(seals: &mut [SealStanza], env: &Environment<'_>) -> Res
             .collect();
         for (key, variable) in named {
             let Some(value) = env.0.get(&variable) else {
-                return Err(seal.options.wrong(&key, &format!("the environment has no variable {variable}")));
+                return Err(seal.options.option_error(&key, &format!("the environment has no variable {variable}")));
             };
             // Shells and secret mounts add a newline, which is not a part of any of these values.
             let value = value.strip_suffix('\n').map_or(value.as_str(), |value| value.trim_end_matches('\r'));
@@ -250,7 +251,7 @@ fn check(seals: &mut [SealStanza]) -> Result<(), ConfigError> {
     for (i, seal) in seals.iter().enumerate() {
         if seals[..i].iter().any(|earlier| earlier.name == seal.name) {
             let message = format!("two seals have the name {:?}: give each a \"name\" of its own", seal.name);
-            return Err(seal.options.missing(&message));
+            return Err(seal.options.stanza_error(&message));
         }
     }
     let in_use = seals.iter().filter(|seal| !seal.disabled).count();
@@ -260,11 +261,11 @@ fn check(seals: &mut [SealStanza]) -> Result<(), ConfigError> {
             continue;
         }
         if in_use > 1 && seal.priority == 0 {
-            return Err(seal.options.missing("\"priority\" is missing: several seals need an order"));
+            return Err(seal.options.stanza_error("\"priority\" is missing: several seals need an order"));
         }
         if let Some(other) = seals[..i].iter().find(|other| !other.disabled && other.priority == seal.priority) {
             let message = format!("has the priority of {:?}: each needs its own", other.name);
-            return Err(seal.options.missing(&message));
+            return Err(seal.options.stanza_error(&message));
         }
     }
     for seal in seals.iter_mut().filter(|seal| seal.priority == 0) {

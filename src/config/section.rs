@@ -21,7 +21,7 @@ pub(super) struct Source {
 #[derive(Default)]
 pub(super) struct Notes {
     /// Known keys without an effect.
-    pub later: Vec<String>,
+    pub ignored_keys: Vec<String>,
     pub warnings: Vec<String>,
 }
 
@@ -32,20 +32,20 @@ pub(super) struct Section<'a> {
     parts: Vec<(&'a str, &'a Body)>,
     /// The line on which the block starts.
     line: usize,
-    known: RefCell<BTreeSet<&'static str>>,
+    read_keys: RefCell<BTreeSet<&'static str>>,
     /// True if no key is unknown.
-    open: Cell<bool>,
-    later: RefCell<BTreeSet<String>>,
+    allows_any_key: Cell<bool>,
+    ignored_keys: RefCell<BTreeSet<String>>,
 }
 
 /// An item and its file.
 #[derive(Clone, Copy)]
-pub(super) struct Found<'a> {
+pub(super) struct LocatedItem<'a> {
     file: &'a str,
     item: &'a Item,
 }
 
-impl<'a> Found<'a> {
+impl<'a> LocatedItem<'a> {
     pub fn item(self) -> &'a Item {
         self.item
     }
@@ -54,28 +54,38 @@ impl<'a> Found<'a> {
 type Result<T> = std::result::Result<T, ConfigError>;
 
 impl<'a> Section<'a> {
-    pub fn top(sources: &'a [Source]) -> Section<'a> {
+    pub fn top_level(sources: &'a [Source]) -> Section<'a> {
         let parts = sources.iter().map(|source| (source.file.as_str(), &source.body)).collect();
         Section::new(String::new(), parts, 1)
     }
 
     fn new(name: String, parts: Vec<(&'a str, &'a Body)>, line: usize) -> Section<'a> {
-        Section { name, parts, line, known: RefCell::default(), open: Cell::new(false), later: RefCell::default() }
+        Section {
+            name,
+            parts,
+            line,
+            read_keys: RefCell::default(),
+            allows_any_key: Cell::new(false),
+            ignored_keys: RefCell::default(),
+        }
     }
 
-    pub fn get(&self, key: &'static str) -> Option<Found<'a>> {
-        self.known.borrow_mut().insert(key);
-        self.parts.iter().rev().find_map(|(file, body)| Some(Found { file, item: body.get(key)? }))
+    pub fn get(&self, key: &'static str) -> Option<LocatedItem<'a>> {
+        self.read_keys.borrow_mut().insert(key);
+        self.parts.iter().rev().find_map(|(file, body)| Some(LocatedItem { file, item: body.get(key)? }))
     }
 
     /// Returns all items, for a block whose keys are names that operators choose.
-    pub fn all(&self) -> Vec<Found<'a>> {
-        self.open.set(true);
-        self.parts.iter().flat_map(|(file, body)| body.items.iter().map(move |item| Found { file, item })).collect()
+    pub fn all_items(&self) -> Vec<LocatedItem<'a>> {
+        self.allows_any_key.set(true);
+        self.parts
+            .iter()
+            .flat_map(|(file, body)| body.items.iter().map(move |item| LocatedItem { file, item }))
+            .collect()
     }
 
     /// Parses the value with `parse`. An empty string and null count as absent.
-    pub fn parsed<T>(
+    pub fn parse_with<T>(
         &self,
         key: &'static str,
         parse: impl Fn(&str) -> std::result::Result<T, String>,
@@ -84,9 +94,9 @@ impl<'a> Section<'a> {
         match &found.item.value.value {
             Value::Null => Ok(None),
             value => match value.text() {
-                None => Err(self.wrong(found, &format!("expected a string, got {}", value.kind()))),
+                None => Err(self.item_error(found, &format!("expected a string, got {}", value.kind()))),
                 Some(text) if text.is_empty() => Ok(None),
-                Some(text) => parse(&text).map(Some).map_err(|message| self.wrong(found, &message)),
+                Some(text) => parse(&text).map(Some).map_err(|message| self.item_error(found, &message)),
             },
         }
     }
@@ -94,9 +104,9 @@ impl<'a> Section<'a> {
     pub fn text(&self, key: &'static str) -> Result<Option<String>> {
         match self.get(key) {
             Some(found) if matches!(found.item.value.value, Value::Bool(_)) => {
-                Err(self.wrong(found, "expected a string, got a boolean"))
+                Err(self.item_error(found, "expected a string, got a boolean"))
             }
-            _ => self.parsed(key, |text| Ok(text.to_string())),
+            _ => self.parse_with(key, |text| Ok(text.to_string())),
         }
     }
 
@@ -106,11 +116,13 @@ impl<'a> Section<'a> {
 
     /// Reads a boolean like Go's `ParseBool`, also from a number or string.
     pub fn flag(&self, key: &'static str) -> Result<Option<bool>> {
-        self.parsed(key, |text| crate::flag::parse(text).ok_or_else(|| format!("expected true or false, got {text:?}")))
+        self.parse_with(key, |text| {
+            crate::flag::parse(text).ok_or_else(|| format!("expected true or false, got {text:?}"))
+        })
     }
 
     pub fn number(&self, key: &'static str, least: i64, most: i64) -> Result<Option<i64>> {
-        self.parsed(key, |text| match text.parse() {
+        self.parse_with(key, |text| match text.parse() {
             Ok(number) if (least..=most).contains(&number) => Ok(number),
             _ if most == i64::MAX => Err(format!("expected a whole number of at least {least}, got {text:?}")),
             _ => Err(format!("expected a whole number from {least} to {most}, got {text:?}")),
@@ -118,25 +130,24 @@ impl<'a> Section<'a> {
     }
 
     pub fn duration(&self, key: &'static str) -> Result<Option<Duration>> {
-        self.parsed(key, |text| {
+        self.parse_with(key, |text| {
             crate::duration::parse(text)
                 .ok_or_else(|| format!("expected a duration such as \"90s\" or \"1h30m\", got {text:?}"))
         })
     }
 
     pub fn url(&self, key: &'static str) -> Result<Option<Url>> {
-        self.parsed(key, Url::parse)
+        self.parse_with(key, Url::parse)
     }
 
     /// Returns a list of strings, or a string with commas.
     pub fn list(&self, key: &'static str) -> Result<Vec<String>> {
         let Some(found) = self.get(key) else { return Ok(Vec::new()) };
         let mut list = Vec::new();
-        for node in found.item.value.each() {
-            let text = node
-                .value
-                .text()
-                .ok_or_else(|| self.wrong(found, &format!("expected a list of strings, got {}", node.value.kind())))?;
+        for node in found.item.value.elements() {
+            let text = node.value.text().ok_or_else(|| {
+                self.item_error(found, &format!("expected a list of strings, got {}", node.value.kind()))
+            })?;
             list.extend(text.split(',').map(str::trim).filter(|part| !part.is_empty()).map(String::from));
         }
         Ok(list)
@@ -144,7 +155,7 @@ impl<'a> Section<'a> {
 
     pub fn networks(&self, key: &'static str) -> Result<Vec<Cidr>> {
         let expected = |text: &str| format!("expected addresses or networks such as 10.0.0.0/8, got {text:?}");
-        let parse = |text: &String| Cidr::parse(text).map_err(|_| self.fault(key, &expected(text)));
+        let parse = |text: &String| Cidr::parse(text).map_err(|_| self.key_error(key, &expected(text)));
         self.list(key)?.iter().map(parse).collect()
     }
 
@@ -155,7 +166,7 @@ impl<'a> Section<'a> {
     }
 
     /// Returns the blocks with a label, and their labels.
-    pub fn labelled(&self, key: &'static str) -> Result<Vec<(&'a str, Section<'a>)>> {
+    pub fn labelled_blocks(&self, key: &'static str) -> Result<Vec<(&'a str, Section<'a>)>> {
         self.sections(key, Body::labelled_blocks, &format!("{key} \"TYPE\" {{ ... }}"))
     }
 
@@ -165,11 +176,14 @@ impl<'a> Section<'a> {
         read: impl Fn(&'a Body, &str) -> std::result::Result<Vec<Block<'a>>, &'a Item>,
         expected: &str,
     ) -> Result<Vec<(&'a str, Section<'a>)>> {
-        self.known.borrow_mut().insert(key);
+        self.read_keys.borrow_mut().insert(key);
         let mut sections = Vec::new();
         for (file, body) in &self.parts {
             let blocks = read(body, key).map_err(|item| {
-                self.wrong(Found { file, item }, &format!("expected {expected}, got {}", item.value.value.kind()))
+                self.item_error(
+                    LocatedItem { file, item },
+                    &format!("expected {expected}, got {}", item.value.value.kind()),
+                )
             })?;
             for block in blocks {
                 let own = if block.label.is_empty() { key.to_string() } else { format!("{key} {:?}", block.label) };
@@ -181,18 +195,18 @@ impl<'a> Section<'a> {
     }
 
     /// Returns a list of strings, or one string that is not split at commas.
-    pub fn words(&self, key: &'static str) -> Result<Vec<String>> {
+    pub fn unsplit_list(&self, key: &'static str) -> Result<Vec<String>> {
         let Some(found) = self.get(key) else { return Ok(Vec::new()) };
         let text = |node: &Node| {
             let kind = node.value.kind();
-            node.value.text().ok_or_else(|| self.wrong(found, &format!("expected a list of strings, got {kind}")))
+            node.value.text().ok_or_else(|| self.item_error(found, &format!("expected a list of strings, got {kind}")))
         };
-        found.item.value.each().iter().map(text).collect()
+        found.item.value.elements().iter().map(text).collect()
     }
 
     /// Reads the permissions of a file in octal: nine bits.
     pub fn permissions(&self, key: &'static str) -> Result<Option<u32>> {
-        self.parsed(key, |text| match u32::from_str_radix(text.strip_prefix("0o").unwrap_or(text), 8) {
+        self.parse_with(key, |text| match u32::from_str_radix(text.strip_prefix("0o").unwrap_or(text), 8) {
             Ok(mode) if mode <= 0o777 => Ok(mode),
             _ => Err(format!("expected octal permissions such as \"660\", got {text:?}")),
         })
@@ -203,17 +217,17 @@ impl<'a> Section<'a> {
     ///
     /// # Errors
     /// If a value is not a block or has no type.
-    pub fn typed(&self, key: &'static str, own: &[&str]) -> Result<Vec<(String, Section<'a>)>> {
-        self.known.borrow_mut().insert(key);
+    pub fn typed_blocks(&self, key: &'static str, own: &[&str]) -> Result<Vec<(String, Section<'a>)>> {
+        self.read_keys.borrow_mut().insert(key);
         let mut found: Vec<(Option<&'a str>, &'a str, &'a Node, usize)> = Vec::new();
         for &(file, body) in &self.parts {
             for item in body.items.iter().filter(|item| item.key() == key) {
                 let label = item.keys.get(1).map(String::as_str);
-                for node in item.value.each() {
+                for node in item.value.elements() {
                     match &node.value {
-                        Value::Object(body) if label.is_none() && is_by_type(body, own) => {
+                        Value::Object(body) if label.is_none() && is_keyed_by_type(body, own) => {
                             for item in &body.items {
-                                let each = item.value.each().iter();
+                                let each = item.value.elements().iter();
                                 found.extend(each.map(|node| (Some(item.key()), file, node, item.line)));
                             }
                         }
@@ -225,14 +239,14 @@ impl<'a> Section<'a> {
         let mut blocks = Vec::new();
         for (label, file, node, line) in found {
             let expected = || format!("expected {key} \"TYPE\" {{ ... }}, got {}", node.value.kind());
-            let Value::Object(body) = &node.value else { return Err(self.at(file, line, expected())) };
+            let Value::Object(body) = &node.value else { return Err(self.error_at(file, line, expected())) };
             let quoted = label.map_or_else(|| key.to_string(), |label| format!("{key} {label:?}"));
             let name = if self.name.is_empty() { quoted } else { format!("{}: {quoted}", self.name) };
             let section = Section::new(name, vec![(file, body)], line);
             let told = section.text("type")?;
             match label.map(str::to_string).or(told) {
                 Some(kind) => blocks.push((kind, section)),
-                None => return Err(section.missing(&format!("the type is missing: {key} \"TYPE\" {{ ... }}"))),
+                None => return Err(section.block_error(&format!("the type is missing: {key} \"TYPE\" {{ ... }}"))),
             }
         }
         Ok(blocks)
@@ -240,15 +254,15 @@ impl<'a> Section<'a> {
 
     /// Returns the blocks with up to two labels, which JSON writes as nested objects. `own` are the keys of the block
     /// itself: an object with one of them is the block, even if it has fewer labels.
-    pub fn devices(&self, key: &'static str, own: &[&str]) -> Result<Vec<(Vec<String>, Section<'a>)>> {
-        self.known.borrow_mut().insert(key);
+    pub fn device_blocks(&self, key: &'static str, own: &[&str]) -> Result<Vec<(Vec<String>, Section<'a>)>> {
+        self.read_keys.borrow_mut().insert(key);
         let mut devices = Vec::new();
         for (file, body) in &self.parts {
             for item in body.items.iter().filter(|item| item.key() == key) {
                 let labels = item.keys[1..].to_vec();
-                let found = Found { file, item };
+                let found = LocatedItem { file, item };
                 push_devices(&mut devices, labels, &item.value, item.line, file, own)
-                    .ok_or_else(|| self.wrong(found, &format!("expected {key} \"TYPE\" \"NAME\" {{ ... }}")))?;
+                    .ok_or_else(|| self.item_error(found, &format!("expected {key} \"TYPE\" \"NAME\" {{ ... }}")))?;
             }
         }
         Ok(devices)
@@ -256,29 +270,29 @@ impl<'a> Section<'a> {
 
     /// Returns the options with these names, for the module that interprets them.
     pub fn options(&self, keys: &[&'static str]) -> Result<Options> {
-        self.known.borrow_mut().extend(keys);
-        self.options_that(|key| keys.contains(&key))
+        self.read_keys.borrow_mut().extend(keys);
+        self.options_matching(|key| keys.contains(&key))
     }
 
     /// Returns all keys as options.
-    pub fn any_options(&self) -> Result<Options> {
-        self.open.set(true);
-        self.options_that(|_| true)
+    pub fn all_options(&self) -> Result<Options> {
+        self.allows_any_key.set(true);
+        self.options_matching(|_| true)
     }
 
-    fn options_that(&self, is_option: impl Fn(&str) -> bool) -> Result<Options> {
+    fn options_matching(&self, is_option: impl Fn(&str) -> bool) -> Result<Options> {
         let file = self.parts.first().map_or("", |(file, _)| file);
         let origin = Origin::File(file.to_string(), self.line);
         let mut options = Options { stanza: self.name.clone(), origin, ..Options::default() };
         for (file, body) in &self.parts {
             for item in body.items.iter().filter(|item| is_option(item.key())) {
-                let texts: Option<Vec<String>> = item.value.each().iter().map(|node| node.value.text()).collect();
+                let texts: Option<Vec<String>> = item.value.elements().iter().map(|node| node.value.text()).collect();
                 let value = match (&item.value.value, texts) {
                     (Value::Null, _) => continue,
                     (_, Some(texts)) => texts.join(","),
                     (value, None) => {
                         let message = format!("expected a string, got {}", value.kind());
-                        return Err(self.wrong(Found { file, item }, &message));
+                        return Err(self.item_error(LocatedItem { file, item }, &message));
                     }
                 };
                 let origin = Origin::File((*file).to_string(), item.line);
@@ -292,23 +306,23 @@ impl<'a> Section<'a> {
     ///
     /// # Errors
     /// If the last file has a second one.
-    pub fn last_of<T>(mut blocks: Vec<(T, Section<'a>)>) -> Result<Option<(T, Section<'a>)>> {
+    pub fn last_block<T>(mut blocks: Vec<(T, Section<'a>)>) -> Result<Option<(T, Section<'a>)>> {
         let file = |block: &(T, Section<'a>)| block.1.parts.first().map(|(file, _)| *file);
         let last = blocks.pop();
         match &last {
             Some(last) if blocks.last().map(file) == Some(file(last)) => {
                 let key = last.1.name.split(' ').next().unwrap_or_default();
-                Err(last.1.missing(&format!("only one {key} stanza is permitted")))
+                Err(last.1.block_error(&format!("only one {key} stanza is permitted")))
             }
             _ => Ok(last),
         }
     }
 
     /// Adds all of these keys that are present to the list of known keys without an effect.
-    pub fn later(&self, keys: &[&'static str]) {
+    pub fn ignore_keys(&self, keys: &[&'static str]) {
         for key in keys {
             if self.get(key).is_some() {
-                self.later.borrow_mut().insert(if self.name.is_empty() {
+                self.ignored_keys.borrow_mut().insert(if self.name.is_empty() {
                     (*key).to_string()
                 } else {
                     format!("{}: {key}", self.name)
@@ -317,15 +331,15 @@ impl<'a> Section<'a> {
         }
     }
 
-    /// Like [`Section::later`], for values that are true or false.
+    /// Like [`Section::ignore_keys`], for values that are true or false.
     ///
     /// # Errors
     /// If the value is neither.
-    pub fn later_flags(&self, keys: &[&'static str]) -> Result<()> {
+    pub fn ignore_flags(&self, keys: &[&'static str]) -> Result<()> {
         for key in keys {
             self.flag(key)?;
         }
-        self.later(keys);
+        self.ignore_keys(keys);
         Ok(())
     }
 
@@ -336,28 +350,32 @@ impl<'a> Section<'a> {
     /// If an unknown key looks like a known one.
     pub fn finish(self, notes: &mut Notes) -> Result<()> {
         for (file, body) in &self.parts {
-            for item in body.items.iter().filter(|item| !self.open.get() && !self.known.borrow().contains(item.key())) {
+            for item in body
+                .items
+                .iter()
+                .filter(|item| !self.allows_any_key.get() && !self.read_keys.borrow().contains(item.key()))
+            {
                 let key = item.key();
-                let message = match self.resembled(key) {
+                let message = match self.similar_key(key) {
                     Some(name) => {
                         let message = format!("unknown key {key:?} (did you mean {name:?}?)");
-                        return Err(self.at(file, item.line, message));
+                        return Err(self.error_at(file, item.line, message));
                     }
                     None => format!("unknown key {key:?}, which has no effect"),
                 };
-                notes.warnings.push(self.at(file, item.line, message).to_string());
+                notes.warnings.push(self.error_at(file, item.line, message).to_string());
             }
             for item in body.repeated() {
-                let error = self.wrong(Found { file, item }, "is given twice; the last value is used");
+                let error = self.item_error(LocatedItem { file, item }, "is given twice; the last value is used");
                 notes.warnings.push(error.to_string());
             }
         }
-        notes.later.extend(self.later.into_inner());
+        notes.ignored_keys.extend(self.ignored_keys.into_inner());
         Ok(())
     }
 
     /// Returns the known key that an unknown one resembles.
-    fn resembled(&self, key: &str) -> Option<&'static str> {
+    fn similar_key(&self, key: &str) -> Option<&'static str> {
         if IN_OTHER_PLACES.contains(&key) {
             return None;
         }
@@ -367,36 +385,36 @@ impl<'a> Section<'a> {
             _ => 3,
         };
         let plain = |key: &str| key.to_ascii_lowercase().replace('-', "_");
-        let known = self.known.borrow();
+        let known = self.read_keys.borrow();
         let nearest = known.iter().map(|name| (strsim::damerau_levenshtein(&plain(key), name), *name)).min();
         nearest.filter(|(distance, _)| *distance <= most).map(|(_, name)| name)
     }
 
     /// Returns an error with the line of a key.
-    pub fn wrong(&self, found: Found<'_>, message: &str) -> ConfigError {
-        self.at(found.file, found.item.line, format!("{:?}: {message}", found.item.key()))
+    pub fn item_error(&self, found: LocatedItem<'_>, message: &str) -> ConfigError {
+        self.error_at(found.file, found.item.line, format!("{:?}: {message}", found.item.key()))
     }
 
     /// Returns an error with the line of the key, or of the block if the key is absent.
-    pub fn fault(&self, key: &'static str, message: &str) -> ConfigError {
+    pub fn key_error(&self, key: &'static str, message: &str) -> ConfigError {
         match self.get(key) {
-            Some(found) => self.wrong(found, message),
-            None => self.missing(&format!("{key:?}: {message}")),
+            Some(found) => self.item_error(found, message),
+            None => self.block_error(&format!("{key:?}: {message}")),
         }
     }
 
     /// Returns an error with the line of the block.
-    pub fn missing(&self, message: &str) -> ConfigError {
+    pub fn block_error(&self, message: &str) -> ConfigError {
         let file = self.parts.first().map_or("", |(file, _)| file);
-        self.at(file, self.line, message.to_string())
+        self.error_at(file, self.line, message.to_string())
     }
 
     /// Returns file and line of the block, for messages.
-    pub fn place(&self) -> String {
+    pub fn location(&self) -> String {
         format!("{}:{}", self.parts.first().map_or("", |(file, _)| file), self.line)
     }
 
-    fn at(&self, file: &str, line: usize, message: String) -> ConfigError {
+    fn error_at(&self, file: &str, line: usize, message: String) -> ConfigError {
         let message = if self.name.is_empty() { message } else { format!("{}: {message}", self.name) };
         ConfigError::At { file: file.to_string(), line, message }
     }
@@ -406,13 +424,13 @@ impl<'a> Section<'a> {
 const IN_OTHER_PLACES: &[&str] = &["address", "api_addr", "cluster_addr", "cluster_address", "path", "region"];
 
 /// Returns whether an object contains blocks by type, and not a block's own keys.
-fn is_by_type(body: &Body, own: &[&str]) -> bool {
+fn is_keyed_by_type(body: &Body, own: &[&str]) -> bool {
     let is_own = |item: &Item| item.key() == "type" || own.contains(&item.key());
     !body.items.is_empty() && !body.items.iter().any(is_own) && body.items.iter().all(|item| holds_blocks(&item.value))
 }
 
 fn holds_blocks(node: &Node) -> bool {
-    node.each().iter().all(|node| matches!(node.value, Value::Object(_)))
+    node.elements().iter().all(|node| matches!(node.value, Value::Object(_)))
 }
 
 /// Adds the blocks in an object to `devices`. Returns `None` if a value is not an object.
@@ -424,7 +442,7 @@ fn push_devices<'a>(
     file: &'a str,
     own: &[&str],
 ) -> Option<()> {
-    for node in node.each() {
+    for node in node.elements() {
         let Value::Object(body) = &node.value else { return None };
         let is_block = body.items.is_empty() || body.items.iter().any(|item| own.contains(&item.key()));
         if labels.len() >= 2 || is_block {
@@ -454,7 +472,7 @@ impl Environment<'_> {
     }
 
     /// Reads a variable by its full name; a star at the start stands for the prefixes.
-    pub fn any(&self, name: &str) -> Option<(String, &str)> {
+    pub fn get_by_full_name(&self, name: &str) -> Option<(String, &str)> {
         match name.strip_prefix('*') {
             Some(name) => self.get(name),
             None => {
@@ -465,7 +483,7 @@ impl Environment<'_> {
     }
 
     /// Overrides `value` if the variable is set.
-    pub fn set<T>(
+    pub fn override_value<T>(
         &self,
         name: &str,
         value: &mut T,

@@ -109,16 +109,16 @@ impl Storage {
 }
 
 pub(super) fn read(top: &Section<'_>, env: &Environment<'_>, notes: &mut Notes) -> Result<Storage, ConfigError> {
-    let mut stanzas = top.labelled("storage")?;
-    stanzas.extend(top.labelled("backend")?);
-    let Some((label, section)) = Section::last_of(stanzas)? else {
+    let mut stanzas = top.labelled_blocks("storage")?;
+    stanzas.extend(top.labelled_blocks("backend")?);
+    let Some((label, section)) = Section::last_block(stanzas)? else {
         return Err(ConfigError::Whole("no storage stanza: add storage \"raft\" { path = \"...\" }".to_string()));
     };
     let kind = match label {
         "raft" => StorageKind::Raft,
         "file" => StorageKind::File,
         "inmem" => StorageKind::Inmem,
-        _ => return Err(section.missing("this type is not supported: raft, file or inmem")),
+        _ => return Err(section.block_error("this type is not supported: raft, file or inmem")),
     };
     let mut storage = Storage { kind, path: section.path("path")?, ..Storage::inmem() };
     if kind == StorageKind::Raft {
@@ -126,7 +126,7 @@ pub(super) fn read(top: &Section<'_>, env: &Environment<'_>, notes: &mut Notes) 
     }
     match kind {
         StorageKind::Inmem => storage.path = None,
-        _ if storage.path.is_none() => return Err(section.missing("\"path\" is missing")),
+        _ if storage.path.is_none() => return Err(section.block_error("\"path\" is missing")),
         _ => {}
     }
     if let Some(size) = section.number("max_entry_size", 4096, crate::limits::ENTRY_BYTES_CEILING as i64)? {
@@ -144,8 +144,8 @@ fn read_raft(
 ) -> Result<(), ConfigError> {
     storage.max_entry_size = DEFAULT_ENTRY_SIZE;
     storage.node_id = section.text("node_id")?;
-    env.set("RAFT_NODE_ID", &mut storage.node_id, |text| Ok(Some(text.to_string())))?;
-    env.set("RAFT_PATH", &mut storage.path, |text| Ok(Some(PathBuf::from(text))))?;
+    env.override_value("RAFT_NODE_ID", &mut storage.node_id, |text| Ok(Some(text.to_string())))?;
+    env.override_value("RAFT_PATH", &mut storage.path, |text| Ok(Some(PathBuf::from(text))))?;
     match section.number("performance_multiplier", 0, 10)? {
         None | Some(0) => {}
         Some(factor) => storage.performance_multiplier = u32::try_from(factor).unwrap_or(DEFAULT_MULTIPLIER),
@@ -160,7 +160,7 @@ fn read_raft(
     autopilot.redundancy_zone = section.text("autopilot_redundancy_zone")?;
     autopilot.upgrade_version = section.text("autopilot_upgrade_version")?;
     storage.retry_join_as_non_voter = section.flag("retry_join_as_non_voter")?.unwrap_or(false);
-    env.set("RAFT_RETRY_JOIN_AS_NON_VOTER", &mut storage.retry_join_as_non_voter, |text| {
+    env.override_value("RAFT_RETRY_JOIN_AS_NON_VOTER", &mut storage.retry_join_as_non_voter, |text| {
         crate::flag::parse(text).ok_or_else(|| format!("expected true or false, got {text:?}"))
     })?;
     section.duration("snapshot_interval")?;
@@ -177,18 +177,18 @@ fn read_raft(
         section.flag(key)?;
     }
     section.duration("raft_log_verification_interval")?;
-    section.later(LATER);
+    section.ignore_keys(LATER);
     // Blocks that search for nodes in a cloud.
     let mut searches = Vec::new();
     for join in section.blocks("retry_join")? {
         let is_search = join.text("auto_join")?.is_some_and(|search| !search.is_empty());
         if is_search {
-            searches.push(join.fault("auto_join", "is not supported yet: name the nodes by leader_api_addr"));
+            searches.push(join.key_error("auto_join", "is not supported yet: name the nodes by leader_api_addr"));
         }
         match read_join(&join)? {
             Some(named) => storage.retry_join.push(named),
             None if is_search => {}
-            None => return Err(join.missing("\"leader_api_addr\" is missing")),
+            None => return Err(join.block_error("\"leader_api_addr\" is missing")),
         }
         join.finish(notes)?;
     }
@@ -201,10 +201,10 @@ fn read_raft(
 
 /// Returns `None` for a block that names no node.
 fn read_join(section: &Section<'_>) -> Result<Option<RetryJoin>, ConfigError> {
-    section.later(&["auto_join_scheme", "auto_join_port"]);
+    section.ignore_keys(&["auto_join_scheme", "auto_join_port"]);
     let leader_api_addr = section.url("leader_api_addr")?;
     let pem = |inline: &'static str, file: &'static str| match (section.text(inline)?, section.path(file)?) {
-        (Some(_), Some(_)) => Err(section.fault(inline, &format!("and {file:?} exclude each other"))),
+        (Some(_), Some(_)) => Err(section.key_error(inline, &format!("and {file:?} exclude each other"))),
         (Some(text), None) => Ok(Some(Pem::Inline(text))),
         (None, path) => Ok(path.map(Pem::File)),
     };
@@ -214,7 +214,7 @@ fn read_join(section: &Section<'_>) -> Result<Option<RetryJoin>, ConfigError> {
     ) {
         (Some(certificate), Some(key)) => Some((certificate, key)),
         (None, None) => None,
-        _ => return Err(section.missing("a client certificate needs its key, and a key its certificate")),
+        _ => return Err(section.block_error("a client certificate needs its key, and a key its certificate")),
     };
     let ca_cert = pem("leader_ca_cert", "leader_ca_cert_file")?;
     let tls_servername = section.text("leader_tls_servername")?;

@@ -99,14 +99,14 @@ impl Default for Telemetry {
 pub(super) fn read(top: &Section<'_>, notes: &mut Notes) -> Result<Telemetry, ConfigError> {
     let stanzas = top.blocks("telemetry")?.into_iter().map(|section| ((), section)).collect();
     let default = Telemetry::default();
-    let Some(((), section)) = Section::last_of(stanzas)? else { return Ok(default) };
+    let Some(((), section)) = Section::last_block(stanzas)? else { return Ok(default) };
     let flag = |key| Ok::<_, ConfigError>(section.flag(key)?.unwrap_or(false));
     // Zero means the default, as in Vault.
     let count = |key, default| {
         let count = section.number(key, 0, i64::from(u32::MAX))?.and_then(|count| u32::try_from(count).ok());
         Ok::<_, ConfigError>(count.filter(|count| *count > 0).unwrap_or(default))
     };
-    let server = |key| section.parsed(key, |text| HostPort::parse(text, Some(STATSD_PORT)));
+    let server = |key| section.parse_with(key, |text| HostPort::parse(text, Some(STATSD_PORT)));
     let (statsd_address, statsite_address) = (server("statsd_address")?, server("statsite_address")?);
     let is_plain = statsd_address.is_some() || statsite_address.is_some();
     let (disable_hostname, has_label) = (section.flag("disable_hostname")?, flag("enable_hostname_label")?);
@@ -118,18 +118,18 @@ pub(super) fn read(top: &Section<'_>, notes: &mut Notes) -> Result<Telemetry, Co
         hostname_in_gauges: disable_hostname == Some(false) && !has_label,
         enable_hostname_label: has_label,
         metrics_prefix: section.text("metrics_prefix")?,
-        usage_gauge_period: period(&section, "usage_gauge_period", default.usage_gauge_period)?,
+        usage_gauge_period: read_period(&section, "usage_gauge_period", default.usage_gauge_period)?,
         maximum_gauge_cardinality: count("maximum_gauge_cardinality", default.maximum_gauge_cardinality)?,
-        lease_metrics_epsilon: period(&section, "lease_metrics_epsilon", default.lease_metrics_epsilon)?,
+        lease_metrics_epsilon: read_period(&section, "lease_metrics_epsilon", default.lease_metrics_epsilon)?,
         num_lease_metrics_buckets: count("num_lease_metrics_buckets", default.num_lease_metrics_buckets)?,
         add_lease_metrics_namespace_labels: flag("add_lease_metrics_namespace_labels")?,
         filter_default: section.flag("filter_default")?.unwrap_or(default.filter_default),
-        prefix_filter: prefix_filter(&section, notes)?,
+        prefix_filter: read_prefix_filter(&section, notes)?,
         statsd_address,
         statsite_address,
         dogstatsd_addr: server("dogstatsd_addr")?,
         dogstatsd_tags: section.list("dogstatsd_tags")?,
-        otlp: otlp(&section)?,
+        otlp: read_otlp(&section)?,
         others: section.options(OTHERS)?,
     };
     let message = match disable_hostname {
@@ -144,16 +144,16 @@ pub(super) fn read(top: &Section<'_>, notes: &mut Notes) -> Result<Telemetry, Co
         _ => None,
     };
     if let Some(message) = message {
-        notes.warnings.push(section.fault("disable_hostname", message).to_string());
+        notes.warnings.push(section.key_error("disable_hostname", message).to_string());
     }
-    section.later_flags(LATER)?;
-    section.later(OTHERS);
+    section.ignore_flags(LATER)?;
+    section.ignore_keys(OTHERS);
     section.finish(notes)?;
     Ok(telemetry)
 }
 
-fn otlp(section: &Section<'_>) -> Result<Option<Otlp>, ConfigError> {
-    let endpoint = section.parsed("otlp_endpoint", |text| match text.split_once("://") {
+fn read_otlp(section: &Section<'_>) -> Result<Option<Otlp>, ConfigError> {
+    let endpoint = section.parse_with("otlp_endpoint", |text| match text.split_once("://") {
         Some(("http" | "https", rest)) if !rest.is_empty() => Ok(text.trim_end_matches('/').to_string()),
         _ => Err(format!("expected an address such as \"http://127.0.0.1:4318\", got {text:?}")),
     })?;
@@ -162,7 +162,7 @@ fn otlp(section: &Section<'_>) -> Result<Option<Otlp>, ConfigError> {
         match header.split_once('=') {
             Some((name, value)) => headers.push((name.trim().to_string(), value.trim().to_string())),
             // The value may be a secret, so the error does not repeat it.
-            None => return Err(section.fault("otlp_headers", "expected NAME=VALUE for each header")),
+            None => return Err(section.key_error("otlp_headers", "expected NAME=VALUE for each header")),
         }
     }
     let ca_file = section.path("otlp_ca_file")?;
@@ -173,7 +173,7 @@ fn otlp(section: &Section<'_>) -> Result<Option<Otlp>, ConfigError> {
 }
 
 /// Returns an interval; `None` for `none` and zero.
-fn period(
+fn read_period(
     section: &Section<'_>,
     key: &'static str,
     default: Option<Duration>,
@@ -185,7 +185,7 @@ fn period(
 }
 
 /// Reads the rules `+PREFIX` and `-PREFIX`. Any other value causes a warning and has no effect.
-fn prefix_filter(section: &Section<'_>, notes: &mut Notes) -> Result<Vec<(bool, String)>, ConfigError> {
+fn read_prefix_filter(section: &Section<'_>, notes: &mut Notes) -> Result<Vec<(bool, String)>, ConfigError> {
     let mut filter = Vec::new();
     for rule in section.list("prefix_filter")? {
         match (rule.strip_prefix('+'), rule.strip_prefix('-')) {
@@ -193,7 +193,7 @@ fn prefix_filter(section: &Section<'_>, notes: &mut Notes) -> Result<Vec<(bool, 
             (_, Some(prefix)) => filter.push((false, prefix.to_string())),
             _ => {
                 let message = format!("{rule:?} has no effect: a rule begins with + or -");
-                notes.warnings.push(section.fault("prefix_filter", &message).to_string());
+                notes.warnings.push(section.key_error("prefix_filter", &message).to_string());
             }
         }
     }

@@ -38,39 +38,39 @@ pub(super) fn expand(text: &str, interfaces: &[Interface]) -> Result<String, Str
 }
 
 const FUNCTIONS: &[Function] = &[
-    Function::of_caller("GetAllInterfaces", 0, 0),
-    Function::of_caller("GetDefaultInterfaces", 0, 0),
-    Function::of_caller("GetPrivateInterfaces", 0, 0),
-    Function::of_caller("GetPublicInterfaces", 0, 0),
-    Function::of_caller("GetPrivateIP", 0, 0),
-    Function::of_caller("GetPublicIP", 0, 0),
-    Function::of_caller("GetPrivateIPs", 0, 0),
-    Function::of_caller("GetPublicIPs", 0, 0),
-    Function::of_caller("GetInterfaceIP", 1, 1),
-    Function::of_caller("GetInterfaceIPs", 1, 1),
-    Function::of_caller("include", 3, 3),
-    Function::of_caller("exclude", 3, 3),
-    Function::of_caller("sort", 2, 2),
-    Function::of_caller("limit", 2, 2),
-    Function::of_caller("offset", 2, 2),
-    Function::of_caller("unique", 2, 2),
-    Function::of_caller("math", 3, 3),
-    Function::of_caller("attr", 2, 2),
-    Function::of_caller("join", 3, 3),
+    Function::caller_defined("GetAllInterfaces", 0, 0),
+    Function::caller_defined("GetDefaultInterfaces", 0, 0),
+    Function::caller_defined("GetPrivateInterfaces", 0, 0),
+    Function::caller_defined("GetPublicInterfaces", 0, 0),
+    Function::caller_defined("GetPrivateIP", 0, 0),
+    Function::caller_defined("GetPublicIP", 0, 0),
+    Function::caller_defined("GetPrivateIPs", 0, 0),
+    Function::caller_defined("GetPublicIPs", 0, 0),
+    Function::caller_defined("GetInterfaceIP", 1, 1),
+    Function::caller_defined("GetInterfaceIPs", 1, 1),
+    Function::caller_defined("include", 3, 3),
+    Function::caller_defined("exclude", 3, 3),
+    Function::caller_defined("sort", 2, 2),
+    Function::caller_defined("limit", 2, 2),
+    Function::caller_defined("offset", 2, 2),
+    Function::caller_defined("unique", 2, 2),
+    Function::caller_defined("math", 3, 3),
+    Function::caller_defined("attr", 2, 2),
+    Function::caller_defined("join", 3, 3),
 ];
 
 fn evaluate(action: &str, interfaces: &[Interface]) -> Result<String, String> {
-    let read = |action: &str| Template::short(&format!("{{{{{action}}}}}"), FUNCTIONS);
+    let read = |action: &str| Template::parse_short(&format!("{{{{{action}}}}}"), FUNCTIONS);
     // A pattern such as "eth\d" is not a valid Go string, but earlier releases accepted it.
     let escaped = action.replace('\\', r"\\");
     // Earlier releases also accepted words without quotes: `include name eth0`.
-    let template =
-        read(action).or_else(|error| read(&escaped).or_else(|_| read(&with_quotes(&escaped))).map_err(|_| error))?;
-    template.fill(&[], &|name, arguments| call(name, arguments, interfaces))
+    let template = read(action)
+        .or_else(|error| read(&escaped).or_else(|_| read(&quote_arguments(&escaped))).map_err(|_| error))?;
+    template.render_short(&[], &|name, arguments| call_function(name, arguments, interfaces))
 }
 
 /// Puts quotes around the arguments that have none.
-fn with_quotes(action: &str) -> String {
+fn quote_arguments(action: &str) -> String {
     let (mut quoted, mut quote, mut words) = (String::new(), None, 0);
     let mut chars = action.chars().peekable();
     while let Some(c) = chars.next() {
@@ -98,24 +98,24 @@ fn with_quotes(action: &str) -> String {
 }
 
 /// Runs a function. Those that work on interfaces take them last, so that a pipeline can pass them on.
-fn call(name: &str, arguments: &[Value], all: &[Interface]) -> Result<Value, String> {
+fn call_function(name: &str, arguments: &[Value], all: &[Interface]) -> Result<Value, String> {
     let texts = |values: &[Value]| -> Vec<String> { values.iter().map(Value::to_text).collect() };
     if name.starts_with("Get") {
-        return source(name, &texts(arguments).concat(), all);
+        return run_source_function(name, &texts(arguments).concat(), all);
     }
     match arguments.split_last() {
         Some((Value::List(values), rest)) => {
-            let interfaces: Option<Vec<Interface>> = values.iter().map(interface_of).collect();
+            let interfaces: Option<Vec<Interface>> = values.iter().map(value_to_interface).collect();
             let texts = texts(rest);
             let texts: Vec<&str> = texts.iter().map(String::as_str).collect();
-            step(interfaces.ok_or("the list contains other values than interfaces")?, name, &texts)
+            run_pipeline_function(interfaces.ok_or("the list contains other values than interfaces")?, name, &texts)
         }
         _ => Err("it needs interfaces before it".into()),
     }
 }
 
 /// Returns an interface in the form that templates use, which may also print its fields.
-fn value_of(interface: &Interface) -> Value {
+fn interface_to_value(interface: &Interface) -> Value {
     let fields = vec![
         ("Name", interface.name.as_str().into()),
         ("Address", interface.address.to_string().into()),
@@ -126,7 +126,7 @@ fn value_of(interface: &Interface) -> Value {
     Value::Record(Arc::new(Record { name: "an interface", fields }))
 }
 
-fn interface_of(value: &Value) -> Option<Interface> {
+fn value_to_interface(value: &Value) -> Option<Interface> {
     let Value::Record(record) = value else { return None };
     let [name, address, prefix, is_up, is_default] = record.fields.as_slice() else { return None };
     Some(Interface {
@@ -138,72 +138,73 @@ fn interface_of(value: &Value) -> Option<Interface> {
     })
 }
 
-fn list_of(interfaces: &[Interface]) -> Value {
-    interfaces.iter().map(value_of).collect()
+fn interfaces_to_value(interfaces: &[Interface]) -> Value {
+    interfaces.iter().map(interface_to_value).collect()
 }
 
-fn step(interfaces: Vec<Interface>, name: &str, arguments: &[&str]) -> Result<Value, String> {
+fn run_pipeline_function(interfaces: Vec<Interface>, name: &str, arguments: &[&str]) -> Result<Value, String> {
     Ok(match (name, arguments) {
         ("include" | "exclude", [selector, wanted]) => {
-            let is_wanted = selector_of(selector, wanted)?;
+            let is_wanted = parse_selector(selector, wanted)?;
             let keep = name == "include";
-            interfaces.iter().filter(|interface| is_wanted(interface) == keep).map(value_of).collect()
+            interfaces.iter().filter(|interface| is_wanted(interface) == keep).map(interface_to_value).collect()
         }
-        ("sort", [keys]) => list_of(&sorted(interfaces, keys)?),
-        ("limit", [count]) => interfaces.iter().take(number(count)?).map(value_of).collect(),
-        ("offset", [count]) => interfaces.iter().skip(number(count)?).map(value_of).collect(),
+        ("sort", [keys]) => interfaces_to_value(&sort_interfaces(interfaces, keys)?),
+        ("limit", [count]) => interfaces.iter().take(parse_number(count)?).map(interface_to_value).collect(),
+        ("offset", [count]) => interfaces.iter().skip(parse_number(count)?).map(interface_to_value).collect(),
         ("unique", [attribute]) => {
             let mut seen = std::collections::BTreeSet::new();
             let mut unique = Vec::new();
             for interface in interfaces {
-                if seen.insert(attribute_of(&interface, attribute)?) {
+                if seen.insert(interface_attribute(&interface, attribute)?) {
                     unique.push(interface);
                 }
             }
-            list_of(&unique)
+            interfaces_to_value(&unique)
         }
         ("math", [operation, value]) => {
             let changed: Result<Vec<Interface>, String> =
-                interfaces.into_iter().map(|interface| math(interface, operation, value)).collect();
-            list_of(&changed?)
+                interfaces.into_iter().map(|interface| calculate_address(interface, operation, value)).collect();
+            interfaces_to_value(&changed?)
         }
         ("attr", [attribute]) => match interfaces.first() {
-            Some(interface) => attribute_of(interface, attribute)?.into(),
+            Some(interface) => interface_attribute(interface, attribute)?.into(),
             None => "".into(),
         },
         ("join", [attribute, between]) => {
             let texts: Result<Vec<String>, String> =
-                interfaces.iter().map(|interface| attribute_of(interface, attribute)).collect();
+                interfaces.iter().map(|interface| interface_attribute(interface, attribute)).collect();
             texts?.join(between).into()
         }
         _ => return Err("its arguments do not fit".into()),
     })
 }
 
-fn source(name: &str, pattern: &str, all: &[Interface]) -> Result<Value, String> {
+fn run_source_function(name: &str, pattern: &str, all: &[Interface]) -> Result<Value, String> {
     let list = |interfaces: Vec<Interface>| {
         let addresses: Vec<String> = interfaces.iter().map(|interface| interface.address.to_string()).collect();
         addresses.join(" ")
     };
     let first = |interfaces: Vec<Interface>| list(interfaces.into_iter().take(1).collect());
     let named = || {
-        let is_named = selector_of("name", pattern)?;
-        sorted(all.iter().filter(|interface| is_named(interface)).cloned().collect(), "type,size")
+        let is_named = parse_selector("name", pattern)?;
+        sort_interfaces(all.iter().filter(|interface| is_named(interface)).cloned().collect(), "type,size")
     };
     // The lists contain all addresses, also those that other machines cannot reach.
     let every = |private: bool| {
         let fits = |interface: &&Interface| {
-            is_in("6890", interface.address) == Some(private) && (!private || is_forwardable(interface.address))
+            is_in_rfc_network("6890", interface.address) == Some(private)
+                && (!private || is_forwardable(interface.address))
         };
-        sorted(all.iter().filter(fits).cloned().collect(), "type,size")
+        sort_interfaces(all.iter().filter(fits).cloned().collect(), "type,size")
     };
     Ok(match name {
-        "GetAllInterfaces" => list_of(all),
-        "GetDefaultInterfaces" => all.iter().filter(|interface| interface.is_default).map(value_of).collect(),
-        "GetPrivateInterfaces" => list_of(&usable(all, true)?),
-        "GetPublicInterfaces" => list_of(&usable(all, false)?),
-        "GetPrivateIP" => first(usable(all, true)?).into(),
-        "GetPublicIP" => first(usable(all, false)?).into(),
+        "GetAllInterfaces" => interfaces_to_value(all),
+        "GetDefaultInterfaces" => all.iter().filter(|interface| interface.is_default).map(interface_to_value).collect(),
+        "GetPrivateInterfaces" => interfaces_to_value(&usable_interfaces(all, true)?),
+        "GetPublicInterfaces" => interfaces_to_value(&usable_interfaces(all, false)?),
+        "GetPrivateIP" => first(usable_interfaces(all, true)?).into(),
+        "GetPublicIP" => first(usable_interfaces(all, false)?).into(),
         "GetPrivateIPs" => list(every(true)?).into(),
         "GetPublicIPs" => list(every(false)?).into(),
         "GetInterfaceIP" => {
@@ -217,16 +218,18 @@ fn source(name: &str, pattern: &str, all: &[Interface]) -> Result<Value, String>
 }
 
 /// Returns the private or public addresses that other machines can reach, the best first.
-fn usable(all: &[Interface], private: bool) -> Result<Vec<Interface>, String> {
+fn usable_interfaces(all: &[Interface], private: bool) -> Result<Vec<Interface>, String> {
     let fits = |interface: &&Interface| {
-        interface.is_up && is_forwardable(interface.address) && is_in("6890", interface.address) == Some(private)
+        interface.is_up
+            && is_forwardable(interface.address)
+            && is_in_rfc_network("6890", interface.address) == Some(private)
     };
-    sorted(all.iter().filter(fits).cloned().collect(), "default,type,size")
+    sort_interfaces(all.iter().filter(fits).cloned().collect(), "default,type,size")
 }
 
 type Selector = Box<dyn Fn(&Interface) -> bool>;
 
-fn selector_of(selector: &str, wanted: &str) -> Result<Selector, String> {
+fn parse_selector(selector: &str, wanted: &str) -> Result<Selector, String> {
     let pattern = || Regex::new(wanted).map_err(|error| format!("{wanted:?} is not a valid pattern: {error}"));
     let wanted = wanted.to_string();
     Ok(match selector.to_ascii_lowercase().as_str() {
@@ -238,23 +241,24 @@ fn selector_of(selector: &str, wanted: &str) -> Result<Selector, String> {
             let pattern = pattern()?;
             Box::new(move |interface| pattern.is_match(&interface.address.to_string()))
         }
-        "network" => any_of(&wanted, |text| {
+        "network" => parse_alternatives(&wanted, |text| {
             let network = Cidr::parse(text).map_err(|_| format!("{text:?} is not a network such as 10.0.0.0/8"))?;
             Ok(Box::new(move |interface| network.contains(interface.address)))
         })?,
-        "type" => any_of(&wanted.to_ascii_lowercase(), |text| match text {
+        "type" => parse_alternatives(&wanted.to_ascii_lowercase(), |text| match text {
             "ip" => Ok(Box::new(|_| true)),
             "ipv4" => Ok(Box::new(|interface| interface.address.is_ipv4())),
             "ipv6" => Ok(Box::new(|interface| interface.address.is_ipv6())),
             _ => Err(format!("{text:?} is not a type: expected ip, ipv4 or ipv6")),
         })?,
-        "rfc" | "rfcs" => any_of(&wanted, |text| {
-            is_in(text, IpAddr::from([127, 0, 0, 1])).ok_or_else(|| format!("RFC {text} is not supported"))?;
+        "rfc" | "rfcs" => parse_alternatives(&wanted, |text| {
+            is_in_rfc_network(text, IpAddr::from([127, 0, 0, 1]))
+                .ok_or_else(|| format!("RFC {text} is not supported"))?;
             let rfc = text.to_string();
-            Ok(Box::new(move |interface| is_in(&rfc, interface.address) == Some(true)))
+            Ok(Box::new(move |interface| is_in_rfc_network(&rfc, interface.address) == Some(true)))
         })?,
         "size" => {
-            let size = number(&wanted)?;
+            let size = parse_number(&wanted)?;
             Box::new(move |interface| usize::from(interface.prefix) == size)
         }
         // Addresses of interfaces have no port.
@@ -262,7 +266,7 @@ fn selector_of(selector: &str, wanted: &str) -> Result<Selector, String> {
             let matches = pattern()?.is_match("0");
             Box::new(move |_| matches)
         }
-        "flags" | "flag" => flags(&wanted.to_ascii_lowercase())?,
+        "flags" | "flag" => parse_flag_selector(&wanted.to_ascii_lowercase())?,
         _ => {
             return Err(format!(
                 "{selector:?} is not a selector: expected name, address, network, type, size, port, rfc or flags"
@@ -272,14 +276,14 @@ fn selector_of(selector: &str, wanted: &str) -> Result<Selector, String> {
 }
 
 /// Returns a selector that matches if one of several selectors, separated by `|`, matches.
-fn any_of(wanted: &str, one: impl Fn(&str) -> Result<Selector, String>) -> Result<Selector, String> {
+fn parse_alternatives(wanted: &str, one: impl Fn(&str) -> Result<Selector, String>) -> Result<Selector, String> {
     let selectors: Vec<Selector> = wanted.split('|').map(|text| one(text.trim())).collect::<Result<_, _>>()?;
     Ok(Box::new(move |interface| selectors.iter().any(|selects| selects(interface))))
 }
 
 /// Returns a selector for flags, separated by `|`. The interface must have all requested properties, and the address
 /// must be of one of the requested kinds.
-fn flags(wanted: &str) -> Result<Selector, String> {
+fn parse_flag_selector(wanted: &str) -> Result<Selector, String> {
     let (mut of_interface, mut of_address) = (Vec::<fn(&Interface) -> bool>::new(), Vec::<fn(IpAddr) -> bool>::new());
     for flag in wanted.split('|').map(str::trim) {
         match flag {
@@ -288,9 +292,9 @@ fn flags(wanted: &str) -> Result<Selector, String> {
             "forwardable" => of_address.push(is_forwardable),
             "global unicast" => of_address.push(|address| {
                 let (here, all) = (address.is_loopback(), address.is_unspecified() || address.is_multicast());
-                !(here || all || lies_in(LINK_LOCAL, address))
+                !(here || all || is_in_networks(LINK_LOCAL, address))
             }),
-            "link-local unicast" => of_address.push(|address| lies_in(LINK_LOCAL, address)),
+            "link-local unicast" => of_address.push(|address| is_in_networks(LINK_LOCAL, address)),
             _ => {
                 return Err(format!(
                     "{flag:?} is not a flag: expected up, loopback, forwardable, global unicast or link-local unicast"
@@ -306,7 +310,7 @@ fn flags(wanted: &str) -> Result<Selector, String> {
 
 /// Calculates another address: `address` adds to the address, `network` to the first address of its network, or for a
 /// negative number to the last one, and `mask` keeps this many bits.
-fn math(interface: Interface, operation: &str, value: &str) -> Result<Interface, String> {
+fn calculate_address(interface: Interface, operation: &str, value: &str) -> Result<Interface, String> {
     let bits = if interface.address.is_ipv4() { 32 } else { 128 };
     let all = u128::MAX >> (128 - bits);
     let host = |prefix: u32| all.checked_shr(prefix).unwrap_or(0);
@@ -340,7 +344,7 @@ fn math(interface: Interface, operation: &str, value: &str) -> Result<Interface,
 }
 
 /// Sorts by several keys; equal elements keep their order.
-fn sorted(mut interfaces: Vec<Interface>, keys: &str) -> Result<Vec<Interface>, String> {
+fn sort_interfaces(mut interfaces: Vec<Interface>, keys: &str) -> Result<Vec<Interface>, String> {
     type Compare = fn(&Interface, &Interface) -> Ordering;
     let mut compares: Vec<(bool, Compare)> = Vec::new();
     for key in keys.split(',').map(str::trim) {
@@ -353,7 +357,7 @@ fn sorted(mut interfaces: Vec<Interface>, keys: &str) -> Result<Vec<Interface>, 
                 "size" => |a, b| a.prefix.cmp(&b.prefix),
                 "name" => |a, b| a.name.cmp(&b.name),
                 "address" => |a, b| a.address.cmp(&b.address),
-                "private" => |a, b| is_in("6890", b.address).cmp(&is_in("6890", a.address)),
+                "private" => |a, b| is_in_rfc_network("6890", b.address).cmp(&is_in_rfc_network("6890", a.address)),
                 _ => {
                     return Err(format!(
                         "{key:?} is not a key to sort by: expected address, default, name, private, size or type"
@@ -372,11 +376,11 @@ fn sorted(mut interfaces: Vec<Interface>, keys: &str) -> Result<Vec<Interface>, 
     Ok(interfaces)
 }
 
-fn attribute_of(interface: &Interface, attribute: &str) -> Result<String, String> {
+fn interface_attribute(interface: &Interface, attribute: &str) -> Result<String, String> {
     Ok(match attribute.to_ascii_lowercase().as_str() {
         "address" | "host" => interface.address.to_string(),
         "name" => interface.name.clone(),
-        "network" => math(interface.clone(), "network", "+0")?.address.to_string(),
+        "network" => calculate_address(interface.clone(), "network", "+0")?.address.to_string(),
         "mask_bits" => interface.prefix.to_string(),
         "type" => if interface.address.is_ipv4() { "IPv4" } else { "IPv6" }.to_string(),
         _ => {
@@ -387,19 +391,22 @@ fn attribute_of(interface: &Interface, attribute: &str) -> Result<String, String
     })
 }
 
-fn number(text: &str) -> Result<usize, String> {
+fn parse_number(text: &str) -> Result<usize, String> {
     text.parse().map_err(|_| format!("{text:?} is not a number"))
 }
 
 /// Returns whether other machines can send packets to the address.
 fn is_forwardable(address: IpAddr) -> bool {
-    !address.is_loopback() && !address.is_unspecified() && !address.is_multicast() && !lies_in(LINK_LOCAL, address)
+    !address.is_loopback()
+        && !address.is_unspecified()
+        && !address.is_multicast()
+        && !is_in_networks(LINK_LOCAL, address)
 }
 
 const LINK_LOCAL: &[&str] = &["169.254.0.0/16", "fe80::/10"];
 
 /// Returns whether a network of an RFC contains the address, or `None` for an unsupported RFC.
-fn is_in(rfc: &str, address: IpAddr) -> Option<bool> {
+fn is_in_rfc_network(rfc: &str, address: IpAddr) -> Option<bool> {
     let networks: &[&str] = match rfc {
         "1918" => &["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16"],
         "3927" => &["169.254.0.0/16"],
@@ -409,11 +416,11 @@ fn is_in(rfc: &str, address: IpAddr) -> Option<bool> {
         "6890" => SPECIAL,
         _ => return None,
     };
-    Some(lies_in(networks, address))
+    Some(is_in_networks(networks, address))
 }
 
-fn lies_in(networks: &[&str], address: IpAddr) -> bool {
-    networks.iter().any(|network| cidr::holds(network, address))
+fn is_in_networks(networks: &[&str], address: IpAddr) -> bool {
+    networks.iter().any(|network| cidr::block_contains(network, address))
 }
 
 /// RFC 6890: addresses that machines on the internet do not have.

@@ -25,21 +25,21 @@ use tokio::task::AbortHandle;
 
 use crate::backend::catalog::Catalog;
 use crate::barrier::Barrier;
-use crate::identity::cache::Entities;
+use crate::identity::cache::EntityCache;
 use crate::logical::Error;
 use crate::mounts::Mounts;
 use crate::node::{self, Node};
 use crate::raft::Raft;
 use crate::raft::sites::Mode;
-use crate::replication::{self, KeepSnapshot, Replication};
+use crate::replication::{self, Replication, SnapshotSaver};
 use crate::request::authorize::AccessControl;
-use crate::request::lease::Leases;
-use crate::request::limits::Limits;
-use crate::request::{Traffic, audit};
+use crate::request::lease::LeaseState;
+use crate::request::limits::ClientLimits;
+use crate::request::{RequestTracking, audit};
 use crate::runtime::Runtime;
 use crate::runtime::failpoint::mutant;
 use crate::state::SharedState;
-use crate::token::ttl::Bounds;
+use crate::token::ttl::TtlBounds;
 
 pub use crate::request::audit::AuditSettings;
 
@@ -71,10 +71,10 @@ pub struct Settings {
 
 /// The parts of the server on one node. Cheap to clone.
 #[derive(Clone)]
-pub struct Core(Arc<Inner>);
+pub struct Core(Arc<CoreInner>);
 
 /// The parts that all clones of a [`Core`] share.
-pub struct Inner {
+pub struct CoreInner {
     pub(crate) runtime: Runtime,
     pub(crate) settings: Arc<Settings>,
     pub(crate) raft: Raft,
@@ -85,17 +85,17 @@ pub struct Inner {
     pub node: Node,
     /// This cluster as a primary or a secondary.
     pub replication: Replication,
-    pub(crate) leases: Leases,
+    pub(crate) leases: LeaseState,
     pub(crate) access: AccessControl,
-    pub(crate) limits: Limits,
-    pub(crate) auditing: audit::Auditing,
-    pub(crate) traffic: Traffic,
+    pub(crate) limits: ClientLimits,
+    pub(crate) auditing: audit::AuditDevices,
+    pub(crate) traffic: RequestTracking,
 }
 
 impl std::ops::Deref for Core {
-    type Target = Inner;
+    type Target = CoreInner;
 
-    fn deref(&self) -> &Inner {
+    fn deref(&self) -> &CoreInner {
         &self.0
     }
 }
@@ -110,17 +110,18 @@ impl Core {
         barrier: Barrier,
         metrics: crate::telemetry::Metrics,
     ) -> Core {
-        let auditing = audit::Auditing::new(&runtime, &metrics, settings.audit.clone());
+        let auditing = audit::AuditDevices::new(&runtime, &metrics, settings.audit.clone());
         let state = SharedState::new(runtime.clone(), raft.clone(), metrics.clone());
-        let bounds = Bounds { default: settings.default_lease_ttl, max: settings.max_lease_ttl };
+        let bounds = TtlBounds { default: settings.default_lease_ttl, max: settings.max_lease_ttl };
         let mounts = Arc::new(Mounts::new(runtime.clone(), state.clone(), bounds).with_catalog(catalog));
-        let entities = Arc::new(Entities::new(runtime.clone(), state.clone()));
+        let entities = Arc::new(EntityCache::new(runtime.clone(), state.clone()));
         let access = AccessControl::new(runtime.clone(), state.clone(), entities);
         let work_came = Arc::new(tokio::sync::Notify::new());
         let lockout_rules = settings.user_lockout.clone();
-        let limits = Limits::new(runtime.clone(), state.clone(), mounts.clone(), lockout_rules, work_came.clone());
+        let limits =
+            ClientLimits::new(runtime.clone(), state.clone(), mounts.clone(), lockout_rules, work_came.clone());
         let settings = Arc::new(settings);
-        let below = node::Below {
+        let below = node::NodeDeps {
             runtime: runtime.clone(),
             settings: settings.node.clone(),
             raft: raft.clone(),
@@ -130,14 +131,14 @@ impl Core {
             mounts: Arc::clone(&mounts),
         };
         let inner = Arc::new_cyclic(|core| {
-            let node = Node::new(below, Box::new(AboveNode(Weak::clone(core))), work_came);
-            Inner {
+            let node = Node::new(below, Box::new(CoreNodeHooks(Weak::clone(core))), work_came);
+            CoreInner {
                 replication: Replication::new(
                     node.clone(),
                     state.clone(),
                     metrics.clone(),
-                    keep_snapshot(core),
-                    audit_replication(core),
+                    failback_snapshot_hook(core),
+                    replication_audit_hook(core),
                 ),
                 node,
                 auditing,
@@ -147,10 +148,10 @@ impl Core {
                 settings,
                 raft,
                 metrics,
-                leases: Leases::default(),
+                leases: LeaseState::default(),
                 access,
                 limits,
-                traffic: Traffic::default(),
+                traffic: RequestTracking::default(),
             }
         });
         let core = Core(inner);
@@ -164,7 +165,7 @@ impl Core {
     }
 }
 
-impl Inner {
+impl CoreInner {
     /// Marks cached data that was read from `key` as outdated; `None` marks all of it. `apply` calls this before
     /// readers see the write.
     fn mark_dirty(&self, key: Option<&[u8]>) {
@@ -181,32 +182,32 @@ impl Inner {
 }
 
 /// Returns the function with which `replication` writes a snapshot before a failback.
-fn keep_snapshot(core: &Weak<Inner>) -> KeepSnapshot {
+fn failback_snapshot_hook(core: &Weak<CoreInner>) -> SnapshotSaver {
     let core = Weak::clone(core);
     Box::new(move |path| {
         let core = core.upgrade().map(Core);
-        Box::pin(async move { snapshots::failback::keep_snapshot(&core.ok_or(Error::Sealed)?, &path).await })
+        Box::pin(async move { snapshots::failback::save_failback_snapshot(&core.ok_or(Error::Sealed)?, &path).await })
     })
 }
 
 /// Returns the function with which `replication` writes the audit entries of events that no client has asked for.
-fn audit_replication(core: &Weak<Inner>) -> replication::Audit {
+fn replication_audit_hook(core: &Weak<CoreInner>) -> replication::AuditWriter {
     let core = Weak::clone(core);
     Box::new(move |event| {
         let core = core.upgrade().map(Core);
         Box::pin(async move {
             let core = core.ok_or(Error::Sealed)?;
-            core.follow_audit(Some(&core.node.unsealed().await?)).await?;
-            let written = core.auditing.broker.event("replication", "sys/replication/dr", &event).await;
+            core.sync_audit_devices(Some(&core.node.require_unsealed().await?)).await?;
+            let written = core.auditing.broker.log_event("replication", "sys/replication/dr", &event).await;
             written.map_err(|refused| Error::Unavailable(refused.to_string()))
         })
     })
 }
 
 /// Calls from `node` into the modules above it. They do nothing after the core was dropped.
-struct AboveNode(Weak<Inner>);
+struct CoreNodeHooks(Weak<CoreInner>);
 
-impl node::Above for AboveNode {
+impl node::NodeHooks for CoreNodeHooks {
     fn can_audit(&self) -> BoxFuture<'_, bool> {
         let core = self.0.upgrade().map(Core);
         Box::pin(async move {
@@ -217,21 +218,21 @@ impl node::Above for AboveNode {
         })
     }
 
-    fn start_work(&self, term: u64) -> Option<AbortHandle> {
+    fn start_jobs(&self, term: u64) -> Option<AbortHandle> {
         let core = self.0.upgrade().map(Core)?;
-        Some(tokio::spawn(jobs::work(core, term)).abort_handle())
+        Some(tokio::spawn(jobs::run_jobs(core, term)).abort_handle())
     }
 
     fn serves_clients(&self) -> bool {
         self.0.upgrade().is_none_or(|core| match crate::runtime::failpoint::mutant("claim-stays-on-standby") {
             true => !core.replication.is_secondary(),
-            false => core.replication.serves_now(),
+            false => core.replication.is_serving(),
         })
     }
 
-    fn forget_decrypted(&self) {
+    fn clear_decrypted_caches(&self) {
         if let Some(core) = self.0.upgrade() {
-            core.access.forget();
+            core.access.clear_caches();
         }
     }
 }

@@ -5,7 +5,7 @@ use futures_util::future::BoxFuture;
 use super::kv1;
 use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::{Backend, Call, fields};
-use crate::logical::route::warn_of_unknown;
+use crate::logical::route::add_unknown_fields_warning;
 use crate::logical::{Error, Response, Result};
 use crate::token::Hash;
 
@@ -25,18 +25,18 @@ static ENDPOINTS: &[Endpoint] = &[Endpoint {
     path: "{path...}",
     about: "An object at any path. Only the calling token can read it, and it is deleted with the token.",
     fields: &[fields::FREE, fields::AFTER, fields::LIMIT],
-    verbs: &kv1::verbs(exists, serve!(read), serve!(write), serve!(delete), serve!(list)),
+    verbs: &kv1::object_operations(exists, serve!(read), serve!(write), serve!(delete), serve!(list)),
 }];
 
 fn exists(call: Call<'_>) -> BoxFuture<'_, Result<bool>> {
     Box::pin(async move {
-        let key = format!("{}{}", root(&call)?, call.path);
+        let key = format!("{}{}", storage_root(&call)?, call.path);
         Ok(call.txn.get(&key).await?.is_some())
     })
 }
 
 async fn read(call: Call<'_>) -> Result<Response> {
-    let (root, request) = (own(&call)?, call.request);
+    let (root, request) = (caller_prefix(&call)?, call.request);
     let is_wrapped = call.path == "response";
     let mut response = kv1::load(call, &root).await?;
     if is_wrapped {
@@ -45,23 +45,23 @@ async fn read(call: Call<'_>) -> Result<Response> {
              as it provides additional security checks and other benefits.",
         );
     }
-    Ok(warn_of_unknown(request, response, |_| false))
+    Ok(add_unknown_fields_warning(request, response, |_| false))
 }
 
 async fn write(call: Call<'_>) -> Result<Response> {
-    let root = own(&call)?;
+    let root = caller_prefix(&call)?;
     kv1::store(call, &root).await
 }
 
 async fn delete(call: Call<'_>) -> Result<Response> {
-    let root = own(&call)?;
+    let root = caller_prefix(&call)?;
     kv1::remove(call, &root).await
 }
 
 async fn list(call: Call<'_>) -> Result<Response> {
-    let (root, request) = (own(&call)?, call.request);
-    let response = kv1::names(call, &root).await?;
-    Ok(warn_of_unknown(request, response, |name| ["after", "limit"].contains(&name)))
+    let (root, request) = (caller_prefix(&call)?, call.request);
+    let response = kv1::list_objects(call, &root).await?;
+    Ok(add_unknown_fields_warning(request, response, |name| ["after", "limit"].contains(&name)))
 }
 
 /// Returns the storage prefix of a token's objects, which are deleted with the token.
@@ -84,14 +84,14 @@ pub fn decode(bytes: &[u8]) -> Result<serde_json::Value> {
 
 /// Returns the storage prefix of the calling token's objects. Refuses batch tokens: they are not stored, so nothing
 /// would delete their objects.
-fn own(call: &Call<'_>) -> Result<String> {
+fn caller_prefix(call: &Call<'_>) -> Result<String> {
     match call.caller.is_some_and(|caller| caller.batch) {
         true => Err(Error::invalid("cubbyhole operations are only supported by 'service' type tokens")),
-        false => root(call),
+        false => storage_root(call),
     }
 }
 
-fn root(call: &Call<'_>) -> Result<String> {
+fn storage_root(call: &Call<'_>) -> Result<String> {
     call.cubbyhole.map(prefix).ok_or_else(Error::denied)
 }
 
@@ -100,11 +100,11 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::backend::testing::Mount;
+    use crate::backend::testing::TestMount;
 
     #[test]
     fn each_token_has_its_own_objects() {
-        let mut mount = Mount::new(Cubbyhole);
+        let mut mount = TestMount::new(Cubbyhole);
         assert_eq!(mount.read("a", json!({})).unwrap_err(), Error::denied());
         mount.cubbyhole = Some([1; 32]);
         mount.update("a", json!({"x": 1, "ttl": "1h"})).unwrap();

@@ -5,10 +5,10 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use serde_json::Value;
 
-use crate::backend::endpoint::{Endpoint, Exists, Serve, serve};
+use crate::backend::endpoint::{Endpoint, ExistsCheck, Serve, serve};
 use crate::backend::{Backend, Call, fields};
-use crate::logical::endpoint::{Served, delete, list, read, update};
-use crate::logical::route::warn_of_unknown;
+use crate::logical::endpoint::{OperationHandler, delete, list, read, update};
+use crate::logical::route::add_unknown_fields_warning;
 use crate::logical::{Error, Response, Result};
 
 pub struct Kv1;
@@ -31,8 +31,8 @@ async fn read_object(call: Call<'_>) -> Result<Response> {
     let (request, default_lease) = (call.request, call.default_lease);
     let response = load(call, DATA).await?;
     let data = response.data.as_ref();
-    let lease = lease(data.and_then(|data| data.get("ttl").or(data.get("lease"))), default_lease);
-    Ok(warn_of_unknown(request, Response { lease_duration: Some(lease), ..response }, |_| false))
+    let lease = parse_lease_duration(data.and_then(|data| data.get("ttl").or(data.get("lease"))), default_lease);
+    Ok(add_unknown_fields_warning(request, Response { lease_duration: Some(lease), ..response }, |_| false))
 }
 
 /// Reads the object below the storage prefix `root`.
@@ -45,7 +45,7 @@ pub(super) async fn load(call: Call<'_>, root: &str) -> Result<Response> {
 
 /// Writes the object below the storage prefix `root`.
 pub(super) async fn store(call: Call<'_>, root: &str) -> Result<Response> {
-    fields::writable(call.path)?;
+    fields::check_write_path(call.path)?;
     if call.request.data.is_empty() {
         return Err(Error::invalid("missing data fields"));
     }
@@ -61,13 +61,13 @@ pub(super) async fn remove(call: Call<'_>, root: &str) -> Result<Response> {
 }
 
 /// Lists the objects below the storage prefix `root`.
-pub(super) async fn names(call: Call<'_>, root: &str) -> Result<Response> {
+pub(super) async fn list_objects(call: Call<'_>, root: &str) -> Result<Response> {
     let folder = call.path;
-    fields::answer_list(call, root, folder).await
+    fields::serve_list(call, root, folder).await
 }
 
 /// Returns the lease duration from a field of the object, or `default` if the field is missing or no duration.
-fn lease(field: Option<&Value>, default: Duration) -> Duration {
+fn parse_lease_duration(field: Option<&Value>, default: Duration) -> Duration {
     match field {
         None => default,
         Some(Value::Null) => Duration::ZERO,
@@ -86,17 +86,23 @@ static ENDPOINTS: &[Endpoint] = &[Endpoint {
     about: "An object at any path. Its field `ttl` tells readers when to read it again: the answer returns it as the \
             lease duration. Nothing is revoked when it ends.",
     fields: &[fields::FREE, fields::AFTER, fields::LIMIT],
-    verbs: &verbs(exists, serve!(read_object), serve!(store, (DATA)), serve!(remove, (DATA)), serve!(names, (DATA))),
+    verbs: &object_operations(
+        exists,
+        serve!(read_object),
+        serve!(store, (DATA)),
+        serve!(remove, (DATA)),
+        serve!(list_objects, (DATA)),
+    ),
 }];
 
 /// Operations on free-form objects.
-pub(super) const fn verbs(
-    exists: Exists,
+pub(super) const fn object_operations(
+    exists: ExistsCheck,
     show: Serve,
     write: Serve,
     forget: Serve,
     names: Serve,
-) -> [Served<Serve>; 4] {
+) -> [OperationHandler<Serve>; 4] {
     [
         read("Returns the object.", show).any_node(),
         update("Stores the request body as the object.", write).creates_unless(exists),
@@ -113,12 +119,12 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::backend::testing::Mount;
+    use crate::backend::testing::TestMount;
     use crate::logical::Operation;
 
     #[test]
     fn keeps_objects_as_sent() {
-        let mut mount = Mount::new(Kv1);
+        let mut mount = TestMount::new(Kv1);
         let body: Value = serde_json::from_str(r#"{"a":1.10,"big":123456789012345678901234567890}"#).unwrap();
         assert!(mount.update("a", body.clone()).unwrap().data.is_none());
         let read = mount.read("a", json!({})).unwrap();
@@ -136,7 +142,7 @@ mod tests {
 
     #[test]
     fn a_ttl_is_shown_as_the_lease() {
-        let mut mount = Mount::new(Kv1);
+        let mut mount = TestMount::new(Kv1);
         for (body, seconds) in [
             (json!({"ttl": "1h", "lease": "5m"}), 3600),
             (json!({"lease": "30m"}), 1800),
@@ -157,7 +163,7 @@ mod tests {
 
     #[test]
     fn lists_objects_and_refuses_bad_writes() {
-        let mut mount = Mount::new(Kv1);
+        let mut mount = TestMount::new(Kv1);
         for path in ["b", "a", "d/e/f", "d/x"] {
             mount.update(path, json!({"x": 1})).unwrap();
         }

@@ -6,28 +6,28 @@ use base64::engine::general_purpose::STANDARD;
 use sha2::{Digest, Sha256};
 
 use crate::runtime::{Entropy, UnixTime};
-use crate::template::{Function, Template, Value, layout};
+use crate::template::{Function, Template, Value, format_time};
 
 /// Maximum length of a name.
 const LENGTH_MAX: usize = 4096;
 
 const FUNCTIONS: &[Function] = &[
-    Function::of_caller("truncate", 2, 2),
-    Function::of_caller("truncate_sha256", 2, 2),
-    Function::of_caller("uppercase", 1, 1),
-    Function::of_caller("lowercase", 1, 1),
-    Function::of_caller("replace", 3, 3),
-    Function::of_caller("sha256", 1, 1),
-    Function::of_caller("base64", 1, 1),
-    Function::of_caller("random", 1, 1),
-    Function::of_caller("uuid", 0, 0),
-    Function::of_caller("unix_time", 0, 0),
-    Function::of_caller("unix_time_millis", 0, 0),
-    Function::of_caller("timestamp", 1, 1),
+    Function::caller_defined("truncate", 2, 2),
+    Function::caller_defined("truncate_sha256", 2, 2),
+    Function::caller_defined("uppercase", 1, 1),
+    Function::caller_defined("lowercase", 1, 1),
+    Function::caller_defined("replace", 3, 3),
+    Function::caller_defined("sha256", 1, 1),
+    Function::caller_defined("base64", 1, 1),
+    Function::caller_defined("random", 1, 1),
+    Function::caller_defined("uuid", 0, 0),
+    Function::caller_defined("unix_time", 0, 0),
+    Function::caller_defined("unix_time_millis", 0, 0),
+    Function::caller_defined("timestamp", 1, 1),
 ];
 
 #[derive(Clone, Copy, Debug)]
-pub struct Values<'a> {
+pub struct TemplateValues<'a> {
     /// Field names, without the leading dot, and their values.
     pub fields: &'a [(&'a str, &'a str)],
     /// Source of randomness for `random` and `uuid`.
@@ -40,17 +40,17 @@ pub struct Values<'a> {
 ///
 /// # Errors
 /// If the template is invalid, names an unknown field, or gives a function wrong arguments.
-pub fn name(template: &str, values: &Values<'_>) -> Result<String, String> {
-    let name =
-        Template::short(template, FUNCTIONS)?.fill(values.fields, &|name, arguments| values.call(name, arguments))?;
+pub fn render_name(template: &str, values: &TemplateValues<'_>) -> Result<String, String> {
+    let name = Template::parse_short(template, FUNCTIONS)?
+        .render_short(values.fields, &|name, arguments| values.call_function(name, arguments))?;
     match name.len() > LENGTH_MAX {
         true => Err(format!("the name is longer than {LENGTH_MAX} bytes")),
         false => Ok(name),
     }
 }
 
-impl Values<'_> {
-    fn call(&self, name: &str, arguments: &[Value]) -> Result<Value, String> {
+impl TemplateValues<'_> {
+    fn call_function(&self, name: &str, arguments: &[Value]) -> Result<Value, String> {
         let arguments: Vec<String> = arguments.iter().map(Value::to_text).collect();
         let arguments: Vec<&str> = arguments.iter().map(String::as_str).collect();
         let length = |text: &str| match text.parse::<usize>() {
@@ -67,7 +67,7 @@ impl Values<'_> {
             ("base64", [text]) => STANDARD.encode(text),
             ("random", [count]) => self.entropy.base62(length(count)?),
             ("uuid", []) => self.entropy.uuid(),
-            ("timestamp", [form]) => layout(self.now, form),
+            ("timestamp", [form]) => format_time(self.now, form),
             // Numbers, because `printf` formats them with both %s and %d.
             ("unix_time", []) => return Ok(Value::Number(self.now.seconds().to_string().into())),
             ("unix_time_millis", []) => return Ok(Value::Number((self.now.0 / 1_000_000).to_string().into())),
@@ -95,7 +95,7 @@ mod tests {
         let entropy = Entropy::seeded_u64(1);
         let fields = [("DisplayName", "token-with-display-name"), ("RoleName", "my_custom_database_role")];
         let now = UnixTime::parse_rfc3339("2009-02-13T23:31:30.5Z").unwrap();
-        name(text, &Values { fields: &fields, entropy: &entropy, now })
+        render_name(text, &TemplateValues { fields: &fields, entropy: &entropy, now })
     }
 
     /// The examples of Vault's documentation.

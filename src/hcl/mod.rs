@@ -79,7 +79,7 @@ pub struct SyntaxError {
 /// # Errors
 /// If the text is invalid, or nested deeper than [`MAX_DEPTH`]. No text can cause a panic or deeper recursion.
 pub fn parse(text: &str) -> Result<Body, SyntaxError> {
-    let text = crate::text::lines(text.strip_prefix('\u{feff}').unwrap_or(text));
+    let text = crate::text::normalize_line_ends(text.strip_prefix('\u{feff}').unwrap_or(text));
     let text = text.as_ref();
     if text.trim_start().starts_with('{') { json::parse(text) } else { parse::parse(text) }
 }
@@ -105,7 +105,7 @@ impl Body {
     pub fn blocks<'a>(&'a self, key: &str) -> Result<Vec<Block<'a>>, &'a Item> {
         let mut blocks = Vec::new();
         for item in self.items.iter().filter(|item| item.key() == key) {
-            for node in item.value.each() {
+            for node in item.value.elements() {
                 let Value::Object(body) = &node.value else { return Err(item) };
                 blocks.push(Block { label: "", body, line: item.line });
             }
@@ -124,7 +124,7 @@ impl Body {
             match item.keys.as_slice() {
                 [_, label] => push_bodies(&mut blocks, label, &item.value, item.line).ok_or(item)?,
                 [_] => {
-                    for node in item.value.each() {
+                    for node in item.value.elements() {
                         let Value::Object(outer) = &node.value else { return Err(item) };
                         for inner in &outer.items {
                             let [label] = inner.keys.as_slice() else { return Err(item) };
@@ -140,7 +140,7 @@ impl Body {
 }
 
 fn push_bodies<'a>(blocks: &mut Vec<Block<'a>>, label: &'a str, node: &'a Node, line: usize) -> Option<()> {
-    for node in node.each() {
+    for node in node.elements() {
         let Value::Object(body) = &node.value else { return None };
         blocks.push(Block { label, body, line });
     }
@@ -160,7 +160,7 @@ impl Item {
 
 impl Node {
     /// Returns the elements of a list, or a single value as one element.
-    pub fn each(&self) -> &[Node] {
+    pub fn elements(&self) -> &[Node] {
         match &self.value {
             Value::List(nodes) => nodes,
             _ => std::slice::from_ref(self),

@@ -5,17 +5,17 @@ use super::{Body, Item, MAX_DEPTH, Node, SyntaxError, Value};
 
 pub(super) fn parse(text: &str) -> Result<Body, SyntaxError> {
     let mut scanner = Scanner::new(text);
-    body(&mut scanner, 0)
+    parse_body(&mut scanner, 0)
 }
 
 /// Parses items up to the end of the text, or for `depth` > 0 through the closing brace.
-fn body(scanner: &mut Scanner<'_>, depth: usize) -> Result<Body, SyntaxError> {
+fn parse_body(scanner: &mut Scanner<'_>, depth: usize) -> Result<Body, SyntaxError> {
     if depth > MAX_DEPTH {
         return Err(scanner.error(format!("nested deeper than {MAX_DEPTH}")));
     }
     let mut body = Body::default();
     loop {
-        space(scanner)?;
+        skip_space(scanner)?;
         match scanner.peek() {
             None if depth == 0 => return Ok(body),
             None => return Err(scanner.error("object expected closing brace, got the end of the text")),
@@ -25,17 +25,17 @@ fn body(scanner: &mut Scanner<'_>, depth: usize) -> Result<Body, SyntaxError> {
             }
             Some(_) => {}
         }
-        body.items.push(item(scanner, depth)?);
-        space(scanner)?;
-        scanner.take(',');
+        body.items.push(parse_item(scanner, depth)?);
+        skip_space(scanner)?;
+        scanner.consume(',');
     }
 }
 
-fn item(scanner: &mut Scanner<'_>, depth: usize) -> Result<Item, SyntaxError> {
+fn parse_item(scanner: &mut Scanner<'_>, depth: usize) -> Result<Item, SyntaxError> {
     let line = scanner.line();
-    let mut keys = vec![key(scanner)?];
+    let mut keys = vec![parse_key(scanner)?];
     loop {
-        space(scanner)?;
+        skip_space(scanner)?;
         let at = scanner.clone();
         match scanner.peek() {
             Some('=') if keys.len() > 1 => {
@@ -43,93 +43,92 @@ fn item(scanner: &mut Scanner<'_>, depth: usize) -> Result<Item, SyntaxError> {
             }
             Some('=') => {
                 scanner.next();
-                space(scanner)?;
-                return Ok(Item { keys, value: value(scanner, depth + 1)?, line });
+                skip_space(scanner)?;
+                return Ok(Item { keys, value: parse_value(scanner, depth + 1)?, line });
             }
             Some('{') => {
                 let start = scanner.line();
                 scanner.next();
-                let value = Node { value: Value::Object(body(scanner, depth + 1)?), line: start };
+                let value = Node { value: Value::Object(parse_body(scanner, depth + 1)?), line: start };
                 return Ok(Item { keys, value, line });
             }
-            _ => keys.push(key(scanner)?),
+            _ => keys.push(parse_key(scanner)?),
         }
     }
 }
 
-fn key(scanner: &mut Scanner<'_>) -> Result<String, SyntaxError> {
+fn parse_key(scanner: &mut Scanner<'_>) -> Result<String, SyntaxError> {
     match scanner.peek() {
         Some('"') => {
             scanner.next();
-            scanner.string()
+            scanner.scan_string()
         }
-        Some(c) if c.is_alphabetic() || c == '_' => Ok(scanner.take_while(in_identifier).to_string()),
-        _ => Err(scanner.error(format!("expected a key, an equals sign or a brace, got {}", scanner.found()))),
+        Some(c) if c.is_alphabetic() || c == '_' => Ok(scanner.take_while(is_identifier_char).to_string()),
+        _ => Err(scanner.error(format!("expected a key, an equals sign or a brace, got {}", scanner.describe_next()))),
     }
 }
 
-fn value(scanner: &mut Scanner<'_>, depth: usize) -> Result<Node, SyntaxError> {
+fn parse_value(scanner: &mut Scanner<'_>, depth: usize) -> Result<Node, SyntaxError> {
     let line = scanner.line();
     let value = match scanner.peek() {
         Some('"') => {
             scanner.next();
-            Value::Text(scanner.string()?)
+            Value::Text(scanner.scan_string()?)
         }
         Some('{') => {
             scanner.next();
-            Value::Object(body(scanner, depth)?)
+            Value::Object(parse_body(scanner, depth)?)
         }
         Some('[') => {
             scanner.next();
-            Value::List(list(scanner, depth)?)
+            Value::List(parse_list(scanner, depth)?)
         }
-        Some('<') => here_document(scanner)?,
-        Some(c) if c.is_ascii_digit() || c == '-' => scanner.number()?,
+        Some('<') => parse_heredoc(scanner)?,
+        Some(c) if c.is_ascii_digit() || c == '-' => scanner.scan_number()?,
         Some(c) if c.is_alphabetic() || c == '_' => {
             let at = scanner.clone();
-            match scanner.take_while(in_identifier) {
+            match scanner.take_while(is_identifier_char) {
                 "true" => Value::Bool(true),
                 "false" => Value::Bool(false),
                 word => return Err(at.error(format!("expected a value, got the bare word {word:?} (quotes missing?)"))),
             }
         }
-        _ => return Err(scanner.error(format!("expected a value, got {}", scanner.found()))),
+        _ => return Err(scanner.error(format!("expected a value, got {}", scanner.describe_next()))),
     };
     Ok(Node { value, line })
 }
 
 /// Parses elements through the closing bracket.
-fn list(scanner: &mut Scanner<'_>, depth: usize) -> Result<Vec<Node>, SyntaxError> {
+fn parse_list(scanner: &mut Scanner<'_>, depth: usize) -> Result<Vec<Node>, SyntaxError> {
     if depth > MAX_DEPTH {
         return Err(scanner.error(format!("nested deeper than {MAX_DEPTH}")));
     }
     let mut nodes = Vec::new();
     loop {
-        space(scanner)?;
-        if scanner.take(']') {
+        skip_space(scanner)?;
+        if scanner.consume(']') {
             return Ok(nodes);
         }
-        nodes.push(value(scanner, depth + 1)?);
-        space(scanner)?;
-        if !scanner.take(',') && scanner.peek() != Some(']') {
-            return Err(
-                scanner.error(format!("error parsing list, expected comma or list end, got {}", scanner.found()))
-            );
+        nodes.push(parse_value(scanner, depth + 1)?);
+        skip_space(scanner)?;
+        if !scanner.consume(',') && scanner.peek() != Some(']') {
+            return Err(scanner
+                .error(format!("error parsing list, expected comma or list end, got {}", scanner.describe_next())));
         }
     }
 }
 
 /// Parses a here-document: `<<WORD`, lines, `WORD`. With `<<-`, removes the indentation of the closing
 /// line from each line.
-fn here_document(scanner: &mut Scanner<'_>) -> Result<Value, SyntaxError> {
+fn parse_heredoc(scanner: &mut Scanner<'_>) -> Result<Value, SyntaxError> {
     let start = scanner.clone();
     if !scanner.rest().starts_with("<<") {
-        return Err(start.error(format!("expected a value, got {}", start.found())));
+        return Err(start.error(format!("expected a value, got {}", start.describe_next())));
     }
     scanner.take_while(|c| c == '<');
-    let indented = scanner.take('-');
+    let indented = scanner.consume('-');
     let word = scanner.take_while(|c| c != '\n').trim_end_matches('\r');
-    if word.is_empty() || !scanner.take('\n') {
+    if word.is_empty() || !scanner.consume('\n') {
         return Err(start.error("heredoc anchor not found"));
     }
     let mut lines = Vec::new();
@@ -142,13 +141,13 @@ fn here_document(scanner: &mut Scanner<'_>) -> Result<Value, SyntaxError> {
             return Ok(Value::Text(text));
         }
         lines.push(line);
-        if !scanner.take('\n') {
+        if !scanner.consume('\n') {
             return Err(start.error("heredoc not terminated"));
         }
     }
 }
 
-fn space(scanner: &mut Scanner<'_>) -> Result<(), SyntaxError> {
+fn skip_space(scanner: &mut Scanner<'_>) -> Result<(), SyntaxError> {
     loop {
         scanner.take_while(char::is_whitespace);
         let rest = scanner.rest();
@@ -169,6 +168,6 @@ fn space(scanner: &mut Scanner<'_>) -> Result<(), SyntaxError> {
     }
 }
 
-fn in_identifier(c: char) -> bool {
+fn is_identifier_char(c: char) -> bool {
     c.is_alphanumeric() || matches!(c, '_' | '-' | '.')
 }

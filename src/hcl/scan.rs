@@ -39,7 +39,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Consumes `c` if it comes next.
-    pub fn take(&mut self, c: char) -> bool {
+    pub fn consume(&mut self, c: char) -> bool {
         let found = self.peek() == Some(c);
         if found {
             self.next();
@@ -61,7 +61,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Describes the next character, for errors.
-    pub fn found(&self) -> String {
+    pub fn describe_next(&self) -> String {
         match self.peek() {
             None => "the end of the text".to_string(),
             Some(c) => format!("{c:?}"),
@@ -69,19 +69,19 @@ impl<'a> Scanner<'a> {
     }
 
     /// Parses a string after its opening quote. Accepts the escapes of both HCL and JSON.
-    pub fn string(&mut self) -> Result<String, SyntaxError> {
+    pub fn scan_string(&mut self) -> Result<String, SyntaxError> {
         let mut text = String::new();
         loop {
             match self.next() {
                 None | Some('\n') => return Err(self.error("literal not terminated")),
                 Some('"') => return Ok(text),
-                Some('\\') => text.push(self.escape()?),
+                Some('\\') => text.push(self.scan_escape()?),
                 Some(c) => text.push(c),
             }
         }
     }
 
-    fn escape(&mut self) -> Result<char, SyntaxError> {
+    fn scan_escape(&mut self) -> Result<char, SyntaxError> {
         Ok(match self.next() {
             Some('n') => '\n',
             Some('t') => '\t',
@@ -91,17 +91,17 @@ impl<'a> Scanner<'a> {
             Some('f') => '\u{c}',
             Some('v') => '\u{b}',
             Some(c @ ('"' | '\\' | '/')) => c,
-            Some('u') => self.unicode(4)?,
-            Some('U') => self.unicode(8)?,
+            Some('u') => self.scan_unicode(4)?,
+            Some('U') => self.scan_unicode(8)?,
             _ => return Err(self.error("unknown escape sequence in a string")),
         })
     }
 
     /// Parses `\u` with 4 or `\U` with 8 digits. Two `\u` in a row may be a surrogate pair.
-    fn unicode(&mut self, digits: usize) -> Result<char, SyntaxError> {
-        let first = self.hex(digits)?;
-        let code = if (0xd800..0xdc00).contains(&first) && self.take('\\') && self.take('u') {
-            let second = self.hex(4)?;
+    fn scan_unicode(&mut self, digits: usize) -> Result<char, SyntaxError> {
+        let first = self.scan_hex(digits)?;
+        let code = if (0xd800..0xdc00).contains(&first) && self.consume('\\') && self.consume('u') {
+            let second = self.scan_hex(4)?;
             if !(0xdc00..0xe000).contains(&second) {
                 return Err(self.error("half of a surrogate pair in a string"));
             }
@@ -112,7 +112,7 @@ impl<'a> Scanner<'a> {
         char::from_u32(code).ok_or_else(|| self.error("no Unicode character has this code"))
     }
 
-    fn hex(&mut self, digits: usize) -> Result<u32, SyntaxError> {
+    fn scan_hex(&mut self, digits: usize) -> Result<u32, SyntaxError> {
         let mut code = 0_u32;
         for _ in 0..digits {
             let digit =
@@ -124,7 +124,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Parses a number: decimal with optional fraction and exponent, or hexadecimal with `0x`.
-    pub fn number(&mut self) -> Result<Value, SyntaxError> {
+    pub fn scan_number(&mut self) -> Result<Value, SyntaxError> {
         let start = self.clone();
         let text = self.take_while(|c| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '+'));
         let (sign, digits) = text.strip_prefix('-').map_or((1, text), |digits| (-1, digits));

@@ -9,7 +9,7 @@ use axum::{Extension, Router};
 use http_body_util::Either;
 use tower_service::Service as _;
 
-use super::connection::Origin;
+use super::connection::RequestOrigin;
 use super::console;
 use super::reply::Reply;
 use super::service::Service;
@@ -29,18 +29,18 @@ impl App {
     /// a typing mistake.
     pub fn new(service: Arc<Service>, console: bool, metrics_path: Option<String>) -> App {
         let router = if console { console::routes() } else { Router::new() };
-        let router = router.fallback(api).with_state(Arc::clone(&service));
+        let router = router.fallback(api_handler).with_state(Arc::clone(&service));
         App { service, router, metrics_path: metrics_path.map(Arc::from) }
     }
 
-    pub async fn answer(&self, origin: Origin, mut request: http::Request<hyper::body::Incoming>) -> Response {
+    pub async fn route(&self, origin: RequestOrigin, mut request: http::Request<hyper::body::Incoming>) -> Response {
         if self.metrics_path.as_deref() == Some(request.uri().path()) {
             let query = request.uri().query().map(|query| format!("?{query}")).unwrap_or_default();
             *request.uri_mut() = format!("/v1/sys/metrics{query}").parse().unwrap_or_default();
         }
         // Most requests have such a path and bypass the router, which would also change the answer to a HEAD.
         if request.uri().path().starts_with("/v1/") && request.method() != http::Method::HEAD {
-            return of_api(&self.service, origin, request.map(Body::new)).await;
+            return serve_api(&self.service, origin, request.map(Body::new)).await;
         }
         request.extensions_mut().insert(origin);
         self.router.clone().call(request).await.unwrap_or_else(|never| match never {})
@@ -48,23 +48,27 @@ impl App {
 }
 
 /// Returns a complete answer, with the headers that all answers have.
-pub(super) fn sent(service: &Service, reply: Reply) -> Response {
+pub(super) fn to_http_response(service: &Service, reply: Reply) -> Response {
     service.headers.apply(reply).map(|body| match body {
         Either::Left(whole) => Body::new(whole),
         Either::Right(_) => Body::empty(),
     })
 }
 
-async fn api(State(service): State<Arc<Service>>, Extension(origin): Extension<Origin>, request: Request) -> Response {
-    of_api(&service, origin, request).await
+async fn api_handler(
+    State(service): State<Arc<Service>>,
+    Extension(origin): Extension<RequestOrigin>,
+    request: Request,
+) -> Response {
+    serve_api(&service, origin, request).await
 }
 
-async fn of_api(service: &Service, origin: Origin, request: Request) -> Response {
+async fn serve_api(service: &Service, origin: RequestOrigin, request: Request) -> Response {
     let answer = service.serve(origin.client.clone(), request, Some(Arc::clone(&origin.place))).await;
     // A client that saves an archive must notice if the answer breaks off.
     let marked = answer.headers().get(http::header::CONTENT_TYPE).is_some_and(|kind| kind == "application/gzip");
     answer.map(|body| match body {
         Either::Left(whole) => Body::new(whole),
-        Either::Right(parts) => Body::new(origin.send(parts, marked)),
+        Either::Right(parts) => Body::new(origin.stream_body(parts, marked)),
     })
 }

@@ -17,17 +17,17 @@ use crate::limits::http as limits;
 
 /// Limits the bytes of all bodies in memory, on all listeners together.
 #[derive(Clone, Debug)]
-pub struct Budget {
-    lanes: Arc<Lanes>,
-    /// The limits of [`Budget::anonymous`].
-    anonymous: Arc<Lanes>,
+pub struct BodyBudget {
+    classes: Arc<SizeClasses>,
+    /// The limits of [`BodyBudget::anonymous`].
+    anonymous: Arc<SizeClasses>,
     heads: Arc<Semaphore>,
     wait: Duration,
 }
 
 /// Small and large bodies have separate limits, so that a few slow clients with large bodies do not block all others.
 #[derive(Debug)]
-struct Lanes {
+struct SizeClasses {
     small: Arc<Semaphore>,
     large: Arc<Semaphore>,
     small_parsed: Arc<Semaphore>,
@@ -36,12 +36,12 @@ struct Lanes {
     large_parsed_total: usize,
 }
 
-impl Lanes {
+impl SizeClasses {
     /// Creates lanes with the limits divided by `divisor`.
-    fn new(small: usize, large: usize, divisor: usize) -> Arc<Lanes> {
+    fn new(small: usize, large: usize, divisor: usize) -> Arc<SizeClasses> {
         let large_total = u32::try_from(large / divisor).unwrap_or(u32::MAX);
         let large_parsed_total = limits::LARGE_PARSED_AT_ONCE / divisor;
-        Arc::new(Lanes {
+        Arc::new(SizeClasses {
             small: Arc::new(Semaphore::new(small / divisor)),
             large: Arc::new(Semaphore::new(large_total as usize)),
             small_parsed: Arc::new(Semaphore::new(limits::SMALL_PARSED_AT_ONCE / divisor)),
@@ -52,13 +52,13 @@ impl Lanes {
     }
 }
 
-impl Budget {
+impl BodyBudget {
     /// Creates the budget. `small` and `large` are the limits in bytes, and `wait` is the maximum time that a body
     /// waits for its share.
-    pub fn new(small: usize, large: usize, wait: Duration) -> Budget {
-        Budget {
-            lanes: Lanes::new(small, large, 1),
-            anonymous: Lanes::new(small, large, limits::ANONYMOUS_DIVISOR),
+    pub fn new(small: usize, large: usize, wait: Duration) -> BodyBudget {
+        BodyBudget {
+            classes: SizeClasses::new(small, large, 1),
+            anonymous: SizeClasses::new(small, large, limits::ANONYMOUS_DIVISOR),
             heads: Arc::new(Semaphore::new(limits::LONG_HEADS_AT_ONCE)),
             wait,
         }
@@ -66,13 +66,13 @@ impl Budget {
 
     /// Returns the separate budget for logins and other requests without a valid token. Such a request keeps its share
     /// while it waits for a thread or a directory, so strangers could otherwise stop the writes of all clients.
-    pub(super) fn anonymous(&self) -> Budget {
-        Budget { lanes: Arc::clone(&self.anonymous), ..self.clone() }
+    pub(super) fn anonymous(&self) -> BodyBudget {
+        BodyBudget { classes: Arc::clone(&self.anonymous), ..self.clone() }
     }
 
     /// Waits for a share of `bytes`, for a body that has no share yet.
-    async fn share(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Refusal> {
-        self.wait_for(self.lane(bytes), self.clamp(bytes)).await
+    async fn reserve(&self, bytes: usize) -> Result<OwnedSemaphorePermit, Refusal> {
+        self.acquire_permits(self.semaphore_for(bytes), self.clamp(bytes)).await
     }
 
     /// Waits for a share for the values of a body, which will take `bytes` when they are parsed. The share is released
@@ -80,48 +80,49 @@ impl Budget {
     ///
     /// # Errors
     /// 503 if the values of other bodies take all memory for too long.
-    pub(super) async fn reserve_parsed(&self, body: &mut Held, bytes: usize) -> Result<(), Refusal> {
+    pub(super) async fn reserve_parsed(&self, body: &mut BufferedBody, bytes: usize) -> Result<(), Refusal> {
         if bytes > limits::PARSED_FREE {
-            let lane = if bytes > limits::PARSED_SMALL { &self.lanes.large_parsed } else { &self.lanes.small_parsed };
-            let wanted = u32::try_from(bytes.min(self.lanes.large_parsed_total)).unwrap_or(u32::MAX);
-            body._parsed = Some(self.wait_for(lane, wanted).await?);
+            let lane =
+                if bytes > limits::PARSED_SMALL { &self.classes.large_parsed } else { &self.classes.small_parsed };
+            let wanted = u32::try_from(bytes.min(self.classes.large_parsed_total)).unwrap_or(u32::MAX);
+            body._parsed = Some(self.acquire_permits(lane, wanted).await?);
         }
         Ok(())
     }
 
-    async fn wait_for(&self, lane: &Arc<Semaphore>, wanted: u32) -> Result<OwnedSemaphorePermit, Refusal> {
+    async fn acquire_permits(&self, lane: &Arc<Semaphore>, wanted: u32) -> Result<OwnedSemaphorePermit, Refusal> {
         if let Ok(share) = Arc::clone(lane).try_acquire_many_owned(wanted) {
             return Ok(share);
         }
         let share = Arc::clone(lane).acquire_many_owned(wanted);
-        tokio::time::timeout(self.wait, share).await.ok().and_then(Result::ok).ok_or_else(busy)
+        tokio::time::timeout(self.wait, share).await.ok().and_then(Result::ok).ok_or_else(busy_refusal)
     }
 
-    fn lane(&self, bytes: usize) -> &Arc<Semaphore> {
-        if bytes > limits::BODY_SMALL { &self.lanes.large } else { &self.lanes.small }
+    fn semaphore_for(&self, bytes: usize) -> &Arc<Semaphore> {
+        if bytes > limits::BODY_SMALL { &self.classes.large } else { &self.classes.small }
     }
 
     /// Takes a share for the headers of a request if they are long, because they stay in memory while the body is read.
     ///
     /// # Errors
     /// 503 if the long headers of other requests take all of the limit.
-    pub fn head(&self, headers: &http::HeaderMap) -> Result<Option<OwnedSemaphorePermit>, Refusal> {
+    pub fn reserve_headers(&self, headers: &http::HeaderMap) -> Result<Option<OwnedSemaphorePermit>, Refusal> {
         let bytes = header_bytes(headers);
         if bytes <= limits::HEAD_SMALL {
             return Ok(None);
         }
         let share = Arc::clone(&self.heads).try_acquire_many_owned(u32::try_from(bytes).unwrap_or(u32::MAX));
-        share.map(Some).map_err(|_| busy())
+        share.map(Some).map_err(|_| busy_refusal())
     }
 
     /// Increases the share of a body, but never waits: two bodies that hold a share and wait for more would be a
     /// deadlock.
-    fn grow(&self, share: &mut OwnedSemaphorePermit, bytes: usize) -> bool {
+    fn try_grow(&self, share: &mut OwnedSemaphorePermit, bytes: usize) -> bool {
         let (held, wanted) = (u32::try_from(share.num_permits()).unwrap_or(u32::MAX), self.clamp(bytes));
         if wanted <= held {
             return true;
         }
-        let lane = self.lane(bytes);
+        let lane = self.semaphore_for(bytes);
         // A body that has become large gets a share of the other limit instead.
         let held = if Arc::ptr_eq(lane, share.semaphore()) { held } else { 0 };
         // Doubles the share, so that a body of many small frames asks rarely; if that is too much, takes the exact
@@ -139,7 +140,7 @@ impl Budget {
     }
 
     fn clamp(&self, bytes: usize) -> u32 {
-        u32::try_from(bytes).unwrap_or(u32::MAX).min(self.lanes.large_total)
+        u32::try_from(bytes).unwrap_or(u32::MAX).min(self.classes.large_total)
     }
 }
 
@@ -147,24 +148,24 @@ pub(super) fn header_bytes(headers: &http::HeaderMap) -> usize {
     headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum()
 }
 
-fn busy() -> Refusal {
+fn busy_refusal() -> Refusal {
     Refusal::Core(Error::Unavailable("too many large requests at once".to_string()))
 }
 
 /// A body and its share of the limit, which is released on drop.
 #[derive(Debug, Default)]
-pub struct Held {
+pub struct BufferedBody {
     pub bytes: Bytes,
     _share: Option<OwnedSemaphorePermit>,
     _parsed: Option<OwnedSemaphorePermit>,
-    _place: Option<Arc<OwnedSemaphorePermit>>,
+    _request_permit: Option<Arc<OwnedSemaphorePermit>>,
 }
 
-impl Held {
+impl BufferedBody {
     /// Stores `place` together with the body, so that it is released at the end of the request.
     #[must_use]
-    pub fn with(self, place: Option<Arc<OwnedSemaphorePermit>>) -> Held {
-        Held { _place: place, ..self }
+    pub fn with_permit(self, place: Option<Arc<OwnedSemaphorePermit>>) -> BufferedBody {
+        BufferedBody { _request_permit: place, ..self }
     }
 }
 
@@ -173,12 +174,12 @@ impl Held {
 ///
 /// # Errors
 /// 413 above `limit`, 503 if other bodies take all memory, 408 if the body is too slow, 400 if the client disconnected.
-pub async fn read<B>(body: B, limit: usize, budget: &Budget) -> Result<Held, Refusal>
+pub async fn read<B>(body: B, limit: usize, budget: &BodyBudget) -> Result<BufferedBody, Refusal>
 where
     B: Body<Data = Bytes>,
 {
     if body.is_end_stream() {
-        return Ok(Held::default());
+        return Ok(BufferedBody::default());
     }
     let mut body = pin!(body);
     let result = collect(&mut body, limit, budget).await;
@@ -197,7 +198,7 @@ pub async fn discard<B: Body>(mut body: Pin<&mut B>) {
     }
 }
 
-async fn collect<B>(body: &mut Pin<&mut B>, limit: usize, budget: &Budget) -> Result<Held, Refusal>
+async fn collect<B>(body: &mut Pin<&mut B>, limit: usize, budget: &BodyBudget) -> Result<BufferedBody, Refusal>
 where
     B: Body<Data = Bytes>,
 {
@@ -210,30 +211,30 @@ where
     // completed. A small body takes a share only for the bytes that have arrived, so that clients that announce bodies
     // and send nothing block nobody.
     let mut share = match announced > limits::BODY_SMALL {
-        true => Some(budget.share(announced).await?),
+        true => Some(budget.reserve(announced).await?),
         false => None,
     };
     let mut whole = Bytes::new();
     let mut joined = BytesMut::new();
     let mut len = 0;
-    let mut pace = Pace::new();
-    while let Some(frame) = pace.next(body, len).await? {
+    let mut pace = ReadDeadline::new();
+    while let Some(frame) = pace.next_frame(body, len).await? {
         let frame = frame.map_err(|_| Refusal::invalid("the request's body is incomplete"))?;
         let Ok(data) = frame.into_data() else { continue };
         len += data.len();
         if len > limit {
             return Err(Refusal::Core(Error::TooLarge));
         }
-        let grown = share.as_mut().is_some_and(|share| budget.grow(share, len));
+        let grown = share.as_mut().is_some_and(|share| budget.try_grow(share, len));
         if !grown && share.is_some() && len > limits::BODY_SMALL {
-            return Err(busy());
+            return Err(busy_refusal());
         }
         if !grown {
             // Releases the share while it waits, so that two bodies cannot block each other.
             drop(share.take());
-            share = Some(budget.share(len).await?);
+            share = Some(budget.reserve(len).await?);
             // The time of this wait is not the client's fault.
-            pace = Pace::new();
+            pace = ReadDeadline::new();
         }
         // Most bodies are one frame and need no copy.
         if whole.is_empty() && joined.is_empty() {
@@ -247,18 +248,21 @@ where
         joined.extend_from_slice(&data);
     }
     let bytes = if joined.is_empty() { whole } else { joined.freeze() };
-    Ok(Held { bytes, _share: share, _parsed: None, _place: None })
+    Ok(BufferedBody { bytes, _share: share, _parsed: None, _request_permit: None })
 }
 
 /// Returns a stream of a body of any length. The client has a deadline for each [`limits::BODY_PIECE`], without the
 /// time in which the receiver was busy. If the receiver stops early, the rest is read and dropped for a short time
 /// while the answer is sent.
-pub fn pieces(body: axum::body::Body, headers: &http::HeaderMap) -> impl Stream<Item = Result<Bytes, Error>> + use<> {
+pub fn stream_body(
+    body: axum::body::Body,
+    headers: &http::HeaderMap,
+) -> impl Stream<Item = Result<Bytes, Error>> + use<> {
     let waits = headers.get(http::header::EXPECT).is_some();
-    let rest = Rest { body: Some(body), asked: !waits };
+    let rest = UnreadBody { body: Some(body), client_may_send: !waits };
     stream::unfold(Some((rest, 0, Duration::ZERO)), |state| async move {
         let (mut rest, mut len, mut waited) = state?;
-        rest.asked = true;
+        rest.client_may_send = true;
         loop {
             let began = tokio::time::Instant::now();
             let left = limits::BODY_PIECE_TIME.saturating_sub(waited);
@@ -282,38 +286,38 @@ pub fn pieces(body: axum::body::Body, headers: &http::HeaderMap) -> impl Stream<
 }
 
 /// A body that may not have been read to its end.
-struct Rest {
+struct UnreadBody {
     body: Option<axum::body::Body>,
     /// True once the client may send the body. With `Expect: 100-continue` it waits for that.
-    asked: bool,
+    client_may_send: bool,
 }
 
-impl Drop for Rest {
+impl Drop for UnreadBody {
     fn drop(&mut self) {
-        if let Some(mut body) = self.body.take().filter(|body| self.asked && !body.is_end_stream()) {
+        if let Some(mut body) = self.body.take().filter(|body| self.client_may_send && !body.is_end_stream()) {
             tokio::spawn(async move { discard(Pin::new(&mut body)).await });
         }
     }
 }
 
 /// A deadline for each part of a body, so that slow clients do not block others.
-struct Pace {
+struct ReadDeadline {
     until: tokio::time::Instant,
     wanted: usize,
 }
 
-impl Pace {
-    fn new() -> Pace {
-        Pace { until: tokio::time::Instant::now() + limits::BODY_PIECE_TIME, wanted: limits::BODY_PIECE }
+impl ReadDeadline {
+    fn new() -> ReadDeadline {
+        ReadDeadline { until: tokio::time::Instant::now() + limits::BODY_PIECE_TIME, wanted: limits::BODY_PIECE }
     }
 
-    async fn next<B: Body<Data = Bytes>>(
+    async fn next_frame<B: Body<Data = Bytes>>(
         &mut self,
         body: &mut Pin<&mut B>,
         len: usize,
     ) -> Result<Option<Result<hyper::body::Frame<Bytes>, B::Error>>, Refusal> {
         if len >= self.wanted {
-            *self = Pace { wanted: len + limits::BODY_PIECE, ..Pace::new() };
+            *self = ReadDeadline { wanted: len + limits::BODY_PIECE, ..ReadDeadline::new() };
         }
         tokio::time::timeout_at(self.until, body.frame()).await.map_err(|_| Refusal::SlowBody)
     }
@@ -329,12 +333,12 @@ mod tests {
 
     use super::*;
 
-    fn budget(large: usize) -> Budget {
-        Budget::new(limits::BODY_SMALL * 4, large, Duration::from_millis(200))
+    fn budget(large: usize) -> BodyBudget {
+        BodyBudget::new(limits::BODY_SMALL * 4, large, Duration::from_millis(200))
     }
 
-    fn free(budget: &Budget) -> (usize, usize) {
-        (budget.lanes.small.available_permits(), budget.lanes.large.available_permits())
+    fn free_permits(budget: &BodyBudget) -> (usize, usize) {
+        (budget.classes.small.available_permits(), budget.classes.large.available_permits())
     }
 
     fn chunks(sizes: &[usize]) -> impl Body<Data = Bytes, Error = Infallible> + use<> {
@@ -351,7 +355,7 @@ mod tests {
         assert_eq!(read(chunks(&[40, 40, 20]), 100, &budget).await.unwrap().bytes.len(), 100);
         assert_eq!(read(chunks(&[40, 40, 21]), 100, &budget).await.unwrap_err(), Refusal::Core(Error::TooLarge));
         assert_eq!(read(full(0), 100, &budget).await.unwrap().bytes.len(), 0);
-        assert_eq!(free(&budget), (limits::BODY_SMALL * 4, 1000));
+        assert_eq!(free_permits(&budget), (limits::BODY_SMALL * 4, 1000));
     }
 
     #[tokio::test]
@@ -373,6 +377,6 @@ mod tests {
         assert_eq!(waiting.await.unwrap().unwrap().bytes.len(), 90 * KIB);
         // A body above the limit waits for the whole limit and is not refused.
         assert_eq!(read(full(150 * KIB), 200 * KIB, &budget).await.unwrap().bytes.len(), 150 * KIB);
-        assert_eq!(free(&budget), (limits::BODY_SMALL * 4, 100 * KIB));
+        assert_eq!(free_permits(&budget), (limits::BODY_SMALL * 4, 100 * KIB));
     }
 }

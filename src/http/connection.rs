@@ -29,7 +29,7 @@ use crate::runtime::Stream;
 use crate::runtime::net::Io;
 
 use super::app::App;
-use super::connections::Usage;
+use super::connections::ConnectionUsage;
 use super::tls::ALPN_HTTP2;
 use crate::limits::http as limits;
 
@@ -52,18 +52,18 @@ pub async fn serve(
     app: App,
     client: Client,
     limits: Limits,
-    usage: Arc<Usage>,
+    usage: Arc<ConnectionUsage>,
     stop: oneshot::Receiver<()>,
 ) {
     let Some(tls) = tls else {
         // Without TLS there is no ALPN, and HTTP/2 with prior knowledge is not supported, so this is HTTP/1.1.
         return serve_http1(stream, app, client, limits, usage, stop).await;
     };
-    let stream = match tokio::time::timeout(limits::HANDSHAKE_TIME, shake_hands(stream, tls)).await {
+    let stream = match tokio::time::timeout(limits::HANDSHAKE_TIME, accept_tls(stream, tls)).await {
         Ok(Ok(Some(stream))) => stream,
         Ok(Ok(None)) => return,
-        Ok(Err(error)) => return app.service.tell_handshake(&client, &error.to_string()),
-        Err(_) => return app.service.tell_handshake(&client, "it took too long"),
+        Ok(Err(error)) => return app.service.log_handshake_failure(&client, &error.to_string()),
+        Err(_) => return app.service.log_handshake_failure(&client, "it took too long"),
     };
     let certificates = stream.get_ref().1.peer_certificates().unwrap_or_default();
     let client = Client { certificates: certificates.iter().map(|one| one.to_vec()).collect(), ..client };
@@ -76,9 +76,9 @@ pub async fn serve(
 
 /// Returns `None` if the client disconnected without sending anything, as port probes do, or if it used plain HTTP and
 /// got an error.
-async fn shake_hands(stream: Stream, tls: Arc<ServerConfig>) -> io::Result<Option<TlsStream<Ahead<Stream>>>> {
-    let mut stream = Ahead { stream, next: None };
-    match poll_fn(|cx| stream.poll_next(cx)).await? {
+async fn accept_tls(stream: Stream, tls: Arc<ServerConfig>) -> io::Result<Option<TlsStream<Peekable<Stream>>>> {
+    let mut stream = Peekable { stream, next: None };
+    match poll_fn(|cx| stream.poll_peek(cx)).await? {
         None => Ok(None),
         Some(TLS_HANDSHAKE) => TlsAcceptor::from(tls).accept(stream).await.map(Some),
         Some(_) => {
@@ -105,12 +105,12 @@ fn serve_http1(
     app: App,
     client: Client,
     limits: Limits,
-    usage: Arc<Usage>,
+    usage: Arc<ConnectionUsage>,
     stop: oneshot::Receiver<()>,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let activity = Arc::new(Activity::new(usage));
-        let stream = Watched { stream: Ahead { stream, next: None }, activity: Arc::clone(&activity) };
+        let activity = Arc::new(ConnectionState::new(usage));
+        let stream = WatchedStream { stream: Peekable { stream, next: None }, activity: Arc::clone(&activity) };
         let connection = http1::Builder::new()
             .auto_date_header(false)
             // Scripts search for `Location:` with this capital letter.
@@ -119,10 +119,10 @@ fn serve_http1(
             .half_close(true)
             .timer(TokioTimer::new())
             // hyper counts this time from the end of the previous request, so a short time would close idle
-            // connections. `Watched` has the limit for the head.
+            // connections. `WatchedStream` has the limit for the head.
             .header_read_timeout(limits.idle_time)
             .max_buf_size(limits.head_bytes)
-            .serve_connection(TokioIo::new(stream), service_fn(answer(app, client, limits, &activity)));
+            .serve_connection(TokioIo::new(stream), service_fn(request_handler(app, client, limits, &activity)));
         drive(pin!(connection), |connection| connection.graceful_shutdown(), stop, &activity, limits).await;
     })
 }
@@ -132,66 +132,66 @@ fn serve_http2(
     app: App,
     client: Client,
     limits: Limits,
-    usage: Arc<Usage>,
+    usage: Arc<ConnectionUsage>,
     stop: oneshot::Receiver<()>,
 ) -> BoxFuture<'static, ()> {
     Box::pin(async move {
-        let activity = Arc::new(Activity::new(usage));
+        let activity = Arc::new(ConnectionState::new(usage));
         let connection = http2::Builder::new(TokioExecutor::new())
             .auto_date_header(false)
             .timer(TokioTimer::new())
             .max_concurrent_streams(limits::HTTP2_STREAMS)
             .max_header_list_size(u32::try_from(limits.head_bytes.min(limits::HEAD_BYTES_HTTP2)).unwrap_or(u32::MAX))
             .keep_alive_interval(limits.idle_time)
-            .serve_connection(TokioIo::new(stream), service_fn(answer(app, client, limits, &activity)));
+            .serve_connection(TokioIo::new(stream), service_fn(request_handler(app, client, limits, &activity)));
         drive(pin!(connection), |connection| connection.graceful_shutdown(), stop, &activity, limits).await;
     })
 }
 
 /// Client and connection of a request.
 #[derive(Clone)]
-pub struct Origin {
+pub struct RequestOrigin {
     pub client: Client,
     /// A place among the requests of the connection, released when the request has ended completely.
     pub place: Arc<OwnedSemaphorePermit>,
-    activity: Arc<Activity>,
+    activity: Arc<ConnectionState>,
 }
 
-impl Origin {
+impl RequestOrigin {
     /// Sends a body whose parts are created while it is sent. The body ends with its sender, or when the connection is
     /// asked to end; until then the request counts as running. With `marked`, the last part is empty. If that part is
     /// missing, the answer breaks off with an error, so that the client notices that it is incomplete.
-    pub fn send(
+    pub fn stream_body(
         &self,
         parts: mpsc::Receiver<Bytes>,
         marked: bool,
     ) -> impl Body<Data = Bytes, Error = io::Error> + Send + use<> {
-        self.activity.send(parts, marked)
+        self.activity.stream_body(parts, marked)
     }
 }
 
 /// Answers a request; hyper calls this for each one. Also counts the requests of the connection.
-fn answer(
+fn request_handler(
     app: App,
     client: Client,
     limits: Limits,
-    activity: &Arc<Activity>,
+    activity: &Arc<ConnectionState>,
 ) -> impl Fn(http::Request<Incoming>) -> BoxFuture<'static, io::Result<axum::response::Response>> + use<> {
     let activity = Arc::clone(activity);
     move |request| {
-        let (app, client, begun) = (app.clone(), client.clone(), activity.begin());
+        let (app, client, begun) = (app.clone(), client.clone(), activity.begin_request());
         let activity = Arc::clone(&activity);
         Box::pin(async move {
             let under_way =
                 begun.ok_or_else(|| io::Error::other("the connection was closed to make room for another one"))?;
             // hyper applies its limit only to an incomplete head, and one read may complete a longer one.
             if super::body::header_bytes(request.headers()) > limits.head_bytes {
-                return Ok(super::app::sent(&app.service, super::Refusal::TooLong("head").reply("")));
+                return Ok(super::app::to_http_response(&app.service, super::Refusal::TooLong("head").reply("")));
             }
             // After an HTTP/2 reset the client may open another stream at once, while the request still runs. Without
             // places, one connection could start any number of requests.
-            let place = Arc::clone(&activity.places).acquire_owned().await.map_err(io::Error::other)?;
-            let answer = app.answer(Origin { client, place: Arc::new(place), activity }, request).await;
+            let place = Arc::clone(&activity.request_permits).acquire_owned().await.map_err(io::Error::other)?;
+            let answer = app.route(RequestOrigin { client, place: Arc::new(place), activity }, request).await;
             drop(under_way);
             Ok(answer)
         })
@@ -203,11 +203,11 @@ async fn drive<C: Future>(
     mut connection: Pin<&mut C>,
     end: impl Fn(Pin<&mut C>),
     stop: oneshot::Receiver<()>,
-    activity: &Activity,
+    activity: &ConnectionState,
     limits: Limits,
 ) {
-    let mut ending = pin!(ending(stop, activity, limits.idle_time));
-    let mut broken = pin!(broken(activity, limits));
+    let mut ending = pin!(wait_for_stop_or_idle(stop, activity, limits.idle_time));
+    let mut broken = pin!(wait_for_client_timeout(activity, limits));
     let mut asked = false;
     loop {
         tokio::select! {
@@ -225,57 +225,57 @@ async fn drive<C: Future>(
 }
 
 /// Returns when the server stops or the connection has been idle for too long.
-async fn ending(mut stop: oneshot::Receiver<()>, activity: &Activity, idle_time: Duration) {
+async fn wait_for_stop_or_idle(mut stop: oneshot::Receiver<()>, activity: &ConnectionState, idle_time: Duration) {
     tokio::select! {
         biased;
         _ = &mut stop => {}
-        () = activity.idle_for(idle_time) => {}
+        () = activity.wait_until_idle(idle_time) => {}
     }
 }
 
 /// Returns when the client is too slow: a head is not completed, or an answer is not read.
-async fn broken(activity: &Activity, limits: Limits) {
+async fn wait_for_client_timeout(activity: &ConnectionState, limits: Limits) {
     tokio::select! {
         biased;
-        () = activity.head_takes(limits.head_time) => {}
+        () = activity.wait_for_head_timeout(limits.head_time) => {}
         // The connection was asked to end after one idle time and has not ended within another.
-        () = activity.idle_for(limits.idle_time * 2) => {}
+        () = activity.wait_until_idle(limits.idle_time * 2) => {}
     }
 }
 
 /// The state of a connection.
-struct Activity {
-    usage: Arc<Usage>,
+struct ConnectionState {
+    usage: Arc<ConnectionUsage>,
     /// Time at which the first byte of an incomplete head arrived.
     head_since: Mutex<Option<Instant>>,
     head_begins: Notify,
     /// Places for running requests, including those whose client has disconnected.
-    places: Arc<Semaphore>,
+    request_permits: Arc<Semaphore>,
     /// Number of answers that are being sent in parts.
-    in_parts: AtomicUsize,
+    streaming: AtomicUsize,
     /// True once the connection was asked to end.
     ending: watch::Sender<bool>,
 }
 
-impl Activity {
-    fn new(usage: Arc<Usage>) -> Activity {
-        Activity {
+impl ConnectionState {
+    fn new(usage: Arc<ConnectionUsage>) -> ConnectionState {
+        ConnectionState {
             usage,
             head_since: Mutex::new(None),
             head_begins: Notify::new(),
-            places: Arc::new(Semaphore::new(limits::HTTP2_STREAMS as usize)),
-            in_parts: AtomicUsize::new(0),
+            request_permits: Arc::new(Semaphore::new(limits::HTTP2_STREAMS as usize)),
+            streaming: AtomicUsize::new(0),
             ending: watch::Sender::new(false),
         }
     }
 
-    fn send(
+    fn stream_body(
         self: &Arc<Self>,
         mut parts: mpsc::Receiver<Bytes>,
         marked: bool,
     ) -> StreamBody<BoxStream<'static, io::Result<Frame<Bytes>>>> {
         // The request still runs, so the connection is not idle.
-        let (in_parts, mut ending) = (self.begin().map(InParts::begin), self.ending.subscribe());
+        let (in_parts, mut ending) = (self.begin_request().map(StreamGuard::begin), self.ending.subscribe());
         let parts = stream::poll_fn(move |cx| {
             let _until_then = &in_parts;
             parts.poll_recv(cx)
@@ -294,13 +294,13 @@ impl Activity {
     }
 
     /// Starts a request; `None` if the connection has been chosen for closing.
-    fn begin(self: &Arc<Self>) -> Option<UnderWay> {
+    fn begin_request(self: &Arc<Self>) -> Option<InFlight> {
         *self.head_since.lock().unwrap_or_else(PoisonError::into_inner) = None;
-        self.usage.begin().then(|| UnderWay(Arc::clone(self)))
+        self.usage.begin().then(|| InFlight(Arc::clone(self)))
     }
 
     /// Records the time at which a head begins. Call this when bytes have arrived.
-    fn received(&self) {
+    fn note_bytes_received(&self) {
         if self.usage.idle_since().is_none() {
             return;
         }
@@ -312,7 +312,7 @@ impl Activity {
     }
 
     /// Returns when the connection has had no request for this time.
-    async fn idle_for(&self, time: Duration) {
+    async fn wait_until_idle(&self, time: Duration) {
         loop {
             match self.usage.idle_since() {
                 Some(since) if since.elapsed() >= time => return,
@@ -323,7 +323,7 @@ impl Activity {
     }
 
     /// Returns when a head takes longer than this time.
-    async fn head_takes(&self, time: Duration) {
+    async fn wait_for_head_timeout(&self, time: Duration) {
         loop {
             let since = *self.head_since.lock().unwrap_or_else(PoisonError::into_inner);
             match since {
@@ -336,40 +336,40 @@ impl Activity {
 }
 
 /// A running request; ends on drop.
-struct UnderWay(Arc<Activity>);
+struct InFlight(Arc<ConnectionState>);
 
-impl Drop for UnderWay {
+impl Drop for InFlight {
     fn drop(&mut self) {
         self.0.usage.end();
     }
 }
 
 /// An answer that is being sent in parts; ends on drop.
-struct InParts(UnderWay);
+struct StreamGuard(InFlight);
 
-impl InParts {
-    fn begin(under_way: UnderWay) -> InParts {
-        under_way.0.in_parts.fetch_add(1, Ordering::Relaxed);
-        InParts(under_way)
+impl StreamGuard {
+    fn begin(under_way: InFlight) -> StreamGuard {
+        under_way.0.streaming.fetch_add(1, Ordering::Relaxed);
+        StreamGuard(under_way)
     }
 }
 
-impl Drop for InParts {
+impl Drop for StreamGuard {
     fn drop(&mut self) {
-        self.0.0.in_parts.fetch_sub(1, Ordering::Relaxed);
+        self.0.0.streaming.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 /// A stream whose next byte can be read in advance.
-struct Ahead<S> {
+struct Peekable<S> {
     stream: S,
     /// Next byte of the stream, if it was already read.
     next: Option<u8>,
 }
 
-impl<S: Io> Ahead<S> {
+impl<S: Io> Peekable<S> {
     /// Returns the next byte without consuming it; `None` at the end.
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<u8>>> {
+    fn poll_peek(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Option<u8>>> {
         if self.next.is_none() {
             let mut byte = [0];
             let mut buf = ReadBuf::new(&mut byte);
@@ -380,7 +380,7 @@ impl<S: Io> Ahead<S> {
     }
 }
 
-impl<S: Io> AsyncRead for Ahead<S> {
+impl<S: Io> AsyncRead for Peekable<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         match self.next.take_if(|_| buf.remaining() > 0) {
             Some(byte) => {
@@ -392,7 +392,7 @@ impl<S: Io> AsyncRead for Ahead<S> {
     }
 }
 
-impl<S: Io> AsyncWrite for Ahead<S> {
+impl<S: Io> AsyncWrite for Peekable<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
@@ -419,43 +419,43 @@ impl<S: Io> AsyncWrite for Ahead<S> {
 }
 
 /// A stream that notices when the head of a request starts.
-struct Watched<S> {
-    stream: Ahead<S>,
-    activity: Arc<Activity>,
+struct WatchedStream<S> {
+    stream: Peekable<S>,
+    activity: Arc<ConnectionState>,
 }
 
-impl<S: Io> Watched<S> {
+impl<S: Io> WatchedStream<S> {
     /// Fails if the client has disconnected during an answer in parts. hyper does not read during an answer, and a log
     /// may have no new lines for hours.
-    fn poll_gone(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
-        if self.activity.in_parts.load(Ordering::Relaxed) == 0 {
+    fn check_disconnected(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        if self.activity.streaming.load(Ordering::Relaxed) == 0 {
             return Ok(());
         }
-        match self.stream.poll_next(cx)? {
+        match self.stream.poll_peek(cx)? {
             Poll::Ready(None) => Err(io::ErrorKind::BrokenPipe.into()),
             Poll::Ready(Some(_)) | Poll::Pending => Ok(()),
         }
     }
 }
 
-impl<S: Io> AsyncRead for Watched<S> {
+impl<S: Io> AsyncRead for WatchedStream<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         let read = ready!(Pin::new(&mut self.stream).poll_read(cx, buf));
         if buf.filled().len() > before {
-            self.activity.received();
+            self.activity.note_bytes_received();
         }
         Poll::Ready(read)
     }
 }
 
-impl<S: Io> AsyncWrite for Watched<S> {
+impl<S: Io> AsyncWrite for WatchedStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
-        self.poll_gone(cx)?;
+        self.check_disconnected(cx)?;
         Pin::new(&mut self.stream).poll_flush(cx)
     }
 

@@ -6,7 +6,7 @@ use axum::Router;
 use axum::extract::{Path, RawQuery, State};
 use axum::routing::get;
 
-use super::app::sent;
+use super::app::to_http_response;
 use super::error::Refusal;
 use super::reply::Reply;
 use super::service::Service;
@@ -27,7 +27,8 @@ const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; i
 
 /// Returns the routes of the console, and the redirect from `/`.
 pub(super) fn routes() -> Router<Arc<Service>> {
-    let to_console = |State(service): State<Arc<Service>>| async move { sent(&service, Reply::redirect("", "/ui/")) };
+    let to_console =
+        |State(service): State<Arc<Service>>| async move { to_http_response(&service, Reply::redirect("", "/ui/")) };
     Router::new()
         .route("/", get(to_console))
         .route("/ui", get(to_console))
@@ -35,24 +36,24 @@ pub(super) fn routes() -> Router<Arc<Service>> {
         .route(
             "/ui/vault/auth/{*method}",
             get(|State(service): State<Arc<Service>>, RawQuery(query): RawQuery| async move {
-                sent(&service, Reply::redirect("", &format!("/ui/?{}", query.unwrap_or_default())))
+                to_http_response(&service, Reply::redirect("", &format!("/ui/?{}", query.unwrap_or_default())))
             }),
         )
         // OpenID Connect clients of this server send users here for the login.
         .route(
             "/ui/vault/identity/oidc/provider/{name}/authorize",
-            get(|State(service): State<Arc<Service>>| async move { sent(&service, file("authorize.html")) }),
+            get(|State(service): State<Arc<Service>>| async move { to_http_response(&service, serve_file("authorize.html")) }),
         )
-        .route("/ui/", get(|State(service): State<Arc<Service>>| async move { sent(&service, file("index.html")) }))
+        .route("/ui/", get(|State(service): State<Arc<Service>>| async move { to_http_response(&service, serve_file("index.html")) }))
         .route(
             "/ui/{name}",
             get(|State(service): State<Arc<Service>>, Path(name): Path<String>| async move {
-                sent(&service, file(&name))
+                to_http_response(&service, serve_file(&name))
             }),
         )
 }
 
-fn file(name: &str) -> Reply {
+fn serve_file(name: &str) -> Reply {
     let Some((_, media_type, bytes)) = FILES.iter().find(|(known, _, _)| *known == name) else {
         return Refusal::NoSuchPath.reply("");
     };
@@ -69,15 +70,15 @@ mod tests {
     #[test]
     fn pages_refer_only_to_existing_files() {
         for (page, front) in [("index.html", "./"), ("authorize.html", "/ui/")] {
-            let page = String::from_utf8(file(page).body.to_vec()).unwrap();
+            let page = String::from_utf8(serve_file(page).body.to_vec()).unwrap();
             let names: Vec<&str> = page.split('"').filter_map(|text| text.strip_prefix(front)).collect();
             assert!(names.len() > 1, "{names:?}");
             for name in names {
-                assert_eq!(file(name).status, 200, "{name}");
+                assert_eq!(serve_file(name).status, 200, "{name}");
             }
             let is_allowed = !page.contains("<script>") && !page.contains("style=");
             assert!(is_allowed, "the policy forbids a part of the page");
         }
-        assert_eq!(file("../Cargo.toml").status, 404);
+        assert_eq!(serve_file("../Cargo.toml").status, 404);
     }
 }

@@ -12,10 +12,10 @@ use crate::logical::Error;
 use crate::request::cors::Cors;
 
 /// Headers that let the browser show the answer to the page.
-pub type Permission = Vec<(Cow<'static, str>, String)>;
+pub type CorsHeaders = Vec<(Cow<'static, str>, String)>;
 
 /// Returns whether this is a request to the API with the header `Origin`.
-pub fn names_origin<B>(request: &Request<B>) -> bool {
+pub fn has_origin_header<B>(request: &Request<B>) -> bool {
     request.headers().get(ORIGIN).is_some_and(|origin| !origin.is_empty()) && request.uri().path().starts_with("/v1/")
 }
 
@@ -23,12 +23,12 @@ pub fn names_origin<B>(request: &Request<B>) -> bool {
 ///
 /// # Errors
 /// The whole answer, if the page may not use the API, or if the browser only asks for permission (preflight).
-pub fn judge<B>(cors: &Cors, request: &Request<B>, id: &str) -> Result<Permission, Box<Reply>> {
+pub fn check_origin<B>(cors: &Cors, request: &Request<B>, id: &str) -> Result<CorsHeaders, Box<Reply>> {
     let header = |name| request.headers().get(name).and_then(|value| value.to_str().ok());
     let Some(origin) = header(ORIGIN).filter(|origin| cors.allows(origin)) else {
         return Err(Box::new(Refusal::Core(Error::Forbidden("origin not allowed".into())).reply(id)));
     };
-    let mut permission: Permission =
+    let mut permission: CorsHeaders =
         vec![("Access-Control-Allow-Origin".into(), origin.into()), ("Vary".into(), "Origin".into())];
     if cors.credentials {
         permission.push(("Access-Control-Allow-Credentials".into(), "true".into()));

@@ -40,17 +40,17 @@ impl Refusal {
 
     pub fn reply(&self, request_id: &str) -> Reply {
         match self {
-            Refusal::Core(error) => reply(error, request_id),
+            Refusal::Core(error) => error_reply(error, request_id),
             Refusal::Moved(to) => Reply::redirect("", to),
-            Refusal::NoSuchPath => wordless(404),
-            Refusal::NoSuchMethod => wordless(405),
-            Refusal::NoSuchNamespace => errors(404, &["namespace not found"]),
-            Refusal::MediaType(given) => errors(
+            Refusal::NoSuchPath => empty_errors_reply(404),
+            Refusal::NoSuchMethod => empty_errors_reply(405),
+            Refusal::NoSuchNamespace => errors_reply(404, &["namespace not found"]),
+            Refusal::MediaType(given) => errors_reply(
                 415,
                 &[&format!("PATCH requires Content-Type of application/merge-patch+json, provided {given}")],
             ),
-            Refusal::SlowBody => errors(408, &["the request's body did not arrive in time"]),
-            Refusal::TooLong(what) => errors(431, &[&format!("the request's {what} is too long")]),
+            Refusal::SlowBody => errors_reply(408, &["the request's body did not arrive in time"]),
+            Refusal::TooLong(what) => errors_reply(431, &[&format!("the request's {what} is too long")]),
         }
     }
 }
@@ -58,27 +58,30 @@ impl Refusal {
 /// Returns the answer for an error. If a client may retry, the status is 503 with Retry-After. If the request may
 /// have had an effect, the status is 500 and the message says so, so that clients do not retry. Details of an
 /// internal error are written to the log with the request's id, and not sent to the client.
-pub fn reply(error: &Error, request_id: &str) -> Reply {
+pub fn error_reply(error: &Error, request_id: &str) -> Reply {
     match error {
-        Error::Invalid(messages) => errors(400, messages),
-        Error::Denied(words) => errors(403, &[several(std::iter::once("permission denied").chain(words_of(words)))]),
-        Error::Forbidden(words) => errors(403, &[words]),
-        Error::Absent => wordless(404),
-        Error::NoRoute(message) => errors(404, &[message]),
-        Error::Unsupported => errors(405, &[several(std::iter::once("unsupported operation"))]),
-        Error::TooLarge | Error::EntryTooLarge => errors(413, &[&error.to_string()]),
-        Error::TooMany { message, headers } => with_headers(errors(429, &[message]), headers),
-        Error::With { error, headers } => with_headers(reply(error, request_id), headers),
-        Error::Sealed => errors(503, &["Vault is sealed"]),
-        Error::Unavailable(message) => retry_later(message),
-        Error::Standby => retry_later("there is currently no active node"),
-        Error::Conflict => retry_later("the request conflicted with other requests and was not carried out"),
-        Error::Unknown(message) => {
-            errors(500, &[&format!("the outcome of the request is unknown, it may have been carried out: {message}")])
+        Error::Invalid(messages) => errors_reply(400, messages),
+        Error::Denied(words) => {
+            errors_reply(403, &[join_errors(std::iter::once("permission denied").chain(as_strs(words)))])
         }
+        Error::Forbidden(words) => errors_reply(403, &[words]),
+        Error::Absent => empty_errors_reply(404),
+        Error::NoRoute(message) => errors_reply(404, &[message]),
+        Error::Unsupported => errors_reply(405, &[join_errors(std::iter::once("unsupported operation"))]),
+        Error::TooLarge | Error::EntryTooLarge => errors_reply(413, &[&error.to_string()]),
+        Error::TooMany { message, headers } => with_headers(errors_reply(429, &[message]), headers),
+        Error::With { error, headers } => with_headers(error_reply(error, request_id), headers),
+        Error::Sealed => errors_reply(503, &["Vault is sealed"]),
+        Error::Unavailable(message) => retry_later_reply(message),
+        Error::Standby => retry_later_reply("there is currently no active node"),
+        Error::Conflict => retry_later_reply("the request conflicted with other requests and was not carried out"),
+        Error::Unknown(message) => errors_reply(
+            500,
+            &[&format!("the outcome of the request is unknown, it may have been carried out: {message}")],
+        ),
         Error::Internal(message) => {
             tracing::error!(target: "http", request_id, error = %message, "internal error");
-            errors(500, &[&format!("internal error; see the server's log for request_id {request_id}")])
+            errors_reply(500, &[&format!("internal error; see the server's log for request_id {request_id}")])
         }
     }
 }
@@ -88,26 +91,26 @@ fn with_headers(reply: Reply, headers: &[(&'static str, String)]) -> Reply {
 }
 
 /// Returns the answer if the code that served the request panicked.
-pub fn panicked(request_id: &str) -> Reply {
+pub fn panic_reply(request_id: &str) -> Reply {
     tracing::error!(target: "http", request_id, "a request panicked: the client gets status 500");
-    errors(500, &[&format!("internal error, the outcome of the request is unknown; request_id {request_id}")])
+    errors_reply(500, &[&format!("internal error, the outcome of the request is unknown; request_id {request_id}")])
 }
 
 /// Returns the answer if the request took longer than its deadline.
-pub fn timed_out(request_id: &str) -> Reply {
-    reply(&Error::Unknown("it took longer than max_request_duration".to_string()), request_id)
+pub fn timeout_reply(request_id: &str) -> Reply {
+    error_reply(&Error::Unknown("it took longer than max_request_duration".to_string()), request_id)
 }
 
-fn retry_later(message: &str) -> Reply {
-    errors(503, &[message]).with_header("Retry-After", "1")
+fn retry_later_reply(message: &str) -> Reply {
+    errors_reply(503, &[message]).with_header("Retry-After", "1")
 }
 
 /// Returns `{"errors":[]}`, for statuses that need no explanation.
-fn wordless(status: u16) -> Reply {
-    errors::<&str>(status, &[])
+fn empty_errors_reply(status: u16) -> Reply {
+    errors_reply::<&str>(status, &[])
 }
 
-fn errors<T: AsRef<str>>(status: u16, messages: &[T]) -> Reply {
+fn errors_reply<T: AsRef<str>>(status: u16, messages: &[T]) -> Reply {
     let mut body = b"{\"errors\":[".to_vec();
     for (index, message) in messages.iter().enumerate() {
         if index > 0 {
@@ -120,7 +123,7 @@ fn errors<T: AsRef<str>>(status: u16, messages: &[T]) -> Reply {
 }
 
 /// Joins errors of the core in the format that clients of Vault know.
-fn several<'a>(messages: impl Iterator<Item = &'a str>) -> String {
+fn join_errors<'a>(messages: impl Iterator<Item = &'a str>) -> String {
     let messages: Vec<&str> = messages.collect();
     let mut text = match messages.len() {
         1 => "1 error occurred:\n".to_string(),
@@ -135,7 +138,7 @@ fn several<'a>(messages: impl Iterator<Item = &'a str>) -> String {
     text
 }
 
-fn words_of(words: &[String]) -> impl Iterator<Item = &str> {
+fn as_strs(words: &[String]) -> impl Iterator<Item = &str> {
     words.iter().map(String::as_str)
 }
 
@@ -143,7 +146,7 @@ fn words_of(words: &[String]) -> impl Iterator<Item = &str> {
 mod tests {
     use super::*;
 
-    fn shown(refusal: Refusal) -> String {
+    fn format_refusal(refusal: Refusal) -> String {
         let reply = refusal.reply("id-1");
         let retry = reply.header("Retry-After").map(|value| format!(" retry-after={value}")).unwrap_or_default();
         format!("{}{retry} {}", reply.status, String::from_utf8_lossy(&reply.body).trim_end())
@@ -175,7 +178,7 @@ mod tests {
             Refusal::SlowBody,
             Refusal::TooLong("token"),
         ]
-        .map(shown)
+        .map(format_refusal)
         .join("\n");
         insta::assert_snapshot!(all, @r#"
         400 {"errors":["a","b\"c"]}

@@ -58,7 +58,7 @@ impl ForwardedRequest {
     }
 }
 
-pub type ForwardedAnswer = Reply;
+pub type ForwardedReply = Reply;
 
 impl From<Request> for ForwardedRequest {
     fn from(request: Request) -> ForwardedRequest {
@@ -130,11 +130,11 @@ impl ForwardedRequest {
 ///
 /// # Errors
 /// If the format version is unknown or the bytes are incomplete.
-pub fn served(bytes: &[u8]) -> Result<Option<ForwardedAnswer>, Error> {
+pub fn decode_reply(bytes: &[u8]) -> Result<Option<ForwardedReply>, Error> {
     decode(bytes).map_err(|_| Error::Unknown("the active node's answer could not be read".to_string()))
 }
 
-/// Serves a forwarded request on the active node and returns the bytes for [`served`]. The request runs to its end even
+/// Serves a forwarded request on the active node and returns the bytes for [`decode_reply`]. The request runs to its end even
 /// if the connection breaks, and a panic ends only this request. A node that is no longer active says so and does not
 /// forward the request again.
 // The future is boxed so that this crate compiles it, and not the crate that awaits it.
@@ -150,21 +150,21 @@ pub fn serve<'a>(
 
 async fn decode_and_serve(handler: &Arc<dyn Handler>, metrics: &Metrics, offload: &Offload, bytes: Bytes) -> Vec<u8> {
     let answer = match offload.compute(bytes.len(), move || ForwardedRequest::decode(&bytes)).await {
-        Err(error) => Some(super::error::reply(&error, "")),
+        Err(error) => Some(super::error::error_reply(&error, "")),
         Ok(request) => {
             let id = request.id.clone();
-            match super::service::run(handler, metrics, request, None).await {
-                Ok(Ok(response)) => Some(super::response::whole(response, &id).await),
+            match super::service::run_handler(handler, metrics, request, None).await {
+                Ok(Ok(response)) => Some(super::response::buffered_reply(response, &id).await),
                 Ok(Err(Error::Standby)) => None,
-                Ok(Err(error)) => Some(super::error::reply(&error, &id)),
-                Err(super::service::Panicked) => Some(super::error::panicked(&id)),
+                Ok(Err(error)) => Some(super::error::error_reply(&error, &id)),
+                Err(super::service::HandlerPanic) => Some(super::error::panic_reply(&id)),
             }
         }
     };
-    encode_answer(&answer)
+    encode_reply(&answer)
 }
 
-fn encode_answer(answer: &Option<ForwardedAnswer>) -> Vec<u8> {
+fn encode_reply(answer: &Option<ForwardedReply>) -> Vec<u8> {
     postcard::to_extend(answer, vec![VERSION]).unwrap_or_default()
 }
 
@@ -216,14 +216,14 @@ mod tests {
             (back.id, back.operation, back.path, back.data, back.wrap_ttl, back.client, back.headers),
             (request.id, request.operation, request.path, data, request.wrap_ttl, request.client, request.headers)
         );
-        assert!(back.token.unwrap().same(b"hvs.x"));
+        assert!(back.token.unwrap().constant_time_eq(b"hvs.x"));
         assert!(
-            !format!("{:?}", ForwardedRequest::from(Request { token: Some(Secret::from("hvs.x")), ..back_request() }))
+            !format!("{:?}", ForwardedRequest::from(Request { token: Some(Secret::from("hvs.x")), ..blank_request() }))
                 .contains("120")
         );
     }
 
-    fn back_request() -> Request {
+    fn blank_request() -> Request {
         Request {
             id: String::new(),
             operation: Operation::Read,
@@ -240,16 +240,16 @@ mod tests {
     #[test]
     fn a_forwarded_answer_decodes_to_the_original() {
         for answer in [None, Some(Reply::json(503, "{}").with_header("Retry-After", "1"))] {
-            assert_eq!(served(&encode_answer(&answer)).unwrap(), answer);
+            assert_eq!(decode_reply(&encode_reply(&answer)).unwrap(), answer);
         }
-        assert!(matches!(served(b""), Err(Error::Unknown(_))));
+        assert!(matches!(decode_reply(b""), Err(Error::Unknown(_))));
     }
 
     proptest! {
         #[test]
         fn no_bytes_panic(bytes in prop::collection::vec(any::<u8>(), 0..100)) {
             let _ = ForwardedRequest::decode(&bytes);
-            let _ = served(&bytes);
+            let _ = decode_reply(&bytes);
         }
     }
 }

@@ -12,7 +12,7 @@ use crate::logical::Client;
 ///
 /// # Errors
 /// A message for status 400, if the listener refuses such requests.
-pub fn client(peer: Client, headers: &HeaderMap, options: &ForwardedFor) -> Result<Client, String> {
+pub fn resolve_client(peer: Client, headers: &HeaderMap, options: &ForwardedFor) -> Result<Client, String> {
     let mut lines = headers.get_all(NAME).iter().peekable();
     if lines.peek().is_none() {
         return match options.reject_not_present {
@@ -36,12 +36,13 @@ pub fn client(peer: Client, headers: &HeaderMap, options: &ForwardedFor) -> Resu
             chain.len()
         ));
     };
-    let address = address(named).ok_or("malformed x-forwarded-for request: the client's entry is not an address")?;
+    let address =
+        parse_address(named).ok_or("malformed x-forwarded-for request: the client's entry is not an address")?;
     Ok(Client { address: address.to_canonical().to_string().into(), ..peer })
 }
 
 /// Parses an address. Some proxies add a port to it.
-fn address(text: &str) -> Option<IpAddr> {
+fn parse_address(text: &str) -> Option<IpAddr> {
     let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
     bare.parse().ok().or_else(|| text.parse().ok().map(|socket: SocketAddr| socket.ip()))
 }
@@ -53,7 +54,7 @@ mod tests {
     use super::*;
     use crate::cidr::Cidr;
 
-    fn named(peer: &str, lines: &[&str], hop_skips: usize, rejects: (bool, bool)) -> Result<String, String> {
+    fn resolve_address(peer: &str, lines: &[&str], hop_skips: usize, rejects: (bool, bool)) -> Result<String, String> {
         let mut headers = HeaderMap::new();
         for line in lines {
             headers.append(NAME, line.parse().unwrap());
@@ -65,7 +66,7 @@ mod tests {
             reject_not_authorized: rejects.1,
         };
         let peer = Client { address: peer.into(), port: 9, ..Client::default() };
-        client(peer, &headers, &options).map(|client| format!("{}:{}", client.address, client.port))
+        resolve_client(peer, &headers, &options).map(|client| format!("{}:{}", client.address, client.port))
     }
 
     #[test]
@@ -82,25 +83,29 @@ mod tests {
             (&["[2001:db8::1]:443"], 0, "2001:db8::1:9"),
             (&["[2001:db8::1]"], 0, "2001:db8::1:9"),
         ] {
-            assert_eq!(named("10.0.0.1", lines, hop_skips, strict).as_deref(), Ok(expected), "{lines:?}");
+            assert_eq!(resolve_address("10.0.0.1", lines, hop_skips, strict).as_deref(), Ok(expected), "{lines:?}");
         }
         for (lines, hop_skips, part) in [
             (&["192.0.2.1"][..], 1, "hops to skip (1) would skip before earliest chain link (chain length 1)"),
             (&["192.0.2.1, nonsense"], 0, "not an address"),
             (&[""], 0, "not an address"),
         ] {
-            let refused = named("10.0.0.1", lines, hop_skips, strict).unwrap_err();
+            let refused = resolve_address("10.0.0.1", lines, hop_skips, strict).unwrap_err();
             assert!(refused.contains(part), "{refused}");
         }
     }
 
     #[test]
     fn only_authorized_proxies_can_set_the_address() {
-        assert_eq!(named("10.0.0.1", &[], 0, (false, true)).as_deref(), Ok("10.0.0.1:9"));
-        assert!(named("10.0.0.1", &[], 0, (true, false)).unwrap_err().starts_with("missing x-forwarded-for header"));
+        assert_eq!(resolve_address("10.0.0.1", &[], 0, (false, true)).as_deref(), Ok("10.0.0.1:9"));
+        assert!(
+            resolve_address("10.0.0.1", &[], 0, (true, false))
+                .unwrap_err()
+                .starts_with("missing x-forwarded-for header")
+        );
         for peer in ["192.0.2.9", ""] {
-            assert_eq!(named(peer, &["192.0.2.1"], 0, (true, false)).unwrap(), format!("{peer}:9"));
-            assert!(named(peer, &["192.0.2.1"], 0, (false, true)).unwrap_err().contains("not authorized"));
+            assert_eq!(resolve_address(peer, &["192.0.2.1"], 0, (true, false)).unwrap(), format!("{peer}:9"));
+            assert!(resolve_address(peer, &["192.0.2.1"], 0, (false, true)).unwrap_err().contains("not authorized"));
         }
     }
 }

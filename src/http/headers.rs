@@ -10,51 +10,56 @@ use tokio::sync::mpsc;
 
 use crate::runtime::Clock;
 
-use super::reply::{Answer, JSON};
+use super::reply::{JSON, StreamingReply};
 
-pub use crate::config::listener::ForStatus;
+pub use crate::config::listener::StatusPattern;
 
 /// A custom header: the statuses of the answers that get it, its name and its value.
-pub type Custom = (ForStatus, HeaderName, HeaderValue);
+pub type CustomHeader = (StatusPattern, HeaderName, HeaderValue);
 
 /// Sorts the operator's headers so that more specific ones override general ones.
 ///
 /// # Errors
 /// The name of an invalid header.
-pub fn parse(headers: &[(ForStatus, String, String)]) -> Result<Vec<Custom>, String> {
-    let parse = |(status, name, value): &(ForStatus, String, String)| {
+pub fn parse(headers: &[(StatusPattern, String, String)]) -> Result<Vec<CustomHeader>, String> {
+    let parse = |(status, name, value): &(StatusPattern, String, String)| {
         let parsed = (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value));
         let (Ok(parsed), Ok(value)) = parsed else { return Err(name.clone()) };
         Ok((*status, parsed, value))
     };
-    let mut parsed: Vec<Custom> = headers.iter().map(parse).collect::<Result<_, _>>()?;
+    let mut parsed: Vec<CustomHeader> = headers.iter().map(parse).collect::<Result<_, _>>()?;
     parsed.sort_by_key(|custom| custom.0);
     Ok(parsed)
 }
 
 /// The body of an answer: complete, or created while it is sent.
-pub type Sent = Either<Full<Bytes>, mpsc::Receiver<Bytes>>;
+pub type ResponseBody = Either<Full<Bytes>, mpsc::Receiver<Bytes>>;
 
 /// Adds the headers that every answer has. Each listener has its own.
 #[derive(Debug)]
-pub struct Headers {
+pub struct ResponseHeaders {
     clock: Clock,
     tls: bool,
-    custom: RwLock<Vec<Custom>>,
+    custom: RwLock<Vec<CustomHeader>>,
     /// The last `Date` header and its second: it is formatted once a second, not for each request.
     date: Mutex<(i64, HeaderValue)>,
 }
 
-impl Headers {
+impl ResponseHeaders {
     /// Creates the headers of a listener. `custom` are the operator's headers.
-    pub fn new(clock: Clock, tls: bool, custom: Vec<Custom>) -> Headers {
-        Headers { clock, tls, custom: RwLock::new(custom), date: Mutex::new((i64::MIN, HeaderValue::from_static(""))) }
+    pub fn new(clock: Clock, tls: bool, custom: Vec<CustomHeader>) -> ResponseHeaders {
+        ResponseHeaders {
+            clock,
+            tls,
+            custom: RwLock::new(custom),
+            date: Mutex::new((i64::MIN, HeaderValue::from_static(""))),
+        }
     }
 
     /// Converts an answer to HTTP and adds `Cache-Control: no-store`, the media type, the date, and with TLS
     /// `Strict-Transport-Security`.
-    pub fn apply(&self, answer: impl Into<Answer>) -> http::Response<Sent> {
-        let Answer { reply, rest } = answer.into();
+    pub fn apply(&self, answer: impl Into<StreamingReply>) -> http::Response<ResponseBody> {
+        let StreamingReply { reply, rest } = answer.into();
         let body = rest.map_or_else(|| Either::Left(Full::new(reply.body)), Either::Right);
         let mut response = http::Response::new(body);
         *response.status_mut() =
@@ -81,7 +86,7 @@ impl Headers {
     }
 
     /// Replaces the operator's headers.
-    pub fn set_custom(&self, custom: Vec<Custom>) {
+    pub fn set_custom(&self, custom: Vec<CustomHeader>) {
         *self.custom.write().unwrap_or_else(PoisonError::into_inner) = custom;
     }
 
@@ -115,9 +120,9 @@ mod tests {
     use crate::runtime::UnixTime;
     use crate::runtime::clock::ClockSource;
 
-    struct Fixed;
+    struct FixedClock;
 
-    impl ClockSource for Fixed {
+    impl ClockSource for FixedClock {
         fn now(&self) -> UnixTime {
             UnixTime(1_774_260_930_123_000_000)
         }
@@ -130,13 +135,13 @@ mod tests {
     fn every_answer_has_the_common_headers() {
         let show = |tls| {
             let own = [
-                (ForStatus::One(404), "X-Site", "not found"),
-                (ForStatus::Any, "X-Site", "any"),
-                (ForStatus::Class(2), "X-Site", "a"),
-                (ForStatus::Class(4), "X-Site", "refused"),
+                (StatusPattern::One(404), "X-Site", "not found"),
+                (StatusPattern::Any, "X-Site", "any"),
+                (StatusPattern::Class(2), "X-Site", "a"),
+                (StatusPattern::Class(4), "X-Site", "refused"),
             ];
             let own: Vec<_> = own.map(|(status, name, value)| (status, name.into(), value.into())).into();
-            let headers = Headers::new(Clock::new(Fixed), tls, parse(&own).unwrap());
+            let headers = ResponseHeaders::new(Clock::new(FixedClock), tls, parse(&own).unwrap());
             for (status, site) in [(204, "a"), (301, "any"), (403, "refused"), (404, "not found")] {
                 assert_eq!(headers.apply(Reply::json(status, "")).headers()["x-site"], site);
             }

@@ -1,43 +1,43 @@
 //! `sys/health` for load balancers and probes. Every node answers it without a token, sealed or not.
 
-use crate::node::node_info::HealthFacts;
+use crate::node::node_info::HealthStatus;
 use crate::runtime::UnixTime;
 
 use super::error::Refusal;
 use super::reply::Reply;
 
 /// Returns true if this module answers the path.
-pub fn is_health(path: &str) -> bool {
-    path == "sys/health" || probe(path).is_some()
+pub fn is_health_path(path: &str) -> bool {
+    path == "sys/health" || find_probe(path).is_some()
 }
 
 /// Returns the check behind a path for probes of an orchestrator.
-fn probe(path: &str) -> Option<fn(&HealthFacts) -> Option<String>> {
+fn find_probe(path: &str) -> Option<fn(&HealthStatus) -> Option<String>> {
     match path {
         "sys/health/live" => Some(|facts| facts.fault.clone()),
-        "sys/health/ready" => Some(unready),
-        "sys/health/write" => Some(|facts| unready(facts).or_else(|| facts.unwritable.clone())),
+        "sys/health/ready" => Some(not_ready_reason),
+        "sys/health/write" => Some(|facts| not_ready_reason(facts).or_else(|| facts.unwritable.clone())),
         _ => None,
     }
 }
 
 /// Returns the reason why a node cannot serve requests, or `None` if it serves or forwards them.
-fn unready(facts: &HealthFacts) -> Option<String> {
+fn not_ready_reason(facts: &HealthStatus) -> Option<String> {
     let why = match facts {
         _ if !facts.reason.is_empty() => facts.reason.as_str(),
-        HealthFacts { initialized: false, .. } => "there is no cluster yet",
-        HealthFacts { removed: true, .. } => "this node was removed from its cluster",
-        HealthFacts { sealed: true, .. } => "this node is sealed",
-        HealthFacts { dr_secondary: true, .. } => "this cluster is a DR secondary",
-        HealthFacts { standby: true, ha_unhealthy: true, .. } => "there is no active node",
+        HealthStatus { initialized: false, .. } => "there is no cluster yet",
+        HealthStatus { removed: true, .. } => "this node was removed from its cluster",
+        HealthStatus { sealed: true, .. } => "this node is sealed",
+        HealthStatus { dr_secondary: true, .. } => "this cluster is a DR secondary",
+        HealthStatus { standby: true, ha_unhealthy: true, .. } => "there is no active node",
         _ => return None,
     };
     Some(why.to_string())
 }
 
-/// Answers a path that [`is_health`] accepts. `query` must be decoded.
-pub fn answer(path: &str, facts: &HealthFacts, query: &[(String, String)], now: UnixTime) -> Reply {
-    let Some(probe) = probe(path) else { return reply(facts, query, now) };
+/// Answers a path that [`is_health_path`] accepts. `query` must be decoded.
+pub fn reply_for_path(path: &str, facts: &HealthStatus, query: &[(String, String)], now: UnixTime) -> Reply {
+    let Some(probe) = find_probe(path) else { return health_reply(facts, query, now) };
     let why = probe(facts);
     let status = if why.is_none() { 200 } else { 503 };
     let mut body = serde_json::json!({ "ok": why.is_none() });
@@ -48,11 +48,11 @@ pub fn answer(path: &str, facts: &HealthFacts, query: &[(String, String)], now: 
 }
 
 /// Answers `sys/health`. `query` must be decoded.
-pub fn reply(facts: &HealthFacts, query: &[(String, String)], now: UnixTime) -> Reply {
-    match codes(query) {
+pub fn health_reply(facts: &HealthStatus, query: &[(String, String)], now: UnixTime) -> Reply {
+    match parse_status_codes(query) {
         Ok(codes) => {
             let mut body = Vec::with_capacity(320);
-            crate::logical::envelope::write_json(&mut body, &shape(facts, now));
+            crate::logical::envelope::write_json(&mut body, &build_body(facts, now));
             body.push(b'\n');
             Reply::json(codes.status(facts), body)
         }
@@ -61,7 +61,7 @@ pub fn reply(facts: &HealthFacts, query: &[(String, String)], now: UnixTime) -> 
 }
 
 /// The statuses that the query sets.
-struct Codes {
+struct StatusCodes {
     standby_ok: bool,
     performance_standby_ok: bool,
     active: u16,
@@ -74,8 +74,8 @@ struct Codes {
     performance_standby: u16,
 }
 
-impl Codes {
-    fn status(&self, facts: &HealthFacts) -> u16 {
+impl StatusCodes {
+    fn status(&self, facts: &HealthStatus) -> u16 {
         if !facts.initialized {
             self.uninitialized
         } else if facts.removed {
@@ -96,20 +96,20 @@ impl Codes {
     }
 }
 
-fn codes(query: &[(String, String)]) -> Result<Codes, Refusal> {
+fn parse_status_codes(query: &[(String, String)]) -> Result<StatusCodes, Refusal> {
     let mut codes = DEFAULT;
     for (name, value) in query {
         match name.as_str() {
-            "standbyok" => codes.standby_ok = flag(name, value)?,
-            "perfstandbyok" => codes.performance_standby_ok = flag(name, value)?,
-            "activecode" => codes.active = code(name, value)?,
-            "standbycode" => codes.standby = code(name, value)?,
-            "sealedcode" => codes.sealed = code(name, value)?,
-            "uninitcode" => codes.uninitialized = code(name, value)?,
-            "removedcode" => codes.removed = code(name, value)?,
-            "haunhealthycode" => codes.ha_unhealthy = code(name, value)?,
-            "drsecondarycode" => codes.dr_secondary = code(name, value)?,
-            "performancestandbycode" => codes.performance_standby = code(name, value)?,
+            "standbyok" => codes.standby_ok = parse_flag(name, value)?,
+            "perfstandbyok" => codes.performance_standby_ok = parse_flag(name, value)?,
+            "activecode" => codes.active = parse_status(name, value)?,
+            "standbycode" => codes.standby = parse_status(name, value)?,
+            "sealedcode" => codes.sealed = parse_status(name, value)?,
+            "uninitcode" => codes.uninitialized = parse_status(name, value)?,
+            "removedcode" => codes.removed = parse_status(name, value)?,
+            "haunhealthycode" => codes.ha_unhealthy = parse_status(name, value)?,
+            "drsecondarycode" => codes.dr_secondary = parse_status(name, value)?,
+            "performancestandbycode" => codes.performance_standby = parse_status(name, value)?,
             _ => {}
         }
     }
@@ -117,7 +117,7 @@ fn codes(query: &[(String, String)]) -> Result<Codes, Refusal> {
 }
 
 /// Reads a boolean parameter. `standbyok` without a value means true, because probes use that form.
-fn flag(name: &str, value: &str) -> Result<bool, Refusal> {
+fn parse_flag(name: &str, value: &str) -> Result<bool, Refusal> {
     match value {
         "" => Ok(true),
         _ => crate::flag::parse(value)
@@ -126,7 +126,7 @@ fn flag(name: &str, value: &str) -> Result<bool, Refusal> {
 }
 
 /// Reads a status. It must be a final one: Vault also accepts 1xx, which cannot end an answer.
-fn code(name: &str, value: &str) -> Result<u16, Refusal> {
+fn parse_status(name: &str, value: &str) -> Result<u16, Refusal> {
     match value.parse() {
         Ok(code @ 200..=999) => Ok(code),
         _ => Err(Refusal::invalid(format!("query parameter {name}: expected a status from 200 to 999"))),
@@ -135,7 +135,7 @@ fn code(name: &str, value: &str) -> Result<u16, Refusal> {
 
 /// The fields in the order of Vault's answer.
 #[derive(serde::Serialize)]
-struct Shape<'a> {
+struct HealthBody<'a> {
     initialized: bool,
     sealed: bool,
     standby: bool,
@@ -164,9 +164,9 @@ struct Shape<'a> {
     replication_primary_canary_age_ms: i64,
 }
 
-fn shape(facts: &HealthFacts, now: UnixTime) -> Shape<'_> {
+fn build_body(facts: &HealthStatus, now: UnixTime) -> HealthBody<'_> {
     let mode = |mode| if facts.sealed || !facts.initialized { "unknown" } else { mode };
-    Shape {
+    HealthBody {
         initialized: facts.initialized,
         sealed: facts.sealed,
         // A sealed node counts as a standby.
@@ -189,7 +189,7 @@ fn shape(facts: &HealthFacts, now: UnixTime) -> Shape<'_> {
     }
 }
 
-const DEFAULT: Codes = Codes {
+const DEFAULT: StatusCodes = StatusCodes {
     standby_ok: false,
     performance_standby_ok: false,
     active: 200,
@@ -206,35 +206,35 @@ const DEFAULT: Codes = Codes {
 mod tests {
     use super::*;
 
-    fn active() -> HealthFacts {
-        HealthFacts {
+    fn active() -> HealthStatus {
+        HealthStatus {
             initialized: true,
             replication_performance_mode: "disabled".into(),
             replication_dr_mode: "disabled".into(),
             version: "1.19.0+hf.0.1.0".into(),
             cluster_name: "c".into(),
             cluster_id: "i".into(),
-            ..HealthFacts::default()
+            ..HealthStatus::default()
         }
     }
 
-    fn status(facts: &HealthFacts, query: &str) -> u16 {
-        let query = super::super::fields::pairs(query).unwrap();
-        reply(facts, &query, UnixTime(0)).status
+    fn status(facts: &HealthStatus, query: &str) -> u16 {
+        let query = super::super::fields::decode_pairs(query).unwrap();
+        health_reply(facts, &query, UnixTime(0)).status
     }
 
     #[test]
     fn every_state_has_its_code_and_its_parameter() {
-        let standby = HealthFacts { standby: true, ..active() };
-        let table: [(HealthFacts, u16, &str); 8] = [
+        let standby = HealthStatus { standby: true, ..active() };
+        let table: [(HealthStatus, u16, &str); 8] = [
             (active(), 200, "activecode"),
             (standby.clone(), 429, "standbycode"),
-            (HealthFacts { performance_standby: true, ..standby.clone() }, 473, "performancestandbycode"),
-            (HealthFacts { ha_unhealthy: true, ..standby.clone() }, 474, "haunhealthycode"),
-            (HealthFacts { dr_secondary: true, ..active() }, 472, "drsecondarycode"),
-            (HealthFacts { sealed: true, ..standby.clone() }, 503, "sealedcode"),
-            (HealthFacts { removed: true, sealed: true, ..active() }, 530, "removedcode"),
-            (HealthFacts { initialized: false, sealed: true, ..active() }, 501, "uninitcode"),
+            (HealthStatus { performance_standby: true, ..standby.clone() }, 473, "performancestandbycode"),
+            (HealthStatus { ha_unhealthy: true, ..standby.clone() }, 474, "haunhealthycode"),
+            (HealthStatus { dr_secondary: true, ..active() }, 472, "drsecondarycode"),
+            (HealthStatus { sealed: true, ..standby.clone() }, 503, "sealedcode"),
+            (HealthStatus { removed: true, sealed: true, ..active() }, 530, "removedcode"),
+            (HealthStatus { initialized: false, sealed: true, ..active() }, 501, "uninitcode"),
         ];
         for (facts, default, parameter) in &table {
             assert_eq!(status(facts, ""), *default, "{parameter}");
@@ -257,30 +257,31 @@ mod tests {
 
     #[test]
     fn probes_distinguish_live_ready_and_writable_nodes() {
-        let asked = |facts: &HealthFacts| {
-            ["live", "ready", "write"].map(|what| answer(&format!("sys/health/{what}"), facts, &[], UnixTime(0)).status)
+        let asked = |facts: &HealthStatus| {
+            ["live", "ready", "write"]
+                .map(|what| reply_for_path(&format!("sys/health/{what}"), facts, &[], UnixTime(0)).status)
         };
         assert_eq!(asked(&active()), [200; 3]);
-        let standby = HealthFacts { standby: true, ..active() };
+        let standby = HealthStatus { standby: true, ..active() };
         assert_eq!(asked(&standby), [200; 3]);
-        assert_eq!(asked(&HealthFacts { ha_unhealthy: true, ..standby }), [200, 503, 503]);
-        assert_eq!(asked(&HealthFacts { sealed: true, ..active() }), [200, 503, 503]);
-        assert_eq!(asked(&HealthFacts { unwritable: Some("full".into()), ..active() }), [200, 200, 503]);
+        assert_eq!(asked(&HealthStatus { ha_unhealthy: true, ..standby }), [200, 503, 503]);
+        assert_eq!(asked(&HealthStatus { sealed: true, ..active() }), [200, 503, 503]);
+        assert_eq!(asked(&HealthStatus { unwritable: Some("full".into()), ..active() }), [200, 200, 503]);
         let fault = Some("EIO".to_string());
-        assert_eq!(asked(&HealthFacts { fault, sealed: true, reason: "EIO".into(), ..active() }), [503; 3]);
+        assert_eq!(asked(&HealthStatus { fault, sealed: true, reason: "EIO".into(), ..active() }), [503; 3]);
     }
 
-    fn parameter_of<'a>(facts: &HealthFacts, table: &[(HealthFacts, u16, &'a str)]) -> &'a str {
+    fn parameter_of<'a>(facts: &HealthStatus, table: &[(HealthStatus, u16, &'a str)]) -> &'a str {
         table.iter().find(|(known, _, _)| known == facts).map_or("", |(_, _, parameter)| parameter)
     }
 
     #[test]
     fn the_body_is_one_line() {
-        let text = |facts: &HealthFacts| {
-            String::from_utf8(reply(facts, &[], UnixTime(1_795_560_966_000_000_000)).body.to_vec()).unwrap()
+        let text = |facts: &HealthStatus| {
+            String::from_utf8(health_reply(facts, &[], UnixTime(1_795_560_966_000_000_000)).body.to_vec()).unwrap()
         };
         insta::assert_snapshot!(text(&active()).trim_end(), @r#"{"initialized":true,"sealed":false,"standby":false,"performance_standby":false,"replication_performance_mode":"disabled","replication_dr_mode":"disabled","server_time_utc":1795560966,"version":"1.19.0+hf.0.1.0","cluster_name":"c","cluster_id":"i","enterprise":false,"echo_duration_ms":0,"clock_skew_ms":0,"replication_primary_canary_age_ms":0}"#);
-        let sealed = HealthFacts { sealed: true, cluster_name: String::new(), cluster_id: String::new(), ..active() };
+        let sealed = HealthStatus { sealed: true, cluster_name: String::new(), cluster_id: String::new(), ..active() };
         insta::assert_snapshot!(text(&sealed).trim_end(), @r#"{"initialized":true,"sealed":true,"standby":true,"performance_standby":false,"replication_performance_mode":"unknown","replication_dr_mode":"unknown","server_time_utc":1795560966,"version":"1.19.0+hf.0.1.0","enterprise":false,"echo_duration_ms":0,"clock_skew_ms":0,"replication_primary_canary_age_ms":0}"#);
         assert_eq!(text(&active()).matches('\n').count(), 1);
     }

@@ -8,18 +8,18 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 
-use crate::config::listener::{self, ForwardedFor, ProxyProtocol, Serves};
-use crate::logical::{Access, Client};
+use crate::config::listener::{self, ForwardedFor, ProxyProtocol, ServedPaths};
+use crate::logical::{Client, ListenerAccess};
 use crate::runtime::net::{Peer, SocketFile};
 use crate::runtime::{Listener, Runtime, Stream};
 use crate::telemetry::{LogThrottle, Metric, Metrics};
 
 use super::Handler;
 use super::app::App;
-use super::body::Budget;
+use super::body::BodyBudget;
 use super::connection::{self, Limits};
-use super::connections::{Connections, Entry, Usage};
-use super::headers::{self, ForStatus, Headers};
+use super::connections::{ConnectionHandle, ConnectionUsage, Connections};
+use super::headers::{self, ResponseHeaders, StatusPattern};
 use super::proxy_protocol;
 use super::service::Service;
 use super::tls::{Tls, TlsError};
@@ -60,17 +60,17 @@ pub struct ListenerOptions {
     /// Deadline for the head of a request, from its first byte on.
     pub head_time: Duration,
     /// The operator's headers: statuses, name, value. Later ones override earlier ones.
-    pub headers: Vec<(ForStatus, String, String)>,
+    pub headers: Vec<(StatusPattern, String, String)>,
     /// PROXY protocol settings.
     pub proxy: Option<ProxyProtocol>,
     /// `X-Forwarded-For` settings.
     pub forwarded_for: Option<ForwardedFor>,
     /// Endpoints that need no token.
-    pub access: Access,
+    pub access: ListenerAccess,
     /// Whether to serve the console at `/ui/`.
     pub console: bool,
     /// Whether the listener serves metrics, the rest of the API, or both.
-    pub serves: Serves,
+    pub serves: ServedPaths,
     /// An additional path for metrics.
     pub metrics_path: Option<String>,
     /// Fields that are left empty in answers to clients without a token.
@@ -94,9 +94,9 @@ impl ListenerOptions {
             headers: Vec::new(),
             proxy: None,
             forwarded_for: None,
-            access: Access::default(),
+            access: ListenerAccess::default(),
             console: false,
-            serves: Serves::All,
+            serves: ServedPaths::All,
             metrics_path: None,
             hidden: Vec::new(),
             closed: Vec::new(),
@@ -117,15 +117,15 @@ pub enum ListenError {
 
 /// The running listeners of a node.
 pub struct Server {
-    listeners: Vec<Arc<Running>>,
+    listeners: Vec<Arc<RunningListener>>,
     connections: Arc<Connections>,
     /// Listeners that are bound but do not accept yet.
-    waiting: Mutex<Vec<(Listener, Arc<Running>)>>,
+    waiting: Mutex<Vec<(Listener, Arc<RunningListener>)>>,
     /// Dropping a sender ends its accept loop.
     accepting: Mutex<Vec<oneshot::Sender<()>>>,
 }
 
-struct Running {
+struct RunningListener {
     /// Number in the order of the configuration.
     number: usize,
     address: Address,
@@ -133,7 +133,7 @@ struct Running {
     tls: Option<Tls>,
     app: App,
     proxy: Option<ProxyProtocol>,
-    access: Access,
+    access: ListenerAccess,
     limits: Limits,
     free: Arc<Semaphore>,
 }
@@ -160,7 +160,7 @@ impl Server {
         handler: Arc<dyn Handler>,
         metrics: Metrics,
     ) -> Result<Server, ListenError> {
-        let budget = Budget::new(limits::SMALL_BODIES_AT_ONCE, limits::LARGE_BODIES_AT_ONCE, limits::BODY_WAIT);
+        let budget = BodyBudget::new(limits::SMALL_BODIES_AT_ONCE, limits::LARGE_BODIES_AT_ONCE, limits::BODY_WAIT);
         let mut bound = Vec::new();
         for options in listeners {
             bound.push(bind(runtime, bound.len(), options, &handler, &metrics, &budget).await?);
@@ -217,8 +217,8 @@ impl Server {
             }
         }
         for (running, tls, read) in staged {
-            tls.take(read);
-            tell_end(&running.app.service.metrics, &running.address, tls);
+            tls.activate(read);
+            record_certificate_expiry(&running.app.service.metrics, &running.address, tls);
         }
         Ok(())
     }
@@ -227,8 +227,8 @@ impl Server {
     ///
     /// # Errors
     /// The error names the listener and the header.
-    pub fn set_headers(&self, headers: &[&[(ForStatus, String, String)]]) -> Result<(), ListenError> {
-        let parse = |(running, headers): (&Arc<Running>, &&[_])| {
+    pub fn set_headers(&self, headers: &[&[(StatusPattern, String, String)]]) -> Result<(), ListenError> {
+        let parse = |(running, headers): (&Arc<RunningListener>, &&[_])| {
             headers::parse(headers).map_err(|name| ListenError::Header { address: running.address.to_string(), name })
         };
         let parsed: Vec<_> = self.listeners.iter().zip(headers).map(parse).collect::<Result<_, _>>()?;
@@ -239,25 +239,25 @@ impl Server {
     }
 
     pub fn open_connections(&self) -> usize {
-        self.connections.open()
+        self.connections.open_count()
     }
 
     /// Stops accepting, completes running requests, closes idle connections, and closes the others at the deadline.
     pub async fn shutdown(&self, deadline: Duration) {
         self.accepting.lock().unwrap_or_else(PoisonError::into_inner).clear();
         self.connections.stop_all();
-        if tokio::time::timeout(deadline, self.connections.until_none()).await.is_err() {
+        if tokio::time::timeout(deadline, self.connections.wait_until_empty()).await.is_err() {
             let left = self.open_connections();
             tracing::warn!(target: "http", connections = left, "stopping, and closing connections with unanswered requests");
-            self.connections.break_off_all();
+            self.connections.abort_all();
         }
     }
 }
 
 /// Sets the metric for the expiry of the listener's certificate. Without this metric an expired certificate is
 /// noticed only when clients refuse it.
-fn tell_end(metrics: &Metrics, address: &Address, tls: &Tls) {
-    if let Some(end) = tls.end() {
+fn record_certificate_expiry(metrics: &Metrics, address: &Address, tls: &Tls) {
+    if let Some(end) = tls.expires_at() {
         metrics.set_for(Metric::CertificateEnd, &[&address.to_string()], end as f64);
     }
 }
@@ -268,8 +268,8 @@ async fn bind(
     options: ListenerOptions,
     handler: &Arc<dyn Handler>,
     metrics: &Metrics,
-    budget: &Budget,
-) -> Result<(Listener, Arc<Running>), ListenError> {
+    budget: &BodyBudget,
+) -> Result<(Listener, Arc<RunningListener>), ListenError> {
     let address = options.address.to_string();
     let custom =
         headers::parse(&options.headers).map_err(|name| ListenError::Header { address: address.clone(), name })?;
@@ -281,7 +281,7 @@ async fn bind(
         }
     };
     if let Some(tls) = &tls {
-        tell_end(metrics, &options.address, tls);
+        record_certificate_expiry(metrics, &options.address, tls);
     }
     let listener = match &options.address {
         Address::Tcp(address) => runtime.net.listen(address).await,
@@ -292,22 +292,22 @@ async fn bind(
         handler: Arc::clone(handler),
         metrics: metrics.clone(),
         clock: runtime.clock.clone(),
-        ids: runtime.entropy.stream(),
+        ids: runtime.entropy.fork(),
         offload: runtime.offload.clone(),
         budget: budget.clone(),
         max_request_size: options.max_request_size,
         max_request_duration: options.max_request_duration,
-        headers: Headers::new(runtime.clock.clone(), tls.is_some(), custom),
+        headers: ResponseHeaders::new(runtime.clock.clone(), tls.is_some(), custom),
         forwarded_for: options.forwarded_for,
         serves: options.serves,
         hidden: options.hidden,
         closed: options.closed,
-        under_way: super::service::UnderWay::default(),
+        under_way: super::service::InFlightCounter::default(),
         throttle: LogThrottle::default(),
     });
-    let running = Running {
+    let running = RunningListener {
         number,
-        local: listener.local(),
+        local: listener.local_addr(),
         address: options.address,
         tls,
         app: App::new(service, options.console, options.metrics_path),
@@ -325,14 +325,14 @@ async fn bind(
 
 async fn accept_loop(
     listener: Listener,
-    running: Arc<Running>,
+    running: Arc<RunningListener>,
     connections: Arc<Connections>,
     mut stop: oneshot::Receiver<()>,
 ) {
     loop {
         // Waits for a place first: connections without one stay in the system's backlog, where they cost nothing.
         let accepted = async {
-            let place = place(&running, &connections).await?;
+            let place = acquire_connection_permit(&running, &connections).await?;
             let (stream, peer) = listener.accept().await?;
             io::Result::Ok((place, stream, peer))
         };
@@ -356,7 +356,10 @@ async fn accept_loop(
 }
 
 /// Waits for a place for a connection. If all are taken, idle connections are closed.
-async fn place(running: &Running, connections: &Connections) -> io::Result<OwnedSemaphorePermit> {
+async fn acquire_connection_permit(
+    running: &RunningListener,
+    connections: &Connections,
+) -> io::Result<OwnedSemaphorePermit> {
     loop {
         if let Ok(place) = Arc::clone(&running.free).try_acquire_owned() {
             return Ok(place);
@@ -366,7 +369,7 @@ async fn place(running: &Running, connections: &Connections) -> io::Result<Owned
             let listener = &running.address;
             tracing::warn!(target: "http", %listener, "too many connections: closing idle ones");
         }
-        connections.make_room(running.number);
+        connections.close_idle(running.number);
         let place = Arc::clone(&running.free).acquire_owned();
         if let Ok(place) = tokio::time::timeout(limits::ROOM_PAUSE, place).await {
             return place.map_err(io::Error::other);
@@ -375,14 +378,18 @@ async fn place(running: &Running, connections: &Connections) -> io::Result<Owned
 }
 
 fn spawn_connection(
-    running: &Arc<Running>,
+    running: &Arc<RunningListener>,
     connections: &Arc<Connections>,
     place: OwnedSemaphorePermit,
     stream: Stream,
     peer: Peer,
 ) {
-    let Some(Entry { ticket, usage, stop, broken_off }) = connections.enter(running.number) else { return };
-    let crowded = connections.open() > limits::CROWDED;
+    let Some(ConnectionHandle { guard: ticket, usage, stop, aborted: broken_off }) =
+        connections.register(running.number)
+    else {
+        return;
+    };
+    let crowded = connections.open_count() > limits::CROWDED;
     let head_bytes = if crowded { limits::HEAD_BYTES_CROWDED } else { running.limits.head_bytes };
     let limits = Limits { head_bytes, ..running.limits };
     let running = Arc::clone(running);
@@ -397,11 +404,11 @@ fn spawn_connection(
 }
 
 async fn serve_connection(
-    running: Arc<Running>,
+    running: Arc<RunningListener>,
     stream: Stream,
     peer: Peer,
     limits: Limits,
-    usage: Arc<Usage>,
+    usage: Arc<ConnectionUsage>,
     stop: oneshot::Receiver<()>,
 ) {
     let (stream, peer) = match &running.proxy {

@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::*;
 use crate::config::listener::ProxyBehavior;
-use crate::http::{ForwardedAnswer, ForwardedRequest, HealthFacts, Reply, forward, self_signed};
+use crate::http::{ForwardedReply, ForwardedRequest, HealthStatus, Reply, forward, self_signed};
 use crate::logical::{Error, Operation, Request, Response};
 use crate::request::pipeline::BodyLimit;
 use crate::runtime::net::SocketFile;
@@ -75,11 +75,11 @@ impl Handler for Echo {
         (path, operation) == ("sys/storage/raft/snapshot", Operation::Update)
     }
 
-    fn health(&self) -> HealthFacts {
-        HealthFacts { initialized: true, version: "1.19.0".into(), ..HealthFacts::default() }
+    fn health(&self) -> HealthStatus {
+        HealthStatus { initialized: true, version: "1.19.0".into(), ..HealthStatus::default() }
     }
 
-    fn forward(&self, request: ForwardedRequest) -> BoxFuture<'static, crate::logical::Result<ForwardedAnswer>> {
+    fn forward(&self, request: ForwardedRequest) -> BoxFuture<'static, crate::logical::Result<ForwardedReply>> {
         let request = ForwardedRequest::decode(&request.encode()).unwrap();
         self.forwarded.lock().unwrap().push(request);
         Box::pin(async { Ok(Reply::json(200, "{\"from\":\"active\"}\n")) })
@@ -90,7 +90,7 @@ impl Handler for Echo {
     }
 }
 
-struct World {
+struct Fixture {
     runtime: Runtime,
     directory: tempfile::TempDir,
     server: Server,
@@ -98,8 +98,8 @@ struct World {
     metrics: Metrics,
 }
 
-impl World {
-    async fn start(change: impl FnOnce(&mut ListenerOptions)) -> World {
+impl Fixture {
+    async fn start(change: impl FnOnce(&mut ListenerOptions)) -> Fixture {
         let (runtime, directory) = (Runtime::real(), tempfile::tempdir().unwrap());
         let handler = Arc::new(Echo::default());
         let metrics = Metrics::new(runtime.clock.clone());
@@ -113,7 +113,7 @@ impl World {
         let unix = ListenerOptions::new(Address::Unix(SocketFile::private(directory.path().join("sock"))));
         let started = Server::start(&runtime, vec![options, unix], handler.clone(), metrics.clone());
         let server = started.await.unwrap();
-        World { runtime, directory, server, handler, metrics }
+        Fixture { runtime, directory, server, handler, metrics }
     }
 
     async fn connect(&self) -> Stream {
@@ -121,23 +121,23 @@ impl World {
         self.runtime.net.connect(&address).await.unwrap()
     }
 
-    async fn ask(&self, request: http::Request<Full<Bytes>>) -> (u16, http::HeaderMap, String) {
-        ask_on(self.connect().await, request).await
+    async fn send(&self, request: http::Request<Full<Bytes>>) -> (u16, http::HeaderMap, String) {
+        send_on(self.connect().await, request).await
     }
 
     async fn get(&self, path: &str) -> (u16, http::HeaderMap, String) {
-        self.ask(http::Request::get(path).body(Full::default()).unwrap()).await
+        self.send(http::Request::get(path).body(Full::default()).unwrap()).await
     }
 }
 
-async fn write_pair(runtime: &Runtime, directory: &std::path::Path, seed: u64) -> self_signed::SelfSigned {
+async fn write_pair(runtime: &Runtime, directory: &std::path::Path, seed: u64) -> self_signed::SelfSignedCerts {
     let made = self_signed(&Entropy::seeded_u64(seed), &["localhost".to_string()]).unwrap();
     runtime.disk.replace(&directory.join("cert.pem"), made.cert.clone().into()).await.unwrap();
     runtime.disk.replace(&directory.join("key.pem"), made.key.clone().into()).await.unwrap();
     made
 }
 
-async fn ask_on(stream: impl Io, request: http::Request<Full<Bytes>>) -> (u16, http::HeaderMap, String) {
+async fn send_on(stream: impl Io, request: http::Request<Full<Bytes>>) -> (u16, http::HeaderMap, String) {
     let (mut sender, connection) = hyper::client::conn::http1::handshake(TokioIo::new(stream)).await.unwrap();
     tokio::spawn(connection);
     read(sender.send_request(request).await.unwrap()).await
@@ -155,10 +155,10 @@ fn post(path: &str, body: impl Into<Bytes>) -> http::Request<Full<Bytes>> {
 
 #[tokio::test]
 async fn a_request_is_served_over_a_socket() {
-    let world = World::start(|_| {}).await;
+    let world = Fixture::start(|_| {}).await;
     let mut request = post("/v1/secret/data/a%20b", "{\"n\":1.10}");
     request.headers_mut().insert("x-vault-token", "t".parse().unwrap());
-    let (status, headers, body) = world.ask(request).await;
+    let (status, headers, body) = world.send(request).await;
     let body: Value = serde_json::from_str(&body).unwrap();
     assert_eq!(
         (status, &headers["cache-control"], &headers["content-type"]),
@@ -173,28 +173,28 @@ async fn a_request_is_served_over_a_socket() {
     let (status, _, body) = world.get("/v1/sys/health?activecode=299").await;
     assert_eq!((status, body.lines().count()), (299, 1));
     let head = http::Request::head("/v1/sys/health").body(Full::default()).unwrap();
-    let (status, _, body) = world.ask(head).await;
+    let (status, _, body) = world.send(head).await;
     assert_eq!((status, body.as_str()), (200, ""));
-    assert_eq!(world.ask(post("/v1/sys/health", "")).await.0, 405);
+    assert_eq!(world.send(post("/v1/sys/health", "")).await.0, 405);
     assert_eq!(world.get("/ui/").await.0, 404);
 
     let unix = world.runtime.net.connect_unix(&world.directory.path().join("sock")).await.unwrap();
-    let (status, _, body) = ask_on(unix, http::Request::get("/v1/x").body(Full::default()).unwrap()).await;
+    let (status, _, body) = send_on(unix, http::Request::get("/v1/x").body(Full::default()).unwrap()).await;
     assert_eq!(status, 200);
     assert!(body.contains("\"client\":\"\""), "{body}");
 }
 
 #[tokio::test]
 async fn bad_input_gets_a_clear_answer() {
-    let world = World::start(|options| options.max_request_size = 1024 * 1024).await;
-    let (status, _, body) = world.ask(post("/v1/a", vec![b'a'; 3 * 1024 * 1024])).await;
+    let world = Fixture::start(|options| options.max_request_size = 1024 * 1024).await;
+    let (status, _, body) = world.send(post("/v1/a", vec![b'a'; 3 * 1024 * 1024])).await;
     assert_eq!((status, body.trim()), (413, "{\"errors\":[\"request body too large\"]}"));
     let deep = format!("{}1{}", "{\"a\":".repeat(10_000), "}".repeat(10_000));
-    let (status, _, body) = world.ask(post("/v1/a", deep)).await;
+    let (status, _, body) = world.send(post("/v1/a", deep)).await;
     assert_eq!(status, 400, "{body}");
     assert!(body.contains("nested more than"), "{body}");
     let token = http::Request::get("/v1/a").header("x-vault-token", "a".repeat(1_000_000));
-    let (status, _, body) = world.ask(token.body(Full::default()).unwrap()).await;
+    let (status, _, body) = world.send(token.body(Full::default()).unwrap()).await;
     assert_eq!((status, body.trim()), (431, "{\"errors\":[\"the request's token is too long\"]}"));
     let (status, _, body) = world.get("/v1/panic").await;
     assert_eq!(status, 500, "{body}");
@@ -205,7 +205,7 @@ async fn bad_input_gets_a_clear_answer() {
 
 #[tokio::test]
 async fn a_request_outlives_its_client_and_its_deadline() {
-    let world = World::start(|options| options.max_request_duration = Duration::from_millis(50)).await;
+    let world = Fixture::start(|options| options.max_request_duration = Duration::from_millis(50)).await;
     let (status, _, body) = world.get("/v1/slow").await;
     assert_eq!(status, 500);
     assert!(body.contains("outcome of the request is unknown"), "{body}");
@@ -225,7 +225,7 @@ async fn a_request_outlives_its_client_and_its_deadline() {
 
 #[tokio::test]
 async fn a_connection_continues_after_an_answer_without_reading_the_body() {
-    let world = World::start(|options| options.closed = vec!["sys/rekey/"]).await;
+    let world = Fixture::start(|options| options.closed = vec!["sys/rekey/"]).await;
     let mut stream = world.connect().await;
     for (path, status) in [("sys/health", "200"), ("sys/rekey/init", "405"), ("sys/health", "200")] {
         // Python's client sends head and body separately.
@@ -243,9 +243,9 @@ async fn a_connection_continues_after_an_answer_without_reading_the_body() {
 #[tokio::test]
 async fn metrics_may_have_their_own_listener() {
     for (serves, of_metrics, of_others) in
-        [(Serves::All, 200, 200), (Serves::AllButMetrics, 403, 200), (Serves::OnlyMetrics, 200, 404)]
+        [(ServedPaths::All, 200, 200), (ServedPaths::AllButMetrics, 403, 200), (ServedPaths::OnlyMetrics, 200, 404)]
     {
-        let world = World::start(|options| options.serves = serves).await;
+        let world = Fixture::start(|options| options.serves = serves).await;
         for (path, status) in [
             ("sys/metrics", of_metrics),
             ("sys/metrics?format=prometheus", of_metrics),
@@ -256,9 +256,9 @@ async fn metrics_may_have_their_own_listener() {
             assert_eq!(world.get(&format!("/v1/{path}")).await.0, status, "{serves:?} {path}");
         }
         let health = world.get("/v1/sys/health").await.0;
-        assert_eq!(health == 404, serves == Serves::OnlyMetrics, "{serves:?}: {health}");
+        assert_eq!(health == 404, serves == ServedPaths::OnlyMetrics, "{serves:?}: {health}");
     }
-    let world = World::start(|options| options.metrics_path = Some("/metrics".into())).await;
+    let world = Fixture::start(|options| options.metrics_path = Some("/metrics".into())).await;
     let (status, _, body) = world.get("/metrics?format=prometheus").await;
     assert!(status == 200 && body.contains("\"path\":\"sys/metrics\"") && body.contains("prometheus"), "{body}");
     assert_eq!(world.get("/metrics/").await.0, 404);
@@ -266,7 +266,7 @@ async fn metrics_may_have_their_own_listener() {
 
 #[tokio::test]
 async fn a_listener_hides_fields_from_clients_without_a_token() {
-    let world = World::start(|options| options.hidden = vec!["version", "path"]).await;
+    let world = Fixture::start(|options| options.hidden = vec!["version", "path"]).await;
     let (status, _, body) = world.get("/v1/sys/health").await;
     assert!(status == 200 && body.contains("\"version\":\"\"") && body.contains("\"initialized\":true"), "{body}");
     let (_, _, body) = world.get("/v1/a").await;
@@ -277,10 +277,10 @@ async fn a_listener_hides_fields_from_clients_without_a_token() {
 async fn the_load_balancer_reports_the_clients_address() {
     let block = crate::cidr::Cidr::parse("127.0.0.0/8").unwrap();
     let proxy = ProxyProtocol { behavior: ProxyBehavior::DenyUnauthorized, authorized: vec![block] };
-    let world = World::start(|options| options.proxy = Some(proxy)).await;
+    let world = Fixture::start(|options| options.proxy = Some(proxy)).await;
     let mut stream = world.connect().await;
     stream.write_all(b"PROXY TCP4 192.0.2.1 192.0.2.2 1000 443\r\n").await.unwrap();
-    let (_, _, body) = ask_on(stream, http::Request::get("/v1/a").body(Full::default()).unwrap()).await;
+    let (_, _, body) = send_on(stream, http::Request::get("/v1/a").body(Full::default()).unwrap()).await;
     assert!(body.contains("\"client\":\"192.0.2.1\""), "{body}");
     let (_, _, body) = world.get("/v1/a").await;
     assert!(body.contains("\"client\":\"127.0.0.1\""), "{body}");
@@ -288,11 +288,11 @@ async fn the_load_balancer_reports_the_clients_address() {
 
 #[tokio::test]
 async fn sixty_four_bodies_of_the_largest_size() {
-    let world = Arc::new(World::start(|options| options.max_request_size = 2 * 1024 * 1024).await);
+    let world = Arc::new(Fixture::start(|options| options.max_request_size = 2 * 1024 * 1024).await);
     let body = Bytes::from(format!("{{\"a\":\"{}\"}}", "a".repeat(2 * 1024 * 1024 - 100)));
     let answers = (0..64).map(|_| {
         let (world, body) = (Arc::clone(&world), body.clone());
-        tokio::spawn(async move { world.ask(post("/v1/slow", body)).await.0 })
+        tokio::spawn(async move { world.send(post("/v1/slow", body)).await.0 })
     });
     let answers = futures_util::future::join_all(answers).await;
     assert!(answers.into_iter().all(|status| status.unwrap() == 204));
@@ -300,23 +300,24 @@ async fn sixty_four_bodies_of_the_largest_size() {
 
 #[tokio::test]
 async fn a_standby_forwards_or_redirects() {
-    let world = World::start(|_| {}).await;
+    let world = Fixture::start(|_| {}).await;
     world.handler.standby.store(true, Ordering::Relaxed);
     let mut request = post("/v1/a/b?x=1", "{\"k\":\"v\"}");
-    assert_eq!(world.ask(request.clone()).await.2, "{\"from\":\"active\"}\n");
+    assert_eq!(world.send(request.clone()).await.2, "{\"from\":\"active\"}\n");
     let forwarded = world.handler.forwarded.lock().unwrap().pop().unwrap();
     assert_eq!((forwarded.path.as_str(), &*forwarded.client.address), ("a/b", "127.0.0.1"));
     assert_eq!(Value::Object(forwarded.data), json!({"k": "v"}));
     // The other node: if it is active, it answers; otherwise it reports that it did nothing.
     let (handler, metrics): (Arc<dyn Handler>, _) = (world.handler.clone(), &world.metrics);
     let (bytes, offload) = (Bytes::from(ForwardedRequest::from(forwarded_copy()).encode()), Offload::inline());
-    assert_eq!(forward::served(&forward::serve(&handler, metrics, &offload, bytes.clone()).await).unwrap(), None);
+    assert_eq!(forward::decode_reply(&forward::serve(&handler, metrics, &offload, bytes.clone()).await).unwrap(), None);
     world.handler.standby.store(false, Ordering::Relaxed);
-    let answer = forward::served(&forward::serve(&handler, metrics, &offload, bytes.clone()).await).unwrap().unwrap();
+    let answer =
+        forward::decode_reply(&forward::serve(&handler, metrics, &offload, bytes.clone()).await).unwrap().unwrap();
     assert_eq!(answer.status, 200);
     world.handler.standby.store(true, Ordering::Relaxed);
     request.headers_mut().insert("x-vault-no-request-forwarding", "true".parse().unwrap());
-    let (status, headers, _) = world.ask(request).await;
+    let (status, headers, _) = world.send(request).await;
     assert_eq!((status, headers["location"].to_str().unwrap()), (307, "https://active:8200/v1/a/b?x=1"));
 }
 
@@ -336,7 +337,7 @@ fn forwarded_copy() -> Request {
 
 #[tokio::test]
 async fn an_upload_has_no_limits_and_a_refused_one_is_not_sent() {
-    let world = World::start(|options| {
+    let world = Fixture::start(|options| {
         options.max_request_size = 1000;
         options.max_request_duration = Duration::from_millis(20);
     });
@@ -376,7 +377,7 @@ async fn an_upload_has_no_limits_and_a_refused_one_is_not_sent() {
 
 #[tokio::test]
 async fn slow_and_idle_clients_are_disconnected() {
-    let world = World::start(|options| options.idle_time = Duration::from_millis(100)).await;
+    let world = Fixture::start(|options| options.idle_time = Duration::from_millis(100)).await;
     for sent in [&b""[..], b"GET /v1/a HTTP/1.1\r\nHost: x\r\nX-A:", b"GET /v1/a HTTP/1.1\r\nHost: x\r\n\r\n"] {
         let mut stream = world.connect().await;
         stream.write_all(sent).await.unwrap();
@@ -390,7 +391,7 @@ async fn slow_and_idle_clients_are_disconnected() {
 
 #[tokio::test]
 async fn idle_connections_are_closed_for_new_ones() {
-    let world = World::start(|options| options.max_connections = 2).await;
+    let world = Fixture::start(|options| options.max_connections = 2).await;
     let (mut first, _second) = (world.connect().await, world.connect().await);
     assert_eq!(world.get("/v1/a").await.0, 200);
     assert_eq!(first.read(&mut [0; 1]).await.unwrap_or(0), 0, "it was closed");
@@ -398,7 +399,7 @@ async fn idle_connections_are_closed_for_new_ones() {
 
 #[tokio::test]
 async fn a_client_that_does_not_read_its_answer_is_disconnected() {
-    let world = World::start(|options| options.idle_time = Duration::from_millis(200)).await;
+    let world = Fixture::start(|options| options.idle_time = Duration::from_millis(200)).await;
     let mut stream = world.connect().await;
     let body = format!("{{\"a\":\"{}\"}}", "x".repeat(20 << 20));
     let head = format!("POST /v1/a HTTP/1.1\r\nHost: x\r\nContent-Length: {}\r\n\r\n", body.len());
@@ -414,35 +415,35 @@ async fn a_client_that_does_not_read_its_answer_is_disconnected() {
 
 #[tokio::test]
 async fn a_waiting_login_holds_no_memory_of_other_clients() {
-    let world = World::start(|_| {}).await;
+    let world = Fixture::start(|_| {}).await;
     // Parsed, two such bodies exceed the limit.
     let body = format!("{{\"a\":[{}]}}", vec!["[]"; 80_000].join(","));
-    let login = tokio::spawn(ask_on(world.connect().await, post("/v1/endless-login", body.clone())));
+    let login = tokio::spawn(send_on(world.connect().await, post("/v1/endless-login", body.clone())));
     while world.handler.finished.load(Ordering::Relaxed) == 0 {
         assert!(!login.is_finished(), "the login was refused");
         tokio::task::yield_now().await;
     }
-    assert_eq!(world.ask(post("/v1/secret/data/a", body)).await.0, 200);
+    assert_eq!(world.send(post("/v1/secret/data/a", body)).await.0, 200);
 }
 
 #[tokio::test]
 async fn long_heads_are_limited_in_total_and_for_each_stream() {
-    let budget = Budget::new(1000, 1000, Duration::from_millis(1));
+    let budget = BodyBudget::new(1000, 1000, Duration::from_millis(1));
     let headers = |bytes: usize| {
         let value = http::HeaderValue::from_str(&"x".repeat(bytes)).unwrap();
         http::HeaderMap::from_iter([(http::header::ACCEPT, value)])
     };
-    assert!(budget.head(&headers(1000)).unwrap().is_none(), "short ones take nothing");
-    let held: Vec<_> = std::iter::from_fn(|| budget.head(&headers(1 << 20)).ok()).collect();
+    assert!(budget.reserve_headers(&headers(1000)).unwrap().is_none(), "short ones take nothing");
+    let held: Vec<_> = std::iter::from_fn(|| budget.reserve_headers(&headers(1 << 20)).ok()).collect();
     // The size of the head includes names.
     assert_eq!(held.len(), (limits::LONG_HEADS_AT_ONCE >> 20) - 1);
     drop(held);
-    assert!(budget.head(&headers(1 << 20)).is_ok());
+    assert!(budget.reserve_headers(&headers(1 << 20)).is_ok());
 
     let world =
-        World::start(|options| options.tls = Some(listener::Tls::new("cert.pem".into(), "key.pem".into()))).await;
+        Fixture::start(|options| options.tls = Some(listener::Tls::new("cert.pem".into(), "key.pem".into()))).await;
     let ca = self_signed(&Entropy::seeded_u64(1), &["localhost".to_string()]).unwrap().ca;
-    let stream = tls_to(&world, &ca, &[b"h2"]).await.unwrap();
+    let stream = connect_tls(&world, &ca, &[b"h2"]).await.unwrap();
     let handshake = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await;
     let (mut sender, connection) = handshake.unwrap();
     tokio::spawn(connection);
@@ -457,9 +458,9 @@ async fn long_heads_are_limited_in_total_and_for_each_stream() {
 
 #[tokio::test]
 async fn a_shutdown_waits_for_running_requests() {
-    let world = World::start(|_| {}).await;
+    let world = Fixture::start(|_| {}).await;
     let (slow, idle) = (world.connect().await, world.connect().await);
-    let answer = tokio::spawn(ask_on(slow, http::Request::get("/v1/slow").body(Full::default()).unwrap()));
+    let answer = tokio::spawn(send_on(slow, http::Request::get("/v1/slow").body(Full::default()).unwrap()));
     tokio::time::sleep(Duration::from_millis(100)).await;
     assert_eq!(world.server.open_connections(), 2);
     let began = tokio::time::Instant::now();
@@ -469,7 +470,7 @@ async fn a_shutdown_waits_for_running_requests() {
     assert_eq!(world.server.open_connections(), 0);
     drop(idle);
 
-    let world = World::start(|_| {}).await;
+    let world = Fixture::start(|_| {}).await;
     let mut stuck = world.connect().await;
     stuck.write_all(b"POST /v1/a HTTP/1.1\r\nHost: x\r\nContent-Length: 10\r\n\r\n{").await.unwrap();
     tokio::time::sleep(Duration::from_millis(50)).await;
@@ -479,7 +480,11 @@ async fn a_shutdown_waits_for_running_requests() {
 }
 
 /// Connects with TLS and trusts one CA.
-async fn tls_to(world: &World, ca: &str, alpn: &[&[u8]]) -> std::io::Result<tokio_rustls::client::TlsStream<Stream>> {
+async fn connect_tls(
+    world: &Fixture,
+    ca: &str,
+    alpn: &[&[u8]],
+) -> std::io::Result<tokio_rustls::client::TlsStream<Stream>> {
     use rustls::pki_types::pem::PemObject;
     let mut roots = rustls::RootCertStore::empty();
     roots.add(rustls::pki_types::CertificateDer::from_pem_slice(ca.as_bytes()).unwrap()).unwrap();
@@ -497,15 +502,15 @@ async fn tls_to(world: &World, ca: &str, alpn: &[&[u8]]) -> std::io::Result<toki
 #[tokio::test]
 async fn tls_with_both_versions_of_http_and_a_reload() {
     let world =
-        World::start(|options| options.tls = Some(listener::Tls::new("cert.pem".into(), "key.pem".into()))).await;
+        Fixture::start(|options| options.tls = Some(listener::Tls::new("cert.pem".into(), "key.pem".into()))).await;
     let old = self_signed(&Entropy::seeded_u64(1), &["localhost".to_string()]).unwrap().ca;
     let get = || http::Request::get("https://localhost/v1/a").body(Full::<Bytes>::default()).unwrap();
-    let (status, headers, _) = ask_on(tls_to(&world, &old, &[]).await.unwrap(), get()).await;
+    let (status, headers, _) = send_on(connect_tls(&world, &old, &[]).await.unwrap(), get()).await;
     assert_eq!((status, headers.contains_key("strict-transport-security")), (200, true));
     let told = world.metrics.render_prometheus();
     assert!(told.contains("vault_http_certificate_end{listener=\"127.0.0.1:0\"} "), "{told}");
 
-    let stream = tls_to(&world, &old, &[b"h2"]).await.unwrap();
+    let stream = connect_tls(&world, &old, &[b"h2"]).await.unwrap();
     let handshake = hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(stream)).await;
     let (mut sender, connection) = handshake.unwrap();
     tokio::spawn(connection);
@@ -515,25 +520,25 @@ async fn tls_with_both_versions_of_http_and_a_reload() {
     // An invalid pair of files changes nothing. A valid pair is used for new connections; open ones stay.
     world.runtime.disk.replace(&world.directory.path().join("cert.pem"), "x".into()).await.unwrap();
     assert!(world.server.reload_tls().await.unwrap_err().to_string().contains("cert.pem"));
-    assert!(tls_to(&world, &old, &[]).await.is_ok());
+    assert!(connect_tls(&world, &old, &[]).await.is_ok());
     let new = write_pair(&world.runtime, world.directory.path(), 2).await.ca;
     world.server.reload_tls().await.unwrap();
-    assert!(tls_to(&world, &new, &[]).await.is_ok());
-    assert!(tls_to(&world, &old, &[]).await.is_err());
+    assert!(connect_tls(&world, &new, &[]).await.is_ok());
+    assert!(connect_tls(&world, &old, &[]).await.is_err());
     assert_eq!(sender.send_request(get()).await.unwrap().status(), 200);
 }
 
 #[tokio::test]
 async fn http2_needs_alpn_and_can_be_switched_off() {
-    let world = World::start(|options| {
+    let world = Fixture::start(|options| {
         options.tls = Some(listener::Tls::new("cert.pem".into(), "key.pem".into()));
         options.http2 = false;
     })
     .await;
     let ca = self_signed(&Entropy::seeded_u64(1), &["localhost".to_string()]).unwrap().ca;
-    let stream = tls_to(&world, &ca, &[b"h2", b"http/1.1"]).await.unwrap();
+    let stream = connect_tls(&world, &ca, &[b"h2", b"http/1.1"]).await.unwrap();
     assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"http/1.1"[..]));
-    let world = World::start(|_| {}).await;
+    let world = Fixture::start(|_| {}).await;
     let handshake =
         hyper::client::conn::http2::handshake(TokioExecutor::new(), TokioIo::new(world.connect().await)).await;
     let (mut sender, connection) = handshake.unwrap();
@@ -551,7 +556,7 @@ async fn errors_of_a_start_name_the_listener() {
     let tls = Some(listener::Tls::new("/nowhere/cert.pem".into(), "/nowhere/key.pem".into()));
     let error = start(ListenerOptions { tls, ..ListenerOptions::new(address.clone()) }).await.err().unwrap();
     assert!(error.to_string().starts_with("listener 127.0.0.1:0: tls_cert_file /nowhere/cert.pem: "), "{error}");
-    let headers = vec![(ForStatus::Any, "bad name".to_string(), "x".to_string())];
+    let headers = vec![(StatusPattern::Any, "bad name".to_string(), "x".to_string())];
     assert!(start(ListenerOptions { headers, ..ListenerOptions::new(address.clone()) }).await.is_err());
     let first = start(ListenerOptions::new(address)).await.unwrap();
     let taken = first.addresses()[0].unwrap().to_string();

@@ -12,6 +12,7 @@ pub mod connection;
 pub mod connections;
 mod console;
 pub mod cors;
+mod detach;
 pub mod error;
 pub mod fields;
 pub mod forward;
@@ -26,7 +27,6 @@ pub mod router;
 pub mod self_signed;
 pub mod service;
 pub mod tls;
-mod detach;
 
 use std::sync::Arc;
 
@@ -36,13 +36,13 @@ use crate::logical::{Error, Operation, Request, Response, Result};
 use crate::request::cors::Cors;
 use crate::request::pipeline::BodyLimit;
 
-pub use crate::node::node_info::HealthFacts;
+pub use crate::node::node_info::HealthStatus;
 
 pub use error::Refusal;
-pub use forward::{ForwardedAnswer, ForwardedRequest};
+pub use forward::{ForwardedReply, ForwardedRequest};
 pub use listener::{Address, ListenError, ListenerOptions, Server};
 pub use reply::Reply;
-pub use self_signed::{SelfSigned, self_signed};
+pub use self_signed::{SelfSignedCerts, self_signed};
 pub use tls::{Tls, TlsError};
 
 /// Serves the requests; the core implements it.
@@ -70,7 +70,7 @@ pub trait Handler: Send + Sync + 'static {
     }
 
     /// Returns the facts for `sys/health`.
-    fn health(&self) -> HealthFacts;
+    fn health(&self) -> HealthStatus;
 
     /// Returns the CORS settings; `None` if CORS is disabled. Called for requests with the header `Origin`.
     fn cors(&self) -> BoxFuture<'_, Option<Arc<Cors>>> {
@@ -79,7 +79,7 @@ pub trait Handler: Send + Sync + 'static {
 
     /// Forwards a request to the active node. An error before the request was sent is [`Error::Unavailable`], any later
     /// one is [`Error::Unknown`].
-    fn forward(&self, request: ForwardedRequest) -> BoxFuture<'static, Result<ForwardedAnswer>> {
+    fn forward(&self, request: ForwardedRequest) -> BoxFuture<'static, Result<ForwardedReply>> {
         let _ = request;
         Box::pin(std::future::ready(Err(Error::Standby)))
     }

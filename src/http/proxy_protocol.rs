@@ -24,14 +24,14 @@ pub async fn accept(mut stream: Stream, peer: Peer, options: &ProxyProtocol) -> 
         Peer::Unix => true,
     };
     if options.behavior == ProxyBehavior::DenyUnauthorized && !authorized {
-        return Err(invalid("the peer is not in proxy_protocol_authorized_addrs"));
+        return Err(invalid_header("the peer is not in proxy_protocol_authorized_addrs"));
     }
     let mut read = BytesMut::new();
     let header = loop {
         match parse(&read)? {
-            Parsed::Header { len, client } => break Some((len, client)),
-            Parsed::NoHeader => break None,
-            Parsed::More => {
+            ParseResult::Header { len, client } => break Some((len, client)),
+            ParseResult::NoHeader => break None,
+            ParseResult::More => {
                 if stream.read_buf(&mut read).await? == 0 {
                     break None;
                 }
@@ -48,12 +48,12 @@ pub async fn accept(mut stream: Stream, peer: Peer, options: &ProxyProtocol) -> 
     if read.is_empty() {
         return Ok((stream, peer));
     }
-    Ok((Box::new(Prefixed { prefix: read, stream }), peer))
+    Ok((Box::new(PrefixedStream { prefix: read, stream }), peer))
 }
 
 /// The start of a connection.
 #[derive(Debug, PartialEq, Eq)]
-enum Parsed {
+enum ParseResult {
     /// A header of this length; `client` is `None` if it contains no address (health checks of the balancer).
     Header { len: usize, client: Option<SocketAddr> },
     /// The bytes are not a PROXY protocol header.
@@ -62,52 +62,56 @@ enum Parsed {
     More,
 }
 
-fn parse(bytes: &[u8]) -> io::Result<Parsed> {
+fn parse(bytes: &[u8]) -> io::Result<ParseResult> {
     let begins = |signature: &[u8]| {
         let common = bytes.len().min(signature.len());
         bytes[..common] == signature[..common]
     };
     if begins(V2) && !bytes.is_empty() {
-        return if bytes.len() < V2.len() + 4 { Ok(Parsed::More) } else { parse_v2(bytes) };
+        return if bytes.len() < V2.len() + 4 { Ok(ParseResult::More) } else { parse_v2(bytes) };
     }
     if begins(V1) {
-        return if bytes.len() < V1.len() { Ok(Parsed::More) } else { parse_v1(bytes) };
+        return if bytes.len() < V1.len() { Ok(ParseResult::More) } else { parse_v1(bytes) };
     }
-    Ok(Parsed::NoHeader)
+    Ok(ParseResult::NoHeader)
 }
 
 /// Parses version 1: `PROXY TCP4 192.0.2.1 192.0.2.2 1000 443\r\n`, at most 107 bytes.
-fn parse_v1(bytes: &[u8]) -> io::Result<Parsed> {
+fn parse_v1(bytes: &[u8]) -> io::Result<ParseResult> {
     let Some(end) = bytes.iter().take(V1_MAX).position(|byte| *byte == b'\n') else {
-        return if bytes.len() < V1_MAX { Ok(Parsed::More) } else { Err(invalid("the PROXY header has no end")) };
+        return if bytes.len() < V1_MAX {
+            Ok(ParseResult::More)
+        } else {
+            Err(invalid_header("the PROXY header has no end"))
+        };
     };
-    let line = std::str::from_utf8(&bytes[..end]).map_err(|_| invalid("the PROXY header is not text"))?;
+    let line = std::str::from_utf8(&bytes[..end]).map_err(|_| invalid_header("the PROXY header is not text"))?;
     let words: Vec<&str> = line.trim_end_matches('\r').split(' ').collect();
     let client = match words.as_slice() {
         ["PROXY", "UNKNOWN", ..] => None,
         ["PROXY", "TCP4" | "TCP6", source, _, port, _] => {
             let (Ok(address), Ok(port)) = (source.parse::<IpAddr>(), port.parse::<u16>()) else {
-                return Err(invalid("the PROXY header has no address"));
+                return Err(invalid_header("the PROXY header has no address"));
             };
             Some(SocketAddr::new(address, port))
         }
-        _ => return Err(invalid("the connection does not begin with a PROXY header")),
+        _ => return Err(invalid_header("the connection does not begin with a PROXY header")),
     };
-    Ok(Parsed::Header { len: end + 1, client })
+    Ok(ParseResult::Header { len: end + 1, client })
 }
 
 /// Parses version 2: a signature of twelve bytes, version and command, family, length, addresses, and further fields,
 /// which are skipped.
-fn parse_v2(bytes: &[u8]) -> io::Result<Parsed> {
+fn parse_v2(bytes: &[u8]) -> io::Result<ParseResult> {
     let (kind, family) = (bytes[12], bytes[13]);
     let len = 16 + usize::from(u16::from_be_bytes([bytes[14], bytes[15]]));
     if kind >> 4 != 2 || kind & 0xf > 1 {
-        return Err(invalid("the PROXY header has an unknown version"));
+        return Err(invalid_header("the PROXY header has an unknown version"));
     }
     if len > V2_MAX {
-        return Err(invalid("the PROXY header is too long"));
+        return Err(invalid_header("the PROXY header is too long"));
     }
-    let Some(mut rest) = bytes.get(16..len) else { return Ok(Parsed::More) };
+    let Some(mut rest) = bytes.get(16..len) else { return Ok(ParseResult::More) };
     let is_local = kind & 0xf == 0;
     let client = match family >> 4 {
         1 if !is_local && rest.len() >= 12 => {
@@ -120,23 +124,23 @@ fn parse_v2(bytes: &[u8]) -> io::Result<Parsed> {
             rest.advance(16);
             Some(SocketAddr::new(address.into(), rest.get_u16()))
         }
-        1 | 2 if !is_local => return Err(invalid("the PROXY header has no address")),
+        1 | 2 if !is_local => return Err(invalid_header("the PROXY header has no address")),
         _ => None,
     };
-    Ok(Parsed::Header { len, client })
+    Ok(ParseResult::Header { len, client })
 }
 
-fn invalid(text: &str) -> io::Error {
+fn invalid_header(text: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, text)
 }
 
 /// A stream that first returns bytes that were read too early.
-struct Prefixed {
+struct PrefixedStream {
     prefix: BytesMut,
     stream: Stream,
 }
 
-impl AsyncRead for Prefixed {
+impl AsyncRead for PrefixedStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         if self.prefix.is_empty() {
             return Pin::new(&mut self.stream).poll_read(cx, buf);
@@ -147,7 +151,7 @@ impl AsyncRead for Prefixed {
     }
 }
 
-impl AsyncWrite for Prefixed {
+impl AsyncWrite for PrefixedStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
@@ -177,7 +181,7 @@ mod tests {
     use super::*;
     use crate::cidr::Cidr;
 
-    async fn accepted(sent: &[u8], behavior: ProxyBehavior, authorized: &str) -> io::Result<(String, Vec<u8>)> {
+    async fn run_accept(sent: &[u8], behavior: ProxyBehavior, authorized: &str) -> io::Result<(String, Vec<u8>)> {
         let (mut near, far) = tokio::io::duplex(8192);
         near.write_all(sent).await?;
         drop(near);
@@ -189,7 +193,7 @@ mod tests {
         Ok((format!("{peer:?}"), rest))
     }
 
-    fn v2(kind: u8, family: u8, rest: &[u8]) -> Vec<u8> {
+    fn v2_header(kind: u8, family: u8, rest: &[u8]) -> Vec<u8> {
         let mut bytes = V2.to_vec();
         bytes.extend([kind, family]);
         bytes.extend(u16::try_from(rest.len()).unwrap().to_be_bytes());
@@ -201,27 +205,29 @@ mod tests {
     async fn both_versions_contain_the_clients_address() {
         let told = ("Tcp(192.0.2.1:1000)".to_string(), b"GET".to_vec());
         let v1 = b"PROXY TCP4 192.0.2.1 192.0.2.2 1000 443\r\nGET";
-        let mut second = v2(0x21, 0x11, &[192, 0, 2, 1, 192, 0, 2, 2, 0x03, 0xe8, 0x01, 0xbb, 9, 9]);
+        let mut second = v2_header(0x21, 0x11, &[192, 0, 2, 1, 192, 0, 2, 2, 0x03, 0xe8, 0x01, 0xbb, 9, 9]);
         second.extend(b"GET");
         for sent in [&v1[..], &second] {
-            assert_eq!(accepted(sent, ProxyBehavior::UseAlways, "").await.unwrap(), told);
-            assert_eq!(accepted(sent, ProxyBehavior::AllowAuthorized, "10.0.0.0/8").await.unwrap(), told);
-            assert_eq!(accepted(sent, ProxyBehavior::DenyUnauthorized, "10.0.0.9").await.unwrap(), told);
-            let ignored = accepted(sent, ProxyBehavior::AllowAuthorized, "10.1.0.0/16").await.unwrap();
+            assert_eq!(run_accept(sent, ProxyBehavior::UseAlways, "").await.unwrap(), told);
+            assert_eq!(run_accept(sent, ProxyBehavior::AllowAuthorized, "10.0.0.0/8").await.unwrap(), told);
+            assert_eq!(run_accept(sent, ProxyBehavior::DenyUnauthorized, "10.0.0.9").await.unwrap(), told);
+            let ignored = run_accept(sent, ProxyBehavior::AllowAuthorized, "10.1.0.0/16").await.unwrap();
             assert_eq!(ignored, ("Tcp(10.0.0.9:5)".to_string(), b"GET".to_vec()));
-            assert!(accepted(sent, ProxyBehavior::DenyUnauthorized, "10.1.0.0/16").await.is_err());
+            assert!(run_accept(sent, ProxyBehavior::DenyUnauthorized, "10.1.0.0/16").await.is_err());
         }
-        for plain in [&b"GET / HTTP/1.1\r\n"[..], b"P", b"", b"\x16\x03", &v2(0x20, 0, b""), b"PROXY UNKNOWN\r\n"] {
-            assert_eq!(accepted(plain, ProxyBehavior::UseAlways, "").await.unwrap().0, "Tcp(10.0.0.9:5)");
+        for plain in
+            [&b"GET / HTTP/1.1\r\n"[..], b"P", b"", b"\x16\x03", &v2_header(0x20, 0, b""), b"PROXY UNKNOWN\r\n"]
+        {
+            assert_eq!(run_accept(plain, ProxyBehavior::UseAlways, "").await.unwrap().0, "Tcp(10.0.0.9:5)");
         }
         for broken in [
             &b"PROXY TCP4 x y 1 2\r\n"[..],
             b"PROXY \r\n",
             &[b"PROXY "[..].to_vec(), vec![b'a'; 200]].concat(),
-            &v2(0x31, 0x11, &[0; 12]),
-            &v2(0x21, 0x11, &[0; 4]),
+            &v2_header(0x31, 0x11, &[0; 12]),
+            &v2_header(0x21, 0x11, &[0; 4]),
         ] {
-            assert!(accepted(broken, ProxyBehavior::UseAlways, "").await.is_err(), "{broken:?}");
+            assert!(run_accept(broken, ProxyBehavior::UseAlways, "").await.is_err(), "{broken:?}");
         }
     }
 

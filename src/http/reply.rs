@@ -45,16 +45,16 @@ impl Reply {
 
 /// An answer whose body may continue while it is sent.
 #[derive(Debug)]
-pub struct Answer {
+pub struct StreamingReply {
     /// The head and the first part of the body.
     pub reply: Reply,
     /// The rest of the body; it ends when its sender is dropped.
     pub rest: Option<mpsc::Receiver<Bytes>>,
 }
 
-impl From<Reply> for Answer {
-    fn from(reply: Reply) -> Answer {
-        Answer { reply, rest: None }
+impl From<Reply> for StreamingReply {
+    fn from(reply: Reply) -> StreamingReply {
+        StreamingReply { reply, rest: None }
     }
 }
 

@@ -19,7 +19,7 @@ use crate::limits::http as limits;
 
 /// The request without its body.
 #[derive(Clone, Debug)]
-pub struct Head {
+pub struct RequestHead {
     pub operation: Operation,
     /// The canonical path without `/v1/`; for a list it ends with a slash.
     pub path: String,
@@ -36,68 +36,69 @@ pub struct Head {
 }
 
 /// Reads the head of a request.
-pub fn head(parts: &Parts) -> Result<Head, Refusal> {
+pub fn parse_head(parts: &Parts) -> Result<RequestHead, Refusal> {
     let path = api_path(parts)?;
-    if let Some(better) = without_empty_segments(parts) {
+    if let Some(better) = collapse_slashes(parts) {
         return Err(Refusal::Moved(better));
     }
-    let query = fields::pairs(parts.uri.query().unwrap_or(""))?;
+    let query = fields::decode_pairs(parts.uri.query().unwrap_or(""))?;
     let is_get = matches!(parts.method, Method::GET | Method::HEAD);
-    let operation = operation(&parts.method, &query)?;
+    let operation = parse_operation(&parts.method, &query)?;
     check_namespace(&parts.headers)?;
-    let media_type = text(&parts.headers, "content-type").unwrap_or("");
+    let media_type = header_text(&parts.headers, "content-type").unwrap_or("");
     let media_type = media_type.split(';').next().unwrap_or("").trim();
     if operation == Operation::Patch && !media_type.eq_ignore_ascii_case(MERGE_PATCH) {
         return Err(Refusal::MediaType(media_type.chars().take(100).collect()));
     }
-    let path =
-        path::canonical(&fields::percent_decode(path, false)?).map_err(|error| Refusal::invalid(error.to_string()))?;
-    let path = if operation == Operation::List { path::listed(path) } else { path };
-    Ok(Head {
+    let path = path::canonicalize(&fields::percent_decode(path, false)?)
+        .map_err(|error| Refusal::invalid(error.to_string()))?;
+    let path = if operation == Operation::List { path::with_trailing_slash(path) } else { path };
+    Ok(RequestHead {
         operation,
         path,
         query,
-        token: token(&parts.headers)?,
-        wrap_ttl: wrap_ttl(&parts.headers)?,
-        no_forwarding: text(&parts.headers, NO_FORWARDING).is_some_and(|value| !value.is_empty() && value != "false"),
+        token: parse_token(&parts.headers)?,
+        wrap_ttl: parse_wrap_ttl(&parts.headers)?,
+        no_forwarding: header_text(&parts.headers, NO_FORWARDING)
+            .is_some_and(|value| !value.is_empty() && value != "false"),
         is_form: media_type.eq_ignore_ascii_case("application/x-www-form-urlencoded"),
         is_get,
     })
 }
 
-impl Head {
+impl RequestHead {
     /// Adds the fields of the body, or of the query if the method has no body.
     ///
     /// # Errors
     /// If the body is not a JSON object.
     pub fn request(self, id: String, headers: &HeaderMap, body: &[u8], client: Client) -> Result<Request, Refusal> {
-        Ok(Request { data: self.fields(headers, body)?, ..self.without_fields(id, headers, client) })
+        Ok(Request { data: self.parse_fields(headers, body)?, ..self.request_without_fields(id, headers, client) })
     }
 
     /// Returns the fields of the body, or of the query if the method has no body.
-    pub(super) fn fields(&self, headers: &HeaderMap, body: &[u8]) -> Result<Map<String, Value>, Refusal> {
+    pub(super) fn parse_fields(&self, headers: &HeaderMap, body: &[u8]) -> Result<Map<String, Value>, Refusal> {
         Ok(match self.operation {
             // `sys/seal?scope=node`: if the scope were ignored, the whole cluster would be sealed.
             Operation::Update if self.path == "sys/seal" => {
-                let mut data = fields::of_pairs(self.query.clone());
-                data.extend(fields::of_body(body, self.is_form)?);
+                let mut data = fields::from_pairs(self.query.clone());
+                data.extend(fields::parse_body(body, self.is_form)?);
                 data
             }
-            Operation::Update if text(headers, "content-type") == Some("application/ocsp-request") => {
+            Operation::Update if header_text(headers, "content-type") == Some("application/ocsp-request") => {
                 Map::from_iter([("req".to_string(), STANDARD.encode(body).into())])
             }
             Operation::Update if is_token_endpoint(&self.path) => {
-                let mut data = fields::of_body(body, self.is_form)?;
-                data.extend(client_of(headers)?);
+                let mut data = fields::parse_body(body, self.is_form)?;
+                data.extend(parse_basic_auth(headers)?);
                 data
             }
-            Operation::Create | Operation::Update | Operation::Patch => fields::of_body(body, self.is_form)?,
-            Operation::Read | Operation::List | Operation::Delete => fields::of_pairs(self.query.clone()),
+            Operation::Create | Operation::Update | Operation::Patch => fields::parse_body(body, self.is_form)?,
+            Operation::Read | Operation::List | Operation::Delete => fields::from_pairs(self.query.clone()),
             Operation::Help => Map::new(),
         })
     }
 
-    pub(super) fn without_fields(&self, id: String, headers: &HeaderMap, client: Client) -> Request {
+    pub(super) fn request_without_fields(&self, id: String, headers: &HeaderMap, client: Client) -> Request {
         Request {
             id,
             operation: self.operation,
@@ -106,7 +107,7 @@ impl Head {
             token: self.token.clone(),
             wrap_ttl: self.wrap_ttl,
             client,
-            headers: kept(headers),
+            headers: visible_headers(headers),
             upload: None,
         }
     }
@@ -123,7 +124,7 @@ fn api_path(parts: &Parts) -> Result<&str, Refusal> {
 /// Returns path and query with single slashes, or `None` if there are no double ones. This helps scripts that write
 /// `$VAULT_ADDR/v1/...` with an address that ends with a slash. The result never starts with two slashes, because
 /// that would mean another host.
-fn without_empty_segments(parts: &Parts) -> Option<String> {
+fn collapse_slashes(parts: &Parts) -> Option<String> {
     let path = parts.uri.path();
     if !path.contains("//") || !path.is_ascii() {
         return None;
@@ -143,7 +144,7 @@ fn without_empty_segments(parts: &Parts) -> Option<String> {
     Some(better)
 }
 
-fn operation(method: &Method, query: &[(String, String)]) -> Result<Operation, Refusal> {
+fn parse_operation(method: &Method, query: &[(String, String)]) -> Result<Operation, Refusal> {
     match method.as_str() {
         "GET" if query.iter().any(|(name, _)| name == "help") => Ok(Operation::Help),
         "GET" | "HEAD" => match query.iter().find(|(name, _)| name == "list") {
@@ -163,7 +164,7 @@ fn operation(method: &Method, query: &[(String, String)]) -> Result<Operation, R
 }
 
 /// Returns the token from `X-Vault-Token`, else from `Authorization: Bearer`.
-fn token(headers: &HeaderMap) -> Result<Option<Secret>, Refusal> {
+fn parse_token(headers: &HeaderMap) -> Result<Option<Secret>, Refusal> {
     let bytes = match headers.get("x-vault-token") {
         Some(value) if !value.is_empty() => value.as_bytes(),
         _ => match headers.get("authorization").map(|value| value.as_bytes()) {
@@ -179,7 +180,7 @@ fn token(headers: &HeaderMap) -> Result<Option<Secret>, Refusal> {
     Ok((!bytes.is_empty()).then(|| Secret::new(bytes.to_vec())))
 }
 
-fn wrap_ttl(headers: &HeaderMap) -> Result<Option<Duration>, Refusal> {
+fn parse_wrap_ttl(headers: &HeaderMap) -> Result<Option<Duration>, Refusal> {
     let Some(value) = headers.get("x-vault-wrap-ttl") else { return Ok(None) };
     let value = value.to_str().unwrap_or("?").trim();
     if value.is_empty() {
@@ -212,8 +213,9 @@ fn is_token_endpoint(path: &str) -> bool {
 }
 
 /// Reads the client's id and secret from HTTP basic authentication, each encoded like a form (RFC 6749, section 2.3.1).
-fn client_of(headers: &HeaderMap) -> Result<Map<String, Value>, Refusal> {
-    let (scheme, pair) = text(headers, "authorization").and_then(|value| value.split_once(' ')).unwrap_or_default();
+fn parse_basic_auth(headers: &HeaderMap) -> Result<Map<String, Value>, Refusal> {
+    let (scheme, pair) =
+        header_text(headers, "authorization").and_then(|value| value.split_once(' ')).unwrap_or_default();
     if !scheme.eq_ignore_ascii_case("basic") {
         return Ok(Map::new());
     }
@@ -226,7 +228,7 @@ fn client_of(headers: &HeaderMap) -> Result<Map<String, Value>, Refusal> {
 }
 
 /// Returns the headers that the core and audit devices may read, without tokens and other credentials.
-fn kept(headers: &HeaderMap) -> BTreeMap<String, String> {
+fn visible_headers(headers: &HeaderMap) -> BTreeMap<String, String> {
     let mut kept = BTreeMap::new();
     for (name, value) in headers {
         let name = name.as_str();
@@ -239,7 +241,7 @@ fn kept(headers: &HeaderMap) -> BTreeMap<String, String> {
     kept
 }
 
-fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+fn header_text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name).and_then(|value| value.to_str().ok())
 }
 
@@ -263,13 +265,13 @@ mod tests {
         request.body(()).unwrap().into_parts().0
     }
 
-    fn routed(method: &str, uri: &str, headers: &[(&str, &str)], body: &str) -> Result<Request, Refusal> {
+    fn route(method: &str, uri: &str, headers: &[(&str, &str)], body: &str) -> Result<Request, Refusal> {
         let parts = parts(method, uri, headers);
-        head(&parts)?.request("id".into(), &parts.headers, body.as_bytes(), Client::default())
+        parse_head(&parts)?.request("id".into(), &parts.headers, body.as_bytes(), Client::default())
     }
 
-    fn shown(method: &str, uri: &str, body: &str) -> String {
-        match routed(method, uri, &[("content-type", MERGE_PATCH)], body) {
+    fn describe_request(method: &str, uri: &str, body: &str) -> String {
+        match route(method, uri, &[("content-type", MERGE_PATCH)], body) {
             Ok(r) => format!("{:?} {} {}", r.operation, r.path, Value::Object(r.data)),
             Err(refusal) => format!("{:?}", refusal),
         }
@@ -292,7 +294,7 @@ mod tests {
             ("GET", "/v1/a/b%2Fc%20d+e%252F?x=a+b%2B", "", "Read a/b/c d+e%2F {\"x\":\"a b+\"}"),
         ];
         for (method, uri, body, expected) in table {
-            assert_eq!(shown(method, uri, body), expected, "{method} {uri}");
+            assert_eq!(describe_request(method, uri, body), expected, "{method} {uri}");
         }
     }
 
@@ -304,36 +306,40 @@ mod tests {
             ("/v1/a//../b", "/v1/a/../b"),
             ("/v1/%2F//a", "/v1/%2F/a"),
         ] {
-            let refusal = routed("GET", uri, &[], "").unwrap_err();
+            let refusal = route("GET", uri, &[], "").unwrap_err();
             assert_eq!(refusal, Refusal::Moved(better.into()), "{uri}");
         }
-        assert_eq!(shown("GET", "//v2//a", ""), "NoSuchPath");
+        assert_eq!(describe_request("GET", "//v2//a", ""), "NoSuchPath");
     }
 
     #[test]
     fn other_requests_than_those_of_the_api_are_refused() {
         for (method, uri) in [("GET", "/"), ("GET", "/v1"), ("GET", "/v2/a"), ("GET", "/ui/")] {
-            assert_eq!(shown(method, uri, ""), "NoSuchPath", "{uri}");
+            assert_eq!(describe_request(method, uri, ""), "NoSuchPath", "{uri}");
         }
         for method in ["OPTIONS", "TRACE", "FOO"] {
-            assert_eq!(shown(method, "/v1/a", ""), "NoSuchMethod");
+            assert_eq!(describe_request(method, "/v1/a", ""), "NoSuchMethod");
         }
         for uri in ["/v1/a/%zz", "/v1/a/%f", "/v1/a/%ff", "/v1/a?x=%", "/v1/a%00", "/v1/a/%2e%2e/b", "/v1/a?list=maybe"]
         {
-            assert!(shown("GET", uri, "").starts_with("Core(Invalid"), "{uri}: {}", shown("GET", uri, ""));
+            assert!(
+                describe_request("GET", uri, "").starts_with("Core(Invalid"),
+                "{uri}: {}",
+                describe_request("GET", uri, "")
+            );
         }
-        assert_eq!(shown("GET", &format!("/v1/{}", "a".repeat(9000)), ""), "TooLong(\"path\")");
-        let patch = routed("PATCH", "/v1/a", &[("content-type", "application/json")], "{}");
+        assert_eq!(describe_request("GET", &format!("/v1/{}", "a".repeat(9000)), ""), "TooLong(\"path\")");
+        let patch = route("PATCH", "/v1/a", &[("content-type", "application/json")], "{}");
         assert_eq!(patch.unwrap_err(), Refusal::MediaType("application/json".into()));
         assert!(
-            routed("PATCH", "/v1/a", &[("content-type", "application/merge-patch+json; charset=utf-8")], "{}").is_ok()
+            route("PATCH", "/v1/a", &[("content-type", "application/merge-patch+json; charset=utf-8")], "{}").is_ok()
         );
     }
 
     #[test]
     fn tokens_come_from_two_headers_and_are_bounded() {
         let token = |headers: &[(&str, &str)]| {
-            let token = routed("GET", "/v1/a", headers, "")?.token;
+            let token = route("GET", "/v1/a", headers, "")?.token;
             Ok(token.map(|token| token.danger_expose_text().to_string()))
         };
         assert_eq!(token(&[]), Ok(None));
@@ -352,7 +358,7 @@ mod tests {
         let basic = |value: &str| ("Authorization", format!("Basic {}", STANDARD.encode(value)));
         let data = |uri: &str, (name, value): (&str, String)| {
             let headers = [(name, value.as_str()), ("Content-Type", "application/x-www-form-urlencoded")];
-            routed("POST", uri, &headers, "code=c&client_id=x").map(|request| Value::Object(request.data))
+            route("POST", uri, &headers, "code=c&client_id=x").map(|request| Value::Object(request.data))
         };
         let place = "/v1/identity/oidc/provider/default/token";
         let both = serde_json::json!({"code": "c", "client_id": "a", "client_secret": "b:c d"});
@@ -365,7 +371,7 @@ mod tests {
 
     #[test]
     fn the_other_headers() {
-        let request = |headers: &[(&str, &str)]| routed("GET", "/v1/a", headers, "");
+        let request = |headers: &[(&str, &str)]| route("GET", "/v1/a", headers, "");
         let wrap = |value| request(&[("X-Vault-Wrap-TTL", value)]).map(|request| request.wrap_ttl);
         assert_eq!(wrap("60s"), Ok(Some(Duration::from_secs(60))));
         assert_eq!(wrap("0"), Ok(None));
@@ -389,7 +395,7 @@ mod tests {
     proptest! {
         #[test]
         fn plain_paths_pass_unchanged(path in "[a-zA-Z0-9_~-]{1,8}(/[a-zA-Z0-9_+*~-]{1,8}){0,4}/?") {
-            let request = routed("GET", &format!("/v1/{path}"), &[], "").unwrap();
+            let request = route("GET", &format!("/v1/{path}"), &[], "").unwrap();
             prop_assert_eq!(request.path, path);
         }
 
@@ -398,7 +404,7 @@ mod tests {
             if let Ok(uri) = format!("/v1/{path}").parse::<http::Uri>() {
                 let mut parts = parts("GET", "/v1/x", &[]);
                 parts.uri = uri;
-                if let Ok(head) = head(&parts) {
+                if let Ok(head) = parse_head(&parts) {
                     prop_assert!(!head.path.split('/').any(|part| part == ".." || part == "."));
                     prop_assert!(!head.path.contains("//") && !head.path.starts_with('/'));
                 }

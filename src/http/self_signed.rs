@@ -11,7 +11,7 @@ use crate::runtime::Entropy;
 
 /// A CA and a server certificate that it signed, as PEM.
 #[derive(Clone)]
-pub struct SelfSigned {
+pub struct SelfSignedCerts {
     /// The CA's certificate, for `VAULT_CACERT`.
     pub ca: String,
     /// The server's certificate.
@@ -26,23 +26,27 @@ pub struct SelfSigned {
 ///
 /// # Errors
 /// If a name is neither a host name nor an IP address.
-pub fn self_signed(entropy: &Entropy, names: &[String]) -> Result<SelfSigned, rcgen::Error> {
-    let ca_key = key(entropy)?;
-    let mut ca = params(entropy, "Holdfast development CA", Vec::new())?;
+pub fn self_signed(entropy: &Entropy, names: &[String]) -> Result<SelfSignedCerts, rcgen::Error> {
+    let ca_key = generate_key(entropy)?;
+    let mut ca = certificate_params(entropy, "Holdfast development CA", Vec::new())?;
     ca.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     ca.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let ca_cert = ca.self_signed(&ca_key)?;
-    let server_key = key(entropy)?;
+    let server_key = generate_key(entropy)?;
     let common_name = names.first().map_or("localhost", String::as_str);
-    let mut server = params(entropy, common_name, names.to_vec())?;
+    let mut server = certificate_params(entropy, common_name, names.to_vec())?;
     server.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     server.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     server.use_authority_key_identifier_extension = true;
     let cert = server.signed_by(&server_key, &Issuer::new(ca, ca_key))?;
-    Ok(SelfSigned { ca: ca_cert.pem(), cert: cert.pem(), key: server_key.serialize_pem() })
+    Ok(SelfSignedCerts { ca: ca_cert.pem(), cert: cert.pem(), key: server_key.serialize_pem() })
 }
 
-fn params(entropy: &Entropy, common_name: &str, names: Vec<String>) -> Result<CertificateParams, rcgen::Error> {
+fn certificate_params(
+    entropy: &Entropy,
+    common_name: &str,
+    names: Vec<String>,
+) -> Result<CertificateParams, rcgen::Error> {
     let mut params = CertificateParams::new(names)?;
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);
@@ -56,7 +60,7 @@ fn params(entropy: &Entropy, common_name: &str, names: Vec<String>) -> Result<Ce
 }
 
 /// Returns an Ed25519 key from a 32-byte seed in PKCS#8 (RFC 8410).
-fn key(entropy: &Entropy) -> Result<KeyPair, rcgen::Error> {
+fn generate_key(entropy: &Entropy) -> Result<KeyPair, rcgen::Error> {
     let mut der = ED25519_PKCS8.to_vec();
     der.extend_from_slice(&entropy.bytes::<32>());
     KeyPair::from_pkcs8_der_and_sign_algo(&PrivatePkcs8KeyDer::from(der), &rcgen::PKCS_ED25519)

@@ -36,17 +36,17 @@ pub struct Tls {
     http2: bool,
     disk: Disk,
     clock: Clock,
-    current: RwLock<Material>,
+    current: RwLock<LoadedTls>,
 }
 
-struct Material {
+struct LoadedTls {
     config: Arc<ServerConfig>,
     /// Expiry of the first certificate of the chain, in seconds since 1970.
-    end: Option<i64>,
+    expires_at: Option<i64>,
 }
 
 /// Files that were read and checked, but are not in use yet.
-pub struct Staged(Material);
+pub struct StagedTls(LoadedTls);
 
 impl Tls {
     /// Loads certificate, key and client CA.
@@ -58,17 +58,17 @@ impl Tls {
         Ok(Tls { options, http2, disk, clock, current: RwLock::new(material) })
     }
 
-    /// Reads and checks all files again. They are used from [`Tls::take`] on.
+    /// Reads and checks all files again. They are used from [`Tls::activate`] on.
     ///
     /// # Errors
     /// If a file is unusable; the error names it.
-    pub async fn stage(&self) -> Result<Staged, TlsError> {
-        build(&self.options, self.http2, &self.disk, &self.clock).await.map(Staged)
+    pub async fn stage(&self) -> Result<StagedTls, TlsError> {
+        build(&self.options, self.http2, &self.disk, &self.clock).await.map(StagedTls)
     }
 
     /// Uses the new files for new connections. Sessions of the old ones cannot be resumed, because their session store
     /// is dropped.
-    pub fn take(&self, staged: Staged) {
+    pub fn activate(&self, staged: StagedTls) {
         *self.current.write().unwrap_or_else(PoisonError::into_inner) = staged.0;
     }
 
@@ -78,22 +78,22 @@ impl Tls {
     }
 
     /// Returns the time at which the certificate expires, in seconds since 1970.
-    pub fn end(&self) -> Option<i64> {
-        self.current.read().unwrap_or_else(PoisonError::into_inner).end
+    pub fn expires_at(&self) -> Option<i64> {
+        self.current.read().unwrap_or_else(PoisonError::into_inner).expires_at
     }
 }
 
-async fn build(options: &listener::Tls, http2: bool, disk: &Disk, clock: &Clock) -> Result<Material, TlsError> {
-    let chain = certificates(disk, "tls_cert_file", &options.cert_file).await?;
-    let end = chain.iter().filter_map(end_of).min();
-    let key = private_key(disk, &options.key_file).await?;
-    let provider = Arc::new(provider(&options.cipher_suites));
+async fn build(options: &listener::Tls, http2: bool, disk: &Disk, clock: &Clock) -> Result<LoadedTls, TlsError> {
+    let chain = load_certificates(disk, "tls_cert_file", &options.cert_file).await?;
+    let end = chain.iter().filter_map(certificate_expiry).min();
+    let key = load_private_key(disk, &options.key_file).await?;
+    let provider = Arc::new(crypto_provider(&options.cipher_suites));
     let builder = ServerConfig::builder_with_details(Arc::clone(&provider), Arc::new(clock.clone()))
-        .with_protocol_versions(&versions(options))
+        .with_protocol_versions(&protocol_versions(options))
         .map_err(TlsError::Suites)?;
-    let builder = match client_cas(options, disk).await? {
+    let builder = match load_client_cas(options, disk).await? {
         None if options.client_auth == ClientAuth::None => builder.with_no_client_auth(),
-        None => builder.with_client_cert_verifier(Arc::new(Anybody(provider))),
+        None => builder.with_client_cert_verifier(Arc::new(AnyClientCert(provider))),
         Some((path, trusted)) => {
             let mut roots = RootCertStore::empty();
             for certificate in &trusted {
@@ -109,7 +109,7 @@ async fn build(options: &listener::Tls, http2: bool, disk: &Disk, clock: &Clock)
                 path: path.clone(),
                 reason: error.to_string(),
             })?;
-            builder.with_client_cert_verifier(Arc::new(Clients { web, trusted }))
+            builder.with_client_cert_verifier(Arc::new(TrustedClientCert { web, trusted }))
         }
     };
     let mut config = builder.with_single_cert(chain, key).map_err(|error| {
@@ -117,22 +117,22 @@ async fn build(options: &listener::Tls, http2: bool, disk: &Disk, clock: &Clock)
             rustls::Error::InconsistentKeys(_) => ("tls_key_file", &options.key_file),
             _ => ("tls_cert_file", &options.cert_file),
         };
-        TlsError::Content { key, path: path.clone(), reason: describe(&error.to_string()) }
+        TlsError::Content { key, path: path.clone(), reason: explain_tls_error(&error.to_string()) }
     })?;
     config.alpn_protocols = match http2 {
         true => vec![ALPN_HTTP2.to_vec(), b"http/1.1".to_vec()],
         false => vec![b"http/1.1".to_vec()],
     };
-    Ok(Material { config: Arc::new(config), end })
+    Ok(LoadedTls { config: Arc::new(config), expires_at: end })
 }
 
-fn end_of(certificate: &CertificateDer<'static>) -> Option<i64> {
+fn certificate_expiry(certificate: &CertificateDer<'static>) -> Option<i64> {
     let (_, certificate) = X509Certificate::from_der(certificate).ok()?;
     Some(certificate.validity().not_after.timestamp())
 }
 
 /// Returns the authorities that have to sign client certificates if these are required, and the file with them.
-async fn client_cas(
+async fn load_client_cas(
     options: &listener::Tls,
     disk: &Disk,
 ) -> Result<Option<(PathBuf, Vec<CertificateDer<'static>>)>, TlsError> {
@@ -141,12 +141,12 @@ async fn client_cas(
         ClientAuth::Optional(Some(path)) => (path, false),
         ClientAuth::Required(path) => (path, true),
     };
-    let trusted = certificates(disk, "tls_client_ca_file", path).await?;
+    let trusted = load_certificates(disk, "tls_client_ca_file", path).await?;
     Ok(required.then(|| (path.clone(), trusted)))
 }
 
 /// Explains a TLS error to the operator who created the certificate.
-pub(super) fn describe(error: &str) -> String {
+pub(super) fn explain_tls_error(error: &str) -> String {
     match error.contains("UnsupportedCertVersion") {
         true => "the certificate has X.509 version 1; create one with version 3 (openssl x509 -req ... -extfile FILE)"
             .into(),
@@ -157,12 +157,12 @@ pub(super) fn describe(error: &str) -> String {
 /// Verifies client certificates like the web PKI, but also accepts a self-signed certificate that is itself in
 /// `tls_client_ca_file`. `openssl req -x509` creates such certificates with the CA flag, and Go's servers accept them.
 #[derive(Debug)]
-struct Clients {
+struct TrustedClientCert {
     web: Arc<dyn ClientCertVerifier>,
     trusted: Vec<CertificateDer<'static>>,
 }
 
-impl ClientCertVerifier for Clients {
+impl ClientCertVerifier for TrustedClientCert {
     fn verify_client_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -214,9 +214,9 @@ impl ClientCertVerifier for Clients {
 /// Accepts every certificate whose private key the client has, and clients without one. The auth method `cert` verifies
 /// the certificate, because each of its roles trusts another authority.
 #[derive(Debug)]
-struct Anybody(Arc<CryptoProvider>);
+struct AnyClientCert(Arc<CryptoProvider>);
 
-impl ClientCertVerifier for Anybody {
+impl ClientCertVerifier for AnyClientCert {
     fn verify_client_cert(
         &self,
         _end_entity: &CertificateDer<'_>,
@@ -261,7 +261,11 @@ async fn read(disk: &Disk, key: &'static str, path: &Path) -> Result<bytes::Byte
     disk.read(path).await.map_err(|error| TlsError::File { key, path: path.to_path_buf(), error })
 }
 
-async fn certificates(disk: &Disk, key: &'static str, path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
+async fn load_certificates(
+    disk: &Disk,
+    key: &'static str,
+    path: &Path,
+) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let bytes = read(disk, key, path).await?;
     let content = |reason: String| TlsError::Content { key, path: path.to_path_buf(), reason };
     let chain: Vec<_> = CertificateDer::pem_slice_iter(&bytes)
@@ -273,7 +277,7 @@ async fn certificates(disk: &Disk, key: &'static str, path: &Path) -> Result<Vec
     }
 }
 
-async fn private_key(disk: &Disk, path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
+async fn load_private_key(disk: &Disk, path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
     let bytes = read(disk, "tls_key_file", path).await?;
     PrivateKeyDer::from_pem_slice(&bytes).map_err(|error| TlsError::Content {
         key: "tls_key_file",
@@ -288,7 +292,7 @@ async fn private_key(disk: &Disk, path: &Path) -> Result<PrivateKeyDer<'static>,
     })
 }
 
-fn versions(options: &listener::Tls) -> Vec<&'static SupportedProtocolVersion> {
+fn protocol_versions(options: &listener::Tls) -> Vec<&'static SupportedProtocolVersion> {
     match (options.min_version, options.max_version) {
         (TlsVersion::Tls13, _) => vec![&rustls::version::TLS13],
         (_, TlsVersion::Tls12) => vec![&rustls::version::TLS12],
@@ -298,7 +302,7 @@ fn versions(options: &listener::Tls) -> Vec<&'static SupportedProtocolVersion> {
 
 /// Returns aws-lc with the requested suites in our order of preference. The suites of TLS 1.3 are always enabled, as
 /// in Go.
-fn provider(names: &[String]) -> CryptoProvider {
+fn crypto_provider(names: &[String]) -> CryptoProvider {
     let mut provider = aws_lc_rs::default_provider();
     provider.cipher_suites.retain(|suite| {
         let is_named = |name: &String| suite.suite().as_str() == Some(name.as_str());

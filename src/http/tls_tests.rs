@@ -22,8 +22,8 @@ impl Files {
         self.runtime.disk.replace(&self.path(name), text.to_string().into()).await.unwrap();
     }
 
-    async fn write_pair(&self, seed: u64) -> self_signed::SelfSigned {
-        let made = self_signed::self_signed(&Entropy::seeded_u64(seed), &["localhost".to_string()]).unwrap();
+    async fn write_pair(&self, seed: u64) -> self_signed::SelfSignedCerts {
+        let made = self_signed::generate(&Entropy::seeded_u64(seed), &["localhost".to_string()]).unwrap();
         self.write("cert.pem", &made.cert).await;
         self.write("key.pem", &made.key).await;
         self.write("ca.pem", &made.ca).await;
@@ -56,7 +56,7 @@ async fn errors_name_the_file_or_the_key() {
     files.write_pair(1).await;
     files.write("key.pem", "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n").await;
     assert!(files.error(files.options()).await.contains("key.pem: the private key is encrypted"));
-    let other = self_signed::self_signed(&Entropy::seeded_u64(2), &["localhost".to_string()]).unwrap();
+    let other = self_signed::generate(&Entropy::seeded_u64(2), &["localhost".to_string()]).unwrap();
     files.write("key.pem", &other.key).await;
     let error = files.error(files.options()).await;
     assert!(error.starts_with("tls_key_file") && error.contains("key.pem"), "{error}");
@@ -70,7 +70,7 @@ async fn errors_name_the_file_or_the_key() {
 #[tokio::test]
 async fn only_the_configured_versions_and_suites_are_used() {
     let suites = |names: &[&str]| {
-        let provider = provider(&names.iter().map(ToString::to_string).collect::<Vec<_>>());
+        let provider = crypto_provider(&names.iter().map(ToString::to_string).collect::<Vec<_>>());
         provider.cipher_suites.iter().filter(|suite| suite.tls13().is_none()).count()
     };
     assert_eq!([suites(&[]), suites(&["TLS_AES_128_GCM_SHA256"])], [6, 0]);
@@ -78,12 +78,15 @@ async fn only_the_configured_versions_and_suites_are_used() {
         assert_eq!(suites(&[name]), usize::from(name.contains("_ECDHE_")), "{name}");
     }
     let options = listener::Tls::new("c".into(), "k".into());
-    assert_eq!(versions(&options).len(), 2);
+    assert_eq!(protocol_versions(&options).len(), 2);
     assert_eq!(
-        versions(&listener::Tls { max_version: TlsVersion::Tls12, ..options.clone() }),
+        protocol_versions(&listener::Tls { max_version: TlsVersion::Tls12, ..options.clone() }),
         [&rustls::version::TLS12]
     );
-    assert_eq!(versions(&listener::Tls { min_version: TlsVersion::Tls13, ..options }), [&rustls::version::TLS13]);
+    assert_eq!(
+        protocol_versions(&listener::Tls { min_version: TlsVersion::Tls13, ..options }),
+        [&rustls::version::TLS13]
+    );
 }
 
 #[tokio::test]
@@ -93,7 +96,7 @@ async fn a_reload_is_all_or_nothing() {
     let options = listener::Tls { client_auth: ClientAuth::Optional(Some(files.path("ca.pem"))), ..files.options() };
     let tls = files.load(options).await.unwrap();
     let first = tls.current();
-    assert_eq!(tls.end(), Some(4_733_510_400), "2120-01-01");
+    assert_eq!(tls.expires_at(), Some(4_733_510_400), "2120-01-01");
     // The new pair is valid, but the client CA is not, so nothing changes.
     files.write_pair(2).await;
     files.write("ca.pem", "nothing").await;
@@ -102,6 +105,6 @@ async fn a_reload_is_all_or_nothing() {
     files.write_pair(2).await;
     let staged = tls.stage().await.unwrap();
     assert!(Arc::ptr_eq(&first, &tls.current()));
-    tls.take(staged);
+    tls.activate(staged);
     assert!(!Arc::ptr_eq(&first, &tls.current()));
 }

@@ -10,16 +10,16 @@ const WITH_CAPITALS: [&str; 3] = ["auth_approle_", "auth_jwt_", "auth_oidc_"];
 pub(super) const HASHED: [&str; 2] = ["auth_approle_", "auth_cert_"];
 
 /// Returns the name of an entity or a group in the form for comparisons.
-pub fn fold(name: &str) -> String {
+pub fn normalize_name(name: &str) -> String {
     name.to_lowercase()
 }
 
 /// Returns the name of an alias in the form of the plain index at this mount. Names must be equal exactly if the auth
 /// method treats them as equal, so that two users never share a name, and one user never has two.
-pub fn fold_at(accessor: &str, name: &str) -> String {
+pub fn normalize_alias_name(accessor: &str, name: &str) -> String {
     match WITH_CAPITALS.iter().any(|kind| accessor.starts_with(kind)) {
         true => name.to_string(),
-        false => fold(name),
+        false => normalize_name(name),
     }
 }
 
@@ -37,7 +37,11 @@ mod tests {
             ("auth_userpass_0a1b2c3d", false),
             ("auth_token_0a1b2c3d", false),
         ] {
-            assert_eq!(fold_at(accessor, "Ann") != fold_at(accessor, "ann"), counts, "{accessor}");
+            assert_eq!(
+                normalize_alias_name(accessor, "Ann") != normalize_alias_name(accessor, "ann"),
+                counts,
+                "{accessor}"
+            );
         }
     }
 }

@@ -8,19 +8,19 @@ use crate::state::SharedState;
 use crate::state::views::View;
 
 /// Cache of the cluster's entities and groups.
-pub struct Entities {
+pub struct EntityCache {
     pub(super) runtime: Runtime,
     pub(super) state: SharedState,
     pub(super) entities: View<Entity>,
     pub(super) groups: View<Group>,
 }
 
-impl Entities {
+impl EntityCache {
     /// Creates an empty cache of the records in `state`.
-    pub fn new(runtime: Runtime, state: SharedState) -> Entities {
+    pub fn new(runtime: Runtime, state: SharedState) -> EntityCache {
         let entities = View::new(|key, bytes| Ok(codec::decode(key, bytes)?), runtime.limits.view_bytes);
         let groups = View::new(|key, bytes| Ok(codec::decode(key, bytes)?), runtime.limits.view_bytes);
-        Entities { runtime, state, entities, groups }
+        EntityCache { runtime, state, entities, groups }
     }
 
     /// Marks the cached record at `key` as outdated; `None` marks all.

@@ -4,33 +4,37 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::backend;
 use crate::barrier::BarrierTxn;
-use crate::identity::cache::Entities;
+use crate::identity::cache::EntityCache;
 use crate::identity::{Alias, Entity, Group, store, template};
 use crate::limits;
 use crate::logical::{Error, Result};
 use crate::mounts::table::Mount;
-use crate::state::Unsealed;
-use crate::state::views::Found;
+use crate::state::UnsealedKeys;
+use crate::state::views::VersionedRecord;
 
 /// The entity of a token, with its groups and policies. All fields are empty for a token without an entity.
 #[derive(Default)]
 pub(crate) struct Identity {
     /// Policies in addition to those of the token.
     pub policies: Vec<String>,
-    pub entity: Option<Found<Entity>>,
+    pub entity: Option<VersionedRecord<Entity>>,
     /// Groups of the entity, and the groups above them.
-    pub groups: Vec<Found<Group>>,
+    pub groups: Vec<VersionedRecord<Group>>,
 }
 
 impl Identity {
     /// Returns the value of a name in a policy template.
-    pub(crate) fn value(&self, name: &str) -> Option<String> {
-        template::value(name, &self.entity.as_ref()?.record, self.groups.iter().map(|group| &*group.record))
+    pub(crate) fn template_value(&self, name: &str) -> Option<String> {
+        template::resolve_placeholder(
+            name,
+            &self.entity.as_ref()?.record,
+            self.groups.iter().map(|group| &*group.record),
+        )
     }
 }
 
 /// Returns a name for a new entity. It must be unique, because policies may contain it in paths.
-pub(crate) async fn new_name(txn: &mut BarrierTxn, id: &str) -> Result<String> {
+pub(crate) async fn unique_entity_name(txn: &mut BarrierTxn, id: &str) -> Result<String> {
     let short = format!("entity_{}", &id[..8]);
     let taken = store::entity_by_name(txn, &short).await?.is_some();
     Ok(if taken { format!("entity_{id}") } else { short })
@@ -41,7 +45,7 @@ fn too_many_groups(limit: usize) -> Error {
     Error::Forbidden(format!("permission denied: the entity is in more than {limit} groups"))
 }
 
-impl Entities {
+impl EntityCache {
     /// Returns the entity of a login, and creates it at the first login. Its external groups become those that the auth
     /// method reports. Only a new alias gets the custom metadata, which operators may change later.
     pub(crate) async fn entity_of_login(
@@ -59,7 +63,7 @@ impl Entities {
             Some(entity) => entity.clone(),
             None => {
                 let id = entropy.uuid();
-                let name = new_name(txn, &id).await?;
+                let name = unique_entity_name(txn, &id).await?;
                 Entity { id, name, created: now, updated: now, ..Entity::default() }
             }
         };
@@ -113,7 +117,7 @@ impl Entities {
     }
 
     /// Returns all groups of an entity that this transaction may have created or changed.
-    pub(crate) async fn groups_of_new(&self, txn: &mut BarrierTxn, entity: &Entity) -> Result<Vec<Group>> {
+    pub(crate) async fn groups_in_txn(&self, txn: &mut BarrierTxn, entity: &Entity) -> Result<Vec<Group>> {
         let (mut seen, mut next) = (BTreeSet::new(), entity.groups.clone());
         let mut groups = Vec::new();
         while let Some(id) = next.pop() {
@@ -131,17 +135,17 @@ impl Entities {
     }
 
     /// Returns the policies of such an entity, for the response to a login.
-    pub(crate) async fn policies_of_new(&self, txn: &mut BarrierTxn, entity: &Entity) -> Result<Vec<String>> {
-        let groups = self.groups_of_new(txn, entity).await?;
+    pub(crate) async fn policies_in_txn(&self, txn: &mut BarrierTxn, entity: &Entity) -> Result<Vec<String>> {
+        let groups = self.groups_in_txn(txn, entity).await?;
         let all = entity.policies.iter().chain(groups.iter().flat_map(|group| &group.policies));
         Ok(all.cloned().collect::<BTreeSet<String>>().into_iter().collect())
     }
 
     /// Returns an entity with its groups and all groups above them. The records join the read set. Returns `None` if
     /// the entity is disabled or deleted; then its tokens have no permissions.
-    pub(crate) async fn identity_now(
+    pub(crate) async fn load_identity(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         entity: &str,
     ) -> Result<Option<Identity>> {
@@ -156,7 +160,7 @@ impl Entities {
             found = self.entities.get(state, keyring, &key).await?;
         }
         let Some(found) = found else { return Ok(None) };
-        txn.below().expect(&key, found.revision);
+        txn.raw_txn().expect_revision(&key, found.revision);
         if found.record.disabled {
             return Ok(None);
         }
@@ -172,7 +176,7 @@ impl Entities {
                 if groups.len() == limits::GROUPS_OF_AN_ENTITY {
                     return Err(too_many_groups(limits::GROUPS_OF_AN_ENTITY));
                 }
-                txn.below().expect(&key, found.revision);
+                txn.raw_txn().expect_revision(&key, found.revision);
                 policies.extend(found.record.policies.iter().cloned());
                 next.extend(found.record.parents.iter().cloned());
                 groups.push(found);

@@ -22,16 +22,16 @@ pub fn group_key(id: &str) -> Bytes {
 }
 
 fn entity_name_key(name: &str) -> Bytes {
-    schema::key(Kind::EntityName, alias::fold(name).as_bytes())
+    schema::key(Kind::EntityName, alias::normalize_name(name).as_bytes())
 }
 
 fn group_name_key(name: &str) -> Bytes {
-    schema::key(Kind::GroupName, alias::fold(name).as_bytes())
+    schema::key(Kind::GroupName, alias::normalize_name(name).as_bytes())
 }
 
 /// Returns the index key of an alias, by mount and name.
 fn alias_key(kind: Kind, accessor: &str, name: &str) -> Bytes {
-    schema::key(kind, format!("{accessor}\0{}", alias::fold_at(accessor, name)).as_bytes())
+    schema::key(kind, format!("{accessor}\0{}", alias::normalize_alias_name(accessor, name)).as_bytes())
 }
 
 /// Returns the index key of an entity's alias at a mount of [`alias::HASHED`]; `None` for other mounts. No accessor begins
@@ -48,7 +48,7 @@ fn writes_hashes(txn: &BarrierTxn) -> bool {
 
 /// Returns the index key under which this transaction writes an alias. A plain key that a hashed one replaces is left to
 /// [`hash_alias_keys`]: it may belong to another alias, whose name differs only in case.
-fn written_alias_key(txn: &BarrierTxn, kind: Kind, alias: &Alias) -> Bytes {
+fn alias_key_to_write(txn: &BarrierTxn, kind: Kind, alias: &Alias) -> Bytes {
     let (accessor, name) = (&alias.mount_accessor, &alias.name);
     let hashed = hashed_alias_key(txn, accessor, name).filter(|_| kind == Kind::EntityAlias && writes_hashes(txn));
     hashed.unwrap_or_else(|| alias_key(kind, accessor, name))
@@ -77,7 +77,11 @@ async fn read<T: Record>(txn: &mut BarrierTxn, key: &[u8]) -> Result<Option<T>, 
 }
 
 /// Reads the record to which an index entry points.
-async fn led<T: Record>(txn: &mut BarrierTxn, index: Bytes, key: fn(&str) -> Bytes) -> Result<Option<T>, BarrierError> {
+async fn read_via_index<T: Record>(
+    txn: &mut BarrierTxn,
+    index: Bytes,
+    key: fn(&str) -> Bytes,
+) -> Result<Option<T>, BarrierError> {
     let Some(id) = txn.get(&index).await? else { return Ok(None) };
     read(txn, &key(&String::from_utf8_lossy(&id))).await
 }
@@ -92,21 +96,23 @@ pub async fn entity(txn: &mut BarrierTxn, id: &str) -> Result<Option<Entity>, Ba
 
 /// Returns the entity with this name.
 pub async fn entity_by_name(txn: &mut BarrierTxn, name: &str) -> Result<Option<Entity>, BarrierError> {
-    led(txn, entity_name_key(name), entity_key).await
+    read_via_index(txn, entity_name_key(name), entity_key).await
 }
 
 /// Returns the entity with this alias.
 pub async fn entity_by_alias(txn: &mut BarrierTxn, accessor: &str, name: &str) -> Result<Option<Entity>, BarrierError> {
     let plain = alias_key(Kind::EntityAlias, accessor, name);
-    let Some(hashed) = hashed_alias_key(txn, accessor, name) else { return led(txn, plain, entity_key).await };
+    let Some(hashed) = hashed_alias_key(txn, accessor, name) else {
+        return read_via_index(txn, plain, entity_key).await;
+    };
     // Both keys are read in every version, because the version may rise during this transaction. Either may be outdated.
     let is_exact = writes_hashes(txn);
     let is_same = |alias: &Alias| match is_exact {
         true => alias.name == name,
-        false => alias::fold_at(accessor, &alias.name) == alias::fold_at(accessor, name),
+        false => alias::normalize_alias_name(accessor, &alias.name) == alias::normalize_alias_name(accessor, name),
     };
     for index in [hashed, plain] {
-        let found: Option<Entity> = led(txn, index, entity_key).await?;
+        let found: Option<Entity> = read_via_index(txn, index, entity_key).await?;
         if found.as_ref().is_some_and(|entity| entity.alias_at(accessor).is_some_and(is_same)) {
             return Ok(found);
         }
@@ -128,7 +134,7 @@ pub(crate) async fn hash_alias_keys(txn: &mut BarrierTxn, page: usize) -> Result
             for alias in
                 aliases.iter().filter(|alias| alias_key(Kind::EntityAlias, &alias.mount_accessor, &alias.name) == *key)
             {
-                txn.put(written_alias_key(txn, Kind::EntityAlias, alias), id);
+                txn.put(alias_key_to_write(txn, Kind::EntityAlias, alias), id);
             }
             txn.delete(key.clone());
         }
@@ -141,7 +147,7 @@ pub(crate) async fn hash_alias_keys(txn: &mut BarrierTxn, page: usize) -> Result
 
 /// Returns the entity that has the alias with this id.
 pub async fn entity_by_alias_id(txn: &mut BarrierTxn, id: &str) -> Result<Option<Entity>, BarrierError> {
-    let found: Option<Entity> = led(txn, alias_id_key(id), entity_key).await?;
+    let found: Option<Entity> = read_via_index(txn, alias_id_key(id), entity_key).await?;
     Ok(found.filter(|entity| entity.aliases.iter().any(|alias| alias.id == id)))
 }
 
@@ -157,17 +163,17 @@ pub async fn group(txn: &mut BarrierTxn, id: &str) -> Result<Option<Group>, Barr
 
 /// Returns the group with this name.
 pub async fn group_by_name(txn: &mut BarrierTxn, name: &str) -> Result<Option<Group>, BarrierError> {
-    led(txn, group_name_key(name), group_key).await
+    read_via_index(txn, group_name_key(name), group_key).await
 }
 
 /// Returns the group with this alias.
 pub async fn group_by_alias(txn: &mut BarrierTxn, accessor: &str, name: &str) -> Result<Option<Group>, BarrierError> {
-    led(txn, alias_key(Kind::GroupAlias, accessor, name), group_key).await
+    read_via_index(txn, alias_key(Kind::GroupAlias, accessor, name), group_key).await
 }
 
 /// Returns the group that has the alias with this id.
 pub async fn group_by_alias_id(txn: &mut BarrierTxn, id: &str) -> Result<Option<Group>, BarrierError> {
-    let found: Option<Group> = led(txn, alias_id_key(id), group_key).await?;
+    let found: Option<Group> = read_via_index(txn, alias_id_key(id), group_key).await?;
     Ok(found.filter(|group| group.alias.as_ref().is_some_and(|alias| alias.id == id)))
 }
 
@@ -176,14 +182,14 @@ pub async fn group_by_alias_id(txn: &mut BarrierTxn, id: &str) -> Result<Option<
 pub fn change_entity(txn: &mut BarrierTxn, old: Option<&Entity>, new: Option<&Entity>) {
     if let Some(old) = old {
         txn.delete(entity_name_key(&old.name));
-        old.aliases.iter().for_each(|alias| forget_alias(txn, Kind::EntityAlias, alias));
+        old.aliases.iter().for_each(|alias| unindex_alias(txn, Kind::EntityAlias, alias));
         old.groups.iter().for_each(|group| txn.delete(member_key(group, &old.id)));
         old.merged.iter().for_each(|merged| txn.delete(alias_id_key(merged)));
         txn.delete(entity_key(&old.id));
     }
     if let Some(new) = new {
         txn.put(entity_name_key(&new.name), new.id.as_bytes());
-        new.aliases.iter().for_each(|alias| note_alias(txn, Kind::EntityAlias, alias, &new.id));
+        new.aliases.iter().for_each(|alias| index_alias(txn, Kind::EntityAlias, alias, &new.id));
         new.groups.iter().for_each(|group| txn.put(member_key(group, &new.id), b""));
         new.merged.iter().for_each(|merged| txn.put(alias_id_key(merged), new.id.as_bytes()));
         txn.put(entity_key(&new.id), &codec::encode(new));
@@ -194,23 +200,23 @@ pub fn change_entity(txn: &mut BarrierTxn, old: Option<&Entity>, new: Option<&En
 pub fn change_group(txn: &mut BarrierTxn, old: Option<&Group>, new: Option<&Group>) {
     if let Some(old) = old {
         txn.delete(group_name_key(&old.name));
-        old.alias.iter().for_each(|alias| forget_alias(txn, Kind::GroupAlias, alias));
+        old.alias.iter().for_each(|alias| unindex_alias(txn, Kind::GroupAlias, alias));
         txn.delete(group_key(&old.id));
     }
     if let Some(new) = new {
         txn.put(group_name_key(&new.name), new.id.as_bytes());
-        new.alias.iter().for_each(|alias| note_alias(txn, Kind::GroupAlias, alias, &new.id));
+        new.alias.iter().for_each(|alias| index_alias(txn, Kind::GroupAlias, alias, &new.id));
         txn.put(group_key(&new.id), &codec::encode(new));
     }
 }
 
-fn note_alias(txn: &mut BarrierTxn, kind: Kind, alias: &Alias, of: &str) {
-    txn.put(written_alias_key(txn, kind, alias), of.as_bytes());
+fn index_alias(txn: &mut BarrierTxn, kind: Kind, alias: &Alias, of: &str) {
+    txn.put(alias_key_to_write(txn, kind, alias), of.as_bytes());
     txn.put(alias_id_key(&alias.id), of.as_bytes());
 }
 
-fn forget_alias(txn: &mut BarrierTxn, kind: Kind, alias: &Alias) {
-    txn.delete(written_alias_key(txn, kind, alias));
+fn unindex_alias(txn: &mut BarrierTxn, kind: Kind, alias: &Alias) {
+    txn.delete(alias_key_to_write(txn, kind, alias));
     txn.delete(alias_id_key(&alias.id));
 }
 
@@ -223,10 +229,10 @@ mod tests {
     const CERT: &str = "auth_cert_0a1b2c3d";
 
     fn begin(store: &Store, cluster_version: u32) -> BarrierTxn {
-        store.begin().hashing_names(NameHashing { salt: [7; 32], cluster_version })
+        store.begin().with_name_hashing(NameHashing { salt: [7; 32], cluster_version })
     }
 
-    fn named(id: &str, name: &str) -> Entity {
+    fn entity_with_alias(id: &str, name: &str) -> Entity {
         let alias =
             Alias { id: format!("of {id}"), name: name.into(), mount_accessor: CERT.into(), ..Alias::default() };
         Entity { id: id.into(), name: id.into(), aliases: vec![alias], ..Entity::default() }
@@ -239,32 +245,33 @@ mod tests {
     }
 
     /// Returns the id of the alias's entity; empty if there is none.
-    async fn owner(store: &Store, version: u32, name: &str) -> String {
+    async fn alias_owner(store: &Store, version: u32, name: &str) -> String {
         entity_by_alias(&mut begin(store, version), CERT, name).await.unwrap().unwrap_or_default().id
     }
 
     #[tokio::test]
     async fn aliases_are_right_before_and_after_their_keys_are_hashed() {
         let mut store = Store::new().await;
-        let (first, second, renamed) = (named("1", "Admin"), named("2", "admin"), named("3", "ann"));
+        let (first, second, renamed) =
+            (entity_with_alias("1", "Admin"), entity_with_alias("2", "admin"), entity_with_alias("3", "ann"));
         for entity in [&first, &renamed] {
             change(&mut store, 3, None, Some(entity)).await;
         }
         assert!(!hash_alias_keys(&mut begin(&store, 3), 1).await.unwrap());
-        assert_eq!(owner(&store, 4, "admin").await, "");
+        assert_eq!(alias_owner(&store, 4, "admin").await, "");
         // Neither change may touch the plain key of `Admin`, or be undone by the plain key of `ann`.
         change(&mut store, 4, None, Some(&second)).await;
         change(&mut store, 4, Some(&second), Some(&second)).await;
-        change(&mut store, 4, Some(&renamed), Some(&named("3", "bob"))).await;
+        change(&mut store, 4, Some(&renamed), Some(&entity_with_alias("3", "bob"))).await;
         for is_left in [true, true, false] {
             for (name, id) in [("Admin", "1"), ("admin", "2"), ("ADMIN", ""), ("ann", ""), ("bob", "3")] {
-                assert_eq!(owner(&store, 4, name).await, id, "{name}");
+                assert_eq!(alias_owner(&store, 4, name).await, id, "{name}");
             }
             let mut txn = begin(&store, 4);
             assert_eq!(hash_alias_keys(&mut txn, 1).await.unwrap(), is_left);
             store.commit(txn).await;
         }
         assert!(store.keys().await.iter().all(|key| !String::from_utf8_lossy(key).contains(CERT)));
-        assert_eq!(owner(&store, 3, "Admin").await, "1", "a transaction that began before the version rose");
+        assert_eq!(alias_owner(&store, 3, "Admin").await, "1", "a transaction that began before the version rose");
     }
 }

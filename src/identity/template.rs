@@ -6,7 +6,7 @@ use super::{Entity, Group};
 
 /// Returns the value of a name such as `identity.entity.metadata.team`, if it exists. `groups` are all groups of the
 /// entity, including indirect ones.
-pub fn value<'a>(name: &str, entity: &Entity, groups: impl Iterator<Item = &'a Group>) -> Option<String> {
+pub fn resolve_placeholder<'a>(name: &str, entity: &Entity, groups: impl Iterator<Item = &'a Group>) -> Option<String> {
     let name = name.strip_prefix("identity.")?;
     if let Some(name) = name.strip_prefix("entity.") {
         return match name.split_once('.') {
@@ -15,7 +15,7 @@ pub fn value<'a>(name: &str, entity: &Entity, groups: impl Iterator<Item = &'a G
             Some(("metadata", key)) => entity.metadata.get(key).cloned(),
             Some(("aliases", rest)) => {
                 let (accessor, field) = rest.split_once('.')?;
-                of_alias(entity.alias_at(accessor)?, field)
+                alias_field(entity.alias_at(accessor)?, field)
             }
             _ => None,
         };
@@ -39,7 +39,7 @@ pub fn value<'a>(name: &str, entity: &Entity, groups: impl Iterator<Item = &'a G
     None
 }
 
-fn of_alias(alias: &super::Alias, field: &str) -> Option<String> {
+fn alias_field(alias: &super::Alias, field: &str) -> Option<String> {
     let in_map = |map: &BTreeMap<String, String>, key: &str| map.get(key).cloned();
     match field.split_once('.') {
         None if field == "id" => Some(alias.id.clone()),
@@ -74,7 +74,7 @@ mod tests {
             ..Entity::default()
         };
         let groups = [Group { id: "g-1".into(), name: "st.aff".into(), metadata: map("k", "v"), ..Group::default() }];
-        let value = |name: &str| value(name, &entity, groups.iter()).unwrap_or_default();
+        let value = |name: &str| resolve_placeholder(name, &entity, groups.iter()).unwrap_or_default();
         for (name, expected) in [
             ("identity.entity.id", "e-1"),
             ("identity.entity.name", "ann"),

@@ -17,10 +17,10 @@ const PROBATION: Duration = Duration::from_secs(300);
 
 /// The last readings of the node's clocks.
 #[derive(Default)]
-pub struct ExpiryClock(Mutex<Option<Seen>>);
+pub struct ExpiryClock(Mutex<Option<ClockReading>>);
 
 #[derive(Clone, Copy)]
-struct Seen {
+struct ClockReading {
     wall: UnixTime,
     boot: Duration,
     /// Boot time at which the current jump was first seen.
@@ -30,12 +30,12 @@ struct Seen {
 impl ExpiryClock {
     /// Returns the time, without jumps of the last five minutes.
     pub fn now(&self, clock: &Clock) -> UnixTime {
-        self.at(clock.now(), clock.boot())
+        self.time_from_readings(clock.now(), clock.boot())
     }
 
-    fn at(&self, wall: UnixTime, boot: Duration) -> UnixTime {
+    fn time_from_readings(&self, wall: UnixTime, boot: Duration) -> UnixTime {
         let mut seen = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let before = seen.unwrap_or(Seen { wall, boot, leapt: None });
+        let before = seen.unwrap_or(ClockReading { wall, boot, leapt: None });
         let expected = before.wall.plus(boot.saturating_sub(before.boot));
         let off = wall.since(expected).max(expected.since(wall));
         if off > LEAP && !crate::runtime::failpoint::mutant("clock-believed-at-once") {
@@ -47,11 +47,11 @@ impl ExpiryClock {
                 boot
             });
             if boot.saturating_sub(leapt) < PROBATION {
-                *seen = Some(Seen { leapt: Some(leapt), ..before });
+                *seen = Some(ClockReading { leapt: Some(leapt), ..before });
                 return expected;
             }
         }
-        *seen = Some(Seen { wall, boot, leapt: None });
+        *seen = Some(ClockReading { wall, boot, leapt: None });
         wall
     }
 }
@@ -64,7 +64,7 @@ mod tests {
     fn a_jump_counts_after_five_minutes() {
         let steady = ExpiryClock::default();
         let at = |wall: u64, boot: u64| {
-            let now = steady.at(UnixTime(0).plus(Duration::from_secs(wall)), Duration::from_secs(boot));
+            let now = steady.time_from_readings(UnixTime(0).plus(Duration::from_secs(wall)), Duration::from_secs(boot));
             now.seconds()
         };
         assert_eq!(at(1000, 0), 1000);

@@ -9,7 +9,7 @@ use crate::token::Hash;
 
 /// Time when a lease must end. `Now` and `Forced` sort before all times.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Due {
+pub enum DueTime {
     Now,
     /// Remove the lease now, even if its engine cannot revoke the secret.
     Forced,
@@ -17,100 +17,101 @@ pub enum Due {
     At(UnixTime),
 }
 
-impl Due {
+impl DueTime {
     /// The number in the storage key.
     const fn nanoseconds(self) -> i64 {
         match self {
-            Due::Now => 0,
-            Due::Forced => 1,
-            Due::At(at) => at.0,
+            DueTime::Now => 0,
+            DueTime::Forced => 1,
+            DueTime::At(at) => at.0,
         }
     }
 
     /// Returns the time at which the lease expires; `None` if it must end at once.
-    pub fn at(self) -> Option<UnixTime> {
+    pub fn expiry_time(self) -> Option<UnixTime> {
         match self {
-            Due::At(at) => Some(at),
-            Due::Now | Due::Forced => None,
+            DueTime::At(at) => Some(at),
+            DueTime::Now | DueTime::Forced => None,
         }
     }
 
-    fn of(nanoseconds: i64) -> Due {
+    fn from_nanoseconds(nanoseconds: i64) -> DueTime {
         match nanoseconds {
-            0 => Due::Now,
-            1 => Due::Forced,
-            at => Due::At(UnixTime(at)),
+            0 => DueTime::Now,
+            1 => DueTime::Forced,
+            at => DueTime::At(UnixTime(at)),
         }
     }
 }
 
 /// Returns the key of a lease's record. A prefix of an id gives a prefix of keys.
-pub fn record(id: &str) -> Bytes {
+pub fn record_key(id: &str) -> Bytes {
     key(Kind::Lease, &[NAMESPACE_ROOT.to_be_bytes().as_slice(), id.as_bytes()].concat())
 }
 
-/// Reverses [`record`].
-pub fn id_of(key: &[u8]) -> Option<&str> {
+/// Reverses [`record_key`].
+pub fn parse_id(key: &[u8]) -> Option<&str> {
     std::str::from_utf8(key.strip_prefix(&[Kind::Lease as u8])?.get(4..)?).ok()
 }
 
 /// Returns the key in the index by expiry, ordered by mount and time.
-pub fn due(mount: &MountId, due: Due, id: &str) -> Bytes {
-    timed(Kind::LeaseDue, mount, due.nanoseconds(), id)
+pub fn due_key(mount: &MountId, due: DueTime, id: &str) -> Bytes {
+    build_timed_key(Kind::LeaseDue, mount, due.nanoseconds(), id)
 }
 
 /// Returns the key in the index of retries, ordered by mount and time, for leases that could not be revoked.
-pub fn retry(mount: &MountId, at: UnixTime, id: &str) -> Bytes {
-    timed(Kind::LeaseRetry, mount, at.0, id)
+pub fn retry_key(mount: &MountId, at: UnixTime, id: &str) -> Bytes {
+    build_timed_key(Kind::LeaseRetry, mount, at.0, id)
 }
 
 /// Returns the lease's key in [`due`] or, after a failure, in [`retry`].
-pub fn place(lease: &Lease, id: &str) -> Bytes {
+pub fn schedule_key(lease: &Lease, id: &str) -> Bytes {
     match lease.failures {
-        0 => due(&lease.mount, Due::At(lease.expires), id),
-        _ => retry(&lease.mount, lease.retry, id),
+        0 => due_key(&lease.mount, DueTime::At(lease.expires), id),
+        _ => retry_key(&lease.mount, lease.retry, id),
     }
 }
 
 /// Returns mount, time and id; reverses [`due`] and [`retry`].
-pub fn parse_timed(key: &[u8]) -> Option<(MountId, Due, &str)> {
+pub fn parse_schedule_key(key: &[u8]) -> Option<(MountId, DueTime, &str)> {
     let mount = key.get(1..17)?.try_into().ok()?;
     let at = i64::from_be_bytes(key.get(17..25)?.try_into().ok()?);
-    Some((mount, Due::of(at), std::str::from_utf8(key.get(25..)?).ok()?))
+    Some((mount, DueTime::from_nanoseconds(at), std::str::from_utf8(key.get(25..)?).ok()?))
 }
 
 /// Returns the prefix of a mount's keys; `kind` is `Kind::LeaseDue` or `Kind::LeaseRetry`.
-pub fn of_mount(kind: Kind, mount: &MountId) -> Bytes {
+pub fn mount_prefix(kind: Kind, mount: &MountId) -> Bytes {
     key(kind, mount)
 }
 
 /// Returns the first of a mount's keys after those that are due at `now`.
-pub fn behind(kind: Kind, mount: &MountId, now: UnixTime) -> Bytes {
-    timed(kind, mount, now.0.saturating_add(1), "")
+pub fn due_range_end(kind: Kind, mount: &MountId, now: UnixTime) -> Bytes {
+    build_timed_key(kind, mount, now.0.saturating_add(1), "")
 }
 
 /// Returns the key in the index from a token to the leases that end with it.
-pub fn of_token(token: &Hash, mount: &MountId, id: &str) -> Bytes {
+pub fn token_index_key(token: &Hash, mount: &MountId, id: &str) -> Bytes {
     key(Kind::LeaseOfToken, &[token.as_slice(), mount, id.as_bytes()].concat())
 }
 
 /// Returns the prefix of a token's leases in that index.
-pub fn all_of_token(token: &Hash) -> Bytes {
+pub fn token_index_prefix(token: &Hash) -> Bytes {
     key(Kind::LeaseOfToken, token)
 }
 
-/// Returns mount and id; reverses [`of_token`].
-pub fn parse_of_token(key: &[u8]) -> Option<(MountId, &str)> {
+/// Returns mount and id; reverses [`token_index_key`].
+pub fn parse_token_index_key(key: &[u8]) -> Option<(MountId, &str)> {
     let mount = key.get(33..49)?.try_into().ok()?;
     Some((mount, std::str::from_utf8(key.get(49..)?).ok()?))
 }
 
 /// Returns whether a client or an operator has asked to end the lease.
 pub fn is_urgent(key: &[u8]) -> bool {
-    key.first() == Some(&(Kind::LeaseDue as u8)) && matches!(parse_timed(key), Some((_, Due::Now | Due::Forced, _)))
+    key.first() == Some(&(Kind::LeaseDue as u8))
+        && matches!(parse_schedule_key(key), Some((_, DueTime::Now | DueTime::Forced, _)))
 }
 
-fn timed(kind: Kind, mount: &MountId, at: i64, id: &str) -> Bytes {
+fn build_timed_key(kind: Kind, mount: &MountId, at: i64, id: &str) -> Bytes {
     key(kind, &[mount.as_slice(), &at.max(0).to_be_bytes(), id.as_bytes()].concat())
 }
 
@@ -121,16 +122,21 @@ mod tests {
     #[test]
     fn keys_can_be_parsed_and_sort_by_time() {
         let (mount, token, id) = ([7; 16], [9; 32], "database/creds/app/x");
-        assert_eq!(id_of(&record(id)), Some(id));
-        assert_eq!(parse_of_token(&of_token(&token, &mount, id)), Some((mount, id)));
-        let times = [Due::Now, Due::Forced, Due::At(UnixTime(1_700_000_000_000_000_000)), Due::At(UnixTime(i64::MAX))];
-        let keys = times.map(|time| due(&mount, time, id));
+        assert_eq!(parse_id(&record_key(id)), Some(id));
+        assert_eq!(parse_token_index_key(&token_index_key(&token, &mount, id)), Some((mount, id)));
+        let times = [
+            DueTime::Now,
+            DueTime::Forced,
+            DueTime::At(UnixTime(1_700_000_000_000_000_000)),
+            DueTime::At(UnixTime(i64::MAX)),
+        ];
+        let keys = times.map(|time| due_key(&mount, time, id));
         assert!(keys.is_sorted());
         for (key, time) in keys.iter().zip(times) {
-            assert_eq!(parse_timed(key), Some((mount, time, id)));
+            assert_eq!(parse_schedule_key(key), Some((mount, time, id)));
         }
         assert_eq!(keys.map(|key| is_urgent(&key)), [true, true, false, false]);
-        let now = behind(Kind::LeaseDue, &mount, UnixTime(1_700_000_000_000_000_000));
-        assert!(due(&mount, times[2], id) < now && now < due(&mount, times[3], id));
+        let now = due_range_end(Kind::LeaseDue, &mount, UnixTime(1_700_000_000_000_000_000));
+        assert!(due_key(&mount, times[2], id) < now && now < due_key(&mount, times[3], id));
     }
 }

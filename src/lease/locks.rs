@@ -5,25 +5,25 @@ use std::sync::{Mutex, PoisonError};
 
 /// Ids of the locked leases.
 #[derive(Default)]
-pub struct Claims(Mutex<BTreeSet<String>>);
+pub struct LeaseLocks(Mutex<BTreeSet<String>>);
 
 /// Lock on a lease. Dropping it unlocks the lease.
-pub struct Claim<'a> {
-    claims: &'a Claims,
+pub struct LeaseGuard<'a> {
+    locks: &'a LeaseLocks,
     id: String,
 }
 
-impl Claims {
+impl LeaseLocks {
     /// Locks the lease; `None` if it is locked already.
-    pub fn take(&self, id: &str) -> Option<Claim<'_>> {
+    pub fn try_lock(&self, id: &str) -> Option<LeaseGuard<'_>> {
         let is_free = self.0.lock().unwrap_or_else(PoisonError::into_inner).insert(id.to_string());
-        is_free.then(|| Claim { claims: self, id: id.to_string() })
+        is_free.then(|| LeaseGuard { locks: self, id: id.to_string() })
     }
 }
 
-impl Drop for Claim<'_> {
+impl Drop for LeaseGuard<'_> {
     fn drop(&mut self) {
-        self.claims.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.id);
+        self.locks.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.id);
     }
 }
 
@@ -33,10 +33,10 @@ mod tests {
 
     #[test]
     fn a_lease_is_claimed_once() {
-        let claims = Claims::default();
-        let claim = claims.take("a");
-        assert!(claim.is_some() && claims.take("a").is_none() && claims.take("b").is_some());
+        let claims = LeaseLocks::default();
+        let claim = claims.try_lock("a");
+        assert!(claim.is_some() && claims.try_lock("a").is_none() && claims.try_lock("b").is_some());
         drop(claim);
-        assert!(claims.take("a").is_some());
+        assert!(claims.try_lock("a").is_some());
     }
 }

@@ -3,9 +3,9 @@
 //! Everything about a lease is in storage, ordered by mount and time, so a new active node has nothing to load.
 //! `core/jobs/leases.rs` revokes expired leases through their engines.
 
-pub mod locks;
-pub mod keys;
 pub mod expiry_clock;
+pub mod keys;
+pub mod locks;
 pub mod store;
 
 use std::time::Duration;

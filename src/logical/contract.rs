@@ -8,20 +8,20 @@ use std::pin::pin;
 
 use serde_json::Value;
 
-use super::route::{Field, Kind, SELECTORS};
+use super::route::{Field, FieldKind, SELECTORS};
 use super::{Error, Request, Result};
 use crate::limits::fields::{self as limits, Size};
 
 /// The path and the fields of a row.
 #[derive(Clone, Copy, Debug)]
-pub struct Contract {
+pub struct EndpointContract {
     /// See [`Endpoint::path`](super::Endpoint::path).
     pub path: &'static str,
     /// See [`Endpoint::fields`](super::Endpoint::fields).
     pub fields: &'static [Field],
 }
 
-impl Contract {
+impl EndpointContract {
     /// Returns whether `path`, which matches the row, ends with a slash that the function does not see.
     pub fn ignores_slash(self, path: &str) -> bool {
         path.ends_with('/') && !self.path.ends_with("...}")
@@ -53,7 +53,7 @@ impl Contract {
     ///
     /// # Errors
     /// 400 if a field exceeds the limit of its kind, or if a write sets a field that is not supported.
-    pub fn admit(self, request: &Request) -> Result<Cow<'_, Request>> {
+    pub fn filter_request(self, request: &Request) -> Result<Cow<'_, Request>> {
         if request.data.is_empty() || self.field("*").is_some() {
             return Ok(Cow::Borrowed(request));
         }
@@ -78,7 +78,7 @@ impl Contract {
 
     /// Runs the function that serves `request`. A debug build reports if the function asks `request` for a field that
     /// the row does not declare, because the function would never get its value.
-    pub async fn watch<T>(self, request: &Request, function: impl Future<Output = T>) -> T {
+    pub async fn run_with_field_check<T>(self, request: &Request, function: impl Future<Output = T>) -> T {
         if !cfg!(debug_assertions) {
             return function.await;
         }
@@ -103,7 +103,7 @@ impl Contract {
 
 thread_local! {
     /// The address of the request whose function this thread polls, and its row.
-    static WATCHED: Cell<Option<(usize, Contract)>> = const { Cell::new(None) };
+    static WATCHED: Cell<Option<(usize, EndpointContract)>> = const { Cell::new(None) };
 }
 
 /// Begins the log line of [`report_undeclared`]. Tests search for it.
@@ -136,13 +136,13 @@ impl Field {
     }
 }
 
-impl Kind {
+impl FieldKind {
     /// Returns the limit for a field of this kind.
     pub fn limit(self) -> Size {
         match self {
-            Kind::Integer | Kind::Flag | Kind::Duration | Kind::Moment => limits::SCALAR,
-            Kind::Text => limits::TEXT,
-            Kind::List | Kind::Map | Kind::Any => limits::COLLECTION,
+            FieldKind::Integer | FieldKind::Flag | FieldKind::Duration | FieldKind::Moment => limits::SCALAR,
+            FieldKind::Text => limits::TEXT,
+            FieldKind::List | FieldKind::Map | FieldKind::Any => limits::COLLECTION,
         }
     }
 }
@@ -152,8 +152,8 @@ fn check_size(field: &Field, value: &Value) -> Result<()> {
         return Ok(());
     }
     let (limit, mut size) = (field.kind.limit(), Size::default());
-    measure(value, &mut size);
-    if let (Kind::List, Value::String(text)) = (field.kind, value) {
+    add_size(value, &mut size);
+    if let (FieldKind::List, Value::String(text)) = (field.kind, value) {
         size.entries = text.split(',').take(limit.entries + 1).count();
     }
     if size.bytes > limit.bytes {
@@ -166,20 +166,20 @@ fn check_size(field: &Field, value: &Value) -> Result<()> {
 }
 
 /// Adds the size of a value. The parser of the body has limited its depth.
-fn measure(value: &Value, size: &mut Size) {
+fn add_size(value: &Value, size: &mut Size) {
     match value {
         Value::Null | Value::Bool(_) => {}
         Value::Number(number) => size.bytes += number.as_str().len(),
         Value::String(text) => size.bytes += text.len(),
         Value::Array(values) => {
             size.entries += values.len();
-            values.iter().for_each(|value| measure(value, size));
+            values.iter().for_each(|value| add_size(value, size));
         }
         Value::Object(object) => {
             size.entries += object.len();
             for (name, value) in object {
                 size.bytes += name.len();
-                measure(value, size);
+                add_size(value, size);
             }
         }
     }
@@ -206,23 +206,23 @@ mod tests {
 
     use super::*;
 
-    const ROW: Contract = Contract {
+    const ROW: EndpointContract = EndpointContract {
         path: "row",
         fields: &[
-            Field::new("names", Kind::List, ""),
-            Field::new("paths", Kind::List, "").user_data(),
-            Field::unsupported("padding", "is not supported").unless("oaep"),
+            Field::new("names", FieldKind::List, ""),
+            Field::new("paths", FieldKind::List, "").user_data(),
+            Field::unsupported("padding", "is not supported").allow_default("oaep"),
         ],
     };
 
-    fn admitted(data: Value) -> Result<Request> {
+    fn filter_data(data: Value) -> Result<Request> {
         let Value::Object(data) = data else { panic!("not an object") };
-        ROW.admit(&Request::internal("row").with_data(data)).map(Cow::into_owned)
+        ROW.filter_request(&Request::internal("row").with_data(data)).map(Cow::into_owned)
     }
 
     #[test]
     fn a_function_sees_only_declared_fields() {
-        let seen = admitted(json!({"names": "a", "other": "b", "list": "true"})).unwrap();
+        let seen = filter_data(json!({"names": "a", "other": "b", "list": "true"})).unwrap();
         assert_eq!(Value::Object(seen.data), json!({"names": "a", "list": "true"}));
     }
 
@@ -230,17 +230,17 @@ mod tests {
     #[should_panic(expected = "does not declare: other of row")]
     fn asking_for_another_field_fails_a_test() {
         let request = Request::internal("row");
-        let _ = ROW.watch(&request, async { request.text("other") }).now_or_never();
+        let _ = ROW.run_with_field_check(&request, async { request.text("other") }).now_or_never();
     }
 
     #[test]
     fn a_text_with_commas_has_the_limit_of_a_list() {
         let text = |count: usize| vec!["a"; count].join(",");
-        assert!(admitted(json!({"names": text(10_000)})).is_ok());
-        let refused = admitted(json!({"names": text(10_001)})).unwrap_err();
+        assert!(filter_data(json!({"names": text(10_000)})).is_ok());
+        let refused = filter_data(json!({"names": text(10_001)})).unwrap_err();
         assert_eq!(refused, Error::field("names", "exceeds the limit of 10000 entries"));
         let listed =
-            |count| admitted(json!({"paths": text(count)})).unwrap().list("paths").map(|list| list.unwrap().len());
+            |count| filter_data(json!({"paths": text(count)})).unwrap().list("paths").map(|list| list.unwrap().len());
         assert_eq!(listed(100_000), Ok(100_000));
         assert_eq!(listed(100_001), Err(Error::field("paths", "exceeds the limit of 100000 entries")));
     }
@@ -250,17 +250,17 @@ mod tests {
         for empty in
             [json!("oaep"), json!(""), json!(0), json!("0s"), json!(false), json!("false"), json!([]), json!(null)]
         {
-            assert!(admitted(json!({"padding": empty})).is_ok(), "{empty}");
+            assert!(filter_data(json!({"padding": empty})).is_ok(), "{empty}");
         }
         for set in [json!("pkcs1v15"), json!(1), json!(true), json!(["a"])] {
-            assert_eq!(admitted(json!({"padding": set})).unwrap_err(), Error::field("padding", "is not supported"));
+            assert_eq!(filter_data(json!({"padding": set})).unwrap_err(), Error::field("padding", "is not supported"));
         }
     }
 
     #[test]
     fn caseless_segments_follow_the_mount() {
-        const FIELDS: &[Field] = &[Field::new("name", Kind::Text, "").ignores_case()];
-        let segments = |path, rest| Contract { path, fields: FIELDS }.caseless_segments("auth/a/b/", rest);
+        const FIELDS: &[Field] = &[Field::new("name", FieldKind::Text, "").ignores_case()];
+        let segments = |path, rest| EndpointContract { path, fields: FIELDS }.caseless_segments("auth/a/b/", rest);
         assert_eq!(segments("name/{name}/{other}", "name/x/y"), [4]);
         assert_eq!(segments("acl/{name...}", "acl/x/y"), [4, 5]);
         assert!(segments("id/{id}", "id/x").is_empty());

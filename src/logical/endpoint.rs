@@ -1,16 +1,16 @@
 //! A row in a table of endpoints: a path, its operations, and the functions that serve them.
 //!
 //! The functions of the server's own endpoints and those of the backends have different types, so the type is a
-//! parameter of the row. Help, the OpenAPI document, forwarding and audit read [`Row`] and [`Verb`], which do not
+//! parameter of the row. Help, the OpenAPI document, forwarding and audit read [`EndpointInfo`] and [`OperationSpec`], which do not
 //! depend on this type.
 
 use std::ops::Deref;
 
 use crate::telemetry::Metric;
 
-use super::contract::Contract;
+use super::contract::EndpointContract;
 use super::pattern::{self, Params};
-use super::route::{Access, Audit, Field, Node, Shape, Verb, Wrapping};
+use super::route::{AccessRule, AuditMode, Field, OperationSpec, ResponseFormat, ServingNode, WrappingUse};
 use super::{Operation, Request, Response};
 
 #[derive(Clone, Copy)]
@@ -23,200 +23,200 @@ pub struct Endpoint<F: 'static> {
     /// for any field.
     pub fields: &'static [Field],
     /// Operations that the path supports.
-    pub verbs: &'static [Served<F>],
+    pub verbs: &'static [OperationHandler<F>],
 }
 
 /// An operation on a path, with the function that serves it.
 #[derive(Clone, Copy)]
-pub struct Served<F> {
-    pub verb: Verb,
+pub struct OperationHandler<F> {
+    pub verb: OperationSpec,
     /// Function that serves the operation.
     pub serve: F,
 }
 
 /// An endpoint without its functions.
 #[derive(Clone, Debug)]
-pub struct Row {
+pub struct EndpointInfo {
     /// See [`Endpoint::path`].
     pub path: &'static str,
     /// See [`Endpoint::about`].
     pub about: &'static str,
     /// See [`Endpoint::fields`].
     pub fields: &'static [Field],
-    pub verbs: Vec<&'static Verb>,
+    pub verbs: Vec<&'static OperationSpec>,
 }
 
-impl<F> Deref for Served<F> {
-    type Target = Verb;
+impl<F> Deref for OperationHandler<F> {
+    type Target = OperationSpec;
 
-    fn deref(&self) -> &Verb {
+    fn deref(&self) -> &OperationSpec {
         &self.verb
     }
 }
 
-impl<F: Copy> Served<F> {
+impl<F: Copy> OperationHandler<F> {
     /// Returns an operation that needs a policy, is served by the active node, and returns no data.
-    pub const fn new(operation: Operation, about: &'static str, serve: F) -> Served<F> {
-        Served { verb: Verb::new(operation, about), serve }
+    pub const fn new(operation: Operation, about: &'static str, serve: F) -> OperationHandler<F> {
+        OperationHandler { verb: OperationSpec::new(operation, about), serve }
     }
 
     /// Sets the fields of the answer's `data`. The name `*` stands for any field.
-    pub const fn answers(mut self, answer: &'static [Field]) -> Served<F> {
+    pub const fn answers(mut self, answer: &'static [Field]) -> OperationHandler<F> {
         self.verb.answer = answer;
         self
     }
 
     /// Allows all callers, with or without a token.
-    pub const fn open(mut self) -> Served<F> {
-        self.verb.access = Access::Open;
+    pub const fn open(mut self) -> OperationHandler<F> {
+        self.verb.access = AccessRule::Open;
         self
     }
 
     /// The policies of the caller must grant `sudo` on the path. This is for engines, whose paths depend on the mount; the
     /// list of the server's own paths is `policy::root_paths`, since the command line needs it too.
-    pub const fn sudo(mut self) -> Served<F> {
-        self.verb.access = Access::Sudo;
+    pub const fn sudo(mut self) -> OperationHandler<F> {
+        self.verb.access = AccessRule::Sudo;
         self
     }
 
     /// Marks an operation that ends a wrapping token.
-    pub const fn ends_wrapping(mut self, wrapping: Wrapping) -> Served<F> {
+    pub const fn ends_wrapping(mut self, wrapping: WrappingUse) -> OperationHandler<F> {
         self.verb.wrapping = wrapping;
         self
     }
 
     /// Makes policies distinguish `create` and `update` on this path.
-    pub const fn creates(mut self) -> Served<F> {
+    pub const fn creates(mut self) -> OperationHandler<F> {
         self.verb.creates = true;
         self
     }
 
     /// Allows all callers with a valid token.
-    pub const fn any_token(mut self) -> Served<F> {
-        self.verb.access = Access::AnyToken;
+    pub const fn any_token(mut self) -> OperationHandler<F> {
+        self.verb.access = AccessRule::AnyToken;
         self
     }
 
     /// Makes the answer's data also appear at the top level.
-    pub const fn flat(mut self) -> Served<F> {
-        self.verb.shape = Shape::Flat;
+    pub const fn flat(mut self) -> OperationHandler<F> {
+        self.verb.shape = ResponseFormat::Flat;
         self
     }
 
     /// Returns the data without the envelope.
-    pub const fn bare(mut self) -> Served<F> {
-        self.verb.shape = Shape::Bare;
+    pub const fn bare(mut self) -> OperationHandler<F> {
+        self.verb.shape = ResponseFormat::Bare;
         self
     }
 
     /// Returns a file with this media type.
-    pub const fn file(mut self, media: &'static str) -> Served<F> {
-        self.verb.shape = Shape::File(media);
+    pub const fn file(mut self, media: &'static str) -> OperationHandler<F> {
+        self.verb.shape = ResponseFormat::File(media);
         self
     }
 
     /// Lets the node that gets the request serve it.
-    pub const fn this_node(mut self) -> Served<F> {
-        self.verb.node = Node::This;
+    pub const fn this_node(mut self) -> OperationHandler<F> {
+        self.verb.node = ServingNode::This;
         self
     }
 
     /// Lets any unsealed node serve the operation.
-    pub const fn any_node(mut self) -> Served<F> {
-        self.verb.node = Node::Any;
+    pub const fn any_node(mut self) -> OperationHandler<F> {
+        self.verb.node = ServingNode::Any;
         self
     }
 
     /// Lets a node answer with its own view while the cluster has no quorum. The answer must say so, and must contain
     /// nothing that `sys/health` hides: the node cannot know whether the token was revoked.
-    pub const fn alone_too(mut self) -> Served<F> {
+    pub const fn without_quorum(mut self) -> OperationHandler<F> {
         self.verb.alone_too = true;
         self
     }
 
     /// Lets a DR secondary serve the operation. There it can write only records of the site.
-    pub const fn on_secondary(mut self) -> Served<F> {
+    pub const fn on_secondary(mut self) -> OperationHandler<F> {
         self.verb.on_secondary = true;
         self
     }
 
     /// Lets a DR secondary serve the operation to the holder of a DR operation token.
-    pub const fn for_dr_operators(mut self) -> Served<F> {
+    pub const fn for_dr_operators(mut self) -> OperationHandler<F> {
         self.verb.needs_operation_token = true;
         self.on_secondary()
     }
 
     /// Marks an operation whose work continues after the answer: the status is 202.
-    pub const fn begins(mut self) -> Served<F> {
+    pub const fn runs_in_background(mut self) -> OperationHandler<F> {
         self.verb.begins = true;
         self
     }
 
     /// Marks an operation whose answer can be empty: the status is then 204.
-    pub const fn or_nothing(mut self) -> Served<F> {
+    pub const fn may_be_empty(mut self) -> OperationHandler<F> {
         self.verb.or_nothing = true;
         self
     }
 
     /// Accepts a stream of any length as the request's body.
-    pub const fn streams_in(mut self) -> Served<F> {
+    pub const fn streams_in(mut self) -> OperationHandler<F> {
         self.verb.streams_in = true;
         self
     }
 
     /// Raises the limit for the body of an open operation, because it has PGP keys or certificates.
-    pub const fn takes_keys(mut self) -> Served<F> {
+    pub const fn allows_large_body(mut self) -> OperationHandler<F> {
         self.verb.takes_keys = true;
         self
     }
 
     /// Allows the operation to use the reserved disk space, because it deletes data or must not wait.
-    pub const fn frees_space(mut self) -> Served<F> {
+    pub const fn frees_space(mut self) -> OperationHandler<F> {
         self.verb.frees_space = true;
         self
     }
 
     /// Marks an operation that returns a renewed token or lease instead of a new one.
-    pub const fn renews(mut self) -> Served<F> {
+    pub const fn renews(mut self) -> OperationHandler<F> {
         self.verb.renews = true;
         self
     }
 
-    /// Sets how the operation is audited; the default is [`Audit::Strict`].
-    pub const fn audited(mut self, audit: Audit) -> Served<F> {
+    /// Sets how the operation is audited; the default is [`AuditMode::Strict`].
+    pub const fn audited(mut self, audit: AuditMode) -> OperationHandler<F> {
         self.verb.audit = audit;
         self
     }
 
     /// Sets the metrics that count the operation's duration.
-    pub const fn timed(mut self, figures: &'static [Metric]) -> Served<F> {
+    pub const fn timed(mut self, figures: &'static [Metric]) -> OperationHandler<F> {
         self.verb.figures = figures;
         self
     }
 }
 
-impl Row {
+impl EndpointInfo {
     /// Returns the operation, or `None` if the path does not support it. A create is an update.
-    pub fn verb(&self, operation: Operation) -> Option<&'static Verb> {
+    pub fn verb(&self, operation: Operation) -> Option<&'static OperationSpec> {
         let asked = if operation == Operation::Create { Operation::Update } else { operation };
         self.verbs.iter().copied().find(|verb| verb.operation == asked)
     }
 
     /// Returns whether `path` matches this row.
     pub fn fits(&self, path: &str) -> bool {
-        pattern::params(self.path, self.verb(Operation::List).is_some(), path).is_some()
+        pattern::match_params(self.path, self.verb(Operation::List).is_some(), path).is_some()
     }
 }
 
 impl<F> Endpoint<F> {
     /// Returns the row for the help and the OpenAPI document.
-    pub fn row(&'static self) -> Row {
+    pub fn row(&'static self) -> EndpointInfo {
         let verbs = self.verbs.iter().map(|served| &served.verb).collect();
-        Row { path: self.path, about: self.about, fields: self.fields, verbs }
+        EndpointInfo { path: self.path, about: self.about, fields: self.fields, verbs }
     }
 
     /// Returns the operation, or `None` if the path does not support it. A create is an update.
-    pub fn verb(&'static self, operation: Operation) -> Option<&'static Served<F>> {
+    pub fn verb(&'static self, operation: Operation) -> Option<&'static OperationHandler<F>> {
         let asked = if operation == Operation::Create { Operation::Update } else { operation };
         self.verbs.iter().find(|served| served.operation == asked)
     }
@@ -224,11 +224,11 @@ impl<F> Endpoint<F> {
     /// Returns the parameters of `path`, or `None` if `path` does not match this endpoint.
     pub fn params<'a>(&self, path: &'a str) -> Option<Params<'a>> {
         let lists = self.verbs.iter().any(|served| served.operation == Operation::List);
-        pattern::begins(self.path, path).then(|| pattern::params(self.path, lists, path)).flatten()
+        pattern::matches_prefix(self.path, path).then(|| pattern::match_params(self.path, lists, path)).flatten()
     }
 
-    pub fn contract(&self) -> Contract {
-        Contract { path: self.path, fields: self.fields }
+    pub fn contract(&self) -> EndpointContract {
+        EndpointContract { path: self.path, fields: self.fields }
     }
 
     /// Returns the first endpoint that matches `path`.
@@ -241,33 +241,33 @@ impl<F> Endpoint<F> {
 
     /// Adds the warnings about the request's fields.
     pub fn warn(&self, request: &Request, response: Response) -> Response {
-        super::route::warn_of_fields(self.path, self.fields, request, response)
+        super::route::add_field_warnings(self.path, self.fields, request, response)
     }
 }
 
 /// Returns a read operation (GET).
-pub const fn read<F: Copy>(about: &'static str, serve: F) -> Served<F> {
-    Served::new(Operation::Read, about, serve)
+pub const fn read<F: Copy>(about: &'static str, serve: F) -> OperationHandler<F> {
+    OperationHandler::new(Operation::Read, about, serve)
 }
 
 /// Returns a list operation (LIST, or GET with `list=true`).
-pub const fn list<F: Copy>(about: &'static str, serve: F) -> Served<F> {
-    Served::new(Operation::List, about, serve)
+pub const fn list<F: Copy>(about: &'static str, serve: F) -> OperationHandler<F> {
+    OperationHandler::new(Operation::List, about, serve)
 }
 
 /// Returns a create or update operation (POST or PUT).
-pub const fn update<F: Copy>(about: &'static str, serve: F) -> Served<F> {
-    Served::new(Operation::Update, about, serve)
+pub const fn update<F: Copy>(about: &'static str, serve: F) -> OperationHandler<F> {
+    OperationHandler::new(Operation::Update, about, serve)
 }
 
 /// Returns a patch operation (PATCH).
-pub const fn patch<F: Copy>(about: &'static str, serve: F) -> Served<F> {
-    Served::new(Operation::Patch, about, serve)
+pub const fn patch<F: Copy>(about: &'static str, serve: F) -> OperationHandler<F> {
+    OperationHandler::new(Operation::Patch, about, serve)
 }
 
 /// Returns a delete operation (DELETE).
-pub const fn delete<F: Copy>(about: &'static str, serve: F) -> Served<F> {
-    Served::new(Operation::Delete, about, serve)
+pub const fn delete<F: Copy>(about: &'static str, serve: F) -> OperationHandler<F> {
+    OperationHandler::new(Operation::Delete, about, serve)
 }
 
 #[cfg(test)]

@@ -15,9 +15,9 @@ pub fn render(response: &Response, request_id: &str) -> Vec<u8> {
     {
         write_flat(&mut out, data);
     }
-    write_front(&mut out, request_id, response);
+    write_before_data(&mut out, request_id, response);
     write_json(&mut out, &response.data);
-    write_back(&mut out, response);
+    write_after_data(&mut out, response);
     out.push(b'}');
     if !response.absent {
         out.push(b'\n');
@@ -27,15 +27,15 @@ pub fn render(response: &Response, request_id: &str) -> Vec<u8> {
 
 /// Returns the body of an answer whose data is a list, in two parts: up to the last name, and the rest. More names
 /// can be written between them.
-pub fn render_open(response: &Response, request_id: &str) -> (Vec<u8>, Vec<u8>) {
+pub fn render_list_parts(response: &Response, request_id: &str) -> (Vec<u8>, Vec<u8>) {
     const END: &[u8] = b"]}";
     let mut front = vec![b'{'];
-    write_front(&mut front, request_id, response);
+    write_before_data(&mut front, request_id, response);
     write_json(&mut front, &response.data);
     debug_assert!(front.ends_with(END), "the data contains more than a list");
     front.truncate(front.len() - END.len());
     let mut back = END.to_vec();
-    write_back(&mut back, response);
+    write_after_data(&mut back, response);
     back.extend_from_slice(b"}\n");
     (front, back)
 }
@@ -63,7 +63,7 @@ fn write_flat(out: &mut Vec<u8>, data: &Map<String, Value>) {
 }
 
 /// Writes the fields before the data.
-fn write_front(out: &mut Vec<u8>, request_id: &str, response: &Response) {
+fn write_before_data(out: &mut Vec<u8>, request_id: &str, response: &Response) {
     out.extend_from_slice(b"\"request_id\":");
     write_json(out, request_id);
     let (id, renewable, duration) = match &response.lease {
@@ -80,10 +80,10 @@ fn write_front(out: &mut Vec<u8>, request_id: &str, response: &Response) {
 }
 
 /// Writes the fields after the data.
-fn write_back(out: &mut Vec<u8>, response: &Response) {
+fn write_after_data(out: &mut Vec<u8>, response: &Response) {
     out.extend_from_slice(b",\"wrap_info\":");
     match &response.wrap_info {
-        Some(info) => write_json(out, &wrap_shape(info)),
+        Some(info) => write_json(out, &wrap_info_to_json(info)),
         None => out.extend_from_slice(b"null"),
     }
     out.extend_from_slice(b",\"warnings\":");
@@ -93,7 +93,7 @@ fn write_back(out: &mut Vec<u8>, response: &Response) {
     }
     out.extend_from_slice(b",\"auth\":");
     match &response.auth {
-        Some(auth) => write_json(out, &auth_shape(auth)),
+        Some(auth) => write_json(out, &auth_to_json(auth)),
         None => out.extend_from_slice(b"null"),
     }
     out.extend_from_slice(b",\"mount_type\":");
@@ -102,7 +102,7 @@ fn write_back(out: &mut Vec<u8>, response: &Response) {
 
 /// The fields of `auth`, in the order of Vault's JSON.
 #[derive(serde::Serialize)]
-struct AuthShape<'a> {
+struct AuthJson<'a> {
     client_token: &'a str,
     accessor: &'a str,
     /// Null if there is no token yet.
@@ -121,8 +121,8 @@ struct AuthShape<'a> {
     num_uses: u64,
 }
 
-fn auth_shape(auth: &Auth) -> AuthShape<'_> {
-    AuthShape {
+fn auth_to_json(auth: &Auth) -> AuthJson<'_> {
+    AuthJson {
         client_token: &auth.client_token,
         accessor: &auth.accessor,
         policies: Some(&auth.policies[..]).filter(|_| auth.mfa_requirement.is_none()),
@@ -141,7 +141,7 @@ fn auth_shape(auth: &Auth) -> AuthShape<'_> {
 
 /// The fields of `wrap_info`, in the order of Vault's JSON.
 #[derive(serde::Serialize)]
-struct WrapShape<'a> {
+struct WrapInfoJson<'a> {
     token: &'a str,
     accessor: &'a str,
     ttl: u64,
@@ -151,8 +151,8 @@ struct WrapShape<'a> {
     wrapped_accessor: Option<&'a str>,
 }
 
-fn wrap_shape(info: &WrapInfo) -> WrapShape<'_> {
-    WrapShape {
+fn wrap_info_to_json(info: &WrapInfo) -> WrapInfoJson<'_> {
+    WrapInfoJson {
         token: &info.token,
         accessor: &info.accessor,
         ttl: info.ttl.as_secs(),

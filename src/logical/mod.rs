@@ -15,6 +15,6 @@ pub mod upload;
 pub use crate::error;
 pub use crate::error::{Error, Result};
 pub use endpoint::Endpoint;
-pub use request::{Access, Client, Operation, Request};
-pub use response::{Auth, Lease, Raw, Response, WrapInfo};
+pub use request::{Client, ListenerAccess, Operation, Request};
+pub use response::{Auth, Lease, RawBody, Response, WrapInfo};
 pub use upload::Upload;

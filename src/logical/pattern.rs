@@ -5,21 +5,21 @@
 pub type Params<'a> = Vec<&'a str>;
 
 /// Returns the names of the pattern's parameters, in their order.
-pub fn names(pattern: &'static str) -> impl Iterator<Item = &'static str> {
+pub fn param_names(pattern: &'static str) -> impl Iterator<Item = &'static str> {
     let named = |part: &'static str| part.strip_prefix('{')?.strip_suffix('}');
     pattern.split('/').filter_map(named).map(|name| name.trim_end_matches('.'))
 }
 
 /// Returns whether `path` begins like the pattern does before its first parameter. This quick test excludes most
 /// patterns.
-pub fn begins(pattern: &str, path: &str) -> bool {
+pub fn matches_prefix(pattern: &str, path: &str) -> bool {
     let mut bytes = path.bytes();
     pattern.bytes().take_while(|byte| *byte != b'{').all(|byte| bytes.next() == Some(byte))
 }
 
 /// Returns the parameters of `path`, or `None` if it does not match. A slash at the end is ignored only for paths
 /// that can be listed (`lists`): a policy that denies `a` does not deny `a/`.
-pub fn params<'a>(pattern: &str, lists: bool, path: &'a str) -> Option<Params<'a>> {
+pub fn match_params<'a>(pattern: &str, lists: bool, path: &'a str) -> Option<Params<'a>> {
     let mut params = Params::new();
     let mut rest = Some(path);
     for part in pattern.split('/') {

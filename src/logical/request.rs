@@ -49,7 +49,7 @@ pub struct Client {
     pub address: Arc<str>,
     pub port: u16,
     /// The endpoints that the client's listener serves without a token.
-    pub access: Access,
+    pub access: ListenerAccess,
     /// The certificates that the client has sent, in DER, its own first. The client has the private key of its own
     /// certificate; nothing else was checked. A standby forwards them separately ([`crate::http::forward`]).
     #[serde(skip)]
@@ -58,7 +58,7 @@ pub struct Client {
 
 /// The endpoints that a listener serves to every client, with or without a token.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
-pub struct Access {
+pub struct ListenerAccess {
     /// `sys/metrics`.
     pub metrics: bool,
     /// `sys/in-flight-req`.
@@ -123,13 +123,13 @@ impl Request {
     }
 
     /// Returns a request of the server itself that has only these fields of this request.
-    pub fn only(&self, names: &[&str]) -> Request {
+    pub fn with_only_fields(&self, names: &[&str]) -> Request {
         let given = names.iter().filter_map(|name| Some((name.to_string(), self.field(name)?.clone())));
         Request { data: given.collect(), ..Request::internal(&self.path) }
     }
 
     /// Returns the TTL for the wrapped answer, or `None` if it is not wrapped.
-    pub fn wraps_for(&self) -> Option<Duration> {
+    pub fn requested_wrap_ttl(&self) -> Option<Duration> {
         self.wrap_ttl.filter(|ttl| !ttl.is_zero())
     }
 
@@ -250,7 +250,7 @@ impl Request {
             },
             Some(Value::String(text)) => pair(text).map(|pair| Map::from_iter([pair])),
             Some(Value::Array(texts)) if !texts.is_empty() => texts.iter().map(|text| pair(text.as_str()?)).collect(),
-            Some(value) => object(value).map(Cow::into_owned),
+            Some(value) => as_object(value).map(Cow::into_owned),
         };
         given.map(Some).ok_or_else(|| super::Error::field(field, "expected an object, or KEY=VALUE"))
     }
@@ -274,7 +274,7 @@ impl Request {
 }
 
 /// Returns a value as an object. An empty list becomes an empty object, because PHP encodes an empty object like that.
-pub fn object(value: &Value) -> Option<Cow<'_, Map<String, Value>>> {
+pub fn as_object(value: &Value) -> Option<Cow<'_, Map<String, Value>>> {
     match value {
         Value::Object(object) => Some(Cow::Borrowed(object)),
         Value::Array(list) if list.is_empty() => Some(Cow::Owned(Map::new())),

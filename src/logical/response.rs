@@ -42,7 +42,7 @@ pub struct Response {
     /// Whether the list in `data` has more keys after the last one. The core reads them with `after`.
     pub more: bool,
     /// A body that replaces the envelope (metrics, seal status).
-    pub raw: Option<Raw>,
+    pub raw: Option<RawBody>,
     /// Additional headers.
     pub headers: Vec<(&'static str, String)>,
     /// Parts that follow the body in `raw` as they are created (the log). The answer ends when the sender is dropped.
@@ -61,7 +61,7 @@ pub struct Lease {
 
 /// A body that replaces the envelope.
 #[derive(Clone, Debug)]
-pub struct Raw {
+pub struct RawBody {
     pub content_type: &'static str,
     pub body: Bytes,
     /// The HTTP status, for endpoints with statuses of their own (health).

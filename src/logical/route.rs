@@ -10,15 +10,15 @@ pub use super::pattern::Params;
 
 /// An operation on a path. [`Operation::Update`] stands for both create and update.
 #[derive(Clone, Copy, Debug)]
-pub struct Verb {
+pub struct OperationSpec {
     pub operation: Operation,
     /// Summary of the operation, as the help and the OpenAPI document show it.
     pub about: &'static str,
     /// Fields of the answer's `data`. The name `*` stands for any field. Empty for an answer without a body.
     pub answer: &'static [Field],
-    pub access: Access,
-    pub shape: Shape,
-    pub node: Node,
+    pub access: AccessRule,
+    pub shape: ResponseFormat,
+    pub node: ServingNode,
     /// Whether a node without a quorum answers with its own view. Otherwise nobody answers then.
     pub alone_too: bool,
     /// Whether a DR secondary serves the operation. It refuses all others.
@@ -37,26 +37,26 @@ pub struct Verb {
     pub frees_space: bool,
     /// Whether the answer contains a renewed token or lease instead of a new one.
     pub renews: bool,
-    pub wrapping: Wrapping,
+    pub wrapping: WrappingUse,
     pub creates: bool,
-    pub audit: Audit,
+    pub audit: AuditMode,
     /// Metrics that count the duration of the operation.
     pub figures: &'static [Metric],
 }
 
 /// How the requests and answers of an operation are audited.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Audit {
+pub enum AuditMode {
     /// The operation starts after an audit device has accepted the request's entry. The answer is sent after a device
     /// has accepted the answer's entry.
     Strict,
-    /// Like [`Audit::Strict`] if the caller's token is checked. Otherwise there are no entries: monitors, load
+    /// Like [`AuditMode::Strict`] if the caller's token is checked. Otherwise there are no entries: monitors, load
     /// balancers and other nodes send these requests all the time, and the answer contains only the node's state.
     Silent,
-    /// Like [`Audit::Strict`], but the answer's entry goes to the devices that exist after the request, which changes
+    /// Like [`AuditMode::Strict`], but the answer's entry goes to the devices that exist after the request, which changes
     /// them.
     Devices,
-    /// Like [`Audit::Strict`], but the answer does not wait for its entry: it may contain the only copy of new unseal
+    /// Like [`AuditMode::Strict`], but the answer does not wait for its entry: it may contain the only copy of new unseal
     /// shares. Without them, nobody could unseal the cluster again.
     AnswerLater,
     /// Request and answer do not wait for the devices, and both are immediately in the server's own log. Sealing must
@@ -67,10 +67,10 @@ pub enum Audit {
 
 /// Who may call an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Access {
+pub enum AccessRule {
     /// Callers with a valid token whose policies allow the operation.
     Policy,
-    /// Like [`Access::Policy`], and the policies must grant `sudo` on the path.
+    /// Like [`AccessRule::Policy`], and the policies must grant `sudo` on the path.
     Sudo,
     /// Callers with any valid token. The request does not use up one of the token's uses. The answer contains only what
     /// the token's policies allow.
@@ -81,7 +81,7 @@ pub enum Access {
 
 /// What an operation does with a wrapping token. The wrapping token is the caller's token or the field `token`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Wrapping {
+pub enum WrappingUse {
     /// The operation has nothing to do with wrapping tokens.
     None,
     /// Moves the wrapped answer to a new wrapping token.
@@ -92,10 +92,10 @@ pub enum Wrapping {
 
 /// Format of an operation's answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Shape {
+pub enum ResponseFormat {
     /// The data is in the envelope.
     Envelope,
-    /// Like [`Shape::Envelope`], but the data also appears at the top level ([`Response::flat`]).
+    /// Like [`ResponseFormat::Envelope`], but the data also appears at the top level ([`Response::flat`]).
     Flat,
     /// The data without the envelope.
     Bare,
@@ -105,7 +105,7 @@ pub enum Shape {
 
 /// The node that serves an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Node {
+pub enum ServingNode {
     /// The active node.
     Active,
     /// The node that gets the request: the answer or the change is about this node.
@@ -118,7 +118,7 @@ pub enum Node {
 #[derive(Clone, Copy, Debug)]
 pub struct Field {
     pub name: &'static str,
-    pub kind: Kind,
+    pub kind: FieldKind,
     /// Meaning of the field, with unit and default.
     pub about: &'static str,
     /// Whether each create or update needs the field. A field that only the first write needs is not required.
@@ -138,7 +138,7 @@ pub struct Field {
 
 /// Type of a field's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum FieldKind {
     /// A string.
     Text,
     /// A whole number.
@@ -157,16 +157,16 @@ pub enum Kind {
     Any,
 }
 
-impl Verb {
+impl OperationSpec {
     /// Returns an operation that needs a policy, is served by the active node, and returns no data.
-    pub const fn new(operation: Operation, about: &'static str) -> Verb {
-        Verb {
+    pub const fn new(operation: Operation, about: &'static str) -> OperationSpec {
+        OperationSpec {
             operation,
             about,
             answer: &[],
-            access: Access::Policy,
-            shape: Shape::Envelope,
-            node: Node::Active,
+            access: AccessRule::Policy,
+            shape: ResponseFormat::Envelope,
+            node: ServingNode::Active,
             alone_too: false,
             on_secondary: false,
             needs_operation_token: false,
@@ -176,16 +176,16 @@ impl Verb {
             takes_keys: false,
             frees_space: matches!(operation, Operation::Delete),
             renews: false,
-            wrapping: Wrapping::None,
+            wrapping: WrappingUse::None,
             creates: false,
-            audit: Audit::Strict,
+            audit: AuditMode::Strict,
             figures: &[],
         }
     }
 }
 
 impl Field {
-    pub const fn new(name: &'static str, kind: Kind, about: &'static str) -> Field {
+    pub const fn new(name: &'static str, kind: FieldKind, about: &'static str) -> Field {
         Field {
             name,
             kind,
@@ -202,11 +202,11 @@ impl Field {
     /// Returns a field of Vault that a write must not set, because ignoring it would drop a restriction or change a
     /// result. Help and the OpenAPI document leave it out.
     pub const fn unsupported(name: &'static str, message: &'static str) -> Field {
-        Field { unsupported: Some(""), ..Field::new(name, Kind::Any, message) }
+        Field { unsupported: Some(""), ..Field::new(name, FieldKind::Any, message) }
     }
 
     /// Lets a write give an unsupported field this value, which is Vault's default.
-    pub const fn unless(mut self, default: &'static str) -> Field {
+    pub const fn allow_default(mut self, default: &'static str) -> Field {
         self.unsupported = Some(default);
         self
     }
@@ -246,24 +246,24 @@ impl Field {
 macro_rules! joined {
     ($($fields:expr),+ $(,)?) => {{
         const LISTS: &[&[$crate::logical::route::Field]] = &[$($fields),+];
-        const ALL: [$crate::logical::route::Field; $crate::logical::route::count(LISTS)] =
-            $crate::logical::route::join(LISTS);
+        const ALL: [$crate::logical::route::Field; $crate::logical::route::count_fields(LISTS)] =
+            $crate::logical::route::join_fields(LISTS);
         &ALL
     }};
 }
 pub(crate) use joined;
 
 /// Returns the number of fields in all lists.
-pub(crate) const fn count(lists: &[&[Field]]) -> usize {
+pub(crate) const fn count_fields(lists: &[&[Field]]) -> usize {
     match lists {
         [] => 0,
-        [first, rest @ ..] => first.len() + count(rest),
+        [first, rest @ ..] => first.len() + count_fields(rest),
     }
 }
 
-/// Returns the fields of all lists. `N` is their [`count`].
-pub(crate) const fn join<const N: usize>(lists: &[&[Field]]) -> [Field; N] {
-    let mut all = [Field::new("", Kind::Any, ""); N];
+/// Returns the fields of all lists. `N` is their [`count_fields`].
+pub(crate) const fn join_fields<const N: usize>(lists: &[&[Field]]) -> [Field; N] {
+    let mut all = [Field::new("", FieldKind::Any, ""); N];
     let (mut list, mut done) = (0, 0);
     while list < lists.len() {
         let mut at = 0;
@@ -278,19 +278,20 @@ pub(crate) const fn join<const N: usize>(lists: &[&[Field]]) -> [Field; N] {
 
 /// Adds the warnings about fields that the endpoint ignores, and about fields that the path replaces. An empty answer
 /// gets no warnings.
-pub(super) fn warn_of_fields(
+pub(super) fn add_field_warnings(
     path: &'static str,
     fields: &[Field],
     request: &Request,
     mut response: Response,
 ) -> Response {
     let warned = response.warnings.iter().any(|warning| warning.starts_with("Endpoint "));
-    if warned || has_no_room(&response) {
+    if warned || is_empty_response(&response) {
         return response;
     }
-    let replaced: Vec<&str> = names(request).filter(|name| pattern::names(path).any(|it| it == *name)).collect();
+    let replaced: Vec<&str> =
+        field_names(request).filter(|name| pattern::param_names(path).any(|it| it == *name)).collect();
     let known = |name: &str| fields.iter().any(|field| [name, "*"].contains(&field.name));
-    response = warn_of_unknown(request, response, |name| replaced.contains(&name) || known(name));
+    response = add_unknown_fields_warning(request, response, |name| replaced.contains(&name) || known(name));
     if !replaced.is_empty() {
         let text = "Endpoint replaced the value of these parameters with the values captured from the endpoint's path";
         response = response.warn(format!("{text}: [{}]", replaced.join(" ")));
@@ -299,21 +300,25 @@ pub(super) fn warn_of_fields(
 }
 
 /// Adds the warning about unknown fields. An empty answer gets no warnings.
-pub(crate) fn warn_of_unknown(request: &Request, response: Response, known: impl Fn(&str) -> bool) -> Response {
-    let unknown: Vec<&str> = names(request).filter(|name| !known(name)).collect();
-    match unknown.is_empty() || has_no_room(&response) {
+pub(crate) fn add_unknown_fields_warning(
+    request: &Request,
+    response: Response,
+    known: impl Fn(&str) -> bool,
+) -> Response {
+    let unknown: Vec<&str> = field_names(request).filter(|name| !known(name)).collect();
+    match unknown.is_empty() || is_empty_response(&response) {
         true => response,
         false => response.warn(format!("Endpoint ignored these unrecognized parameters: [{}]", unknown.join(" "))),
     }
 }
 
 /// Returns whether the answer is empty: a warning would give it a body.
-fn has_no_room(response: &Response) -> bool {
+fn is_empty_response(response: &Response) -> bool {
     response.data.is_none() && response.auth.is_none() && response.warnings.is_empty()
 }
 
 /// Returns the names of the request's fields, except for the [`SELECTORS`].
-fn names(request: &Request) -> impl Iterator<Item = &str> {
+fn field_names(request: &Request) -> impl Iterator<Item = &str> {
     request.data.keys().map(String::as_str).filter(|name| !SELECTORS.contains(name))
 }
 

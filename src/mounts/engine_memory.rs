@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use crate::backend::{Backend, Call, Kept, MountTxn, Outside};
+use crate::backend::{Backend, Call, ExternalContext, MountCache, MountTxn};
 use crate::barrier::BarrierTxn;
 use crate::lease::MountId;
 use crate::limits;
@@ -12,22 +12,22 @@ use crate::logical::{Error, Request, Result};
 use crate::mounts::Mounts;
 use crate::mounts::table::Mount;
 use crate::mounts::view::MountView;
-use crate::runtime::delay::{Wait, delay};
-use crate::state::Unsealed;
-use crate::token::ttl::Bounds;
+use crate::runtime::delay::{DelayPoint, delay};
+use crate::state::UnsealedKeys;
+use crate::token::ttl::TtlBounds;
 
 /// Data that this node keeps in memory for the engines of mounts, by the mount's UUID.
 #[derive(Default)]
 pub(crate) struct EngineMemory {
-    kept: Mutex<BTreeMap<MountId, Arc<Kept>>>,
+    caches: Mutex<BTreeMap<MountId, Arc<MountCache>>>,
     /// Time of each mount's last periodic work (boot time).
     ticked: Mutex<BTreeMap<MountId, Duration>>,
 }
 
 impl EngineMemory {
     /// Deletes the engines' data in memory.
-    pub(crate) fn forget(&self) {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner).clear();
+    pub(crate) fn clear(&self) {
+        self.caches.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
     /// Returns whether the periodic work of a mount is due.
@@ -37,16 +37,16 @@ impl EngineMemory {
     }
 
     /// Records that the periodic work of a mount was done.
-    pub(crate) fn note_tick(&self, mount: MountId, now: Duration) {
+    pub(crate) fn record_tick(&self, mount: MountId, now: Duration) {
         self.ticked.lock().unwrap_or_else(PoisonError::into_inner).insert(mount, now);
     }
 }
 
 /// Runs a backend's work with another service, with a timeout.
-pub(crate) async fn in_time<T>(mount: &Mount, work: impl Future<Output = Result<T>>) -> Result<T> {
-    delay(Wait::Outside).await;
+pub(crate) async fn run_with_timeout<T>(mount: &Mount, work: impl Future<Output = Result<T>>) -> Result<T> {
+    delay(DelayPoint::Outside).await;
     let done = tokio::time::timeout(limits::OUTSIDE, work).await;
-    delay(Wait::Outside).await;
+    delay(DelayPoint::Outside).await;
     match done {
         Ok(done) => done,
         Err(_) => Err(Error::Unavailable(format!("{} got no answer in time", mount.path))),
@@ -55,35 +55,40 @@ pub(crate) async fn in_time<T>(mount: &Mount, work: impl Future<Output = Result<
 
 impl Mounts {
     /// Returns the data that the backend of a mount keeps in memory.
-    pub(crate) fn kept(&self, mount: &Mount) -> Arc<Kept> {
-        let mut kept = self.memory.kept.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(crate) fn mount_cache(&self, mount: &Mount) -> Arc<MountCache> {
+        let mut kept = self.memory.caches.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(kept.entry(mount.uuid).or_default())
     }
 
     /// Returns a mount's backend, its memory and a transaction, for work with another service.
-    pub(crate) fn open_outside(
+    pub(crate) fn begin_external_work(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         mount: &Mount,
-    ) -> Result<(&'static dyn Backend, Arc<Kept>, BarrierTxn)> {
+    ) -> Result<(&'static dyn Backend, Arc<MountCache>, BarrierTxn)> {
         let backend = self.backend(mount).ok_or_else(Error::unsupported_path)?;
-        Ok((backend, self.kept(mount), self.state.begin(unsealed)))
+        Ok((backend, self.mount_cache(mount), self.state.begin(unsealed)))
     }
 
     /// Returns the context in which a backend reaches other services.
-    pub(crate) fn outside<'a>(&'a self, mount: &'a Mount, data: &'a mut dyn MountTxn, kept: &'a Kept) -> Outside<'a> {
+    pub(crate) fn external_context<'a>(
+        &'a self,
+        mount: &'a Mount,
+        data: &'a mut dyn MountTxn,
+        kept: &'a MountCache,
+    ) -> ExternalContext<'a> {
         let (now, environment) = (self.runtime.clock.now(), self.environment());
-        Outside { runtime: &self.runtime, data, mount: &mount.path, now, kept, environment }
+        ExternalContext { runtime: &self.runtime, data, mount: &mount.path, now, kept, environment }
     }
 
     /// Returns the context of a request for its mount's engine, without a caller.
-    pub(crate) fn call<'a>(
+    pub(crate) fn call_context<'a>(
         &'a self,
         request: &'a Request,
         mount: &'a Mount,
         rest: &'a str,
         txn: &'a mut MountView<'_>,
-        kept: &'a Kept,
+        kept: &'a MountCache,
     ) -> Call<'a> {
         let bounds = self.lease_bounds(mount);
         Call {
@@ -109,9 +114,9 @@ impl Mounts {
     }
 
     /// Returns the TTL limits for leases and tokens of a mount: its own, or else those of the server.
-    pub(crate) fn lease_bounds(&self, mount: &Mount) -> Bounds {
+    pub(crate) fn lease_bounds(&self, mount: &Mount) -> TtlBounds {
         let or = |own: Duration, system: Duration| if own.is_zero() { system } else { own };
-        Bounds {
+        TtlBounds {
             default: or(mount.default_lease_ttl, self.bounds.default),
             max: or(mount.max_lease_ttl, self.bounds.max),
         }
@@ -127,7 +132,7 @@ mod tests {
         let (memory, seconds) = (EngineMemory::default(), Duration::from_secs);
         let is_due = |mount: u8, now: u64| memory.is_tick_due(&[mount; 16], seconds(60), seconds(now));
         assert!(is_due(1, 0));
-        memory.note_tick([1; 16], seconds(10));
+        memory.record_tick([1; 16], seconds(10));
         assert!(!is_due(1, 10) && !is_due(1, 69) && is_due(1, 70));
         assert!(is_due(2, 10), "each mount has its own time");
     }

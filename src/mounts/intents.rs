@@ -11,21 +11,21 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::backend::{Intent, MountTxn, Write};
+use crate::backend::{ExternalIntent, MountTxn, RecordWrite};
 use crate::barrier::BarrierTxn;
 use crate::lease::MountId;
 use crate::limits;
 use crate::logical::{Error, Result};
 use crate::mounts::Mounts;
-use crate::mounts::engine_memory::in_time;
+use crate::mounts::engine_memory::run_with_timeout;
 use crate::mounts::table::Mount;
 use crate::mounts::view::MountView;
 use crate::records::codec::{self, Record};
 use crate::records::schema::{self, Kind};
 use crate::runtime::UnixTime;
 use crate::runtime::delay::hold_point;
-use crate::runtime::failpoint::{mark, marked, mutant};
-use crate::state::Unsealed;
+use crate::runtime::failpoint::{mark, mark_if, mutant};
+use crate::state::UnsealedKeys;
 
 /// Wait between the first two attempts to undo an intent. Each further wait is twice as long.
 const FIRST_WAIT: Duration = Duration::from_secs(1);
@@ -52,71 +52,71 @@ impl Record for StoredIntent {
 
 /// Intents that this node is working on, or has failed to undo.
 #[derive(Default)]
-pub(crate) struct Intents {
+pub(crate) struct IntentTracker {
     /// State of each intent, by storage key.
-    attempts: Mutex<BTreeMap<Bytes, Attempt>>,
+    attempts: Mutex<BTreeMap<Bytes, IntentState>>,
 }
 
 /// State of an intent on this node.
-pub(crate) enum Attempt {
+pub(crate) enum IntentState {
     /// A request is carrying out the intent, or undoing it.
-    UnderWay,
+    InFlight,
     /// No attempt to undo the intent until `until` (boot time), after this number of failures.
-    Rests { failures: u32, until: Duration },
+    Backoff { failures: u32, until: Duration },
 }
 
-impl Intents {
+impl IntentTracker {
     /// Returns the intents among `keys` that must be undone now, by mount. Deletes the state of all intents that are
     /// not in `keys`.
-    pub(crate) fn due(&self, keys: &BTreeSet<Bytes>, now: Duration) -> BTreeMap<MountId, Vec<Bytes>> {
+    pub(crate) fn due_by_mount(&self, keys: &BTreeSet<Bytes>, now: Duration) -> BTreeMap<MountId, Vec<Bytes>> {
         let mut intents = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
-        intents.retain(|key, attempt| matches!(attempt, Attempt::UnderWay) || keys.contains(key));
+        intents.retain(|key, attempt| matches!(attempt, IntentState::InFlight) || keys.contains(key));
         let mut due: BTreeMap<MountId, Vec<Bytes>> = BTreeMap::new();
         for key in keys {
             let is_due = match intents.get(key) {
                 None => true,
-                Some(Attempt::UnderWay) => {
+                Some(IntentState::InFlight) => {
                     mark("rollback-meets-running-intent");
                     false
                 }
-                Some(Attempt::Rests { until, .. }) => *until <= now,
+                Some(IntentState::Backoff { until, .. }) => *until <= now,
             };
-            if let Some(mount) = mount_in(key).filter(|_| is_due) {
+            if let Some(mount) = parse_mount_id(key).filter(|_| is_due) {
                 due.entry(mount).or_default().push(key.clone());
             }
         }
         due
     }
 
-    pub(crate) fn rest(&self, key: &Bytes, failures: u32, until: Duration) {
+    pub(crate) fn set_backoff(&self, key: &Bytes, failures: u32, until: Duration) {
         let mut intents = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
-        intents.insert(key.clone(), Attempt::Rests { failures, until });
+        intents.insert(key.clone(), IntentState::Backoff { failures, until });
     }
 
-    pub(crate) fn note_failure(&self, key: &Bytes, now: Duration) {
+    pub(crate) fn record_failure(&self, key: &Bytes, now: Duration) {
         let failures = match self.attempts.lock().unwrap_or_else(PoisonError::into_inner).get(key) {
-            Some(Attempt::Rests { failures, .. }) => failures + 1,
+            Some(IntentState::Backoff { failures, .. }) => failures + 1,
             _ => 1,
         };
         let wait = FIRST_WAIT.saturating_mul(1 << failures.min(16)).min(LONGEST_WAIT);
-        self.rest(key, failures, now + wait);
+        self.set_backoff(key, failures, now + wait);
     }
 }
 
 /// Marks an intent as under way until this value is dropped, however its request ends.
-pub(crate) struct UnderWay<'a>(&'a Intents, Bytes);
+pub(crate) struct IntentGuard<'a>(&'a IntentTracker, Bytes);
 
-impl<'a> UnderWay<'a> {
-    pub(crate) fn new(intents: &'a Intents, key: Bytes) -> UnderWay<'a> {
-        intents.attempts.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), Attempt::UnderWay);
-        UnderWay(intents, key)
+impl<'a> IntentGuard<'a> {
+    pub(crate) fn new(intents: &'a IntentTracker, key: Bytes) -> IntentGuard<'a> {
+        intents.attempts.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), IntentState::InFlight);
+        IntentGuard(intents, key)
     }
 }
 
-impl Drop for UnderWay<'_> {
+impl Drop for IntentGuard<'_> {
     fn drop(&mut self) {
         let mut intents = self.0.attempts.lock().unwrap_or_else(PoisonError::into_inner);
-        if matches!(intents.get(&self.1), Some(Attempt::UnderWay)) {
+        if matches!(intents.get(&self.1), Some(IntentState::InFlight)) {
             intents.remove(&self.1);
         }
     }
@@ -127,18 +127,18 @@ pub(crate) async fn read(txn: &mut BarrierTxn, key: &Bytes) -> Result<Option<Sto
     Ok(stored.map(|stored| codec::decode(key, &stored)).transpose()?)
 }
 
-pub(crate) fn encode(intent: &Intent) -> Result<Vec<u8>> {
+pub(crate) fn encode(intent: &ExternalIntent) -> Result<Vec<u8>> {
     serde_json::to_vec(&intent.0).map_err(|error| Error::Internal(error.to_string()))
 }
 
 /// Returns the mount in the key of an intent.
-pub(crate) fn mount_in(key: &[u8]) -> Option<MountId> {
+pub(crate) fn parse_mount_id(key: &[u8]) -> Option<MountId> {
     key.get(1..17)?.try_into().ok()
 }
 
-pub(crate) fn write(txn: &mut BarrierTxn, mount: &Mount, writes: &[Write]) {
+pub(crate) fn apply_writes(txn: &mut BarrierTxn, mount: &Mount, writes: &[RecordWrite]) {
     let mut view = MountView::new(txn, mount.namespace, &mount.uuid);
-    for Write { key, value } in writes {
+    for RecordWrite { key, value } in writes {
         match value {
             Some(value) => view.put(key, value),
             None => view.delete(key),
@@ -147,16 +147,22 @@ pub(crate) fn write(txn: &mut BarrierTxn, mount: &Mount, writes: &[Write]) {
 }
 
 impl Mounts {
-    pub(crate) fn new_key(&self, mount: &MountId) -> Bytes {
+    pub(crate) fn new_intent_key(&self, mount: &MountId) -> Bytes {
         let id: [u8; 16] = self.runtime.entropy.bytes();
         schema::key(Kind::Intent, &[mount.as_slice(), &id].concat())
     }
 
     /// Undoes an intent of any node. If `term` is given, the commits are valid only in that term. `is_over` means that
     /// the work can no longer take effect.
-    pub(crate) async fn undo(&self, unsealed: &Unsealed, term: Option<u64>, key: &Bytes, is_over: bool) -> Result<()> {
+    pub(crate) async fn undo_intent(
+        &self,
+        unsealed: &UnsealedKeys,
+        term: Option<u64>,
+        key: &Bytes,
+        is_over: bool,
+    ) -> Result<()> {
         let begin = || match term {
-            Some(term) => self.state.begin_in(unsealed, term),
+            Some(term) => self.state.begin_in_term(unsealed, term),
             None => self.state.begin(unsealed),
         };
         let mut txn = begin();
@@ -168,18 +174,20 @@ impl Mounts {
         }
         hold_point("intent-given-up").await;
         let mut txn = begin();
-        if marked("intent-undone-twice", read(&mut txn, key).await?.is_none()) {
+        if mark_if("intent-undone-twice", read(&mut txn, key).await?.is_none()) {
             return Ok(());
         }
         let intent: Value =
             serde_json::from_slice(&stored.intent).map_err(|error| Error::Internal(error.to_string()))?;
-        let mount = mount_in(key).ok_or_else(|| Error::Internal("the key of an intent is malformed".into()))?;
-        match self.mount_of(unsealed, &mount).await? {
+        let mount = parse_mount_id(key).ok_or_else(|| Error::Internal("the key of an intent is malformed".into()))?;
+        match self.mount_by_uuid(unsealed, &mount).await? {
             Some(mount) => {
-                let (backend, kept, mut reads) = self.open_outside(unsealed, &mount)?;
+                let (backend, kept, mut reads) = self.begin_external_work(unsealed, &mount)?;
                 let mut view = MountView::new(&mut reads, mount.namespace, &mount.uuid);
-                let undone = in_time(&mount, backend.undo(&intent, self.outside(&mount, &mut view, &kept))).await?;
-                write(&mut txn, &mount, &undone);
+                let undone =
+                    run_with_timeout(&mount, backend.undo(&intent, self.external_context(&mount, &mut view, &kept)))
+                        .await?;
+                apply_writes(&mut txn, &mount, &undone);
             }
             None => tracing::warn!("cannot undo a change in another service: its mount was deleted"),
         }
@@ -196,7 +204,7 @@ impl Mounts {
             self.state.commit(txn).await?;
         }
         if !again.is_zero() {
-            self.intents.rest(key, 0, self.runtime.clock.boot() + again);
+            self.intents.set_backoff(key, 0, self.runtime.clock.boot() + again);
         }
         Ok(())
     }
@@ -213,7 +221,7 @@ mod tests {
     use super::*;
     use crate::state::{SharedState, testing};
     use crate::telemetry::Metrics;
-    use crate::token::ttl::Bounds;
+    use crate::token::ttl::TtlBounds;
 
     #[test]
     fn golden_bytes() {
@@ -224,19 +232,19 @@ mod tests {
 
     #[test]
     fn an_intent_rests_longer_after_each_failure() {
-        let (intents, key) = (Intents::default(), schema::key(Kind::Intent, &[7; 32]));
+        let (intents, key) = (IntentTracker::default(), schema::key(Kind::Intent, &[7; 32]));
         let keys = BTreeSet::from([key.clone()]);
-        let is_due = |now: u64| !intents.due(&keys, Duration::from_secs(now)).is_empty();
+        let is_due = |now: u64| !intents.due_by_mount(&keys, Duration::from_secs(now)).is_empty();
         assert!(is_due(0));
-        let under_way = UnderWay::new(&intents, key.clone());
+        let under_way = IntentGuard::new(&intents, key.clone());
         assert!(!is_due(0));
         drop(under_way);
         assert!(is_due(0));
         for (failed, next) in [(10, 12), (12, 16), (16, 24)] {
-            intents.note_failure(&key, Duration::from_secs(failed));
+            intents.record_failure(&key, Duration::from_secs(failed));
             assert!(!is_due(next - 1) && is_due(next), "{failed}");
         }
-        assert!(intents.due(&BTreeSet::new(), Duration::ZERO).is_empty());
+        assert!(intents.due_by_mount(&BTreeSet::new(), Duration::ZERO).is_empty());
         assert!(intents.attempts.lock().unwrap().is_empty(), "the state of a deleted intent is deleted");
     }
 
@@ -246,19 +254,19 @@ mod tests {
         let (unsealed, clock) = (testing::unsealed(&runtime), &runtime.clock);
         let state = SharedState::new(runtime.clone(), raft.clone(), Metrics::new(clock.clone()));
         let (day, longest) = (Duration::from_secs(24 * 3600), limits::OUTSIDE + limits::OUTSIDE_LATE);
-        let mounts = Mounts::new(runtime.clone(), state.clone(), Bounds { default: day, max: day });
+        let mounts = Mounts::new(runtime.clone(), state.clone(), TtlBounds { default: day, max: day });
         // The last intent is from a node whose clock was a day ahead.
         for (late, wait) in [(Duration::ZERO, None), (longest / 2, Some(longest / 2)), (day, Some(longest))] {
-            let (key, started) = (mounts.new_key(&[7; 16]), clock.boot());
+            let (key, started) = (mounts.new_intent_key(&[7; 16]), clock.boot());
             let intent = StoredIntent { intent: b"{}".to_vec(), late_until: clock.now().plus(late), given_up: false };
             let mut txn = state.begin(&unsealed);
             txn.put_record(key.clone(), &intent);
             state.commit(txn).await.unwrap();
-            mounts.undo(&unsealed, None, &key, false).await.unwrap();
+            mounts.undo_intent(&unsealed, None, &key, false).await.unwrap();
             let stored = read(&mut state.begin(&unsealed), &key).await.unwrap();
             assert_eq!(stored.is_some(), wait.is_some(), "{late:?}");
             if let Some(wait) = wait {
-                let is_due = |now| !mounts.intents.due(&BTreeSet::from([key.clone()]), now).is_empty();
+                let is_due = |now| !mounts.intents.due_by_mount(&BTreeSet::from([key.clone()]), now).is_empty();
                 let margin = Duration::from_secs(10);
                 assert!(!is_due(started + wait - margin) && is_due(clock.boot() + wait + margin), "{late:?}");
             }

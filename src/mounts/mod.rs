@@ -16,14 +16,14 @@ use crate::barrier::BarrierTxn;
 use crate::limits;
 use crate::logical::Result;
 use crate::mounts::engine_memory::EngineMemory;
-use crate::mounts::intents::Intents;
+use crate::mounts::intents::IntentTracker;
 use crate::mounts::table::{Mount, Router};
 use crate::records::schema::Kind;
 use crate::runtime::Runtime;
 use crate::state::SharedState;
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 use crate::state::views::TableView;
-use crate::token::ttl::Bounds;
+use crate::token::ttl::TtlBounds;
 
 /// The mounts of the cluster, and this node's data in memory for them.
 pub struct Mounts {
@@ -31,19 +31,19 @@ pub struct Mounts {
     state: SharedState,
     table: TableView<Mount, Router>,
     /// TTL limits for tokens and leases of mounts that have none of their own.
-    bounds: Bounds,
+    bounds: TtlBounds,
     pub(crate) catalog: &'static Catalog,
     pub(crate) memory: EngineMemory,
-    pub(crate) intents: Intents,
+    pub(crate) intents: IntentTracker,
     /// Environment variables of the process, which may have credentials for cloud services.
     environment: OnceLock<Arc<BTreeMap<String, String>>>,
 }
 
 impl Mounts {
     /// `bounds` are the TTL limits for mounts that have none of their own.
-    pub fn new(runtime: Runtime, state: SharedState, bounds: Bounds) -> Mounts {
+    pub fn new(runtime: Runtime, state: SharedState, bounds: TtlBounds) -> Mounts {
         let table = TableView::new(Kind::Mount, |key, bytes| Ok(Mount::decode(key, bytes)?), Router::new);
-        let (memory, intents) = (EngineMemory::default(), Intents::default());
+        let (memory, intents) = (EngineMemory::default(), IntentTracker::default());
         Mounts {
             runtime,
             state,
@@ -67,20 +67,20 @@ impl Mounts {
     }
 
     /// Returns the mount table from the state that is applied on this node.
-    pub(crate) async fn table(&self, unsealed: &Unsealed) -> Result<Arc<Router>> {
+    pub(crate) async fn table(&self, unsealed: &UnsealedKeys) -> Result<Arc<Router>> {
         self.table.get(self.state.replicated(), &unsealed.keyring).await
     }
 
     /// Reads the mount table in a transaction, and returns it with the number of mounts.
-    pub(crate) async fn table_in(&self, txn: &mut BarrierTxn) -> Result<(Router, usize)> {
-        self.table.read_in(txn, limits::MOUNTS_MAX).await
+    pub(crate) async fn table_in_txn(&self, txn: &mut BarrierTxn) -> Result<(Router, usize)> {
+        self.table.read_in_txn(txn, limits::MOUNTS_MAX).await
     }
 
     /// Removes cached data of a record that has changed; `None` means all records.
     pub(crate) fn on_write(&self, key: Option<&[u8]>) {
         self.table.mark_dirty(key);
         if key.is_none_or(|key| key.first() == Some(&(Kind::Mount as u8))) {
-            self.memory.forget();
+            self.memory.clear();
         }
     }
 

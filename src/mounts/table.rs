@@ -10,14 +10,14 @@ use serde_json::{Map, Value, json};
 
 use crate::logical::{Error, Request, Result};
 use crate::mounts::Mounts;
-use crate::records::codec::{self, Record, Unreadable};
+use crate::records::codec::{self, Record, UnreadableRecord};
 use crate::records::schema::{Kind, key};
-use crate::state::Unsealed;
-use crate::state::views::{Found, Table};
+use crate::state::UnsealedKeys;
+use crate::state::views::{Table, VersionedRecord};
 
 /// The table of a mount.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum Class {
+pub enum MountClass {
     /// `sys/mounts`.
     #[default]
     Secret,
@@ -30,7 +30,7 @@ pub enum Class {
 pub struct Mount {
     /// Identifies the mount's data, independently of its path.
     pub uuid: [u8; 16],
-    pub class: Class,
+    pub class: MountClass,
     /// Canonical path with a trailing slash. That of an auth mount begins with `auth/`.
     pub path: String,
     /// Type of the engine or auth method, such as `kv`, `system` or `approle`.
@@ -45,7 +45,7 @@ pub struct Mount {
     /// Maximum TTL of leases; 0 for the server's value.
     pub max_lease_ttl: Duration,
     /// All other keys of `config`, as in the request.
-    pub tune: BTreeMap<String, Tuned>,
+    pub tune: BTreeMap<String, TuneValue>,
     /// Stored and returned, but without effect.
     pub local: bool,
     /// Stored and returned, but without effect.
@@ -59,7 +59,7 @@ pub struct Mount {
     /// Whether the mount is being upgraded from KV version 1 to 2. It serves no requests until then.
     pub upgrading: bool,
     /// The last move to another path.
-    pub moved: Option<Moved>,
+    pub moved: Option<MountMove>,
 }
 
 impl Record for Mount {
@@ -68,7 +68,7 @@ impl Record for Mount {
 
 /// A move of a mount to another path. The commit that writes this record also moves the mount.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Moved {
+pub struct MountMove {
     /// A UUID.
     pub id: String,
     /// Old path. That of an auth mount begins with `auth/`.
@@ -79,20 +79,20 @@ pub struct Moved {
 
 /// A value of a mount's `config`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Tuned {
+pub enum TuneValue {
     Text(String),
     Flag(bool),
     List(Vec<String>),
     Number(i64),
 }
 
-impl Tuned {
-    fn json(&self) -> Value {
+impl TuneValue {
+    fn to_json(&self) -> Value {
         match self {
-            Tuned::Text(text) => json!(text),
-            Tuned::Flag(flag) => json!(flag),
-            Tuned::List(list) => json!(list),
-            Tuned::Number(number) => json!(number),
+            TuneValue::Text(text) => json!(text),
+            TuneValue::Flag(flag) => json!(flag),
+            TuneValue::List(list) => json!(list),
+            TuneValue::Number(number) => json!(number),
         }
     }
 }
@@ -116,15 +116,15 @@ impl Mount {
     ///
     /// # Errors
     /// If the record has a newer format or is damaged.
-    pub fn decode(key: &[u8], bytes: &[u8]) -> Result<Mount, Unreadable> {
+    pub fn decode(key: &[u8], bytes: &[u8]) -> Result<Mount, UnreadableRecord> {
         codec::decode(key, bytes)
     }
 
     /// Returns the path as in the answers of `sys/mounts` and `sys/auth`: without `auth/`.
-    pub fn shown_path(&self) -> &str {
+    pub fn api_path(&self) -> &str {
         match self.class {
-            Class::Secret => &self.path,
-            Class::Auth => self.path.strip_prefix("auth/").unwrap_or(&self.path),
+            MountClass::Secret => &self.path,
+            MountClass::Auth => self.path.strip_prefix("auth/").unwrap_or(&self.path),
         }
     }
 
@@ -134,7 +134,7 @@ impl Mount {
     }
 
     /// Returns the mount as JSON for `sys/mounts`.
-    pub fn shown(&self) -> Value {
+    pub fn to_json(&self) -> Value {
         let (lockout, mut config): (Map<_, _>, Map<_, _>) = self
             .config(Duration::ZERO, Duration::ZERO)
             .into_iter()
@@ -163,7 +163,7 @@ impl Mount {
     }
 
     /// Returns the JSON for callers without a token.
-    pub fn shown_to_anybody(&self) -> Value {
+    pub fn to_public_json(&self) -> Value {
         json!({ "description": self.description, "options": self.options, "type": self.kind })
     }
 
@@ -174,11 +174,11 @@ impl Mount {
         config.insert("default_lease_ttl".into(), json!(or(self.default_lease_ttl, default_ttl).as_secs()));
         config.insert("force_no_cache".into(), json!(false));
         config.insert("max_lease_ttl".into(), json!(or(self.max_lease_ttl, max_ttl).as_secs()));
-        if self.class == Class::Auth {
+        if self.class == MountClass::Auth {
             config.insert("token_type".into(), json!("default-service"));
         }
         for (name, value) in &self.tune {
-            config.insert(name.clone(), value.json());
+            config.insert(name.clone(), value.to_json());
         }
         config
     }
@@ -192,9 +192,9 @@ pub fn uuid_text(uuid: &[u8; 16]) -> String {
 
 /// All mounts by path.
 pub struct Router {
-    by_path: BTreeMap<String, Found<Mount>>,
+    by_path: BTreeMap<String, VersionedRecord<Mount>>,
     /// Disabled mounts whose data is being deleted.
-    pub disabling: Vec<Found<Mount>>,
+    pub disabling: Vec<VersionedRecord<Mount>>,
     /// OpenAPI documents for callers without a token: one with the paths of the mounts, one with generic paths. Each is
     /// built at its first request.
     pub documents: Mutex<[Option<Bytes>; 2]>,
@@ -209,7 +209,7 @@ impl Router {
 
     /// Returns the mount whose path is the longest prefix of `path`, and the rest of `path`. The path of a mount
     /// without its slash also finds the mount.
-    pub fn route<'p>(&self, path: &'p str) -> Option<(&Found<Mount>, &'p str)> {
+    pub fn route<'p>(&self, path: &'p str) -> Option<(&VersionedRecord<Mount>, &'p str)> {
         if let Some(found) = self.by_path.get(&format!("{path}/")) {
             return Some((found, ""));
         }
@@ -224,22 +224,22 @@ impl Router {
     }
 
     /// Returns the mount with this accessor.
-    pub fn by_accessor(&self, accessor: &str) -> Option<&Found<Mount>> {
+    pub fn by_accessor(&self, accessor: &str) -> Option<&VersionedRecord<Mount>> {
         self.by_path.values().find(|found| found.record.accessor == accessor)
     }
 
     /// Returns the mount with this UUID, even if it is disabled but its data is not deleted yet.
-    pub fn by_uuid(&self, uuid: &[u8; 16]) -> Option<&Found<Mount>> {
+    pub fn by_uuid(&self, uuid: &[u8; 16]) -> Option<&VersionedRecord<Mount>> {
         self.by_path.values().chain(&self.disabling).find(|found| found.record.uuid == *uuid)
     }
 
     /// Returns the mount at exactly this path (with its slash).
-    pub fn at(&self, path: &str) -> Option<&Found<Mount>> {
+    pub fn by_path(&self, path: &str) -> Option<&VersionedRecord<Mount>> {
         self.by_path.get(path)
     }
 
     /// Returns all mounts of one table, sorted by path.
-    pub fn all(&self, class: Class) -> impl Iterator<Item = &Found<Mount>> {
+    pub fn all(&self, class: MountClass) -> impl Iterator<Item = &VersionedRecord<Mount>> {
         self.by_path.values().filter(move |found| found.record.class == class)
     }
 
@@ -248,21 +248,21 @@ impl Router {
     /// # Errors
     /// 400 if another mount is at `path`, above or below it, as in Vault.
     pub fn check_free(&self, path: &str) -> Result<()> {
-        match self.conflict(path) {
+        match self.conflicting_path(path) {
             Some(taken) => Err(Error::invalid(format!("path is already in use at {taken}"))),
             None => Ok(()),
         }
     }
 
     /// Returns the path of a mount that is at `path`, above or below it.
-    pub fn conflict(&self, path: &str) -> Option<&str> {
+    pub fn conflicting_path(&self, path: &str) -> Option<&str> {
         let mut paths = self.by_path.keys().map(String::as_str);
         paths.find(|existing| path.starts_with(existing) || existing.starts_with(path))
     }
 }
 
 /// The mount that serves a request.
-pub(crate) struct Routed {
+pub(crate) struct RouteMatch {
     pub mount: Arc<Mount>,
     /// Revision of the mount's record.
     pub revision: u64,
@@ -272,9 +272,9 @@ pub(crate) struct Routed {
 
 impl Mounts {
     /// Returns the mount that serves the request.
-    pub(crate) async fn routed(&self, unsealed: &Unsealed, request: &Request) -> Result<Option<Routed>> {
+    pub(crate) async fn route_request(&self, unsealed: &UnsealedKeys, request: &Request) -> Result<Option<RouteMatch>> {
         let router = self.table(unsealed).await?;
-        Ok(router.route(&request.path).map(|(found, rest)| Routed {
+        Ok(router.route(&request.path).map(|(found, rest)| RouteMatch {
             mount: Arc::clone(&found.record),
             revision: found.revision,
             rest: rest.to_string(),
@@ -282,19 +282,23 @@ impl Mounts {
     }
 
     /// Returns the mount with this UUID, even if it is disabled but its data is not deleted yet.
-    pub(crate) async fn mount_of(&self, unsealed: &Unsealed, uuid: &[u8; 16]) -> Result<Option<Arc<Mount>>> {
+    pub(crate) async fn mount_by_uuid(&self, unsealed: &UnsealedKeys, uuid: &[u8; 16]) -> Result<Option<Arc<Mount>>> {
         let router = self.table(unsealed).await?;
         Ok(router.by_uuid(uuid).map(|found| Arc::clone(&found.record)))
     }
 
     /// Returns the mount with this accessor.
-    pub(crate) async fn mount_of_accessor(&self, unsealed: &Unsealed, accessor: &str) -> Result<Option<Arc<Mount>>> {
+    pub(crate) async fn mount_by_accessor(
+        &self,
+        unsealed: &UnsealedKeys,
+        accessor: &str,
+    ) -> Result<Option<Arc<Mount>>> {
         let router = self.table(unsealed).await?;
         Ok(router.by_accessor(accessor).map(|found| Arc::clone(&found.record)))
     }
 
     /// Returns disabled mounts whose data is not deleted yet.
-    pub(crate) async fn disabling_mounts(&self, unsealed: &Unsealed) -> Result<Vec<Arc<Mount>>> {
+    pub(crate) async fn disabling_mounts(&self, unsealed: &UnsealedKeys) -> Result<Vec<Arc<Mount>>> {
         let router = self.table(unsealed).await?;
         Ok(router.disabling.iter().map(|found| Arc::clone(&found.record)).collect())
     }
@@ -307,14 +311,14 @@ mod tests {
     #[test]
     fn golden_bytes() {
         let tune = [
-            ("a", Tuned::Text("t".into())),
-            ("b", Tuned::Flag(true)),
-            ("c", Tuned::List(vec!["x".into()])),
-            ("d", Tuned::Number(-1)),
+            ("a", TuneValue::Text("t".into())),
+            ("b", TuneValue::Flag(true)),
+            ("c", TuneValue::List(vec!["x".into()])),
+            ("d", TuneValue::Number(-1)),
         ];
         let mount = Mount {
             uuid: [7; 16],
-            class: Class::Auth,
+            class: MountClass::Auth,
             path: "auth/a/".into(),
             kind: "approle".into(),
             description: "d".into(),
@@ -323,7 +327,7 @@ mod tests {
             default_lease_ttl: Duration::from_secs(60),
             tune: tune.map(|(name, value)| (name.into(), value)).into(),
             seal_wrap: true,
-            moved: Some(Moved { id: "id".into(), from: "x/".into(), to: "y/".into() }),
+            moved: Some(MountMove { id: "id".into(), from: "x/".into(), to: "y/".into() }),
             ..Mount::default()
         };
         codec::assert_stored_as(
@@ -347,10 +351,10 @@ mod tests {
 
     #[test]
     fn lockout_settings_are_shown_as_one_object_if_there_are_any() {
-        let mut mount = Mount { class: Class::Auth, ..Mount::default() };
-        assert_eq!(mount.shown()["config"].get("user_lockout_config"), None);
-        mount.tune.insert("user_lockout_threshold".into(), Tuned::Number(3));
-        let shown = mount.shown();
+        let mut mount = Mount { class: MountClass::Auth, ..Mount::default() };
+        assert_eq!(mount.to_json()["config"].get("user_lockout_config"), None);
+        mount.tune.insert("user_lockout_threshold".into(), TuneValue::Number(3));
+        let shown = mount.to_json();
         assert_eq!(shown["config"]["user_lockout_config"], json!({ "user_lockout_threshold": 3 }));
         assert_eq!(shown["config"].get("user_lockout_threshold"), None);
     }

@@ -43,7 +43,7 @@ impl MountTxn for MountView<'_> {
         Box::pin(async move {
             let found = self.txn.get(&key).await?;
             if mutant("cas-outside-transaction") {
-                self.txn.below().forget_reads();
+                self.txn.raw_txn().forget_reads();
             }
             Ok(found)
         })
@@ -64,9 +64,9 @@ impl MountTxn for MountView<'_> {
 
     fn password_policy<'a>(&'a mut self, name: &'a str) -> BoxFuture<'a, Result<Option<String>>> {
         Box::pin(async move {
-            let key = passwords::key(name);
+            let key = passwords::policy_key(name);
             let Some(stored) = self.txn.get(&key).await? else { return Ok(None) };
-            Ok(Some(codec::decode::<passwords::Stored>(&key, &stored)?.text))
+            Ok(Some(codec::decode::<passwords::StoredPolicy>(&key, &stored)?.text))
         })
     }
 
@@ -89,7 +89,7 @@ impl MountTxn for MountView<'_> {
     }
 
     fn need_version(&mut self, version: u32) {
-        self.txn.below().need_version(version);
+        self.txn.raw_txn().need_version(version);
     }
 }
 
@@ -102,12 +102,12 @@ mod tests {
     use super::*;
     use crate::barrier::Txn;
     use crate::barrier::{BarrierError, Keyring};
-    use crate::raft::command::{Batch, Body, Command, Outcome};
+    use crate::raft::command::{Batch, Command, CommandBody, Outcome};
     use crate::raft::state::{EngineKind, State};
     use crate::raft::state_machine::{Options, StateMachine};
     use crate::raft::types::{Entry, LogId, Member};
     use crate::runtime::{Entropy, Runtime, UnixTime};
-    use crate::seal::{self, Params};
+    use crate::seal::{self, ShareParams};
 
     /// State to which the test applies its transactions, and the keys to encrypt it.
     struct Node {
@@ -142,7 +142,7 @@ mod tests {
         }
 
         async fn apply(&mut self, batch: Batch) -> Outcome {
-            self.append(openraft::EntryPayload::Normal(Command::encode(&Body::Batch(batch)))).await
+            self.append(openraft::EntryPayload::Normal(Command::encode(&CommandBody::Batch(batch)))).await
         }
 
         async fn append(&mut self, payload: openraft::EntryPayload<Command, u64, Member>) -> Outcome {
@@ -257,7 +257,7 @@ mod tests {
     async fn a_cluster_is_initialised_once() {
         let mut node = Node::new().await;
         for expected in [true, false] {
-            let made = seal::init(Params { shares: 5, threshold: 3 }, "", UnixTime(0), &node.entropy);
+            let made = seal::init(ShareParams { shares: 5, threshold: 3 }, "", UnixTime(0), &node.entropy);
             node.keyring = Arc::clone(&made.keyring);
             let mut txn = node.txn();
             made.write(&mut txn);

@@ -12,13 +12,13 @@ use serde_json::Value;
 use crate::logical::{Error, Request, Response, Result};
 use crate::node::Node;
 use crate::node::autopilot::{autopilot_config, is_stable};
-use crate::node::non_voters::is_to_vote;
-use crate::node::seal::bare;
+use crate::node::non_voters::should_become_voter;
+use crate::node::seal::bare_response;
 use crate::raft::MemberStatus;
-use crate::raft::command::Body;
+use crate::raft::command::CommandBody;
 use crate::raft::grant::PublicKey;
-use crate::raft::join::{Answer, Challenge, Granted, SealAccess, granter};
-use crate::raft::transport::Kind;
+use crate::raft::join::{Challenge, ChallengeResponse, GrantReply, SealAccess, granter};
+use crate::raft::transport::MessageKind;
 use crate::raft::types::{Incarnation, Member};
 use crate::records::plain;
 use crate::records::schema::Kind as Record;
@@ -26,7 +26,7 @@ use crate::runtime::Entropy;
 use crate::runtime::delay::hold_point;
 use crate::runtime::failpoint::mark;
 use crate::seal::{self, ChallengeKey};
-use crate::state::{Secrets, Unsealed};
+use crate::state::{Secrets, UnsealedKeys};
 
 /// Time limit for the answer to a challenge. It is long because operators may need hours to enter the shares.
 const CHALLENGE_LIFETIME: Duration = Duration::from_secs(24 * 3600);
@@ -36,7 +36,7 @@ const CHALLENGE_LIFETIME: Duration = Duration::from_secs(24 * 3600);
 pub enum JoinReply {
     Challenge(Box<Challenge>),
     /// The node was admitted.
-    Granted(Box<Granted>),
+    Granted(Box<GrantReply>),
     /// This node is not the active one. Contains the cluster address of the active node.
     Elsewhere(String),
     /// Contains the reason.
@@ -44,9 +44,9 @@ pub enum JoinReply {
 }
 
 /// Encrypts and decrypts challenges.
-pub(crate) struct Access<'a>(pub(crate) ChallengeKey, pub(crate) &'a Entropy);
+pub(crate) struct ChallengeCipher<'a>(pub(crate) ChallengeKey, pub(crate) &'a Entropy);
 
-impl SealAccess for Access<'_> {
+impl SealAccess for ChallengeCipher<'_> {
     fn seal(&self, plain: &[u8]) -> Vec<u8> {
         match plain.try_into() {
             Ok(bytes) => self.0.seal(bytes, self.1),
@@ -65,12 +65,12 @@ impl SealAccess for Access<'_> {
 ///
 /// # Errors
 /// [`Error::Standby`] if this node is not the active one.
-pub async fn challenge(node: &Node) -> Result<Challenge> {
-    let unsealed = node.unsealed_and_active().await?;
+pub async fn create_challenge(node: &Node) -> Result<Challenge> {
+    let unsealed = node.require_unsealed_active().await?;
     hold_point("join-challenge").await;
-    let seal_config: Option<plain::SealConfig> = node.state.plain(Record::SealConfig).await?;
+    let seal_config: Option<plain::SealConfig> = node.state.read_plain(Record::SealConfig).await?;
     let seal_config = seal_config.ok_or_else(|| Error::Internal("the seal's record is missing".into()))?;
-    if seal::auto::opened_by(&seal_config)? != unsealed.secrets.check_key {
+    if seal::auto::seal_check_key(&seal_config)? != unsealed.secrets.check_key {
         mark("join-during-rekey");
         return Err(Error::Unavailable("the unseal shares are being replaced: ask again".into()));
     }
@@ -83,18 +83,18 @@ pub async fn challenge(node: &Node) -> Result<Challenge> {
         .ok_or_else(|| Error::Internal("the challenge key is malformed".into()))?;
     let granter_key = node.raft.identity().public_key();
     let (now, init) = (node.runtime.clock.now(), secrets.cluster.clone());
-    let access = Access(challenge_key, entropy);
+    let access = ChallengeCipher(challenge_key, entropy);
     let cookie_key = &secrets.cookie_key;
-    Ok(granter::challenge(&access, cookie_key, entropy, now, CHALLENGE_LIFETIME, seal_config, init, granter_key))
+    Ok(granter::create_challenge(&access, cookie_key, entropy, now, CHALLENGE_LIFETIME, seal_config, init, granter_key))
 }
 
 /// Admits a node that has answered its challenge, as a learner. The active node makes it a voter when it has caught up.
 ///
 /// # Errors
 /// [`Error::Standby`] if this node is not the active one; 400 if the answer is wrong.
-pub async fn grant(node: &Node, answer: &Answer) -> Result<Granted> {
-    let unsealed = node.unsealed_and_active().await?;
-    let granted = check_answer(node, &unsealed.secrets, answer)?;
+pub async fn admit_learner(node: &Node, answer: &ChallengeResponse) -> Result<GrantReply> {
+    let unsealed = node.require_unsealed_active().await?;
+    let granted = check_challenge_response(node, &unsealed.secrets, answer)?;
     if !granted.members.contains_key(&answer.incarnation) {
         let (label, address) = (answer.label.clone(), answer.cluster_address.clone());
         node.raft.add_learner(answer.incarnation, Member { label, address, public_key: answer.public_key }).await?;
@@ -103,13 +103,13 @@ pub async fn grant(node: &Node, answer: &Answer) -> Result<Granted> {
     Ok(granted)
 }
 
-fn check_answer(node: &Node, secrets: &Secrets, answer: &Answer) -> Result<Granted> {
+fn check_challenge_response(node: &Node, secrets: &Secrets, answer: &ChallengeResponse) -> Result<GrantReply> {
     let transport = node.raft.transport();
     let members = node.raft.member_map();
-    let mut addresses = transport.address_book().cards();
-    addresses.extend(transport.card());
+    let mut addresses = transport.address_book().signed_peers();
+    addresses.extend(transport.signed_peer());
     let peers = transport.peers();
-    let context = granter::Context {
+    let context = granter::GrantContext {
         cookie_key: &secrets.cookie_key,
         cluster_id: &secrets.cluster.cluster_id,
         cluster_key: secrets.cluster_key.signing_key(),
@@ -126,13 +126,13 @@ fn check_answer(node: &Node, secrets: &Secrets, answer: &Answer) -> Result<Grant
             let peer = peers.iter().find(|peer| peer.incarnation == id && peer.connected)?;
             Some(peer.address.clone().unwrap_or_default())
         },
-        removed: &|id| node.is_removed(id).is_some(),
+        removed: &|id| node.removal_index(id).is_some(),
     };
-    granter::grant(context, answer).map_err(|error| Error::invalid(error.to_string()))
+    granter::issue_grant(context, answer).map_err(|error| Error::invalid(error.to_string()))
 }
 
 /// Background job: makes a learner that has caught up a voter. The learner replaces members with the same name.
-pub(crate) async fn promote_learners(node: &Node, unsealed: &Unsealed) -> Result<bool> {
+pub(crate) async fn promote_learners(node: &Node, unsealed: &UnsealedKeys) -> Result<bool> {
     hold_point("learner-search").await;
     let (members, peers) = (node.raft.members(), node.raft.transport().peers());
     let peer = |id| peers.iter().find(|peer| peer.incarnation == id && peer.connected);
@@ -142,7 +142,7 @@ pub(crate) async fn promote_learners(node: &Node, unsealed: &Unsealed) -> Result
     };
     let mut voter = None;
     for learner in members.iter().filter(ready) {
-        if is_to_vote(node, unsealed, learner).await? {
+        if should_become_voter(node, unsealed, learner).await? {
             voter = Some(learner);
             break;
         }
@@ -168,7 +168,7 @@ pub(crate) async fn promote_learners(node: &Node, unsealed: &Unsealed) -> Result
         mark("replaced-member-is-back");
         // If the old member was lost a moment ago, this node may not have noticed yet. So the old member must answer
         // now.
-        if old.incarnation != own && !node.raft.answers(old.incarnation, recent).await {
+        if old.incarnation != own && !node.raft.is_reachable(old.incarnation, recent).await {
             return Ok(false);
         }
         tracing::warn!(node = learner.label, "two nodes have this node_id: removing the newer one");
@@ -186,18 +186,18 @@ pub(crate) async fn promote_learners(node: &Node, unsealed: &Unsealed) -> Result
 }
 
 /// Serves `sys/storage/raft/bootstrap/challenge`.
-pub(crate) async fn bootstrap_challenge(node: &Node) -> Result<Response> {
-    let challenge = challenge(node).await?;
-    Ok(bare(serde_json::to_value(challenge).map_err(|error| Error::Internal(error.to_string()))?))
+pub(crate) async fn serve_bootstrap_challenge(node: &Node) -> Result<Response> {
+    let challenge = create_challenge(node).await?;
+    Ok(bare_response(serde_json::to_value(challenge).map_err(|error| Error::Internal(error.to_string()))?))
 }
 
 /// Serves `sys/storage/raft/bootstrap/answer`.
-pub(crate) async fn bootstrap_answer(node: &Node, request: &Request) -> Result<Response> {
-    let granted = grant(node, &read(request)?).await?;
-    Ok(bare(serde_json::to_value(granted).map_err(|error| Error::Internal(error.to_string()))?))
+pub(crate) async fn serve_bootstrap_answer(node: &Node, request: &Request) -> Result<Response> {
+    let granted = admit_learner(node, &parse_body(request)?).await?;
+    Ok(bare_response(serde_json::to_value(granted).map_err(|error| Error::Internal(error.to_string()))?))
 }
 
-pub(crate) fn read<T: DeserializeOwned>(request: &Request) -> Result<T> {
+pub(crate) fn parse_body<T: DeserializeOwned>(request: &Request) -> Result<T> {
     serde_json::from_value(Value::Object(request.data.clone())).map_err(|error| Error::invalid(error.to_string()))
 }
 
@@ -208,21 +208,21 @@ pub fn serve_cluster_port(node: &Node) {
     let transport = node.raft.transport();
     let this = node.clone();
     transport.register(
-        Kind::Status,
+        MessageKind::Status,
         Arc::new(move |_, asked| {
-            let told = this.node_info().text(&asked);
+            let told = this.node_info().to_text(&asked);
             Box::pin(async move { Ok(bytes::Bytes::from(told)) })
         }),
     );
     let this = node.clone();
     transport.register(
-        Kind::Propose,
+        MessageKind::Propose,
         Arc::new(move |_, bytes| {
             let node = this.clone();
             Box::pin(async move { serve_propose(&node, &bytes).await })
         }),
     );
-    for kind in [Kind::JoinChallenge, Kind::JoinAnswer] {
+    for kind in [MessageKind::JoinChallenge, MessageKind::JoinAnswer] {
         let this = node.clone();
         transport.register(
             kind,
@@ -236,18 +236,20 @@ pub fn serve_cluster_port(node: &Node) {
         );
     }
     let this = node.clone();
-    transport.on_removed(Arc::new(move |incarnation| this.is_removed(incarnation)));
+    transport.on_removed(Arc::new(move |incarnation| this.removal_index(incarnation)));
 }
 
-async fn serve_join(node: &Node, kind: Kind, key: PublicKey, bytes: &[u8]) -> Result<JoinReply, String> {
+async fn serve_join(node: &Node, kind: MessageKind, key: PublicKey, bytes: &[u8]) -> Result<JoinReply, String> {
     let outcome = match kind {
-        Kind::JoinChallenge => challenge(node).await.map(|challenge| JoinReply::Challenge(Box::new(challenge))),
+        MessageKind::JoinChallenge => {
+            create_challenge(node).await.map(|challenge| JoinReply::Challenge(Box::new(challenge)))
+        }
         _ => {
-            let answer: Answer = crate::raft::join::decode(bytes)?;
+            let answer: ChallengeResponse = crate::raft::join::decode(bytes)?;
             if answer.public_key != key {
                 return Ok(JoinReply::Refused("the answer and the connection have different node keys".into()));
             }
-            grant(node, &answer).await.map(|granted| JoinReply::Granted(Box::new(granted)))
+            admit_learner(node, &answer).await.map(|granted| JoinReply::Granted(Box::new(granted)))
         }
     };
     Ok(match outcome {
@@ -266,7 +268,7 @@ async fn serve_propose(node: &Node, bytes: &[u8]) -> Result<bytes::Bytes, String
     let body = crate::raft::command::Command(bytes::Bytes::copy_from_slice(bytes)).decode();
     let body = body.map_err(|error| error.to_string())?;
     match body {
-        Body::Seal { .. } | Body::Unseal { .. } => {}
+        CommandBody::Seal { .. } | CommandBody::Unseal { .. } => {}
         _ => return Err("members may forward only a seal or its lifting".into()),
     }
     node.state.propose(body).await.map_err(|error| error.to_string())?;
@@ -274,7 +276,7 @@ async fn serve_propose(node: &Node, bytes: &[u8]) -> Result<bytes::Bytes, String
 }
 
 /// Proposes a seal or its lifting, on this node or through the leader.
-pub(crate) async fn propose_at_leader(node: &Node, body: Body) -> Result<()> {
+pub(crate) async fn propose_at_leader(node: &Node, body: CommandBody) -> Result<()> {
     let encoded = crate::raft::command::Command::encode(&body);
     match node.state.propose(body).await {
         Err(Error::Standby) => {}
@@ -282,6 +284,6 @@ pub(crate) async fn propose_at_leader(node: &Node, body: Body) -> Result<()> {
     }
     let own = node.raft.identity().incarnation();
     let leader = node.raft.leader().filter(|leader| *leader != own).ok_or(Error::Standby)?;
-    let handed = node.raft.transport().call(leader, Kind::Propose, encoded.0, Duration::from_secs(5)).await;
+    let handed = node.raft.transport().call(leader, MessageKind::Propose, encoded.0, Duration::from_secs(5)).await;
     handed.map(drop).map_err(|error| Error::Unavailable(error.to_string()))
 }

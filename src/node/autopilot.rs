@@ -13,7 +13,7 @@ use crate::raft::transport::{Fitness, PeerStatus};
 use crate::raft::types::Incarnation;
 use crate::records::codec::Record;
 use crate::runtime::UnixTime;
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 use crate::state::settings;
 use crate::telemetry::Metric;
 
@@ -52,7 +52,7 @@ impl Record for Config {
 }
 
 /// Health of a member, as seen by the active node.
-pub(crate) struct Server {
+pub(crate) struct MemberHealth {
     pub(crate) member: MemberStatus,
     /// Time since its last message.
     pub(crate) silence: Duration,
@@ -70,20 +70,20 @@ pub(crate) struct Server {
 
 /// Earlier observations of the members by the active node.
 #[derive(Default)]
-pub(crate) struct Watch(Mutex<Watched>);
+pub(crate) struct HealthHistory(Mutex<TermObservations>);
 
 #[derive(Default)]
-struct Watched {
+struct TermObservations {
     term: u64,
     /// Time of the first observation in this term (boot time).
     began: Duration,
     /// Time of the last search for dead members (boot time).
     reconciled: Duration,
-    members: BTreeMap<Incarnation, Seen>,
+    members: BTreeMap<Incarnation, MemberObservation>,
 }
 
 #[derive(Clone, Copy)]
-struct Seen {
+struct MemberObservation {
     healthy: bool,
     since: UnixTime,
     /// Boot time since which the member follows the log. A sealed member does so too, and may become a voter.
@@ -93,14 +93,14 @@ struct Seen {
 /// Returns the health of all members, observed in the term in which this node is active. If a member has never sent a
 /// message to this process, its silence counts from the first observation. Without a term, the node is not active: it
 /// does not know how many log entries the others lack, and a member without a connection counts as lost.
-pub(crate) fn look_at_members(node: &Node, config: &Config, active_in: Option<u64>) -> Vec<Server> {
+pub(crate) fn check_members(node: &Node, config: &Config, active_in: Option<u64>) -> Vec<MemberHealth> {
     let (own, now, boot) = (node.raft.identity().incarnation(), node.runtime.clock.now(), node.runtime.clock.boot());
     let peers = node.raft.transport().peers();
     let members = node.raft.members();
     let mut watched = node.members.watch.0.lock().unwrap_or_else(PoisonError::into_inner);
     let term = active_in.unwrap_or(0);
     if watched.term != term {
-        *watched = Watched { term, began: boot, reconciled: Duration::ZERO, members: BTreeMap::new() };
+        *watched = TermObservations { term, began: boot, reconciled: Duration::ZERO, members: BTreeMap::new() };
     }
     watched.members.retain(|id, _| members.iter().any(|member| member.incarnation == *id));
     let unheard = if active_in.is_some() { boot.saturating_sub(watched.began) } else { boot };
@@ -117,20 +117,20 @@ pub(crate) fn look_at_members(node: &Node, config: &Config, active_in: Option<u6
         let follows = silence <= config.last_contact_threshold && is_near;
         let fitness =
             if id == own { Some(node.raft.transport().fitness()) } else { peer.and_then(|peer| peer.fitness) };
-        let unfit = fitness.and_then(why_unfit);
+        let unfit = fitness.and_then(unfit_reason);
         let healthy = follows && unfit.is_none();
-        let seen = watched.members.entry(id).or_insert(Seen { healthy, since: now, follows_since: None });
+        let seen = watched.members.entry(id).or_insert(MemberObservation { healthy, since: now, follows_since: None });
         if seen.healthy != healthy {
             (seen.healthy, seen.since) = (healthy, now);
         }
         seen.follows_since = follows.then(|| seen.follows_since.unwrap_or(boot));
         let sealed = peer.is_some_and(PeerStatus::is_sealed);
-        Server { member, silence, lag, sealed, unfit, healthy, since: seen.since }
+        MemberHealth { member, silence, lag, sealed, unfit, healthy, since: seen.since }
     });
     looked.collect()
 }
 
-fn why_unfit(fitness: Fitness) -> Option<&'static str> {
+fn unfit_reason(fitness: Fitness) -> Option<&'static str> {
     let Fitness { sealed, auditless, faulted, full } = fitness;
     let reasons = [
         (faulted, "its storage has failed"),
@@ -165,41 +165,41 @@ fn is_time_to_reconcile(node: &Node) -> bool {
 }
 
 /// Background job: removes a dead member, if autopilot is configured to. Returns whether it did.
-pub(crate) async fn remove_dead(node: &Node, unsealed: &Unsealed, term: u64) -> Result<bool> {
+pub(crate) async fn remove_dead(node: &Node, unsealed: &UnsealedKeys, term: u64) -> Result<bool> {
     let config = autopilot_config(node, unsealed).await?;
-    let servers = look_at_members(node, &config, Some(term));
-    gauge_members(node, &servers);
+    let servers = check_members(node, &config, Some(term));
+    update_member_gauges(node, &servers);
     if !is_time_to_reconcile(node) {
         return Ok(false);
     }
-    let Some(dead) = to_remove(&config, &servers) else { return Ok(false) };
+    let Some(dead) = next_to_remove(&config, &servers) else { return Ok(false) };
     // If all machines were suspended together, all members have been silent for long, but none is dead.
     if node.raft.transport().peer(dead.member.incarnation).is_some_and(|peer| peer.connected) {
         return Ok(false);
     }
     // As in a removal by an operator, a majority of the others must answer.
-    if !node.raft.can_do_without(dead.member.incarnation) {
+    if !node.raft.has_quorum_without(dead.member.incarnation) {
         return Ok(false);
     }
     tracing::warn!(node = dead.member.label, silent_for = ?dead.silence, "autopilot: removing a dead member");
-    node.remove_this_member(unsealed, &dead.member).await?;
+    node.remove_incarnation(unsealed, &dead.member).await?;
     Ok(true)
 }
 
 /// Returns the member to remove next, if any. At least `min_quorum` voters must remain.
-fn to_remove<'a>(config: &Config, servers: &'a [Server]) -> Option<&'a Server> {
+fn next_to_remove<'a>(config: &Config, servers: &'a [MemberHealth]) -> Option<&'a MemberHealth> {
     if !config.cleanup_dead_servers {
         return None;
     }
-    let is_dead = |server: &&Server| server.silence > config.dead_server_last_contact_threshold;
+    let is_dead = |server: &&MemberHealth| server.silence > config.dead_server_last_contact_threshold;
     let voters = servers.iter().filter(|server| server.member.voter).count() as u64;
-    let may_go = |server: &&Server| !server.member.voter || voters > config.min_quorum.max(1);
+    let may_go = |server: &&MemberHealth| !server.member.voter || voters > config.min_quorum.max(1);
     servers.iter().filter(is_dead).filter(may_go).max_by_key(|server| server.silence)
 }
 
 /// Returns the number of healthy voters beyond a majority. Sealed voters still vote, but do not count here, because
 /// they cannot take over.
-pub(crate) fn failure_tolerance(servers: &[Server]) -> usize {
+pub(crate) fn failure_tolerance(servers: &[MemberHealth]) -> usize {
     let voters = servers.iter().filter(|server| server.member.voter);
     let (healthy, all) = (voters.clone().filter(|server| server.healthy).count(), voters.count());
     healthy.saturating_sub(all / 2 + 1)
@@ -209,12 +209,12 @@ pub(crate) fn failure_tolerance(servers: &[Server]) -> usize {
 pub(crate) const NAME: &str = crate::records::schema::AUTOPILOT;
 
 /// Returns the settings of autopilot.
-pub(crate) async fn autopilot_config(node: &Node, unsealed: &Unsealed) -> Result<Config> {
+pub(crate) async fn autopilot_config(node: &Node, unsealed: &UnsealedKeys) -> Result<Config> {
     Ok(settings::get(&mut node.state.begin(unsealed), NAME).await?.unwrap_or_default())
 }
 
 /// Updates the metrics about the health of the members.
-pub(crate) fn gauge_members(node: &Node, servers: &[Server]) {
+pub(crate) fn update_member_gauges(node: &Node, servers: &[MemberHealth]) {
     node.metrics.set_flag(Metric::AutopilotHealthy, servers.iter().all(|server| server.healthy));
     node.metrics.set(Metric::AutopilotTolerance, failure_tolerance(servers) as f64);
     let each = servers.iter().map(|server| (vec![server.member.label.clone()], f64::from(u8::from(server.healthy))));
@@ -225,7 +225,7 @@ pub(crate) fn gauge_members(node: &Node, servers: &[Server]) {
 mod tests {
     use super::*;
 
-    fn server(label: &str, voter: bool, silent_hours: u64) -> Server {
+    fn server(label: &str, voter: bool, silent_hours: u64) -> MemberHealth {
         let member = MemberStatus {
             incarnation: label.len() as u64,
             label: label.into(),
@@ -236,7 +236,7 @@ mod tests {
             last_heard: None,
         };
         let silence = Duration::from_secs(silent_hours * 3600);
-        Server {
+        MemberHealth {
             member,
             silence,
             lag: Some(0),
@@ -250,11 +250,11 @@ mod tests {
     #[test]
     fn dead_members_are_removed_down_to_the_minimum() {
         let config = Config { cleanup_dead_servers: true, min_quorum: 3, ..Config::default() };
-        let removed = |config: &Config, servers: &[Server]| {
-            to_remove(config, servers).map(|server| server.member.label.clone()).unwrap_or_default()
+        let removed = |config: &Config, servers: &[MemberHealth]| {
+            next_to_remove(config, servers).map(|server| server.member.label.clone()).unwrap_or_default()
         };
         let all = [("a", 0), ("b", 0), ("c", 0), ("d", 30), ("e", 40)];
-        let mut servers: Vec<Server> = all.into_iter().map(|(label, hours)| server(label, true, hours)).collect();
+        let mut servers: Vec<MemberHealth> = all.into_iter().map(|(label, hours)| server(label, true, hours)).collect();
         assert_eq!(failure_tolerance(&servers), 0);
         assert_eq!(removed(&Config::default(), &servers), "", "off by default");
         assert_eq!(removed(&config, &servers), "e");
@@ -274,8 +274,8 @@ mod tests {
     fn a_sealed_member_is_not_dead() {
         let config = Config { cleanup_dead_servers: true, min_quorum: 3, ..Config::default() };
         let mut servers = ["a", "b", "c", "d", "e"].map(|label| server(label, true, 0));
-        servers[4] = Server { sealed: true, unfit: Some("it is sealed"), healthy: false, ..server("e", true, 0) };
+        servers[4] = MemberHealth { sealed: true, unfit: Some("it is sealed"), healthy: false, ..server("e", true, 0) };
         assert_eq!(failure_tolerance(&servers), 1);
-        assert!(to_remove(&config, &servers).is_none());
+        assert!(next_to_remove(&config, &servers).is_none());
     }
 }

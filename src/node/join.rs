@@ -12,31 +12,31 @@ use crate::config::Url;
 use crate::config::storage::{Pem, RetryJoin};
 use crate::logical::{Error, Request, Response, Result};
 use crate::node::Node;
-use crate::node::admit::Access;
-use crate::node::seal::bare;
+use crate::node::admit::ChallengeCipher;
+use crate::node::seal::bare_response;
 use crate::raft::identity::Cluster;
-use crate::raft::join::{Answer, Challenge, Granted, joiner};
-use crate::raft::transport::{Kind, REMOVED};
+use crate::raft::join::{Challenge, ChallengeResponse, GrantReply, joiner};
+use crate::raft::transport::{MessageKind, REMOVED};
 use crate::records::plain;
 use crate::seal::ClusterKey;
 use crate::seal::auto::AutoSeal;
 
 /// Asks one target for a challenge, once. The server sets this function, because it has the HTTP client.
-pub type Asker = fn(Node, RetryJoin) -> BoxFuture<'static, std::result::Result<Challenge, String>>;
+pub type ChallengeFetcher = fn(Node, RetryJoin) -> BoxFuture<'static, std::result::Result<Challenge, String>>;
 
 /// Maximum number of targets from `sys/storage/raft/join`. A further target replaces the oldest.
 const REQUESTED_MAX: usize = 16;
 
 /// State of a node that joins a cluster.
 #[derive(Default)]
-pub(crate) struct Joining {
+pub(crate) struct JoinTracker {
     state: Mutex<JoinState>,
-    asker: OnceLock<Asker>,
+    fetcher: OnceLock<ChallengeFetcher>,
     /// Wakes the task that joins a cluster, after a new seal key or a new target.
     changed: Notify,
 }
 
-impl Joining {
+impl JoinTracker {
     pub(crate) fn state(&self) -> MutexGuard<'_, JoinState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -52,7 +52,7 @@ pub(crate) struct JoinState {
     challenge: Option<Challenge>,
     /// The target that gave the challenge.
     challenger: String,
-    opened: Option<joiner::Opened>,
+    opened: Option<joiner::OpenedChallenge>,
     /// Targets from `sys/storage/raft/join`.
     requested: Vec<RetryJoin>,
     /// Whether the configuration names targets.
@@ -60,13 +60,13 @@ pub(crate) struct JoinState {
     /// Whether the request asked to join as a non-voter.
     pub(crate) non_voter: bool,
     /// Number of failed challenges by target.
-    setbacks: BTreeMap<String, u32>,
+    failures: BTreeMap<String, u32>,
 }
 
 impl Node {
     /// Sets the function that asks a target.
-    pub fn set_asker(&self, asker: Asker) {
-        let _ = self.joining.asker.set(asker);
+    pub fn set_challenge_fetcher(&self, asker: ChallengeFetcher) {
+        let _ = self.joining.fetcher.set(asker);
     }
 
     /// Sets that the configuration names targets, so that this node expects to join a cluster.
@@ -83,14 +83,14 @@ impl Node {
     /// Serves `POST sys/storage/raft/join`. With `retry`, the node asks the target in the background until it has
     /// joined. Without it, the node asks once before it answers; a failure is 503, because clients repeat that. If the
     /// node is already a member, the response is a success, because some scripts send this request at each start.
-    pub(crate) async fn join_request(&self, request: &Request) -> Result<Response> {
+    pub(crate) async fn serve_join_request(&self, request: &Request) -> Result<Response> {
         if self.settings.storage_type != "raft" {
             return Err(Error::invalid("raft storage is not in use"));
         }
         if self.is_self_removed() {
             return Err(Error::invalid(REMOVED));
         }
-        if self.belongs() {
+        if self.is_in_cluster() {
             let cluster = self.raft.identity().cluster().map(|own| own.id);
             if cluster.is_none() && !self.is_initialized_now() {
                 return Err(Error::invalid(
@@ -99,7 +99,7 @@ impl Node {
                 ));
             }
             tracing::info!(cluster, "ignoring a request to join: this node already belongs to a cluster");
-            return Ok(bare(json!({ "joined": true })));
+            return Ok(bare_response(json!({ "joined": true })));
         }
         if request.text("auto_join")?.is_some_and(|given| !given.is_empty()) {
             return Err(Error::field("auto_join", "is not supported yet: name the nodes by leader_api_addr"));
@@ -118,14 +118,14 @@ impl Node {
             tls_servername: request.text("leader_tls_servername")?.filter(|name| !name.is_empty()),
         };
         let retry = request.flag("retry")?.unwrap_or(false);
-        let asker = self.joining.asker.get().filter(|_| !retry);
+        let asker = self.joining.fetcher.get().filter(|_| !retry);
         let joined = asker.is_some();
         if let Some(asker) = asker {
             let asked = asker(self.clone(), target.clone()).await;
             let challenge = asked.map_err(|error| {
                 Error::Unavailable(format!("failed to join raft cluster: failed to get raft challenge: {error}"))
             })?;
-            self.take_challenge(challenge, &target.leader_api_addr.to_string());
+            self.store_challenge(challenge, &target.leader_api_addr.to_string());
         }
         let non_voter = request.flag("non_voter")?.unwrap_or(false);
         let mut joining = self.joining.state();
@@ -137,7 +137,7 @@ impl Node {
         joining.requested.push(target);
         drop(joining);
         self.joining.wake();
-        Ok(bare(json!({ "joined": joined })))
+        Ok(bare_response(json!({ "joined": joined })))
     }
 
     /// Returns the targets from `sys/storage/raft/join`.
@@ -148,7 +148,7 @@ impl Node {
 
 impl Node {
     /// Returns whether this node belongs to a cluster, or is creating one.
-    pub fn belongs(&self) -> bool {
+    pub fn is_in_cluster(&self) -> bool {
         self.raft.identity().cluster().is_some() || self.raft.has_members()
     }
 
@@ -158,8 +158,8 @@ impl Node {
     }
 
     /// Connects to the member at a cluster address. Returns whether there is one.
-    pub async fn introduce(&self, address: &str) -> bool {
-        self.raft.transport().introduce(address).await.is_ok()
+    pub async fn discover_member(&self, address: &str) -> bool {
+        self.raft.transport().discover_peer(address).await.is_ok()
     }
 
     /// Returns whether this node still needs a challenge.
@@ -168,7 +168,7 @@ impl Node {
     }
 
     /// Stores a challenge from the target `from` until the shares are entered.
-    pub fn take_challenge(&self, challenge: Challenge, from: &str) {
+    pub fn store_challenge(&self, challenge: Challenge, from: &str) {
         tracing::info!(
             from,
             cluster = challenge.init.cluster_name,
@@ -186,8 +186,8 @@ impl Node {
     }
 
     /// Returns the number of failed challenges of a target.
-    pub fn setbacks(&self, target: &str) -> u32 {
-        self.joining.state().setbacks.get(target).copied().unwrap_or(0)
+    pub fn challenge_failures(&self, target: &str) -> u32 {
+        self.joining.state().failures.get(target).copied().unwrap_or(0)
     }
 
     /// Deletes a challenge that has failed, so that the node asks for another one.
@@ -195,25 +195,25 @@ impl Node {
         let mut joining = self.joining.state();
         if joining.challenge.take().is_some() {
             let from = joining.challenger.clone();
-            *joining.setbacks.entry(from).or_insert(0) += 1;
+            *joining.failures.entry(from).or_insert(0) += 1;
         }
         joining.opened = None;
     }
 
     /// Returns the answer to the challenge, or `None` without a challenge or a key.
-    pub fn join_answer(&self) -> Option<Result<Answer>> {
+    pub fn join_answer(&self) -> Option<Result<ChallengeResponse>> {
         let key = self.unsealing.held_key()?;
         let mut joining = self.joining.state();
         let challenge = joining.challenge.as_ref()?;
         let identity = self.raft.identity();
-        let me = joiner::Joiner {
+        let me = joiner::JoiningNode {
             incarnation: identity.incarnation(),
             public_key: identity.public_key(),
             label: identity.label(),
             cluster_address: self.raft.transport().advertised(),
         };
-        let access = Access(key.challenge_key(), &self.runtime.entropy);
-        Some(match joiner::answer(challenge, &access, &me, challenge.granter_key) {
+        let access = ChallengeCipher(key.challenge_key(), &self.runtime.entropy);
+        Some(match joiner::solve_challenge(challenge, &access, &me, challenge.granter_key) {
             Ok((answer, opened)) => {
                 joining.opened = Some(opened);
                 Ok(answer)
@@ -226,17 +226,17 @@ impl Node {
     ///
     /// # Errors
     /// If the check or the disk fails.
-    pub async fn accept_grant(&self, granted: &Granted) -> Result<()> {
+    pub async fn accept_grant(&self, granted: &GrantReply) -> Result<()> {
         let cluster = {
             let joining = self.joining.state();
             let opened = joining.opened.as_ref().ok_or_else(|| Error::invalid("this node did not ask to join"))?;
-            joiner::accept(opened, granted).map_err(|error| Error::invalid(error.to_string()))?
+            joiner::verify_grant_reply(opened, granted).map_err(|error| Error::invalid(error.to_string()))?
         };
         let transport = self.raft.transport();
         for card in &granted.addresses {
-            transport.address_book().learn(card, &cluster);
+            transport.address_book().store_peer(card, &cluster);
         }
-        self.raft.identity().enter(cluster).await.map_err(|error| Error::Internal(error.to_string()))?;
+        self.raft.identity().join_cluster(cluster).await.map_err(|error| Error::Internal(error.to_string()))?;
         crate::runtime::failpoint::die_at("granted");
         transport.set_members(granted.members.clone());
         let mut joining = self.joining.state();
@@ -259,7 +259,7 @@ impl Node {
         }
         let Some(config) = self.joining_seal_config() else { return Ok(()) };
         // A cluster with a KMS needs no shares.
-        if AutoSeal::of(&config)?.is_some() {
+        if AutoSeal::from_config(&config)?.is_some() {
             return Ok(());
         }
         // If the shares are wrong, the challenge may be outdated, so the node asks for another one.
@@ -272,12 +272,12 @@ impl Node {
     }
 
     /// Waits for a new seal key or a new target.
-    pub async fn shares_came(&self) {
+    pub async fn wait_for_join_input(&self) {
         self.joining.changed.notified().await;
     }
 
     /// Makes this node a member of the cluster that it has created, with a grant that it signs itself.
-    pub(crate) async fn enter_own_cluster(&self, record: &plain::Init, key: &ClusterKey) -> Result<()> {
+    pub(crate) async fn join_own_cluster(&self, record: &plain::Init, key: &ClusterKey) -> Result<()> {
         let identity = self.raft.identity();
         let grant = crate::raft::grant::Grant::sign(
             key.signing_key(),
@@ -287,7 +287,7 @@ impl Node {
             &identity.label(),
         );
         let cluster = Cluster { id: record.cluster_id.clone(), keys: record.cluster_keys.clone(), grant };
-        identity.enter(cluster).await.map_err(|error| Error::Internal(error.to_string()))
+        identity.join_cluster(cluster).await.map_err(|error| Error::Internal(error.to_string()))
     }
 
     /// Sends a message to a cluster port, as a node that wants to join.
@@ -297,7 +297,7 @@ impl Node {
     pub async fn join_call(
         &self,
         address: &str,
-        kind: Kind,
+        kind: MessageKind,
         message: bytes::Bytes,
         deadline: Duration,
     ) -> Result<bytes::Bytes, String> {

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::logical::{Error, Result};
 use crate::node::{Node, autopilot};
 use crate::raft::identity::Cluster;
-use crate::raft::lineage::Succeeded;
+use crate::raft::lineage::ReplacedCluster;
 use crate::raft::transport::REMOVED;
 use crate::raft::types::Incarnation;
 use crate::raft::{MemberStatus, ProposeError};
@@ -21,14 +21,14 @@ use crate::records::plain;
 use crate::records::schema::{self, Kind};
 use crate::runtime::TaskLock;
 use crate::runtime::failpoint::mutant;
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 
 /// Time that a removal waits until enough other voters are connected.
 const MEET_WAIT: Duration = Duration::from_secs(2);
 
 /// Mark of an unfinished removal.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Begun {
+struct PendingRemoval {
     label: String,
     public_key: [u8; 32],
     /// Whether another incarnation with the same name replaces the member. Then one membership change does both, and
@@ -36,25 +36,25 @@ struct Begun {
     replaced: bool,
 }
 
-impl Record for Begun {
+impl Record for PendingRemoval {
     const NAME: &'static str = "mark of a removal";
 }
 
 /// Removed members, and the health of the others.
 #[derive(Default)]
-pub(crate) struct Members {
+pub(crate) struct MemberTracker {
     /// Whether this node has seen the init record of its cluster.
     initialized: AtomicBool,
     /// Removed incarnations and the log index of each removal.
     removed: Mutex<BTreeMap<Incarnation, u64>>,
     /// Whether a snapshot has replaced the list of removed incarnations.
     removed_is_stale: AtomicBool,
-    pub(crate) watch: autopilot::Watch,
+    pub(crate) watch: autopilot::HealthHistory,
     /// Lock for removals: whether a member may be removed depends on earlier removals.
     removing: TaskLock,
 }
 
-impl Members {
+impl MemberTracker {
     /// Reacts to a write at the log index `index`. Returns the incarnation that the write removes, if any.
     pub(crate) fn on_write(&self, key: Option<&[u8]>, index: u64) -> Option<Incarnation> {
         let is = |kind: Kind| key.is_some_and(|key| key.first() == Some(&(kind as u8)));
@@ -65,12 +65,12 @@ impl Members {
             return None;
         }
         let id = Incarnation::from_be_bytes(key?.get(1..9)?.try_into().ok()?);
-        self.note_removed(id, index);
+        self.record_removal(id, index);
         Some(id)
     }
 
     /// Adds a removal. Returns whether it is new.
-    fn note_removed(&self, id: Incarnation, index: u64) -> bool {
+    fn record_removal(&self, id: Incarnation, index: u64) -> bool {
         self.removed.lock().unwrap_or_else(PoisonError::into_inner).insert(id, index).is_none()
     }
 
@@ -94,7 +94,7 @@ impl Node {
     /// # Errors
     /// 400 for an unknown name or the last voter. [`Error::Unknown`] for a failure after the mark: then the active node
     /// finishes the removal.
-    pub(crate) async fn remove_member(&self, unsealed: &Unsealed, label: &str) -> Result<()> {
+    pub(crate) async fn remove_member(&self, unsealed: &UnsealedKeys, label: &str) -> Result<()> {
         let _one_at_a_time = self.members.lock().await;
         let members = self.raft.members();
         // While one member replaces another, both have the same name. The silent one is removed.
@@ -107,24 +107,29 @@ impl Node {
             }
             return Err(Error::invalid(format!("no member has the node id {label:?}")));
         };
-        self.remove_it(unsealed, &members, member).await
+        self.commit_removal(unsealed, &members, member).await
     }
 
     /// Removes this incarnation of a member.
     ///
     /// # Errors
     /// As [`Node::remove_member`].
-    pub(crate) async fn remove_this_member(&self, unsealed: &Unsealed, member: &MemberStatus) -> Result<()> {
+    pub(crate) async fn remove_incarnation(&self, unsealed: &UnsealedKeys, member: &MemberStatus) -> Result<()> {
         let _one_at_a_time = self.members.lock().await;
-        self.remove_it(unsealed, &self.raft.members(), member).await
+        self.commit_removal(unsealed, &self.raft.members(), member).await
     }
 
-    async fn remove_it(&self, unsealed: &Unsealed, members: &[MemberStatus], member: &MemberStatus) -> Result<()> {
+    async fn commit_removal(
+        &self,
+        unsealed: &UnsealedKeys,
+        members: &[MemberStatus],
+        member: &MemberStatus,
+    ) -> Result<()> {
         if member.voter && members.iter().filter(|member| member.voter).count() == 1 {
             return Err(Error::invalid("the last voter cannot be removed"));
         }
-        self.can_do_without(member).await?;
-        if member.incarnation == self.raft.identity().incarnation() && self.hands_over().await {
+        self.check_quorum_without(member).await?;
+        if member.incarnation == self.raft.identity().incarnation() && self.try_step_down().await {
             return Err(Error::Standby);
         }
         self.mark_removal(unsealed, member, false).await?;
@@ -139,7 +144,7 @@ impl Node {
     /// Hands leadership over before this node is removed, so that the new leader removes it. A leader that removes
     /// itself may stop before the removal is complete. Returns whether another node leads now; if not, this node must
     /// remove itself.
-    pub(crate) async fn hands_over(&self) -> bool {
+    pub(crate) async fn try_step_down(&self) -> bool {
         let handed_over = self.raft.step_down().await;
         if let Err(error) = &handed_over {
             tracing::warn!(error, "removing the leader without handing leadership over first");
@@ -149,10 +154,10 @@ impl Node {
 
     /// # Errors
     /// 400 if the cluster would lose its quorum. Probably a node is down, and the request names another one.
-    pub(crate) async fn can_do_without(&self, member: &MemberStatus) -> Result<()> {
+    pub(crate) async fn check_quorum_without(&self, member: &MemberStatus) -> Result<()> {
         let enough = async {
             // A new leader may not be connected to all voters yet.
-            while !self.raft.can_do_without(member.incarnation) {
+            while !self.raft.has_quorum_without(member.incarnation) {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
@@ -165,21 +170,26 @@ impl Node {
     }
 
     /// Commits the mark of a removal, before the membership changes.
-    pub(crate) async fn mark_removal(&self, unsealed: &Unsealed, member: &MemberStatus, replaced: bool) -> Result<()> {
+    pub(crate) async fn mark_removal(
+        &self,
+        unsealed: &UnsealedKeys,
+        member: &MemberStatus,
+        replaced: bool,
+    ) -> Result<()> {
         let mut txn = self.state.begin(unsealed);
-        let begun = Begun { label: member.label.clone(), public_key: member.public_key, replaced };
-        txn.put(mark(member.incarnation), &codec::encode(&begun));
+        let begun = PendingRemoval { label: member.label.clone(), public_key: member.public_key, replaced };
+        txn.put(removal_key(member.incarnation), &codec::encode(&begun));
         self.state.commit(txn).await
     }
 
     /// Returns whether the removal of an incarnation has begun and is not finished.
     pub(crate) async fn is_being_removed(&self, incarnation: Incarnation) -> Result<bool> {
-        Ok(self.raft.state().get(&mark(incarnation)).await?.is_some())
+        Ok(self.raft.state().get(&removal_key(incarnation)).await?.is_some())
     }
 
     /// Finishes removals that have a mark: removes the member from the membership, then adds it to the list of removed
     /// incarnations. Returns whether there was anything to do.
-    pub(crate) async fn finish_removals(&self, unsealed: &Unsealed) -> Result<bool> {
+    pub(crate) async fn finish_removals(&self, unsealed: &UnsealedKeys) -> Result<bool> {
         let from = schema::key(Kind::Pending, schema::REMOVALS);
         let marks = self.raft.state().scan(&from, &schema::prefix_end(&from), usize::MAX).await?;
         let members = self.raft.member_map();
@@ -187,7 +197,7 @@ impl Node {
         for (key, stored) in marks {
             let id = key.get(from.len()..).and_then(|id| id.try_into().ok()).map(Incarnation::from_be_bytes);
             let id = id.ok_or_else(|| Error::Internal("the mark of a removal names no member".into()))?;
-            let begun: Begun = codec::decode(&key, &unsealed.keyring.open(&key, &stored.value)?)?;
+            let begun: PendingRemoval = codec::decode(&key, &unsealed.keyring.open(&key, &stored.value)?)?;
             if members.contains_key(&id) {
                 if !begun.replaced {
                     match self.raft.remove(id).await {
@@ -202,8 +212,8 @@ impl Node {
                 continue;
             }
             let mut txn = self.state.begin(unsealed);
-            let removed = plain::Removed { label: begun.label, public_key: begun.public_key };
-            txn.below().put_plain(schema::key(Kind::Removed, &id.to_be_bytes()), codec::encode(&removed));
+            let removed = plain::RemovedMember { label: begun.label, public_key: begun.public_key };
+            txn.raw_txn().put_plain(schema::key(Kind::Removed, &id.to_be_bytes()), codec::encode(&removed));
             txn.delete(key);
             self.state.commit(txn).await?;
             tracing::info!(node = removed.label, "a member was removed");
@@ -216,7 +226,7 @@ impl Node {
         let from = schema::key(Kind::Removed, b"");
         let pairs = self.raft.state().scan(&from, &schema::prefix_end(&from), usize::MAX).await?;
         for (key, stored) in &pairs {
-            if codec::decode::<plain::Removed>(key, &stored.value)?.label == label {
+            if codec::decode::<plain::RemovedMember>(key, &stored.value)?.label == label {
                 return Ok(true);
             }
         }
@@ -224,7 +234,7 @@ impl Node {
     }
 
     /// Returns the log index at which an incarnation was removed, or `None` if it was not.
-    pub(crate) fn is_removed(&self, incarnation: Incarnation) -> Option<u64> {
+    pub(crate) fn removal_index(&self, incarnation: Incarnation) -> Option<u64> {
         self.members.removed.lock().unwrap_or_else(PoisonError::into_inner).get(&incarnation).copied()
     }
 
@@ -234,11 +244,11 @@ impl Node {
     }
 
     /// Deletes the keys and pending shares of a removed node.
-    pub(crate) fn leave(&self) {
+    pub(crate) fn wipe_after_removal(&self) {
         self.unsealing.drop_shares();
         self.unsealing.drop_key();
-        if self.secrets_now().is_some() {
-            self.drop_keys(REMOVED);
+        if self.cached_secrets().is_some() {
+            self.seal_locally(REMOVED);
         }
     }
 
@@ -255,11 +265,11 @@ impl Node {
     ///
     /// # Errors
     /// If the state cannot be read.
-    pub async fn load_known(&self) -> Result<()> {
-        if let Some(init) = self.state.plain::<plain::Init>(Kind::Init).await? {
+    pub async fn load_cluster_state(&self) -> Result<()> {
+        if let Some(init) = self.state.read_plain::<plain::Init>(Kind::Init).await? {
             self.members.set_initialized();
             self.metrics.set_cluster(&init.cluster_name);
-            self.trust(&init.cluster_keys).await?;
+            self.set_trusted_keys(&init.cluster_keys).await?;
         }
         self.load_old_grants().await?;
         let from = schema::key(Kind::Removed, b"");
@@ -268,7 +278,7 @@ impl Node {
             let Some(id) = key.get(1..).and_then(|id| id.try_into().ok()).map(Incarnation::from_be_bytes) else {
                 continue;
             };
-            if self.members.note_removed(id, stored.revision) {
+            if self.members.record_removal(id, stored.revision) {
                 self.raft.evict(id);
             }
         }
@@ -276,17 +286,17 @@ impl Node {
     }
 
     /// Sets the keys whose grants this node accepts. A restored snapshot may add one.
-    async fn trust(&self, keys: &[[u8; 32]]) -> Result<()> {
+    async fn set_trusted_keys(&self, keys: &[[u8; 32]]) -> Result<()> {
         match self.raft.identity().cluster() {
             Some(cluster) if cluster.keys != keys => {
                 let cluster = Cluster { keys: keys.to_vec(), ..cluster };
-                self.raft.identity().enter(cluster).await.map_err(|error| Error::Internal(error.to_string()))
+                self.raft.identity().join_cluster(cluster).await.map_err(|error| Error::Internal(error.to_string()))
             }
             _ => Ok(()),
         }
     }
 
-    async fn succeeded(&self) -> Result<Vec<(bytes::Bytes, String, Succeeded)>> {
+    async fn replaced_clusters(&self) -> Result<Vec<(bytes::Bytes, String, ReplacedCluster)>> {
         let from = schema::key(Kind::Lineage, b"");
         let pairs = self.raft.state().scan(&from, &schema::prefix_end(&from), usize::MAX).await?;
         let decoded = pairs.into_iter().map(|(key, stored)| {
@@ -300,7 +310,7 @@ impl Node {
     /// Loads the grants by which this node proves to members of an old cluster that this cluster has replaced it.
     async fn load_old_grants(&self) -> Result<()> {
         let own = self.raft.identity().incarnation();
-        let found = self.succeeded().await?.into_iter();
+        let found = self.replaced_clusters().await?.into_iter();
         let grants = found.filter_map(|(_, id, succeeded)| {
             Some((id, succeeded.grants.into_iter().find(|grant| grant.incarnation == own)?))
         });
@@ -309,13 +319,13 @@ impl Node {
     }
 
     /// Background job: signs grants for the members with the key of a restored snapshot.
-    pub(crate) async fn sign_for_old_clusters(&self, unsealed: &Unsealed) -> Result<bool> {
+    pub(crate) async fn sign_for_old_clusters(&self, unsealed: &UnsealedKeys) -> Result<bool> {
         let members = self.raft.member_map();
-        for (key, id, mut succeeded) in self.succeeded().await? {
+        for (key, id, mut succeeded) in self.replaced_clusters().await? {
             let signing_key = unsealed.secrets.cluster_key.signing_key();
-            if succeeded.sign(&id, signing_key, members.iter().map(|(id, member)| (*id, member))) {
+            if succeeded.sign_missing_grants(&id, signing_key, members.iter().map(|(id, member)| (*id, member))) {
                 let mut txn = self.state.begin(unsealed);
-                txn.below().put_plain(key, codec::encode(&succeeded));
+                txn.raw_txn().put_plain(key, codec::encode(&succeeded));
                 self.state.commit(txn).await?;
                 return Ok(true);
             }
@@ -324,9 +334,9 @@ impl Node {
     }
 
     /// Reads the removed members again after a snapshot was installed.
-    pub(crate) async fn follow_removed(&self) {
+    pub(crate) async fn reload_removed(&self) {
         if self.members.removed_is_stale.swap(false, Ordering::SeqCst)
-            && let Err(error) = self.load_known().await
+            && let Err(error) = self.load_cluster_state().await
         {
             tracing::warn!(%error, "could not read the list of removed members, will retry");
             self.members.removed_is_stale.store(true, Ordering::SeqCst);
@@ -335,7 +345,7 @@ impl Node {
 }
 
 /// Returns the storage key of a mark.
-fn mark(incarnation: Incarnation) -> bytes::Bytes {
+fn removal_key(incarnation: Incarnation) -> bytes::Bytes {
     schema::key(Kind::Pending, &[schema::REMOVALS, &incarnation.to_be_bytes()].concat())
 }
 
@@ -345,14 +355,14 @@ mod tests {
 
     #[test]
     fn golden_bytes() {
-        let begun = Begun { label: "a".into(), public_key: [7; 32], replaced: true };
+        let begun = PendingRemoval { label: "a".into(), public_key: [7; 32], replaced: true };
         codec::assert_stored_as(&begun, "010161070707070707070707070707070707070707070707070707070707070707070701");
     }
 
     #[test]
     fn only_a_snapshot_or_a_new_lineage_makes_the_list_of_removed_members_stale() {
         let is_stale_after = |key: Option<&[u8]>| {
-            let members = Members::default();
+            let members = MemberTracker::default();
             assert_eq!(members.on_write(key, 1), None);
             members.removed_is_stale.load(Ordering::SeqCst)
         };

@@ -52,10 +52,10 @@ pub struct Settings {
 
 /// This node and its cluster. Cheap to clone.
 #[derive(Clone)]
-pub struct Node(Arc<Parts>);
+pub struct Node(Arc<NodeInner>);
 
 /// The parts that all clones of a [`Node`] share.
-pub struct Parts {
+pub struct NodeInner {
     pub(crate) runtime: Runtime,
     settings: Settings,
     pub(crate) raft: Raft,
@@ -63,45 +63,45 @@ pub struct Parts {
     metrics: Metrics,
     state: SharedState,
     mounts: Arc<Mounts>,
-    above: Box<dyn Above>,
+    hooks: Box<dyn NodeHooks>,
     /// Wakes the background jobs of the active node.
-    pub(crate) work_came: Arc<Notify>,
+    pub(crate) work_signal: Arc<Notify>,
     keys: keys::Keys,
     role: role::Role,
-    members: members::Members,
-    joining: join::Joining,
-    unsealing: unseal::Unsealing,
-    pub(crate) seals: seal::auto_unseal::Seals,
-    pgp_checks: init::PgpChecks,
+    members: members::MemberTracker,
+    joining: join::JoinTracker,
+    unsealing: unseal::UnsealState,
+    pub(crate) seals: seal::auto_unseal::ConfiguredSeals,
+    pgp_checks: init::PgpCheckLock,
     /// Attempts to create a root token or new unseal shares.
     pub(crate) attempts: attempts::Attempts,
 }
 
 impl std::ops::Deref for Node {
-    type Target = Parts;
+    type Target = NodeInner;
 
-    fn deref(&self) -> &Parts {
+    fn deref(&self) -> &NodeInner {
         &self.0
     }
 }
 
 /// Functions of the modules above that a node calls.
-pub(crate) trait Above: Send + Sync {
+pub(crate) trait NodeHooks: Send + Sync {
     /// Returns whether the audit devices accept entries. Otherwise this node must not lead.
     fn can_audit(&self) -> BoxFuture<'_, bool>;
 
     /// Starts the background jobs of a term in which this node is active. Returns `None` if the node is stopping.
-    fn start_work(&self, term: u64) -> Option<AbortHandle>;
+    fn start_jobs(&self, term: u64) -> Option<AbortHandle>;
 
     /// Returns whether the role of this cluster in replication lets this node serve clients.
     fn serves_clients(&self) -> bool;
 
     /// Deletes all cached data that was decrypted with the keys.
-    fn forget_decrypted(&self);
+    fn clear_decrypted_caches(&self);
 }
 
 /// The modules below, which a node uses.
-pub(crate) struct Below {
+pub(crate) struct NodeDeps {
     pub(crate) runtime: Runtime,
     pub(crate) settings: Settings,
     pub(crate) raft: Raft,
@@ -113,9 +113,9 @@ pub(crate) struct Below {
 
 impl Node {
     /// Creates a sealed standby. `work_came` wakes the background jobs that `above` starts.
-    pub(crate) fn new(below: Below, above: Box<dyn Above>, work_came: Arc<Notify>) -> Node {
-        let Below { runtime, settings, raft, barrier, metrics, state, mounts } = below;
-        Node(Arc::new(Parts {
+    pub(crate) fn new(below: NodeDeps, above: Box<dyn NodeHooks>, work_came: Arc<Notify>) -> Node {
+        let NodeDeps { runtime, settings, raft, barrier, metrics, state, mounts } = below;
+        Node(Arc::new(NodeInner {
             runtime,
             settings,
             raft,
@@ -123,15 +123,15 @@ impl Node {
             metrics,
             state,
             mounts,
-            above,
-            work_came,
+            hooks: above,
+            work_signal: work_came,
             keys: keys::Keys::default(),
             role: role::Role::default(),
-            members: members::Members::default(),
-            joining: join::Joining::default(),
-            unsealing: unseal::Unsealing::default(),
-            seals: seal::auto_unseal::Seals::default(),
-            pgp_checks: init::PgpChecks::default(),
+            members: members::MemberTracker::default(),
+            joining: join::JoinTracker::default(),
+            unsealing: unseal::UnsealState::default(),
+            seals: seal::auto_unseal::ConfiguredSeals::default(),
+            pgp_checks: init::PgpCheckLock::default(),
             attempts: attempts::Attempts::default(),
         }))
     }

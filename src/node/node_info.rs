@@ -6,12 +6,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use crate::node::Node;
-use crate::raft::transport::Kind;
+use crate::raft::transport::MessageKind;
 use crate::raft::types::Incarnation;
 
 /// Data for `sys/health`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct HealthFacts {
+pub struct HealthStatus {
     /// Whether the cluster has been initialised.
     pub initialized: bool,
     /// Whether this node is sealed.
@@ -61,14 +61,14 @@ pub(crate) struct NodeInfo {
 impl NodeInfo {
     /// Returns the data as lines. Release 9ed32c6 knows only the first two, and reads everything after the first as the
     /// host name. It does not ask for the version, so it does not get it.
-    pub(crate) fn text(&self, asked: &[u8]) -> String {
+    pub(crate) fn to_text(&self, asked: &[u8]) -> String {
         let NodeInfo { api_address, host, non_voter, version } = self;
         let non_voter = if *non_voter { NON_VOTER } else { "" };
         let version = if asked == WITH_VERSION { format!("{VERSION}{version}") } else { String::new() };
         format!("{api_address}\n{host}{non_voter}{version}")
     }
 
-    pub(crate) fn read(text: &str) -> NodeInfo {
+    pub(crate) fn parse(text: &str) -> NodeInfo {
         let (text, version) = text.split_once(VERSION).unwrap_or((text, FIRST_VERSION));
         let (text, non_voter) = text.strip_suffix(NON_VOTER).map_or((text, false), |rest| (rest, true));
         let (api_address, host) = text.split_once('\n').unwrap_or((text, ""));
@@ -88,25 +88,25 @@ pub(crate) const FIRST_VERSION: &str = "1.19.0+hf.0.1.0";
 
 impl Node {
     /// Asks a member for its data. Returns `None` if it does not answer within 200 ms.
-    pub(crate) async fn ask_node_info(&self, member: Incarnation) -> Option<NodeInfo> {
-        self.ask_node_info_within(member, Duration::from_millis(200)).await
+    pub(crate) async fn fetch_node_info(&self, member: Incarnation) -> Option<NodeInfo> {
+        self.fetch_node_info_within(member, Duration::from_millis(200)).await
     }
 
-    pub(crate) async fn ask_node_info_within(&self, member: Incarnation, deadline: Duration) -> Option<NodeInfo> {
+    pub(crate) async fn fetch_node_info_within(&self, member: Incarnation, deadline: Duration) -> Option<NodeInfo> {
         if member == self.raft.identity().incarnation() {
             return Some(self.node_info());
         }
         let question = bytes::Bytes::from_static(WITH_VERSION);
-        let asked = self.raft.transport().call(member, Kind::Status, question, deadline);
+        let asked = self.raft.transport().call(member, MessageKind::Status, question, deadline);
         let text = String::from_utf8(asked.await.ok()?.to_vec()).ok()?;
-        Some(NodeInfo::read(&text))
+        Some(NodeInfo::parse(&text))
     }
 
     /// Returns the program versions of all members that answer.
-    pub(crate) async fn versions(&self) -> BTreeMap<Incarnation, String> {
+    pub(crate) async fn fetch_versions(&self) -> BTreeMap<Incarnation, String> {
         // All members are asked at the same time, because dead ones take until the deadline.
         let told = join_all(self.raft.members().into_iter().map(async |member| {
-            let told = self.ask_node_info(member.incarnation).await;
+            let told = self.fetch_node_info(member.incarnation).await;
             (member.incarnation, told.map(|told| told.version))
         }));
         told.await.into_iter().filter_map(|(member, version)| Some((member, version?))).collect()
@@ -141,15 +141,15 @@ mod tests {
             version: "1.20.0+hf.0.2.0".into(),
         };
         let seen = |text: &str| {
-            let NodeInfo { api_address, host, non_voter, version } = NodeInfo::read(text);
+            let NodeInfo { api_address, host, non_voter, version } = NodeInfo::parse(text);
             assert_eq!((api_address.as_str(), host.as_str()), ("https://a:8200", "a"));
             (non_voter, version)
         };
         for non_voter in [false, true] {
-            assert_eq!(seen(&told(non_voter).text(WITH_VERSION)), (non_voter, "1.20.0+hf.0.2.0".into()));
+            assert_eq!(seen(&told(non_voter).to_text(WITH_VERSION)), (non_voter, "1.20.0+hf.0.2.0".into()));
         }
         // Release 9ed32c6 sends an empty question, and answers like this.
-        assert_eq!(told(false).text(b""), "https://a:8200\na");
+        assert_eq!(told(false).to_text(b""), "https://a:8200\na");
         assert_eq!(seen("https://a:8200\na"), (false, FIRST_VERSION.into()));
     }
 }

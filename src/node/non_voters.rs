@@ -13,7 +13,7 @@ use crate::raft::grant::PublicKey;
 use crate::raft::types::{Incarnation, Member};
 use crate::records::codec::Record;
 use crate::records::schema::{self, Kind};
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 use crate::state::settings;
 
 /// Prefix of the settings, followed by the name of the node.
@@ -28,57 +28,57 @@ const PROMOTE_WAIT: Duration = Duration::from_secs(10);
 /// Whether a node votes. The other fields are needed to add the node again: it can drop out of the membership if the
 /// leader fails while it demotes the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Suffrage {
+struct VoterStatus {
     votes: bool,
     incarnation: Incarnation,
     address: String,
     public_key: PublicKey,
 }
 
-impl Record for Suffrage {
+impl Record for VoterStatus {
     const NAME: &'static str = "setting";
 }
 
-impl Suffrage {
-    fn of(member: &MemberStatus, votes: bool) -> Suffrage {
+impl VoterStatus {
+    fn from_member(member: &MemberStatus, votes: bool) -> VoterStatus {
         let MemberStatus { incarnation, address, public_key, .. } = member;
-        Suffrage { votes, incarnation: *incarnation, address: address.clone(), public_key: *public_key }
+        VoterStatus { votes, incarnation: *incarnation, address: address.clone(), public_key: *public_key }
     }
 }
 
 /// Returns whether a learner becomes a voter after it has caught up.
-pub(crate) async fn is_to_vote(node: &Node, unsealed: &Unsealed, learner: &MemberStatus) -> Result<bool> {
+pub(crate) async fn should_become_voter(node: &Node, unsealed: &UnsealedKeys, learner: &MemberStatus) -> Result<bool> {
     let mut txn = node.state.begin(unsealed);
     let name = format!("{PREFIX}{}", learner.label);
-    let known: Option<Suffrage> = settings::get(&mut txn, &name).await?;
+    let known: Option<VoterStatus> = settings::get(&mut txn, &name).await?;
     let votes = match &known {
         Some(known) => known.votes,
         // If the node does not answer, the next round asks again.
-        None => match node.ask_node_info_within(learner.incarnation, ANSWER_WAIT).await {
+        None => match node.fetch_node_info_within(learner.incarnation, ANSWER_WAIT).await {
             Some(told) => !told.non_voter,
             None => return Ok(false),
         },
     };
     if !votes && known.is_none_or(|known| known.incarnation != learner.incarnation) {
-        settings::put(&mut txn, &name, &Suffrage::of(learner, false));
+        settings::put(&mut txn, &name, &VoterStatus::from_member(learner, false));
         node.state.commit(txn).await?;
     }
     Ok(votes)
 }
 
 /// Background job: adds a node again that has dropped out of the membership while it was demoted.
-pub(crate) async fn keep_non_voters(node: &Node, unsealed: &Unsealed) -> Result<bool> {
+pub(crate) async fn restore_non_voters(node: &Node, unsealed: &UnsealedKeys) -> Result<bool> {
     let from = schema::key(Kind::Setting, PREFIX.as_bytes());
     for key in node.raft.state().all_keys(&from).await? {
         let label = String::from_utf8_lossy(&key[from.len()..]).into_owned();
         let name = format!("{PREFIX}{label}");
-        let Some(known) = settings::get::<Suffrage>(&mut node.state.begin(unsealed), &name).await? else {
+        let Some(known) = settings::get::<VoterStatus>(&mut node.state.begin(unsealed), &name).await? else {
             continue;
         };
         let is_missing = || {
             let members = node.raft.member_map();
             let is_here = members.iter().any(|(id, member)| *id == known.incarnation || member.label == label);
-            !is_here && node.is_removed(known.incarnation).is_none()
+            !is_here && node.removal_index(known.incarnation).is_none()
         };
         if known.votes || !is_missing() {
             continue;
@@ -87,7 +87,7 @@ pub(crate) async fn keep_non_voters(node: &Node, unsealed: &Unsealed) -> Result<
         let _one_at_a_time = node.members.lock().await;
         // The mark is read first: the commit that deletes it also lists the member as removed.
         if !node.is_being_removed(known.incarnation).await? && is_missing() {
-            let Suffrage { incarnation, address, public_key, .. } = known;
+            let VoterStatus { incarnation, address, public_key, .. } = known;
             node.raft.add_learner(incarnation, Member { label, address, public_key }).await?;
             return Ok(true);
         }
@@ -96,7 +96,12 @@ pub(crate) async fn keep_non_voters(node: &Node, unsealed: &Unsealed) -> Result<
 }
 
 /// Serves `sys/storage/raft/promote` and `demote`.
-pub(crate) async fn set_suffrage(node: &Node, unsealed: &Unsealed, request: &Request, votes: bool) -> Result<Response> {
+pub(crate) async fn set_voter_status(
+    node: &Node,
+    unsealed: &UnsealedKeys,
+    request: &Request,
+    votes: bool,
+) -> Result<Response> {
     let label = match request.text("server_id")? {
         Some(label) if !label.is_empty() => label,
         _ => return Err(Error::invalid("no server id provided")),
@@ -109,14 +114,14 @@ pub(crate) async fn set_suffrage(node: &Node, unsealed: &Unsealed, request: &Req
         if members.iter().filter(|member| member.voter).count() == 1 {
             return Err(Error::invalid("the last voter cannot be demoted"));
         }
-        node.can_do_without(member).await?;
-        if member.incarnation == node.raft.identity().incarnation() && node.hands_over().await {
+        node.check_quorum_without(member).await?;
+        if member.incarnation == node.raft.identity().incarnation() && node.try_step_down().await {
             // The new leader demotes this node.
             return Err(Error::Standby);
         }
     }
     let mut txn = node.state.begin(unsealed);
-    settings::put(&mut txn, &format!("{PREFIX}{label}"), &Suffrage::of(member, votes));
+    settings::put(&mut txn, &format!("{PREFIX}{label}"), &VoterStatus::from_member(member, votes));
     node.state.commit(txn).await?;
     if !votes {
         if member.voter {
@@ -127,7 +132,7 @@ pub(crate) async fn set_suffrage(node: &Node, unsealed: &Unsealed, request: &Req
     }
     // A background job promotes the node, and other jobs of its round need the lock.
     drop(one_at_a_time);
-    node.work_came.notify_one();
+    node.work_signal.notify_one();
     let is_voter = || node.raft.members().iter().any(|member| member.label == label && member.voter);
     let promoted = async {
         while !is_voter() {
@@ -146,7 +151,7 @@ mod tests {
 
     #[test]
     fn golden_bytes() {
-        let known = Suffrage { votes: false, incarnation: 300, address: "a:1".into(), public_key: [7; 32] };
+        let known = VoterStatus { votes: false, incarnation: 300, address: "a:1".into(), public_key: [7; 32] };
         crate::records::codec::assert_stored_as(
             &known,
             "0100ac0203613a310707070707070707070707070707070707070707070707070707070707070707",

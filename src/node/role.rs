@@ -10,12 +10,12 @@ use tokio::task::AbortHandle;
 
 use crate::logical::{Error, Result};
 use crate::node::Node;
-use crate::node::node_info::HealthFacts;
+use crate::node::node_info::HealthStatus;
 use crate::raft::types::Incarnation;
 use crate::runtime::UnixTime;
 use crate::runtime::delay::hold_point;
-use crate::runtime::failpoint::{mark, marked};
-use crate::state::Unsealed;
+use crate::runtime::failpoint::{mark, mark_if};
+use crate::state::UnsealedKeys;
 use crate::telemetry::Metric;
 
 /// Time limit for becoming active. After it, the node starts again.
@@ -41,13 +41,13 @@ pub(crate) struct Role {
 
 impl Role {
     /// Sets the term in which this node has become active.
-    fn begin(&self, term: u64, now: UnixTime) {
+    fn set_active(&self, term: u64, now: UnixTime) {
         *self.since.lock().unwrap_or_else(PoisonError::into_inner) = Some(now);
         self.term.store(term, Ordering::SeqCst);
     }
 
     /// Ends the active role. Returns the time at which the node became active, if it was active.
-    pub(crate) fn end(&self) -> Option<UnixTime> {
+    pub(crate) fn clear_active(&self) -> Option<UnixTime> {
         let since = self.since.lock().unwrap_or_else(PoisonError::into_inner).take();
         since.filter(|_| self.term.swap(0, Ordering::SeqCst) != 0)
     }
@@ -57,7 +57,7 @@ impl Role {
         self.term.load(Ordering::SeqCst)
     }
 
-    fn since(&self) -> Option<UnixTime> {
+    fn active_since(&self) -> Option<UnixTime> {
         *self.since.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -66,14 +66,14 @@ impl Role {
     }
 
     /// Stops the background jobs and replaces them by `next`.
-    fn set_work(&self, next: Option<AbortHandle>) {
+    fn set_jobs(&self, next: Option<AbortHandle>) {
         let before = std::mem::replace(&mut *self.work.lock().unwrap_or_else(PoisonError::into_inner), next);
         if let Some(before) = before {
             before.abort();
         }
     }
 
-    fn work_has_ended(&self) -> bool {
+    fn have_jobs_ended(&self) -> bool {
         self.work.lock().unwrap_or_else(PoisonError::into_inner).as_ref().is_some_and(AbortHandle::is_finished)
     }
 }
@@ -91,14 +91,16 @@ impl Node {
         loop {
             // This call may wait, so it must come before the check of the seal. Otherwise, the node could miss a seal
             // in the meantime.
-            let audits = self.above.can_audit().await;
-            self.raft.set_fit(self.secrets_now().is_some(), audits);
-            self.follow_leader_address().await;
-            self.follow_removed().await;
-            match (self.raft.leading(), self.secrets_now().is_some()) {
+            let audits = self.hooks.can_audit().await;
+            self.raft.set_fit(self.cached_secrets().is_some(), audits);
+            self.refresh_leader_address().await;
+            self.reload_removed().await;
+            match (self.raft.leader_term(), self.cached_secrets().is_some()) {
                 (Some(term), true) if self.role.term() != term => self.activate(term).await,
                 // The jobs end if the leadership was uncertain for a moment, or if one of them panicked.
-                (Some(term), true) if marked("jobs-started-again", self.role.work_has_ended()) => self.begin_work(term),
+                (Some(term), true) if mark_if("jobs-started-again", self.role.have_jobs_ended()) => {
+                    self.start_jobs(term)
+                }
                 (None, _) | (_, false) => self.deactivate(),
                 _ => {}
             }
@@ -111,19 +113,19 @@ impl Node {
         let steps = async {
             self.state.linearize().await?;
             hold_point("activation").await;
-            self.unsealed().await
+            self.require_unsealed().await
         };
         let began = self.runtime.clock.boot();
         let outcome = tokio::time::timeout(ACTIVATION_DEADLINE, steps).await;
         let took = self.runtime.clock.boot().saturating_sub(began);
         match outcome {
-            Ok(Ok(_)) if self.raft.leading() == Some(term) => {
+            Ok(Ok(_)) if self.raft.leader_term() == Some(term) => {
                 self.metrics.observe(Metric::PostUnseal, took);
                 self.metrics.add(Metric::RaftLeaderships, 1);
-                self.role.begin(term, self.runtime.clock.now());
+                self.role.set_active(term, self.runtime.clock.now());
                 tracing::info!(term, "this node is active");
                 self.runtime.trace.event("core", format_args!("active term={term}"));
-                self.begin_work(term);
+                self.start_jobs(term);
             }
             Ok(Ok(_)) => mark("deposed-during-activation"),
             Ok(Err(error)) => {
@@ -140,46 +142,46 @@ impl Node {
     }
 
     fn deactivate(&self) {
-        if let Some(since) = self.role.end() {
+        if let Some(since) = self.role.clear_active() {
             self.metrics.observe(Metric::LeadershipLost, self.runtime.clock.now().since(since));
             tracing::info!("this node is no longer active");
             // Only the active node keeps sessions with other services.
-            self.mounts.memory.forget();
+            self.mounts.memory.clear();
         }
     }
 
     /// Starts the background jobs of the term. Jobs that still run are stopped, so they never run twice in one term.
-    fn begin_work(&self, term: u64) {
-        self.role.set_work(self.above.start_work(term));
+    fn start_jobs(&self, term: u64) {
+        self.role.set_jobs(self.hooks.start_jobs(term));
     }
 
     /// Stops the background jobs and deletes all keys from memory, because the node stops.
     pub fn stop(&self) {
-        self.role.set_work(None);
+        self.role.set_jobs(None);
         self.unsealing.drop_key();
-        self.forget_keys();
+        self.wipe_keys();
     }
 
     /// Returns whether this node is the active one: it is Raft's leader with a recent quorum, unsealed, and has
     /// completed the first steps of its term.
     pub fn is_active(&self) -> bool {
-        self.active_in().is_some()
+        self.active_term().is_some()
     }
 
     /// Returns the term in which this node is active now.
-    pub(crate) fn active_in(&self) -> Option<u64> {
+    pub(crate) fn active_term(&self) -> Option<u64> {
         let term = self.role.term();
         (term != 0 && self.is_active_in(term)).then_some(term)
     }
 
     /// Returns whether this node is active in `term`.
     pub(crate) fn is_active_in(&self, term: u64) -> bool {
-        self.role.term() == term && self.raft.leading() == Some(term) && self.secrets_now().is_some()
+        self.role.term() == term && self.raft.leader_term() == Some(term) && self.cached_secrets().is_some()
     }
 
     /// # Errors
     /// [`Error::Standby`] if this node is not the active one.
-    pub(crate) fn active(&self) -> Result<()> {
+    pub(crate) fn require_active(&self) -> Result<()> {
         if self.is_active() { Ok(()) } else { Err(Error::Standby) }
     }
 
@@ -190,18 +192,18 @@ impl Node {
 
     /// Returns the time at which this node became active, or `None` if it is not active.
     pub(crate) fn active_since(&self) -> Option<UnixTime> {
-        self.role.since().filter(|_| self.is_active())
+        self.role.active_since().filter(|_| self.is_active())
     }
 
     /// Asks a new leader for its API address.
-    async fn follow_leader_address(&self) {
+    async fn refresh_leader_address(&self) {
         let leader = self.raft.leader().filter(|leader| *leader != self.raft.identity().incarnation());
         if leader == self.role.leader_api().map(|(leader, _)| leader) {
             return;
         }
         let address = match leader {
             None => None,
-            Some(leader) => match self.ask_node_info(leader).await {
+            Some(leader) => match self.fetch_node_info(leader).await {
                 Some(told) => Some((leader, told.api_address)),
                 None => return,
             },
@@ -225,20 +227,20 @@ impl Node {
     }
 
     /// Returns the data for `sys/health`.
-    pub fn health(&self) -> HealthFacts {
-        let secrets = self.secrets_now();
+    pub fn health(&self) -> HealthStatus {
+        let secrets = self.cached_secrets();
         let fault = self.raft.fault();
         let (active, site) = (self.is_active(), self.raft.state().site());
-        HealthFacts {
+        HealthStatus {
             fault: fault.clone(),
-            unwritable: self.unwritable(active),
+            unwritable: self.unwritable_reason(active),
             initialized: self.is_initialized_now(),
             sealed: secrets.is_none() || fault.is_some(),
             standby: !active,
             performance_standby: false,
             removed: self.is_self_removed(),
             ha_unhealthy: !active && !self.raft.has_leader(),
-            dr_secondary: !self.above.serves_clients(),
+            dr_secondary: !self.hooks.serves_clients(),
             last_wal: site.head().map(|head| head.position.index),
             replication_performance_mode: if secrets.is_some() { "disabled" } else { "unknown" }.into(),
             replication_dr_mode: if secrets.is_some() { site.standing.mode.name() } else { "unknown" }.into(),
@@ -246,15 +248,15 @@ impl Node {
             cluster_name: secrets.as_ref().map_or_else(String::new, |secrets| secrets.cluster.cluster_name.clone()),
             cluster_id: secrets.as_ref().map_or_else(String::new, |secrets| secrets.cluster.cluster_id.clone()),
             reason: fault
-                .or_else(|| self.not_admitted())
-                .or_else(|| self.no_quorum())
-                .or_else(|| self.seals.why_sealed())
+                .or_else(|| self.admission_refusal())
+                .or_else(|| self.quorum_loss_reason())
+                .or_else(|| self.seals.sealed_reason())
                 .unwrap_or_default(),
         }
     }
 
     /// Returns the reason why the active node would refuse writes, as far as this node knows.
-    fn unwritable(&self, active: bool) -> Option<String> {
+    fn unwritable_reason(&self, active: bool) -> Option<String> {
         let full = "the active node has too little disk space for writes";
         match active {
             true => self.raft.can_write().err().map(|error| error.to_string()),
@@ -266,7 +268,7 @@ impl Node {
     }
 
     /// Returns the refusal of another member, if this node has no leader because of it.
-    fn not_admitted(&self) -> Option<String> {
+    fn admission_refusal(&self) -> Option<String> {
         if self.raft.has_leader() {
             return None;
         }
@@ -275,7 +277,7 @@ impl Node {
     }
 
     /// Returns the names of the missing voters, if there is no leader because the quorum is lost.
-    pub(crate) fn no_quorum(&self) -> Option<String> {
+    pub(crate) fn quorum_loss_reason(&self) -> Option<String> {
         let missing = self.raft.missing_voters();
         if self.raft.has_leader() || missing.is_empty() {
             return None;
@@ -293,7 +295,7 @@ impl Node {
         let key = crate::records::schema::key(crate::records::schema::Kind::Init, b"");
         let seen = self.members.is_initialized()
             || matches!(self.raft.state().get_now(&key), Some(Ok(Some(_))))
-            || self.secrets_now().is_some();
+            || self.cached_secrets().is_some();
         if seen {
             self.members.set_initialized();
         }
@@ -305,9 +307,9 @@ impl Node {
     ///
     /// # Errors
     /// [`Error::Sealed`], or [`Error::Standby`] if it is not the active one.
-    pub(crate) async fn unsealed_and_active(&self) -> Result<Unsealed> {
-        let unsealed = self.unsealed().await?;
-        self.active()?;
+    pub(crate) async fn require_unsealed_active(&self) -> Result<UnsealedKeys> {
+        let unsealed = self.require_unsealed().await?;
+        self.require_active()?;
         self.state.linearize().await?;
         Ok(unsealed)
     }

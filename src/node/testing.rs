@@ -7,7 +7,7 @@ use futures_util::future::BoxFuture;
 use serde_json::Value;
 use tokio::task::AbortHandle;
 
-use super::{Above, Below, Node, Settings};
+use super::{Node, NodeDeps, NodeHooks, Settings};
 use crate::barrier::Barrier;
 use crate::logical::Request;
 use crate::mounts::Mounts;
@@ -16,16 +16,16 @@ use crate::raft::start::Setup;
 use crate::runtime::Runtime;
 use crate::state::SharedState;
 use crate::telemetry::Metrics;
-use crate::token::ttl::Bounds;
+use crate::token::ttl::TtlBounds;
 
-struct NothingAbove;
+struct NoHooks;
 
-impl Above for NothingAbove {
+impl NodeHooks for NoHooks {
     fn can_audit(&self) -> BoxFuture<'_, bool> {
         Box::pin(async { true })
     }
 
-    fn start_work(&self, _term: u64) -> Option<AbortHandle> {
+    fn start_jobs(&self, _term: u64) -> Option<AbortHandle> {
         None
     }
 
@@ -33,7 +33,7 @@ impl Above for NothingAbove {
         true
     }
 
-    fn forget_decrypted(&self) {}
+    fn clear_decrypted_caches(&self) {}
 }
 
 /// Returns the settings of a node whose cluster port has this address.
@@ -54,9 +54,9 @@ pub(super) async fn start(runtime: Runtime, setup: Setup) -> Node {
     let raft = Raft::start(&runtime, setup).await.expect("Raft starts");
     let (metrics, hour) = (Metrics::new(runtime.clock.clone()), Duration::from_secs(3600));
     let state = SharedState::new(runtime.clone(), raft.clone(), metrics.clone());
-    let mounts = Arc::new(Mounts::new(runtime.clone(), state.clone(), Bounds { default: hour, max: hour }));
-    let below = Below { runtime, settings, raft, barrier: Barrier::new(), metrics, state, mounts };
-    let node = Node::new(below, Box::new(NothingAbove), Arc::default());
+    let mounts = Arc::new(Mounts::new(runtime.clone(), state.clone(), TtlBounds { default: hour, max: hour }));
+    let below = NodeDeps { runtime, settings, raft, barrier: Barrier::new(), metrics, state, mounts };
+    let node = Node::new(below, Box::new(NoHooks), Arc::default());
     let weak = Arc::downgrade(&node.0);
     node.raft.state().on_change(Arc::new(move |key: Option<&[u8]>| {
         if let Some(parts) = weak.upgrade() {

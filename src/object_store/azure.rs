@@ -11,10 +11,10 @@ use http::{HeaderName, HeaderValue, Method, StatusCode};
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
-use super::{Page, StoreError, escaped_path, query, xml};
-use crate::outbound::{Address, Answer, Http, Request};
+use super::{ListPage, StoreError, escape_path, format_query, xml};
+use crate::outbound::{Address, BufferedResponse, Http, Request};
 use crate::runtime::Runtime;
-use crate::seal::kms::{AzureKeyVault, AzureOptions as TokenOptions, Setting};
+use crate::seal::kms::{AzureKeyVault, AzureOptions as TokenOptions, SecretSetting};
 use crate::secret::Secret;
 
 #[derive(Clone, Debug)]
@@ -42,16 +42,16 @@ pub enum AzureAccess {
     },
 }
 
-pub(super) struct Azure {
+pub(super) struct AzureClient {
     runtime: Runtime,
     http: Http,
     base: String,
     account: String,
     container: String,
-    access: Access,
+    access: Credentials,
 }
 
-enum Access {
+enum Credentials {
     Shared(Secret),
     Tokens(Box<AzureKeyVault>),
 }
@@ -59,14 +59,14 @@ enum Access {
 /// Protocol version. Emulators refuse versions that are newer than they are.
 const VERSION: HeaderValue = HeaderValue::from_static("2021-08-06");
 
-impl Azure {
+impl AzureClient {
     pub(super) fn new(
         runtime: Runtime,
         http: Http,
         direct: Http,
         options: AzureOptions,
         env: Arc<BTreeMap<String, String>>,
-    ) -> Result<Azure, StoreError> {
+    ) -> Result<AzureClient, StoreError> {
         let AzureOptions { container, account, endpoint, environment, access } = options;
         let cloud = environment.clone().unwrap_or_default().to_ascii_uppercase();
         let suffix = match cloud.as_str() {
@@ -76,23 +76,23 @@ impl Azure {
         };
         let own = format!("https://{account}.{suffix}");
         let endpoint = endpoint.unwrap_or(own).trim_end_matches('/').to_string();
-        let base = format!("{endpoint}/{}", escaped_path(&container));
-        Address::parse(&base).map_err(|reason| StoreError::lasting(format!("{base}: {reason}")))?;
+        let base = format!("{endpoint}/{}", escape_path(&container));
+        Address::parse(&base).map_err(|reason| StoreError::permanent(format!("{base}: {reason}")))?;
         let access = match access {
             AzureAccess::Shared(key) => {
                 let key = STANDARD.decode(key.danger_expose_text().trim());
-                let key = key.map_err(|_| StoreError::lasting("the account's key is not base64"))?;
-                Access::Shared(Secret::new(key))
+                let key = key.map_err(|_| StoreError::permanent("the account's key is not base64"))?;
+                Credentials::Shared(Secret::new(key))
             }
             AzureAccess::Tokens { client_id, takes_secret } => {
                 let secret = env.get("AZURE_CLIENT_SECRET").filter(|secret| takes_secret && !secret.is_empty());
-                let client_secret = secret.map(|secret| Setting::Given(secret.as_str().into()));
+                let client_secret = secret.map(|secret| SecretSetting::Given(secret.as_str().into()));
                 let resource = Some("https://storage.azure.com".to_string());
                 let own = TokenOptions { client_id, client_secret, environment, resource, ..TokenOptions::default() };
-                Access::Tokens(Box::new(AzureKeyVault::new(runtime.clone(), http.clone(), direct, own, env)?))
+                Credentials::Tokens(Box::new(AzureKeyVault::new(runtime.clone(), http.clone(), direct, own, env)?))
             }
         };
-        Ok(Azure { runtime, http, base, account, container, access })
+        Ok(AzureClient { runtime, http, base, account, container, access })
     }
 
     pub(super) fn url(&self, name: &str) -> String {
@@ -112,7 +112,7 @@ impl Azure {
         self.send(&doing, Method::PUT, name, parameters, body, &[]).await.map(|_| id)
     }
 
-    pub(super) async fn complete(&self, name: &str, parts: &[String]) -> Result<(), StoreError> {
+    pub(super) async fn complete_upload(&self, name: &str, parts: &[String]) -> Result<(), StoreError> {
         let listed: String = parts.iter().map(|id| format!("<Latest>{id}</Latest>")).collect();
         let body = format!("<?xml version=\"1.0\" encoding=\"utf-8\"?><BlockList>{listed}</BlockList>");
         let doing = format!("putting {}", self.url(name));
@@ -120,16 +120,17 @@ impl Azure {
         self.send(&doing, Method::PUT, name, parameters, body.into(), &[]).await.map(drop)
     }
 
-    pub(super) async fn list(&self, prefix: &str, from: Option<&str>) -> Result<Page, StoreError> {
+    pub(super) async fn list(&self, prefix: &str, from: Option<&str>) -> Result<ListPage, StoreError> {
         let mut parameters = vec![("restype", "container".to_string()), ("comp", "list".to_string())];
         parameters.push(("prefix", prefix.to_string()));
         parameters.extend(from.map(|from| ("marker", from.to_string())));
         let doing = format!("listing {}", self.url(prefix));
         let answer = self.send(&doing, Method::GET, "", parameters, Bytes::new(), &[]).await?;
         let body = String::from_utf8_lossy(&answer.body);
-        let blobs = xml::elements(&body, "Blob")
-            .filter_map(|blob| Some((xml::text(blob, "Name")?, xml::text(blob, "Content-Length")?.parse().ok()?)));
-        Ok((blobs.collect(), xml::text(&body, "NextMarker")))
+        let blobs = xml::elements(&body, "Blob").filter_map(|blob| {
+            Some((xml::first_text(blob, "Name")?, xml::first_text(blob, "Content-Length")?.parse().ok()?))
+        });
+        Ok((blobs.collect(), xml::first_text(&body, "NextMarker")))
     }
 
     pub(super) async fn delete(&self, name: &str) -> Result<(), StoreError> {
@@ -148,22 +149,24 @@ impl Azure {
         parameters: Vec<(&str, String)>,
         body: Bytes,
         headers: &[(HeaderName, HeaderValue)],
-    ) -> Result<Answer, StoreError> {
-        let path = if name.is_empty() { String::new() } else { format!("/{}", escaped_path(name)) };
+    ) -> Result<BufferedResponse, StoreError> {
+        let path = if name.is_empty() { String::new() } else { format!("/{}", escape_path(name)) };
         let length = body.len();
         let mut url = format!("{}{path}", self.base);
         if !parameters.is_empty() {
-            url += &format!("?{}", query(parameters.clone()));
+            url += &format!("?{}", format_query(parameters.clone()));
         }
         let mut request = Request::new(method, url, body);
         headers.iter().for_each(|(name, value)| drop(request.headers.insert(name, value.clone())));
-        let unfit = |_| StoreError::lasting("a date that cannot be a header");
+        let unfit = |_| StoreError::permanent("a date that cannot be a header");
         request.headers.insert(DATE, HeaderValue::from_str(&self.runtime.clock.now().http_date()).map_err(unfit)?);
         request.headers.insert(VERSION_HEADER, VERSION);
         let authorization = match &self.access {
-            Access::Tokens(tokens) => Zeroizing::new(format!("Bearer {}", tokens.token().await?.danger_expose_text())),
-            Access::Shared(key) => {
-                let text = to_sign(&request, &self.account, length, parameters)?;
+            Credentials::Tokens(tokens) => {
+                Zeroizing::new(format!("Bearer {}", tokens.token().await?.danger_expose_text()))
+            }
+            Credentials::Shared(key) => {
+                let text = string_to_sign(&request, &self.account, length, parameters)?;
                 let mut mac = Hmac::<Sha256>::new_from_slice(key.danger_expose()).expect("a key of any length does");
                 mac.update(text.as_bytes());
                 let signature = STANDARD.encode(mac.finalize().into_bytes());
@@ -173,20 +176,20 @@ impl Azure {
         let answer = self.http.send(request.with_secret(http::header::AUTHORIZATION, &authorization)?).await?;
         match answer.status {
             StatusCode::OK | StatusCode::CREATED | StatusCode::ACCEPTED => Ok(answer),
-            _ => Err(StoreError::refused(doing, &answer)),
+            _ => Err(StoreError::from_response(doing, &answer)),
         }
     }
 }
 
 /// Returns the text that the account's key signs
 /// (learn.microsoft.com/rest/api/storageservices/authorize-with-shared-key).
-pub(super) fn to_sign(
+pub(super) fn string_to_sign(
     request: &Request,
     account: &str,
     length: usize,
     mut parameters: Vec<(&str, String)>,
 ) -> Result<String, StoreError> {
-    let address = Address::parse(&request.url).map_err(StoreError::lasting)?;
+    let address = Address::parse(&request.url).map_err(StoreError::permanent)?;
     let length = if length == 0 { String::new() } else { length.to_string() };
     let mut own: Vec<(&str, &str)> = request
         .headers

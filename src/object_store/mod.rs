@@ -16,7 +16,7 @@ use futures_util::future::BoxFuture;
 pub use azure::{AzureAccess, AzureOptions};
 pub use s3::{S3Access, S3Encryption, S3Options};
 
-use crate::outbound::{Answer, Broken, Http, HttpOptions, Proxies, escaped};
+use crate::outbound::{BufferedResponse, Http, HttpOptions, Proxies, TransportError, percent_encode};
 use crate::runtime::Runtime;
 use crate::runtime::disk::File;
 use crate::seal::kms::KmsError;
@@ -32,12 +32,12 @@ pub enum Options {
 /// A client for one bucket or container.
 pub struct Store {
     runtime: Runtime,
-    api: Api,
+    api: StoreClient,
 }
 
-enum Api {
-    S3(Box<s3::S3>),
-    Azure(Box<azure::Azure>),
+enum StoreClient {
+    S3(Box<s3::S3Client>),
+    Azure(Box<azure::AzureClient>),
 }
 
 /// Error of an object store.
@@ -51,7 +51,7 @@ pub struct StoreError {
 }
 
 /// A page of object names with their sizes, and the position of the next page.
-type Page = (Vec<(String, u64)>, Option<String>);
+type ListPage = (Vec<(String, u64)>, Option<String>);
 
 /// Size of an uploaded part. S3 allows shorter parts only at the end.
 const PART_BYTES: u64 = 8 << 20;
@@ -88,16 +88,20 @@ impl Store {
         let direct = Http::new(runtime.clone(), HttpOptions { deadline: METADATA_DEADLINE, ..HttpOptions::default() });
         let (world, env) = (runtime.clone(), Arc::clone(env));
         let api = match options {
-            Options::S3(options) => Api::S3(Box::new(s3::S3::new(world, http, direct, options, env).await?)),
-            Options::Azure(options) => Api::Azure(Box::new(azure::Azure::new(world, http, direct, options, env)?)),
+            Options::S3(options) => {
+                StoreClient::S3(Box::new(s3::S3Client::new(world, http, direct, options, env).await?))
+            }
+            Options::Azure(options) => {
+                StoreClient::Azure(Box::new(azure::AzureClient::new(world, http, direct, options, env)?))
+            }
         };
         Ok(Store { runtime: runtime.clone(), api })
     }
 
     pub fn url(&self, name: &str) -> String {
         match &self.api {
-            Api::S3(s3) => s3.url(name),
-            Api::Azure(azure) => azure.url(name),
+            StoreClient::S3(s3) => s3.url(name),
+            StoreClient::Azure(azure) => azure.url(name),
         }
     }
 
@@ -108,10 +112,10 @@ impl Store {
     pub async fn put(&self, name: &str, file: &File, len: u64) -> Result<(), StoreError> {
         let part = PART_BYTES.max(len.div_ceil(PARTS_MAX));
         if len <= part {
-            let body = read(file, 0, len).await?;
-            self.patiently(|| match &self.api {
-                Api::S3(s3) => Box::pin(s3.put(name, body.clone())),
-                Api::Azure(azure) => Box::pin(azure.put(name, body.clone())),
+            let body = read_exact(file, 0, len).await?;
+            self.send_with_retries(|| match &self.api {
+                StoreClient::S3(s3) => Box::pin(s3.put(name, body.clone())),
+                StoreClient::Azure(azure) => Box::pin(azure.put(name, body.clone())),
             })
             .await?;
         } else {
@@ -120,9 +124,9 @@ impl Store {
         match self.list(name).await?.into_iter().find(|(known, _)| known == name) {
             Some((_, size)) if size == len => Ok(()),
             Some((_, size)) => {
-                Err(StoreError::lasting(format!("{}: the store has only {size} of {len} bytes", self.url(name))))
+                Err(StoreError::permanent(format!("{}: the store has only {size} of {len} bytes", self.url(name))))
             }
-            None => Err(StoreError::lasting(format!(
+            None => Err(StoreError::permanent(format!(
                 "{}: the upload succeeded, but the store does not list the object",
                 self.url(name)
             ))),
@@ -131,9 +135,9 @@ impl Store {
 
     async fn put_in_parts(&self, name: &str, file: &File, len: u64, part: u64) -> Result<(), StoreError> {
         let upload = self
-            .patiently(|| match &self.api {
-                Api::S3(s3) => Box::pin(s3.begin(name)),
-                Api::Azure(_) => Box::pin(std::future::ready(Ok(String::new()))),
+            .send_with_retries(|| match &self.api {
+                StoreClient::S3(s3) => Box::pin(s3.begin_upload(name)),
+                StoreClient::Azure(_) => Box::pin(std::future::ready(Ok(String::new()))),
             })
             .await?;
         let upload = upload.as_str();
@@ -141,26 +145,26 @@ impl Store {
             let mut parts = Vec::new();
             let mut offset = 0;
             while offset < len {
-                let body = read(file, offset, part.min(len - offset)).await?;
+                let body = read_exact(file, offset, part.min(len - offset)).await?;
                 offset += body.len() as u64;
                 let number = parts.len() as u32 + 1;
-                let put = self.patiently(|| match &self.api {
-                    Api::S3(s3) => Box::pin(s3.put_part(name, upload, number, body.clone())),
-                    Api::Azure(azure) => Box::pin(azure.put_part(name, number, body.clone())),
+                let put = self.send_with_retries(|| match &self.api {
+                    StoreClient::S3(s3) => Box::pin(s3.put_part(name, upload, number, body.clone())),
+                    StoreClient::Azure(azure) => Box::pin(azure.put_part(name, number, body.clone())),
                 });
                 parts.push(put.await?);
             }
             let parts = parts.as_slice();
-            self.patiently(|| match &self.api {
-                Api::S3(s3) => Box::pin(s3.complete(name, upload, parts)),
-                Api::Azure(azure) => Box::pin(azure.complete(name, parts)),
+            self.send_with_retries(|| match &self.api {
+                StoreClient::S3(s3) => Box::pin(s3.complete_upload(name, upload, parts)),
+                StoreClient::Azure(azure) => Box::pin(azure.complete_upload(name, parts)),
             })
             .await
         };
         let done = done.await;
-        if let (Err(_), Api::S3(s3)) = (&done, &self.api) {
+        if let (Err(_), StoreClient::S3(s3)) = (&done, &self.api) {
             // The parts of an unfinished upload cost money until a lifecycle rule of the bucket deletes them.
-            let _ = s3.abort(name, upload).await;
+            let _ = s3.abort_upload(name, upload).await;
         }
         done
     }
@@ -174,9 +178,9 @@ impl Store {
         let mut from = None;
         loop {
             let after = from.as_deref();
-            let page = self.patiently(|| match &self.api {
-                Api::S3(s3) => Box::pin(s3.list(prefix, after)),
-                Api::Azure(azure) => Box::pin(azure.list(prefix, after)),
+            let page = self.send_with_retries(|| match &self.api {
+                StoreClient::S3(s3) => Box::pin(s3.list(prefix, after)),
+                StoreClient::Azure(azure) => Box::pin(azure.list(prefix, after)),
             });
             let (objects, next) = page.await?;
             found.extend(objects);
@@ -192,15 +196,15 @@ impl Store {
     /// # Errors
     /// If the store returns an error.
     pub async fn delete(&self, name: &str) -> Result<(), StoreError> {
-        self.patiently(|| match &self.api {
-            Api::S3(s3) => Box::pin(s3.delete(name)),
-            Api::Azure(azure) => Box::pin(azure.delete(name)),
+        self.send_with_retries(|| match &self.api {
+            StoreClient::S3(s3) => Box::pin(s3.delete(name)),
+            StoreClient::Azure(azure) => Box::pin(azure.delete(name)),
         })
         .await
     }
 
     /// Sends a request, and retries after temporary errors. All requests to a store may be repeated.
-    async fn patiently<'a, T>(
+    async fn send_with_retries<'a, T>(
         &self,
         work: impl Fn() -> BoxFuture<'a, Result<T, StoreError>> + Send + Sync,
     ) -> Result<T, StoreError> {
@@ -220,14 +224,14 @@ impl Store {
 }
 
 /// Reads exactly `len` bytes.
-async fn read(file: &File, offset: u64, len: u64) -> Result<Bytes, StoreError> {
-    let len = usize::try_from(len).map_err(|_| StoreError::lasting("a part is too long"))?;
+async fn read_exact(file: &File, offset: u64, len: u64) -> Result<Bytes, StoreError> {
+    let len = usize::try_from(len).map_err(|_| StoreError::permanent("a part is too long"))?;
     let mut bytes = BytesMut::with_capacity(len);
     while bytes.len() < len {
         let piece = file.read_at(offset + bytes.len() as u64, len - bytes.len()).await;
-        let piece = piece.map_err(|error| StoreError::lasting(format!("reading the snapshot: {error}")))?;
+        let piece = piece.map_err(|error| StoreError::permanent(format!("reading the snapshot: {error}")))?;
         if piece.is_empty() {
-            return Err(StoreError::lasting("the snapshot file became shorter during the upload"));
+            return Err(StoreError::permanent("the snapshot file became shorter during the upload"));
         }
         bytes.extend_from_slice(&piece);
     }
@@ -236,21 +240,21 @@ async fn read(file: &File, offset: u64, len: u64) -> Result<Bytes, StoreError> {
 
 impl StoreError {
     /// Returns whether the same request may succeed later, without a change of the settings.
-    pub fn passes(&self) -> bool {
+    pub fn is_transient(&self) -> bool {
         self.passes
     }
 
-    fn lasting(text: impl Into<String>) -> StoreError {
+    fn permanent(text: impl Into<String>) -> StoreError {
         StoreError { text: text.into(), passes: false }
     }
 
     /// Returns the error of a store's response. All stores send XML with a code and a message.
-    fn refused(doing: &str, answer: &Answer) -> StoreError {
+    fn from_response(doing: &str, answer: &BufferedResponse) -> StoreError {
         let body = String::from_utf8_lossy(&answer.body);
-        let code = xml::text(&body, "Code");
+        let code = xml::first_text(&body, "Code");
         // S3 sends this code with status 400 if a part arrives too slowly.
         let is_late = code.as_deref() == Some("RequestTimeout");
-        let told = [code, xml::text(&body, "Message")].into_iter().flatten().collect::<Vec<_>>();
+        let told = [code, xml::first_text(&body, "Message")].into_iter().flatten().collect::<Vec<_>>();
         let mut text = format!("{doing}: {}", answer.status);
         if !told.is_empty() {
             // Azure adds the id and time of the request on separate lines.
@@ -264,15 +268,15 @@ impl StoreError {
     }
 }
 
-impl From<Broken> for StoreError {
-    fn from(broken: Broken) -> StoreError {
+impl From<TransportError> for StoreError {
+    fn from(broken: TransportError) -> StoreError {
         StoreError { text: broken.reason, passes: true }
     }
 }
 
 impl From<KmsError> for StoreError {
     fn from(error: KmsError) -> StoreError {
-        StoreError { passes: error.remedy == crate::seal::kms::Remedy::Wait, text: error.text }
+        StoreError { passes: error.remedy == crate::seal::kms::RetryClass::Wait, text: error.text }
     }
 }
 
@@ -283,14 +287,14 @@ impl From<crate::aws::Error> for StoreError {
 }
 
 /// Escapes a name for a URL, except for the slashes between its parts.
-fn escaped_path(name: &str) -> String {
-    name.split('/').map(escaped).collect::<Vec<_>>().join("/")
+fn escape_path(name: &str) -> String {
+    name.split('/').map(percent_encode).collect::<Vec<_>>().join("/")
 }
 
 /// Formats a query in the order that signatures require.
-fn query(mut parameters: Vec<(&str, String)>) -> String {
+fn format_query(mut parameters: Vec<(&str, String)>) -> String {
     parameters.sort();
-    let pairs = parameters.iter().map(|(name, value)| format!("{}={}", escaped(name), escaped(value)));
+    let pairs = parameters.iter().map(|(name, value)| format!("{}={}", percent_encode(name), percent_encode(value)));
     pairs.collect::<Vec<_>>().join("&")
 }
 

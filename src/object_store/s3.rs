@@ -12,10 +12,10 @@ use serde_json::Value;
 use sha2::{Digest, Sha256};
 use zeroize::Zeroizing;
 
-use super::{Page, StoreError, escaped_path, query, xml};
+use super::{ListPage, StoreError, escape_path, format_query, xml};
 use crate::aws::{self, Endpoint, Keys, Service};
 use crate::outbound::address::Target;
-use crate::outbound::{Address, Answer, Http, Request};
+use crate::outbound::{Address, BufferedResponse, Http, Request};
 use crate::runtime::Runtime;
 use crate::seal::kms::GoogleTokens;
 use crate::secret::Secret;
@@ -54,7 +54,7 @@ pub enum S3Encryption {
     Kms(Option<String>),
 }
 
-pub(super) struct S3 {
+pub(super) struct S3Client {
     runtime: Runtime,
     http: Http,
     /// URL that includes the bucket.
@@ -64,24 +64,24 @@ pub(super) struct S3 {
     /// The one of both URLs that the store has accepted.
     accepted: OnceLock<String>,
     bucket: String,
-    access: Access,
+    access: Credentials,
     /// Headers for requests that create objects.
     encryption: Vec<(HeaderName, HeaderValue)>,
 }
 
-enum Access {
+enum Credentials {
     Aws { client: Box<aws::Client>, endpoint: Endpoint },
     Google { tokens: GoogleTokens, account: Option<Value> },
 }
 
-impl S3 {
+impl S3Client {
     pub(super) async fn new(
         runtime: Runtime,
         http: Http,
         direct: Http,
         options: S3Options,
         env: Arc<BTreeMap<String, String>>,
-    ) -> Result<S3, StoreError> {
+    ) -> Result<S3Client, StoreError> {
         let S3Options { bucket, endpoint, path_style, access, encryption } = options;
         let (access, url) = match access {
             S3Access::Aws { region, keys } => {
@@ -89,30 +89,30 @@ impl S3 {
                 let client = Box::new(aws::Client::new(&runtime, http.clone(), &env, own)?);
                 let endpoint = client.endpoint(Service::S3, &region, endpoint.as_deref()).await?;
                 let url = endpoint.url.clone();
-                (Access::Aws { client, endpoint }, url)
+                (Credentials::Aws { client, endpoint }, url)
             }
             S3Access::Google(key) => {
-                let no_json = |_| StoreError::lasting("the key of the service account is not JSON");
+                let no_json = |_| StoreError::permanent("the key of the service account is not JSON");
                 let account =
                     key.map(|key| serde_json::from_slice(key.danger_expose()).map_err(no_json)).transpose()?;
                 let names = ["GOOGLE_CREDENTIALS", "GOOGLE_APPLICATION_CREDENTIALS"];
                 let file = names.iter().find_map(|name| env.get(*name).filter(|file| !file.is_empty())).cloned();
                 let tokens = GoogleTokens::new(runtime.clone(), http.clone(), direct, file, env);
                 (
-                    Access::Google { tokens, account },
+                    Credentials::Google { tokens, account },
                     endpoint.unwrap_or_else(|| "https://storage.googleapis.com".into()),
                 )
             }
         };
-        let in_path = format!("{}/{}", url.trim_end_matches('/'), escaped_path(&bucket));
-        Address::parse(&in_path).map_err(|reason| StoreError::lasting(format!("{in_path}: {reason}")))?;
-        let (base, other_base) = match (&access, in_host(&url, &bucket).filter(|_| !path_style)) {
+        let in_path = format!("{}/{}", url.trim_end_matches('/'), escape_path(&bucket));
+        Address::parse(&in_path).map_err(|reason| StoreError::permanent(format!("{in_path}: {reason}")))?;
+        let (base, other_base) = match (&access, virtual_host_url(&url, &bucket).filter(|_| !path_style)) {
             // Most compatible stores have no host names for their buckets.
-            (Access::Aws { endpoint, .. }, in_host) if endpoint.is_custom => (in_path, in_host),
-            (Access::Aws { .. }, Some(in_host)) => (in_host, None),
+            (Credentials::Aws { endpoint, .. }, in_host) if endpoint.is_custom => (in_path, in_host),
+            (Credentials::Aws { .. }, Some(in_host)) => (in_host, None),
             _ => (in_path, None),
         };
-        let unfit = |_| StoreError::lasting("the name of the KMS key has characters that a header cannot contain");
+        let unfit = |_| StoreError::permanent("the name of the KMS key has characters that a header cannot contain");
         let encryption = match encryption {
             None => Vec::new(),
             Some(S3Encryption::Aes256) => vec![(ENCRYPTION, HeaderValue::from_static("AES256"))],
@@ -122,13 +122,13 @@ impl S3 {
                 std::iter::once(by).chain(key.map(|key| (ENCRYPTION_KEY, key))).collect()
             }
         };
-        Ok(S3 { runtime, http, base, other_base, accepted: OnceLock::new(), bucket, access, encryption })
+        Ok(S3Client { runtime, http, base, other_base, accepted: OnceLock::new(), bucket, access, encryption })
     }
 
     pub(super) fn url(&self, name: &str) -> String {
         match &self.access {
-            Access::Aws { .. } => format!("s3://{}/{name}", self.bucket),
-            Access::Google { .. } => format!("gs://{}/{name}", self.bucket),
+            Credentials::Aws { .. } => format!("s3://{}/{name}", self.bucket),
+            Credentials::Google { .. } => format!("gs://{}/{name}", self.bucket),
         }
     }
 
@@ -137,12 +137,12 @@ impl S3 {
         self.send(&doing, Method::PUT, name, Vec::new(), body, &self.encryption).await.map(drop)
     }
 
-    pub(super) async fn begin(&self, name: &str) -> Result<String, StoreError> {
+    pub(super) async fn begin_upload(&self, name: &str) -> Result<String, StoreError> {
         let doing = format!("putting {}", self.url(name));
         let parameters = vec![("uploads", String::new())];
         let answer = self.send(&doing, Method::POST, name, parameters, Bytes::new(), &self.encryption).await?;
-        let id = xml::text(&String::from_utf8_lossy(&answer.body), "UploadId");
-        id.ok_or_else(|| StoreError::lasting(format!("{doing}: the store returned no upload id")))
+        let id = xml::first_text(&String::from_utf8_lossy(&answer.body), "UploadId");
+        id.ok_or_else(|| StoreError::permanent(format!("{doing}: the store returned no upload id")))
     }
 
     pub(super) async fn put_part(
@@ -156,12 +156,12 @@ impl S3 {
         let parameters = vec![("partNumber", number.to_string()), ("uploadId", upload.to_string())];
         let answer = self.send(&doing, Method::PUT, name, parameters, body, &[]).await?;
         let tag = answer.headers.get(http::header::ETAG).and_then(|tag| tag.to_str().ok()).map(str::to_string);
-        tag.ok_or_else(|| StoreError::lasting(format!("{doing}: the store returned no ETag")))
+        tag.ok_or_else(|| StoreError::permanent(format!("{doing}: the store returned no ETag")))
     }
 
-    pub(super) async fn complete(&self, name: &str, upload: &str, parts: &[String]) -> Result<(), StoreError> {
+    pub(super) async fn complete_upload(&self, name: &str, upload: &str, parts: &[String]) -> Result<(), StoreError> {
         let listed = parts.iter().zip(1..).map(|(tag, number)| {
-            format!("<Part><PartNumber>{number}</PartNumber><ETag>{}</ETag></Part>", xml::escaped(tag))
+            format!("<Part><PartNumber>{number}</PartNumber><ETag>{}</ETag></Part>", xml::escape(tag))
         });
         let body = format!("<CompleteMultipartUpload>{}</CompleteMultipartUpload>", listed.collect::<String>());
         let doing = format!("putting {}", self.url(name));
@@ -169,25 +169,26 @@ impl S3 {
         let answer = self.send(&doing, Method::POST, name, parameters, body.into(), &[]).await?;
         // S3 sends the status before the result is known, so check the body for an error.
         match String::from_utf8_lossy(&answer.body).contains("<Error>") {
-            true => Err(StoreError { passes: true, ..StoreError::refused(&doing, &answer) }),
+            true => Err(StoreError { passes: true, ..StoreError::from_response(&doing, &answer) }),
             false => Ok(()),
         }
     }
 
-    pub(super) async fn abort(&self, name: &str, upload: &str) -> Result<(), StoreError> {
+    pub(super) async fn abort_upload(&self, name: &str, upload: &str) -> Result<(), StoreError> {
         let parameters = vec![("uploadId", upload.to_string())];
         self.send("aborting an upload", Method::DELETE, name, parameters, Bytes::new(), &[]).await.map(drop)
     }
 
-    pub(super) async fn list(&self, prefix: &str, from: Option<&str>) -> Result<Page, StoreError> {
-        let mut parameters = listing(prefix);
+    pub(super) async fn list(&self, prefix: &str, from: Option<&str>) -> Result<ListPage, StoreError> {
+        let mut parameters = list_params(prefix);
         parameters.extend(from.map(|from| ("continuation-token", from.to_string())));
         let doing = format!("listing {}", self.url(prefix));
         let answer = self.send(&doing, Method::GET, "", parameters, Bytes::new(), &[]).await?;
         let body = String::from_utf8_lossy(&answer.body);
-        let objects = xml::elements(&body, "Contents")
-            .filter_map(|object| Some((xml::text(object, "Key")?, xml::text(object, "Size")?.parse().ok()?)));
-        Ok((objects.collect(), xml::text(&body, "NextContinuationToken")))
+        let objects = xml::elements(&body, "Contents").filter_map(|object| {
+            Some((xml::first_text(object, "Key")?, xml::first_text(object, "Size")?.parse().ok()?))
+        });
+        Ok((objects.collect(), xml::first_text(&body, "NextContinuationToken")))
     }
 
     pub(super) async fn delete(&self, name: &str) -> Result<(), StoreError> {
@@ -203,15 +204,15 @@ impl S3 {
         parameters: Vec<(&str, String)>,
         body: Bytes,
         headers: &[(HeaderName, HeaderValue)],
-    ) -> Result<Answer, StoreError> {
-        let query = query(parameters);
+    ) -> Result<BufferedResponse, StoreError> {
+        let query = format_query(parameters);
         let request = |base: &str| {
-            let mut request = Request::new(method.clone(), with_query(located(base, name), &query), body.clone());
+            let mut request = Request::new(method.clone(), with_query(object_url(base, name), &query), body.clone());
             headers.iter().for_each(|(name, value)| drop(request.headers.insert(name, value.clone())));
             request
         };
         let base = self.accepted.get().unwrap_or(&self.base);
-        let refused = match self.exchange(doing, request(base), body.clone()).await? {
+        let refused = match self.send_signed(doing, request(base), body.clone()).await? {
             Ok(answer) => {
                 self.accepted.get_or_init(|| base.clone());
                 return Ok(answer);
@@ -223,11 +224,11 @@ impl S3 {
         };
         // Only a list is tried there. A store that ignores the host name would take the first folder of an object's name
         // for the bucket.
-        let list = Request::get(with_query(located(other, ""), &super::query(listing(name))));
-        match self.exchange("with the bucket in the host name", list, Bytes::new()).await {
+        let list = Request::get(with_query(object_url(other, ""), &super::format_query(list_params(name))));
+        match self.send_signed("with the bucket in the host name", list, Bytes::new()).await {
             Ok(Ok(answer)) if String::from_utf8_lossy(&answer.body).contains("<ListBucketResult") => {
                 self.accepted.get_or_init(|| other.clone());
-                self.exchange(doing, request(other), body.clone()).await?
+                self.send_signed(doing, request(other), body.clone()).await?
             }
             Ok(Err(also)) => Err(StoreError { text: format!("{refused}; {also}"), passes: also.passes }),
             Ok(Ok(_)) | Err(_) => Err(refused),
@@ -235,17 +236,17 @@ impl S3 {
     }
 
     /// Sends a request with its checksums and credentials. The inner error is the store's refusal.
-    async fn exchange(
+    async fn send_signed(
         &self,
         doing: &str,
         mut request: Request,
         body: Bytes,
-    ) -> Result<Result<Answer, StoreError>, StoreError> {
-        let unfit = |_| StoreError::lasting("a checksum that cannot be a header");
+    ) -> Result<Result<BufferedResponse, StoreError>, StoreError> {
+        let unfit = |_| StoreError::permanent("a checksum that cannot be a header");
         let is_upload = request.method == Method::PUT;
         let offload = &self.runtime.offload;
         match &self.access {
-            Access::Aws { client, endpoint } => {
+            Credentials::Aws { client, endpoint } => {
                 let (sha256, md5) =
                     offload.compute(body.len(), move || (Sha256::digest(&body), Md5::digest(&body))).await;
                 // A bucket with Object Lock refuses uploads without a checksum, and not all stores know the newer ones.
@@ -254,9 +255,9 @@ impl S3 {
                 }
                 client.sign(&mut request, endpoint, &sha256.into()).await?;
             }
-            Access::Google { tokens, account } => {
+            Credentials::Google { tokens, account } => {
                 let token = match account {
-                    Some(account) => tokens.of_account(account)?,
+                    Some(account) => tokens.service_account_token(account)?,
                     None => tokens.get().await?,
                 };
                 if is_upload {
@@ -272,15 +273,15 @@ impl S3 {
         if matches!(answer.status, StatusCode::OK | StatusCode::NO_CONTENT | StatusCode::CREATED) {
             return Ok(Ok(answer));
         }
-        if let Access::Aws { client, .. } = &self.access {
+        if let Credentials::Aws { client, .. } = &self.access {
             // The credentials may have been replaced at their source.
-            client.forget();
+            client.clear_cache();
         }
-        Ok(Err(StoreError::refused(doing, &answer)))
+        Ok(Err(StoreError::from_response(doing, &answer)))
     }
 }
 
-fn listing(prefix: &str) -> Vec<(&'static str, String)> {
+fn list_params(prefix: &str) -> Vec<(&'static str, String)> {
     vec![("list-type", "2".to_string()), ("prefix", prefix.to_string())]
 }
 
@@ -290,7 +291,7 @@ fn with_query(url: String, query: &str) -> String {
 
 /// Returns the URL with the bucket in the host name, if that is possible. A certificate covers a single label below its
 /// host, so the name of the bucket must be one.
-pub(super) fn in_host(url: &str, bucket: &str) -> Option<String> {
+pub(super) fn virtual_host_url(url: &str, bucket: &str) -> Option<String> {
     let address = Address::parse(url).ok()?;
     let Target::Tcp { host, .. } = address.target() else { return None };
     let is_name = host != "localhost" && host.parse::<std::net::IpAddr>().is_err();
@@ -299,12 +300,12 @@ pub(super) fn in_host(url: &str, bucket: &str) -> Option<String> {
 }
 
 /// Returns the URL of an object, or of the bucket if `name` is empty.
-pub(super) fn located(base: &str, name: &str) -> String {
+pub(super) fn object_url(base: &str, name: &str) -> String {
     match name {
         // A URL with only a host needs a path before the query.
         "" if base.matches('/').count() == 2 => format!("{base}/"),
         "" => base.to_string(),
-        name => format!("{base}/{}", escaped_path(name)),
+        name => format!("{base}/{}", escape_path(name)),
     }
 }
 

@@ -3,7 +3,7 @@ use serde_json::json;
 
 use super::*;
 use crate::outbound::Request;
-use crate::outbound::testing::{Web, answer};
+use crate::outbound::testing::{FakeWebServer, make_response};
 
 #[test]
 fn azure_signs_the_documented_text() {
@@ -11,7 +11,7 @@ fn azure_signs_the_documented_text() {
     let mut request = Request::new(Method::PUT, url, Bytes::new());
     request.headers.insert(HeaderName::from_static("x-ms-version"), HeaderValue::from_static("2021-08-06"));
     let parameters = vec![("comp", "block".to_string()), ("blockid", "MQ==".to_string())];
-    let text = azure::to_sign(&request, "a", 7, parameters).expect("text");
+    let text = azure::string_to_sign(&request, "a", 7, parameters).expect("text");
     let expected = "PUT\n\n\n7\n\n\n\n\n\n\n\n\nx-ms-version:2021-08-06\n/a/c/x.snap\nblockid:MQ==\ncomp:block";
     assert_eq!(text, expected);
 }
@@ -19,10 +19,10 @@ fn azure_signs_the_documented_text() {
 #[test]
 fn responses_are_parsed() {
     let text = "<List><Contents><Key>a&amp;b</Key><Size>7</Size></Contents><Contents><Key>c</Key></Contents><Next></Next></List>";
-    let keys: Vec<_> = xml::elements(text, "Contents").filter_map(|object| xml::text(object, "Key")).collect();
+    let keys: Vec<_> = xml::elements(text, "Contents").filter_map(|object| xml::first_text(object, "Key")).collect();
     assert_eq!(keys, ["a&b", "c"]);
-    assert_eq!((xml::text(text, "Next"), xml::text(text, "None")), (None, None));
-    assert_eq!(escaped_path("a b/ü.snap"), "a%20b/%C3%BC.snap");
+    assert_eq!((xml::first_text(text, "Next"), xml::first_text(text, "None")), (None, None));
+    assert_eq!(escape_path("a b/ü.snap"), "a%20b/%C3%BC.snap");
 }
 
 #[test]
@@ -30,8 +30,8 @@ fn only_some_refusals_are_temporary() {
     let passes = |status: u16, code: &str| {
         let body = format!("<Error><Code>{code}</Code><Message>m</Message></Error>");
         let status = http::StatusCode::from_u16(status).unwrap();
-        let answer = Answer { status, headers: http::HeaderMap::new(), body: Bytes::from(body) };
-        StoreError::refused("upload", &answer).passes()
+        let answer = BufferedResponse { status, headers: http::HeaderMap::new(), body: Bytes::from(body) };
+        StoreError::from_response("upload", &answer).is_transient()
     };
     assert!(passes(503, "SlowDown") && passes(400, "RequestTimeout") && passes(429, ""));
     assert!(!passes(400, "InvalidRequest") && !passes(403, "AccessDenied"));
@@ -40,34 +40,37 @@ fn only_some_refusals_are_temporary() {
 #[test]
 fn a_bucket_url_always_has_a_path() {
     assert_eq!(
-        s3::located("https://backups.s3.eu-west-1.amazonaws.com", ""),
+        s3::object_url("https://backups.s3.eu-west-1.amazonaws.com", ""),
         "https://backups.s3.eu-west-1.amazonaws.com/"
     );
-    assert_eq!(s3::located("http://127.0.0.1:9000/backups", ""), "http://127.0.0.1:9000/backups");
-    assert_eq!(s3::located("http://127.0.0.1:9000/backups", "a/b c"), "http://127.0.0.1:9000/backups/a/b%20c");
+    assert_eq!(s3::object_url("http://127.0.0.1:9000/backups", ""), "http://127.0.0.1:9000/backups");
+    assert_eq!(s3::object_url("http://127.0.0.1:9000/backups", "a/b c"), "http://127.0.0.1:9000/backups/a/b%20c");
 }
 
 #[test]
 fn only_a_label_goes_into_a_host_name() {
-    assert_eq!(s3::in_host("https://oss.test:8443/", "backups").as_deref(), Some("https://backups.oss.test:8443"));
+    assert_eq!(
+        s3::virtual_host_url("https://oss.test:8443/", "backups").as_deref(),
+        Some("https://backups.oss.test:8443")
+    );
     for (url, bucket) in [("https://oss.test", "a.b"), ("http://127.0.0.1:9000", "a"), ("http://localhost", "a")] {
-        assert_eq!(s3::in_host(url, bucket), None, "{url} {bucket}");
+        assert_eq!(s3::virtual_host_url(url, bucket), None, "{url} {bucket}");
     }
 }
 
 /// A store that ignores the host name would put the object into another bucket.
 #[tokio::test]
 async fn nothing_is_changed_below_a_host_name_that_is_not_the_bucket() {
-    let web = Web::new(|asked| match asked.place.as_str() {
-        "store.test:80" => answer(403, "<Error><Code>AccessDenied</Code></Error>"),
-        _ => answer(200, "<ListAllMyBucketsResult/>"),
+    let web = FakeWebServer::new(|asked| match asked.authority.as_str() {
+        "store.test:80" => make_response(403, "<Error><Code>AccessDenied</Code></Error>"),
+        _ => make_response(200, "<ListAllMyBucketsResult/>"),
     });
     let keys = Some(crate::aws::Keys { id: "a".into(), secret: "b".into(), session_token: None });
     let store = s3_store(S3Access::Aws { region: "eu-west-1".into(), keys });
     let store = Store::new(&web.runtime(), store, &Arc::default()).await.unwrap();
     let refused = store.delete("vault/a").await.unwrap_err();
-    assert!(refused.text.contains("AccessDenied") && !refused.passes(), "{refused}");
-    let lines: Vec<String> = web.asked().into_iter().map(|asked| asked.line).collect();
+    assert!(refused.text.contains("AccessDenied") && !refused.is_transient(), "{refused}");
+    let lines: Vec<String> = web.take_requests().into_iter().map(|asked| asked.line).collect();
     assert_eq!(lines, ["DELETE /backups/vault/a", "GET /?list-type=2&prefix=vault%2Fa"]);
 }
 
@@ -78,11 +81,12 @@ fn s3_store(access: S3Access) -> Options {
 
 /// Lists a store. Returns its bearer token, which is the address of the service that issued it.
 async fn token_for(options: Options, variables: &[(&str, &str)]) -> String {
-    let web = Web::new(|asked| answer(200, json!({ "access_token": asked.place, "expires_in": 3600 })));
+    let web =
+        FakeWebServer::new(|asked| make_response(200, json!({ "access_token": asked.authority, "expires_in": 3600 })));
     let machine = [("GCE_METADATA_HOST", "127.0.0.1:1"), ("AZURE_POD_IDENTITY_AUTHORITY_HOST", "http://127.0.0.1:1")];
     let env = variables.iter().chain(&machine).map(|(name, value)| (name.to_string(), value.to_string())).collect();
     Store::new(&web.runtime(), options, &Arc::new(env)).await.unwrap().list("").await.unwrap();
-    web.asked().last().unwrap().header("authorization").to_string()
+    web.take_requests().last().unwrap().header("authorization").to_string()
 }
 
 #[tokio::test]

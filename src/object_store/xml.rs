@@ -13,17 +13,17 @@ pub(super) fn elements<'a>(text: &'a str, name: &str) -> impl Iterator<Item = &'
 }
 
 /// Returns the text of the first element of this name.
-pub(super) fn text(text: &str, name: &str) -> Option<String> {
-    elements(text, name).next().map(plain).filter(|text| !text.is_empty())
+pub(super) fn first_text(text: &str, name: &str) -> Option<String> {
+    elements(text, name).next().map(unescape).filter(|text| !text.is_empty())
 }
 
 /// Replaces XML entities by their characters.
-fn plain(text: &str) -> String {
+fn unescape(text: &str) -> String {
     let named = [("&lt;", "<"), ("&gt;", ">"), ("&quot;", "\""), ("&#34;", "\""), ("&apos;", "'"), ("&#39;", "'")];
     let text = named.iter().fold(text.to_string(), |text, (escaped, meant)| text.replace(escaped, meant));
     text.replace("&amp;", "&")
 }
 
-pub(super) fn escaped(text: &str) -> String {
+pub(super) fn escape(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
 }

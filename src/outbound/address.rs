@@ -29,8 +29,8 @@ impl Address {
         let trimmed = text.trim().trim_end_matches('/');
         let (scheme, rest) = trimmed.split_once("://").unwrap_or(("", trimmed));
         let target = match scheme.to_ascii_lowercase().as_str() {
-            "http" => tcp(false, rest)?,
-            "https" => tcp(true, rest)?,
+            "http" => parse_tcp_target(false, rest)?,
+            "https" => parse_tcp_target(true, rest)?,
             "unix" => Target::Unix(rest.to_string()),
             _ => return Err(format!("unsupported protocol scheme {scheme:?}")),
         };
@@ -93,7 +93,7 @@ impl Address {
     }
 }
 
-fn tcp(tls: bool, rest: &str) -> Result<Target, String> {
+fn parse_tcp_target(tls: bool, rest: &str) -> Result<Target, String> {
     let authority = rest.split(['/', '?', '#']).next().unwrap_or("");
     let authority = authority.rsplit_once('@').map_or(authority, |(_, authority)| authority);
     let default = if tls { 443 } else { 80 };

@@ -9,7 +9,7 @@ use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::{Frame, Incoming};
 
-use super::pool::{Broken, Sender, describe};
+use super::pool::{Sender, TransportError, innermost_reason};
 
 pub struct Body(Content);
 
@@ -26,7 +26,7 @@ impl Body {
     }
 
     /// Returns the same body again; `None` for a stream.
-    pub(super) fn again(&self) -> Option<Body> {
+    pub(super) fn try_clone(&self) -> Option<Body> {
         match &self.0 {
             Content::Whole(whole) => Some(whole.clone().into()),
             Content::Parts(_) => None,
@@ -48,29 +48,29 @@ impl From<Bytes> for Body {
 }
 
 /// The body of an answer, which is read in parts.
-pub struct Parts {
+pub struct BodyReader {
     // Keeps the connection open.
     _sender: Sender,
     body: Incoming,
     deadline: Duration,
 }
 
-impl Parts {
-    pub(super) fn new(sender: Sender, body: Incoming, deadline: Duration) -> Parts {
-        Parts { _sender: sender, body, deadline }
+impl BodyReader {
+    pub(super) fn new(sender: Sender, body: Incoming, deadline: Duration) -> BodyReader {
+        BodyReader { _sender: sender, body, deadline }
     }
 
     /// Returns the next part; `None` at the end.
     ///
     /// # Errors
     /// If the connection breaks, or if the next part does not arrive in time. The parts before are then incomplete.
-    pub async fn next(&mut self) -> Option<Result<Bytes, Broken>> {
+    pub async fn next(&mut self) -> Option<Result<Bytes, TransportError>> {
         loop {
             let frame = match tokio::time::timeout(self.deadline, self.body.frame()).await {
                 Ok(frame) => frame?,
                 Err(_) => {
                     let reason = format!("reading the response: no data arrived within {:?}", self.deadline);
-                    return Some(Err(Broken { reason, sent: true }));
+                    return Some(Err(TransportError { reason, sent: true }));
                 }
             };
             match frame.map(Frame::into_data) {
@@ -78,8 +78,8 @@ impl Parts {
                 // Ignores trailers.
                 Ok(Err(_)) => {}
                 Err(error) => {
-                    let reason = format!("reading the response: {}", describe(&error));
-                    return Some(Err(Broken { reason, sent: true }));
+                    let reason = format!("reading the response: {}", innermost_reason(&error));
+                    return Some(Err(TransportError { reason, sent: true }));
                 }
             }
         }

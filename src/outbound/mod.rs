@@ -3,7 +3,7 @@
 //! [`Http`] sends requests over the node's [`Runtime`], so that it works in a simulation. It keeps connections alive,
 //! uses proxies, and limits the size of every answer and the time of every wait. [`Http::send`] repeats no request and
 //! follows no redirect: only the caller knows which requests may be sent twice, and which servers may get its credentials.
-//! [`Http::ask`] is for requests that may be sent twice, [`Http::fetch`] for public files.
+//! [`Http::send_idempotent`] is for requests that may be sent twice, [`Http::fetch`] for public files.
 
 pub mod address;
 pub mod body;
@@ -19,14 +19,14 @@ use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 
 pub use address::Address;
-pub use body::{Body, Parts};
-pub(crate) use escape::{escape, escaped};
-pub use pool::{Answer, Broken};
+pub use body::{Body, BodyReader};
+pub(crate) use escape::{percent_encode, percent_encode_into};
+pub use pool::{BufferedResponse, TransportError};
 pub use proxy::Proxies;
 pub use tls::TlsFiles;
 
 use crate::runtime::Runtime;
-use pool::{Outgoing, Pool};
+use pool::{OutgoingRequest, Pool};
 
 /// Maximum number of redirects that a fetch follows.
 const REDIRECTS_MAX: usize = 10;
@@ -62,9 +62,9 @@ impl Default for HttpOptions {
 
 /// A handle that sends requests. Cheap to clone; clones share connections.
 #[derive(Clone)]
-pub struct Http(Arc<Inner>);
+pub struct Http(Arc<HttpState>);
 
-struct Inner {
+struct HttpState {
     pool: Pool,
     deadline: Duration,
 }
@@ -79,27 +79,27 @@ pub struct Request {
 }
 
 /// An answer whose body is read in parts.
-pub struct Streamed {
+pub struct StreamedResponse {
     pub status: StatusCode,
     pub headers: HeaderMap,
     /// The body. Its connection closes when the body is dropped.
-    pub body: Parts,
+    pub body: BodyReader,
 }
 
 impl Http {
     /// Creates a handle. It sends nothing and reads no file yet.
     pub fn new(runtime: Runtime, options: HttpOptions) -> Http {
         let deadline = options.deadline;
-        Http(Arc::new(Inner { pool: Pool::new(runtime, options), deadline }))
+        Http(Arc::new(HttpState { pool: Pool::new(runtime, options), deadline }))
     }
 
     /// Sends a request and reads the whole answer, whatever its status.
     ///
     /// # Errors
     /// If the answer is not complete in time, or if it is too long.
-    pub async fn send(&self, request: Request) -> Result<Answer, Broken> {
-        let (address, outgoing) = request.outgoing()?;
-        in_time(self.0.deadline, self.0.pool.send(&address, outgoing)).await
+    pub async fn send(&self, request: Request) -> Result<BufferedResponse, TransportError> {
+        let (address, outgoing) = request.into_outgoing()?;
+        with_deadline(self.0.deadline, self.0.pool.send(&address, outgoing)).await
     }
 
     /// Sends a request that changes nothing at the service, and reads the whole answer. If the connection breaks, the
@@ -107,13 +107,17 @@ impl Http {
     ///
     /// # Errors
     /// As [`Http::send`].
-    pub async fn ask(&self, request: Request) -> Result<Answer, Broken> {
-        let (address, outgoing) = request.outgoing()?;
-        in_time(self.0.deadline, self.ask_once_more(&address, outgoing)).await
+    pub async fn send_idempotent(&self, request: Request) -> Result<BufferedResponse, TransportError> {
+        let (address, outgoing) = request.into_outgoing()?;
+        with_deadline(self.0.deadline, self.send_with_retry(&address, outgoing)).await
     }
 
-    async fn ask_once_more(&self, address: &Address, outgoing: Outgoing) -> Result<Answer, Broken> {
-        let again = outgoing.again();
+    async fn send_with_retry(
+        &self,
+        address: &Address,
+        outgoing: OutgoingRequest,
+    ) -> Result<BufferedResponse, TransportError> {
+        let again = outgoing.try_clone();
         match (self.0.pool.send(address, outgoing).await, again) {
             (Err(broken), Some(again)) if broken.sent => self.0.pool.send(address, again).await,
             (result, _) => result,
@@ -124,21 +128,22 @@ impl Http {
     ///
     /// # Errors
     /// As [`Http::send`], or if a redirect cannot be followed.
-    pub async fn fetch(&self, url: &str) -> Result<Answer, Broken> {
-        let (mut address, mut outgoing) = Request::get(url).outgoing()?;
-        in_time(self.0.deadline, async {
+    pub async fn fetch(&self, url: &str) -> Result<BufferedResponse, TransportError> {
+        let (mut address, mut outgoing) = Request::get(url).into_outgoing()?;
+        with_deadline(self.0.deadline, async {
             for _ in 0..=REDIRECTS_MAX {
-                let answer = self.ask_once_more(&address, outgoing).await?;
+                let answer = self.send_with_retry(&address, outgoing).await?;
                 let location = answer.headers.get(http::header::LOCATION).and_then(|value| value.to_str().ok());
                 let Some(location) = location.filter(|_| matches!(answer.status.as_u16(), 301..=303 | 307 | 308))
                 else {
                     return Ok(answer);
                 };
-                let (next, path) = follow(&address, location)?;
+                let (next, path) = resolve_redirect(&address, location)?;
                 address = next;
-                outgoing = Outgoing { method: Method::GET, path, headers: HeaderMap::new(), body: Bytes::new().into() };
+                outgoing =
+                    OutgoingRequest { method: Method::GET, path, headers: HeaderMap::new(), body: Bytes::new().into() };
             }
-            Err(Broken { reason: format!("stopped after {REDIRECTS_MAX} redirects"), sent: true })
+            Err(TransportError { reason: format!("stopped after {REDIRECTS_MAX} redirects"), sent: true })
         })
         .await
     }
@@ -148,12 +153,12 @@ impl Http {
     ///
     /// # Errors
     /// If no head arrives in time.
-    pub async fn stream(&self, request: Request) -> Result<Streamed, Broken> {
-        let (address, outgoing) = request.outgoing()?;
-        let (sender, response) = in_time(self.0.deadline, self.0.pool.begin(&address, outgoing)).await?;
+    pub async fn stream(&self, request: Request) -> Result<StreamedResponse, TransportError> {
+        let (address, outgoing) = request.into_outgoing()?;
+        let (sender, response) = with_deadline(self.0.deadline, self.0.pool.start_request(&address, outgoing)).await?;
         let (head, body) = response.into_parts();
-        let body = Parts::new(sender, body, self.0.deadline);
-        Ok(Streamed { status: head.status, headers: head.headers, body })
+        let body = BodyReader::new(sender, body, self.0.deadline);
+        Ok(StreamedResponse { status: head.status, headers: head.headers, body })
     }
 }
 
@@ -164,15 +169,15 @@ impl std::fmt::Debug for Http {
 }
 
 /// Returns the status and the start of an answer in one line, for a message.
-pub fn excerpt(status: impl std::fmt::Display, body: &[u8]) -> String {
+pub fn response_excerpt(status: impl std::fmt::Display, body: &[u8]) -> String {
     let text = String::from_utf8_lossy(body);
     let line: String = text.split_whitespace().collect::<Vec<_>>().join(" ").chars().take(300).collect();
     format!("{status}: {line}")
 }
 
 /// Returns the target of a redirect.
-fn follow(from: &Address, location: &str) -> Result<(Address, String), Broken> {
-    let broken = |reason: String| Broken { reason, sent: true };
+fn resolve_redirect(from: &Address, location: &str) -> Result<(Address, String), TransportError> {
+    let broken = |reason: String| TransportError { reason, sent: true };
     let location = location.split('#').next().unwrap_or_default();
     let target = from.resolve(location).ok_or_else(|| broken(format!("cannot follow the redirect to {location:?}")))?;
     match from.is_tls() && !target.0.is_tls() {
@@ -181,10 +186,13 @@ fn follow(from: &Address, location: &str) -> Result<(Address, String), Broken> {
     }
 }
 
-async fn in_time<T>(deadline: Duration, work: impl Future<Output = Result<T, Broken>>) -> Result<T, Broken> {
+async fn with_deadline<T>(
+    deadline: Duration,
+    work: impl Future<Output = Result<T, TransportError>>,
+) -> Result<T, TransportError> {
     match tokio::time::timeout(deadline, work).await {
         Ok(done) => done,
-        Err(_) => Err(Broken { reason: format!("no answer within {deadline:?}"), sent: true }),
+        Err(_) => Err(TransportError { reason: format!("no answer within {deadline:?}"), sent: true }),
     }
 }
 
@@ -202,10 +210,10 @@ impl Request {
     /// Returns the request `POST url` with a JSON body.
     pub fn json(url: impl Into<String>, body: &serde_json::Value) -> Request {
         let request = Request::new(Method::POST, url, Bytes::from(body.to_string()));
-        request.with(http::header::CONTENT_TYPE, HeaderValue::from_static("application/json"))
+        request.with_header(http::header::CONTENT_TYPE, HeaderValue::from_static("application/json"))
     }
 
-    pub fn with(mut self, name: HeaderName, value: HeaderValue) -> Request {
+    pub fn with_header(mut self, name: HeaderName, value: HeaderValue) -> Request {
         self.headers.append(name, value);
         self
     }
@@ -214,21 +222,21 @@ impl Request {
     ///
     /// # Errors
     /// If the value contains bytes that are not allowed in a header. The error does not contain the value.
-    pub fn with_secret(self, name: HeaderName, value: &str) -> Result<Request, Broken> {
-        let unfit = |_| Broken {
+    pub fn with_secret(self, name: HeaderName, value: &str) -> Result<Request, TransportError> {
+        let unfit = |_| TransportError {
             reason: format!("the value for the header {name} contains characters that are not allowed"),
             sent: false,
         };
         let mut value = HeaderValue::from_str(value).map_err(unfit)?;
         value.set_sensitive(true);
-        Ok(self.with(name, value))
+        Ok(self.with_header(name, value))
     }
 
-    fn outgoing(self) -> Result<(Address, Outgoing), Broken> {
-        let not_sent = |reason: String| Broken { reason, sent: false };
+    fn into_outgoing(self) -> Result<(Address, OutgoingRequest), TransportError> {
+        let not_sent = |reason: String| TransportError { reason, sent: false };
         let address = Address::parse(&self.url).map_err(not_sent)?;
         let path = path_and_query(&self.url).to_string();
-        Ok((address, Outgoing { method: self.method, path, headers: self.headers, body: self.body }))
+        Ok((address, OutgoingRequest { method: self.method, path, headers: self.headers, body: self.body }))
     }
 }
 

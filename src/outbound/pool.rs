@@ -18,27 +18,27 @@ use super::HttpOptions;
 use super::address::{Address, Target};
 use super::body::Body;
 use super::proxy::{Proxies, Proxy};
-use super::tls::{self, Material, TlsFiles};
-use crate::runtime::delay::{Wait, delay};
+use super::tls::{self, TlsFiles, TlsMaterial};
+use crate::runtime::delay::{DelayPoint, delay};
 use crate::runtime::{Runtime, Stream};
 
 /// The reason why there is no complete answer.
 #[derive(Clone, Debug)]
-pub struct Broken {
+pub struct TransportError {
     /// The reason, as a text for operators.
     pub reason: String,
     /// Whether at least a part of the request was sent, so that the server may have carried it out.
     pub sent: bool,
 }
 
-impl std::fmt::Display for Broken {
+impl std::fmt::Display for TransportError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.reason)
     }
 }
 
 /// A request in the form in which it is sent.
-pub(crate) struct Outgoing {
+pub(crate) struct OutgoingRequest {
     pub method: Method,
     /// Path and query, percent-encoded.
     pub path: String,
@@ -47,17 +47,17 @@ pub(crate) struct Outgoing {
     pub body: Body,
 }
 
-impl Outgoing {
+impl OutgoingRequest {
     /// Returns the same request again; `None` if its body is a stream.
-    pub(super) fn again(&self) -> Option<Outgoing> {
+    pub(super) fn try_clone(&self) -> Option<OutgoingRequest> {
         let (method, path, headers) = (self.method.clone(), self.path.clone(), self.headers.clone());
-        Some(Outgoing { method, path, headers, body: self.body.again()? })
+        Some(OutgoingRequest { method, path, headers, body: self.body.try_clone()? })
     }
 }
 
 /// An answer with any status.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct BufferedResponse {
     pub status: StatusCode,
     pub headers: HeaderMap,
     pub body: Bytes,
@@ -69,7 +69,7 @@ pub struct Pool {
     tls_files: TlsFiles,
     proxies: Proxies,
     /// The current TLS configuration, and the content of the files from which it was made.
-    tls: Mutex<Option<(Arc<Material>, Arc<rustls::ClientConfig>)>>,
+    tls: Mutex<Option<(Arc<TlsMaterial>, Arc<rustls::ClientConfig>)>>,
     /// Idle connections, and the time since boot at which each became idle.
     pub(super) idle: Mutex<BTreeMap<Target, Vec<(Sender, Duration)>>>,
     answer_bytes_max: usize,
@@ -91,22 +91,26 @@ impl Pool {
     }
 
     /// Sends one request and reads the whole answer.
-    pub(crate) async fn send(&self, address: &Address, request: Outgoing) -> Result<Answer, Broken> {
-        let (sender, response) = self.begin(address, request).await?;
-        self.finish(address, sender, response).await
+    pub(crate) async fn send(
+        &self,
+        address: &Address,
+        request: OutgoingRequest,
+    ) -> Result<BufferedResponse, TransportError> {
+        let (sender, response) = self.start_request(address, request).await?;
+        self.read_response(address, sender, response).await
     }
 
     /// Sends one request and reads the head of the answer. The caller must keep the connection until the body is
     /// read. If a reused connection is closed before anything was sent, a new one replaces it.
-    pub(crate) async fn begin(
+    pub(crate) async fn start_request(
         &self,
         address: &Address,
-        request: Outgoing,
-    ) -> Result<(Sender, http::Response<Incoming>), Broken> {
-        delay(Wait::Outside).await;
-        let proxy = self.proxies.of(address).map_err(|reason| Broken { reason, sent: false })?;
+        request: OutgoingRequest,
+    ) -> Result<(Sender, http::Response<Incoming>), TransportError> {
+        delay(DelayPoint::Outside).await;
+        let proxy = self.proxies.proxy_for(address).map_err(|reason| TransportError { reason, sent: false })?;
         let mut http = into_http(address, request, proxy.as_ref())?;
-        while let Some(mut sender) = self.take(address) {
+        while let Some(mut sender) = self.take_idle(address) {
             if sender.ready().await.is_err() {
                 continue;
             }
@@ -114,7 +118,7 @@ impl Pool {
                 Ok(response) => return Ok((sender, response)),
                 Err(mut error) => match error.take_message() {
                     Some(unsent) => http = unsent,
-                    None => return Err(Broken { reason: describe(&error.into_error()), sent: true }),
+                    None => return Err(TransportError { reason: innermost_reason(&error.into_error()), sent: true }),
                 },
             }
         }
@@ -123,30 +127,30 @@ impl Pool {
             Ok(response) => Ok((sender, response)),
             Err(mut error) => {
                 let sent = error.take_message().is_none();
-                Err(Broken { reason: describe(&error.into_error()), sent })
+                Err(TransportError { reason: innermost_reason(&error.into_error()), sent })
             }
         }
     }
 
-    /// Reads the rest of an answer that [`Pool::begin`] began, and keeps the connection for other requests.
-    pub(crate) async fn finish(
+    /// Reads the rest of an answer that [`Pool::start_request`] began, and keeps the connection for other requests.
+    pub(crate) async fn read_response(
         &self,
         address: &Address,
         sender: Sender,
         response: http::Response<Incoming>,
-    ) -> Result<Answer, Broken> {
+    ) -> Result<BufferedResponse, TransportError> {
         let (head, body) = response.into_parts();
         let body = match Limited::new(body, self.answer_bytes_max).collect().await {
             Ok(body) => body.to_bytes(),
-            Err(error) => return Err(Broken { reason: format!("reading the response: {error}"), sent: true }),
+            Err(error) => return Err(TransportError { reason: format!("reading the response: {error}"), sent: true }),
         };
-        self.keep(address, sender);
-        delay(Wait::Outside).await;
-        Ok(Answer { status: head.status, headers: head.headers, body })
+        self.put_idle(address, sender);
+        delay(DelayPoint::Outside).await;
+        Ok(BufferedResponse { status: head.status, headers: head.headers, body })
     }
 
     /// Keeps a connection whose answer has been read to its end.
-    pub(crate) fn keep(&self, address: &Address, sender: Sender) {
+    pub(crate) fn put_idle(&self, address: &Address, sender: Sender) {
         if !sender.is_closed() {
             let now = self.runtime.clock.boot();
             let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
@@ -162,7 +166,7 @@ impl Pool {
         }
     }
 
-    fn take(&self, address: &Address) -> Option<Sender> {
+    fn take_idle(&self, address: &Address) -> Option<Sender> {
         let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
         let idle = idle.get_mut(address.target())?;
         let now = self.runtime.clock.boot();
@@ -175,10 +179,10 @@ impl Pool {
     /// configuration.
     pub async fn tls(&self) -> Result<Arc<rustls::ClientConfig>, String> {
         let known = self.tls.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        if let Some((_, config)) = known.as_ref().filter(|_| !self.tls_files.names_files()) {
+        if let Some((_, config)) = known.as_ref().filter(|_| !self.tls_files.has_files()) {
             return Ok(Arc::clone(config));
         }
-        let made = match Material::read(&self.runtime, &self.tls_files).await {
+        let made = match TlsMaterial::read(&self.runtime, &self.tls_files).await {
             Ok(material) => match known.as_ref().filter(|(known, _)| **known == material) {
                 Some((_, config)) => return Ok(Arc::clone(config)),
                 None => material.config(&self.runtime).map(|config| (Arc::new(material), config)),
@@ -195,9 +199,9 @@ impl Pool {
         }
     }
 
-    async fn connect(&self, address: &Address, proxy: Option<&Proxy>) -> Result<Sender, Broken> {
-        let not_sent = |reason: String| Broken { reason, sent: false };
-        let stream = self.stream(address, proxy).await.map_err(not_sent)?;
+    async fn connect(&self, address: &Address, proxy: Option<&Proxy>) -> Result<Sender, TransportError> {
+        let not_sent = |reason: String| TransportError { reason, sent: false };
+        let stream = self.open_stream(address, proxy).await.map_err(not_sent)?;
         let stream = match address.target() {
             Target::Tcp { tls: true, host, .. } => {
                 let config = self.tls().await.map_err(not_sent)?;
@@ -207,7 +211,7 @@ impl Pool {
             _ => stream,
         };
         let (sender, connection) =
-            http1::handshake(TokioIo::new(stream)).await.map_err(|error| not_sent(describe(&error)))?;
+            http1::handshake(TokioIo::new(stream)).await.map_err(|error| not_sent(innermost_reason(&error)))?;
         // This task ends when the sender is dropped or the peer closes the connection. The sender gets its error.
         tokio::spawn(async move {
             let _ = connection.await;
@@ -215,12 +219,12 @@ impl Pool {
         Ok(sender)
     }
 
-    async fn stream(&self, address: &Address, proxy: Option<&Proxy>) -> Result<Stream, String> {
+    async fn open_stream(&self, address: &Address, proxy: Option<&Proxy>) -> Result<Stream, String> {
         match (address.target(), proxy) {
             (Target::Unix(path), _) => {
                 let path = std::path::Path::new(path);
                 let stream = self.runtime.net.connect_unix(path).await;
-                stream.map_err(|error| format!("dial unix {}: connect: {}", path.display(), go_text(&error)))
+                stream.map_err(|error| format!("dial unix {}: connect: {}", path.display(), format_io_error(&error)))
             }
             (Target::Tcp { .. }, None) => self.dial(&address.authority()).await,
             (Target::Tcp { tls, .. }, Some(proxy)) => {
@@ -233,7 +237,7 @@ impl Pool {
                     _ => stream,
                 };
                 match tls {
-                    true => tunnel(stream, &address.authority(), proxy).await.map_err(failed),
+                    true => open_tunnel(stream, &address.authority(), proxy).await.map_err(failed),
                     false => Ok(stream),
                 }
             }
@@ -242,7 +246,7 @@ impl Pool {
 
     async fn dial(&self, authority: &str) -> Result<Stream, String> {
         self.runtime.net.connect(authority).await.map_err(|error| {
-            let text = go_text(&error);
+            let text = format_io_error(&error);
             if text.starts_with("lookup ") {
                 let host = authority.rsplit_once(':').map_or(authority, |(host, _)| host);
                 return format!("dial tcp: lookup {host}: no such host");
@@ -260,9 +264,9 @@ fn is_usable((sender, since): &(Sender, Duration), now: Duration) -> bool {
 /// request.
 fn into_http(
     address: &Address,
-    request: Outgoing,
+    request: OutgoingRequest,
     proxy: Option<&Proxy>,
-) -> Result<http::Request<UnsyncBoxBody<Bytes, std::io::Error>>, Broken> {
+) -> Result<http::Request<UnsyncBoxBody<Bytes, std::io::Error>>, TransportError> {
     let proxy = proxy.filter(|_| !address.is_tls());
     let mut http = http::Request::new(request.body.boxed());
     *http.method_mut() = request.method;
@@ -271,7 +275,8 @@ fn into_http(
         Some(_) => format!("http://{}{}", address.authority(), request.path).parse(),
         None => request.path.parse(),
     };
-    *http.uri_mut() = uri.map_err(|_| Broken { reason: format!("invalid path {:?}", request.path), sent: false })?;
+    *http.uri_mut() =
+        uri.map_err(|_| TransportError { reason: format!("invalid path {:?}", request.path), sent: false })?;
     *http.headers_mut() = request.headers;
     // hyper sends no length for an empty body. Google Cloud Storage refuses such a POST with status 411.
     if matches!(*http.method(), Method::POST | Method::PUT | Method::PATCH) && http.body().is_end_stream() {
@@ -288,11 +293,11 @@ fn into_http(
 }
 
 /// Asks an HTTP proxy for a connection to `authority` (RFC 9110, section 9.3.6).
-async fn tunnel(mut stream: Stream, authority: &str, proxy: &Proxy) -> Result<Stream, String> {
+async fn open_tunnel(mut stream: Stream, authority: &str, proxy: &Proxy) -> Result<Stream, String> {
     let authorization = proxy.authorization.as_ref();
     let authorization = authorization.map_or_else(String::new, |value| format!("Proxy-Authorization: {value}\r\n"));
     let request = format!("CONNECT {authority} HTTP/1.1\r\nHost: {authority}\r\n{authorization}\r\n");
-    let failed = |error: std::io::Error| go_text(&error);
+    let failed = |error: std::io::Error| format_io_error(&error);
     stream.write_all(request.as_bytes()).await.map_err(failed)?;
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
@@ -309,20 +314,20 @@ async fn tunnel(mut stream: Stream, authority: &str, proxy: &Proxy) -> Result<St
 }
 
 /// Returns the innermost reason of a hyper error.
-pub(crate) fn describe(error: &hyper::Error) -> String {
+pub(crate) fn innermost_reason(error: &hyper::Error) -> String {
     let mut reason: &dyn std::error::Error = error;
     while let Some(source) = reason.source() {
         reason = source;
     }
     match reason.downcast_ref::<std::io::Error>() {
-        Some(error) => go_text(error),
+        Some(error) => format_io_error(error),
         None if error.is_incomplete_message() || error.is_canceled() => "EOF".to_string(),
         None => reason.to_string(),
     }
 }
 
 /// Returns an I/O error in the words of Go's syscall package, without "(os error N)".
-fn go_text(error: &std::io::Error) -> String {
+fn format_io_error(error: &std::io::Error) -> String {
     match error.kind() {
         std::io::ErrorKind::ConnectionRefused => "connection refused".to_string(),
         std::io::ErrorKind::ConnectionReset => "connection reset by peer".to_string(),

@@ -41,16 +41,16 @@ impl Proxies {
     }
 
     /// Returns the proxy for an address, if it needs one. The error is the reason why the proxy cannot be used.
-    pub fn of(&self, address: &Address) -> Result<Option<Proxy>, String> {
+    pub fn proxy_for(&self, address: &Address) -> Result<Option<Proxy>, String> {
         let Target::Tcp { tls, host, port } = address.target() else {
             return Ok(None);
         };
         let by_scheme = if *tls { &self.https } else { &self.http };
-        let by_scheme = by_scheme.as_ref().filter(|_| !is_local(host) && !self.excepts(host, *port));
+        let by_scheme = by_scheme.as_ref().filter(|_| !is_local(host) && !self.is_excluded(host, *port));
         self.all.as_ref().or(by_scheme).map(|text| Proxy::parse(text)).transpose()
     }
 
-    fn excepts(&self, host: &str, port: u16) -> bool {
+    fn is_excluded(&self, host: &str, port: u16) -> bool {
         let address: Option<IpAddr> = host.parse().ok();
         let host = host.to_ascii_lowercase();
         self.except.split(',').map(str::trim).filter(|entry| !entry.is_empty()).any(|entry| {
@@ -59,7 +59,7 @@ impl Proxies {
                 return true;
             }
             if let (true, Some(address)) = (entry.contains('/'), address) {
-                return cidr::holds(&entry, address);
+                return cidr::block_contains(&entry, address);
             }
             let (name, only) = match entry.rsplit_once(':') {
                 Some((name, port)) if !name.contains(':') || name.ends_with(']') => (name, port.parse::<u16>().ok()),
@@ -87,7 +87,7 @@ impl Proxy {
             ),
         })?;
         let authority = text.split_once("://").map_or("", |(_, rest)| rest.split('/').next().unwrap_or_default());
-        let user = authority.rsplit_once('@').map(|(user, _)| decode(user));
+        let user = authority.rsplit_once('@').map(|(user, _)| percent_decode(user));
         Ok(Proxy { address, authorization: user.map(|user| format!("Basic {}", STANDARD.encode(user))) })
     }
 }
@@ -97,7 +97,7 @@ fn is_local(host: &str) -> bool {
 }
 
 /// Decodes percent-encoded text.
-fn decode(text: &str) -> Vec<u8> {
+fn percent_decode(text: &str) -> Vec<u8> {
     let (mut bytes, mut rest) = (Vec::new(), text.as_bytes());
     while let Some((first, tail)) = rest.split_first() {
         let code = tail.get(..2).and_then(|digits| hex::decode(digits).ok()).filter(|_| *first == b'%');
@@ -119,8 +119,8 @@ fn decode(text: &str) -> Vec<u8> {
 mod tests {
     use super::*;
 
-    fn chosen(proxies: &Proxies, address: &str) -> Option<String> {
-        let proxy = proxies.of(&Address::parse(address).unwrap()).unwrap()?;
+    fn chosen_proxy(proxies: &Proxies, address: &str) -> Option<String> {
+        let proxy = proxies.proxy_for(&Address::parse(address).unwrap()).unwrap()?;
         Some(proxy.address.authority())
     }
 
@@ -154,21 +154,21 @@ mod tests {
             ("10.1.2.3", "http://10.1.2.3", None),
             ("::ffff/x,,:,[", "http://a", Some("plain:3128")),
         ] {
-            assert_eq!(chosen(&both(except), address).as_deref(), proxy, "{address} without {except}");
+            assert_eq!(chosen_proxy(&both(except), address).as_deref(), proxy, "{address} without {except}");
         }
         let all = Proxies { all: Some("http://u%40:p@all:1".into()), ..both("*") };
-        assert_eq!(chosen(&all, "http://localhost").as_deref(), Some("all:1"));
-        let proxy = all.of(&Address::parse("http://a").unwrap()).unwrap().unwrap();
+        assert_eq!(chosen_proxy(&all, "http://localhost").as_deref(), Some("all:1"));
+        let proxy = all.proxy_for(&Address::parse("http://a").unwrap()).unwrap().unwrap();
         assert_eq!(proxy.authorization.as_deref(), Some("Basic dUA6cA=="));
         let bad = Proxies { all: Some("socks5://a".into()), ..Proxies::default() };
-        assert!(bad.of(&Address::parse("http://a").unwrap()).is_err());
+        assert!(bad.proxy_for(&Address::parse("http://a").unwrap()).is_err());
     }
 
     #[test]
     fn an_error_does_not_show_the_password() {
         for proxy in ["http://ann:secret/x@proxy:3128", "socks5://ann:secret@proxy:3128", "ann:secret://@proxy:3128"] {
             let proxies = Proxies { http: Some(proxy.into()), ..Proxies::default() };
-            let error = proxies.of(&Address::parse("http://a").unwrap()).unwrap_err();
+            let error = proxies.proxy_for(&Address::parse("http://a").unwrap()).unwrap_err();
             assert!(error.contains("proxy:3128") && !error.contains("secret"), "{error}");
         }
     }

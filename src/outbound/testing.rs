@@ -18,9 +18,9 @@ use crate::runtime::{Clock, Listener, Network, Runtime, Stream, UnixTime};
 
 /// A request to the server.
 #[derive(Clone, Debug)]
-pub(crate) struct Asked {
+pub(crate) struct RecordedRequest {
     /// The `host:port` of the connection: that of a proxy, if the request has passed one.
-    pub place: String,
+    pub authority: String,
     /// Number of the connection, from 1.
     pub connection: usize,
     /// Method and target, such as `GET /keys`.
@@ -29,23 +29,23 @@ pub(crate) struct Asked {
     pub body: String,
 }
 
-impl Asked {
+impl RecordedRequest {
     pub(crate) fn header(&self, name: &str) -> &str {
         self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
     }
 }
 
-type Answers = dyn Fn(&Asked) -> Response<String> + Send + Sync;
+type Responder = dyn Fn(&RecordedRequest) -> Response<String> + Send + Sync;
 
 /// A server at every address, without TLS.
 #[derive(Clone)]
-pub(crate) struct Web {
-    answers: Arc<Answers>,
-    asked: Arc<Mutex<Vec<Asked>>>,
+pub(crate) struct FakeWebServer {
+    responder: Arc<Responder>,
+    requests: Arc<Mutex<Vec<RecordedRequest>>>,
     connections: Arc<Mutex<usize>>,
 }
 
-pub(crate) fn answer(status: u16, body: impl ToString) -> Response<String> {
+pub(crate) fn make_response(status: u16, body: impl ToString) -> Response<String> {
     Response::builder().status(status).body(body.to_string()).expect("an answer")
 }
 
@@ -53,9 +53,9 @@ pub(crate) fn redirect(status: u16, to: &str) -> Response<String> {
     Response::builder().status(status).header("location", to).body(String::new()).expect("an answer")
 }
 
-impl Web {
-    pub(crate) fn new(answers: impl Fn(&Asked) -> Response<String> + Send + Sync + 'static) -> Web {
-        Web { answers: Arc::new(answers), asked: Arc::default(), connections: Arc::default() }
+impl FakeWebServer {
+    pub(crate) fn new(answers: impl Fn(&RecordedRequest) -> Response<String> + Send + Sync + 'static) -> FakeWebServer {
+        FakeWebServer { responder: Arc::new(answers), requests: Arc::default(), connections: Arc::default() }
     }
 
     /// A runtime in which every address leads to this server.
@@ -65,35 +65,35 @@ impl Web {
 
     /// The same with a clock that stands still at this time (RFC 3339).
     pub(crate) fn runtime_at(&self, time: &str) -> Runtime {
-        Runtime { clock: Clock::new(Stopped(UnixTime::parse_rfc3339(time).expect("a time"))), ..self.runtime() }
+        Runtime { clock: Clock::new(FrozenClock(UnixTime::parse_rfc3339(time).expect("a time"))), ..self.runtime() }
     }
 
     /// The requests since the last call.
-    pub(crate) fn asked(&self) -> Vec<Asked> {
-        std::mem::take(&mut *self.asked.lock().expect("no panic"))
+    pub(crate) fn take_requests(&self) -> Vec<RecordedRequest> {
+        std::mem::take(&mut *self.requests.lock().expect("no panic"))
     }
 
     async fn serve(self, place: String, connection: usize, stream: tokio::io::DuplexStream) {
         let service = service_fn(|request: http::Request<hyper::body::Incoming>| async {
             let (head, body) = request.into_parts();
             let body = body.collect().await.expect("a whole body").to_bytes();
-            let asked = Asked {
-                place: place.clone(),
+            let asked = RecordedRequest {
+                authority: place.clone(),
                 connection,
                 line: format!("{} {}", head.method, head.uri),
                 headers: head.headers,
                 body: String::from_utf8_lossy(&body).into_owned(),
             };
-            self.asked.lock().expect("no panic").push(asked.clone());
-            Ok::<_, Infallible>((self.answers)(&asked).map(|body| Full::new(Bytes::from(body))))
+            self.requests.lock().expect("no panic").push(asked.clone());
+            Ok::<_, Infallible>((self.responder)(&asked).map(|body| Full::new(Bytes::from(body))))
         });
         let _ = hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(stream), service).await;
     }
 }
 
-struct Stopped(UnixTime);
+struct FrozenClock(UnixTime);
 
-impl ClockSource for Stopped {
+impl ClockSource for FrozenClock {
     fn now(&self) -> UnixTime {
         self.0
     }
@@ -103,7 +103,7 @@ impl ClockSource for Stopped {
     }
 }
 
-impl NetworkSource for Web {
+impl NetworkSource for FakeWebServer {
     fn connect(&self, address: String) -> BoxFuture<'static, io::Result<Stream>> {
         let (client, server) = tokio::io::duplex(64 * 1024);
         let connection = {

@@ -14,7 +14,7 @@ use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
 
 use super::pool::Pool;
-use super::testing::{Web, answer, redirect};
+use super::testing::{FakeWebServer, make_response, redirect};
 use super::{Address, Body, Http, HttpOptions, Request, TlsFiles};
 use crate::runtime::clock::ClockSource;
 use crate::runtime::net::{NetworkSource, SocketFile};
@@ -107,22 +107,24 @@ fn a_secret_that_cannot_be_sent_is_not_repeated() {
 #[test]
 fn a_fetch_follows_redirects_but_never_out_of_tls() {
     run(async {
-        let web = Web::new(|asked| match asked.line.as_str() {
+        let web = FakeWebServer::new(|asked| match asked.line.as_str() {
             "GET /old?a=b" => redirect(302, "http://new.test/keys"),
             "GET /keys" => redirect(301, "/current"),
-            "GET /current" => answer(200, "found"),
+            "GET /current" => make_response(200, "found"),
             "GET /up" => redirect(302, "https://new.test/"),
             _ => redirect(302, "/loop"),
         });
         let http = Http::new(web.runtime(), HttpOptions::default());
         assert_eq!(http.fetch("http://old.test/old?a=b").await.expect("it answers").body, "found");
-        let places: Vec<String> = web.asked().into_iter().map(|asked| asked.place).collect();
+        let places: Vec<String> = web.take_requests().into_iter().map(|asked| asked.authority).collect();
         assert_eq!(places, ["old.test:80", "new.test:80", "new.test:80"]);
         let lost = http.fetch("http://old.test/loop").await.expect_err("a loop").to_string();
         assert!(lost.contains("redirects"), "{lost}");
         // This server speaks no TLS, so the attempt fails at the handshake.
         assert!(http.fetch("http://old.test/up").await.is_err());
-        let down = super::follow(&Address::parse("https://a").unwrap(), "http://a/x").expect_err("out of TLS").reason;
+        let down = super::resolve_redirect(&Address::parse("https://a").unwrap(), "http://a/x")
+            .expect_err("out of TLS")
+            .reason;
         assert!(down.contains("downgrade"), "{down}");
     });
 }
@@ -131,16 +133,16 @@ fn a_fetch_follows_redirects_but_never_out_of_tls() {
 #[test]
 fn a_question_is_repeated_if_the_connection_breaks() {
     run(async {
-        let web = Web::new(|asked| match asked.connection {
+        let web = FakeWebServer::new(|asked| match asked.connection {
             1 => panic!("the connection breaks"),
-            _ => answer(200, &asked.body),
+            _ => make_response(200, &asked.body),
         });
         let http = Http::new(web.runtime(), HttpOptions::default());
         let question = || Request::new(http::Method::POST, "http://kms/", Bytes::from("a"));
-        assert_eq!(http.ask(question()).await.expect("the second attempt").body, "a");
-        let web = Web::new(|asked| match asked.connection {
+        assert_eq!(http.send_idempotent(question()).await.expect("the second attempt").body, "a");
+        let web = FakeWebServer::new(|asked| match asked.connection {
             1 => panic!("the connection breaks"),
-            _ => answer(200, &asked.body),
+            _ => make_response(200, &asked.body),
         });
         let broken = Http::new(web.runtime(), HttpOptions::default()).send(question()).await;
         assert!(broken.expect_err("only the caller knows whether to repeat it").sent);
@@ -151,15 +153,15 @@ fn a_question_is_repeated_if_the_connection_breaks() {
 #[test]
 fn old_idle_connections_are_not_reused() {
     run(async {
-        let web = Web::new(|_| answer(200, ""));
+        let web = FakeWebServer::new(|_| make_response(200, ""));
         let clock = Arc::new(Mutex::new(Duration::ZERO));
-        let runtime = Runtime { clock: Clock::new(Moved(Arc::clone(&clock))), ..web.runtime() };
+        let runtime = Runtime { clock: Clock::new(ManualClock(Arc::clone(&clock))), ..web.runtime() };
         let http = Http::new(runtime, HttpOptions::default());
         let mut connections = Vec::new();
         for wait in [0, 30, 59, 61] {
             *clock.lock().unwrap() += Duration::from_secs(wait);
             http.send(Request::get("http://kms/")).await.expect("it answers");
-            connections.push(web.asked()[0].connection);
+            connections.push(web.take_requests()[0].connection);
         }
         assert_eq!(connections, [1, 1, 1, 2]);
         *clock.lock().unwrap() += Duration::from_secs(61);
@@ -169,9 +171,9 @@ fn old_idle_connections_are_not_reused() {
 }
 
 /// A clock that the test moves.
-struct Moved(Arc<Mutex<Duration>>);
+struct ManualClock(Arc<Mutex<Duration>>);
 
-impl ClockSource for Moved {
+impl ClockSource for ManualClock {
     fn now(&self) -> UnixTime {
         UnixTime::default().plus(self.boot())
     }
@@ -211,10 +213,12 @@ fn tls_files_are_read_again_when_they_change() {
 
 #[tokio::test]
 async fn an_empty_post_or_put_has_a_length() {
-    let web = Web::new(|_| answer(200, ""));
+    let web = FakeWebServer::new(|_| make_response(200, ""));
     let http = Http::new(web.runtime(), HttpOptions::default());
     for (method, length) in [(http::Method::POST, "0"), (http::Method::PUT, "0"), (http::Method::GET, "")] {
-        http.ask(Request::new(method.clone(), "http://store.test/a?uploads=", Bytes::new())).await.expect("an answer");
-        assert_eq!(web.asked()[0].header("content-length"), length, "{method}");
+        http.send_idempotent(Request::new(method.clone(), "http://store.test/a?uploads=", Bytes::new()))
+            .await
+            .expect("an answer");
+        assert_eq!(web.take_requests()[0].header("content-length"), length, "{method}");
     }
 }

@@ -38,14 +38,14 @@ pub struct TlsFiles {
 
 impl TlsFiles {
     /// Returns whether any file must be read.
-    pub fn names_files(&self) -> bool {
+    pub fn has_files(&self) -> bool {
         [&self.ca_cert, &self.ca_path, &self.client_cert, &self.client_key].into_iter().any(Option::is_some)
     }
 }
 
 /// The content of [`TlsFiles`].
 #[derive(PartialEq, Eq)]
-pub(super) struct Material {
+pub(super) struct TlsMaterial {
     /// Trusted certificates; `None` if the server's certificate is not verified.
     trusted: Option<Vec<CertificateDer<'static>>>,
     /// See [`TlsFiles::any_name`].
@@ -54,21 +54,21 @@ pub(super) struct Material {
     identity: Option<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>)>,
 }
 
-impl Material {
-    pub(super) async fn read(runtime: &Runtime, files: &TlsFiles) -> Result<Material, String> {
+impl TlsMaterial {
+    pub(super) async fn read(runtime: &Runtime, files: &TlsFiles) -> Result<TlsMaterial, String> {
         let trusted = match files.skip_verify {
             true => None,
-            false => Some(trusted(runtime, files).await?),
+            false => Some(load_trusted_roots(runtime, files).await?),
         };
         let identity = match (&files.client_pem, &files.client_cert, &files.client_key) {
             (Some((chain, key)), ..) => {
-                Some(identity_of(chain, key).map_err(|what| format!("the client's {what} is not PEM"))?)
+                Some(parse_identity(chain, key).map_err(|what| format!("the client's {what} is not PEM"))?)
             }
             (None, None, None) => None,
-            (None, Some(cert), Some(key)) => Some(identity(runtime, cert, key).await?),
+            (None, Some(cert), Some(key)) => Some(load_identity(runtime, cert, key).await?),
             _ => return Err("both client cert and client key must be provided".to_string()),
         };
-        Ok(Material { trusted, any_name: files.any_name, identity })
+        Ok(TlsMaterial { trusted, any_name: files.any_name, identity })
     }
 
     pub(super) fn config(&self, runtime: &Runtime) -> Result<Arc<rustls::ClientConfig>, String> {
@@ -93,8 +93,8 @@ impl Material {
 }
 
 /// Builds the configuration that `files` describe.
-pub async fn config(runtime: &Runtime, files: &TlsFiles) -> Result<Arc<rustls::ClientConfig>, String> {
-    Material::read(runtime, files).await?.config(runtime)
+pub async fn build_config(runtime: &Runtime, files: &TlsFiles) -> Result<Arc<rustls::ClientConfig>, String> {
+    TlsMaterial::read(runtime, files).await?.config(runtime)
 }
 
 /// Performs the handshake. The errors have the words of Go's TLS client where users know them.
@@ -103,7 +103,7 @@ pub async fn connect(config: Arc<rustls::ClientConfig>, name: &str, stream: Stre
 }
 
 /// A connection after its handshake.
-pub struct Secured {
+pub struct TlsConnection {
     pub stream: Stream,
     pub is_tls13: bool,
     /// The server's certificate in DER.
@@ -111,7 +111,7 @@ pub struct Secured {
 }
 
 /// Like [`connect`], for callers that have further conditions for the connection.
-pub async fn handshake(config: Arc<rustls::ClientConfig>, name: &str, stream: Stream) -> Result<Secured, String> {
+pub async fn handshake(config: Arc<rustls::ClientConfig>, name: &str, stream: Stream) -> Result<TlsConnection, String> {
     let server_name = ServerName::try_from(name.to_string()).map_err(|_| format!("invalid server name {name:?}"))?;
     match tokio_rustls::TlsConnector::from(config).connect(server_name, stream).await {
         Ok(stream) => {
@@ -119,10 +119,10 @@ pub async fn handshake(config: Arc<rustls::ClientConfig>, name: &str, stream: St
             let is_tls13 = session.protocol_version() == Some(rustls::ProtocolVersion::TLSv1_3);
             let certificate = session.peer_certificates().and_then(|chain| chain.first());
             let certificate = certificate.map(|der| der.to_vec()).unwrap_or_default();
-            Ok(Secured { stream: Box::new(stream), is_tls13, certificate })
+            Ok(TlsConnection { stream: Box::new(stream), is_tls13, certificate })
         }
         Err(error) => match error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
-            Some(tls) => Err(describe(tls, name)),
+            Some(tls) => Err(describe_error(tls, name)),
             None => Err(match error.kind() {
                 std::io::ErrorKind::UnexpectedEof => "EOF".to_string(),
                 _ => error.to_string(),
@@ -131,13 +131,13 @@ pub async fn handshake(config: Arc<rustls::ClientConfig>, name: &str, stream: St
     }
 }
 
-async fn trusted(runtime: &Runtime, files: &TlsFiles) -> Result<Vec<CertificateDer<'static>>, String> {
+async fn load_trusted_roots(runtime: &Runtime, files: &TlsFiles) -> Result<Vec<CertificateDer<'static>>, String> {
     if let Some(bytes) = &files.ca_cert_bytes {
-        return certificates(bytes).ok_or_else(|| "Error appending CA: Couldn't parse PEM".to_string());
+        return parse_certificates(bytes).ok_or_else(|| "Error appending CA: Couldn't parse PEM".to_string());
     }
     if let Some(path) = &files.ca_cert {
         let bytes = read(runtime, path).await.map_err(|reason| format!("Error loading CA File: {reason}"))?;
-        return certificates(&bytes)
+        return parse_certificates(&bytes)
             .ok_or_else(|| format!("Error loading CA File: Couldn't parse PEM in: {}", path.display()));
     }
     if let Some(directory) = &files.ca_path {
@@ -155,7 +155,7 @@ async fn trusted(runtime: &Runtime, files: &TlsFiles) -> Result<Vec<CertificateD
                 Ok(_) => {}
                 Err(error) if error.kind() == std::io::ErrorKind::NotADirectory => {
                     let bytes = runtime.disk.read(&place).await.map_err(failed)?;
-                    all.extend(certificates(&bytes).unwrap_or_default());
+                    all.extend(parse_certificates(&bytes).unwrap_or_default());
                 }
                 Err(error) => return Err(failed(error)),
             }
@@ -169,22 +169,22 @@ async fn trusted(runtime: &Runtime, files: &TlsFiles) -> Result<Vec<CertificateD
 /// Maximum depth of directories below a CA path.
 const CA_PATH_DEPTH: usize = 8;
 
-async fn identity(
+async fn load_identity(
     runtime: &Runtime,
     cert: &Path,
     key: &Path,
 ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), String> {
     let (chain_pem, key_pem) = (read(runtime, cert).await?, read(runtime, key).await?);
-    identity_of(&chain_pem, &key_pem)
+    parse_identity(&chain_pem, &key_pem)
         .map_err(|what| format!("no {what} in {}", if what == "certificate" { cert } else { key }.display()))
 }
 
 /// Returns a certificate chain and its key. The error names the missing one.
-fn identity_of(
+fn parse_identity(
     chain: &[u8],
     key: &[u8],
 ) -> Result<(Vec<CertificateDer<'static>>, PrivateKeyDer<'static>), &'static str> {
-    let chain = certificates(chain).ok_or("certificate")?;
+    let chain = parse_certificates(chain).ok_or("certificate")?;
     Ok((chain, PrivateKeyDer::from_pem_slice(key).map_err(|_| "private key")?))
 }
 
@@ -196,12 +196,12 @@ async fn read(runtime: &Runtime, path: &Path) -> Result<bytes::Bytes, String> {
 }
 
 /// Returns the certificates of a PEM text, or `None` if there is none or one is invalid.
-fn certificates(pem: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
+fn parse_certificates(pem: &[u8]) -> Option<Vec<CertificateDer<'static>>> {
     let found: Vec<_> = CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().ok()?;
     (!found.is_empty()).then_some(found)
 }
 
-fn describe(error: &Error, name: &str) -> String {
+fn describe_error(error: &Error, name: &str) -> String {
     let reason = match error {
         Error::InvalidCertificate(CertificateError::UnknownIssuer) => {
             "certificate signed by unknown authority".to_string()
@@ -214,7 +214,7 @@ fn describe(error: &Error, name: &str) -> String {
             )
         }
         Error::InvalidCertificate(CertificateError::NotValidForNameContext { presented, .. }) => {
-            let names: Vec<&str> = presented.iter().map(|name| strip_kind(name)).collect();
+            let names: Vec<&str> = presented.iter().map(|name| strip_name_type(name)).collect();
             format!("certificate is valid for {}, not {name}", names.join(", "))
         }
         Error::InvalidCertificate(
@@ -226,14 +226,16 @@ fn describe(error: &Error, name: &str) -> String {
         Error::InvalidMessage(rustls::InvalidMessage::InvalidContentType) => {
             return "http: server gave HTTP response to HTTPS client".to_string();
         }
-        Error::AlertReceived(alert) => return format!("remote error: tls: {}", words(&format!("{alert:?}"))),
+        Error::AlertReceived(alert) => {
+            return format!("remote error: tls: {}", camel_case_to_words(&format!("{alert:?}")));
+        }
         other => return format!("tls: {other}"),
     };
     format!("tls: failed to verify certificate: x509: {reason}")
 }
 
 /// Converts `BadCertificate` to `bad certificate`.
-fn words(camel: &str) -> String {
+fn camel_case_to_words(camel: &str) -> String {
     let mut text = String::new();
     for (at, letter) in camel.chars().enumerate() {
         if letter.is_uppercase() && at > 0 {
@@ -245,7 +247,7 @@ fn words(camel: &str) -> String {
 }
 
 /// Converts `DnsName("a")` and `IpAddress(1.2.3.4)` to `a` and `1.2.3.4`.
-fn strip_kind(name: &str) -> &str {
+fn strip_name_type(name: &str) -> &str {
     let inner = name.split_once('(').map_or(name, |(_, inner)| inner.trim_end_matches(')'));
     inner.trim_matches('"')
 }
@@ -404,7 +406,7 @@ mod tests {
         runtime.disk.replace(&below.join("b.pem"), authority("b").into()).await.unwrap();
         let count = async |path: &Path| {
             let files = TlsFiles { ca_path: Some(path.to_path_buf()), ..TlsFiles::default() };
-            trusted(&runtime, &files).await.map(|found| found.len())
+            load_trusted_roots(&runtime, &files).await.map(|found| found.len())
         };
         assert_eq!(count(&top).await, Ok(1));
         assert_eq!(count(directory.path()).await, Ok(2));
@@ -445,7 +447,10 @@ mod tests {
             params.distinguished_name.push(rcgen::DnType::CommonName, "localhost");
             let made = params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap();
             let certificate = ParsedCertificate::try_from(made.der()).unwrap();
-            describe(&verify_server_name(&certificate, &"localhost".try_into().unwrap()).unwrap_err(), "localhost")
+            describe_error(
+                &verify_server_name(&certificate, &"localhost".try_into().unwrap()).unwrap_err(),
+                "localhost",
+            )
         };
         assert!(verify(&[]).contains("it has no subject alternative name"));
         assert!(verify(&["other"]).ends_with("certificate is valid for other, not localhost"));

@@ -11,7 +11,7 @@ use serde_json::{Map, Value};
 use super::capability::{Capabilities, Capability};
 use super::parameters::Parameters;
 use super::parse::{PathRule, Policy};
-use super::path::{lower_case, with_policy_folded};
+use super::path::{lowercase_policy_name, lowercase_segments};
 use super::pattern::Pattern;
 use super::{name, root_paths, template};
 use crate::logical::Operation;
@@ -37,7 +37,7 @@ pub struct Acl {
 
 /// The parts of a request that policies check.
 #[derive(Clone, Copy, Debug)]
-pub struct Ask<'a> {
+pub struct AclRequest<'a> {
     /// A write counts as a create or an update, by the engine's existence check.
     pub operation: Operation,
     /// The whole canonical path.
@@ -81,7 +81,7 @@ impl Acl {
         for policy in policies {
             acl.root |= policy.name == name::ROOT;
             for rule in policy.rules.iter().filter(|rule| rule.expires.is_none_or(|end| end > now)) {
-                for (path, pattern) in paths_for(policy, rule, value) {
+                for (path, pattern) in expand_rule_paths(policy, rule, value) {
                     acl.until = acl.until.into_iter().chain(rule.expires).min();
                     acl.has_capitals |= !path.chars().flat_map(char::to_lowercase).eq(path.chars());
                     let merged = match pattern {
@@ -92,7 +92,7 @@ impl Acl {
                 }
             }
         }
-        Acl { patterns: by_priority(patterns), ..acl }
+        Acl { patterns: sort_by_priority(patterns), ..acl }
     }
 
     /// Returns the rules and the path for a request to an endpoint that ignores the case of these segments, in rising
@@ -100,7 +100,7 @@ impl Acl {
     /// valid only for this path, with or without a slash at its end.
     pub fn ignoring_case<'a>(&'a self, path: &'a str, segments: &[usize]) -> (Cow<'a, Acl>, Cow<'a, str>) {
         let Some(first) = segments.first() else { return (Cow::Borrowed(self), Cow::Borrowed(path)) };
-        let lowered: Cow<'a, str> = Cow::Owned(lower_case(path, segments));
+        let lowered: Cow<'a, str> = Cow::Owned(lowercase_segments(path, segments));
         if self.root || !self.has_capitals {
             return (Cow::Borrowed(self), lowered);
         }
@@ -112,17 +112,18 @@ impl Acl {
             if path.is_ascii() && !path.trim_end_matches('/').eq_ignore_ascii_case(lowered.trim_end_matches('/')) {
                 continue;
             }
-            let merged = exact.entry(lower_case(path, segments).into()).or_default();
+            let merged = exact.entry(lowercase_segments(path, segments).into()).or_default();
             merged.merge(rule.capabilities, rule.parameters.as_deref());
         }
         let mut patterns: BTreeMap<Pattern, Rule> = BTreeMap::new();
-        let is_relevant = |pattern: &Pattern| pattern.may_match_ignoring_case(&lowered) && pattern.reaches(&prefix);
+        let is_relevant =
+            |pattern: &Pattern| pattern.may_match_ignoring_case(&lowered) && pattern.can_match_below(&prefix);
         for (pattern, rule) in self.patterns.iter().filter(|(pattern, _)| is_relevant(pattern)) {
             for pattern in pattern.in_lower_case(segments) {
                 patterns.entry(pattern).or_default().merge(rule.capabilities, rule.parameters.as_deref());
             }
         }
-        (Cow::Owned(Acl { exact, patterns: by_priority(patterns), ..Acl::default() }), lowered)
+        (Cow::Owned(Acl { exact, patterns: sort_by_priority(patterns), ..Acl::default() }), lowered)
     }
 
     pub fn root() -> Acl {
@@ -130,19 +131,19 @@ impl Acl {
     }
 
     /// Returns false if a rule has expired since the ACL was built.
-    pub fn holds(&self, now: UnixTime) -> bool {
+    pub fn is_current(&self, now: UnixTime) -> bool {
         self.until.is_none_or(|until| now < until)
     }
 
     /// Checks a request. Help is allowed for everyone.
-    pub fn check(&self, ask: &Ask<'_>) -> Verdict {
+    pub fn check(&self, ask: &AclRequest<'_>) -> Verdict {
         if self.root {
             return Verdict { allowed: true, sudo: true, root: true };
         }
         let Some(needed) = Capability::for_operation(ask.operation) else {
             return Verdict { allowed: true, ..Verdict::default() };
         };
-        let Some(rule) = self.obeyed(ask.path, ask.operation == Operation::List) else {
+        let Some(rule) = self.find_rule(ask.path, ask.operation == Operation::List) else {
             return Verdict::default();
         };
         let sudo = rule.capabilities.has(Capability::Sudo);
@@ -155,7 +156,7 @@ impl Acl {
     /// Returns whether a rule denies the path. A path without any rule is not allowed either, but this
     /// returns false for it.
     pub fn denies(&self, path: &str) -> bool {
-        self.obeyed(path, false).is_some_and(|rule| rule.capabilities.has(Capability::Deny))
+        self.find_rule(path, false).is_some_and(|rule| rule.capabilities.has(Capability::Deny))
     }
 
     /// Returns the answer of `sys/capabilities` for a canonical path, sorted: `["root"]`,
@@ -164,7 +165,7 @@ impl Acl {
         if self.root {
             return vec![name::ROOT];
         }
-        self.obeyed(&with_policy_folded(path), true)
+        self.find_rule(&lowercase_policy_name(path), true)
             .map_or_else(|| Capabilities::default().names(), |rule| rule.capabilities.names())
     }
 
@@ -186,16 +187,16 @@ impl Acl {
 
     /// Returns whether anything on or below a mount (`secret/`) is allowed: then
     /// `sys/internal/ui/mounts` lists the mount.
-    pub fn reaches(&self, mount: &str) -> bool {
+    pub fn allows_any_below(&self, mount: &str) -> bool {
         let grants =
             |rule: &Rule| rule.capabilities != Capabilities::default() && !rule.capabilities.has(Capability::Deny);
         let bare = mount.strip_suffix('/').unwrap_or(mount);
         self.root
             || self.exact.iter().any(|(path, rule)| grants(rule) && (path.starts_with(mount) || **path == *bare))
-            || self.patterns.iter().any(|(pattern, rule)| grants(rule) && pattern.reaches(mount))
+            || self.patterns.iter().any(|(pattern, rule)| grants(rule) && pattern.can_match_below(mount))
     }
 
-    fn obeyed(&self, path: &str, list: bool) -> Option<&Rule> {
+    fn find_rule(&self, path: &str, list: bool) -> Option<&Rule> {
         let bare = if list { path.strip_suffix('/') } else { None };
         if let Some(rule) = self.exact.get(path).or_else(|| self.exact.get(bare?)) {
             return Some(rule);
@@ -214,7 +215,7 @@ impl Acl {
     }
 }
 
-fn by_priority(patterns: BTreeMap<Pattern, Rule>) -> Vec<(Pattern, Rule)> {
+fn sort_by_priority(patterns: BTreeMap<Pattern, Rule>) -> Vec<(Pattern, Rule)> {
     let mut patterns: Vec<(Pattern, Rule)> = patterns.into_iter().collect();
     patterns.sort_by(|(a, _), (b, _)| b.priority(a));
     patterns
@@ -222,7 +223,7 @@ fn by_priority(patterns: BTreeMap<Pattern, Rule>) -> Vec<(Pattern, Rule)> {
 
 /// Returns the paths of a rule for this caller, each with its pattern unless it is exact. There are none if the rule
 /// does not apply to the caller.
-fn paths_for(
+fn expand_rule_paths(
     policy: &Policy,
     rule: &PathRule,
     value: &dyn Fn(&str) -> Option<String>,
@@ -231,7 +232,7 @@ fn paths_for(
         return vec![(rule.path.to_string(), Pattern::parse(&rule.path))];
     }
     let Some(filled) = template::fill(&rule.path, policy.in_templates, value) else { return Vec::new() };
-    let (path, denies) = (with_policy_folded(&filled.path), rule.capabilities.has(Capability::Deny));
+    let (path, denies) = (lowercase_policy_name(&filled.path), rule.capabilities.has(Capability::Deny));
     let mut paths = Vec::new();
     // A caller with a name such as `*` must not get more rights, and must not escape a rule that denies.
     if (denies || !filled.reaches_further) && !path.contains("+*") {
@@ -240,7 +241,7 @@ fn paths_for(
     // As a wildcard, such a name lowers the priority of the rule. So the rule also denies the name as plain text.
     let plain = |name: &str| value(name).map(|value| value.replace(['*', '+'], "x"));
     if denies && let Some(shape) = template::fill(&rule.path, policy.in_templates, &plain) {
-        paths.push((path.clone(), Pattern::parse_as(&path, &with_policy_folded(&shape.path))));
+        paths.push((path.clone(), Pattern::parse_with_shape(&path, &lowercase_policy_name(&shape.path))));
     }
     paths
 }

@@ -82,7 +82,7 @@ path "auth/token/revoke-self" {
 "#;
 
 /// Returns a built-in policy that has no record in the store.
-pub fn unwritten(name: &str) -> Option<super::Policy> {
+pub fn find_unstored(name: &str) -> Option<super::Policy> {
     let text = match name {
         super::name::ROOT => "",
         super::name::RESPONSE_WRAPPING => RESPONSE_WRAPPING_TEXT,

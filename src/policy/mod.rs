@@ -12,7 +12,7 @@ pub mod pattern;
 pub mod root_paths;
 pub mod template;
 
-pub use acl::{Acl, Ask, Verdict};
+pub use acl::{Acl, AclRequest, Verdict};
 pub use capability::{Capabilities, Capability};
 pub use parse::{ParseError, PathRule, Policy};
 pub use root_paths::sudo_required;

@@ -3,21 +3,21 @@
 use std::collections::BTreeSet;
 
 /// Returns a name as it is stored and compared: in lower case, without white space around it.
-pub fn fold(raw: &str) -> String {
+pub fn normalize(raw: &str) -> String {
     raw.trim().chars().flat_map(char::to_lowercase).collect()
 }
 
-/// Like [`fold`] for a list, which is also sorted, without empty names and duplicates.
-pub fn fold_each<S: AsRef<str>>(names: impl IntoIterator<Item = S>) -> Vec<String> {
+/// Like [`normalize`] for a list, which is also sorted, without empty names and duplicates.
+pub fn normalize_list<S: AsRef<str>>(names: impl IntoIterator<Item = S>) -> Vec<String> {
     let names: BTreeSet<String> =
-        names.into_iter().map(|name| fold(name.as_ref())).filter(|name| !name.is_empty()).collect();
+        names.into_iter().map(|name| normalize(name.as_ref())).filter(|name| !name.is_empty()).collect();
     names.into_iter().collect()
 }
 
-/// Like [`fold_each`] for policies that a token gets: `root` allows everything, so it stands alone. Do not use it for a
+/// Like [`normalize_list`] for policies that a token gets: `root` allows everything, so it stands alone. Do not use it for a
 /// list of forbidden policies.
-pub fn fold_all<S: AsRef<str>>(names: impl IntoIterator<Item = S>) -> Vec<String> {
-    let names = fold_each(names);
+pub fn normalize_for_token<S: AsRef<str>>(names: impl IntoIterator<Item = S>) -> Vec<String> {
+    let names = normalize_list(names);
     if names.iter().any(|name| name == ROOT) { vec![ROOT.to_string()] } else { names }
 }
 
@@ -25,8 +25,8 @@ pub fn fold_all<S: AsRef<str>>(names: impl IntoIterator<Item = S>) -> Vec<String
 ///
 /// # Errors
 /// For some built-in names, an empty name and one longer than [`MAX_NAME_BYTES`].
-pub fn writable(raw: &str) -> Result<String, NameError> {
-    let name = fold(raw);
+pub fn check_writable(raw: &str) -> Result<String, NameError> {
+    let name = normalize(raw);
     match name.as_str() {
         "" => Err(NameError::Empty),
         ROOT | RESPONSE_WRAPPING => Err(NameError::Update(name)),
@@ -39,8 +39,8 @@ pub fn writable(raw: &str) -> Result<String, NameError> {
 ///
 /// # Errors
 /// For built-in names.
-pub fn deletable(raw: &str) -> Result<String, NameError> {
-    let name = fold(raw);
+pub fn check_deletable(raw: &str) -> Result<String, NameError> {
+    let name = normalize(raw);
     match name.as_str() {
         "" => Err(NameError::Empty),
         ROOT | RESPONSE_WRAPPING => Err(NameError::Delete(name)),
@@ -53,7 +53,7 @@ pub fn deletable(raw: &str) -> Result<String, NameError> {
 ///
 /// # Errors
 /// If only the server may give one of the policies.
-pub fn assignable(names: &[String]) -> Result<(), NameError> {
+pub fn check_assignable(names: &[String]) -> Result<(), NameError> {
     match names.iter().find(|name| *name == RESPONSE_WRAPPING) {
         Some(name) => Err(NameError::Assign(name.clone())),
         None => Ok(()),
@@ -94,27 +94,27 @@ mod tests {
     #[test]
     fn built_in_names_are_guarded_in_every_spelling() {
         for name in ["root", "Root", " ROOT ", "root\t", "response-wrapping", "Response-Wrapping"] {
-            assert!(writable(name).is_err() && deletable(name).is_err(), "{name:?}");
+            assert!(check_writable(name).is_err() && check_deletable(name).is_err(), "{name:?}");
         }
-        assert_eq!(writable("ROOT ").unwrap_err().to_string(), "cannot update \"root\" policy");
-        assert_eq!(deletable("Default").unwrap_err().to_string(), "cannot delete default policy");
-        assert_eq!(writable(" Foo "), Ok("foo".to_string()));
-        assert_eq!(writable("default"), Ok("default".to_string()));
+        assert_eq!(check_writable("ROOT ").unwrap_err().to_string(), "cannot update \"root\" policy");
+        assert_eq!(check_deletable("Default").unwrap_err().to_string(), "cannot delete default policy");
+        assert_eq!(check_writable(" Foo "), Ok("foo".to_string()));
+        assert_eq!(check_writable("default"), Ok("default".to_string()));
     }
 
     #[test]
     fn lists_are_folded_and_root_stands_alone() {
-        assert_eq!(fold_all(["Foo", " foo ", "", "a b ", "default"]), ["a b", "default", "foo"]);
-        assert_eq!(fold_all(["foo", " Root"]), ["root"]);
-        assert_eq!(fold_each(["foo", " Root", "foo "]), ["foo", "root"]);
-        let error = assignable(&fold_all(["Response-wrapping"])).unwrap_err();
+        assert_eq!(normalize_for_token(["Foo", " foo ", "", "a b ", "default"]), ["a b", "default", "foo"]);
+        assert_eq!(normalize_for_token(["foo", " Root"]), ["root"]);
+        assert_eq!(normalize_list(["foo", " Root", "foo "]), ["foo", "root"]);
+        let error = check_assignable(&normalize_for_token(["Response-wrapping"])).unwrap_err();
         assert_eq!(error.to_string(), "cannot assign policy \"response-wrapping\"");
     }
 
     proptest! {
         #[test]
         fn folding_is_idempotent(raw in any::<String>()) {
-            prop_assert_eq!(fold(&fold(&raw)), fold(&raw));
+            prop_assert_eq!(normalize(&normalize(&raw)), normalize(&raw));
         }
     }
 }

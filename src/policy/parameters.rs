@@ -59,10 +59,10 @@ impl Parameters {
             let denied = self
                 .denied
                 .get(name)
-                .is_some_and(|values| values.is_empty() || values.iter().any(|v| resembles(v, value)));
+                .is_some_and(|values| values.is_empty() || values.iter().any(|v| matches_loosely(v, value)));
             let allowed = self.allowed.is_empty()
                 || match self.allowed.get(name) {
-                    Some(values) => values.is_empty() || values.iter().any(|v| equals(v, value)),
+                    Some(values) => values.is_empty() || values.iter().any(|v| matches_value(v, value)),
                     None => self.allowed.contains_key(ANY),
                 };
             allowed && !denied
@@ -75,8 +75,8 @@ impl Parameters {
         merge_values(&mut self.allowed, &other.allowed);
         merge_values(&mut self.denied, &other.denied);
         self.required.extend(other.required.iter().cloned());
-        self.min_wrapping_ttl = smaller(self.min_wrapping_ttl, other.min_wrapping_ttl);
-        self.max_wrapping_ttl = smaller(self.max_wrapping_ttl, other.max_wrapping_ttl);
+        self.min_wrapping_ttl = min_limit(self.min_wrapping_ttl, other.min_wrapping_ttl);
+        self.max_wrapping_ttl = min_limit(self.max_wrapping_ttl, other.max_wrapping_ttl);
     }
 }
 
@@ -92,7 +92,7 @@ fn merge_values(into: &mut BTreeMap<String, Vec<Value>>, from: &BTreeMap<String,
     }
 }
 
-fn smaller(a: Option<Duration>, b: Option<Duration>) -> Option<Duration> {
+fn min_limit(a: Option<Duration>, b: Option<Duration>) -> Option<Duration> {
     match (a, b) {
         (Some(a), Some(b)) => Some(a.min(b)),
         (a, b) => a.or(b),
@@ -101,34 +101,35 @@ fn smaller(a: Option<Duration>, b: Option<Duration>) -> Option<Duration> {
 
 /// Compares a parameter's value with a listed one. A listed string may begin or end with `*`; `*` alone matches only
 /// itself.
-fn equals(listed: &Value, given: &Value) -> bool {
+fn matches_value(listed: &Value, given: &Value) -> bool {
     match (listed, given) {
-        (Value::String(listed), Value::String(given)) if listed != ANY => glob(listed, given),
+        (Value::String(listed), Value::String(given)) if listed != ANY => matches_glob(listed, given),
         _ => listed == given,
     }
 }
 
-/// Like [`equals`], but also matches other spellings that an engine would read as the same value: a number or boolean
+/// Like [`matches_value`], but also matches other spellings that an engine would read as the same value: a number or boolean
 /// as text, `1` for true, one element of a list, other case, extra spaces. Otherwise a client could send a denied value
 /// in another spelling. `*` matches any value, since a policy that denies `*` hardly means that one character.
-fn resembles(listed: &Value, given: &Value) -> bool {
+fn matches_loosely(listed: &Value, given: &Value) -> bool {
     let plain = |text: &str| text.trim().to_lowercase();
-    let flag = |value: &Value| scalar(value).and_then(|text| crate::flag::parse(&text));
-    let is_flag = |value: &Value| scalar(value).is_some_and(|text| ["true", "false"].contains(&&*plain(&text)));
+    let flag = |value: &Value| scalar_to_string(value).and_then(|text| crate::flag::parse(&text));
+    let is_flag =
+        |value: &Value| scalar_to_string(value).is_some_and(|text| ["true", "false"].contains(&&*plain(&text)));
     listed == ANY
-        || equals(listed, given)
+        || matches_value(listed, given)
         || is_flag(listed) && flag(listed) == flag(given)
-        || match (scalar(listed), scalar(given), given) {
-            (_, _, Value::Array(given)) => given.iter().any(|one| resembles(listed, one)),
+        || match (scalar_to_string(listed), scalar_to_string(given), given) {
+            (_, _, Value::Array(given)) => given.iter().any(|one| matches_loosely(listed, one)),
             (Some(listed), Some(given), _) => {
                 let listed = plain(&listed);
-                glob(&listed, &plain(&given)) || given.split(',').any(|one| glob(&listed, &plain(one)))
+                matches_glob(&listed, &plain(&given)) || given.split(',').any(|one| matches_glob(&listed, &plain(one)))
             }
             _ => false,
         }
 }
 
-fn scalar(value: &Value) -> Option<String> {
+fn scalar_to_string(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
         Value::Number(number) => Some(number.to_string()),
@@ -137,7 +138,7 @@ fn scalar(value: &Value) -> Option<String> {
     }
 }
 
-fn glob(pattern: &str, text: &str) -> bool {
+fn matches_glob(pattern: &str, text: &str) -> bool {
     match (pattern.strip_prefix('*'), pattern.strip_suffix('*')) {
         (Some(rest), Some(_)) => text.contains(rest.strip_suffix('*').unwrap_or(rest)),
         (Some(end), None) => text.ends_with(end),

@@ -8,14 +8,14 @@ use serde_json::Value;
 
 use super::capability::{Capabilities, Capability};
 use super::parameters::Parameters;
-use super::path::with_policy_folded;
-use super::template::Allowed;
+use super::path::lowercase_policy_name;
+use super::template::AllowedChars;
 use crate::hcl::{self, Block, Body, Item};
 use crate::runtime::UnixTime;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Policy {
-    /// Name, folded by [`super::name::fold`].
+    /// Name, folded by [`super::name::normalize`].
     pub name: String,
     /// Text as written.
     pub text: String,
@@ -23,7 +23,7 @@ pub struct Policy {
     /// Whether a rule has a template.
     pub templated: bool,
     /// Characters that values of templates may contain. The policy's record sets this, not its text.
-    pub in_templates: Allowed,
+    pub in_templates: AllowedChars,
 }
 
 /// The rule of a policy for one path.
@@ -58,18 +58,19 @@ impl Policy {
         if let Some(item) = body.get("name")
             && item.value.value.text().is_none()
         {
-            return Err(ParseError(wrong_type(item, "a string")));
+            return Err(ParseError(wrong_type_message(item, "a string")));
         }
-        let blocks =
-            body.labelled_blocks("path").map_err(|item| ParseError(wrong_type(item, "path \"...\" { ... }")))?;
-        let rules = blocks.iter().map(rule).collect::<Result<Vec<_>, _>>()?;
+        let blocks = body
+            .labelled_blocks("path")
+            .map_err(|item| ParseError(wrong_type_message(item, "path \"...\" { ... }")))?;
+        let rules = blocks.iter().map(parse_rule).collect::<Result<Vec<_>, _>>()?;
         let templated = rules.iter().any(|rule| rule.templated);
-        let (name, text, in_templates) = (name.to_string(), text.to_string(), Allowed::default());
+        let (name, text, in_templates) = (name.to_string(), text.to_string(), AllowedChars::default());
         Ok(Policy { name, text, rules, templated, in_templates })
     }
 }
 
-fn rule(block: &Block<'_>) -> Result<PathRule, ParseError> {
+fn parse_rule(block: &Block<'_>) -> Result<PathRule, ParseError> {
     let fail = |message: String| ParseError(format!("path {:?}: {message}", block.label));
     let body = block.body;
     if let Some(item) = body.items.iter().find(|item| UNSUPPORTED.contains(&item.key())) {
@@ -83,23 +84,23 @@ fn rule(block: &Block<'_>) -> Result<PathRule, ParseError> {
     if path.contains("+*") {
         return Err(fail(format!("path {path:?}: invalid use of wildcards ('+*' is forbidden)")));
     }
-    let templated = templated(path).map_err(fail)?;
-    let capabilities = capabilities(block).map_err(fail)?;
-    let parameters = parameters(body).map_err(fail)?;
-    let expires = expiration(body).map_err(fail)?;
-    Ok(PathRule { path: with_policy_folded(path), capabilities, parameters, templated, expires })
+    let templated = has_templates(path).map_err(fail)?;
+    let capabilities = parse_capabilities(block).map_err(fail)?;
+    let parameters = parse_parameters(body).map_err(fail)?;
+    let expires = parse_expiration(body).map_err(fail)?;
+    Ok(PathRule { path: lowercase_policy_name(path), capabilities, parameters, templated, expires })
 }
 
-fn capabilities(block: &Block<'_>) -> Result<Capabilities, String> {
+fn parse_capabilities(block: &Block<'_>) -> Result<Capabilities, String> {
     let mut granted = Capabilities::default();
     if let Some(item) = block.body.get("policy") {
-        let word = item.value.value.text().ok_or_else(|| wrong_type(item, "a string"))?;
+        let word = item.value.value.text().ok_or_else(|| wrong_type_message(item, "a string"))?;
         if !word.is_empty() {
             granted = Capabilities::legacy(&word)
                 .ok_or_else(|| format!("path {:?}: invalid policy {word:?}", block.label))?;
         }
     }
-    for word in strings(block.body, "capabilities")? {
+    for word in parse_strings(block.body, "capabilities")? {
         let capability =
             Capability::parse(&word).ok_or_else(|| format!("path {:?}: invalid capability {word:?}", block.label))?;
         granted.add(capability);
@@ -107,13 +108,13 @@ fn capabilities(block: &Block<'_>) -> Result<Capabilities, String> {
     Ok(granted)
 }
 
-fn parameters(body: &Body) -> Result<Parameters, String> {
+fn parse_parameters(body: &Body) -> Result<Parameters, String> {
     let parameters = Parameters {
-        allowed: values(body, "allowed_parameters")?,
-        denied: values(body, "denied_parameters")?,
-        required: strings(body, "required_parameters")?.iter().map(|name| name.to_lowercase()).collect(),
-        min_wrapping_ttl: duration(body, "min_wrapping_ttl")?,
-        max_wrapping_ttl: duration(body, "max_wrapping_ttl")?,
+        allowed: parse_value_lists(body, "allowed_parameters")?,
+        denied: parse_value_lists(body, "denied_parameters")?,
+        required: parse_strings(body, "required_parameters")?.iter().map(|name| name.to_lowercase()).collect(),
+        min_wrapping_ttl: parse_duration(body, "min_wrapping_ttl")?,
+        max_wrapping_ttl: parse_duration(body, "max_wrapping_ttl")?,
     };
     match (parameters.min_wrapping_ttl, parameters.max_wrapping_ttl) {
         (Some(min), Some(max)) if max < min => Err("max_wrapping_ttl cannot be less than min_wrapping_ttl".to_string()),
@@ -122,12 +123,12 @@ fn parameters(body: &Body) -> Result<Parameters, String> {
 }
 
 /// Returns the lists of values by parameter, with the names in lower case.
-fn values(body: &Body, key: &str) -> Result<BTreeMap<String, Vec<Value>>, String> {
+fn parse_value_lists(body: &Body, key: &str) -> Result<BTreeMap<String, Vec<Value>>, String> {
     let mut map = BTreeMap::new();
     let Some(item) = body.get(key) else { return Ok(map) };
-    let hcl::Value::Object(object) = &item.value.value else { return Err(wrong_type(item, "a map of lists")) };
+    let hcl::Value::Object(object) = &item.value.value else { return Err(wrong_type_message(item, "a map of lists")) };
     for item in &object.items {
-        let hcl::Value::List(nodes) = &item.value.value else { return Err(wrong_type(item, "a list")) };
+        let hcl::Value::List(nodes) = &item.value.value else { return Err(wrong_type_message(item, "a list")) };
         let values = nodes.iter().map(|node| node.value.to_json()).collect();
         if map.insert(item.key().to_lowercase(), values).is_some() {
             return Err(format!("key {:?} is given again on line {}", item.key(), item.line));
@@ -136,29 +137,29 @@ fn values(body: &Body, key: &str) -> Result<BTreeMap<String, Vec<Value>>, String
     Ok(map)
 }
 
-fn strings(body: &Body, key: &str) -> Result<Vec<String>, String> {
+fn parse_strings(body: &Body, key: &str) -> Result<Vec<String>, String> {
     let Some(item) = body.get(key) else { return Ok(Vec::new()) };
-    let hcl::Value::List(nodes) = &item.value.value else { return Err(wrong_type(item, "a list of strings")) };
-    nodes.iter().map(|node| node.value.text().ok_or_else(|| wrong_type(item, "a list of strings"))).collect()
+    let hcl::Value::List(nodes) = &item.value.value else { return Err(wrong_type_message(item, "a list of strings")) };
+    nodes.iter().map(|node| node.value.text().ok_or_else(|| wrong_type_message(item, "a list of strings"))).collect()
 }
 
-fn duration(body: &Body, key: &str) -> Result<Option<Duration>, String> {
+fn parse_duration(body: &Body, key: &str) -> Result<Option<Duration>, String> {
     let Some(item) = body.get(key) else { return Ok(None) };
-    let text = item.value.value.text().ok_or_else(|| wrong_type(item, "a duration"))?;
+    let text = item.value.value.text().ok_or_else(|| wrong_type_message(item, "a duration"))?;
     let duration =
         crate::duration::parse(&text).ok_or_else(|| format!("error parsing {key}: invalid duration {text:?}"))?;
     Ok(Some(duration).filter(|duration| !duration.is_zero()))
 }
 
-fn expiration(body: &Body) -> Result<Option<UnixTime>, String> {
+fn parse_expiration(body: &Body) -> Result<Option<UnixTime>, String> {
     let Some(item) = body.get("expiration") else { return Ok(None) };
-    let text = item.value.value.text().ok_or_else(|| wrong_type(item, "a time"))?;
+    let text = item.value.value.text().ok_or_else(|| wrong_type_message(item, "a time"))?;
     let time = UnixTime::parse_rfc3339(&text);
     time.map(Some).ok_or_else(|| format!("error parsing expiration: {text:?} is not an RFC 3339 time"))
 }
 
 /// Returns whether the path has templates.
-fn templated(path: &str) -> Result<bool, String> {
+fn has_templates(path: &str) -> Result<bool, String> {
     let mut rest = path;
     let mut found = false;
     loop {
@@ -188,7 +189,7 @@ fn check_keys(body: &Body, known: &[&str]) -> Result<(), String> {
     Err(message)
 }
 
-fn wrong_type(item: &Item, expected: &str) -> String {
+fn wrong_type_message(item: &Item, expected: &str) -> String {
     format!("key {:?} on line {}: expected {expected}, got {}", item.key(), item.line, item.value.value.kind())
 }
 

@@ -38,7 +38,7 @@ struct Rule {
 impl PasswordPolicy {
     /// Returns the default policy: 20 characters with at least one lower-case letter, one capital, one
     /// digit and one dash.
-    pub fn usual() -> PasswordPolicy {
+    pub fn default_policy() -> PasswordPolicy {
         let sets = [('a'..='z').collect(), ('A'..='Z').collect(), ('0'..='9').collect(), vec!['-']];
         PasswordPolicy::new(20, sets.into_iter().map(|charset| Rule { charset, least: 1 }).collect())
     }
@@ -59,9 +59,9 @@ impl PasswordPolicy {
             return Err(format!("the text is longer than {TEXT_MAX} bytes"));
         }
         let body = hcl::parse(text).map_err(|error| error.to_string())?;
-        known(&body, &["length", "rule"])?;
+        check_keys(&body, &["length", "rule"])?;
         let length = match body.get("length") {
-            Some(item) => number(item)?,
+            Some(item) => parse_number(item)?,
             None => return Err("length is missing".into()),
         };
         if !LENGTHS.contains(&length) {
@@ -69,7 +69,7 @@ impl PasswordPolicy {
         }
         let wrong = |item: &Item| format!("line {}: expected rule \"charset\" {{ ... }}", item.line);
         let rules: Vec<Rule> =
-            body.labelled_blocks("rule").map_err(wrong)?.iter().map(rule).collect::<Result<_, _>>()?;
+            body.labelled_blocks("rule").map_err(wrong)?.iter().map(parse_rule).collect::<Result<_, _>>()?;
         let policy = PasswordPolicy::new(usize::try_from(length).unwrap_or_default(), rules);
         match policy.charset.len() {
             0 => Err("no rule has a charset to take characters from".into()),
@@ -83,22 +83,22 @@ impl PasswordPolicy {
     /// # Errors
     /// If no password is found within the allowed number of tries.
     pub fn check(&self, entropy: &Entropy) -> Result<(), String> {
-        let made = self.make(entropy, ATTEMPTS_AT_FIRST);
+        let made = self.try_generate(entropy, ATTEMPTS_AT_FIRST);
         made.map(drop).ok_or_else(|| format!("found no password that meets all rules in {ATTEMPTS_AT_FIRST} tries"))
     }
 
     /// Generates a password; `None` if the rules cannot be met.
     pub fn generate(&self, entropy: &Entropy) -> Option<String> {
-        self.make(entropy, ATTEMPTS)
+        self.try_generate(entropy, ATTEMPTS)
     }
 
-    fn make(&self, entropy: &Entropy, attempts: usize) -> Option<String> {
+    fn try_generate(&self, entropy: &Entropy, attempts: usize) -> Option<String> {
         // The rules require more characters than the password has.
         if self.rules.iter().any(|rule| rule.least > self.length) {
             return None;
         }
         // Use one stream of random bytes for all tries, because each read from the operating system is a system call.
-        let stream = entropy.stream();
+        let stream = entropy.fork();
         (0..attempts).find_map(|_| {
             let drawn = (0..self.length).map(|_| self.charset[stream.below(self.charset.len() as u64) as usize]);
             let password: Vec<char> = drawn.collect();
@@ -113,12 +113,12 @@ impl Rule {
     }
 }
 
-fn rule(block: &Block<'_>) -> Result<Rule, String> {
+fn parse_rule(block: &Block<'_>) -> Result<Rule, String> {
     let line = block.line;
     if block.label != "charset" {
         return Err(format!("line {line}: unknown rule {:?}, expected \"charset\"", block.label));
     }
-    known(block.body, &["charset", "min-chars"])?;
+    check_keys(block.body, &["charset", "min-chars"])?;
     let charset = match block.body.get("charset").map(|item| &item.value.value) {
         Some(Value::Text(text)) if !text.is_empty() => text.chars().collect::<Vec<char>>(),
         _ => return Err(format!("line {line}: the rule has no charset")),
@@ -126,18 +126,18 @@ fn rule(block: &Block<'_>) -> Result<Rule, String> {
     if charset.iter().any(|c| c.is_control()) {
         return Err(format!("line {line}: charset has characters that cannot be printed"));
     }
-    let least = block.body.get("min-chars").map(number).transpose()?.unwrap_or(0);
+    let least = block.body.get("min-chars").map(parse_number).transpose()?.unwrap_or(0);
     let least = usize::try_from(least).map_err(|_| format!("line {line}: min-chars is negative"))?;
     Ok(Rule { charset, least })
 }
 
-fn number(item: &Item) -> Result<i64, String> {
+fn parse_number(item: &Item) -> Result<i64, String> {
     let text = item.value.value.text();
     let number = text.and_then(|text| text.trim().parse().ok());
     number.ok_or_else(|| format!("line {}: {} must be a whole number", item.line, item.key()))
 }
 
-fn known(body: &Body, keys: &[&str]) -> Result<(), String> {
+fn check_keys(body: &Body, keys: &[&str]) -> Result<(), String> {
     match body.items.iter().find(|item| !keys.contains(&item.key())) {
         Some(item) => Err(format!("line {}: unknown key {:?}, expected {}", item.line, item.key(), keys.join(" and "))),
         None => Ok(()),
@@ -162,7 +162,7 @@ mod tests {
         }
         let json = r#"{"length": 8, "rule": [{"charset": {"charset": "abcde"}}, {"charset": {"charset": "01", "min-chars": 3}}]}"#;
         assert_eq!(PasswordPolicy::parse(json).unwrap(), policy);
-        let usual = PasswordPolicy::usual().generate(&entropy).unwrap();
+        let usual = PasswordPolicy::default_policy().generate(&entropy).unwrap();
         assert!(usual.len() == 20 && usual.contains('-'), "{usual}");
     }
 

@@ -23,7 +23,7 @@ pub enum PathError {
 ///
 /// # Errors
 /// See [`PathError`]. Nothing is repaired silently, so all layers see the same path.
-pub fn canonical(raw: &str) -> Result<String, PathError> {
+pub fn canonicalize(raw: &str) -> Result<String, PathError> {
     let path = raw.strip_prefix('/').unwrap_or(raw);
     if path.len() > MAX_PATH_BYTES {
         return Err(PathError::TooLong);
@@ -39,12 +39,13 @@ pub fn canonical(raw: &str) -> Result<String, PathError> {
             _ => {}
         }
     }
-    Ok(with_policy_folded(path))
+    Ok(lowercase_policy_name(path))
 }
 
 /// Converts the name of a policy in a path to lower case, also in the path of a rule, where `*` and `+` are wildcards.
-pub fn with_policy_folded(path: &str) -> String {
-    let named = POLICIES.iter().find_map(|folder| path.strip_prefix(folder).map(|name| (folder, name::fold(name))));
+pub fn lowercase_policy_name(path: &str) -> String {
+    let named =
+        POLICIES.iter().find_map(|folder| path.strip_prefix(folder).map(|name| (folder, name::normalize(name))));
     match named {
         Some((folder, name)) if !name.is_empty() => format!("{folder}{name}"),
         _ => path.to_string(),
@@ -54,7 +55,7 @@ pub fn with_policy_folded(path: &str) -> String {
 const POLICIES: [&str; 2] = ["sys/policies/acl/", "sys/policy/"];
 
 /// Returns the path with these segments in lower case. The first segment has the position 0.
-pub(super) fn lower_case(path: &str, segments: &[usize]) -> String {
+pub(super) fn lowercase_segments(path: &str, segments: &[usize]) -> String {
     let spelled = |(at, segment): (usize, &str)| match segments.binary_search(&at) {
         Ok(_) => segment.to_lowercase(),
         Err(_) => segment.to_string(),
@@ -63,7 +64,7 @@ pub(super) fn lower_case(path: &str, segments: &[usize]) -> String {
 }
 
 /// Returns the canonical path in the form for lists: with a trailing slash.
-pub fn listed(mut canonical: String) -> String {
+pub fn with_trailing_slash(mut canonical: String) -> String {
     if !canonical.is_empty() && !canonical.ends_with('/') {
         canonical.push('/');
     }
@@ -110,7 +111,7 @@ mod tests {
             ("sys/policy/ ", "sys/policy/ "),
             ("sys/policies/ACL/Admin", "sys/policies/ACL/Admin"),
         ] {
-            assert_eq!(canonical(raw).as_deref(), Ok(path), "{raw:?}");
+            assert_eq!(canonicalize(raw).as_deref(), Ok(path), "{raw:?}");
         }
         for (raw, error) in [
             ("a/../b", PathError::Relative),
@@ -131,23 +132,23 @@ mod tests {
             ("a\u{feff}", PathError::NotPrintable),
             ("a\u{2028}", PathError::NotPrintable),
         ] {
-            assert_eq!(canonical(raw), Err(error), "{raw:?}");
+            assert_eq!(canonicalize(raw), Err(error), "{raw:?}");
         }
-        assert_eq!(canonical(&"a".repeat(MAX_PATH_BYTES + 1)), Err(PathError::TooLong));
+        assert_eq!(canonicalize(&"a".repeat(MAX_PATH_BYTES + 1)), Err(PathError::TooLong));
     }
 
     #[test]
     fn a_list_ends_with_a_slash() {
-        assert_eq!(listed("a/b".into()), "a/b/");
-        assert_eq!(listed("a/b/".into()), "a/b/");
-        assert_eq!(listed(String::new()), "");
+        assert_eq!(with_trailing_slash("a/b".into()), "a/b/");
+        assert_eq!(with_trailing_slash("a/b/".into()), "a/b/");
+        assert_eq!(with_trailing_slash(String::new()), "");
     }
 
     proptest! {
         #[test]
         fn canonical_is_idempotent_and_clean(raw in prop_oneof!["[a./\\\\%+* ]{0,24}", any::<String>()]) {
-            if let Ok(path) = canonical(&raw) {
-                prop_assert_eq!(canonical(&path), Ok(path.clone()));
+            if let Ok(path) = canonicalize(&raw) {
+                prop_assert_eq!(canonicalize(&path), Ok(path.clone()));
                 prop_assert!(!path.contains("//") && !path.starts_with('/'));
                 prop_assert!(!path.chars().any(char::is_control));
                 prop_assert!(!path.split('/').any(|segment| segment == "." || segment == ".."));

@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use super::path::lower_case;
+use super::path::lowercase_segments;
 use crate::runtime::failpoint::mutant;
 
 /// A path of a policy that ends with `*` (any rest), has `+` segments (any one segment), or both.
@@ -27,12 +27,12 @@ impl Pattern {
     /// Parses a pattern; `None` if the text is an exact path. A `*` that is not last and a `+` that is not a whole
     /// segment are ordinary characters.
     pub fn parse(text: &str) -> Option<Pattern> {
-        Pattern::parse_as(text, text)
+        Pattern::parse_with_shape(text, text)
     }
 
     /// Like [`Pattern::parse`], but `+` and `*` are wildcards only where `shape` has them too. `shape` has as many
     /// segments as `text`.
-    pub(super) fn parse_as(text: &str, shape: &str) -> Option<Pattern> {
+    pub(super) fn parse_with_shape(text: &str, shape: &str) -> Option<Pattern> {
         let (shape, glob) = shape.strip_suffix('*').map_or((shape, false), |shape| (shape, true));
         let body = text.strip_suffix('*').filter(|_| glob).unwrap_or(text);
         let wildcards: Box<[usize]> =
@@ -48,8 +48,8 @@ impl Pattern {
     /// Returns the pattern with these segments in lower case. The two results differ only if a capital sigma stands
     /// before the `*`: its small letter depends on whether the name ends there.
     pub(super) fn in_lower_case(&self, segments: &[usize]) -> [Pattern; 2] {
-        let ends = lower_case(&self.body, segments);
-        let continued = lower_case(&format!("{}a", self.body), segments);
+        let ends = lowercase_segments(&self.body, segments);
+        let continued = lowercase_segments(&format!("{}a", self.body), segments);
         let continued = continued.strip_suffix('a').filter(|_| self.glob).unwrap_or(&ends);
         [ends.as_str(), continued].map(|body| Pattern::new(body, self.glob, self.wildcards.clone()))
     }
@@ -89,7 +89,7 @@ impl Pattern {
     }
 
     /// Returns whether the pattern can match a path that begins with `prefix`, which ends with `/`.
-    pub fn reaches(&self, prefix: &str) -> bool {
+    pub fn can_match_below(&self, prefix: &str) -> bool {
         if self.wildcards.is_empty() {
             return prefix.starts_with(&*self.body) || self.body.starts_with(prefix);
         }

@@ -2,14 +2,14 @@
 
 /// Special characters that a value may contain.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Allowed {
+pub struct AllowedChars {
     pub slashes: bool,
     pub wildcards: bool,
 }
 
 /// A path whose templates are replaced by values.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Filled {
+pub struct FilledPath {
     pub path: String,
     /// Whether a value has characters that are not allowed. The path would then match more than the author
     /// of the rule intended.
@@ -17,8 +17,8 @@ pub struct Filled {
 }
 
 /// Replaces the templates of a path; `None` if one of them has no value.
-pub fn fill(path: &str, allowed: Allowed, value: &dyn Fn(&str) -> Option<String>) -> Option<Filled> {
-    let mut filled = Filled { path: String::with_capacity(path.len()), reaches_further: false };
+pub fn fill(path: &str, allowed: AllowedChars, value: &dyn Fn(&str) -> Option<String>) -> Option<FilledPath> {
+    let mut filled = FilledPath { path: String::with_capacity(path.len()), reaches_further: false };
     let mut rest = path;
     while let Some((before, behind)) = rest.split_once("{{") {
         let (name, after) = behind.split_once("}}")?;
@@ -48,10 +48,10 @@ mod tests {
         };
         let fill =
             |path: &str, allowed| fill(path, allowed, &value).map(|filled| (filled.path, filled.reaches_further));
-        let all = Allowed { slashes: true, wildcards: true };
-        assert_eq!(fill("a/{{id}}/{{ id }}*", Allowed::default()), Some(("a/1/1*".into(), false)));
-        assert_eq!(fill("{{path}}", Allowed::default()), Some(("a/*".into(), true)));
-        assert_eq!(fill("{{path}}", Allowed { wildcards: false, ..all }), Some(("a/*".into(), true)));
+        let all = AllowedChars { slashes: true, wildcards: true };
+        assert_eq!(fill("a/{{id}}/{{ id }}*", AllowedChars::default()), Some(("a/1/1*".into(), false)));
+        assert_eq!(fill("{{path}}", AllowedChars::default()), Some(("a/*".into(), true)));
+        assert_eq!(fill("{{path}}", AllowedChars { wildcards: false, ..all }), Some(("a/*".into(), true)));
         assert_eq!(fill("{{path}}", all), Some(("a/*".into(), false)));
         assert_eq!((fill("{{other}}", all), fill("a{{empty}}", all)), (None, None));
     }

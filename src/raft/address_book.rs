@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use super::grant::{Grant, PublicKey, SignatureBytes};
 use super::identity::{Cluster, Identity};
 use super::node_file;
-use super::types::{EndOf, Incarnation, LogId};
+use super::types::{Incarnation, LogEndDisplay, LogId};
 use crate::runtime::Runtime;
 
 /// An address, signed by the incarnation that can be reached there.
@@ -38,15 +38,15 @@ pub struct AddressRecord {
 impl AddressRecord {
     pub fn sign(identity: &Identity, sequence: u64, address: &str) -> AddressRecord {
         let (incarnation, counter) = (identity.incarnation(), identity.counter());
-        let signature = identity.sign(&message(incarnation, counter, sequence, address));
+        let signature = identity.sign(&signed_bytes(incarnation, counter, sequence, address));
         AddressRecord { incarnation, counter, sequence, address: address.to_string(), signature }
     }
 
     pub fn verify(&self, key: &PublicKey) -> bool {
-        self.signature.verify(key, &message(self.incarnation, self.counter, self.sequence, &self.address))
+        self.signature.verify(key, &signed_bytes(self.incarnation, self.counter, self.sequence, &self.address))
     }
 
-    fn order(&self) -> (u64, u64) {
+    fn record_order(&self) -> (u64, u64) {
         (self.counter, self.sequence)
     }
 }
@@ -54,12 +54,12 @@ impl AddressRecord {
 /// Identity and address of a member. Any node with the cluster's public keys can verify a card, so any node may pass
 /// it on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PeerCard {
+pub struct SignedPeer {
     pub grant: Grant,
     pub record: AddressRecord,
 }
 
-impl PeerCard {
+impl SignedPeer {
     /// Returns whether grant and record have valid signatures for `cluster`.
     pub fn verify(&self, cluster: &Cluster) -> bool {
         self.grant.cluster_id == cluster.id
@@ -72,7 +72,7 @@ impl PeerCard {
 
 /// Start counter and vote of an incarnation, as its hello reports them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Start {
+pub struct StartInfo {
     pub counter: u64,
     /// Random number of the process.
     pub nonce: u64,
@@ -83,21 +83,21 @@ pub struct Start {
 
 /// The reason why a data directory must not take part in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Unsound {
+pub enum DataDirError {
     /// The directory is a copy, or older than the one that the members have seen.
     #[error("this directory is a copy, or older than what the cluster has seen; wipe it and rejoin")]
     Outdated,
     /// The log ends before an entry that the reporting node has acknowledged to this node.
     #[error(
         "the log is damaged: it ends at {}, but this node has acknowledged {acked}; wipe the directory and rejoin",
-        EndOf(*.last)
+        LogEndDisplay(*.last)
     )]
     LogLost { last: Option<LogId>, acked: LogId },
 }
 
 /// The last entry that an incarnation has acknowledged to this node as its leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Acked {
+struct AckedEntry {
     /// Start counter of the incarnation at that time.
     counter: u64,
     /// Term in which this node led. Only a leader of a higher term could have removed the entry.
@@ -108,18 +108,18 @@ struct Acked {
 
 /// The address book of one node. Cheap to clone.
 #[derive(Clone)]
-pub struct AddressBook(Arc<Shared>);
+pub struct AddressBook(Arc<BookInner>);
 
-struct Shared {
+struct BookInner {
     runtime: Runtime,
     path: PathBuf,
-    entries: Mutex<Entries>,
+    entries: Mutex<BookEntries>,
     changed: tokio::sync::Notify,
 }
 
 #[derive(Default)]
-struct Entries {
-    of: BTreeMap<Incarnation, Entry>,
+struct BookEntries {
+    by_incarnation: BTreeMap<Incarnation, BookEntry>,
     /// Removed incarnations. Members that have not learnt of the removal still pass their cards on.
     removed: BTreeSet<Incarnation>,
     /// Whether the file must be written soon.
@@ -129,12 +129,12 @@ struct Entries {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-struct Entry {
+struct BookEntry {
     counter: u64,
     nonce: Option<u64>,
     term: u64,
-    card: Option<PeerCard>,
-    acked: Option<Acked>,
+    card: Option<SignedPeer>,
+    acked: Option<AckedEntry>,
 }
 
 impl AddressBook {
@@ -149,44 +149,46 @@ impl AddressBook {
                 BTreeMap::new()
             }),
         };
-        let entries = Mutex::new(Entries { of, ..Entries::default() });
+        let entries = Mutex::new(BookEntries { by_incarnation: of, ..BookEntries::default() });
         let changed = tokio::sync::Notify::new();
-        Ok(AddressBook(Arc::new(Shared { runtime: runtime.clone(), path, entries, changed })))
+        Ok(AddressBook(Arc::new(BookInner { runtime: runtime.clone(), path, entries, changed })))
     }
 
     pub fn address(&self, incarnation: Incarnation) -> Option<String> {
-        self.card(incarnation).map(|card| card.record.address)
+        self.signed_peer(incarnation).map(|card| card.record.address)
     }
 
-    pub fn card(&self, incarnation: Incarnation) -> Option<PeerCard> {
-        self.entries().of.get(&incarnation).and_then(|entry| entry.card.clone())
+    pub fn signed_peer(&self, incarnation: Incarnation) -> Option<SignedPeer> {
+        self.entries().by_incarnation.get(&incarnation).and_then(|entry| entry.card.clone())
     }
 
     /// Returns (counter, sequence) of the newest record of `incarnation`, or zeros if there is none.
-    pub fn order(&self, incarnation: Incarnation) -> (u64, u64) {
+    pub fn record_order(&self, incarnation: Incarnation) -> (u64, u64) {
         let entries = self.entries();
-        let card = entries.of.get(&incarnation).and_then(|entry| entry.card.as_ref());
-        card.map_or((0, 0), |card| card.record.order())
+        let card = entries.by_incarnation.get(&incarnation).and_then(|entry| entry.card.as_ref());
+        card.map_or((0, 0), |card| card.record.record_order())
     }
 
     /// Returns the cards to pass on, at most [`MAX_CARDS`].
-    pub fn cards(&self) -> Vec<PeerCard> {
-        self.entries().of.values().filter_map(|entry| entry.card.clone()).take(MAX_CARDS).collect()
+    pub fn signed_peers(&self) -> Vec<SignedPeer> {
+        self.entries().by_incarnation.values().filter_map(|entry| entry.card.clone()).take(MAX_CARDS).collect()
     }
 
     /// Stores a card if it is valid and newer than the stored one. Returns whether the card was stored.
-    pub fn learn(&self, card: &PeerCard, cluster: &Cluster) -> bool {
-        let newer = |entry: &Entry| entry.card.as_ref().is_none_or(|old| old.record.order() < card.record.order());
-        if !self.entries().of.get(&card.record.incarnation).is_none_or(newer) || !card.verify(cluster) {
+    pub fn store_peer(&self, card: &SignedPeer, cluster: &Cluster) -> bool {
+        let newer = |entry: &BookEntry| {
+            entry.card.as_ref().is_none_or(|old| old.record.record_order() < card.record.record_order())
+        };
+        if !self.entries().by_incarnation.get(&card.record.incarnation).is_none_or(newer) || !card.verify(cluster) {
             return false;
         }
         let mut entries = self.entries();
         let incarnation = &card.record.incarnation;
-        let is_new = !entries.of.contains_key(incarnation);
-        if is_new && (entries.of.len() >= MAX_ENTRIES || entries.removed.contains(incarnation)) {
+        let is_new = !entries.by_incarnation.contains_key(incarnation);
+        if is_new && (entries.by_incarnation.len() >= MAX_ENTRIES || entries.removed.contains(incarnation)) {
             return false;
         }
-        let entry = entries.of.entry(card.record.incarnation).or_default();
+        let entry = entries.by_incarnation.entry(card.record.incarnation).or_default();
         if !newer(entry) {
             return false;
         }
@@ -194,7 +196,7 @@ impl AddressBook {
         if entry.counter < card.record.counter {
             (entry.counter, entry.nonce) = (card.record.counter, None);
         }
-        self.touch(entries);
+        self.mark_dirty(entries);
         true
     }
 
@@ -203,13 +205,18 @@ impl AddressBook {
     /// # Errors
     /// If the start is older than one seen before, if another process has reported the same start, or if the log
     /// lacks acknowledged entries.
-    pub fn observe(&self, incarnation: Incarnation, start: Start, last_log: Option<LogId>) -> Result<(), Unsound> {
+    pub fn check_start(
+        &self,
+        incarnation: Incarnation,
+        start: StartInfo,
+        last_log: Option<LogId>,
+    ) -> Result<(), DataDirError> {
         let mut entries = self.entries();
-        let entry = entries.of.entry(incarnation).or_default();
+        let entry = entries.by_incarnation.entry(incarnation).or_default();
         let doubled = entry.counter == start.counter && entry.nonce.is_some_and(|nonce| nonce != start.nonce);
         let outdated = start.counter < entry.counter || doubled || start.term < entry.term;
         if outdated && !crate::runtime::failpoint::mutant("old-copies-admitted") {
-            return Err(Unsound::Outdated);
+            return Err(DataDirError::Outdated);
         }
         // The hello does not report entries that were appended after the start. Entries that a later leader may have
         // removed do not count.
@@ -218,32 +225,32 @@ impl AddressBook {
             && start.term <= acked.term
             && last_log < Some(acked.log)
         {
-            return Err(Unsound::LogLost { last: last_log, acked: acked.log });
+            return Err(DataDirError::LogLost { last: last_log, acked: acked.log });
         }
         if (entry.counter, entry.nonce, entry.term) != (start.counter, Some(start.nonce), start.term) {
             (entry.counter, entry.nonce, entry.term) = (start.counter, Some(start.nonce), start.term);
-            self.touch(entries);
+            self.mark_dirty(entries);
         }
         Ok(())
     }
 
     /// Records that a follower has made all entries up to `log` durable and has acknowledged them to this node, the
     /// leader in `term`. This changes the memory at once, and the file later.
-    pub fn acknowledged(&self, incarnation: Incarnation, term: u64, log: LogId) {
+    pub fn record_ack(&self, incarnation: Incarnation, term: u64, log: LogId) {
         let mut entries = self.entries();
         // A follower sends its hello before it acknowledges entries.
-        let Some(entry) = entries.of.get_mut(&incarnation) else { return };
+        let Some(entry) = entries.by_incarnation.get_mut(&incarnation) else { return };
         if entry.acked.is_none_or(|acked| (acked.term, acked.log) < (term, log)) {
-            entry.acked = Some(Acked { counter: entry.counter, term, log });
+            entry.acked = Some(AckedEntry { counter: entry.counter, term, log });
             entries.acked = true;
         }
     }
 
     /// Makes the next save include acknowledgements that are only in memory.
-    pub fn keep_acknowledged(&self) {
+    pub fn mark_acks_dirty(&self) {
         let entries = self.entries();
         if entries.acked {
-            self.touch(entries);
+            self.mark_dirty(entries);
         }
     }
 
@@ -251,8 +258,8 @@ impl AddressBook {
     pub fn forget(&self, incarnation: Incarnation) {
         let mut entries = self.entries();
         entries.removed.insert(incarnation);
-        if entries.of.remove(&incarnation).is_some() {
-            self.touch(entries);
+        if entries.by_incarnation.remove(&incarnation).is_some() {
+            self.mark_dirty(entries);
         }
     }
 
@@ -267,7 +274,7 @@ impl AddressBook {
                 return Ok(());
             }
             (entries.dirty, entries.acked) = (false, false);
-            node_file::encode(MAGIC, &entries.of)
+            node_file::encode(MAGIC, &entries.by_incarnation)
         };
         let written = self.0.runtime.disk.replace(&self.0.path, bytes).await;
         if written.is_err() {
@@ -277,22 +284,22 @@ impl AddressBook {
     }
 
     /// Returns when the book has changed since the last call. Only one task may call this at a time.
-    pub(super) async fn changed(&self) {
+    pub(super) async fn wait_for_change(&self) {
         self.0.changed.notified().await;
     }
 
-    fn touch(&self, mut entries: MutexGuard<'_, Entries>) {
+    fn mark_dirty(&self, mut entries: MutexGuard<'_, BookEntries>) {
         entries.dirty = true;
         drop(entries);
         self.0.changed.notify_one();
     }
 
-    fn entries(&self) -> MutexGuard<'_, Entries> {
+    fn entries(&self) -> MutexGuard<'_, BookEntries> {
         self.0.entries.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn message(incarnation: Incarnation, counter: u64, sequence: u64, address: &str) -> Vec<u8> {
+fn signed_bytes(incarnation: Incarnation, counter: u64, sequence: u64, address: &str) -> Vec<u8> {
     postcard::to_extend(&(incarnation, counter, sequence, address), CONTEXT.to_vec())
         .expect("an address record always encodes")
 }
@@ -318,13 +325,16 @@ mod tests {
         let identity = Identity::open(runtime, directory, None, label).await.unwrap();
         let key = SigningKey::from_bytes(&[1; 32]);
         let grant = Grant::sign(&key, "c", identity.incarnation(), identity.public_key(), label);
-        identity.enter(Cluster { id: "c".into(), keys: vec![key.verifying_key().to_bytes()], grant }).await.unwrap();
+        identity
+            .join_cluster(Cluster { id: "c".into(), keys: vec![key.verifying_key().to_bytes()], grant })
+            .await
+            .unwrap();
         identity
     }
 
-    fn card(identity: &Identity, sequence: u64, address: &str) -> PeerCard {
+    fn signed_peer(identity: &Identity, sequence: u64, address: &str) -> SignedPeer {
         let grant = identity.cluster().unwrap().grant;
-        PeerCard { grant, record: AddressRecord::sign(identity, sequence, address) }
+        SignedPeer { grant, record: AddressRecord::sign(identity, sequence, address) }
     }
 
     #[tokio::test]
@@ -334,24 +344,24 @@ mod tests {
         let b = member(&runtime, &directory.path().join("b"), "b").await;
         let cluster = b.cluster().unwrap();
         let book = AddressBook::open(&runtime, directory.path()).await.unwrap();
-        assert!(book.learn(&card(&b, 1, "b:1"), &cluster));
-        assert!(!book.learn(&card(&b, 0, "b:0"), &cluster));
+        assert!(book.store_peer(&signed_peer(&b, 1, "b:1"), &cluster));
+        assert!(!book.store_peer(&signed_peer(&b, 0, "b:0"), &cluster));
         let restarted = Identity::open(&runtime, &directory.path().join("b"), None, "b").await.unwrap();
-        assert!(book.learn(&card(&restarted, 0, "b:2"), &cluster));
-        assert_eq!(book.entries().of[&b.incarnation()].counter, 2);
+        assert!(book.store_peer(&signed_peer(&restarted, 0, "b:2"), &cluster));
+        assert_eq!(book.entries().by_incarnation[&b.incarnation()].counter, 2);
 
-        let mut forged = card(&restarted, 5, "b:2");
+        let mut forged = signed_peer(&restarted, 5, "b:2");
         forged.record.address = "evil:1".into();
-        assert!(!book.learn(&forged, &cluster));
+        assert!(!book.store_peer(&forged, &cluster));
         let other = Cluster { keys: vec![[7; 32]], ..cluster };
-        assert!(!book.learn(&card(&restarted, 6, "b:3"), &other));
+        assert!(!book.store_peer(&signed_peer(&restarted, 6, "b:3"), &other));
 
         book.save().await.unwrap();
         let again = AddressBook::open(&runtime, directory.path()).await.unwrap();
         assert_eq!(again.address(b.incarnation()).as_deref(), Some("b:2"));
         assert_eq!(
-            again.observe(b.incarnation(), Start { counter: 1, nonce: 1, term: 0 }, None),
-            Err(Unsound::Outdated)
+            again.check_start(b.incarnation(), StartInfo { counter: 1, nonce: 1, term: 0 }, None),
+            Err(DataDirError::Outdated)
         );
     }
 
@@ -363,26 +373,26 @@ mod tests {
         let new = member(&runtime, &directory.path().join("c"), "c").await;
         let cluster = known.cluster().unwrap();
         let book = AddressBook::open(&runtime, directory.path()).await.unwrap();
-        assert!(book.learn(&card(&known, 0, "b:0"), &cluster));
+        assert!(book.store_peer(&signed_peer(&known, 0, "b:0"), &cluster));
         for other in 1..MAX_ENTRIES as u64 {
-            book.observe(other, Start { counter: 1, nonce: 1, term: 0 }, None).unwrap();
+            book.check_start(other, StartInfo { counter: 1, nonce: 1, term: 0 }, None).unwrap();
         }
-        assert!(!book.learn(&card(&new, 0, "c:0"), &cluster));
-        assert!(book.learn(&card(&known, 1, "b:1"), &cluster));
+        assert!(!book.store_peer(&signed_peer(&new, 0, "c:0"), &cluster));
+        assert!(book.store_peer(&signed_peer(&known, 1, "b:1"), &cluster));
         book.forget(1);
-        assert!(book.learn(&card(&new, 0, "c:0"), &cluster));
+        assert!(book.store_peer(&signed_peer(&new, 0, "c:0"), &cluster));
     }
 
     #[tokio::test]
     async fn older_and_duplicate_starts_are_refused() {
         let directory = tempfile::tempdir().unwrap();
         let book = AddressBook::open(&Runtime::real(), directory.path()).await.unwrap();
-        let observe = |id, counter, nonce, term| book.observe(id, Start { counter, nonce, term }, None);
+        let observe = |id, counter, nonce, term| book.check_start(id, StartInfo { counter, nonce, term }, None);
         assert_eq!(observe(7, 3, 10, 5), Ok(()));
         assert_eq!(observe(7, 3, 10, 5), Ok(()));
-        assert_eq!(observe(7, 3, 11, 5), Err(Unsound::Outdated));
-        assert_eq!(observe(7, 2, 10, 5), Err(Unsound::Outdated));
-        assert_eq!(observe(7, 4, 12, 4), Err(Unsound::Outdated));
+        assert_eq!(observe(7, 3, 11, 5), Err(DataDirError::Outdated));
+        assert_eq!(observe(7, 2, 10, 5), Err(DataDirError::Outdated));
+        assert_eq!(observe(7, 4, 12, 4), Err(DataDirError::Outdated));
         assert_eq!(observe(7, 4, 12, 5), Ok(()));
         assert_eq!(observe(8, 1, 1, 0), Ok(()));
     }
@@ -393,26 +403,30 @@ mod tests {
         let runtime = Runtime::real();
         let book = AddressBook::open(&runtime, directory.path()).await.unwrap();
         let id = |term: u64, index| LogId { leader_id: term.into(), index };
-        let start = |counter, term| Start { counter, nonce: counter, term };
-        book.acknowledged(7, 5, id(5, 9));
-        assert_eq!(book.observe(7, start(1, 5), Some(id(4, 2))), Ok(()), "no start of this incarnation is known yet");
-        book.acknowledged(7, 5, id(5, 20));
-        book.acknowledged(7, 5, id(5, 10));
+        let start = |counter, term| StartInfo { counter, nonce: counter, term };
+        book.record_ack(7, 5, id(5, 9));
+        assert_eq!(
+            book.check_start(7, start(1, 5), Some(id(4, 2))),
+            Ok(()),
+            "no start of this incarnation is known yet"
+        );
+        book.record_ack(7, 5, id(5, 20));
+        book.record_ack(7, 5, id(5, 10));
         // The same process connects again: its hello reports the same start.
-        assert_eq!(book.observe(7, start(1, 5), Some(id(4, 2))), Ok(()));
-        book.keep_acknowledged();
+        assert_eq!(book.check_start(7, start(1, 5), Some(id(4, 2))), Ok(()));
+        book.mark_acks_dirty();
         book.save().await.unwrap();
         let again = AddressBook::open(&runtime, directory.path()).await.unwrap();
         for book in [&book, &again] {
             for (last, term) in [(Some(id(5, 19)), 5), (Some(id(4, 30)), 5), (None, 5), (Some(id(5, 19)), 5)] {
-                let lost = Err(Unsound::LogLost { last, acked: id(5, 20) });
-                assert_eq!(book.observe(7, start(2, term), last), lost, "{last:?} {term}");
+                let lost = Err(DataDirError::LogLost { last, acked: id(5, 20) });
+                assert_eq!(book.check_start(7, start(2, term), last), lost, "{last:?} {term}");
             }
         }
         // A later leader may have removed the entry.
-        assert_eq!(again.observe(7, start(2, 6), Some(id(5, 19))), Ok(()));
-        assert_eq!(book.observe(7, start(2, 5), Some(id(5, 20))), Ok(()));
-        assert_eq!(book.observe(7, start(3, 5), Some(id(6, 12))), Ok(()));
+        assert_eq!(again.check_start(7, start(2, 6), Some(id(5, 19))), Ok(()));
+        assert_eq!(book.check_start(7, start(2, 5), Some(id(5, 20))), Ok(()));
+        assert_eq!(book.check_start(7, start(3, 5), Some(id(6, 12))), Ok(()));
     }
 
     #[tokio::test]
@@ -420,7 +434,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let runtime = Runtime::real();
         runtime.disk.replace(&directory.path().join(PEERS_FILE), b"rubbish".as_slice().into()).await.unwrap();
-        assert!(AddressBook::open(&runtime, directory.path()).await.unwrap().cards().is_empty());
+        assert!(AddressBook::open(&runtime, directory.path()).await.unwrap().signed_peers().is_empty());
     }
 
     #[test]
@@ -429,9 +443,10 @@ mod tests {
         let grant = Grant::sign(&key, "c", 300, [2; 32], "a");
         let signature = SignatureBytes::sign(&key, b"address");
         let record = AddressRecord { incarnation: 300, counter: 4, sequence: 1, address: "a:8201".into(), signature };
-        let acked = Some(Acked { counter: 4, term: 3, log: LogId { leader_id: 3u64.into(), index: 600 } });
-        let entry = Entry { counter: 4, nonce: Some(400), term: 3, card: Some(PeerCard { grant, record }), acked };
+        let acked = Some(AckedEntry { counter: 4, term: 3, log: LogId { leader_id: 3u64.into(), index: 600 } });
+        let entry =
+            BookEntry { counter: 4, nonce: Some(400), term: 3, card: Some(SignedPeer { grant, record }), acked };
         let bytes = node_file::encode(MAGIC, &BTreeMap::from([(300u64, entry)])).to_vec();
-        crate::raft::golden::check(&[("file-peers", bytes)]);
+        crate::raft::golden::assert_golden(&[("file-peers", bytes)]);
     }
 }

@@ -6,8 +6,8 @@ use std::fmt;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::restore::Staged;
-use super::sites::{Adopt, Follow, Turn};
+use super::restore::StagedFile;
+use super::sites::{FollowSteps, InstallCopy, ModeChange};
 
 /// The latest command format that this build reads. A command is written in the earliest format that contains it. A
 /// new kind of command needs a new format, which is written only from a certain version of the cluster on
@@ -16,25 +16,25 @@ use super::sites::{Adopt, Follow, Turn};
 /// | format | since | commands |
 /// |---|---|---|
 /// | 1 | release 9ed32c6 | all others |
-/// | 2 | version 2 of the cluster | [`Body::Restore`] |
-/// | 3 | version 3 | [`Body::Turn`], [`Body::Follow`] |
-/// | 4 | version 3 | [`Body::Adopt`] |
+/// | 2 | version 2 of the cluster | [`CommandBody::Restore`] |
+/// | 3 | version 3 | [`CommandBody::Turn`], [`CommandBody::Follow`] |
+/// | 4 | version 3 | [`CommandBody::Adopt`] |
 pub const FORMAT: u8 = 4;
 
 const RESTORES: u8 = 2;
 const REPLICATES: u8 = 3;
 const ADOPTS: u8 = 4;
 
-/// An encoded command: one format byte and the postcard form of [`Body`].
+/// An encoded command: one format byte and the postcard form of [`CommandBody`].
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Command(pub Bytes);
 
 impl Command {
-    pub fn encode(body: &Body) -> Command {
+    pub fn encode(body: &CommandBody) -> Command {
         let format = match body {
-            Body::Restore { .. } => RESTORES,
-            Body::Turn(_) | Body::Follow(_) => REPLICATES,
-            Body::Adopt(_) => ADOPTS,
+            CommandBody::Restore { .. } => RESTORES,
+            CommandBody::Turn(_) | CommandBody::Follow(_) => REPLICATES,
+            CommandBody::Adopt(_) => ADOPTS,
             _ => 1,
         };
         let bytes = postcard::to_extend(body, vec![format]).expect("a command body always encodes");
@@ -44,7 +44,7 @@ impl Command {
 
     /// # Errors
     /// If the format is newer than this build, or the bytes are not a command.
-    pub fn decode(&self) -> Result<Body, DecodeError> {
+    pub fn decode(&self) -> Result<CommandBody, DecodeError> {
         match self.0.split_first() {
             Some((1..=FORMAT, rest)) => postcard::from_bytes(rest).map_err(DecodeError::Malformed),
             Some((&format, _)) => Err(DecodeError::Format(format)),
@@ -53,7 +53,7 @@ impl Command {
     }
 
     /// Returns whether the command may replace the whole state, without decoding the command.
-    pub fn restores(&self) -> bool {
+    pub fn replaces_state(&self) -> bool {
         matches!(self.0.first(), Some(&(RESTORES | ADOPTS)))
     }
 
@@ -84,7 +84,7 @@ pub enum DecodeError {
 
 /// The kinds of commands. New kinds go to the end: postcard numbers the variants.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Body {
+pub enum CommandBody {
     /// Applies all writes if every check still holds, otherwise none.
     Batch(Batch),
     /// Deletes at most `limit` keys that begin with `prefix`, in order. [`Outcome::Done`] says whether more keys are
@@ -118,30 +118,30 @@ pub enum Body {
     /// Replaces the state by the content of a file that a quorum has stored, and raises the epoch.
     Restore {
         epoch: u64,
-        file: Staged,
+        file: StagedFile,
         /// Whether the barrier's keys come from the file too.
         foreign: bool,
     },
-    Turn(Box<Turn>),
-    Follow(Box<Follow>),
-    Adopt(Box<Adopt>),
+    Turn(Box<ModeChange>),
+    Follow(Box<FollowSteps>),
+    Adopt(Box<InstallCopy>),
 }
 
-impl Body {
+impl CommandBody {
     /// Returns the state epoch in which the command was prepared. In another epoch the command is a conflict
     /// (protocol.md, section 6).
     pub fn epoch(&self) -> Option<u64> {
         match self {
-            Body::Batch(batch) => Some(batch.epoch),
-            Body::DeletePrefix { epoch, .. }
-            | Body::Seal { epoch, .. }
-            | Body::Unseal { epoch, .. }
-            | Body::ClusterVersion { epoch, .. }
-            | Body::Restore { epoch, .. } => Some(*epoch),
-            Body::Turn(turn) => Some(turn.epoch),
-            Body::Follow(follow) => Some(follow.epoch),
-            Body::Adopt(adopt) => Some(adopt.epoch),
-            Body::Noop => None,
+            CommandBody::Batch(batch) => Some(batch.epoch),
+            CommandBody::DeletePrefix { epoch, .. }
+            | CommandBody::Seal { epoch, .. }
+            | CommandBody::Unseal { epoch, .. }
+            | CommandBody::ClusterVersion { epoch, .. }
+            | CommandBody::Restore { epoch, .. } => Some(*epoch),
+            CommandBody::Turn(turn) => Some(turn.epoch),
+            CommandBody::Follow(follow) => Some(follow.epoch),
+            CommandBody::Adopt(adopt) => Some(adopt.epoch),
+            CommandBody::Noop => None,
         }
     }
 }
@@ -155,7 +155,7 @@ pub struct Batch {
     /// began.
     pub term: Option<u64>,
     /// Keys that must still have these revisions.
-    pub checks: Vec<Check>,
+    pub checks: Vec<KeyCheck>,
     /// Listed ranges that must still hold the same keys at the same revisions.
     pub ranges: Vec<RangeCheck>,
     pub writes: Vec<Write>,
@@ -165,7 +165,7 @@ pub struct Batch {
 
 /// A key that was read, and its revision at that time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Check {
+pub struct KeyCheck {
     pub key: Bytes,
     /// Log index of the last write to the key; 0 if the key was absent.
     pub revision: u64,
@@ -207,7 +207,7 @@ impl Write {
 
 /// The result of applying a command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Applied {
+pub struct ApplyResult {
     /// Log index of the command, which becomes the revision of the keys it writes.
     pub index: u64,
     pub outcome: Outcome,
@@ -217,7 +217,7 @@ pub struct Applied {
 pub enum Outcome {
     /// The command was carried out.
     Done {
-        /// Whether there are more keys to delete; only for [`Body::DeletePrefix`].
+        /// Whether there are more keys to delete; only for [`CommandBody::DeletePrefix`].
         more: bool,
     },
     /// A check failed, and nothing was written.

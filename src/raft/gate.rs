@@ -10,36 +10,36 @@ use super::node::ProposeError;
 use crate::limits;
 use crate::runtime::failpoint::mark;
 
-/// The gate; it is open except while a [`Closed`] exists.
-pub(super) struct Gate {
+/// The gate; it is open except while a [`CloseGuard`] exists.
+pub(super) struct ProposalGate {
     closed: watch::Sender<bool>,
     bytes: AtomicUsize,
 }
 
 /// Keeps the gate closed until it is dropped.
-pub(super) struct Closed<'a>(&'a Gate);
+pub(super) struct CloseGuard<'a>(&'a ProposalGate);
 
 /// A proposal in flight, until this value is dropped.
-pub(super) struct Passed<'a> {
-    gate: &'a Gate,
+pub(super) struct ProposalPermit<'a> {
+    gate: &'a ProposalGate,
     bytes: usize,
 }
 
-impl Default for Gate {
-    fn default() -> Gate {
-        Gate { closed: watch::Sender::new(false), bytes: AtomicUsize::new(0) }
+impl Default for ProposalGate {
+    fn default() -> ProposalGate {
+        ProposalGate { closed: watch::Sender::new(false), bytes: AtomicUsize::new(0) }
     }
 }
 
-impl Gate {
+impl ProposalGate {
     /// Waits until the gate is open, and counts a proposal of at least one byte as in flight.
     ///
     /// # Errors
     /// [`ProposeError::Refused`] if too many bytes are in flight.
-    pub(super) async fn pass(&self, bytes: usize) -> Result<Passed<'_>, ProposeError> {
+    pub(super) async fn acquire_permit(&self, bytes: usize) -> Result<ProposalPermit<'_>, ProposeError> {
         loop {
             let before = self.bytes.fetch_add(bytes, Ordering::SeqCst);
-            let passed = Passed { gate: self, bytes };
+            let passed = ProposalPermit { gate: self, bytes };
             if before + bytes > limits::PROPOSALS_BYTES_MAX {
                 return Err(ProposeError::Refused("too many writes are in progress".into()));
             }
@@ -50,7 +50,7 @@ impl Gate {
             }
             mark("proposal-during-hand-over");
             drop(passed);
-            self.opened().await;
+            self.wait_until_open().await;
         }
     }
 
@@ -60,24 +60,24 @@ impl Gate {
     }
 
     /// Closes the gate; returns `None` if the gate is already closed.
-    pub(super) fn close(&self) -> Option<Closed<'_>> {
+    pub(super) fn close(&self) -> Option<CloseGuard<'_>> {
         let closed = self.closed.send_if_modified(|closed| !std::mem::replace(closed, true));
-        // `Closed` is created only if this call closed the gate, because dropping it opens the gate.
-        if closed { Some(Closed(self)) } else { None }
+        // `CloseGuard` is created only if this call closed the gate, because dropping it opens the gate.
+        if closed { Some(CloseGuard(self)) } else { None }
     }
 
-    pub(super) async fn opened(&self) {
+    pub(super) async fn wait_until_open(&self) {
         let _ = self.closed.subscribe().wait_for(|closed| !closed).await;
     }
 }
 
-impl Drop for Closed<'_> {
+impl Drop for CloseGuard<'_> {
     fn drop(&mut self) {
         self.0.closed.send_replace(false);
     }
 }
 
-impl Drop for Passed<'_> {
+impl Drop for ProposalPermit<'_> {
     fn drop(&mut self) {
         self.gate.bytes.fetch_sub(self.bytes, Ordering::SeqCst);
     }
@@ -91,8 +91,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_closed_gate_holds_proposals_until_closed_is_dropped() {
-        let gate = Gate::default();
-        let passed = gate.pass(10).await;
+        let gate = ProposalGate::default();
+        let passed = gate.acquire_permit(10).await;
         assert!(passed.is_ok() && gate.is_busy());
         let closed = gate.close();
         assert!(closed.is_some() && gate.close().is_none());
@@ -101,7 +101,7 @@ mod tests {
             std::future::pending::<()>().await;
         });
         assert!(poll!(closer.as_mut()).is_pending());
-        let mut waiting = Box::pin(gate.pass(1));
+        let mut waiting = Box::pin(gate.acquire_permit(1));
         assert!(poll!(waiting.as_mut()).is_pending());
         drop(passed);
         assert!(!gate.is_busy(), "a waiting proposal is not in flight");
@@ -112,10 +112,10 @@ mod tests {
 
     #[tokio::test]
     async fn bytes_in_flight_are_bounded() {
-        let gate = Gate::default();
-        let most = gate.pass(limits::PROPOSALS_BYTES_MAX).await;
-        assert!(matches!(gate.pass(1).await, Err(ProposeError::Refused(_))));
+        let gate = ProposalGate::default();
+        let most = gate.acquire_permit(limits::PROPOSALS_BYTES_MAX).await;
+        assert!(matches!(gate.acquire_permit(1).await, Err(ProposeError::Refused(_))));
         drop(most);
-        assert!(!gate.is_busy() && gate.pass(1).await.is_ok());
+        assert!(!gate.is_busy() && gate.acquire_permit(1).await.is_ok());
     }
 }

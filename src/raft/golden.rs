@@ -8,17 +8,20 @@ use std::fmt::Write as _;
 use bytes::Bytes;
 use openraft::{EntryPayload, Membership};
 
-use super::command::{Applied, Batch, Body, Check, Command, Outcome, RangeCheck, Write};
-use super::restore::Staged;
-use super::sites::{Adopt, Change, Follow, Followed, Mark, Mode, Position, SiteWrites, Source, Standing, Step, Turn};
+use super::command::{ApplyResult, Batch, Command, CommandBody, KeyCheck, Outcome, RangeCheck, Write};
+use super::restore::StagedFile;
+use super::sites::{
+    DrState, FollowProgress, FollowSteps, HashedPosition, InstallCopy, Mode, ModeChange, ModeTransition, Position,
+    ReplicatedStep, SiteWrites, SourceRange,
+};
 use super::snapshot::{FileEntry, Manifest};
-use super::state::{EngineKind, Hashes, Meta};
+use super::state::{EngineKind, Hashes, StateMeta};
 use super::types::{Entry, LogId, Member, SnapshotMeta, StoredMembership, Vote};
 use crate::runtime::UnixTime;
 
 const GOLDEN: &str = include_str!("golden.txt");
 
-pub(super) fn check(found: &[(&str, Vec<u8>)]) {
+pub(super) fn assert_golden(found: &[(&str, Vec<u8>)]) {
     let mut wrong = String::new();
     for (name, bytes) in found {
         let line = format!("{name} {}", hex::encode(bytes));
@@ -29,7 +32,7 @@ pub(super) fn check(found: &[(&str, Vec<u8>)]) {
     assert!(wrong.is_empty(), "these are not the bytes of golden.txt:\n{wrong}");
 }
 
-pub(super) fn postcard(value: &impl serde::Serialize) -> Vec<u8> {
+pub(super) fn to_postcard(value: &impl serde::Serialize) -> Vec<u8> {
     postcard::to_allocvec(value).expect("it encodes")
 }
 
@@ -49,7 +52,7 @@ pub(super) fn membership() -> Membership<u64, Member> {
 }
 
 pub(super) fn entries() -> Vec<Entry> {
-    let command = Command::encode(&Body::Noop);
+    let command = Command::encode(&CommandBody::Noop);
     vec![
         Entry { log_id: log_id(2, 600), payload: EntryPayload::Blank },
         Entry { log_id: log_id(2, 601), payload: EntryPayload::Normal(command) },
@@ -57,12 +60,12 @@ pub(super) fn entries() -> Vec<Entry> {
     ]
 }
 
-fn batch() -> Body {
+fn batch() -> CommandBody {
     let key = Bytes::from_static(b"\x80key");
-    Body::Batch(Batch {
+    CommandBody::Batch(Batch {
         epoch: 1,
         term: Some(300),
-        checks: vec![Check { key: key.clone(), revision: 600 }],
+        checks: vec![KeyCheck { key: key.clone(), revision: 600 }],
         ranges: vec![RangeCheck {
             from: key.clone(),
             to: Bytes::from_static(b"\x81"),
@@ -79,33 +82,33 @@ fn batch() -> Body {
 fn commands_and_their_answers() {
     let prefix = Bytes::from_static(b"\x80p");
     let signature = Bytes::from_static(&[9; 64]);
-    let command = |body: Body| Command::encode(&body).0.to_vec();
-    check(&[
+    let command = |body: CommandBody| Command::encode(&body).0.to_vec();
+    assert_golden(&[
         ("command-batch", command(batch())),
-        ("command-delete-prefix", command(Body::DeletePrefix { epoch: 1, prefix, limit: 500 })),
-        ("command-seal", command(Body::Seal { epoch: 1, id: [3; 16] })),
-        ("command-unseal", command(Body::Unseal { epoch: 1, id: [3; 16], signature })),
-        ("command-cluster-version", command(Body::ClusterVersion { epoch: 1, version: 2 })),
+        ("command-delete-prefix", command(CommandBody::DeletePrefix { epoch: 1, prefix, limit: 500 })),
+        ("command-seal", command(CommandBody::Seal { epoch: 1, id: [3; 16] })),
+        ("command-unseal", command(CommandBody::Unseal { epoch: 1, id: [3; 16], signature })),
+        ("command-cluster-version", command(CommandBody::ClusterVersion { epoch: 1, version: 2 })),
         (
             "command-restore",
-            command(Body::Restore { epoch: 1, file: Staged { hash: [6; 32], len: 70_000 }, foreign: true }),
+            command(CommandBody::Restore { epoch: 1, file: StagedFile { hash: [6; 32], len: 70_000 }, foreign: true }),
         ),
-        ("command-noop", command(Body::Noop)),
-        ("applied", postcard(&Applied { index: 600, outcome: Outcome::Done { more: true } })),
+        ("command-noop", command(CommandBody::Noop)),
+        ("applied", to_postcard(&ApplyResult { index: 600, outcome: Outcome::Done { more: true } })),
     ]);
 }
 
 #[test]
 fn commands_and_record_of_replication() {
-    let command = |body: Body| Command::encode(&body).0.to_vec();
+    let command = |body: CommandBody| Command::encode(&body).0.to_vec();
     let (at, content) = (Position { reign: 2, term: 3, index: 600 }, Hashes::default().content);
     let writes = vec![Write::Delete { key: Bytes::from_static(b"\x0aa") }];
     let (site, now) = (SiteWrites { before: content, writes: writes.clone() }, UnixTime(7));
     let steps = vec![
-        Step::Write { writes: writes.clone(), sealed: vec![(1, 2)] },
-        Step::DeletePrefix { prefix: Bytes::from_static(b"\x80p"), limit: 500 },
+        ReplicatedStep::Write { writes: writes.clone(), sealed: vec![(1, 2)] },
+        ReplicatedStep::DeletePrefix { prefix: Bytes::from_static(b"\x80p"), limit: 500 },
     ];
-    let follow = Follow {
+    let follow = FollowSteps {
         epoch: 1,
         turn: 5,
         from: Some(at),
@@ -116,36 +119,45 @@ fn commands_and_record_of_replication() {
         current_at: Some(now),
         site: Some(site.clone()),
     };
-    let adopt = Adopt { epoch: 1, turn: 5, file: Staged { hash: [6; 32], len: 9 }, at, current_at: now, site };
+    let adopt =
+        InstallCopy { epoch: 1, turn: 5, file: StagedFile { hash: [6; 32], len: 9 }, at, current_at: now, site };
     let changes = [
-        Change::Enable { set: "s".into() },
-        Change::Promote { reign: 2 },
-        Change::Demote { reign: 2 },
-        Change::Join { set: "s".into(), reign: 2, has_same_root: true },
-        Change::Disable,
+        ModeTransition::Enable { set: "s".into() },
+        ModeTransition::Promote { reign: 2 },
+        ModeTransition::Demote { reign: 2 },
+        ModeTransition::Join { set: "s".into(), reign: 2, has_same_root: true },
+        ModeTransition::Disable,
     ];
-    let mark = Mark { position: at, content };
-    let standing = Standing {
+    let mark = HashedPosition { position: at, content };
+    let standing = DrState {
         mode: Mode::Secondary,
         set: "s".into(),
         reign: 2,
         turn: 5,
-        source: Some(Source { start: mark, fork: Some(at), end: Some(mark) }),
+        source: Some(SourceRange { start: mark, fork: Some(at), end: Some(mark) }),
         has_copy: true,
-        followed: Some(Followed { position: at, is_final: true, diverged: false, current_at: Some(now) }),
+        followed: Some(FollowProgress { position: at, is_final: true, diverged: false, current_at: Some(now) }),
     };
-    check(&[
-        ("command-turn", command(Body::Turn(Box::new(Turn { epoch: 1, turn: 5, change: Change::Disable, writes })))),
-        ("turn-changes", postcard(&changes)),
-        ("command-follow", command(Body::Follow(Box::new(follow)))),
-        ("command-adopt", command(Body::Adopt(Box::new(adopt)))),
+    assert_golden(&[
+        (
+            "command-turn",
+            command(CommandBody::Turn(Box::new(ModeChange {
+                epoch: 1,
+                turn: 5,
+                change: ModeTransition::Disable,
+                writes,
+            }))),
+        ),
+        ("turn-changes", to_postcard(&changes)),
+        ("command-follow", command(CommandBody::Follow(Box::new(follow)))),
+        ("command-adopt", command(CommandBody::Adopt(Box::new(adopt)))),
         ("standing", crate::records::codec::encode(&standing).to_vec()),
     ]);
 }
 
 #[test]
 fn state_and_snapshots() {
-    let meta = Meta {
+    let meta = StateMeta {
         applied: Some(log_id(2, 602)),
         membership: StoredMembership::new(Some(log_id(1, 5)), membership()),
         epoch: 1,
@@ -155,9 +167,9 @@ fn state_and_snapshots() {
     let file = FileEntry { name: "000012.sst".into(), len: 70_000, hash: [5; 32] };
     let manifest = Manifest { engine: EngineKind::Rocks, meta: meta.clone(), files: vec![file] };
     let snapshot = SnapshotMeta { last_log_id: meta.applied, last_membership: meta.membership.clone() };
-    check(&[
+    assert_golden(&[
         ("state-meta", meta.encode()),
         ("snapshot-manifest", manifest.encode().to_vec()),
-        ("snapshot-meta", postcard(&snapshot)),
+        ("snapshot-meta", to_postcard(&snapshot)),
     ]);
 }

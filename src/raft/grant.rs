@@ -51,7 +51,7 @@ impl Grant {
         public_key: PublicKey,
         label: &str,
     ) -> Grant {
-        let message = message(cluster_id, incarnation, &public_key, label);
+        let message = signed_bytes(cluster_id, incarnation, &public_key, label);
         Grant {
             cluster_id: cluster_id.to_string(),
             incarnation,
@@ -64,13 +64,13 @@ impl Grant {
     /// Returns whether one of the cluster's public keys signed this grant. The caller must compare cluster id,
     /// incarnation and public key.
     pub fn verify(&self, cluster_keys: &[PublicKey]) -> bool {
-        let message = message(&self.cluster_id, self.incarnation, &self.public_key, &self.label);
+        let message = signed_bytes(&self.cluster_id, self.incarnation, &self.public_key, &self.label);
         cluster_keys.iter().any(|key| self.signature.verify(key, &message))
     }
 }
 
 /// Returns the signed bytes. They are unambiguous, since a length precedes every part of variable length.
-fn message(cluster_id: &str, incarnation: Incarnation, public_key: &PublicKey, label: &str) -> Vec<u8> {
+fn signed_bytes(cluster_id: &str, incarnation: Incarnation, public_key: &PublicKey, label: &str) -> Vec<u8> {
     postcard::to_extend(&(cluster_id, incarnation, public_key, label), CONTEXT.to_vec())
         .expect("a grant always encodes")
 }

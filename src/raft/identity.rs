@@ -27,22 +27,22 @@ use crate::runtime::failpoint::mutant;
 
 /// The identity of a data directory in this process. Cheap to clone.
 #[derive(Clone)]
-pub struct Identity(Arc<Shared>);
+pub struct Identity(Arc<IdentityInner>);
 
-struct Shared {
+struct IdentityInner {
     runtime: Runtime,
     directory: PathBuf,
     key_path: PathBuf,
     nonce: u64,
-    facts: RwLock<Facts>,
+    facts: RwLock<IdentityData>,
     /// This lock is held while the files are written, so that two changes do not mix.
     writing: TaskLock,
 }
 
 #[derive(Clone)]
-struct Facts {
+struct IdentityData {
     format: u8,
-    stored: Stored,
+    stored: StoredIdentity,
     key: SigningKey,
 }
 
@@ -71,16 +71,16 @@ impl Identity {
         let key_path = key_path.map_or_else(|| directory.join(KEY_FILE), Path::to_path_buf);
         let path = directory.join(IDENTITY_FILE);
         let facts = match runtime.disk.read_if_exists(&path).await.map_err(|error| io_error(&path, error))? {
-            Some(bytes) => load(runtime, &path, &bytes, &key_path, label).await?,
+            Some(bytes) => load_identity(runtime, &path, &bytes, &key_path, label).await?,
             None => {
                 runtime.disk.create_dir_all(directory).await.map_err(|error| io_error(directory, error))?;
                 if let Some(parent) = directory.parent().filter(|parent| !parent.as_os_str().is_empty()) {
                     runtime.disk.sync_dir(parent).await.map_err(|error| io_error(parent, error))?;
                 }
-                draw(runtime, &key_path, label).await?
+                generate_identity(runtime, &key_path, label).await?
             }
         };
-        let identity = Identity(Arc::new(Shared {
+        let identity = Identity(Arc::new(IdentityInner {
             runtime: runtime.clone(),
             directory: directory.to_path_buf(),
             key_path,
@@ -88,7 +88,7 @@ impl Identity {
             facts: RwLock::new(facts),
             writing: TaskLock::default(),
         }));
-        identity.change(|stored| stored.counter += 1).await?;
+        identity.update_stored(|stored| stored.counter += 1).await?;
         Ok(identity)
     }
 
@@ -140,7 +140,7 @@ impl Identity {
     /// # Errors
     /// If the grant is for another node, if none of the keys has signed it, or if the node is a member of another
     /// cluster; I/O errors.
-    pub async fn enter(&self, cluster: Cluster) -> Result<(), IdentityError> {
+    pub async fn join_cluster(&self, cluster: Cluster) -> Result<(), IdentityError> {
         let fits = self.read(|facts| {
             let (stored, grant) = (&facts.stored, &cluster.grant);
             grant.cluster_id == cluster.id
@@ -151,7 +151,7 @@ impl Identity {
         if !fits || !cluster.grant.verify(&cluster.keys) {
             return Err(IdentityError::Grant);
         }
-        self.change(|stored| stored.cluster = Some(cluster)).await
+        self.update_stored(|stored| stored.cluster = Some(cluster)).await
     }
 
     /// Durably prevents programs that do not support `version` of the cluster from using this directory.
@@ -175,7 +175,7 @@ impl Identity {
         let (disk, path) = (&self.0.runtime.disk, self.0.directory.join(IDENTITY_FILE));
         disk.remove(&path).await.map_err(|error| io_error(&path, error))?;
         disk.sync_dir(&self.0.directory).await.map_err(|error| io_error(&path, error))?;
-        let mut facts = draw(&self.0.runtime, &self.0.key_path, &self.label()).await?;
+        let mut facts = generate_identity(&self.0.runtime, &self.0.key_path, &self.label()).await?;
         facts.stored.counter = 1;
         // Keep the format: other files, in newer formats, may stay in the directory.
         facts.format = self.read(|before| before.format);
@@ -184,12 +184,12 @@ impl Identity {
         Ok(())
     }
 
-    fn read<T>(&self, read: impl FnOnce(&Facts) -> T) -> T {
+    fn read<T>(&self, read: impl FnOnce(&IdentityData) -> T) -> T {
         read(&self.0.facts.read().unwrap_or_else(PoisonError::into_inner))
     }
 
     /// Changes the stored values: on disk first, then in memory.
-    async fn change(&self, change: impl FnOnce(&mut Stored)) -> Result<(), IdentityError> {
+    async fn update_stored(&self, change: impl FnOnce(&mut StoredIdentity)) -> Result<(), IdentityError> {
         let _writing = self.0.writing.lock().await;
         let (format, mut stored) = self.read(|facts| (facts.format, facts.stored.clone()));
         change(&mut stored);
@@ -198,7 +198,7 @@ impl Identity {
         Ok(())
     }
 
-    async fn write(&self, format: u8, stored: &Stored) -> Result<(), IdentityError> {
+    async fn write(&self, format: u8, stored: &StoredIdentity) -> Result<(), IdentityError> {
         let path = self.0.directory.join(IDENTITY_FILE);
         let bytes = node_file::encode_as(format, IDENTITY_MAGIC, stored);
         self.0.runtime.disk.replace(&path, bytes).await.map_err(|error| io_error(&path, error))
@@ -234,30 +234,30 @@ pub enum IdentityError {
     Grant,
 }
 
-async fn load(
+async fn load_identity(
     runtime: &Runtime,
     path: &Path,
     bytes: &[u8],
     key_path: &Path,
     label: &str,
-) -> Result<Facts, IdentityError> {
+) -> Result<IdentityData, IdentityError> {
     let decoded = node_file::decode_upto(NEWEST, IDENTITY_MAGIC, bytes);
-    let (format, mut stored): (u8, Stored) = decoded.map_err(|error| file_error(path, error))?;
+    let (format, mut stored): (u8, StoredIdentity) = decoded.map_err(|error| file_error(path, error))?;
     let key = runtime.disk.read_if_exists(key_path).await.map_err(|error| io_error(key_path, error))?;
-    let key = Zeroizing::new(key.ok_or_else(|| IdentityError::KeyMissing { path: text(key_path) })?.to_vec());
+    let key = Zeroizing::new(key.ok_or_else(|| IdentityError::KeyMissing { path: format_path(key_path) })?.to_vec());
     let key: StoredKey = node_file::decode(KEY_MAGIC, &key).map_err(|error| file_error(key_path, error))?;
     let seed = Zeroizing::new(key.seed);
     let signing = SigningKey::from_bytes(&seed);
     if key.incarnation != stored.incarnation || signing.verifying_key().to_bytes() != stored.public_key {
-        return Err(IdentityError::KeyForeign { path: text(key_path) });
+        return Err(IdentityError::KeyForeign { path: format_path(key_path) });
     }
     stored.label = label.to_string();
-    Ok(Facts { format, stored, key: signing })
+    Ok(IdentityData { format, stored, key: signing })
 }
 
 /// Creates an incarnation and its key. When this returns, the key is durable, but the identity is not. An existing
 /// key at the path belonged to a directory that was emptied; the new incarnation does not reuse that key.
-async fn draw(runtime: &Runtime, key_path: &Path, label: &str) -> Result<Facts, IdentityError> {
+async fn generate_identity(runtime: &Runtime, key_path: &Path, label: &str) -> Result<IdentityData, IdentityError> {
     let mut incarnation = runtime.entropy.next_u64().max(1);
     let mut seed = Zeroizing::new(runtime.entropy.bytes::<32>());
     let mut counter = 0;
@@ -270,12 +270,12 @@ async fn draw(runtime: &Runtime, key_path: &Path, label: &str) -> Result<Facts, 
     let bytes = node_file::encode(KEY_MAGIC, &StoredKey { incarnation, seed: *seed });
     runtime.disk.replace(key_path, bytes).await.map_err(|error| io_error(key_path, error))?;
     let public_key = key.verifying_key().to_bytes();
-    let stored = Stored { incarnation, public_key, counter, label: label.to_string(), cluster: None };
-    Ok(Facts { format: FIRST as u8, stored, key })
+    let stored = StoredIdentity { incarnation, public_key, counter, label: label.to_string(), cluster: None };
+    Ok(IdentityData { format: FIRST as u8, stored, key })
 }
 
 #[derive(Clone, Serialize, Deserialize)]
-struct Stored {
+struct StoredIdentity {
     incarnation: Incarnation,
     public_key: PublicKey,
     counter: u64,
@@ -289,18 +289,18 @@ struct StoredKey {
     seed: [u8; 32],
 }
 
-fn text(path: &Path) -> String {
+fn format_path(path: &Path) -> String {
     path.display().to_string()
 }
 
 fn io_error(path: &Path, error: io::Error) -> IdentityError {
-    IdentityError::Io { path: text(path), error }
+    IdentityError::Io { path: format_path(path), error }
 }
 
 fn file_error(path: &Path, error: NodeFileError) -> IdentityError {
     match error {
-        NodeFileError::Format { format, .. } => IdentityError::Newer { path: text(path), version: format },
-        error => IdentityError::File { path: text(path), error },
+        NodeFileError::Format { format, .. } => IdentityError::Newer { path: format_path(path), version: format },
+        error => IdentityError::File { path: format_path(path), error },
     }
 }
 

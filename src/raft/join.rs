@@ -1,13 +1,13 @@
 //! The join protocol, without I/O (protocol.md, section 3): a node proves that it can open the cluster's seal, and the
 //! cluster proves the same to the node, before a grant is made and accepted.
 //!
-//! 1. [`granter::challenge`]: 32 random bytes sealed by the seal, with a cookie that holds them for any active node.
-//! 2. [`joiner::answer`]: the joiner decrypts the bytes, maybe hours later, and proves that with an HMAC; the bytes
+//! 1. [`granter::create_challenge`]: 32 random bytes sealed by the seal, with a cookie that holds them for any active node.
+//! 2. [`joiner::solve_challenge`]: the joiner decrypts the bytes, maybe hours later, and proves that with an HMAC; the bytes
 //!    are never sent back.
-//! 3. [`granter::grant`]: the active node checks the answer and returns a grant and the member list, under an HMAC of
+//! 3. [`granter::issue_grant`]: the active node checks the answer and returns a grant and the member list, under an HMAC of
 //!    its own.
-//! 4. [`joiner::accept`]: the joiner checks that HMAC. The caller then stores the grant with
-//!    [`Identity::enter`](super::identity::Identity::enter).
+//! 4. [`joiner::verify_grant_reply`]: the joiner checks that HMAC. The caller then stores the grant with
+//!    [`Identity::join_cluster`](super::identity::Identity::enter).
 //!
 //! An attacker between the nodes can pass messages on but cannot open the seal. So it can neither get a grant for
 //! another key nor make a joining node accept another cluster.
@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
-use super::address_book::PeerCard;
+use super::address_book::SignedPeer;
 use super::grant::{Grant, PublicKey};
 use super::types::{Incarnation, Member};
 use crate::records::plain;
@@ -54,7 +54,7 @@ pub struct Challenge {
 
 /// The answer of the joining node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Answer {
+pub struct ChallengeResponse {
     #[serde(with = "base64_if_text")]
     pub cookie: Vec<u8>,
     pub incarnation: Incarnation,
@@ -71,12 +71,12 @@ pub struct Answer {
 
 /// The response to an accepted answer.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Granted {
+pub struct GrantReply {
     pub grant: Grant,
     /// Public halves of the cluster key, newest first.
     pub cluster_keys: Vec<PublicKey>,
     pub members: BTreeMap<Incarnation, Member>,
-    pub addresses: Vec<PeerCard>,
+    pub addresses: Vec<SignedPeer>,
     /// HMAC over the other fields and the joining node's answer; its key is the challenge's bytes.
     #[serde(with = "base64_if_text")]
     pub proof: Vec<u8>,
@@ -117,7 +117,7 @@ pub mod granter {
 
     /// Makes a challenge that can be answered until `lifetime` after `now`. The `cookie_key` is behind the barrier,
     /// so any active node can check the answer, and no node has to store the challenge.
-    pub fn challenge(
+    pub fn create_challenge(
         seal: &dyn SealAccess,
         cookie_key: &[u8; 32],
         entropy: &Entropy,
@@ -132,7 +132,7 @@ pub mod granter {
         let mut plain = Zeroizing::new(bytes.to_vec());
         plain.extend_from_slice(&expires.0.to_le_bytes());
         let nonce: [u8; NONCE] = entropy.bytes();
-        let associated = associated(&init.cluster_id);
+        let associated = associated_data(&init.cluster_id);
         let encrypted = Aes256Gcm::new(cookie_key.into())
             .encrypt(Nonce::from_slice(&nonce), Payload { msg: &plain, aad: &associated })
             .expect("a cookie always encrypts");
@@ -141,7 +141,7 @@ pub mod granter {
     }
 
     /// The data that [`grant`] needs.
-    pub struct Context<'a> {
+    pub struct GrantContext<'a> {
         pub cookie_key: &'a [u8; 32],
         pub cluster_id: &'a str,
         pub cluster_key: &'a SigningKey,
@@ -151,7 +151,7 @@ pub mod granter {
         pub public_key: PublicKey,
         pub now: UnixTime,
         pub members: &'a BTreeMap<Incarnation, Member>,
-        pub addresses: Vec<PeerCard>,
+        pub addresses: Vec<SignedPeer>,
         /// Returns the address of a member if the member is connected.
         pub connected: &'a dyn Fn(Incarnation) -> Option<String>,
         pub removed: &'a dyn Fn(Incarnation) -> bool,
@@ -161,12 +161,12 @@ pub mod granter {
     ///
     /// # Errors
     /// [`JoinError`] if a proof fails, or if the label or the incarnation belongs to another node.
-    pub fn grant(context: Context<'_>, answer: &Answer) -> Result<Granted, JoinError> {
+    pub fn issue_grant(context: GrantContext<'_>, answer: &ChallengeResponse) -> Result<GrantReply, JoinError> {
         let bytes = open_cookie(&context, &answer.cookie)?;
         if answer.granter_key != context.public_key {
             return Err(JoinError::OtherGranter);
         }
-        let proved = mac(&bytes, &answer.message(context.cluster_id)).verify_slice(&answer.proof);
+        let proved = compute_mac(&bytes, &answer.mac_input(context.cluster_id)).verify_slice(&answer.proof);
         proved.map_err(|_| JoinError::Proof)?;
         if (context.removed)(answer.incarnation) {
             return Err(JoinError::Removed);
@@ -174,20 +174,20 @@ pub mod granter {
         check_members(&context, answer)?;
         let grant =
             Grant::sign(context.cluster_key, context.cluster_id, answer.incarnation, answer.public_key, &answer.label);
-        let mut granted = Granted {
+        let mut granted = GrantReply {
             grant,
             cluster_keys: context.cluster_keys.to_vec(),
             members: context.members.clone(),
             addresses: context.addresses,
             proof: Vec::new(),
         };
-        granted.proof = finish(mac(&bytes, &granted.message(context.cluster_id, answer)));
+        granted.proof = finalize_mac(compute_mac(&bytes, &granted.mac_input(context.cluster_id, answer)));
         Ok(granted)
     }
 
-    fn open_cookie(context: &Context<'_>, cookie: &[u8]) -> Result<Zeroizing<[u8; 32]>, JoinError> {
+    fn open_cookie(context: &GrantContext<'_>, cookie: &[u8]) -> Result<Zeroizing<[u8; 32]>, JoinError> {
         let (nonce, encrypted) = cookie.split_at_checked(NONCE).ok_or(JoinError::Cookie)?;
-        let associated = associated(context.cluster_id);
+        let associated = associated_data(context.cluster_id);
         let plain = Aes256Gcm::new(context.cookie_key.into())
             .decrypt(Nonce::from_slice(nonce), Payload { msg: encrypted, aad: &associated });
         let plain = Zeroizing::new(plain.map_err(|_| JoinError::Cookie)?);
@@ -199,7 +199,7 @@ pub mod granter {
         Ok(Zeroizing::new(*bytes))
     }
 
-    fn check_members(context: &Context<'_>, answer: &Answer) -> Result<(), JoinError> {
+    fn check_members(context: &GrantContext<'_>, answer: &ChallengeResponse) -> Result<(), JoinError> {
         if let Some(member) = context.members.get(&answer.incarnation)
             && member.public_key != answer.public_key
         {
@@ -216,7 +216,7 @@ pub mod granter {
         Ok(())
     }
 
-    fn associated(cluster_id: &str) -> Vec<u8> {
+    fn associated_data(cluster_id: &str) -> Vec<u8> {
         [b"holdfast join cookie\0".as_slice(), cluster_id.as_bytes()].concat()
     }
 
@@ -230,7 +230,7 @@ pub mod joiner {
 
     /// Facts about the joining node.
     #[derive(Clone, Debug, PartialEq, Eq)]
-    pub struct Joiner {
+    pub struct JoiningNode {
         pub incarnation: Incarnation,
         pub public_key: PublicKey,
         pub label: String,
@@ -238,12 +238,12 @@ pub mod joiner {
         pub cluster_address: String,
     }
 
-    /// An opened challenge, which [`accept`] needs to verify the granter. It stays in memory only, and is wiped when
+    /// An opened challenge, which [`verify_grant_reply`] needs to verify the granter. It stays in memory only, and is wiped when
     /// dropped.
-    pub struct Opened {
+    pub struct OpenedChallenge {
         bytes: Zeroizing<[u8; 32]>,
         cluster_id: String,
-        answer: Answer,
+        answer: ChallengeResponse,
     }
 
     /// Opens a challenge and answers it. `granter_key` is the public key that TLS has proved on the cluster port, or
@@ -251,16 +251,16 @@ pub mod joiner {
     ///
     /// # Errors
     /// If the seal cannot open the challenge.
-    pub fn answer(
+    pub fn solve_challenge(
         challenge: &Challenge,
         seal: &dyn SealAccess,
-        joiner: &Joiner,
+        joiner: &JoiningNode,
         granter_key: PublicKey,
-    ) -> Result<(Answer, Opened), JoinError> {
+    ) -> Result<(ChallengeResponse, OpenedChallenge), JoinError> {
         let bytes = Zeroizing::new(seal.open(&challenge.sealed).ok_or(JoinError::Seal)?);
         let bytes = Zeroizing::new(<[u8; 32]>::try_from(bytes.as_slice()).map_err(|_| JoinError::Seal)?);
         let cluster_id = challenge.init.cluster_id.clone();
-        let mut answer = Answer {
+        let mut answer = ChallengeResponse {
             cookie: challenge.cookie.clone(),
             incarnation: joiner.incarnation,
             public_key: joiner.public_key,
@@ -269,8 +269,8 @@ pub mod joiner {
             granter_key,
             proof: Vec::new(),
         };
-        answer.proof = finish(mac(&bytes, &answer.message(&cluster_id)));
-        Ok((answer.clone(), Opened { bytes, cluster_id, answer }))
+        answer.proof = finalize_mac(compute_mac(&bytes, &answer.mac_input(&cluster_id)));
+        Ok((answer.clone(), OpenedChallenge { bytes, cluster_id, answer }))
     }
 
     /// Checks a granted answer and returns the cluster to enter. Only a node that can open the seal can have made
@@ -278,8 +278,11 @@ pub mod joiner {
     ///
     /// # Errors
     /// If a node that cannot open the seal made the answer, or if it belongs to another challenge.
-    pub fn accept(opened: &Opened, granted: &Granted) -> Result<crate::raft::identity::Cluster, JoinError> {
-        let proved = mac(&opened.bytes, &granted.message(&opened.cluster_id, &opened.answer));
+    pub fn verify_grant_reply(
+        opened: &OpenedChallenge,
+        granted: &GrantReply,
+    ) -> Result<crate::raft::identity::Cluster, JoinError> {
+        let proved = compute_mac(&opened.bytes, &granted.mac_input(&opened.cluster_id, &opened.answer));
         proved.verify_slice(&granted.proof).map_err(|_| JoinError::Proof)?;
         let (grant, answer) = (&granted.grant, &opened.answer);
         let fits = grant.cluster_id == opened.cluster_id
@@ -294,9 +297,9 @@ pub mod joiner {
     }
 }
 
-impl Answer {
+impl ChallengeResponse {
     /// Returns the bytes that the joining node's HMAC covers.
-    fn message(&self, cluster_id: &str) -> Vec<u8> {
+    fn mac_input(&self, cluster_id: &str) -> Vec<u8> {
         let covered = (
             "join",
             cluster_id,
@@ -310,9 +313,9 @@ impl Answer {
     }
 }
 
-impl Granted {
+impl GrantReply {
     /// Returns the bytes that the granter's HMAC covers.
-    fn message(&self, cluster_id: &str, answer: &Answer) -> Vec<u8> {
+    fn mac_input(&self, cluster_id: &str, answer: &ChallengeResponse) -> Vec<u8> {
         let covered = (
             "grant",
             cluster_id,
@@ -324,13 +327,13 @@ impl Granted {
     }
 }
 
-fn mac(bytes: &[u8; 32], message: &[u8]) -> Hmac<Sha256> {
+fn compute_mac(bytes: &[u8; 32], message: &[u8]) -> Hmac<Sha256> {
     let mut mac = <Hmac<Sha256> as Mac>::new_from_slice(bytes).expect("HMAC takes keys of any length");
     mac.update(message);
     mac
 }
 
-fn finish(mac: Hmac<Sha256>) -> Vec<u8> {
+fn finalize_mac(mac: Hmac<Sha256>) -> Vec<u8> {
     mac.finalize().into_bytes().to_vec()
 }
 

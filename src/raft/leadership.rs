@@ -11,7 +11,7 @@ use openraft::impls::leader_id_std::LeaderId;
 use openraft::raft::VoteRequest;
 
 use super::Raft;
-use super::transport::{Kind, PeerStatus};
+use super::transport::{MessageKind, PeerStatus};
 use super::types::{Incarnation, Vote};
 use crate::telemetry::LogThrottle;
 
@@ -37,13 +37,13 @@ impl Raft {
     /// If there is no such voter, or if no node becomes leader in time. If the successor never had the whole log,
     /// this node keeps leading.
     pub async fn step_down(&self) -> Result<(), String> {
-        let target = self.successor().await.ok_or("no other voter is unsealed and up to date")?;
-        self.hand_over(target).await
+        let target = self.choose_successor().await.ok_or("no other voter is unsealed and up to date")?;
+        self.hand_over_leadership(target).await
     }
 
     /// Returns the fit voter that answered within the last heartbeats and lacks the fewest entries. An unfit leader
     /// that cannot write also accepts an unfit voter: otherwise nobody could unseal the cluster.
-    async fn successor(&self) -> Option<Incarnation> {
+    async fn choose_successor(&self) -> Option<Incarnation> {
         let is_fit = self.inner().fit.load(Ordering::SeqCst);
         let cannot_serve = self.fault().is_some() || !is_fit && self.can_write().is_err();
         let recent = self.inner().options.timing.heartbeat * 4;
@@ -61,15 +61,15 @@ impl Raft {
             })
             .collect();
         able.sort_unstable();
-        self.first_to_answer(able.into_iter().map(|(_, _, id)| id)).await
+        self.first_reachable(able.into_iter().map(|(_, _, id)| id)).await
     }
 
     /// Returns the first of these voters that answers a ping now. A voter that was just lost still looks healthy for
     /// a few heartbeats.
-    async fn first_to_answer(&self, voters: impl Iterator<Item = Incarnation>) -> Option<Incarnation> {
+    async fn first_reachable(&self, voters: impl Iterator<Item = Incarnation>) -> Option<Incarnation> {
         let patience = self.inner().options.timing.heartbeat * 2;
         for voter in voters {
-            if self.answers(voter, patience).await {
+            if self.is_reachable(voter, patience).await {
                 return Some(voter);
             }
         }
@@ -77,13 +77,13 @@ impl Raft {
     }
 
     /// Returns whether a member answers a ping within `patience`.
-    pub async fn answers(&self, member: Incarnation, patience: Duration) -> bool {
-        self.transport().call(member, Kind::Ping, bytes::Bytes::new(), patience).await.is_ok()
+    pub async fn is_reachable(&self, member: Incarnation, patience: Duration) -> bool {
+        self.transport().call(member, MessageKind::Ping, bytes::Bytes::new(), patience).await.is_ok()
     }
 
     /// Returns another voter to finish a hand-over whose successor was just lost: any other voter that has the whole
     /// log. It may be sealed, since it hands leadership to an unsealed node at once.
-    async fn stand_in(&self, lost: Incarnation) -> Option<Incarnation> {
+    async fn fallback_successor(&self, lost: Incarnation) -> Option<Incarnation> {
         let own = self.inner().identity.incarnation();
         let peers = self.inner().transport.peers();
         let others = self.members().into_iter().map(|member| (member.voter, member.incarnation));
@@ -95,32 +95,32 @@ impl Raft {
             })
             .collect();
         others.sort_unstable();
-        self.first_to_answer(others.into_iter().map(|(_, id)| id)).await
+        self.first_reachable(others.into_iter().map(|(_, id)| id)).await
     }
 
-    async fn hand_over(&self, target: Incarnation) -> Result<(), String> {
+    async fn hand_over_leadership(&self, target: Incarnation) -> Result<(), String> {
         let Some(_closed) = self.inner().gate.close() else {
-            self.inner().gate.opened().await;
-            return match self.leads() {
+            self.inner().gate.wait_until_open().await;
+            return match self.is_leader() {
                 true => Err("another attempt to hand leadership over failed at the same time".into()),
                 false => Ok(()),
             };
         };
-        self.catch_up(target).await?;
+        self.wait_for_catch_up(target).await?;
         // From here on openraft accepts no write until another node is elected.
-        self.transfer(target).await?;
+        self.start_transfer(target).await?;
         let timing = self.inner().options.timing;
-        if self.is_succeeded_within(timing.election_min).await {
+        if self.wait_for_new_leader(timing.election_min).await {
             return Ok(());
         }
-        if let Some(other) = self.stand_in(target).await {
+        if let Some(other) = self.fallback_successor(target).await {
             tracing::warn!(lost = target, other, "leadership transfer failed, trying another voter");
-            self.transfer(other).await?;
+            self.start_transfer(other).await?;
         }
-        match self.is_succeeded_within(timing.without_leader() * 2).await {
+        match self.wait_for_new_leader(timing.max_leaderless_time() * 2).await {
             true => Ok(()),
             false => {
-                self.resign(target).await;
+                self.abort_transfer(target).await;
                 Err("no other node became leader in time".into())
             }
         }
@@ -129,7 +129,7 @@ impl Raft {
     /// Ends a transfer that nobody took over. openraft would refuse writes until another node leads, however long that
     /// takes. So this node grants the vote that the lost successor has not asked for: that makes it a follower, which
     /// can win the next election like any other.
-    async fn resign(&self, successor: Incarnation) {
+    async fn abort_transfer(&self, successor: Incarnation) {
         let own = self.inner().identity.incarnation();
         let openraft = &self.inner().openraft;
         let state = openraft.with_raft_state(|state| (*state.vote_ref(), state.log_ids.last().copied())).await;
@@ -143,14 +143,14 @@ impl Raft {
         request.leadership_transfer = true;
         // The node must save the vote first, which a stuck disk may never do. After this timeout, the node has lost its
         // leadership anyway.
-        let _ = tokio::time::timeout(self.inner().options.timing.without_leader(), openraft.vote(request)).await;
+        let _ = tokio::time::timeout(self.inner().options.timing.max_leaderless_time(), openraft.vote(request)).await;
     }
 
-    async fn transfer(&self, to: Incarnation) -> Result<(), String> {
+    async fn start_transfer(&self, to: Incarnation) -> Result<(), String> {
         self.inner().openraft.trigger().transfer_leader(to).await.map_err(|error| error.to_string())
     }
 
-    async fn is_succeeded_within(&self, patience: Duration) -> bool {
+    async fn wait_for_new_leader(&self, patience: Duration) -> bool {
         let own = self.inner().identity.incarnation();
         let mut changes = self.changes();
         let succeeded = async {
@@ -162,12 +162,12 @@ impl Raft {
     }
 
     /// Waits until all proposals in flight are answered and `target` has the whole log. The gate must be closed.
-    async fn catch_up(&self, target: Incarnation) -> Result<(), String> {
-        let patience = self.inner().options.timing.without_leader();
+    async fn wait_for_catch_up(&self, target: Incarnation) -> Result<(), String> {
+        let patience = self.inner().options.timing.max_leaderless_time();
         let mut changes = self.changes();
         let caught_up = async {
             // A leader with a stuck disk answers no proposals, but the other nodes may have all entries.
-            while self.leads() && (self.lag(target) != Some(0) || self.inner().gate.is_busy() && !self.is_stuck()) {
+            while self.is_leader() && (self.lag(target) != Some(0) || self.inner().gate.is_busy() && !self.is_stuck()) {
                 // Raft sends no notice when a proposal is answered, so check again after a while.
                 let _ = tokio::time::timeout(CATCH_UP_POLL, changes.changed()).await;
             }
@@ -181,34 +181,35 @@ impl Raft {
         }
     }
 
-    pub(super) fn leads(&self) -> bool {
+    pub(super) fn is_leader(&self) -> bool {
         self.inner().openraft.metrics().borrow_watched().state == ServerState::Leader
     }
 
     fn is_stuck(&self) -> bool {
-        self.inner().log.stuck_for() > self.inner().options.timing.without_leader()
+        self.inner().log.stuck_for() > self.inner().options.timing.max_leaderless_time()
     }
 
     /// Hands leadership over whenever this node should not lead, and starts elections for an unfit node, until the
     /// node stops.
-    pub async fn mind_leadership(self) {
+    pub async fn manage_leadership(self) {
         let timing = self.inner().options.timing;
         let mut leaderless = Duration::ZERO;
-        let mut turn = self.draw_turn();
+        let mut turn = self.election_jitter();
         let stood = LogThrottle::default();
         loop {
             tokio::time::sleep(timing.heartbeat).await;
             let fit = self.inner().fit.load(Ordering::SeqCst);
-            if self.leads() {
+            if self.is_leader() {
                 leaderless = Duration::ZERO;
-                let disk_is_well = !self.is_stuck() && self.inner().log.has_space() && !self.transport().is_rotten();
+                let disk_is_well =
+                    !self.is_stuck() && self.inner().log.has_space() && !self.transport().has_damaged_snapshot();
                 let serves = fit && disk_is_well && self.fault().is_none();
                 if !serves && !crate::runtime::failpoint::mutant("keep-leadership") {
                     self.hand_over_if_possible().await;
                 }
             } else if !fit && self.fault().is_none() && self.is_voter() && !self.transport().is_removed() {
-                leaderless = self.leaderless(leaderless).await;
-                if leaderless > self.patience(turn) {
+                leaderless = self.time_without_leader(leaderless).await;
+                if leaderless > self.election_delay(turn) {
                     if stood.allows(&self.inner().runtime.clock, "") {
                         tracing::info!(
                             "no leader for {leaderless:?}: this sealed node starts an election, to lead until an unsealed \
@@ -217,9 +218,9 @@ impl Raft {
                     }
                     let _ = self.inner().openraft.trigger().elect(true).await;
                     // Wait until this election has ended before starting another one.
-                    tokio::time::sleep(timing.without_leader()).await;
+                    tokio::time::sleep(timing.max_leaderless_time()).await;
                     leaderless = Duration::ZERO;
-                    turn = self.draw_turn();
+                    turn = self.election_jitter();
                 }
             }
         }
@@ -227,24 +228,24 @@ impl Raft {
 
     /// Returns a random addition to the wait for one election. Two voters that always waited equally long could split
     /// the votes in every term.
-    fn draw_turn(&self) -> Duration {
+    fn election_jitter(&self) -> Duration {
         let heartbeat = self.inner().options.timing.heartbeat;
         heartbeat * u32::try_from(self.inner().runtime.entropy.below(TURNS)).unwrap_or(0)
     }
 
     async fn hand_over_if_possible(&self) {
-        let Some(target) = self.successor().await else { return };
+        let Some(target) = self.choose_successor().await else { return };
         tracing::info!(target, "handing leadership over");
-        if let Err(error) = self.hand_over(target).await {
+        if let Err(error) = self.hand_over_leadership(target).await {
             tracing::warn!(error, "handing leadership over failed, will retry");
             // Without this pause proposals would be held back most of the time.
-            tokio::time::sleep(self.inner().options.timing.without_leader()).await;
+            tokio::time::sleep(self.inner().options.timing.max_leaderless_time()).await;
         }
     }
 
     /// Returns the time without a leader, since the last accepted append or vote. openraft still names a lost leader,
     /// so its `current_leader` cannot be used here.
-    async fn leaderless(&self, before: Duration) -> Duration {
+    async fn time_without_leader(&self, before: Duration) -> Duration {
         let heard = self.inner().openraft.with_raft_state(|state| state.vote_last_modified()).await;
         match heard {
             Ok(Some(at)) => at.elapsed(),
@@ -252,8 +253,8 @@ impl Raft {
         }
     }
 
-    fn patience(&self, turn: Duration) -> Duration {
-        let timeout = self.inner().options.timing.without_leader();
+    fn election_delay(&self, turn: Duration) -> Duration {
+        let timeout = self.inner().options.timing.max_leaderless_time();
         let own = self.inner().identity.incarnation();
         let peers = self.inner().transport.peers();
         let fit_is_near =
@@ -272,10 +273,10 @@ impl Raft {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::command::Body;
+    use crate::raft::command::CommandBody;
     #[cfg(feature = "mutants")]
     use crate::raft::node::ProposeError;
-    use crate::raft::testing::{cluster, seeded_cluster, setup, until};
+    use crate::raft::testing::{cluster, seeded_cluster, setup, wait_until};
     use crate::runtime::Runtime;
     use crate::runtime::mem_disk::MemDisk;
 
@@ -283,15 +284,15 @@ mod tests {
         let runtime = Runtime { disk: MemDisk::new().disk(), ..Runtime::real() };
         let raft = Raft::start(&runtime, setup()).await.expect("it starts");
         raft.initialize("a:8201").await.expect("a cluster of one");
-        serve_within(&raft, Duration::from_secs(20)).await;
+        wait_until_serving(&raft, Duration::from_secs(20)).await;
         let nobody = raft.identity().incarnation() ^ 1;
-        raft.hand_over(nobody).await.expect_err("nobody takes over");
+        raft.hand_over_leadership(nobody).await.expect_err("nobody takes over");
         raft
     }
 
-    async fn serve_within(raft: &Raft, patience: Duration) {
+    async fn wait_until_serving(raft: &Raft, patience: Duration) {
         let served = async {
-            while raft.propose(Body::Noop).await.is_err() {
+            while raft.propose(CommandBody::Noop).await.is_err() {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
@@ -301,41 +302,45 @@ mod tests {
     #[tokio::test]
     async fn a_leader_whose_successor_is_lost_leads_again() {
         let raft = hand_over_to_nobody().await;
-        serve_within(&raft, Duration::from_secs(20)).await;
+        wait_until_serving(&raft, Duration::from_secs(20)).await;
         raft.stop().await;
     }
 
     #[cfg(feature = "mutants")]
     #[tokio::test]
     async fn the_planted_transfer_without_end_is_seen() {
-        crate::runtime::failpoint::plant_here("transfer-without-end");
+        crate::runtime::failpoint::activate_in_thread("transfer-without-end");
         let raft = hand_over_to_nobody().await;
-        assert!(raft.leads());
-        assert_eq!(raft.propose(Body::Noop).await.map(|_| ()), Err(ProposeError::NotLeader));
+        assert!(raft.is_leader());
+        assert_eq!(raft.propose(CommandBody::Noop).await.map(|_| ()), Err(ProposeError::NotLeader));
         raft.stop().await;
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_voter_that_lacks_too_many_entries_is_no_successor() {
         let [a, _b, c] = cluster().await;
-        until("the third node has the whole log", || a.raft.lag(c.id()) == Some(0)).await;
+        wait_until("the third node has the whole log", || a.raft.lag(c.id()) == Some(0)).await;
         // This node stays fit and answers pings, but takes no more entries.
         c.raft.set_fit(true, true);
         c.raft.inner().openraft.shutdown().await.unwrap();
         for (entries, successor) in [(LAG_MAX, Some(c.id())), (1, None)] {
-            futures_util::future::try_join_all((0..entries).map(|_| a.raft.propose(Body::Noop))).await.unwrap();
-            assert!(a.raft.answers(c.id(), Duration::from_secs(1)).await);
-            assert_eq!(a.raft.successor().await, successor, "it lacks {:?} entries", a.raft.lag(c.id()));
+            futures_util::future::try_join_all((0..entries).map(|_| a.raft.propose(CommandBody::Noop))).await.unwrap();
+            assert!(a.raft.is_reachable(c.id(), Duration::from_secs(1)).await);
+            assert_eq!(a.raft.choose_successor().await, successor, "it lacks {:?} entries", a.raft.lag(c.id()));
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn one_fit_voter_makes_an_unfit_node_wait_longer() {
         let [a, _b, c] = cluster().await;
-        let timeout = c.setup.options.timing.without_leader();
-        assert!(c.raft.patience(Duration::ZERO) >= timeout * UNFIT_PATIENCE, "{:?}", c.raft.patience(Duration::ZERO));
+        let timeout = c.setup.options.timing.max_leaderless_time();
+        assert!(
+            c.raft.election_delay(Duration::ZERO) >= timeout * UNFIT_PATIENCE,
+            "{:?}",
+            c.raft.election_delay(Duration::ZERO)
+        );
         a.raft.set_fit(false, true);
-        until("it waits less when no voter is fit", || c.raft.patience(Duration::ZERO) < timeout * 2).await;
+        wait_until("it waits less when no voter is fit", || c.raft.election_delay(Duration::ZERO) < timeout * 2).await;
     }
 
     /// After a power cut, all nodes start at the same moment.
@@ -350,8 +355,8 @@ mod tests {
             for voter in &voters {
                 rafts.push(Raft::start(&voter.runtime, voter.setup.clone()).await.unwrap());
             }
-            let tasks: Vec<_> = rafts.iter().map(|raft| tokio::spawn(raft.clone().mind_leadership())).collect();
-            until(&format!("a node leads with seed {seed}"), || rafts.iter().any(Raft::leads)).await;
+            let tasks: Vec<_> = rafts.iter().map(|raft| tokio::spawn(raft.clone().manage_leadership())).collect();
+            wait_until(&format!("a node leads with seed {seed}"), || rafts.iter().any(Raft::is_leader)).await;
             for (task, raft) in tasks.iter().zip(&rafts) {
                 task.abort();
                 raft.stop().await;

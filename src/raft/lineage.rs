@@ -12,7 +12,7 @@ use ed25519_dalek::SigningKey;
 use serde::{Deserialize, Serialize};
 
 use super::grant::{Grant, PublicKey};
-use super::state::Versioned;
+use super::state::VersionedValue;
 use super::state::engine::Changes;
 use super::types::{Incarnation, Member};
 use crate::records::codec::{self, Record};
@@ -21,14 +21,14 @@ use crate::records::schema::{self, Kind};
 
 /// `Kind::Lineage`, key: the id of a cluster that this cluster has replaced.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Succeeded {
+pub struct ReplacedCluster {
     /// Public keys of the old cluster.
     pub keys: Vec<PublicKey>,
     /// Grants of the old cluster for the members of this cluster.
     pub grants: Vec<Grant>,
 }
 
-impl Record for Succeeded {
+impl Record for ReplacedCluster {
     const NAME: &'static str = "record of a cluster that this one has succeeded";
 }
 
@@ -38,7 +38,7 @@ pub fn key(cluster_id: &str) -> Bytes {
 
 /// Merges the record of the cluster that a snapshot comes from into the record of this cluster. Grants that its key
 /// signs later are valid, and earlier ones stay valid.
-pub(super) fn join(changes: &mut Changes, theirs: &[u8], revision: u64) {
+pub(super) fn merge_lineage(changes: &mut Changes, theirs: &[u8], revision: u64) {
     let own_key = schema::key(Kind::Init, b"");
     let own =
         changes.get(&own_key).and_then(Option::as_ref).and_then(|own| codec::decode::<Init>(&own_key, &own.value).ok());
@@ -52,16 +52,16 @@ pub(super) fn join(changes: &mut Changes, theirs: &[u8], revision: u64) {
             own.cluster_keys.push(known);
         }
     }
-    let succeeded = Succeeded { keys: theirs.cluster_keys, grants: Vec::new() };
-    let mut put = |key: Bytes, value: Bytes| drop(changes.insert(key, Some(Versioned { revision, value })));
+    let succeeded = ReplacedCluster { keys: theirs.cluster_keys, grants: Vec::new() };
+    let mut put = |key: Bytes, value: Bytes| drop(changes.insert(key, Some(VersionedValue { revision, value })));
     put(own_key, codec::encode(&own));
     put(key(&theirs.cluster_id), codec::encode(&succeeded));
 }
 
-impl Succeeded {
+impl ReplacedCluster {
     /// Signs grants of the old cluster for members that have none yet. Returns whether it signed any. `cluster_key`
     /// may belong to another cluster.
-    pub fn sign<'a>(
+    pub fn sign_missing_grants<'a>(
         &mut self,
         cluster_id: &str,
         cluster_key: &SigningKey,
@@ -84,7 +84,7 @@ impl Succeeded {
 mod tests {
     use super::*;
     use crate::raft::identity::Cluster;
-    use crate::raft::transport::Removal;
+    use crate::raft::transport::RemovalNotice;
     use crate::runtime::{Runtime, UnixTime};
 
     fn init(id: &str, key: u8) -> Init {
@@ -95,23 +95,23 @@ mod tests {
     #[tokio::test]
     async fn a_node_of_the_old_cluster_gets_proof_of_its_removal() {
         let (old, new) = (init("old", 1), init("new", 2));
-        let own = Versioned { revision: 1, value: codec::encode(&new) };
+        let own = VersionedValue { revision: 1, value: codec::encode(&new) };
         let mut changes = Changes::from([(schema::key(Kind::Init, b""), Some(own))]);
-        join(&mut changes, &codec::encode(&old), 9);
+        merge_lineage(&mut changes, &codec::encode(&old), 9);
         let read = |key: Bytes| changes[&key].clone().expect("a record").value;
         let joined: Init = codec::decode(b"", &read(schema::key(Kind::Init, b""))).expect("a record");
         assert_eq!((joined.cluster_id.as_str(), joined.cluster_keys.len()), ("new", 2));
-        let mut succeeded: Succeeded = codec::decode(b"", &read(key("old"))).expect("a record");
+        let mut succeeded: ReplacedCluster = codec::decode(b"", &read(key("old"))).expect("a record");
 
         let directory = tempfile::tempdir().expect("a directory");
         let identity = crate::raft::identity::Identity::open(&Runtime::real(), directory.path(), None, "a").await;
         let identity = identity.expect("an identity");
         let me = Member { label: "a".into(), address: String::new(), public_key: identity.public_key() };
         let members = || std::iter::once((identity.incarnation(), &me));
-        assert!(!succeeded.sign("old", &SigningKey::from_bytes(&[2; 32]), members()));
-        assert!(succeeded.sign("old", &SigningKey::from_bytes(&[1; 32]), members()));
-        assert!(!succeeded.sign("old", &SigningKey::from_bytes(&[1; 32]), members()));
+        assert!(!succeeded.sign_missing_grants("old", &SigningKey::from_bytes(&[2; 32]), members()));
+        assert!(succeeded.sign_missing_grants("old", &SigningKey::from_bytes(&[1; 32]), members()));
+        assert!(!succeeded.sign_missing_grants("old", &SigningKey::from_bytes(&[1; 32]), members()));
         let survivor = Cluster { id: "old".into(), keys: old.cluster_keys, grant: succeeded.grants[0].clone() };
-        assert!(Removal::sign_as(&identity, &succeeded.grants[0], 77, 9).verify(&survivor, 77));
+        assert!(RemovalNotice::sign_as(&identity, &succeeded.grants[0], 77, 9).verify(&survivor, 77));
     }
 }

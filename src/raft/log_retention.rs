@@ -35,7 +35,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// The entries that one member needs.
 #[derive(Clone, Copy, Debug)]
-struct Need {
+struct RetentionNeed {
     /// The member needs all entries after this index.
     after: u64,
     /// If the entries take more bytes than this, the member gets a snapshot instead.
@@ -45,7 +45,7 @@ struct Need {
 impl Raft {
     /// Takes a checkpoint when the log since the last one exceeds its limit, and removes entries that no member
     /// needs. Runs until the node stops.
-    pub async fn mind_log(self) {
+    pub async fn compact_log(self) {
         let limit = self.inner().options.checkpoint_log_bytes;
         let mut end = u64::MAX;
         // An entry of the log may still refer to a staged file, of a restore in this process or before this start.
@@ -69,16 +69,16 @@ impl Raft {
             // The files are removed earlier if the space is needed.
             let is_over = boot().saturating_sub(restored) >= RESTORED_FOR || !self.inner().log.has_space();
             if is_over
-                && sweep_at.is_some_and(|index| self.purged() >= Some(index))
+                && sweep_at.is_some_and(|index| self.purged_index() >= Some(index))
                 && let Ok(_nobody_restores) = self.inner().locks.restoring.try_lock()
             {
-                restore::sweep(self.disk(), self.data_dir(), true).await;
+                restore::remove_staged_files(self.disk(), self.data_dir(), true).await;
                 sweep_at = None;
             }
         }
     }
 
-    fn purged(&self) -> Option<u64> {
+    fn purged_index(&self) -> Option<u64> {
         let metrics = self.inner().openraft.metrics();
         let metrics = metrics.borrow_watched();
         metrics.purged.as_ref().map(|id| id.index)
@@ -93,28 +93,28 @@ impl Raft {
         };
         let Some(snapshot) = snapshot.filter(|snapshot| Some(*snapshot) > purged) else { return };
         let log = &self.inner().log;
-        let mut needs = vec![Need { after: log.end_before_last(limit / 2), bytes_max: u64::MAX }];
-        let (runtime, leads) = (&self.inner().runtime, self.leads());
-        let secondaries = self.inner().followers.heard(runtime.clock.boot(), SOON_BACK);
+        let mut needs = vec![RetentionNeed { after: log.index_before_tail(limit / 2), bytes_max: u64::MAX }];
+        let (runtime, leads) = (&self.inner().runtime, self.is_leader());
+        let secondaries = self.inner().followers.recent_positions(runtime.clock.boot(), SOON_BACK);
         if leads || !secondaries.is_empty() {
             let room = runtime.disk.free_space(&self.inner().options.data_dir).await.unwrap_or(0) / 4;
             if leads {
-                needs.extend(self.needs_of_members(purged.unwrap_or(0), limit, room));
+                needs.extend(self.retention_needs(purged.unwrap_or(0), limit, room));
             }
             let for_absent = room.min(runtime.limits.replication_log_bytes);
-            needs.extend(secondaries.into_iter().map(|(after, silence)| Need {
+            needs.extend(secondaries.into_iter().map(|(after, silence)| RetentionNeed {
                 after,
                 bytes_max: if silence < SECONDARY_HERE { room.max(limit) } else { for_absent },
             }));
         }
         let upto = purge_point(snapshot, &needs, log);
         if Some(upto) > purged {
-            self.state().forget_voids(upto);
+            self.state().prune_no_ops(upto);
             let _ = self.inner().openraft.trigger().purge_log(upto).await;
         }
     }
 
-    fn needs_of_members(&self, purged: u64, limit: u64, room: u64) -> Vec<Need> {
+    fn retention_needs(&self, purged: u64, limit: u64, room: u64) -> Vec<RetentionNeed> {
         let transport = self.transport();
         let matched = {
             let metrics = self.inner().openraft.metrics();
@@ -123,51 +123,51 @@ impl Raft {
         };
         let needs = transport.peers().into_iter().filter_map(|peer| {
             let matched = matched.get(&peer.incarnation)?.as_ref().map(|id| id.index);
-            // `fed` is the index that the member will have after it has installed the snapshot that is being sent.
+            // `sent_snapshot_index` is the index that the member will have after it has installed the snapshot that is being sent.
             // The position of a member that has not answered yet is unknown.
-            let after = matched.max(transport.fed(peer.incarnation)).unwrap_or(purged);
+            let after = matched.max(transport.sent_snapshot_index(peer.incarnation)).unwrap_or(purged);
             let bytes_max = match () {
                 () if peer.connected || peer.is_recent(HERE) => room.max(limit),
                 () if peer.is_recent(SOON_BACK) => (limit * 2).min(room),
                 () => 0,
             };
-            Some(Need { after, bytes_max })
+            Some(RetentionNeed { after, bytes_max })
         });
         needs.collect()
     }
 }
 
 /// Returns the index up to which the log may be removed, with a checkpoint at `snapshot`.
-fn purge_point(snapshot: u64, needs: &[Need], log: &impl Measure) -> u64 {
+fn purge_point(snapshot: u64, needs: &[RetentionNeed], log: &impl LogSizes) -> u64 {
     let kept = needs.iter().filter(|need| {
-        let (entries, bytes) = log.behind(need.after);
+        let (entries, bytes) = log.size_after(need.after);
         entries <= ENTRIES_MAX && bytes <= need.bytes_max
     });
     kept.map(|need| need.after).fold(snapshot, u64::min)
 }
 
 /// The sizes of a log that the decision needs.
-trait Measure {
+trait LogSizes {
     /// Returns the number and bytes of the entries after `index`.
-    fn behind(&self, index: u64) -> (u64, u64);
+    fn size_after(&self, index: u64) -> (u64, u64);
 }
 
-impl Measure for Log {
-    fn behind(&self, index: u64) -> (u64, u64) {
-        Log::behind(self, index)
+impl LogSizes for Log {
+    fn size_after(&self, index: u64) -> (u64, u64) {
+        Log::size_after(self, index)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::testing::{cluster, until};
+    use crate::raft::testing::{cluster, wait_until};
 
     /// A log of entries of 10 bytes each, up to this index.
-    struct Even(u64);
+    struct UniformLog(u64);
 
-    impl Measure for Even {
-        fn behind(&self, index: u64) -> (u64, u64) {
+    impl LogSizes for UniformLog {
+        fn size_after(&self, index: u64) -> (u64, u64) {
             let entries = self.0.saturating_sub(index);
             (entries, entries * 10)
         }
@@ -175,13 +175,17 @@ mod tests {
 
     #[test]
     fn entries_that_a_member_needs_stay_while_there_is_room() {
-        let need = |after, bytes_max| Need { after, bytes_max };
-        let purged = |needs: &[Need]| purge_point(1000, needs, &Even(1200));
+        let need = |after, bytes_max| RetentionNeed { after, bytes_max };
+        let purged = |needs: &[RetentionNeed]| purge_point(1000, needs, &UniformLog(1200));
         assert_eq!(purged(&[]), 1000);
         assert_eq!(purged(&[need(1100, 5000)]), 1000, "entries after the checkpoint always stay");
         assert_eq!(purged(&[need(900, 5000), need(950, 5000)]), 900);
         assert_eq!(purged(&[need(100, 5000), need(950, 5000)]), 950, "a member that lacks too much gets a snapshot");
-        assert_eq!(purge_point(9_000_000, &[need(1, u64::MAX)], &Even(9_000_001)), 9_000_000, "memory is bounded too");
+        assert_eq!(
+            purge_point(9_000_000, &[need(1, u64::MAX)], &UniformLog(9_000_001)),
+            9_000_000,
+            "memory is bounded too"
+        );
     }
 
     #[tokio::test(start_paused = true)]
@@ -189,10 +193,11 @@ mod tests {
         let [a, b] = cluster().await;
         a.raft.demote(b.id()).await.unwrap();
         let (limit, room) = (100, 5000);
-        let kept = || a.raft.needs_of_members(0, limit, room).iter().map(|need| need.bytes_max).collect::<Vec<_>>();
+        let kept = || a.raft.retention_needs(0, limit, room).iter().map(|need| need.bytes_max).collect::<Vec<_>>();
         assert_eq!(kept(), [room]);
         b.raft.stop().await;
-        until("the connections are closed", || a.raft.transport().peers().iter().all(|peer| !peer.connected)).await;
+        wait_until("the connections are closed", || a.raft.transport().peers().iter().all(|peer| !peer.connected))
+            .await;
         assert_eq!(kept(), [room]);
         tokio::time::advance(HERE + PAUSE).await;
         assert_eq!(kept(), [2 * limit]);

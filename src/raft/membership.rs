@@ -13,7 +13,7 @@ use super::node::ProposeError;
 use super::types::{Incarnation, Member, TypeConfig};
 use super::{MemberStatus, Raft};
 use crate::limits;
-use crate::runtime::failpoint::marked;
+use crate::runtime::failpoint::mark_if;
 
 /// Interval at which the leader looks for interrupted changes.
 const FINISH_PAUSE: Duration = Duration::from_secs(1);
@@ -30,39 +30,39 @@ impl Raft {
     }
 
     pub async fn add_learner(&self, incarnation: Incarnation, member: Member) -> Result<(), ProposeError> {
-        self.change(ChangeMembers::AddNodes(BTreeMap::from([(incarnation, member)]))).await
+        self.change_membership(ChangeMembers::AddNodes(BTreeMap::from([(incarnation, member)]))).await
     }
 
     /// Makes a learner a voter and removes the members that it replaces, in one change.
     pub async fn promote(&self, incarnation: Incarnation, replaced: BTreeSet<Incarnation>) -> Result<(), ProposeError> {
         let _one_at_a_time = self.inner().locks.changing.lock().await;
         let mut changes = vec![ChangeMembers::AddVoterIds(BTreeSet::from([incarnation]))];
-        changes.extend(self.removal(replaced));
-        self.change_now(ChangeMembers::Batch(changes)).await
+        changes.extend(self.removal_changes(replaced));
+        self.commit_membership(ChangeMembers::Batch(changes)).await
     }
 
     /// # Errors
-    /// Refused if the other voters would [lose their quorum](Raft::can_do_without).
+    /// Refused if the other voters would [lose their quorum](Raft::has_quorum_without).
     pub async fn remove(&self, incarnation: Incarnation) -> Result<(), ProposeError> {
         // Locked before the check: two removals that are each possible alone could together destroy the quorum.
         let _one_at_a_time = self.inner().locks.changing.lock().await;
-        if !self.can_do_without(incarnation) {
+        if !self.has_quorum_without(incarnation) {
             return Err(ProposeError::Refused("too few of the other voters answer".into()));
         }
-        self.change_now(ChangeMembers::Batch(self.removal(BTreeSet::from([incarnation])))).await
+        self.commit_membership(ChangeMembers::Batch(self.removal_changes(BTreeSet::from([incarnation])))).await
     }
 
     pub async fn demote(&self, incarnation: Incarnation) -> Result<(), ProposeError> {
         let _one_at_a_time = self.inner().locks.changing.lock().await;
-        if !self.can_do_without(incarnation) {
+        if !self.has_quorum_without(incarnation) {
             return Err(ProposeError::Refused("too few of the other voters answer".into()));
         }
-        self.change_keeping(ChangeMembers::RemoveVoters(BTreeSet::from([incarnation])), true).await
+        self.propose_membership(ChangeMembers::RemoveVoters(BTreeSet::from([incarnation])), true).await
     }
 
     /// Returns whether a majority of the other voters is connected and can write. Without such a majority nothing
     /// could be committed after this member is removed, not even its return.
-    pub fn can_do_without(&self, incarnation: Incarnation) -> bool {
+    pub fn has_quorum_without(&self, incarnation: Incarnation) -> bool {
         let peers = self.transport().peers();
         let own = self.identity().incarnation();
         let is_here = |id| match id == own {
@@ -75,14 +75,15 @@ impl Raft {
     }
 
     /// Changes this node's label in the membership to its current `node_id`.
-    pub async fn take_label(&self) -> Result<(), ProposeError> {
-        let me = self.member(&self.inner().transport.advertised());
-        self.change(ChangeMembers::SetNodes(BTreeMap::from([(self.inner().identity.incarnation(), me)]))).await
+    pub async fn update_label(&self) -> Result<(), ProposeError> {
+        let me = self.own_member(&self.inner().transport.advertised());
+        self.change_membership(ChangeMembers::SetNodes(BTreeMap::from([(self.inner().identity.incarnation(), me)])))
+            .await
     }
 
     /// Returns the changes that remove these members. openraft removes voters from the node list only after the joint
     /// membership has ended, and refuses to do so earlier.
-    fn removal(&self, gone: BTreeSet<Incarnation>) -> Vec<ChangeMembers<Incarnation, Member>> {
+    fn removal_changes(&self, gone: BTreeSet<Incarnation>) -> Vec<ChangeMembers<Incarnation, Member>> {
         let metrics = self.inner().openraft.metrics();
         let metrics = metrics.borrow_watched();
         let voters: BTreeSet<Incarnation> = metrics.membership_config.voter_ids().collect();
@@ -90,9 +91,9 @@ impl Raft {
         vec![ChangeMembers::RemoveVoters(voters), ChangeMembers::RemoveNodes(learners)]
     }
 
-    async fn change(&self, change: ChangeMembers<Incarnation, Member>) -> Result<(), ProposeError> {
+    async fn change_membership(&self, change: ChangeMembers<Incarnation, Member>) -> Result<(), ProposeError> {
         let _one_at_a_time = self.inner().locks.changing.lock().await;
-        self.change_now(change).await
+        self.commit_membership(change).await
     }
 
     /// Finishes interrupted membership changes, until the node stops. A change is interrupted if the leader is lost,
@@ -102,8 +103,8 @@ impl Raft {
         loop {
             tokio::time::sleep(FINISH_PAUSE).await;
             let Ok(_nobody_changes) = self.inner().locks.changing.try_lock() else { continue };
-            if marked("membership-half-changed", self.leads() && self.is_half_changed()) {
-                match self.change_now(ChangeMembers::AddVoterIds(BTreeSet::new())).await {
+            if mark_if("membership-half-changed", self.is_leader() && self.is_joint_config()) {
+                match self.commit_membership(ChangeMembers::AddVoterIds(BTreeSet::new())).await {
                     Ok(()) => tracing::info!("finished an interrupted membership change"),
                     Err(error) => {
                         tracing::debug!(%error, "could not finish an interrupted membership change, will retry")
@@ -113,26 +114,26 @@ impl Raft {
         }
     }
 
-    fn is_half_changed(&self) -> bool {
+    fn is_joint_config(&self) -> bool {
         let metrics = self.inner().openraft.metrics();
         let metrics = metrics.borrow_watched();
         metrics.membership_config.membership().get_joint_config().len() > 1
     }
 
-    async fn change_now(&self, change: ChangeMembers<Incarnation, Member>) -> Result<(), ProposeError> {
-        self.change_keeping(change, false).await
+    async fn commit_membership(&self, change: ChangeMembers<Incarnation, Member>) -> Result<(), ProposeError> {
+        self.propose_membership(change, false).await
     }
 
     /// Changes the membership. `keeps`: whether voters that lose their vote stay as learners.
-    async fn change_keeping(
+    async fn propose_membership(
         &self,
         change: ChangeMembers<Incarnation, Member>,
         keeps: bool,
     ) -> Result<(), ProposeError> {
         // A change counts as one byte in flight.
-        let _passed = self.inner().gate.pass(1).await?;
+        let _passed = self.inner().gate.acquire_permit(1).await?;
         let change = async {
-            let term = self.committed_term().await.ok_or(ProposeError::NotLeader)?;
+            let term = self.wait_for_committed_term().await.ok_or(ProposeError::NotLeader)?;
             let still_leads = Precondition::CommittedLeaderId { committed_leader_id: CommittedLeaderId::new(term) };
             match self.inner().openraft.change_membership_if(change, keeps, [still_leads]).await {
                 Ok(_) => Ok(()),
@@ -150,9 +151,9 @@ impl Raft {
     /// Waits until this leader has committed an entry of its own term, and returns the term; `None` if it does not lead.
     /// Before that another leader may have changed the same membership in another way, and both changes could be
     /// committed by majorities that share no node.
-    async fn committed_term(&self) -> Option<u64> {
-        let mut changes = self.all_changes();
-        while self.leads() {
+    async fn wait_for_committed_term(&self) -> Option<u64> {
+        let mut changes = self.watch_metrics();
+        while self.is_leader() {
             let term = committed_term(&self.inner().openraft.metrics().borrow_watched());
             if term.is_some() {
                 return term;
@@ -174,9 +175,9 @@ mod tests {
     use openraft::{EntryPayload, Membership};
 
     use super::*;
-    use crate::raft::command::Body;
+    use crate::raft::command::CommandBody;
     use crate::raft::start::Setup;
-    use crate::raft::testing::{cluster, setup, until};
+    use crate::raft::testing::{cluster, setup, wait_until};
     use crate::raft::types::LogId;
     use crate::runtime::Runtime;
     use crate::runtime::mem_disk::MemDisk;
@@ -196,16 +197,16 @@ mod tests {
         let runtime = Runtime { disk: MemDisk::new().disk(), ..Runtime::real() };
         let raft = Raft::start(&runtime, setup()).await.expect("it starts");
         raft.initialize("a:8201").await.expect("a cluster of one");
-        while raft.propose(Body::Noop).await.is_err() {
+        while raft.propose(CommandBody::Noop).await.is_err() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         // The state that a leader leaves if it stops between the two entries.
         let voters = BTreeSet::from([raft.identity().incarnation()]);
         let both = Membership::new(vec![voters.clone(), voters], raft.member_map()).expect("a membership");
         raft.inner().openraft.append_membership(both, EntryPayload::Blank, []).await.expect("committed");
-        assert!(raft.is_half_changed());
+        assert!(raft.is_joint_config());
         let finished = async {
-            while raft.is_half_changed() {
+            while raft.is_joint_config() {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
@@ -221,10 +222,10 @@ mod tests {
         a.raft.stop().await;
         let raft = Raft::start(&a.runtime, Setup { label: "renamed".into(), ..a.setup.clone() }).await.unwrap();
         raft.set_fit(true, true);
-        until("it leads", || raft.leading().is_some()).await;
+        wait_until("it leads", || raft.leader_term().is_some()).await;
         assert_eq!(raft.outdated_label().as_deref(), Some("a"));
-        raft.take_label().await.unwrap();
-        until("the membership has the new label", || raft.members()[0].label == "renamed").await;
+        raft.update_label().await.unwrap();
+        wait_until("the membership has the new label", || raft.members()[0].label == "renamed").await;
         assert_eq!(raft.outdated_label(), None);
     }
 
@@ -236,9 +237,9 @@ mod tests {
             while !a.raft.members().iter().all(|member| member.voter) {
                 tokio::task::yield_now().await;
             }
-            assert!(a.raft.is_half_changed());
+            assert!(a.raft.is_joint_config());
             assert!(a.raft.settled_members().await.iter().all(|member| member.voter));
-            assert!(!a.raft.is_half_changed());
+            assert!(!a.raft.is_joint_config());
         };
         let (promoted, ()) = futures_util::future::join(a.raft.promote(b.id(), BTreeSet::new()), listed).await;
         promoted.unwrap();

@@ -1,7 +1,6 @@
 //! Raft: openraft's types and settings, log, state machine, transport, membership.
 
 pub mod address_book;
-mod read_batcher;
 pub mod command;
 mod gate;
 #[cfg(test)]
@@ -16,7 +15,7 @@ mod log_retention;
 mod membership;
 pub mod node;
 mod node_file;
-mod trace_events;
+mod read_batcher;
 pub mod read_index;
 pub mod recover;
 pub mod restore;
@@ -28,6 +27,7 @@ pub mod state;
 pub mod state_machine;
 #[cfg(test)]
 pub(crate) mod testing;
+mod trace_events;
 pub mod transport;
 pub mod types;
 pub mod version;

@@ -11,54 +11,54 @@ use openraft::async_runtime::watch::WatchReceiver;
 use openraft::errors::{ClientWriteError, Fatal, RaftError};
 use openraft::{RaftMetrics, ServerState};
 
-use super::command::{Applied, Body, Command};
-use super::gate::Gate;
+use super::command::{ApplyResult, Command, CommandBody};
+use super::gate::ProposalGate;
 use super::identity::Identity;
 use super::log::Log;
-use super::read_index::Reads;
+use super::read_index::ReadIndexState;
 use super::settings::Timing;
-use super::sites::Followers;
+use super::sites::SecondaryPositions;
 use super::state::State;
 use super::state_machine::StateMachine;
-use super::transport::raft_server::Served;
+use super::transport::raft_server::RpcActivity;
 use super::transport::{Fitness, Transport};
 use super::types::{Incarnation, LogId, Member, TypeConfig};
 use crate::limits;
 use crate::runtime::TaskLock;
-use crate::runtime::delay::{Wait, delay};
-use crate::runtime::disk::Lock;
+use crate::runtime::delay::{DelayPoint, delay};
+use crate::runtime::disk::FileLock;
 use crate::runtime::{Runtime, UnixTime};
 
 pub(super) type OpenRaft = openraft::Raft<TypeConfig, StateMachine>;
 
 /// A running Raft. Cheap to clone.
 #[derive(Clone)]
-pub struct Raft(Arc<Inner>);
+pub struct Raft(Arc<RaftInner>);
 
-pub(super) struct Inner {
+pub(super) struct RaftInner {
     pub(super) runtime: Runtime,
     pub(super) openraft: OpenRaft,
     pub(super) log: Log,
     pub(super) state: State,
     pub(super) transport: Transport,
-    served: Served,
+    served: RpcActivity,
     pub(super) identity: Identity,
     pub(super) options: Options,
     pub(super) fit: AtomicBool,
-    /// End of the log at the check before the last one of [`Raft::mind_log`]; the maximum until there were two checks.
+    /// End of the log at the check before the last one of [`Raft::compact_log`]; the maximum until there were two checks.
     pub(super) past_end: AtomicU64,
     /// The highest version of the cluster that this node has seen.
     pub(super) version: AtomicU32,
-    pub(super) gate: Gate,
-    pub(super) reads: Reads,
-    pub(super) locks: Locks,
-    pub(super) followers: Followers,
-    until_stop: UntilStop,
+    pub(super) gate: ProposalGate,
+    pub(super) reads: ReadIndexState,
+    pub(super) locks: WorkLocks,
+    pub(super) followers: SecondaryPositions,
+    until_stop: StopResources,
 }
 
 /// Locks around work that only one task may do at a time.
 #[derive(Default)]
-pub(super) struct Locks {
+pub(super) struct WorkLocks {
     /// Locked during a change of the membership, which takes two entries.
     pub(super) changing: TaskLock,
     /// This lock is held during a restore. Meanwhile no file of a restore is removed.
@@ -69,10 +69,10 @@ pub(super) struct Locks {
 
 /// What the node releases when it stops.
 #[derive(Default)]
-struct UntilStop {
+struct StopResources {
     tasks: std::sync::Mutex<Vec<tokio::task::AbortHandle>>,
     /// Lock of the data directory.
-    lock: std::sync::Mutex<Option<Lock>>,
+    lock: std::sync::Mutex<Option<FileLock>>,
 }
 
 #[derive(Clone, Debug)]
@@ -142,11 +142,11 @@ impl Raft {
         log: Log,
         state: State,
         transport: Transport,
-        served: Served,
+        served: RpcActivity,
         identity: Identity,
         options: Options,
     ) -> Raft {
-        Raft(Arc::new(Inner {
+        Raft(Arc::new(RaftInner {
             runtime,
             openraft,
             log,
@@ -158,36 +158,36 @@ impl Raft {
             fit: AtomicBool::new(false),
             past_end: AtomicU64::new(u64::MAX),
             version: AtomicU32::default(),
-            gate: Gate::default(),
-            reads: Reads::default(),
-            locks: Locks::default(),
-            followers: Followers::default(),
-            until_stop: UntilStop::default(),
+            gate: ProposalGate::default(),
+            reads: ReadIndexState::default(),
+            locks: WorkLocks::default(),
+            followers: SecondaryPositions::default(),
+            until_stop: StopResources::default(),
         }))
     }
 
     /// Aborts these tasks when the node stops.
-    pub(super) fn keep_tasks<const N: usize>(&self, tasks: [tokio::task::JoinHandle<()>; N]) {
+    pub(super) fn register_tasks<const N: usize>(&self, tasks: [tokio::task::JoinHandle<()>; N]) {
         let mut kept = self.0.until_stop.tasks.lock().unwrap_or_else(PoisonError::into_inner);
         kept.extend(tasks.iter().map(tokio::task::JoinHandle::abort_handle));
     }
 
-    pub(super) fn end_tasks(&self) {
+    pub(super) fn abort_tasks(&self) {
         for task in self.0.until_stop.tasks.lock().unwrap_or_else(PoisonError::into_inner).drain(..) {
             task.abort();
         }
     }
 
-    /// Keeps other processes out of the data directory until [`Raft::unlock`].
-    pub(super) fn keep_lock(&self, lock: Lock) {
+    /// Keeps other processes out of the data directory until [`Raft::release_dir_lock`].
+    pub(super) fn hold_dir_lock(&self, lock: FileLock) {
         *self.0.until_stop.lock.lock().unwrap_or_else(PoisonError::into_inner) = Some(lock);
     }
 
-    pub(super) fn unlock(&self) {
+    pub(super) fn release_dir_lock(&self) {
         self.0.until_stop.lock.lock().unwrap_or_else(PoisonError::into_inner).take();
     }
 
-    pub(super) fn inner(&self) -> &Arc<Inner> {
+    pub(super) fn inner(&self) -> &Arc<RaftInner> {
         &self.0
     }
 
@@ -208,40 +208,44 @@ impl Raft {
     ///
     /// # Errors
     /// See [`ProposeError`]. The caller may repeat the command only after `NotLeader` or a conflict.
-    pub async fn propose(&self, body: Body) -> Result<Applied, ProposeError> {
-        self.propose_by(body, false).await
+    pub async fn propose(&self, body: CommandBody) -> Result<ApplyResult, ProposeError> {
+        self.propose_with_reserve(body, false).await
     }
 
     /// Like [`Raft::propose`]. With `uses_reserve` the proposal is accepted even if the disk is nearly full.
-    pub async fn propose_by(&self, body: Body, uses_reserve: bool) -> Result<Applied, ProposeError> {
+    pub async fn propose_with_reserve(
+        &self,
+        body: CommandBody,
+        uses_reserve: bool,
+    ) -> Result<ApplyResult, ProposeError> {
         self.propose_within(body, uses_reserve, limits::PROPOSAL_DEADLINE).await
     }
 
-    /// Like [`Raft::propose_by`], with a deadline for commands that take long to apply.
+    /// Like [`Raft::propose_with_reserve`], with a deadline for commands that take long to apply.
     pub(super) async fn propose_within(
         &self,
-        body: Body,
+        body: CommandBody,
         uses_reserve: bool,
         deadline: Duration,
-    ) -> Result<Applied, ProposeError> {
+    ) -> Result<ApplyResult, ProposeError> {
         let command = Command::encode(&body);
         let bytes = command.size();
         // A secondary must take every entry of its primary, whatever its own limit is.
-        if bytes > self.0.options.entry_bytes_max && !matches!(body, Body::Follow(_) | Body::Adopt(_)) {
+        if bytes > self.0.options.entry_bytes_max && !matches!(body, CommandBody::Follow(_) | CommandBody::Adopt(_)) {
             return Err(ProposeError::TooLarge { bytes });
         }
         // Seals and unseals may use the last space: an emergency seal must reach every node, and operators must be
         // able to end it.
-        let may_fill_disk = matches!(body, Body::Seal { .. } | Body::Unseal { .. });
+        let may_fill_disk = matches!(body, CommandBody::Seal { .. } | CommandBody::Unseal { .. });
         let has_reserve = uses_reserve && self.0.log.has_reserve();
         if !may_fill_disk && !has_reserve || self.fault().is_some() {
             self.can_write()?;
         }
-        delay(Wait::Proposal).await;
-        let passed = self.0.gate.pass(bytes).await?;
+        delay(DelayPoint::Proposal).await;
+        let passed = self.0.gate.acquire_permit(bytes).await?;
         let written = tokio::time::timeout(deadline, self.0.openraft.client_write(command)).await;
         drop(passed);
-        delay(Wait::Proposal).await;
+        delay(DelayPoint::Proposal).await;
         match written {
             Ok(Ok(written)) => Ok(written.data),
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) => Err(ProposeError::NotLeader),
@@ -270,20 +274,20 @@ impl Raft {
     }
 
     /// Returns the term in which this node leads, if a quorum has acknowledged that within an election timeout.
-    pub fn leading(&self) -> Option<u64> {
+    pub fn leader_term(&self) -> Option<u64> {
         if self.fault().is_some() {
             return None;
         }
-        self.leads_by(&self.0.openraft.metrics().borrow_watched())
+        self.leader_term_from(&self.0.openraft.metrics().borrow_watched())
     }
 
-    /// Like [`Raft::leading`], but computed from the given metrics.
-    fn leads_by(&self, metrics: &RaftMetrics<TypeConfig>) -> Option<u64> {
+    /// Like [`Raft::leader_term`], but computed from the given metrics.
+    fn leader_term_from(&self, metrics: &RaftMetrics<TypeConfig>) -> Option<u64> {
         if metrics.state != ServerState::Leader || metrics.current_leader != Some(metrics.id) {
             return None;
         }
         let acked = metrics.last_quorum_acked.map(|acked| acked.elapsed());
-        let fresh = acked.is_some_and(|age| age < self.0.options.timing.without_leader())
+        let fresh = acked.is_some_and(|age| age < self.0.options.timing.max_leaderless_time())
             // A sole voter is its own quorum, and its acknowledgement is never renewed.
             || metrics.membership_config.membership().get_joint_config().iter().flatten().all(|id| *id == metrics.id)
             || crate::runtime::failpoint::mutant("read-without-leadership");
@@ -293,8 +297,8 @@ impl Raft {
     /// Returns the time since this node last received a message from a leader: zero for a leader that a quorum
     /// follows, `None` if there never was a message. openraft keeps the id of a lost leader; this time reveals the
     /// loss.
-    pub fn leader_heard(&self) -> Option<Duration> {
-        if self.leading().is_some() {
+    pub fn time_since_leader(&self) -> Option<Duration> {
+        if self.leader_term().is_some() {
             return Some(Duration::ZERO);
         }
         self.0.served.last_append().map(|at| self.0.runtime.clock.boot().saturating_sub(at))
@@ -302,7 +306,7 @@ impl Raft {
 
     /// Returns whether this node received a message from a leader within an election timeout.
     pub fn has_leader(&self) -> bool {
-        self.leader_heard().is_some_and(|age| age <= self.0.options.timing.without_leader())
+        self.time_since_leader().is_some_and(|age| age <= self.0.options.timing.max_leaderless_time())
     }
 
     /// Returns the leader that this node knows.
@@ -331,14 +335,14 @@ impl Raft {
         metrics.last_quorum_acked.map(|acked| acked.elapsed())
     }
 
-    /// Returns notices of a new result of [`Raft::leading`] or [`Raft::leader`], and of a new membership.
-    pub fn changes(&self) -> Changes {
-        Changes { raft: self.clone(), all: self.all_changes(), seen: None }
+    /// Returns notices of a new result of [`Raft::leader_term`] or [`Raft::leader`], and of a new membership.
+    pub fn changes(&self) -> LeadershipWatcher {
+        LeadershipWatcher { raft: self.clone(), all: self.watch_metrics(), seen: None }
     }
 
     /// Returns notices of every change in openraft, which happens with each message.
-    pub(super) fn all_changes(&self) -> AllChanges {
-        AllChanges(self.0.openraft.metrics())
+    pub(super) fn watch_metrics(&self) -> MetricsWatcher {
+        MetricsWatcher(self.0.openraft.metrics())
     }
 
     pub fn data_dir(&self) -> &std::path::Path {
@@ -355,8 +359,8 @@ impl Raft {
     }
 
     /// Returns the durations of the log's writes and syncs.
-    pub fn syncs(&self) -> super::log::Figures {
-        self.0.log.syncs()
+    pub fn sync_latency(&self) -> super::log::LatencyStats {
+        self.0.log.sync_latency()
     }
 
     /// Returns the last entry that this node has received, committed or not.
@@ -366,7 +370,7 @@ impl Raft {
 
     /// Returns whether a log that ended at `end` contained the entry that is now at `index`. A leader of a later term
     /// may have replaced the old entry.
-    pub fn log_held(&self, end: Option<LogId>, index: u64) -> bool {
+    pub fn log_contained(&self, end: Option<LogId>, index: u64) -> bool {
         let term = self.0.log.term_at(index);
         end.is_some_and(|end| index <= end.index && term.is_none_or(|term| term <= end.leader_id.term))
     }
@@ -383,12 +387,12 @@ impl Raft {
 
     /// Returns the reason why this node's log, state or Raft has failed permanently, or `None` while they work.
     pub fn fault(&self) -> Option<String> {
-        self.0.log.fault().or_else(|| self.0.state.fault()).or_else(|| self.end())
+        self.0.log.fault().or_else(|| self.0.state.fault()).or_else(|| self.fatal_error())
     }
 
     /// Returns the error that has stopped openraft, such as an unreadable entry or snapshot, or `None` if the node
     /// was stopped normally.
-    fn end(&self) -> Option<String> {
+    fn fatal_error(&self) -> Option<String> {
         let metrics = self.0.openraft.metrics();
         let metrics = metrics.borrow_watched();
         match &metrics.running_state {
@@ -421,12 +425,12 @@ impl Raft {
         if self.has_members() {
             return Ok(());
         }
-        let me = self.member(address);
+        let me = self.own_member(address);
         let members = BTreeMap::from([(self.0.identity.incarnation(), me)]);
         self.0.openraft.initialize(members).await.map_err(|error| error.to_string())
     }
 
-    pub(super) fn member(&self, address: &str) -> Member {
+    pub(super) fn own_member(&self, address: &str) -> Member {
         let identity = &self.0.identity;
         Member { label: identity.label(), address: address.to_string(), public_key: identity.public_key() }
     }
@@ -532,20 +536,20 @@ fn membership_index(metrics: &RaftMetrics<TypeConfig>) -> u64 {
 }
 
 /// Notices of changes that matter outside Raft.
-pub struct Changes {
+pub struct LeadershipWatcher {
     raft: Raft,
-    all: AllChanges,
+    all: MetricsWatcher,
     seen: Option<(Option<u64>, Option<Incarnation>, u64)>,
 }
 
-impl Changes {
+impl LeadershipWatcher {
     /// Waits for the next change; the first call may return at once.
     pub async fn changed(&mut self) {
         loop {
             let is_faulted = self.raft.fault().is_some();
             let now = {
                 let metrics = self.all.0.borrow_watched();
-                let leading = if is_faulted { None } else { self.raft.leads_by(&metrics) };
+                let leading = if is_faulted { None } else { self.raft.leader_term_from(&metrics) };
                 (leading, metrics.current_leader, membership_index(&metrics))
             };
             if Some(now) != self.seen {
@@ -557,9 +561,9 @@ impl Changes {
     }
 }
 
-pub(super) struct AllChanges(openraft::type_config::alias::WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>);
+pub(super) struct MetricsWatcher(openraft::type_config::alias::WatchReceiverOf<TypeConfig, RaftMetrics<TypeConfig>>);
 
-impl AllChanges {
+impl MetricsWatcher {
     pub async fn changed(&mut self) {
         if self.0.changed().await.is_err() {
             std::future::pending::<()>().await;

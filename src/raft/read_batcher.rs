@@ -5,27 +5,27 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::oneshot;
 
-use super::read_index::{Answer, ReadIndexError};
+use super::read_index::{ReadIndexError, ReadIndexResult};
 
 /// Maximum number of times that other tasks may run before a confirmation begins.
 const TURNS_MAX: usize = 8;
 
 /// Collects callers that need a read index.
 #[derive(Clone, Default)]
-pub struct Batcher(Arc<Mutex<Waiting>>);
+pub struct ReadBatcher(Arc<Mutex<WaiterQueue>>);
 
 #[derive(Default)]
-struct Waiting {
+struct WaiterQueue {
     running: bool,
-    waiters: Vec<oneshot::Sender<Answer>>,
+    waiters: Vec<oneshot::Sender<ReadIndexResult>>,
 }
 
-impl Batcher {
+impl ReadBatcher {
     /// Returns a read index that `confirm` has obtained after this call began. One `confirm` serves many callers.
-    pub async fn get<F, Fut>(&self, confirm: F) -> Answer
+    pub async fn get<F, Fut>(&self, confirm: F) -> ReadIndexResult
     where
         F: Fn() -> Fut + Send + 'static,
-        Fut: Future<Output = Answer> + Send,
+        Fut: Future<Output = ReadIndexResult> + Send,
     {
         let (sender, receiver) = oneshot::channel();
         let start = {
@@ -43,12 +43,12 @@ impl Batcher {
     async fn run<F, Fut>(self, confirm: F)
     where
         F: Fn() -> Fut + Send + 'static,
-        Fut: Future<Output = Answer> + Send,
+        Fut: Future<Output = ReadIndexResult> + Send,
     {
         // If this task is aborted, the waiting callers get an error, and the next caller starts a new task.
-        let mut running = Running(Some(self.clone()));
+        let mut running = RunGuard(Some(self.clone()));
         loop {
-            self.gather().await;
+            self.gather_callers().await;
             let mut waiters = {
                 let mut waiting = self.lock();
                 if waiting.waiters.is_empty() {
@@ -71,7 +71,7 @@ impl Batcher {
 
     /// Lets other tasks run while that brings more callers: a confirmation costs every node more work than a request
     /// does.
-    async fn gather(&self) {
+    async fn gather_callers(&self) {
         let mut asking = 0;
         for _ in 0..TURNS_MAX {
             tokio::task::yield_now().await;
@@ -83,15 +83,15 @@ impl Batcher {
         }
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, Waiting> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, WaiterQueue> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// `None` once the task has ended normally.
-struct Running(Option<Batcher>);
+struct RunGuard(Option<ReadBatcher>);
 
-impl Drop for Running {
+impl Drop for RunGuard {
     fn drop(&mut self) {
         if let Some(batcher) = &self.0 {
             let mut waiting = batcher.lock();
@@ -111,7 +111,7 @@ mod tests {
 
     #[tokio::test]
     async fn callers_share_a_confirmation_that_began_after_their_calls() {
-        let batcher = Batcher::default();
+        let batcher = ReadBatcher::default();
         let (rounds, gate) = (Arc::new(AtomicU64::new(0)), Arc::new(Semaphore::new(0)));
         let confirm = {
             let (rounds, gate) = (Arc::clone(&rounds), Arc::clone(&gate));
@@ -146,7 +146,7 @@ mod tests {
     /// A caller that arrives when the task ends must get an answer too.
     #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
     async fn a_task_that_ends_drops_no_caller() {
-        let batcher = Batcher::default();
+        let batcher = ReadBatcher::default();
         let ask = |_| {
             let batcher = batcher.clone();
             tokio::spawn(async move {
@@ -160,11 +160,11 @@ mod tests {
         }
     }
 
-    /// The caller takes the lock directly after the task has released it. This is rare with [`Batcher::get`] alone.
+    /// The caller takes the lock directly after the task has released it. This is rare with [`ReadBatcher::get`] alone.
     #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn a_task_that_has_ended_leaves_the_next_caller_in_the_queue() {
         for _ in 0..300 {
-            let batcher = Batcher::default();
+            let batcher = ReadBatcher::default();
             batcher.lock().running = true;
             let task = tokio::spawn(batcher.clone().run(|| std::future::ready(Ok(1))));
             loop {

@@ -6,23 +6,23 @@ use std::time::Duration;
 use openraft::{RaftState, ReadPolicy};
 
 use super::Raft;
-use super::read_batcher::Batcher;
-use super::transport::Kind;
+use super::read_batcher::ReadBatcher;
+use super::transport::MessageKind;
 use super::types::TypeConfig;
-use crate::runtime::delay::{Wait, delay};
+use crate::runtime::delay::{DelayPoint, delay};
 
 /// The reason why there is no read index.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("no read index: {0}")]
 pub struct ReadIndexError(pub String);
 
-pub type Answer = Result<u64, ReadIndexError>;
+pub type ReadIndexResult = Result<u64, ReadIndexError>;
 
 /// What a node remembers to take read indexes.
 #[derive(Default)]
-pub(super) struct Reads {
-    batcher: Batcher,
-    reign: Mutex<Reign>,
+pub(super) struct ReadIndexState {
+    batcher: ReadBatcher,
+    floor: Mutex<ReadFloor>,
 }
 
 impl Raft {
@@ -33,11 +33,13 @@ impl Raft {
     /// If no leader can confirm this before a deadline.
     pub async fn read_index(&self) -> Result<u64, ReadIndexError> {
         let raft = self.clone();
-        delay(Wait::ReadIndex).await;
-        let index = self.inner().reads.batcher.get(move || raft.clone().confirm()).await?;
-        delay(Wait::ReadIndex).await;
-        let wait =
-            tokio::time::timeout(self.inner().options.timing.without_leader(), self.inner().state.wait_applied(index));
+        delay(DelayPoint::ReadIndex).await;
+        let index = self.inner().reads.batcher.get(move || raft.clone().confirm_read_index()).await?;
+        delay(DelayPoint::ReadIndex).await;
+        let wait = tokio::time::timeout(
+            self.inner().options.timing.max_leaderless_time(),
+            self.inner().state.wait_applied(index),
+        );
         match wait.await {
             Ok(Ok(())) => Ok(index),
             Ok(Err(error)) => Err(ReadIndexError(error.to_string())),
@@ -45,8 +47,8 @@ impl Raft {
         }
     }
 
-    async fn confirm(self) -> Answer {
-        let deadline = self.inner().options.timing.without_leader();
+    async fn confirm_read_index(self) -> ReadIndexResult {
+        let deadline = self.inner().options.timing.max_leaderless_time();
         match self.leader() {
             Some(leader) if leader == self.inner().identity.incarnation() => {
                 let confirmed = async {
@@ -61,7 +63,8 @@ impl Raft {
                 }
             }
             Some(leader) => {
-                let answer = self.inner().transport.call(leader, Kind::ReadIndex, bytes::Bytes::new(), deadline).await;
+                let answer =
+                    self.inner().transport.call(leader, MessageKind::ReadIndex, bytes::Bytes::new(), deadline).await;
                 let answer = answer.map_err(|error| ReadIndexError(error.to_string()))?;
                 let index = answer.as_ref().try_into().map_err(|_| ReadIndexError("a malformed answer".into()))?;
                 Ok(u64::from_be_bytes(index))
@@ -77,7 +80,7 @@ impl Raft {
         let own = self.inner().identity.incarnation();
         // A leader acknowledges only applied entries, so reads need not wait for entries that are committed but not
         // applied.
-        let seen = self.inner().state.seen();
+        let seen = self.inner().state.observed_index();
         let (tell, told) = tokio::sync::oneshot::channel();
         // This reads openraft's own state: its metrics may be outdated, and a quorum of former members proves nothing.
         let look = move |state: &RaftState<TypeConfig>| {
@@ -92,17 +95,17 @@ impl Raft {
         let floor = self
             .inner()
             .reads
-            .reign
+            .floor
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
             .floor(vote.leader_id.term, committed);
         let deadline = self.inner().options.timing.heartbeat;
-        self.inner().transport.is_followed(vote, &voters, deadline).await.then(|| seen.max(floor))
+        self.inner().transport.is_confirmed_by_quorum(vote, &voters, deadline).await.then(|| seen.max(floor))
     }
 
     /// Returns a read index for another node, once this node has applied it; only for the leader. So reads here
     /// include everything that the other node returns up to that index.
-    pub(super) async fn read_index_for_other(&self) -> Answer {
+    pub(super) async fn read_index_for_peer(&self) -> ReadIndexResult {
         let index = self.confirm_leadership().await?;
         if !crate::runtime::failpoint::mutant("standbys-ahead") {
             self.inner().state.wait_applied(index).await.map_err(|error| ReadIndexError(error.to_string()))?;
@@ -112,7 +115,7 @@ impl Raft {
 
     /// Returns an index that a quorum has confirmed after this call began; only for the leader. The followers also
     /// learn which entries are committed.
-    async fn confirm_leadership(&self) -> Answer {
+    async fn confirm_leadership(&self) -> ReadIndexResult {
         let read = self.inner().openraft.get_read_log_id(ReadPolicy::ReadIndex).await;
         let (read, _) = read.map_err(|error| ReadIndexError(error.to_string()))?;
         Ok(read.index())
@@ -121,7 +124,7 @@ impl Raft {
 
 /// The lowest index that reads at a leader must include.
 #[derive(Default)]
-struct Reign {
+struct ReadFloor {
     term: u64,
     /// An index that was committed in this term. Once this node has applied it, it has also applied everything that
     /// former leaders acknowledged.
@@ -134,11 +137,11 @@ struct Reign {
 /// cannot apply entries does not answer reads, and cannot miss that the cluster was sealed.
 const LAG_MAX: Duration = Duration::from_millis(100);
 
-impl Reign {
+impl ReadFloor {
     /// Returns the floor for this term and this committed index.
     fn floor(&mut self, term: u64, committed: u64) -> u64 {
         if self.term != term {
-            *self = Reign { term, floor: committed, next: None };
+            *self = ReadFloor { term, floor: committed, next: None };
         }
         let (next, since) = *self.next.get_or_insert_with(|| (committed, tokio::time::Instant::now()));
         if since.elapsed() >= LAG_MAX {
@@ -157,16 +160,16 @@ mod tests {
     use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
     use super::*;
-    use crate::raft::command::Body;
+    use crate::raft::command::CommandBody;
     use crate::raft::testing::setup_at;
-    use crate::raft::transport::testing::{TestNet, answering, enter};
+    use crate::raft::transport::testing::{TestNet, handler_from, join_test_cluster};
     use crate::runtime::Runtime;
     use crate::runtime::mem_disk::MemDisk;
 
     async fn start(net: &TestNet, label: &str) -> Raft {
         let runtime = Runtime { disk: MemDisk::new().disk(), ..net.runtime() };
         let raft = Raft::start(&runtime, setup_at(label, label)).await.expect("it starts");
-        enter(raft.identity()).await;
+        join_test_cluster(raft.identity()).await;
         raft
     }
 
@@ -188,24 +191,24 @@ mod tests {
         let net = TestNet::default();
         let (leader, follower) = (start(&net, "a").await, start(&net, "b").await);
         // Without its background tasks the follower starts no election.
-        follower.end_tasks();
+        follower.abort_tasks();
         leader.set_fit(true, true);
         leader.initialize("a:8201").await.unwrap();
         let id = follower.identity().incarnation();
-        retry("a learner", async || leader.add_learner(id, follower.member("b:8201")).await).await;
+        retry("a learner", async || leader.add_learner(id, follower.own_member("b:8201")).await).await;
         retry("a second voter", async || leader.promote(id, BTreeSet::new()).await).await;
-        let written = retry("a write", async || leader.propose(Body::Noop).await).await;
+        let written = retry("a write", async || leader.propose(CommandBody::Noop).await).await;
 
         // From now on the follower answers only the question about its vote, which has no commit index.
-        follower.transport().decline(Kind::Append);
-        let only_votes = answering(|_, body| {
+        follower.transport().decline(MessageKind::Append);
+        let only_votes = handler_from(|_, body| {
             let heartbeat: AppendEntriesRequest<TypeConfig> = postcard::from_bytes(body).unwrap();
             match heartbeat.leader_commit {
                 None => Ok(postcard::to_allocvec(&AppendEntriesResponse::<TypeConfig>::Success).unwrap()),
                 Some(_) => Err("Raft is busy".into()),
             }
         });
-        follower.transport().register(Kind::Heartbeat, only_votes);
+        follower.transport().register(MessageKind::Heartbeat, only_votes);
         let index = retry("a read index", async || leader.read_index().await).await;
         assert!(index >= written.index, "{index} is before the write at {}", written.index);
         leader.stop().await;

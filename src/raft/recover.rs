@@ -23,11 +23,11 @@ use openraft::{EntryPayload, Membership, RaftLogReader};
 use serde::{Deserialize, Serialize};
 
 use super::Raft;
-use super::command::{Batch, Body, Command, Write};
+use super::command::{Batch, Command, CommandBody, Write};
 use super::log::Log;
-use super::start::{self, Setup, StartError, Stored};
-use super::transport::{Kind, REMOVED, Transport};
-use super::types::{EndOf, Entry, Incarnation, LogId, Member, Vote};
+use super::start::{self, DataDir, Setup, StartError};
+use super::transport::{MessageKind, REMOVED, Transport};
+use super::types::{Entry, Incarnation, LogEndDisplay, LogId, Member, Vote};
 use crate::records::schema::{self, Kind as Record};
 use crate::records::{codec, plain};
 use crate::runtime::{Pool, Runtime};
@@ -51,7 +51,7 @@ const PAUSE: Duration = Duration::from_millis(250);
 
 /// The result of a recovery.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Recovered {
+pub enum RecoveryOutcome {
     /// This node is the only voter now.
     Done {
         /// Labels of the lost members, which were removed.
@@ -69,20 +69,20 @@ pub enum Recovered {
 
 /// An entry of the file `peers.json`.
 #[derive(Debug, Deserialize)]
-struct Listed {
+struct PeersFileEntry {
     id: String,
 }
 
 /// The answer of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Told {
+struct PeerReply {
     end: Option<LogId>,
     /// Whether the member is being recovered too.
     recovers: bool,
 }
 
 /// The cluster's membership and epoch, from the whole log, including entries that may not be committed.
-struct Latest {
+struct LatestMembership {
     membership: Membership<Incarnation, Member>,
     /// The state's epoch after the whole log has been applied.
     epoch: u64,
@@ -92,12 +92,12 @@ struct Latest {
 }
 
 /// Reports the end of this node's log to members that ask for it.
-pub(super) fn serve(transport: &Transport, log: &Log, recovers: bool) {
+pub(super) fn serve_log_end(transport: &Transport, log: &Log, recovers: bool) {
     let log = log.clone();
     transport.register(
-        Kind::LogEnd,
+        MessageKind::LogEnd,
         Arc::new(move |_, _| {
-            let told = Told { end: log.last(), recovers };
+            let told = PeerReply { end: log.last(), recovers };
             Box::pin(async move {
                 postcard::to_allocvec(&told).map(Bytes::from).map_err(|error| format!("the log's end: {error}"))
             })
@@ -106,11 +106,11 @@ pub(super) fn serve(transport: &Transport, log: &Log, recovers: bool) {
 }
 
 /// Runs the recovery if the data directory contains `peers.json`.
-pub(super) async fn if_asked(runtime: &Runtime, setup: &Setup) -> Result<(), StartError> {
+pub(super) async fn recover_if_requested(runtime: &Runtime, setup: &Setup) -> Result<(), StartError> {
     let path = setup.options.data_dir.join(PEERS);
     let failed = |error: &dyn std::fmt::Display| StartError::Recover(format!("{}: {error}", path.display()));
     let Some(file) = runtime.disk.read_if_exists(&path).await.map_err(|error| failed(&error))? else { return Ok(()) };
-    let listed: Vec<Listed> = serde_json::from_slice(&file).map_err(|error| failed(&error))?;
+    let listed: Vec<PeersFileEntry> = serde_json::from_slice(&file).map_err(|error| failed(&error))?;
     let (own, others): (Vec<_>, Vec<_>) = listed.into_iter().map(|one| one.id).partition(|id| *id == setup.label);
     if own.is_empty() {
         return Err(failed(&format!("it does not list this node, whose node_id is {:?}", setup.label)));
@@ -128,18 +128,18 @@ impl Raft {
     /// If the node is running, if there is a quorum or a longer log elsewhere, or if the data directory cannot be used.
     // The future is boxed so that this crate compiles it, and not the crate that awaits it.
     #[inline(never)]
-    pub fn recover<'a>(runtime: &'a Runtime, setup: &'a Setup) -> BoxFuture<'a, Result<Recovered, StartError>> {
+    pub fn recover<'a>(runtime: &'a Runtime, setup: &'a Setup) -> BoxFuture<'a, Result<RecoveryOutcome, StartError>> {
         Box::pin(Raft::lock_and_recover(runtime, setup))
     }
 
-    async fn lock_and_recover(runtime: &Runtime, setup: &Setup) -> Result<Recovered, StartError> {
-        let _lock = start::lock(runtime, &setup.options.data_dir).await?;
+    async fn lock_and_recover(runtime: &Runtime, setup: &Setup) -> Result<RecoveryOutcome, StartError> {
+        let _lock = start::lock_data_dir(runtime, &setup.options.data_dir).await?;
         recover(runtime, setup, &[]).await
     }
 }
 
-async fn recover(runtime: &Runtime, setup: &Setup, listed: &[String]) -> Result<Recovered, StartError> {
-    let mut stored = Stored::open(runtime, setup).await?;
+async fn recover(runtime: &Runtime, setup: &Setup, listed: &[String]) -> Result<RecoveryOutcome, StartError> {
+    let mut stored = DataDir::open(runtime, setup).await?;
     let recovered = recover_stored(runtime, setup, &mut stored, listed).await;
     stored.log.shutdown().await;
     // Closing a database waits for its threads, so it runs on another thread.
@@ -150,30 +150,30 @@ async fn recover(runtime: &Runtime, setup: &Setup, listed: &[String]) -> Result<
 async fn recover_stored(
     runtime: &Runtime,
     setup: &Setup,
-    stored: &mut Stored,
+    stored: &mut DataDir,
     listed: &[String],
-) -> Result<Recovered, StartError> {
+) -> Result<RecoveryOutcome, StartError> {
     let refused = |text: String| Err(StartError::Recover(text));
-    let latest = stored.latest().await.map_err(unreadable)?;
+    let latest = stored.latest_membership().await.map_err(unreadable_error)?;
     let own = stored.identity.incarnation();
     let voters: BTreeSet<Incarnation> = latest.membership.voter_ids().collect();
     if voters.is_empty() {
         return refused("this node belongs to no cluster, so there is nothing to recover".into());
     }
     if voters.iter().eq([&own]) {
-        return Ok(Recovered::Alone);
+        return Ok(RecoveryOutcome::Alone);
     }
     let others: BTreeMap<Incarnation, Member> =
         latest.membership.nodes().filter(|(id, _)| **id != own).map(|(id, member)| (*id, member.clone())).collect();
     // A node without a grant continues an interrupted attempt. It does not ask the other members again, because they
     // would no longer answer it.
     let (here, silent) = match stored.identity.cluster() {
-        Some(_) => survey(runtime, setup, stored, &others, listed).await?,
+        Some(_) => query_members(runtime, setup, stored, &others, listed).await?,
         None => (BTreeMap::new(), None),
     };
     let answering = voters.iter().filter(|id| **id == own || here.contains_key(*id)).count();
     if answering * 2 > voters.len() {
-        return Ok(Recovered::Quorum);
+        return Ok(RecoveryOutcome::Quorum);
     }
     if let Some(label) = silent {
         return refused(format!(
@@ -186,54 +186,54 @@ async fn recover_stored(
     if let Some((id, told)) = ahead.max_by_key(|(id, told)| (told.end, **id)) {
         let label = others.get(id).map_or_else(String::new, |member| member.label.clone());
         return match told.recovers {
-            true => Ok(Recovered::Elsewhere { label }),
+            true => Ok(RecoveryOutcome::Elsewhere { label }),
             false => refused(format!(
                 "{label} has a longer log (up to {}, here up to {}). Stop {label} and run the recovery there",
-                EndOf(told.end),
-                EndOf(end)
+                LogEndDisplay(told.end),
+                LogEndDisplay(end)
             )),
         };
     }
     let (kept, gone): (BTreeMap<_, _>, BTreeMap<_, _>) = others.into_iter().partition(|(id, _)| here.contains_key(id));
     let labels =
         |members: &BTreeMap<Incarnation, Member>| members.values().map(|member| member.label.clone()).collect();
-    let recovered = Recovered::Done { removed: labels(&gone), kept: labels(&kept) };
+    let recovered = RecoveryOutcome::Done { removed: labels(&gone), kept: labels(&kept) };
     let before = Member { label: setup.label.clone(), public_key: stored.identity.public_key(), ..Member::default() };
     // The identity is reset first: if the node stops here it has no grant, and the next attempt continues from there.
     stored.identity.reset().await?;
     let gone = gone.into_iter().chain([(own, before)]).collect();
     stored
-        .write(&setup.advertise, latest.or_epoch.into_iter().chain([latest.epoch]).collect(), kept, gone)
+        .append_membership(&setup.advertise, latest.or_epoch.into_iter().chain([latest.epoch]).collect(), kept, gone)
         .await
-        .map_err(unreadable)?;
+        .map_err(unreadable_error)?;
     Ok(recovered)
 }
 
 /// Asks the other members for the ends of their logs. Only the member itself can answer that. Also returns a member
 /// that is running but does not answer, such as one that runs release 9ed32c6.
-async fn survey(
+async fn query_members(
     runtime: &Runtime,
     setup: &Setup,
-    stored: &Stored,
+    stored: &DataDir,
     others: &BTreeMap<Incarnation, Member>,
     listed: &[String],
-) -> Result<(BTreeMap<Incarnation, Told>, Option<String>), StartError> {
+) -> Result<(BTreeMap<Incarnation, PeerReply>, Option<String>), StartError> {
     let refused = |text: String| Err(StartError::Recover(text));
     if let Some(unknown) = listed.iter().find(|id| !others.values().any(|member| member.label == **id)) {
         return refused(format!("{PEERS} lists {unknown:?}, which is not a member"));
     }
-    let listeners = start::bind(runtime, setup.listen.clone()).await?;
+    let listeners = start::bind_cluster_port(runtime, setup.listen.clone()).await?;
     let identity = stored.identity.clone();
     let transport = Transport::start(runtime, identity, listeners, &setup.advertise, setup.transport.clone()).await;
     let transport = transport.map_err(StartError::Transport)?;
-    transport.set_log_facts(stored.log.found().1, stored.log.last());
+    transport.set_log_facts(stored.log.recovered_position().1, stored.log.last());
     transport.set_members(others.clone());
-    serve(&transport, &stored.log, true);
+    serve_log_end(&transport, &stored.log, true);
     let began = runtime.clock.boot();
-    let mut here: BTreeMap<Incarnation, Told> = BTreeMap::new();
+    let mut here: BTreeMap<Incarnation, PeerReply> = BTreeMap::new();
     let missing = loop {
         let absent = others.keys().filter(|id| !here.contains_key(*id));
-        let asked = futures_util::future::join_all(absent.map(|id| ask(&transport, *id))).await;
+        let asked = futures_util::future::join_all(absent.map(|id| query_log_end(&transport, *id))).await;
         here.extend(asked.into_iter().flatten());
         let is_missing =
             |(id, member): &(&Incarnation, &Member)| !here.contains_key(*id) && listed.contains(&member.label);
@@ -262,29 +262,29 @@ async fn survey(
     }
 }
 
-async fn ask(transport: &Transport, member: Incarnation) -> Option<(Incarnation, Told)> {
-    let answer = transport.call(member, Kind::LogEnd, Bytes::new(), DEADLINE).await.ok()?;
+async fn query_log_end(transport: &Transport, member: Incarnation) -> Option<(Incarnation, PeerReply)> {
+    let answer = transport.call(member, MessageKind::LogEnd, Bytes::new(), DEADLINE).await.ok()?;
     Some((member, postcard::from_bytes(&answer).ok()?))
 }
 
-impl Stored {
-    async fn latest(&mut self) -> io::Result<Latest> {
+impl DataDir {
+    async fn latest_membership(&mut self) -> io::Result<LatestMembership> {
         let (applied, membership) = self.machine.applied_state().await?;
         let mut latest =
-            Latest { membership: membership.membership().clone(), epoch: self.state.epoch(), or_epoch: None };
+            LatestMembership { membership: membership.membership().clone(), epoch: self.state.epoch(), or_epoch: None };
         let end = self.log.last().map_or(0, |id| id.index + 1);
         let mut next = applied.map_or(0, |id| id.index + 1);
         while next < end {
             let entries = self.log.limited_get_log_entries(next, end).await?;
             let Some(last) = entries.last() else { break };
             next = last.log_id.index + 1;
-            entries.into_iter().for_each(|entry| latest.take(entry));
+            entries.into_iter().for_each(|entry| latest.apply_entry(entry));
         }
         Ok(latest)
     }
 
     /// Appends the new membership, in a new term, and then the list of lost members for each possible epoch.
-    async fn write(
+    async fn append_membership(
         &mut self,
         address: &str,
         epochs: Vec<u64>,
@@ -297,10 +297,10 @@ impl Stored {
         let membership = Membership::new(vec![BTreeSet::from([own])], nodes).map_err(io::Error::other)?;
         let removals = gone.into_iter().map(|(id, Member { label, public_key, .. })| Write::Put {
             key: schema::key(Record::Removed, &id.to_be_bytes()),
-            value: codec::encode(&plain::Removed { label, public_key }),
+            value: codec::encode(&plain::RemovedMember { label, public_key }),
         });
         let writes: Vec<Write> = removals.collect();
-        let (last, (_, voted)) = (self.log.last(), self.log.found());
+        let (last, (_, voted)) = (self.log.last(), self.log.recovered_position());
         let term = voted.max(last.map_or(0, |id| id.leader_id.term)) + 1;
         self.log.save_vote(&Vote::from_leader_id(LeaderId { term, voted_for: own }, false)).await?;
         let first = last.map_or(0, |id| id.index + 1);
@@ -309,7 +309,7 @@ impl Stored {
         let mut end = first;
         for epoch in epochs {
             end += 1;
-            let removal = Body::Batch(Batch { epoch, writes: writes.clone(), ..Batch::default() });
+            let removal = CommandBody::Batch(Batch { epoch, writes: writes.clone(), ..Batch::default() });
             entries.push(Entry::new(id(end), EntryPayload::Normal(Command::encode(&removal))));
         }
         self.log.append(entries, IOFlushed::noop()).await?;
@@ -317,14 +317,14 @@ impl Stored {
     }
 }
 
-impl Latest {
-    fn take(&mut self, entry: Entry) {
+impl LatestMembership {
+    fn apply_entry(&mut self, entry: Entry) {
         match entry.payload {
             EntryPayload::Membership(membership) => self.membership = membership,
-            EntryPayload::Normal(command) if command.restores() => {
+            EntryPayload::Normal(command) if command.replaces_state() => {
                 // A restore that was proposed in another epoch does nothing.
                 if let Some(body) = command.decode().ok().filter(|body| body.epoch() == Some(self.epoch)) {
-                    self.or_epoch = matches!(body, Body::Adopt(_)).then_some(self.epoch);
+                    self.or_epoch = matches!(body, CommandBody::Adopt(_)).then_some(self.epoch);
                     self.epoch += 1;
                 }
             }
@@ -333,31 +333,31 @@ impl Latest {
     }
 }
 
-fn unreadable(error: io::Error) -> StartError {
+fn unreadable_error(error: io::Error) -> StartError {
     StartError::Recover(error.to_string())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::raft::restore::Staged;
-    use crate::raft::sites::{Adopt, Position, SiteWrites};
+    use crate::raft::restore::StagedFile;
+    use crate::raft::sites::{InstallCopy, Position, SiteWrites};
     use crate::raft::state::SetHash;
-    use crate::raft::testing::{cluster, until};
+    use crate::raft::testing::{cluster, wait_until};
     use crate::runtime::UnixTime;
 
     #[tokio::test(start_paused = true)]
     async fn a_running_quorum_prevents_a_recovery() {
         let [_a, _b, c] = cluster().await;
         c.raft.stop().await;
-        assert_eq!(Raft::recover(&c.runtime, &c.setup).await.unwrap(), Recovered::Quorum);
+        assert_eq!(Raft::recover(&c.runtime, &c.setup).await.unwrap(), RecoveryOutcome::Quorum);
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_running_member_with_a_longer_log_prevents_a_recovery() {
         let [a, b, c, d] = cluster().await;
         b.raft.stop().await;
-        a.raft.propose(Body::Noop).await.unwrap();
+        a.raft.propose(CommandBody::Noop).await.unwrap();
         c.raft.stop().await;
         d.raft.stop().await;
         let refused = Raft::recover(&b.runtime, &b.setup).await.unwrap_err();
@@ -373,23 +373,23 @@ mod tests {
         let path = a.setup.options.data_dir.join(PEERS);
         a.runtime.disk.replace(&path, r#"[{"id": "a"}]"#.into()).await.unwrap();
         let raft = Raft::start(&a.runtime, a.setup.clone()).await.unwrap();
-        until("it is the only voter", || raft.is_voter() && raft.is_alone()).await;
+        wait_until("it is the only voter", || raft.is_voter() && raft.is_alone()).await;
         assert_eq!(a.memory.bytes(&path), None);
     }
 
     #[test]
     fn only_a_copy_of_the_primary_leaves_the_epoch_in_doubt() {
-        let file = Staged { hash: [7; 32], len: 9 };
-        let restore = |epoch| Body::Restore { epoch, file, foreign: false };
+        let file = StagedFile { hash: [7; 32], len: 9 };
+        let restore = |epoch| CommandBody::Restore { epoch, file, foreign: false };
         let copy = |epoch| {
             let at = Position { reign: 1, term: 1, index: 1 };
             let site = SiteWrites { before: SetHash::default(), writes: Vec::new() };
-            Body::Adopt(Box::new(Adopt { epoch, turn: 0, file, at, current_at: UnixTime(1), site }))
+            CommandBody::Adopt(Box::new(InstallCopy { epoch, turn: 0, file, at, current_at: UnixTime(1), site }))
         };
-        let mut latest = Latest { membership: Membership::default(), epoch: 4, or_epoch: None };
-        let mut epochs_after = |body: Body| {
+        let mut latest = LatestMembership { membership: Membership::default(), epoch: 4, or_epoch: None };
+        let mut epochs_after = |body: CommandBody| {
             let id = LogId { leader_id: 1_u64.into(), index: 1 };
-            latest.take(Entry::new(id, EntryPayload::Normal(Command::encode(&body))));
+            latest.apply_entry(Entry::new(id, EntryPayload::Normal(Command::encode(&body))));
             (latest.epoch, latest.or_epoch)
         };
         assert_eq!(epochs_after(restore(4)), (5, None));

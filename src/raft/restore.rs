@@ -15,19 +15,19 @@ use futures_util::stream::FuturesUnordered;
 use serde::{Deserialize, Serialize};
 
 use super::Raft;
-use super::command::{Applied, Body, Outcome};
+use super::command::{ApplyResult, CommandBody, Outcome};
 use super::node::ProposeError;
-use super::transport::{CallError, Kind, Transport};
+use super::transport::{CallError, MessageKind, Transport};
 use super::types::Incarnation;
 use super::version::RESTORES;
 use crate::limits::DISK_RESERVE;
 use crate::runtime::delay::hold_point;
-use crate::runtime::disk::{Disk, File, Open};
+use crate::runtime::disk::{Disk, File, FileOptions};
 use crate::runtime::failpoint::mark;
 
 /// A file of keys and values in the directory of restores. [`crate::archive::pairs`] writes it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Staged {
+pub struct StagedFile {
     /// BLAKE3 hash of the content; also the file's name.
     pub hash: [u8; 32],
     /// Length in bytes.
@@ -36,18 +36,18 @@ pub struct Staged {
 
 /// Requests to a member.
 #[derive(Debug, Serialize, Deserialize)]
-enum Ask {
+enum RestoreRequest {
     /// Return the bytes of a file from `offset` on.
-    Read { file: Staged, offset: u64 },
+    Read { file: StagedFile, offset: u64 },
     /// Fetch this file from the asking node, and answer when it is durable.
-    Fetch(Staged),
+    Fetch(StagedFile),
     /// Make this file, which the asking node has, the state of the cluster. If the answer contains a text, the
     /// outcome is unknown, and the text is the reason.
-    Restore { file: Staged, foreign: bool },
+    Restore { file: StagedFile, foreign: bool },
 }
 
 /// Fetches a file; a restore waits for it. The returned file stays readable even if its name is removed meanwhile.
-pub type Fetch = Arc<dyn Fn(Staged) -> BoxFuture<'static, io::Result<File>> + Send + Sync>;
+pub type FileFetcher = Arc<dyn Fn(StagedFile) -> BoxFuture<'static, io::Result<File>> + Send + Sync>;
 
 /// Number of bytes in one read or write.
 const PIECE: usize = 1 << 20;
@@ -64,7 +64,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 /// Number of failed attempts after which the file counts as lost.
 const ROUNDS: u32 = 60;
 
-impl Staged {
+impl StagedFile {
     /// Returns the path of the file in a data directory.
     pub fn path(&self, data_dir: &Path) -> PathBuf {
         data_dir.join(DIRECTORY).join(hex::encode(self.hash))
@@ -72,7 +72,7 @@ impl Staged {
 }
 
 /// A file that is being written.
-pub struct Incoming {
+pub struct IncomingFile {
     disk: Disk,
     data_dir: PathBuf,
     path: PathBuf,
@@ -82,12 +82,12 @@ pub struct Incoming {
     buffer: BytesMut,
 }
 
-impl Incoming {
+impl IncomingFile {
     /// Creates a file. `name` distinguishes it from other files that are being written.
     ///
     /// # Errors
     /// If the disk fails, or has too little space.
-    pub async fn begin(disk: &Disk, data_dir: &Path, name: u64, len: u64) -> io::Result<Incoming> {
+    pub async fn begin(disk: &Disk, data_dir: &Path, name: u64, len: u64) -> io::Result<IncomingFile> {
         let directory = data_dir.join(DIRECTORY);
         disk.create_dir_all(&directory).await?;
         disk.sync_dir(data_dir).await?;
@@ -100,21 +100,29 @@ impl Incoming {
             return Err(io::Error::new(io::ErrorKind::StorageFull, text));
         }
         let path = directory.join(format!("{name:016x}{UNFINISHED}"));
-        let file = disk.open(&path, Open { truncate: true, ..Open::WRITE }).await?;
+        let file = disk.open(&path, FileOptions { truncate: true, ..FileOptions::WRITE }).await?;
         let (disk, data_dir) = (disk.clone(), data_dir.to_path_buf());
-        Ok(Incoming { disk, data_dir, path, file, hasher: blake3::Hasher::new(), offset: 0, buffer: BytesMut::new() })
+        Ok(IncomingFile {
+            disk,
+            data_dir,
+            path,
+            file,
+            hasher: blake3::Hasher::new(),
+            offset: 0,
+            buffer: BytesMut::new(),
+        })
     }
 
     pub async fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         self.buffer.extend_from_slice(bytes);
         while self.buffer.len() >= PIECE {
             let piece = self.buffer.split_to(PIECE).freeze();
-            self.put(piece).await?;
+            self.write_piece(piece).await?;
         }
         Ok(())
     }
 
-    async fn put(&mut self, piece: Bytes) -> io::Result<()> {
+    async fn write_piece(&mut self, piece: Bytes) -> io::Result<()> {
         self.hasher.update(&piece);
         let written = piece.len() as u64;
         self.file.write_at(self.offset, piece).await?;
@@ -123,13 +131,13 @@ impl Incoming {
     }
 
     /// Syncs the file and renames it to its hash.
-    pub async fn finish(mut self) -> io::Result<Staged> {
+    pub async fn finish(mut self) -> io::Result<StagedFile> {
         let rest = self.buffer.split().freeze();
         if !rest.is_empty() {
-            self.put(rest).await?;
+            self.write_piece(rest).await?;
         }
         self.file.sync().await?;
-        let staged = Staged { hash: *self.hasher.finalize().as_bytes(), len: self.offset };
+        let staged = StagedFile { hash: *self.hasher.finalize().as_bytes(), len: self.offset };
         self.disk.rename(&self.path, &staged.path(&self.data_dir)).await?;
         self.disk.sync_dir(&self.data_dir.join(DIRECTORY)).await?;
         Ok(staged)
@@ -143,7 +151,7 @@ impl Incoming {
 
 /// Removes unfinished files at a start. With `all`, also removes finished ones, which is allowed once no log entry
 /// can refer to them.
-pub(super) async fn sweep(disk: &Disk, data_dir: &Path, all: bool) {
+pub(super) async fn remove_staged_files(disk: &Disk, data_dir: &Path, all: bool) {
     let directory = data_dir.join(DIRECTORY);
     for entry in disk.list(&directory).await.unwrap_or_default() {
         if all || entry.name.ends_with(UNFINISHED) {
@@ -154,21 +162,21 @@ pub(super) async fn sweep(disk: &Disk, data_dir: &Path, all: bool) {
 }
 
 /// Returns the function that the state machine calls to get a file: it asks all members until one sends the file.
-pub(super) fn fetch(transport: &Transport, disk: &Disk, data_dir: &Path) -> Fetch {
+pub(super) fn build_fetcher(transport: &Transport, disk: &Disk, data_dir: &Path) -> FileFetcher {
     let (transport, disk, data_dir) = (transport.clone(), disk.clone(), data_dir.to_path_buf());
     Arc::new(move |file| {
         let (transport, disk, data_dir) = (transport.clone(), disk.clone(), data_dir.clone());
         Box::pin(async move {
             let mut rounds = 0;
             while rounds < ROUNDS {
-                if let Ok(opened) = disk.open(&file.path(&data_dir), Open::READ).await {
+                if let Ok(opened) = disk.open(&file.path(&data_dir), FileOptions::READ).await {
                     return Ok(opened);
                 }
                 let peers = transport.peers();
                 for peer in peers.iter().filter(|peer| peer.connected) {
                     let fetched = fetch_from(&transport, &disk, &data_dir, peer.incarnation, file, 1).await;
                     let opened = match fetched {
-                        Ok(()) => disk.open(&file.path(&data_dir), Open::READ).await,
+                        Ok(()) => disk.open(&file.path(&data_dir), FileOptions::READ).await,
                         Err(error) => Err(error),
                     };
                     match opened {
@@ -192,8 +200,8 @@ pub(super) fn fetch(transport: &Transport, disk: &Disk, data_dir: &Path) -> Fetc
     })
 }
 
-async fn is_here(disk: &Disk, data_dir: &Path, file: &Staged) -> bool {
-    disk.open(&file.path(data_dir), Open::READ).await.is_ok()
+async fn has_file(disk: &Disk, data_dir: &Path, file: &StagedFile) -> bool {
+    disk.open(&file.path(data_dir), FileOptions::READ).await.is_ok()
 }
 
 async fn fetch_from(
@@ -201,17 +209,17 @@ async fn fetch_from(
     disk: &Disk,
     data_dir: &Path,
     from: Incarnation,
-    file: Staged,
+    file: StagedFile,
     by: u64,
 ) -> io::Result<()> {
-    if is_here(disk, data_dir, &file).await {
+    if has_file(disk, data_dir, &file).await {
         return Ok(());
     }
-    let mut incoming: Option<Incoming> = None;
+    let mut incoming: Option<IncomingFile> = None;
     let mut offset = 0;
     loop {
-        let ask = encode(&Ask::Read { file, offset });
-        let piece = transport.call(from, Kind::Restore, ask, PIECE_DEADLINE).await.map_err(io::Error::other)?;
+        let ask = encode(&RestoreRequest::Read { file, offset });
+        let piece = transport.call(from, MessageKind::Restore, ask, PIECE_DEADLINE).await.map_err(io::Error::other)?;
         let writing = match &mut incoming {
             Some(writing) => writing,
             // Only now is it certain that the other member has the file.
@@ -219,7 +227,7 @@ async fn fetch_from(
                 // Two tasks may fetch the file at the same time: one that applies the restore, and one that works for
                 // another member.
                 let name = u64::from_le_bytes(std::array::from_fn(|at| file.hash[at])) ^ by;
-                incoming.insert(Incoming::begin(disk, data_dir, name, file.len).await?)
+                incoming.insert(IncomingFile::begin(disk, data_dir, name, file.len).await?)
             }
         };
         writing.write(&piece).await?;
@@ -243,32 +251,32 @@ impl Raft {
     pub(super) fn serve_restores(&self) {
         let raft = self.clone();
         self.transport().register(
-            Kind::Restore,
+            MessageKind::Restore,
             Arc::new(move |peer, body| {
                 let raft = raft.clone();
                 Box::pin(async move {
                     let ask = postcard::from_bytes(&body).map_err(|error| format!("a malformed request: {error}"))?;
-                    raft.answer(peer.incarnation, ask).await
+                    raft.handle_restore_request(peer.incarnation, ask).await
                 })
             }),
         );
     }
 
-    async fn answer(&self, peer: Incarnation, ask: Ask) -> Result<Bytes, String> {
+    async fn handle_restore_request(&self, peer: Incarnation, ask: RestoreRequest) -> Result<Bytes, String> {
         let (disk, data_dir) = (self.disk(), self.data_dir());
         match ask {
-            Ask::Read { file, offset } => {
+            RestoreRequest::Read { file, offset } => {
                 let read = async {
-                    let opened = disk.open(&file.path(data_dir), Open::READ).await?;
+                    let opened = disk.open(&file.path(data_dir), FileOptions::READ).await?;
                     let left = usize::try_from(file.len.saturating_sub(offset)).unwrap_or(usize::MAX);
                     opened.read_at(offset, left.min(PIECE)).await
                 };
                 read.await.map_err(|error| error.to_string())
             }
-            Ask::Fetch(file) => self.fetch_for(peer, file).await.map(|()| Bytes::new()),
-            Ask::Restore { file, foreign } => {
-                self.fetch_for(peer, file).await?;
-                match self.restore_here(file, foreign).await {
+            RestoreRequest::Fetch(file) => self.fetch_from_peer(peer, file).await.map(|()| Bytes::new()),
+            RestoreRequest::Restore { file, foreign } => {
+                self.fetch_from_peer(peer, file).await?;
+                match self.restore_as_leader(file, foreign).await {
                     Ok(()) => Ok(Bytes::new()),
                     // This is not a refusal: the command may still be applied, and then the file is needed.
                     Err(ProposeError::Unknown(reason)) => Ok(reason.into()),
@@ -278,7 +286,7 @@ impl Raft {
         }
     }
 
-    async fn fetch_for(&self, peer: Incarnation, file: Staged) -> Result<(), String> {
+    async fn fetch_from_peer(&self, peer: Incarnation, file: StagedFile) -> Result<(), String> {
         let _one_at_a_time = self.inner().locks.fetching.lock().await;
         let fetched = fetch_from(self.transport(), self.disk(), self.data_dir(), peer, file, 0).await;
         fetched.map_err(|error| error.to_string())
@@ -289,13 +297,18 @@ impl Raft {
     ///
     /// # Errors
     /// See [`ProposeError`].
-    pub async fn restore(&self, file: Staged, foreign: bool) -> Result<(), ProposeError> {
-        if self.leading().is_some() {
-            return self.restore_here(file, foreign).await;
+    pub async fn restore(&self, file: StagedFile, foreign: bool) -> Result<(), ProposeError> {
+        if self.leader_term().is_some() {
+            return self.restore_as_leader(file, foreign).await;
         }
         let own = self.identity().incarnation();
         let leader = self.leader().filter(|leader| *leader != own).ok_or(ProposeError::NotLeader)?;
-        let asked = self.transport().call(leader, Kind::Restore, encode(&Ask::Restore { file, foreign }), DEADLINE);
+        let asked = self.transport().call(
+            leader,
+            MessageKind::Restore,
+            encode(&RestoreRequest::Restore { file, foreign }),
+            DEADLINE,
+        );
         match asked.await {
             Ok(reason) if reason.is_empty() => Ok(()),
             Ok(reason) => Err(ProposeError::Unknown(String::from_utf8_lossy(&reason).into_owned())),
@@ -304,7 +317,7 @@ impl Raft {
         }
     }
 
-    async fn restore_here(&self, file: Staged, foreign: bool) -> Result<(), ProposeError> {
+    async fn restore_as_leader(&self, file: StagedFile, foreign: bool) -> Result<(), ProposeError> {
         if self.cluster_version() < RESTORES {
             return Err(ProposeError::Refused(
                 "some nodes of the cluster run a release that cannot restore snapshots".into(),
@@ -313,14 +326,14 @@ impl Raft {
         self.can_write()?;
         // Prevents the removal of files meanwhile.
         let _one_at_a_time = self.inner().locks.restoring.lock().await;
-        self.stage(file).await?;
+        self.stage_on_quorum(file).await?;
         // A committed restore must be applied: without the file this node could never start again.
-        if !is_here(self.disk(), self.data_dir(), &file).await {
+        if !has_file(self.disk(), self.data_dir(), &file).await {
             return Err(ProposeError::Refused("the snapshot is no longer on this node's disk: send it again".into()));
         }
         let epoch = self.state().epoch();
         hold_point("restore").await;
-        match self.propose_within(Body::Restore { epoch, file, foreign }, false, DEADLINE).await?.outcome {
+        match self.propose_within(CommandBody::Restore { epoch, file, foreign }, false, DEADLINE).await?.outcome {
             Outcome::Done { .. } => Ok(()),
             Outcome::Conflict { .. } => {
                 mark("restored-twice");
@@ -331,19 +344,19 @@ impl Raft {
     }
 
     /// Makes a local file the shared records of this secondary, whose leader this node is. `command` makes the
-    /// [`Body::Adopt`] when a quorum has the file. Returns whether its checks held.
+    /// [`CommandBody::Adopt`] when a quorum has the file. Returns whether its checks held.
     ///
     /// # Errors
     /// See [`ProposeError`], and the errors of `command`.
-    pub async fn adopt<E: From<ProposeError>>(
+    pub async fn install_copy<E: From<ProposeError>>(
         &self,
-        file: Staged,
-        command: impl Future<Output = Result<Body, E>>,
+        file: StagedFile,
+        command: impl Future<Output = Result<CommandBody, E>>,
     ) -> Result<bool, E> {
         self.can_write()?;
         let _one_at_a_time = self.inner().locks.restoring.lock().await;
-        self.stage(file).await?;
-        if !is_here(self.disk(), self.data_dir(), &file).await {
+        self.stage_on_quorum(file).await?;
+        if !has_file(self.disk(), self.data_dir(), &file).await {
             return Err(ProposeError::Refused("the copy is no longer on this node's disk".into()).into());
         }
         let applied = self.propose_within(command.await?, false, DEADLINE).await?;
@@ -352,7 +365,7 @@ impl Raft {
 
     /// Makes the other members fetch a file, and returns when a majority of all voters has it. The remaining members
     /// continue to fetch it.
-    async fn stage(&self, file: Staged) -> Result<(), ProposeError> {
+    async fn stage_on_quorum(&self, file: StagedFile) -> Result<(), ProposeError> {
         let own = self.identity().incarnation();
         let members = self.members();
         let voters = members.iter().filter(|member| member.voter).count();
@@ -363,7 +376,8 @@ impl Raft {
                 let label = member.label.clone();
                 // Members continue to fetch the file after this function has returned.
                 tokio::spawn(async move {
-                    let fetched = transport.call(id, Kind::Restore, encode(&Ask::Fetch(file)), DEADLINE).await;
+                    let fetched =
+                        transport.call(id, MessageKind::Restore, encode(&RestoreRequest::Fetch(file)), DEADLINE).await;
                     (label, voter, fetched.map(drop))
                 })
             })
@@ -386,11 +400,11 @@ impl Raft {
 }
 
 /// Returns the result of an applied restore.
-pub(super) fn done(index: u64) -> Applied {
-    Applied { index, outcome: Outcome::Done { more: false } }
+pub(super) fn restore_result(index: u64) -> ApplyResult {
+    ApplyResult { index, outcome: Outcome::Done { more: false } }
 }
 
-fn encode(ask: &Ask) -> Bytes {
+fn encode(ask: &RestoreRequest) -> Bytes {
     postcard::to_allocvec(ask).expect("a question always encodes").into()
 }
 
@@ -425,7 +439,7 @@ impl Raft {
     }
 
     /// Removes a file that will not be restored.
-    pub async fn discard(&self, file: &Staged) {
+    pub async fn discard(&self, file: &StagedFile) {
         // The next start removes the file if this fails.
         let _ = self.disk().remove(&file.path(self.data_dir())).await;
     }
@@ -449,10 +463,11 @@ mod tests {
         let runtime = Runtime { disk: MemDisk::new().disk(), ..Runtime::real() };
         let raft = Raft::start(&runtime, setup()).await.expect("it starts");
         raft.initialize("a:8201").await.expect("a cluster of one");
-        while raft.propose(Body::ClusterVersion { epoch: 0, version: RESTORES }).await.is_err() {
+        while raft.propose(CommandBody::ClusterVersion { epoch: 0, version: RESTORES }).await.is_err() {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        let refused = raft.restore(Staged { hash: [7; 32], len: 9 }, false).await.expect_err("the file does not exist");
+        let refused =
+            raft.restore(StagedFile { hash: [7; 32], len: 9 }, false).await.expect_err("the file does not exist");
         assert!(refused.to_string().contains("send it again"), "{refused}");
         assert_eq!(raft.state().epoch(), 0);
         raft.stop().await;
@@ -461,10 +476,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_leader_reports_a_damaged_file_of_a_follower() {
         let [a, b] = cluster().await;
-        let mut incoming = Incoming::begin(b.raft.disk(), b.raft.data_dir(), 1, 0).await.unwrap();
+        let mut incoming = IncomingFile::begin(b.raft.disk(), b.raft.data_dir(), 1, 0).await.unwrap();
         incoming.write(b"a state").await.unwrap();
         let file = incoming.finish().await.unwrap();
-        b.memory.rot(&file.path(b.raft.data_dir()), 0, 1).unwrap();
+        b.memory.flip_bits(&file.path(b.raft.data_dir()), 0, 1).unwrap();
         let refused = b.raft.restore(file, false).await.unwrap_err();
         assert!(matches!(&refused, ProposeError::Refused(reason) if reason.contains("is damaged")), "{refused:?}");
         assert_eq!(a.raft.state().epoch(), 0);

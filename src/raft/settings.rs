@@ -28,7 +28,7 @@ impl Timing {
     }
 
     /// Returns the longest time after which a follower without a leader has started an election.
-    pub fn without_leader(&self) -> Duration {
+    pub fn max_leaderless_time(&self) -> Duration {
         self.election_max * 2
     }
 }
@@ -86,6 +86,6 @@ mod tests {
 
     #[test]
     fn a_follower_starts_an_election_within_a_second_at_multiplier_one() {
-        assert!(Timing::new(1).without_leader() <= Duration::from_millis(600));
+        assert!(Timing::new(1).max_leaderless_time() <= Duration::from_millis(600));
     }
 }

@@ -13,16 +13,16 @@ use super::Raft;
 use super::identity::{IDENTITY_FILE, Identity, IdentityError};
 use super::log::{self, Log};
 use super::node::{OpenRaft, Options};
-use super::trace_events;
 use super::recover;
 use super::restore;
 use super::settings;
 use super::state::{EngineKind, OpenError, State};
 use super::state_machine::{self, LogSync, StateMachine};
-use super::transport::{Kind, Transport, TransportConfig};
-use super::types::EndOf;
+use super::trace_events;
+use super::transport::{MessageKind, Transport, TransportConfig};
+use super::types::LogEndDisplay;
 use super::version;
-use crate::runtime::disk::Lock;
+use crate::runtime::disk::FileLock;
 use crate::runtime::{Listener, Runtime, raft_rt};
 
 /// The settings that a node's Raft is started with.
@@ -94,7 +94,7 @@ pub enum StartError {
 }
 
 /// The content of a data directory.
-pub(super) struct Stored {
+pub(super) struct DataDir {
     pub(super) identity: Identity,
     pub(super) log: Log,
     pub(super) machine: StateMachine,
@@ -116,57 +116,57 @@ impl Raft {
     async fn open_and_start(runtime: &Runtime, setup: Setup) -> Result<Raft, StartError> {
         // The directory must be locked before the log is read: an incomplete write at the end of the log may belong to
         // another running process.
-        let lock = lock(runtime, &setup.options.data_dir).await?;
-        recover::if_asked(runtime, &setup).await?;
-        let Stored { identity, log, mut machine, state, version } = Stored::open(runtime, &setup).await?;
+        let lock = lock_data_dir(runtime, &setup.options.data_dir).await?;
+        recover::recover_if_requested(runtime, &setup).await?;
+        let DataDir { identity, log, mut machine, state, version } = DataDir::open(runtime, &setup).await?;
         let Setup { options, label, listen, advertise, engine, transport, .. } = setup;
         let incarnation = identity.incarnation();
-        let listeners = bind(runtime, listen).await?;
+        let listeners = bind_cluster_port(runtime, listen).await?;
         let transport = Transport::start(runtime, identity.clone(), listeners, &advertise, transport)
             .await
             .map_err(StartError::Transport)?;
-        let (_, term_at_start) = log.found();
+        let (_, term_at_start) = log.recovered_position();
         // A received snapshot was acknowledged too, although the log may not contain its index yet.
         transport.set_log_facts(term_at_start, log.last().max(machine.applied()));
         let (disowned, shown) = (log.clone(), log_dir(&options.data_dir).display().to_string());
-        transport.on_log_lost(Arc::new(move |reason| disowned.disown(&format!("{shown}: {reason}"))));
-        restore::sweep(&runtime.disk, &options.data_dir, false).await;
-        machine.fetch_with(restore::fetch(&transport, &runtime.disk, &options.data_dir));
+        transport.on_log_lost(Arc::new(move |reason| disowned.mark_entries_lost(&format!("{shown}: {reason}"))));
+        restore::remove_staged_files(&runtime.disk, &options.data_dir, false).await;
+        machine.set_fetcher(restore::build_fetcher(&transport, &runtime.disk, &options.data_dir));
         let config = settings::config(&label, options.timing, runtime.limits.append_entries);
         let config = config.validate().map_err(|error| StartError::Raft(error.to_string()))?;
         let network = transport.network();
         let built = OpenRaft::build(incarnation, Arc::new(config), network, log.clone(), machine);
         let seed = runtime.entropy.next_u64();
-        let openraft = raft_rt::scope(seed, built).await.map_err(|error| StartError::Raft(error.to_string()))?;
+        let openraft = raft_rt::with_seed(seed, built).await.map_err(|error| StartError::Raft(error.to_string()))?;
         let served = transport.serve_raft(&openraft, &log, &options.data_dir, engine);
         let raft = Raft::new(runtime.clone(), openraft, log, state, transport, served, identity, options);
         raft.inner().version.store(version, Ordering::Relaxed);
-        raft.keep_lock(lock);
-        let observe = tokio::spawn(raft.clone().observe());
+        raft.hold_dir_lock(lock);
+        let observe = tokio::spawn(raft.clone().trace_changes());
         raft.serve_read_index();
         raft.serve_restores();
-        raft.serve_rises();
-        recover::serve(raft.transport(), &raft.inner().log, false);
-        raft_rt::scope(seed ^ 1, async { raft.inner().openraft.run() }).await;
-        let leadership = tokio::spawn(raft_rt::scope(seed ^ 2, raft.clone().mind_leadership()));
-        let log = tokio::spawn(raft.clone().mind_log());
-        let members = tokio::spawn(raft.clone().mind_members());
+        raft.serve_version_raises();
+        recover::serve_log_end(raft.transport(), &raft.inner().log, false);
+        raft_rt::with_seed(seed ^ 1, async { raft.inner().openraft.run() }).await;
+        let leadership = tokio::spawn(raft_rt::with_seed(seed ^ 2, raft.clone().manage_leadership()));
+        let log = tokio::spawn(raft.clone().compact_log());
+        let members = tokio::spawn(raft.clone().watch_membership());
         let changes = tokio::spawn(raft.clone().finish_changes());
-        let version = tokio::spawn(raft.clone().mind_version());
-        raft.keep_tasks([observe, leadership, log, members, changes, version]);
+        let version = tokio::spawn(raft.clone().raise_version_loop());
+        raft.register_tasks([observe, leadership, log, members, changes, version]);
         Ok(raft)
     }
 
     fn serve_read_index(&self) {
         let raft = self.clone();
         self.transport().register(
-            Kind::ReadIndex,
+            MessageKind::ReadIndex,
             Arc::new(move |_, _| {
                 let raft = raft.clone();
                 Box::pin(async move {
                     // The asking node waits no longer than this.
-                    let deadline = raft.inner().options.timing.without_leader();
-                    let confirmed = tokio::time::timeout(deadline, raft.read_index_for_other()).await;
+                    let deadline = raft.inner().options.timing.max_leaderless_time();
+                    let confirmed = tokio::time::timeout(deadline, raft.read_index_for_peer()).await;
                     let index =
                         confirmed.map_err(|_| "no quorum answered in time")?.map_err(|error| error.to_string())?;
                     Ok(bytes::Bytes::copy_from_slice(&index.to_be_bytes()))
@@ -176,7 +176,7 @@ impl Raft {
     }
 
     /// Passes each new membership to the transport, until the node stops.
-    async fn mind_members(self) {
+    async fn watch_membership(self) {
         let mut changes = self.changes();
         let mut told = None;
         loop {
@@ -191,23 +191,23 @@ impl Raft {
 
     /// Stops Raft and the cluster port.
     pub async fn stop(&self) {
-        self.end_tasks();
+        self.abort_tasks();
         // openraft would report each request after its end as an error, so decline the requests first.
         self.transport().decline_all();
         self.transport().drain(STOP_WAIT).await;
         let _ = self.inner().openraft.shutdown().await;
         self.transport().shutdown().await;
         self.inner().log.shutdown().await;
-        self.unlock();
+        self.release_dir_lock();
     }
 }
 
-impl Stored {
+impl DataDir {
     /// Opens log and state. The caller holds the lock of the data directory.
-    pub(super) async fn open(runtime: &Runtime, setup: &Setup) -> Result<Stored, StartError> {
+    pub(super) async fn open(runtime: &Runtime, setup: &Setup) -> Result<DataDir, StartError> {
         let log_dir = log_dir(&setup.options.data_dir);
         // Frees space: a node with a full disk must be able to start, and each start writes the identity file.
-        log::drop_spare(&runtime.disk, &log_dir).await;
+        log::remove_spare_segment(&runtime.disk, &log_dir).await;
         let (data_dir, key) = (&setup.options.data_dir, setup.node_key_path.as_deref());
         let identity = Identity::open(runtime, data_dir, key, &setup.label).await?;
         let log = match identity.cluster() {
@@ -227,20 +227,22 @@ impl Stored {
         options.knows = setup.options.knows;
         options.flush_bytes = runtime.limits.flush_bytes;
         let (machine, state) = StateMachine::open(runtime, data_dir, options, log_sync).await?;
-        let version = version::stored(&state).await.map_err(|source| OpenError::generation(machine.path(), source))?;
+        let version = version::read_cluster_version(&state)
+            .await
+            .map_err(|source| OpenError::from_generation(machine.path(), source))?;
         if version > setup.options.knows {
             return Err(StartError::Newer { version, knows: setup.options.knows });
         }
-        trace_events::tell_start(runtime, &identity, &log, &state);
+        trace_events::trace_start(runtime, &identity, &log, &state);
         let last_log = log.last();
-        if machine.outruns(last_log) {
-            let what = format!("it ends at {}, before the last entry in the state", EndOf(last_log));
+        if machine.is_ahead_of(last_log) {
+            let what = format!("it ends at {}, before the last entry in the state", LogEndDisplay(last_log));
             return Err(log::OpenError::Lost { dir: log_dir, what }.into());
         }
         if let Some(applied) = machine.applied() {
-            log.begin_behind(applied);
+            log.start_after(applied);
         }
-        Ok(Stored { identity, log, machine, state, version })
+        Ok(DataDir { identity, log, machine, state, version })
     }
 }
 
@@ -249,7 +251,7 @@ fn log_dir(data_dir: &Path) -> PathBuf {
 }
 
 /// Opens the cluster port. The first address must work; others are used if they are free.
-pub(super) async fn bind(runtime: &Runtime, listen: Vec<String>) -> Result<Vec<Listener>, StartError> {
+pub(super) async fn bind_cluster_port(runtime: &Runtime, listen: Vec<String>) -> Result<Vec<Listener>, StartError> {
     let mut listeners = Vec::new();
     for address in listen {
         match runtime.net.listen(&address).await {
@@ -268,7 +270,7 @@ pub(super) async fn bind(runtime: &Runtime, listen: Vec<String>) -> Result<Vec<L
 ///
 /// # Errors
 /// [`StartError::Foreign`] names the file or directory that was found.
-pub async fn not_of_another(runtime: &Runtime, data_dir: &Path) -> Result<(), StartError> {
+pub async fn refuse_foreign_dir(runtime: &Runtime, data_dir: &Path) -> Result<(), StartError> {
     let entries = runtime.disk.list(data_dir).await.unwrap_or_default();
     if entries.iter().any(|entry| entry.name == IDENTITY_FILE) {
         return Ok(());
@@ -282,7 +284,7 @@ pub async fn not_of_another(runtime: &Runtime, data_dir: &Path) -> Result<(), St
 }
 
 /// Locks a data directory against other processes; creates the directory if it is missing.
-pub(super) async fn lock(runtime: &Runtime, data_dir: &Path) -> Result<Lock, StartError> {
+pub(super) async fn lock_data_dir(runtime: &Runtime, data_dir: &Path) -> Result<FileLock, StartError> {
     let path = data_dir.join("lock");
     let locked = async {
         runtime.disk.create_dir_all(data_dir).await?;
@@ -307,15 +309,15 @@ mod tests {
         {
             let runtime = Runtime { disk: MemDisk::new().disk(), ..Runtime::real() };
             let directory = Path::new("/data");
-            assert!(not_of_another(&runtime, directory).await.is_ok(), "no directory yet");
+            assert!(refuse_foreign_dir(&runtime, directory).await.is_ok(), "no directory yet");
             runtime.disk.create_dir_all(directory).await.unwrap();
             match is_dir {
                 true => runtime.disk.create_dir_all(&directory.join(name)).await.unwrap(),
                 false => runtime.disk.replace(&directory.join(name), b"1".as_slice().into()).await.unwrap(),
             }
-            assert_eq!(not_of_another(&runtime, directory).await.is_err(), is_foreign, "{name} {is_dir}");
+            assert_eq!(refuse_foreign_dir(&runtime, directory).await.is_err(), is_foreign, "{name} {is_dir}");
             runtime.disk.replace(&directory.join(IDENTITY_FILE), b"1".as_slice().into()).await.unwrap();
-            assert!(not_of_another(&runtime, directory).await.is_ok(), "{name} beside our own data");
+            assert!(refuse_foreign_dir(&runtime, directory).await.is_ok(), "{name} beside our own data");
         }
     }
 

@@ -18,21 +18,21 @@ use futures_util::stream::Peekable;
 use futures_util::{Stream, StreamExt};
 use openraft::storage::{ApplyResponder, EntryResponder, RaftSnapshotBuilder, RaftStateMachine, Snapshot};
 
-use super::command::Applied;
-use super::restore::Fetch;
-use super::snapshot::store::{Store, Unsealed};
-use super::snapshot::{Checkpoint, MAX_CHUNK, Origin};
-use super::state::apply::{self, Commit, ENTRY_ALLOWANCE, Note};
-use super::state::engine::{Blocking, Changes, Engine, EngineKind, Meta};
-use super::state::size::Counted;
+use super::command::ApplyResult;
+use super::restore::FileFetcher;
+use super::snapshot::store::{CheckpointStore, PendingCheckpoint};
+use super::snapshot::{Checkpoint, CheckpointOrigin, MAX_CHUNK};
+use super::state::apply::{self, AppliedCommit, ENTRY_ALLOWANCE, ReplicationEvent};
+use super::state::engine::{Blocking, Changes, Engine, EngineKind, StateMeta};
+use super::state::generations::StateDirs;
 use super::state::hash::Hashes;
-use super::state::generations::Home;
-use super::state::shared::Shared;
+use super::state::shared::StateInner;
+use super::state::size::SizeCounter;
 use super::state::{OpenError, Site, State};
 use super::types::{Entry, Incarnation, LogId, SnapshotMeta, StoredMembership, TypeConfig};
 use crate::limits::Limits;
-use crate::runtime::delay::{Wait, delay, hold_point};
-use crate::runtime::disk::{Disk, Open};
+use crate::runtime::delay::{DelayPoint, delay, hold_point};
+use crate::runtime::disk::{Disk, FileOptions};
 use crate::runtime::failpoint::mutant;
 use crate::runtime::{Pool, Runtime, Trace};
 
@@ -73,18 +73,18 @@ impl Options {
 
 /// The only writer of the replicated state.
 pub struct StateMachine {
-    home: Home,
+    home: StateDirs,
     /// Whether received files are on the engine's disk, so that they can be moved instead of copied.
     one_disk: bool,
     options: Options,
-    shared: Arc<Shared>,
+    shared: Arc<StateInner>,
     engine: Engine,
     generation: u64,
-    meta: Meta,
-    counted: Counted,
-    store: Arc<Store>,
+    meta: StateMeta,
+    counted: SizeCounter,
+    store: Arc<CheckpointStore>,
     log_sync: LogSync,
-    fetch: Option<Fetch>,
+    fetch: Option<FileFetcher>,
     trace: Trace,
     unflushed: u64,
     /// Replaced generations of the state that readers still use.
@@ -105,20 +105,20 @@ impl StateMachine {
     ) -> Result<(StateMachine, State), OpenError> {
         let one_disk = options.engine_dir.is_none();
         let directory = options.engine_dir.clone().unwrap_or_else(|| data_dir.to_path_buf());
-        let home = Home::new(runtime, options.engine, &directory, options.background_flush);
+        let home = StateDirs::new(runtime, options.engine, &directory, options.background_flush);
         let (generation, engine) = home.open().await?;
-        let path = home.generation(generation);
+        let path = home.generation_dir(generation);
         let reader = engine.clone();
         let read = move || reader.meta().and_then(|meta| Ok((Site::read(&reader, &meta)?, meta)));
         let (site, meta) =
-            home.offload.run(Pool::State, read).await.map_err(|source| OpenError::generation(path, source))?;
-        let told = tell_stored(&runtime.trace, "found", &engine, &meta);
-        told.map_err(|source| OpenError::generation(home.generation(generation), source))?;
-        let store = Store::open(home.clone(), generation, meta.index()).await;
-        let store = store.map_err(|source| OpenError::Io { path: home.snapshots(), source })?;
-        let shared = Arc::new(Shared::new(home.offload.clone(), home.limits, engine.clone(), &meta, site));
+            home.offload.run(Pool::State, read).await.map_err(|source| OpenError::from_generation(path, source))?;
+        let told = trace_stored(&runtime.trace, "found", &engine, &meta);
+        told.map_err(|source| OpenError::from_generation(home.generation_dir(generation), source))?;
+        let store = CheckpointStore::open(home.clone(), generation, meta.index()).await;
+        let store = store.map_err(|source| OpenError::Io { path: home.snapshots_dir(), source })?;
+        let shared = Arc::new(StateInner::new(home.offload.clone(), home.limits, engine.clone(), &meta, site));
         if let Some(newest) = store.newest() {
-            shared.checkpointed(newest.manifest().meta.log_bytes);
+            shared.record_checkpoint(newest.manifest().meta.log_bytes);
         }
         let state = State::new(Arc::clone(&shared));
         let (store, retired) = (Arc::new(store), Vec::new());
@@ -130,7 +130,7 @@ impl StateMachine {
             engine,
             generation,
             meta,
-            counted: Counted::default(),
+            counted: SizeCounter::default(),
             store,
             log_sync,
             fetch: None,
@@ -142,19 +142,19 @@ impl StateMachine {
     }
 
     /// Sets the function that fetches the files of restores.
-    pub fn fetch_with(&mut self, fetch: Fetch) {
+    pub fn set_fetcher(&mut self, fetch: FileFetcher) {
         self.fetch = Some(fetch);
     }
 
     /// Returns whether the flushed state is ahead of a log that ends at `last`, which means that the log has lost
     /// entries. After a snapshot was installed, the state is ahead of the log until openraft has purged the log.
-    pub fn outruns(&self, last: Option<LogId>) -> bool {
+    pub fn is_ahead_of(&self, last: Option<LogId>) -> bool {
         let snapshot = self.store.newest().and_then(|newest| newest.manifest().meta.applied);
         self.meta.applied > last.max(snapshot)
     }
 
     pub fn path(&self) -> PathBuf {
-        self.home.generation(self.generation)
+        self.home.generation_dir(self.generation)
     }
 
     /// Returns the position of the last applied entry.
@@ -166,14 +166,14 @@ impl StateMachine {
     ///
     /// # Errors
     /// An I/O error; the state is then faulted.
-    pub async fn apply_entries(&mut self, entries: Vec<Entry>) -> io::Result<Vec<Applied>> {
-        delay(Wait::Apply).await;
+    pub async fn apply_entries(&mut self, entries: Vec<Entry>) -> io::Result<Vec<ApplyResult>> {
+        delay(DelayPoint::Apply).await;
         hold_point("apply").await;
-        self.shared.check()?;
+        self.shared.check_fault()?;
         let (engine, meta) = (self.engine.clone(), self.meta.clone());
         let (node, limits) = ((self.options.incarnation, self.options.knows), self.shared.limits);
         let told: Vec<(LogId, String)> = if self.trace.is_on() {
-            entries.iter().map(|entry| (entry.log_id, digest(entry))).collect()
+            entries.iter().map(|entry| (entry.log_id, entry_digest(entry))).collect()
         } else {
             Vec::new()
         };
@@ -189,40 +189,40 @@ impl StateMachine {
             }
             applied => applied,
         };
-        delay(Wait::Apply).await;
-        let Commit { meta, site, changes, answers, grown, notes } =
-            applied.map_err(|error| self.shared.faulted(error))?;
-        self.unflushed = self.unflushed.saturating_add(written(&changes, answers.len()));
+        delay(DelayPoint::Apply).await;
+        let AppliedCommit { meta, site, changes, results: answers, grown, notes } =
+            applied.map_err(|error| self.shared.set_fault(error))?;
+        self.unflushed = self.unflushed.saturating_add(estimate_commit_bytes(&changes, answers.len()));
         self.meta = meta;
         self.counted.grow(grown);
-        notes.into_iter().for_each(|note| self.take_note(note));
+        notes.into_iter().for_each(|note| self.handle_event(note));
         self.shared.publish(&self.meta, site, changes.keys());
-        self.tell_applied(&told);
+        self.trace_applied(&told);
         Ok(answers)
     }
 
     /// Remembers a command without effect, and reports the other notes to the simulator's checkers.
-    fn take_note(&self, note: Note) {
+    fn handle_event(&self, note: ReplicationEvent) {
         let tell = |text: std::fmt::Arguments<'_>| self.trace.event("replication", text);
         match note {
-            Note::Void(index) => self.shared.note_void(index),
-            Note::Shared { reign, index, content } => {
+            ReplicationEvent::Void(index) => self.shared.record_no_op(index),
+            ReplicationEvent::Shared { reign, index, content } => {
                 tell(format_args!("shared reign={reign} index={index} content={content}"))
             }
-            Note::Followed { reign, index, content } => {
+            ReplicationEvent::Followed { reign, index, content } => {
                 tell(format_args!("follow reign={reign} index={index} content={content}"))
             }
-            Note::Turned { change, mode, reign, index } => {
+            ReplicationEvent::Turned { change, mode, reign, index } => {
                 tell(format_args!("turn mode={} reign={reign} index={index} change={change}", mode.name()))
             }
         }
     }
 
     /// Reports the applied entries to the simulator's checkers, and the set hash of the state after the last entry.
-    fn tell_applied(&self, entries: &[(LogId, String)]) {
+    fn trace_applied(&self, entries: &[(LogId, String)]) {
         for (at, (id, digest)) in entries.iter().enumerate() {
             let last = at + 1 == entries.len();
-            let state = if last { short(&self.shared.fingerprint().hashes) } else { "-".to_string() };
+            let state = if last { format_hashes(&self.shared.fingerprint().hashes) } else { "-".to_string() };
             let (index, term) = (id.index, id.leader_id.term);
             self.trace.event("raft", format_args!("apply index={index} term={term} entry={digest} state={state}"));
         }
@@ -238,9 +238,9 @@ impl StateMachine {
     }
 
     async fn flush_now(&mut self, wait: bool) -> io::Result<()> {
-        self.shared.check()?;
+        self.shared.check_fault()?;
         let flushed = self.sync_log_and_flush(wait).await;
-        flushed.map_err(|error| self.shared.faulted(error))?;
+        flushed.map_err(|error| self.shared.set_fault(error))?;
         self.unflushed = 0;
         if wait {
             self.trace.event("raft", format_args!("mark flushed={}", self.meta.index()));
@@ -252,7 +252,7 @@ impl StateMachine {
         if !mutant("flush-ahead-of-log") {
             (self.log_sync)(self.meta.index()).await?;
         }
-        self.engine.flush(&self.home, &self.home.generation(self.generation), wait).await
+        self.engine.flush(&self.home, &self.home.generation_dir(self.generation), wait).await
     }
 
     /// Flushes if enough was written since the last flush. The in-memory engine writes the whole state each time, so
@@ -281,19 +281,19 @@ impl StateMachine {
 
     /// Flushes, and writes the files of a checkpoint. Returns `Ok(None)` if there already is a checkpoint of this
     /// state.
-    async fn take_checkpoint(&mut self) -> io::Result<Option<Unsealed>> {
+    async fn take_checkpoint(&mut self) -> io::Result<Option<PendingCheckpoint>> {
         self.remove_retired().await;
         if !self.has_space().await {
             return Err(io::ErrorKind::StorageFull.into());
         }
         self.flush_now(true).await?;
-        if self.present_checkpoint().is_some() {
+        if self.current_checkpoint().is_some() {
             return Ok(None);
         }
-        self.store.take(&self.engine, self.generation, &self.meta, &self.counted).await.map(Some)
+        self.store.write_files(&self.engine, self.generation, &self.meta, &self.counted).await.map(Some)
     }
 
-    fn present_checkpoint(&self) -> Option<Checkpoint> {
+    fn current_checkpoint(&self) -> Option<Checkpoint> {
         self.store.newest().filter(|checkpoint| checkpoint.manifest().meta == self.meta)
     }
 
@@ -318,10 +318,10 @@ impl StateMachine {
         }
         let generation = self.generation + 1;
         let directory = match again {
-            true => self.home.generation(generation),
-            false => self.home.prepare(generation).await?,
+            true => self.home.generation_dir(generation),
+            false => self.home.create_generation_dir(generation).await?,
         };
-        self.bring_files(checkpoint, &directory, again).await?;
+        self.import_files(checkpoint, &directory, again).await?;
         let engine = Engine::open(&self.home, &directory).await?;
         let reader = engine.clone();
         let meta = self.home.offload.run(Pool::State, move || reader.meta()).await?;
@@ -331,34 +331,34 @@ impl StateMachine {
                 "the files of the snapshot do not match its manifest",
             ));
         }
-        self.take_over(engine, generation, &meta).await?;
-        if checkpoint.origin() == Origin::Received {
+        self.switch_generation(engine, generation, &meta).await?;
+        if checkpoint.origin() == CheckpointOrigin::Received {
             tracing::info!(
                 index = self.meta.index(),
                 "installed a snapshot of the leader; the log entries after it follow"
             );
-            super::snapshot::clean(checkpoint.disk(), checkpoint.directory()).await;
+            super::snapshot::remove_directory(checkpoint.disk(), checkpoint.directory()).await;
         }
         self.remove_retired().await;
         Ok(())
     }
 
     /// Makes a complete and durable generation the current state.
-    async fn take_over(&mut self, engine: Engine, generation: u64, meta: &Meta) -> io::Result<()> {
+    async fn switch_generation(&mut self, engine: Engine, generation: u64, meta: &StateMeta) -> io::Result<()> {
         // The log may have been truncated for this state. That must be durable first: otherwise the new state would
         // meet the old end of the log after a restart.
         (self.log_sync)(meta.index()).await?;
-        let counted = Counted::default();
+        let counted = SizeCounter::default();
         if self.store.newest().is_none_or(|newest| newest.manifest().meta != *meta) {
-            let unsealed = self.store.take(&engine, generation, meta, &counted).await?;
-            self.store.seal(unsealed).await?;
+            let unsealed = self.store.write_files(&engine, generation, meta, &counted).await?;
+            self.store.finish_checkpoint(unsealed).await?;
         }
         let (reader, at) = (engine.clone(), meta.clone());
         let read = move || Site::read(&reader, &at);
         let site = if engine.never_blocks() { read()? } else { self.home.offload.run(Pool::State, read).await? };
-        self.home.switch(generation).await?;
-        let before = self.shared.switch(engine.clone(), meta, site);
-        self.shared.checkpointed(meta.log_bytes);
+        self.home.set_current(generation).await?;
+        let before = self.shared.switch_engine(engine.clone(), meta, site);
+        self.shared.record_checkpoint(meta.log_bytes);
         self.retired.push((before, self.generation));
         (self.engine, self.generation, self.meta, self.unflushed) = (engine, generation, meta.clone(), 0);
         self.counted = counted;
@@ -366,8 +366,8 @@ impl StateMachine {
     }
 
     /// Moves or copies the files of a checkpoint into the directory of a generation, durably.
-    async fn bring_files(&self, checkpoint: &Checkpoint, directory: &Path, again: bool) -> io::Result<()> {
-        let movable = self.one_disk && checkpoint.origin() == Origin::Received;
+    async fn import_files(&self, checkpoint: &Checkpoint, directory: &Path, again: bool) -> io::Result<()> {
+        let movable = self.one_disk && checkpoint.origin() == CheckpointOrigin::Received;
         for file in &checkpoint.manifest().files {
             let target = directory.join(&file.name);
             if movable {
@@ -378,7 +378,7 @@ impl StateMachine {
                     moved => moved?,
                 }
             } else {
-                copy(checkpoint, &file.name, file.len, &self.home.disk, &target).await?;
+                copy_file(checkpoint, &file.name, file.len, &self.home.disk, &target).await?;
             }
         }
         self.home.disk.sync_dir(directory).await
@@ -393,17 +393,17 @@ impl StateMachine {
         for (engine, generation) in unused {
             // Closing a database waits for its threads, so it runs on another thread.
             self.home.offload.run(Pool::State, move || drop(engine)).await;
-            super::snapshot::clean(&self.home.disk, &self.home.generation(generation)).await;
+            super::snapshot::remove_directory(&self.home.disk, &self.home.generation_dir(generation)).await;
         }
     }
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
     type SnapshotData = Checkpoint;
-    type SnapshotBuilder = Builder;
+    type SnapshotBuilder = CheckpointBuilder;
 
     async fn applied_state(&mut self) -> Result<(Option<LogId>, StoredMembership), io::Error> {
-        self.shared.check()?;
+        self.shared.check_fault()?;
         Ok((self.meta.applied, self.meta.membership.clone()))
     }
 
@@ -420,10 +420,10 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 // applies entries first.
                 tokio::time::sleep(std::time::Duration::from_millis(self.options.incarnation % 50)).await;
             }
-            let answers = match restore::Restore::of(first, &self.shared) {
+            let answers = match restore::Restore::from_entry(first, &self.shared) {
                 Some(restore) => {
                     let answer = self.restore(first, restore).await?;
-                    tell_stored(&self.trace, "install", &self.engine, &self.meta)?;
+                    trace_stored(&self.trace, "install", &self.engine, &self.meta)?;
                     vec![answer]
                 }
                 None => self.apply_entries(chunk).await?,
@@ -439,11 +439,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 
     /// Flushes the state and links its files while nothing is applied. The builder hashes the files later, while
     /// entries are applied again.
-    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<Builder> {
+    async fn try_create_snapshot_builder(&mut self, force: bool) -> Option<CheckpointBuilder> {
         let taken = match self.take_checkpoint().await {
-            Ok(Some(unsealed)) => Ok(Taken::Unsealed(Box::new(unsealed))),
-            Ok(None) => match self.present_checkpoint() {
-                Some(checkpoint) => Ok(Taken::Sealed(checkpoint)),
+            Ok(Some(unsealed)) => Ok(CheckpointStage::Pending(Box::new(unsealed))),
+            Ok(None) => match self.current_checkpoint() {
+                Some(checkpoint) => Ok(CheckpointStage::Complete(checkpoint)),
                 None => Err(io::Error::other("the newest checkpoint does not exist any more")),
             },
             // A full disk is a temporary condition, and a snapshot can wait.
@@ -451,51 +451,55 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
                 tracing::warn!(%error, "no disk space for a snapshot, will take one when there is space");
                 return None;
             }
-            Err(error) => Err(self.shared.faulted(error)),
+            Err(error) => Err(self.shared.set_fault(error)),
         };
-        Some(Builder { taken: Some(taken), store: Arc::clone(&self.store), shared: Arc::clone(&self.shared) })
+        Some(CheckpointBuilder {
+            checkpoint: Some(taken),
+            store: Arc::clone(&self.store),
+            shared: Arc::clone(&self.shared),
+        })
     }
 
-    async fn get_snapshot_builder(&mut self) -> Builder {
+    async fn get_snapshot_builder(&mut self) -> CheckpointBuilder {
         self.try_create_snapshot_builder(true).await.expect("a forced builder is always made")
     }
 
     async fn install_snapshot(&mut self, _meta: &SnapshotMeta, snapshot: Checkpoint) -> Result<(), io::Error> {
-        self.shared.check()?;
+        self.shared.check_fault()?;
         let mut again = false;
         while let Err(error) = self.install(&snapshot, again).await {
             // A full disk is not a fault: until the last step nothing refers to the new state.
             if error.kind() != io::ErrorKind::StorageFull {
-                return Err(self.shared.faulted(error));
+                return Err(self.shared.set_fault(error));
             }
             tracing::warn!(%error, "no disk space to install a snapshot, will retry");
             tokio::time::sleep(SPACE_PAUSE).await;
-            again = self.home.disk.list(&self.home.generation(self.generation + 1)).await.is_ok();
+            again = self.home.disk.list(&self.home.generation_dir(self.generation + 1)).await.is_ok();
         }
-        tell_stored(&self.trace, "install", &self.engine, &self.meta)
+        trace_stored(&self.trace, "install", &self.engine, &self.meta)
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<StateSnapshot>, io::Error> {
-        Ok(self.store.newest().map(snapshot))
+        Ok(self.store.newest().map(to_snapshot))
     }
 }
 
 /// Reports the set hash of the stored data to the simulator's checkers. The hash is calculated again: the one in
 /// `meta` came with the data, and would not show that the data is wrong.
-fn tell_stored(trace: &Trace, event: &str, engine: &Engine, meta: &Meta) -> io::Result<()> {
+fn trace_stored(trace: &Trace, event: &str, engine: &Engine, meta: &StateMeta) -> io::Result<()> {
     if trace.is_on() {
-        let (index, state) = (meta.index(), short(&engine.hashes()?));
+        let (index, state) = (meta.index(), format_hashes(&engine.compute_hashes()?));
         trace.event("raft", format_args!("{event} index={index} state={state}"));
     }
     Ok(())
 }
 
-fn short(hashes: &Hashes) -> String {
+fn format_hashes(hashes: &Hashes) -> String {
     short_hash(format!("{hashes:?}").as_bytes())
 }
 
 /// Returns a short hash of an entry, for the trace.
-fn digest(entry: &Entry) -> String {
+fn entry_digest(entry: &Entry) -> String {
     match &entry.payload {
         openraft::EntryPayload::Normal(command) => short_hash(&command.0),
         other => short_hash(format!("{other:?}").as_bytes()),
@@ -507,38 +511,39 @@ fn short_hash(bytes: &[u8]) -> String {
 }
 
 /// Completes a checkpoint whose files have been written.
-pub struct Builder {
-    taken: Option<io::Result<Taken>>,
-    store: Arc<Store>,
-    shared: Arc<Shared>,
+pub struct CheckpointBuilder {
+    checkpoint: Option<io::Result<CheckpointStage>>,
+    store: Arc<CheckpointStore>,
+    shared: Arc<StateInner>,
 }
 
-enum Taken {
-    Unsealed(Box<Unsealed>),
-    Sealed(Checkpoint),
+enum CheckpointStage {
+    Pending(Box<PendingCheckpoint>),
+    Complete(Checkpoint),
 }
 
-impl RaftSnapshotBuilder<TypeConfig> for Builder {
+impl RaftSnapshotBuilder<TypeConfig> for CheckpointBuilder {
     type SnapshotData = Checkpoint;
 
     async fn build_snapshot(&mut self) -> Result<StateSnapshot, io::Error> {
-        let taken = self.taken.take().unwrap_or_else(|| Err(io::Error::other("this snapshot was already built")))?;
+        let taken =
+            self.checkpoint.take().unwrap_or_else(|| Err(io::Error::other("this snapshot was already built")))?;
         let checkpoint = match taken {
-            Taken::Sealed(checkpoint) => checkpoint,
-            Taken::Unsealed(unsealed) => loop {
-                match self.store.seal(Unsealed::clone(&unsealed)).await {
+            CheckpointStage::Complete(checkpoint) => checkpoint,
+            CheckpointStage::Pending(unsealed) => loop {
+                match self.store.finish_checkpoint(PendingCheckpoint::clone(&unsealed)).await {
                     // A full disk is a temporary condition, and nothing else waits for this snapshot.
                     Err(error) if error.kind() == io::ErrorKind::StorageFull => tokio::time::sleep(SPACE_PAUSE).await,
-                    sealed => break sealed.map_err(|error| self.shared.faulted(error))?,
+                    sealed => break sealed.map_err(|error| self.shared.set_fault(error))?,
                 }
             },
         };
-        self.shared.checkpointed(checkpoint.manifest().meta.log_bytes);
-        Ok(snapshot(checkpoint))
+        self.shared.record_checkpoint(checkpoint.manifest().meta.log_bytes);
+        Ok(to_snapshot(checkpoint))
     }
 }
 
-fn snapshot(checkpoint: Checkpoint) -> StateSnapshot {
+fn to_snapshot(checkpoint: Checkpoint) -> StateSnapshot {
     Snapshot { meta: checkpoint.manifest().snapshot_meta(), snapshot: checkpoint }
 }
 
@@ -554,7 +559,7 @@ where
     let (mut chunk, mut responders, mut bytes) = (Vec::new(), Vec::new(), 0);
     while chunk.len() < limits.commit_entries && bytes < limits.commit_bytes {
         let next = Pin::new(&mut *entries).peek().await;
-        let restores = next.is_some_and(|next| next.as_ref().is_ok_and(|(entry, _)| restores(entry)));
+        let restores = next.is_some_and(|next| next.as_ref().is_ok_and(|(entry, _)| replaces_state(entry)));
         if restores && !chunk.is_empty() {
             break;
         }
@@ -572,21 +577,21 @@ where
     Ok((chunk, responders))
 }
 
-fn restores(entry: &Entry) -> bool {
-    matches!(&entry.payload, openraft::EntryPayload::Normal(command) if command.restores())
+fn replaces_state(entry: &Entry) -> bool {
+    matches!(&entry.payload, openraft::EntryPayload::Normal(command) if command.replaces_state())
 }
 
 /// Estimates the memory that a commit needs in an engine, rather too high than too low.
-fn written(changes: &Changes, entries: usize) -> u64 {
+fn estimate_commit_bytes(changes: &Changes, entries: usize) -> u64 {
     let pairs = changes.iter().map(|(key, change)| {
         (key.len() + change.as_ref().map_or(0, |found| found.value.len())) as u64 + PAIR_ALLOWANCE
     });
     pairs.sum::<u64>() + COMMIT_ALLOWANCE + entries as u64 * ENTRY_ALLOWANCE
 }
 
-async fn copy(from: &Checkpoint, name: &str, len: u64, disk: &Disk, target: &Path) -> io::Result<()> {
+async fn copy_file(from: &Checkpoint, name: &str, len: u64, disk: &Disk, target: &Path) -> io::Result<()> {
     // An earlier attempt may have written a part of the file before the disk was full.
-    let file = disk.open(target, Open { truncate: true, ..Open::WRITE }).await?;
+    let file = disk.open(target, FileOptions { truncate: true, ..FileOptions::WRITE }).await?;
     let mut offset = 0;
     while offset < len {
         let chunk = from.read_chunk(name, offset, MAX_CHUNK).await?;

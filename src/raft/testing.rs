@@ -8,7 +8,7 @@ use super::settings::Timing;
 use super::start::Setup;
 use super::state::EngineKind;
 use super::transport::TransportConfig;
-use super::transport::testing::{TestNet, enter};
+use super::transport::testing::{TestNet, join_test_cluster};
 use super::version::KNOWN;
 use super::{Raft, log};
 use crate::limits;
@@ -75,7 +75,7 @@ impl Voter {
         };
         let setup = setup_at(&label, &label);
         let raft = Raft::start(&runtime, setup.clone()).await.expect("it starts");
-        enter(raft.identity()).await;
+        join_test_cluster(raft.identity()).await;
         Voter { raft, runtime, setup, memory }
     }
 
@@ -100,18 +100,18 @@ pub(super) async fn seeded_cluster<const N: usize>(seed: u64) -> [Voter; N] {
     let leader = voters[0].raft.clone();
     leader.initialize(&voters[0].setup.advertise).await.expect("a cluster of one");
     leader.set_fit(true, true);
-    until("the first node leads", || leader.leading().is_some()).await;
+    wait_until("the first node leads", || leader.leader_term().is_some()).await;
     for voter in &voters[1..] {
-        leader.add_learner(voter.id(), voter.raft.member(&voter.setup.advertise)).await.expect("a learner");
+        leader.add_learner(voter.id(), voter.raft.own_member(&voter.setup.advertise)).await.expect("a learner");
         leader.promote(voter.id(), BTreeSet::new()).await.expect("a voter");
     }
     let is_ready = |voter: &Voter| voter.raft.cluster_version() == KNOWN && voter.raft.progress() == leader.progress();
-    until("all nodes have applied the log", || voters.iter().all(is_ready)).await;
+    wait_until("all nodes have applied the log", || voters.iter().all(is_ready)).await;
     voters.try_into().ok().expect("N voters")
 }
 
 /// Waits until a condition holds.
-pub(crate) async fn until(what: &str, holds: impl Fn() -> bool) {
+pub(crate) async fn wait_until(what: &str, holds: impl Fn() -> bool) {
     let held = async {
         while !holds() {
             tokio::time::sleep(POLL).await;

@@ -12,16 +12,16 @@ use crate::runtime::Runtime;
 
 /// The part of the Raft metrics that events contain.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Role {
+struct RoleAndTerm {
     term: u64,
     state: ServerState,
 }
 
 /// Reports the state that was found on disk, before the node sends or applies anything.
-pub(super) fn tell_start(runtime: &Runtime, identity: &Identity, log: &Log, state: &State) {
+pub(super) fn trace_start(runtime: &Runtime, identity: &Identity, log: &Log, state: &State) {
     let (incarnation, counter) = (identity.incarnation(), identity.counter());
-    let (last, term) = log.found();
-    let (last, applied) = (Shown(last), state.applied());
+    let (last, term) = log.recovered_position();
+    let (last, applied) = (NumberOrDash(last), state.applied());
     let text =
         format_args!("start incarnation={incarnation} counter={counter} last={last} term={term} applied={applied}");
     runtime.trace.event("raft", text);
@@ -29,12 +29,12 @@ pub(super) fn tell_start(runtime: &Runtime, identity: &Identity, log: &Log, stat
 
 impl Raft {
     /// Reports role, term and log positions whenever they change, until the node stops.
-    pub(super) async fn observe(self) {
+    pub(super) async fn trace_changes(self) {
         let trace = self.inner().runtime.trace.clone();
         if !trace.is_on() {
             return;
         }
-        let mut changes = self.all_changes();
+        let mut changes = self.watch_metrics();
         let (mut told_role, mut told_marks) = (None, None);
         loop {
             let (role, last, marks) = {
@@ -48,16 +48,16 @@ impl Raft {
                     index(&metrics.snapshot),
                     index(&metrics.purged),
                 ];
-                (Role { term: metrics.current_term, state: metrics.state }, metrics.last_log_index, marks)
+                (RoleAndTerm { term: metrics.current_term, state: metrics.state }, metrics.last_log_index, marks)
             };
             // The metrics show term 0 until openraft has read its vote.
             if role.term > 0 && told_role.replace(role) != Some(role) {
-                let Role { term, state } = role;
+                let RoleAndTerm { term, state } = role;
                 let role = format!("{state:?}").to_lowercase();
-                trace.event("raft", format_args!("role term={term} role={role} last={}", Shown(last)));
+                trace.event("raft", format_args!("role term={term} role={role} last={}", NumberOrDash(last)));
             }
             if role.term > 0 && told_marks.replace(marks) != Some(marks) {
-                let [last, committed, applied, snapshot, purged] = marks.map(Shown);
+                let [last, committed, applied, snapshot, purged] = marks.map(NumberOrDash);
                 let text = format_args!(
                     "mark last={last} committed={committed} applied={applied} snapshot={snapshot} purged={purged}"
                 );
@@ -69,9 +69,9 @@ impl Raft {
 }
 
 /// A number, or a dash for `None`.
-struct Shown(Option<u64>);
+struct NumberOrDash(Option<u64>);
 
-impl std::fmt::Display for Shown {
+impl std::fmt::Display for NumberOrDash {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.0 {
             Some(number) => write!(f, "{number}"),

@@ -4,7 +4,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::command::{Applied, Command};
+use super::command::{ApplyResult, Command};
 use crate::runtime::raft_rt::RaftRuntime;
 
 /// Raft's node id: a random number that is created together with a data directory and bound to it. The operator's
@@ -31,7 +31,7 @@ openraft::declare_raft_types!(
     /// Holdfast's instance of openraft: one leader in each term, as in the Raft paper.
     pub TypeConfig:
         D = Command,
-        R = Applied,
+        R = ApplyResult,
         NodeId = Incarnation,
         Node = Member,
         Term = u64,
@@ -42,9 +42,9 @@ openraft::declare_raft_types!(
 pub type LogId = openraft::type_config::alias::LogIdOf<TypeConfig>;
 
 /// Formats the end of a log as text.
-pub struct EndOf(pub Option<LogId>);
+pub struct LogEndDisplay(pub Option<LogId>);
 
-impl std::fmt::Display for EndOf {
+impl std::fmt::Display for LogEndDisplay {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match &self.0 {
             Some(id) => id.fmt(f),

@@ -11,9 +11,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-use super::command::Body;
+use super::command::CommandBody;
 use super::state::State;
-use super::transport::Kind;
+use super::transport::MessageKind;
 use super::{MemberStatus, Raft};
 use crate::records::plain::ClusterVersion;
 use crate::records::{codec, schema};
@@ -46,7 +46,7 @@ const PATIENCE: Duration = Duration::from_secs(2);
 
 impl Raft {
     /// Returns the latest version of the cluster that this node supports.
-    pub fn knows(&self) -> u32 {
+    pub fn supported_version(&self) -> u32 {
         self.inner().options.knows
     }
 
@@ -54,7 +54,7 @@ impl Raft {
     pub fn cluster_version(&self) -> u32 {
         let known = &self.inner().version;
         // Each commit asks. This node applies no entry that raises the version beyond what it supports.
-        if known.load(Ordering::SeqCst) >= self.knows() {
+        if known.load(Ordering::SeqCst) >= self.supported_version() {
             return known.load(Ordering::SeqCst);
         }
         // The version only rises, so a value that was seen once stays valid while the record is not in memory.
@@ -67,11 +67,11 @@ impl Raft {
     }
 
     /// Raises the version when all members support the next one. Runs until the node stops.
-    pub(super) async fn mind_version(self) {
+    pub(super) async fn raise_version_loop(self) {
         let mut told = None;
         let mut obstacle = String::new();
         loop {
-            if let Ok(version) = stored(self.state()).await {
+            if let Ok(version) = read_cluster_version(self.state()).await {
                 self.inner().version.fetch_max(version, Ordering::SeqCst);
             }
             let version = self.cluster_version();
@@ -84,12 +84,15 @@ impl Raft {
                     }
                 }
             }
-            if version < self.knows() && self.inner().fit.load(Ordering::SeqCst) && self.leading().is_some() {
+            if version < self.supported_version()
+                && self.inner().fit.load(Ordering::SeqCst)
+                && self.leader_term().is_some()
+            {
                 // No node may join meanwhile: a joining node must support the new version.
                 let _nobody_joins = self.inner().locks.changing.lock().await;
-                let common = if mutant("rises-too-early") { self.knows() } else { self.known_by_all() };
+                let common = if mutant("rises-too-early") { self.supported_version() } else { self.common_version() };
                 if common > version {
-                    match self.raise(common).await {
+                    match self.raise_version(common).await {
                         Ok(()) => {
                             tracing::info!(from = version, to = common, "raised the cluster's version");
                             continue;
@@ -107,41 +110,44 @@ impl Raft {
     }
 
     /// Makes every member protect its data first, so that no older program can start with it. Then raises the version.
-    async fn raise(&self, to: u32) -> Result<(), String> {
+    async fn raise_version(&self, to: u32) -> Result<(), String> {
         self.identity().need_version(to).await.map_err(|error| error.to_string())?;
         for member in self.other_members().filter(|_| !mutant("rises-too-early")) {
-            let asked = self.transport().call(member.incarnation, Kind::Rise, encode(to), PATIENCE).await;
+            let asked = self.transport().call(member.incarnation, MessageKind::Rise, encode(to), PATIENCE).await;
             asked.map_err(|error| format!("{}: {error}", member.label))?;
         }
-        let raised = Body::ClusterVersion { epoch: self.state().epoch(), version: to };
+        let raised = CommandBody::ClusterVersion { epoch: self.state().epoch(), version: to };
         self.propose(raised).await.map(drop).map_err(|error| error.to_string())
     }
 
-    /// Handles the requests of a leader that runs [`Raft::raise`].
-    pub(super) fn serve_rises(&self) {
+    /// Handles the requests of a leader that runs [`Raft::raise_version`].
+    pub(super) fn serve_version_raises(&self) {
         let raft = self.clone();
         let rise = move |_, body: Bytes| -> BoxFuture<'static, Result<Bytes, String>> {
             let raft = raft.clone();
             Box::pin(async move {
                 let to: u32 = postcard::from_bytes(&body).map_err(|error| format!("a malformed request: {error}"))?;
-                if to > raft.knows() {
-                    return Err(format!("this node supports only version {}", raft.knows()));
+                if to > raft.supported_version() {
+                    return Err(format!("this node supports only version {}", raft.supported_version()));
                 }
                 raft.identity().need_version(to).await.map_err(|error| error.to_string())?;
                 Ok(Bytes::new())
             })
         };
-        self.transport().register(Kind::Rise, Arc::new(rise));
+        self.transport().register(MessageKind::Rise, Arc::new(rise));
     }
 
     /// Returns the latest version that every member supports.
-    fn known_by_all(&self) -> u32 {
-        self.known_by_members().into_iter().map(|(_, knows)| knows.unwrap_or(FIRST)).fold(self.knows(), u32::min)
+    fn common_version(&self) -> u32 {
+        self.member_versions()
+            .into_iter()
+            .map(|(_, knows)| knows.unwrap_or(FIRST))
+            .fold(self.supported_version(), u32::min)
     }
 
     /// Returns the labels of the other members, with the version that each supports. The version is `None` for an
     /// unreachable member: it may come back with an older program.
-    fn known_by_members(&self) -> Vec<(String, Option<u32>)> {
+    fn member_versions(&self) -> Vec<(String, Option<u32>)> {
         let peers = self.transport().peers();
         let known = self.other_members().map(|member| {
             let peer = peers.iter().find(|peer| peer.incarnation == member.incarnation && peer.connected);
@@ -156,8 +162,8 @@ impl Raft {
     }
 
     /// Returns the instructions for an operator who wants the cluster to reach `version`.
-    pub fn what_raises_to(&self, version: u32) -> String {
-        let members = self.known_by_members();
+    pub fn upgrade_instructions(&self, version: u32) -> String {
+        let members = self.member_versions();
         let those = |is_meant: fn(Option<u32>, u32) -> bool| {
             let labels = members.iter().filter(|(_, knows)| is_meant(*knows, version));
             labels.map(|(label, _)| label.as_str()).collect::<Vec<_>>().join(", ")
@@ -185,7 +191,7 @@ fn encode(version: u32) -> Bytes {
 ///
 /// # Errors
 /// If the disk fails or the record is malformed.
-pub(super) async fn stored(state: &State) -> io::Result<u32> {
+pub(super) async fn read_cluster_version(state: &State) -> io::Result<u32> {
     let Some(found) = state.get(&key()).await? else { return Ok(FIRST) };
     let ClusterVersion(version) = codec::decode(&key(), &found.value)
         .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error.to_string()))?;

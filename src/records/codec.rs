@@ -6,7 +6,7 @@
 //! 1. Put the field at the end of the struct. Its empty value (no text, `None`, `false`, zero) must mean what applied
 //!    before the field existed.
 //! 2. Add an element to the record's [`Record::ADDED`]: the size of the new fields while they are empty, and the cluster
-//!    version that introduces them ([`Added`]).
+//!    version that introduces them ([`AddedFields`]).
 //! 3. Return the new format from [`Record::format`] if one of the new fields is set.
 //! 4. Add a record of the new format with its bytes to the test of the record's golden bytes. Never change the
 //!    existing bytes.
@@ -36,7 +36,7 @@ pub trait Record: Serialize + DeserializeOwned {
     const SINCE: u32 = 0;
 
     /// For each format since format 2, the fields that it added.
-    const ADDED: &'static [Added] = &[];
+    const ADDED: &'static [AddedFields] = &[];
 
     /// Returns the oldest format that can hold this record.
     fn format(&self) -> u8 {
@@ -46,13 +46,13 @@ pub trait Record: Serialize + DeserializeOwned {
     /// Reads the bytes of an older format. Returns `None` if they are malformed. Fields that were added later are
     /// empty.
     fn older(format: u8, bytes: &[u8]) -> Option<Self> {
-        whole(&[bytes, &vec![0; empty_after::<Self>(format)]].concat())
+        decode_exact(&[bytes, &vec![0; empty_bytes_after::<Self>(format)]].concat())
     }
 }
 
 /// The fields that one format added to a record.
 #[derive(Clone, Copy, Debug)]
-pub struct Added {
+pub struct AddedFields {
     /// Size of the new fields while they are empty: one byte for each text, number, flag, list, map or `Option`, two
     /// for a `Duration`, N for an array of N bytes.
     pub empty_bytes: usize,
@@ -61,12 +61,12 @@ pub struct Added {
 }
 
 /// Returns the newest format of a kind of record.
-const fn newest<T: Record>() -> u8 {
+const fn newest_format<T: Record>() -> u8 {
     1 + T::ADDED.len() as u8
 }
 
 /// Returns the size of all fields that were added after `format`, in bytes, while they are empty.
-fn empty_after<T: Record>(format: u8) -> usize {
+fn empty_bytes_after<T: Record>(format: u8) -> usize {
     T::ADDED.iter().skip(usize::from(format.saturating_sub(1))).map(|added| added.empty_bytes).sum()
 }
 
@@ -74,7 +74,7 @@ fn empty_after<T: Record>(format: u8) -> usize {
 pub fn encode<T: Record>(record: &T) -> Bytes {
     let format = record.format();
     let mut bytes = postcard::to_extend(record, vec![format]).expect("a record always encodes");
-    let kept = bytes.len().saturating_sub(empty_after::<T>(format));
+    let kept = bytes.len().saturating_sub(empty_bytes_after::<T>(format));
     assert!(bytes[kept..].iter().all(|byte| *byte == 0), "format {format} does not hold all of the {}", T::NAME);
     bytes.truncate(kept);
     bytes.into()
@@ -90,68 +90,68 @@ pub fn cluster_version<T: Record>(record: &T) -> u32 {
 ///
 /// # Errors
 /// If a newer version wrote the record, or the bytes are malformed.
-pub fn decode<T: Record>(key: &[u8], bytes: &[u8]) -> Result<T, Unreadable> {
-    read(bytes).map_err(|why| Unreadable { name: T::NAME, key: schema::shown(key), why })
+pub fn decode<T: Record>(key: &[u8], bytes: &[u8]) -> Result<T, UnreadableRecord> {
+    decode_any_format(bytes).map_err(|why| UnreadableRecord { name: T::NAME, key: schema::format_key(key), why })
 }
 
 /// Like [`decode`], for a record that an engine stores at `path` in its mount.
 ///
 /// # Errors
 /// Like [`decode`].
-pub fn decode_at<T: Record>(path: &str, bytes: &[u8]) -> Result<T, Unreadable> {
-    read(bytes).map_err(|why| Unreadable { name: T::NAME, key: format!("{path:?}"), why })
+pub fn decode_at<T: Record>(path: &str, bytes: &[u8]) -> Result<T, UnreadableRecord> {
+    decode_any_format(bytes).map_err(|why| UnreadableRecord { name: T::NAME, key: format!("{path:?}"), why })
 }
 
-fn read<T: Record>(bytes: &[u8]) -> Result<T, Why> {
-    let (&format, rest) = bytes.split_first().ok_or(Why::Malformed)?;
-    if format > newest::<T>() {
-        return Err(Why::Newer { format, newest: newest::<T>() });
+fn decode_any_format<T: Record>(bytes: &[u8]) -> Result<T, UnreadableReason> {
+    let (&format, rest) = bytes.split_first().ok_or(UnreadableReason::Malformed)?;
+    if format > newest_format::<T>() {
+        return Err(UnreadableReason::Newer { format, newest: newest_format::<T>() });
     }
     let found = match format {
         0 => None,
-        _ if format < newest::<T>() => T::older(format, rest),
-        _ => whole(rest),
+        _ if format < newest_format::<T>() => T::older(format, rest),
+        _ => decode_exact(rest),
     };
-    found.ok_or(Why::Malformed)
+    found.ok_or(UnreadableReason::Malformed)
 }
 
 /// Decodes a record. Returns `None` if bytes are left over.
-fn whole<T: Record>(bytes: &[u8]) -> Option<T> {
+fn decode_exact<T: Record>(bytes: &[u8]) -> Option<T> {
     postcard::take_from_bytes(bytes).ok().filter(|(_, rest)| rest.is_empty()).map(|(record, _)| record)
 }
 
 /// A stored record that this build cannot read.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unreadable {
+pub struct UnreadableRecord {
     name: &'static str,
     key: String,
-    why: Why,
+    why: UnreadableReason,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Why {
+enum UnreadableReason {
     Newer { format: u8, newest: u8 },
     Malformed,
 }
 
-impl fmt::Display for Unreadable {
+impl fmt::Display for UnreadableRecord {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "the {}", self.name)?;
         if !self.key.is_empty() {
             write!(f, " {}", self.key)?;
         }
         match self.why {
-            Why::Newer { format, newest } => write!(
+            UnreadableReason::Newer { format, newest } => write!(
                 f,
                 " was written by a newer version of Holdfast (format {format}, this version reads up to {newest}): \
                  upgrade this node"
             ),
-            Why::Malformed => write!(f, " is damaged: its bytes are not a valid record"),
+            UnreadableReason::Malformed => write!(f, " is damaged: its bytes are not a valid record"),
         }
     }
 }
 
-impl std::error::Error for Unreadable {}
+impl std::error::Error for UnreadableRecord {}
 
 /// Checks that the record encodes to these bytes (in hex) and decodes from them. A release has written these bytes, so
 /// they must never change.
@@ -170,11 +170,11 @@ mod tests {
     use super::*;
 
     #[derive(Debug, PartialEq, Serialize, Deserialize)]
-    struct First {
+    struct FirstFormat {
         name: String,
     }
 
-    impl Record for First {
+    impl Record for FirstFormat {
         const NAME: &'static str = "sample";
     }
 
@@ -187,7 +187,7 @@ mod tests {
 
     impl Record for Second {
         const NAME: &'static str = "sample";
-        const ADDED: &'static [Added] = &[Added { empty_bytes: 2, cluster_version: 7 }];
+        const ADDED: &'static [AddedFields] = &[AddedFields { empty_bytes: 2, cluster_version: 7 }];
 
         fn format(&self) -> u8 {
             if self.size == 0 && self.tags.is_empty() { 1 } else { 2 }
@@ -198,7 +198,7 @@ mod tests {
 
     #[test]
     fn new_fields_of_older_records_are_empty() {
-        let old = encode(&First { name: "a".into() });
+        let old = encode(&FirstFormat { name: "a".into() });
         let read: Second = decode(KEY, &old).unwrap();
         assert_eq!(read, Second { name: "a".into(), size: 0, tags: Vec::new() });
         assert_eq!((encode(&read), cluster_version(&read)), (old, 0), "written as the older version reads it");
@@ -209,7 +209,7 @@ mod tests {
         let record = Second { name: "a".into(), size: 0, tags: vec!["b".into()] };
         let new = encode(&record);
         assert_eq!((decode::<Second>(KEY, &new).unwrap(), cluster_version(&record)), (record, 7));
-        let refused = decode::<First>(KEY, &new).unwrap_err().to_string();
+        let refused = decode::<FirstFormat>(KEY, &new).unwrap_err().to_string();
         assert!(refused.starts_with("the sample \"a name\" was written by a newer version"), "{refused}");
     }
 

@@ -17,18 +17,18 @@ const DATA_HEAD: usize = 21;
 const DIGITS: &[u8; 16] = b"0123456789abcdef";
 
 /// Appends the text of a key.
-pub fn put(out: &mut Vec<u8>, key: &[u8]) {
+pub fn append_text(out: &mut Vec<u8>, key: &[u8]) {
     let Some((kind, rest)) = key.split_first() else { return };
-    let rest = match mount_of(key) {
+    let rest = match split_mount_key(key) {
         Some((namespace, uuid, path)) => {
             out.extend_from_slice(DATA.as_bytes());
-            uuid.iter().for_each(|byte| out.extend_from_slice(&digits(*byte)));
+            uuid.iter().for_each(|byte| out.extend_from_slice(&hex_digits(*byte)));
             out.push(b'/');
-            namespace.iter().for_each(|byte| out.extend_from_slice(&digits(*byte)));
+            namespace.iter().for_each(|byte| out.extend_from_slice(&hex_digits(*byte)));
             path
         }
         None => {
-            out.extend_from_slice(name(*kind).as_bytes());
+            out.extend_from_slice(kind_name(*kind).as_bytes());
             rest
         }
     };
@@ -41,7 +41,7 @@ pub fn put(out: &mut Vec<u8>, key: &[u8]) {
             out.push(*byte);
         } else {
             out.push(b'%');
-            out.extend_from_slice(&digits(*byte));
+            out.extend_from_slice(&hex_digits(*byte));
         }
     }
 }
@@ -49,15 +49,15 @@ pub fn put(out: &mut Vec<u8>, key: &[u8]) {
 /// Returns the length of a key's text in bytes.
 pub fn length(key: &[u8]) -> usize {
     let Some((kind, rest)) = key.split_first() else { return 0 };
-    let (head, rest) = match mount_of(key) {
+    let (head, rest) = match split_mount_key(key) {
         Some((namespace, uuid, path)) => (DATA.len() + 2 * uuid.len() + 1 + 2 * namespace.len(), path),
-        None => (name(*kind).len(), rest),
+        None => (kind_name(*kind).len(), rest),
     };
     let escaped = rest.iter().filter(|byte| !is_plain(**byte)).count();
     head + usize::from(!rest.is_empty()) + rest.len() + 2 * escaped
 }
 
-/// Returns the key of a text; `None` if [`put`] never writes such a text.
+/// Returns the key of a text; `None` if [`append_text`] never writes such a text.
 pub fn parse(text: &[u8]) -> Option<Vec<u8>> {
     if text.is_empty() {
         return Some(Vec::new());
@@ -81,7 +81,7 @@ pub fn parse(text: &[u8]) -> Option<Vec<u8>> {
         Some(found) => found,
         None => {
             let kind = *hex::decode(text.strip_prefix(b"kind-")?.get(..2)?).ok()?.first()?;
-            (kind, rest_after(&name_of_unknown(kind))?)
+            (kind, rest_after(&unknown_kind_name(kind))?)
         }
     };
     let mut key = vec![kind];
@@ -90,22 +90,22 @@ pub fn parse(text: &[u8]) -> Option<Vec<u8>> {
 }
 
 /// Returns namespace, UUID and path, if this is a key of a mount's data.
-fn mount_of(key: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
+fn split_mount_key(key: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     // Only the family of such keys is that long.
-    let is_data = schema::family(key).len() == DATA_HEAD;
+    let is_data = schema::kind_prefix(key).len() == DATA_HEAD;
     is_data.then(|| (&key[1..5], &key[5..DATA_HEAD], &key[DATA_HEAD..]))
 }
 
-fn name(kind: u8) -> Cow<'static, str> {
+fn kind_name(kind: u8) -> Cow<'static, str> {
     let known = NAMES.iter().find(|(known, _)| *known as u8 == kind && *known != Kind::Data);
-    known.map_or_else(|| name_of_unknown(kind).into(), |(_, name)| (*name).into())
+    known.map_or_else(|| unknown_kind_name(kind).into(), |(_, name)| (*name).into())
 }
 
-fn name_of_unknown(kind: u8) -> String {
+fn unknown_kind_name(kind: u8) -> String {
     format!("kind-{kind:02x}")
 }
 
-fn digits(byte: u8) -> [u8; 2] {
+fn hex_digits(byte: u8) -> [u8; 2] {
     [DIGITS[usize::from(byte >> 4)], DIGITS[usize::from(byte & 15)]]
 }
 
@@ -130,7 +130,7 @@ mod tests {
 
     fn text(key: &[u8]) -> String {
         let mut text = Vec::new();
-        put(&mut text, key);
+        append_text(&mut text, key);
         String::from_utf8(text).unwrap()
     }
 

@@ -17,9 +17,9 @@ records! {
     Keyring: "keyring",
     RootKey: "root key",
     SealRecord: "seal record",
-    Lifted: "list of removed seal records",
-    Removed: "record of a removed member",
-    SealedCount: "count of encrypted values",
+    LiftedSeals: "list of removed seal records",
+    RemovedMember: "record of a removed member",
+    EncryptionCount: "count of encrypted values",
     ClusterVersion: "cluster version",
 }
 
@@ -81,18 +81,18 @@ pub struct SealRecord {
 /// `Kind::SealRecord`, key [`LIFTED`](crate::records::schema::LIFTED): the ids of the latest removed seal records,
 /// the newest at the end. A late proposal to seal with one of these ids is ignored.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Lifted(pub Vec<[u8; 16]>);
+pub struct LiftedSeals(pub Vec<[u8; 16]>);
 
 /// `Kind::Removed`, key: the incarnation as eight big-endian bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Removed {
+pub struct RemovedMember {
     pub label: String,
     pub public_key: [u8; 32],
 }
 
 /// `Kind::SealedCount`, key: the term as four big-endian bytes. Number of values that the term has encrypted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct SealedCount(pub u64);
+pub struct EncryptionCount(pub u64);
 
 /// `Kind::ClusterVersion`, without a rest of the key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -126,12 +126,12 @@ mod tests {
         assert_stored_as(&Keyring { active: 300, encrypted: bytes.clone() }, "01ac02020102");
         assert_stored_as(&RootKey { term: 300, sealed: bytes }, "01ac02020102");
         assert_stored_as(&SealRecord { id: [7; 16] }, "0107070707070707070707070707070707");
-        assert_stored_as(&Lifted(vec![[7; 16]]), "010107070707070707070707070707070707");
+        assert_stored_as(&LiftedSeals(vec![[7; 16]]), "010107070707070707070707070707070707");
         assert_stored_as(
-            &Removed { label: "a".into(), public_key: [7; 32] },
+            &RemovedMember { label: "a".into(), public_key: [7; 32] },
             "0101610707070707070707070707070707070707070707070707070707070707070707",
         );
-        assert_stored_as(&SealedCount(300), "01ac02");
+        assert_stored_as(&EncryptionCount(300), "01ac02");
         assert_stored_as(&ClusterVersion(2), "0102");
     }
 }

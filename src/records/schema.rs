@@ -89,7 +89,7 @@ pub enum Kind {
 
 /// Returns the kinds of records that stay when a snapshot archive is restored: the identity of the cluster, and the
 /// records that unseal it. The archive of another cluster replaces the latter too.
-pub fn of_the_cluster(foreign: bool) -> &'static [Kind] {
+pub fn kinds_kept_on_restore(foreign: bool) -> &'static [Kind] {
     const OWN: &[Kind] = &[
         Kind::Init,
         Kind::SealRecord,
@@ -119,7 +119,7 @@ const KINDS_OF_SITE: [Kind; 7] = [
 
 /// Returns whether a cluster keeps this record for itself: its identity, seal and members. Replication copies all other
 /// records, the *shared* ones.
-pub fn is_of_site(key: &[u8]) -> bool {
+pub fn is_site_local(key: &[u8]) -> bool {
     match key.split_first() {
         Some((&kind, rest)) if kind == Kind::ClusterSecret as u8 => rest != TOKEN_SALT,
         Some((&kind, rest)) if kind == Kind::Pending as u8 => rest.starts_with(REMOVALS),
@@ -132,7 +132,7 @@ pub fn is_of_site(key: &[u8]) -> bool {
 }
 
 /// Returns prefixes that contain all records of the site, and few others.
-pub fn prefixes_of_site() -> Vec<Bytes> {
+pub fn site_prefixes() -> Vec<Bytes> {
     let mut prefixes = KINDS_OF_SITE.map(|kind| key(kind, b"")).to_vec();
     prefixes.extend([key(Kind::ClusterSecret, b""), key(Kind::Pending, REMOVALS)]);
     prefixes.extend([AUTOPILOT, SUFFRAGES, VERSIONS].map(|name| key(Kind::Setting, name.as_bytes())));
@@ -198,13 +198,13 @@ pub fn mount_prefix(namespace: u32, mount: &[u8; 16]) -> Vec<u8> {
 }
 
 /// Returns the prefix of all keys of one kind. For data, it is the prefix of one mount.
-pub fn family(key: &[u8]) -> &[u8] {
+pub fn kind_prefix(key: &[u8]) -> &[u8] {
     let length = if key.first() == Some(&(Kind::Data as u8)) { 21 } else { 1 };
     key.get(..length).unwrap_or(key)
 }
 
 /// Returns the smallest key after `key`, which is the start of the next page.
-pub fn after(key: &[u8]) -> Vec<u8> {
+pub fn key_after(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }
 
@@ -221,7 +221,7 @@ pub fn prefix_end(prefix: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the key for an error message, without its kind: as text if possible, otherwise in hex.
-pub fn shown(key: &[u8]) -> String {
+pub fn format_key(key: &[u8]) -> String {
     // Data is stored under the mount's UUID, but operators know only the path below it.
     let rest = if key.first() == Some(&(Kind::Data as u8)) { key.get(21..) } else { key.get(1..) }.unwrap_or_default();
     match std::str::from_utf8(rest) {
@@ -272,6 +272,6 @@ pub const NAMES: &[(Kind, &str)] = &[
 ];
 
 /// Returns whether the barrier encrypts the value under `key`.
-pub fn is_sealed(key: &[u8]) -> bool {
+pub fn is_encrypted(key: &[u8]) -> bool {
     key.first().is_some_and(|kind| *kind >= SEALED_FROM)
 }

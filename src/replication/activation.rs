@@ -13,15 +13,15 @@ use zeroize::Zeroizing;
 
 use super::Replication;
 use super::messages::{decode, encode};
-use super::records::{self, Peer, Secondary};
+use super::records::{self, PeerCluster, Secondary};
 use crate::barrier::cipher::Key;
 use crate::barrier::{BarrierTxn, RootKey};
 use crate::logical::{Error, Result};
 use crate::raft::grant::{Grant, PublicKey};
 use crate::raft::sites::Mode;
-use crate::raft::transport::{CallError, Kind, PeerInfo};
+use crate::raft::transport::{CallError, MessageKind, PeerInfo};
 use crate::records::codec;
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 
 const PREFIX: &str = "hfdr1.";
 
@@ -37,8 +37,8 @@ const PATIENCE: Duration = Duration::from_secs(10);
 
 /// The content of an activation token. It has no `Debug`, because of its secret.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Token {
-    pub primary: Peer,
+pub(super) struct ActivationToken {
+    pub primary: PeerCluster,
     /// See [`Primary::entrance`](super::records::Primary::entrance).
     pub entrance: Option<String>,
     /// The primary's name for the secondary.
@@ -47,10 +47,10 @@ pub(super) struct Token {
     secret: [u8; 32],
 }
 
-impl Token {
+impl ActivationToken {
     /// # Errors
     /// 400 if the text is not an activation token.
-    pub fn parse(text: &str) -> Result<Token> {
+    pub fn parse(text: &str) -> Result<ActivationToken> {
         let bytes =
             text.trim().strip_prefix(PREFIX).and_then(|rest| URL_SAFE_NO_PAD.decode(rest).ok()).map(Zeroizing::new);
         bytes.and_then(|bytes| decode(&bytes).ok()).ok_or_else(|| {
@@ -58,16 +58,16 @@ impl Token {
         })
     }
 
-    fn text(&self) -> String {
+    fn encode(&self) -> String {
         format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode(encode(self)))
     }
 }
 
 /// A cluster's request to become a secondary.
 #[derive(Serialize, Deserialize)]
-struct Redeem {
+struct ActivationRequest {
     name: String,
-    secondary: Peer,
+    secondary: PeerCluster,
     /// Grant of the node that asks.
     grant: Grant,
     /// See [`proof`].
@@ -75,7 +75,7 @@ struct Redeem {
 }
 
 #[derive(Serialize, Deserialize)]
-enum Redeemed {
+enum ActivationOutcome {
     /// An encrypted [`Welcome`].
     Welcome(Vec<u8>),
     /// The node is not the active one; contains the cluster address of the leader, if it knows one.
@@ -84,7 +84,7 @@ enum Redeemed {
 
 /// The primary's answer to a new secondary.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Welcome {
+pub(super) struct ActivationReply {
     pub set: String,
     pub reign: u64,
     pub version: u32,
@@ -95,12 +95,12 @@ pub(super) struct Welcome {
 }
 
 /// Returns a MAC of the request under the token's secret. The grant contains the key of the node that asks.
-fn proof(secret: &[u8], name: &str, secondary: &Peer, grant: &Grant) -> blake3::Hash {
+fn compute_proof(secret: &[u8], name: &str, secondary: &PeerCluster, grant: &Grant) -> blake3::Hash {
     let key = Zeroizing::new(blake3::derive_key("holdfast replication 1: redeem", secret));
     blake3::keyed_hash(&key, &encode(&(name, secondary, grant)))
 }
 
-fn welcome_key(secret: &[u8]) -> Key {
+fn derive_reply_key(secret: &[u8]) -> Key {
     let mut key = Key::zero();
     *key.danger_expose_mut() = blake3::derive_key("holdfast replication 1: welcome", secret);
     key
@@ -111,20 +111,22 @@ impl Replication {
     ///
     /// # Errors
     /// 400 if this is no primary, the name is taken, or there are too many secondaries.
-    pub(crate) async fn invite(
+    pub(crate) async fn create_activation_token(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         name: &str,
         ttl: Duration,
     ) -> Result<String> {
         let (key, prefix) = (records::secondary_key(name), records::key(records::SECONDARIES));
         // With the standing in the read set, the commit fails if the mode changes.
-        txn.below().get(&records::key(b"")).await?;
+        txn.raw_txn().get(&records::key(b"")).await?;
         let site = self.site();
         self.expect_mode(&site, Mode::Primary)?;
-        let known =
-            txn.below().list(&prefix, &crate::records::schema::prefix_end(&prefix), 2 * SECONDARIES_MAX as u32).await?;
+        let known = txn
+            .raw_txn()
+            .list(&prefix, &crate::records::schema::prefix_end(&prefix), 2 * SECONDARIES_MAX as u32)
+            .await?;
         if known.iter().any(|(known, _)| *known == key) {
             return Err(Error::field("id", "a secondary with this id exists: revoke it, or choose another id"));
         }
@@ -133,17 +135,17 @@ impl Replication {
                 "a primary has at most {SECONDARIES_MAX} secondaries: revoke one first"
             )));
         }
-        let token = Token {
-            primary: self.as_peer(unsealed),
-            entrance: super::modes::entrance(&site)?,
+        let token = ActivationToken {
+            primary: self.own_peer_record(unsealed),
+            entrance: super::modes::read_primary_address(&site)?,
             name: name.to_string(),
             has_kms: self.node.has_auto_seal().await?,
             secret: self.runtime.entropy.bytes(),
         };
         let secret = unsealed.keyring.seal(&self.runtime.entropy, &key, &token.secret).bytes;
         let record = Secondary { secret, expires: self.runtime.clock.now().plus(ttl), peer: None };
-        txn.below().put_plain(key, codec::encode(&record));
-        Ok(token.text())
+        txn.raw_txn().put_plain(key, codec::encode(&record));
+        Ok(token.encode())
     }
 
     /// Deletes a secondary or its unused token in the transaction. Each node then closes its connections. Returns
@@ -151,21 +153,21 @@ impl Replication {
     ///
     /// # Errors
     /// 400 if there is no secondary with this name: the one that the operator means would still get all writes.
-    pub(crate) async fn revoke(&self, txn: &mut BarrierTxn, name: &str) -> Result<bool> {
+    pub(crate) async fn revoke_secondary(&self, txn: &mut BarrierTxn, name: &str) -> Result<bool> {
         self.expect_mode(&self.site(), Mode::Primary)?;
         let key = records::secondary_key(name);
         let unknown = || Error::field("id", "no secondary has this id; known_secondaries in the status lists them");
-        let stored = txn.below().get(&key).await?.ok_or_else(unknown)?;
+        let stored = txn.raw_txn().get(&key).await?.ok_or_else(unknown)?;
         // A malformed record can be revoked too.
         let is_unused = codec::decode::<Secondary>(&key, &stored.value).is_ok_and(|record| record.peer.is_none());
-        txn.below().delete(key);
+        txn.raw_txn().delete(key);
         Ok(!is_unused)
     }
 
-    /// On a primary: answers a [`Redeem`].
-    pub(super) async fn answer_activation(&self, from: &PeerInfo, body: &[u8]) -> Result<Bytes, String> {
-        let answer = match self.admit(decode(body)?, from).await {
-            Ok(welcome) => Redeemed::Welcome(welcome),
+    /// On a primary: answers a [`ActivationRequest`].
+    pub(super) async fn handle_activation(&self, from: &PeerInfo, body: &[u8]) -> Result<Bytes, String> {
+        let answer = match self.admit_secondary(decode(body)?, from).await {
+            Ok(welcome) => ActivationOutcome::Welcome(welcome),
             Err(error @ (Error::Invalid(_) | Error::Internal(_))) => {
                 let reason = error.to_string();
                 if self.throttle.allows(&self.runtime.clock, &reason) {
@@ -173,27 +175,27 @@ impl Replication {
                 }
                 return Err(reason);
             }
-            Err(_) => Redeemed::Elsewhere(
+            Err(_) => ActivationOutcome::Elsewhere(
                 self.raft.members().into_iter().find(|member| member.leader).map(|member| member.address),
             ),
         };
         Ok(encode(&answer))
     }
 
-    async fn admit(&self, redeem: Redeem, from: &PeerInfo) -> Result<Vec<u8>> {
-        let (Redeem { name, secondary, grant, proof: given }, proven) = (redeem, from.public_key);
-        let unsealed = self.node.unsealed().await?;
-        let mut txn = self.state.begin_in(&unsealed, self.node.active_in().ok_or(Error::Standby)?);
+    async fn admit_secondary(&self, redeem: ActivationRequest, from: &PeerInfo) -> Result<Vec<u8>> {
+        let (ActivationRequest { name, secondary, grant, proof: given }, proven) = (redeem, from.public_key);
+        let unsealed = self.node.require_unsealed().await?;
+        let mut txn = self.state.begin_in_term(&unsealed, self.node.active_term().ok_or(Error::Standby)?);
         let (key, site) = (records::secondary_key(&name), self.site());
         let invalid =
             || Error::invalid("the primary does not know this activation token: it was revoked, or is damaged");
         let stored =
-            txn.below().get(&key).await?.filter(|_| site.standing.mode == Mode::Primary).ok_or_else(invalid)?;
+            txn.raw_txn().get(&key).await?.filter(|_| site.standing.mode == Mode::Primary).ok_or_else(invalid)?;
         let mut record: Secondary = codec::decode(&key, &stored.value)?;
         let secret = unsealed.keyring.open(&key, &record.secret).map_err(|_| invalid())?;
         // The proof comes first: anybody can send this request, and signatures take long to check. The comparison of
         // hashes takes constant time.
-        let is_proved = proof(&secret, &name, &secondary, &grant) == given
+        let is_proved = compute_proof(&secret, &name, &secondary, &grant) == given
             && secondary.keys.len().max(secondary.addresses.len()) <= LISTED_MAX
             && (grant.public_key, &grant.cluster_id) == (proven, &secondary.cluster_id)
             && grant.verify(&secondary.keys);
@@ -211,14 +213,14 @@ impl Replication {
         // A cluster has one name here, so that one revocation cuts it off.
         for (other, known) in records::secondaries(&site) {
             if other != name && known.peer.is_some_and(|peer| peer.cluster_id == secondary.cluster_id) {
-                txn.below().delete(records::secondary_key(&other));
+                txn.raw_txn().delete(records::secondary_key(&other));
             }
         }
-        if records::former(&site).is_some_and(|former| former.peer.cluster_id == secondary.cluster_id) {
-            txn.below().delete(records::key(records::FORMER));
+        if records::former_primary(&site).is_some_and(|former| former.peer.cluster_id == secondary.cluster_id) {
+            txn.raw_txn().delete(records::key(records::FORMER));
         }
         if records::predecessors(&site).iter().any(|known| known.peer.cluster_id == secondary.cluster_id) {
-            txn.below().delete(records::key(&records::predecessor_name(&secondary.cluster_id)));
+            txn.raw_txn().delete(records::key(&records::predecessor_name(&secondary.cluster_id)));
         }
         let entry = json!({
             "event": "root-key-handover",
@@ -231,7 +233,7 @@ impl Replication {
             .await
             .map_err(|error| Error::invalid(format!("the primary admits no secondary: {error}")))?;
         record.peer = Some(secondary);
-        txn.below().put_plain(key, codec::encode(&record));
+        txn.raw_txn().put_plain(key, codec::encode(&record));
         self.state.commit(txn).await?;
         tracing::warn!(
             id = name,
@@ -239,8 +241,8 @@ impl Replication {
             "replication: a secondary was admitted and gets the root key"
         );
         let root = self.node.root_keys(&unsealed.keyring).await?.into_iter().next().ok_or(Error::Sealed)?;
-        let (key, entropy) = (welcome_key(&secret), &self.runtime.entropy);
-        let welcome = Welcome {
+        let (key, entropy) = (derive_reply_key(&secret), &self.runtime.entropy);
+        let welcome = ActivationReply {
             set: site.standing.set.clone(),
             reign: site.standing.reign,
             version: self.raft.cluster_version(),
@@ -254,23 +256,28 @@ impl Replication {
     ///
     /// # Errors
     /// 400 if the primary refuses the token, 503 if it cannot be reached.
-    pub(super) async fn redeem(&self, unsealed: &Unsealed, token: &Token) -> Result<(Welcome, RootKey)> {
-        let (secondary, grant) = (self.as_peer(unsealed), self.own_grant()?);
-        let (proof, own_key) = (*proof(&token.secret, &token.name, &secondary, &grant).as_bytes(), grant.public_key);
-        let request = encode(&Redeem { name: token.name.clone(), secondary, grant, proof });
+    pub(super) async fn redeem_token(
+        &self,
+        unsealed: &UnsealedKeys,
+        token: &ActivationToken,
+    ) -> Result<(ActivationReply, RootKey)> {
+        let (secondary, grant) = (self.own_peer_record(unsealed), self.own_grant()?);
+        let (proof, own_key) =
+            (*compute_proof(&token.secret, &token.name, &secondary, &grant).as_bytes(), grant.public_key);
+        let request = encode(&ActivationRequest { name: token.name.clone(), secondary, grant, proof });
         let (until_then, mut failure) = (tokio::time::Instant::now() + PATIENCE, String::new());
         let known: Vec<&String> = token.entrance.iter().chain(token.primary.addresses.iter().rev()).collect();
         let (mut known, mut named) = (known.into_iter().cycle(), None);
         while tokio::time::Instant::now() < until_then {
             let is_named = named.is_some();
             let Some(address) = named.take().or_else(|| known.next().cloned()) else { break };
-            match self.raft.transport().join_call(&address, Kind::Activate, request.clone(), ATTEMPT).await {
+            match self.raft.transport().join_call(&address, MessageKind::Activate, request.clone(), ATTEMPT).await {
                 Ok(reply) => match decode(&reply.body).map_err(Error::invalid)? {
-                    Redeemed::Welcome(sealed) => {
-                        let opened = open_welcome(token, &sealed, own_key, reply.public_key);
+                    ActivationOutcome::Welcome(sealed) => {
+                        let opened = decrypt_activation_reply(token, &sealed, own_key, reply.public_key);
                         return opened.ok_or_else(|| Error::invalid(format!("{address} is not the token's primary")));
                     }
-                    Redeemed::Elsewhere(leader) => {
+                    ActivationOutcome::Elsewhere(leader) => {
                         named = leader.filter(|_| !is_named);
                         failure = format!("{address} is not the active node");
                     }
@@ -285,12 +292,12 @@ impl Replication {
         Err(Error::Unavailable(format!("could not reach the primary's active node at its cluster port: {failure}")))
     }
 
-    fn as_peer(&self, unsealed: &Unsealed) -> Peer {
+    fn own_peer_record(&self, unsealed: &UnsealedKeys) -> PeerCluster {
         let cluster = &unsealed.secrets.cluster;
-        Peer {
+        PeerCluster {
             cluster_id: cluster.cluster_id.clone(),
             keys: cluster.cluster_keys.clone(),
-            addresses: self.addresses(),
+            addresses: self.member_addresses(),
             api_address: self.node.api_addr().to_string(),
         }
     }
@@ -303,9 +310,14 @@ impl Replication {
 
 /// Decrypts the answer to the node with `own_key`. Returns `None` unless the node with the key `proven` has made it, as
 /// a member of the token's primary.
-fn open_welcome(token: &Token, sealed: &[u8], own_key: PublicKey, proven: PublicKey) -> Option<(Welcome, RootKey)> {
-    let key = welcome_key(&token.secret);
-    let welcome: Welcome = decode(&key.decrypt(&own_key, sealed)?).ok()?;
+fn decrypt_activation_reply(
+    token: &ActivationToken,
+    sealed: &[u8],
+    own_key: PublicKey,
+    proven: PublicKey,
+) -> Option<(ActivationReply, RootKey)> {
+    let key = derive_reply_key(&token.secret);
+    let welcome: ActivationReply = decode(&key.decrypt(&own_key, sealed)?).ok()?;
     let root = RootKey::from_slice(&key.decrypt(b"root key", &welcome.root_key)?)?;
     (welcome.grant.public_key == proven && welcome.grant.verify(&token.primary.keys)).then_some((welcome, root))
 }
@@ -317,16 +329,17 @@ mod tests {
     use super::*;
 
     fn token() -> String {
-        let primary = Peer { cluster_id: "c".into(), keys: vec![[7; 32]], addresses: vec![], api_address: "a".into() };
-        Token { primary, entrance: None, name: "b".into(), has_kms: false, secret: [9; 32] }.text()
+        let primary =
+            PeerCluster { cluster_id: "c".into(), keys: vec![[7; 32]], addresses: vec![], api_address: "a".into() };
+        ActivationToken { primary, entrance: None, name: "b".into(), has_kms: false, secret: [9; 32] }.encode()
     }
 
     proptest! {
         #[test]
         fn only_a_whole_token_is_read(cut in 0..token().len(), bytes: Vec<u8>) {
-            prop_assert_eq!(Token::parse(&token()).unwrap().secret, [9; 32]);
-            prop_assert!(Token::parse(&token()[..cut]).is_err());
-            let _ = Token::parse(&[PREFIX, &URL_SAFE_NO_PAD.encode(bytes)].concat());
+            prop_assert_eq!(ActivationToken::parse(&token()).unwrap().secret, [9; 32]);
+            prop_assert!(ActivationToken::parse(&token()[..cut]).is_err());
+            let _ = ActivationToken::parse(&[PREFIX, &URL_SAFE_NO_PAD.encode(bytes)].concat());
         }
     }
 }

@@ -6,29 +6,29 @@ use futures_util::stream::FuturesUnordered;
 use serde::de::DeserializeOwned;
 
 use super::Replication;
-use super::messages::{self, Ask};
-use super::records::Peer;
+use super::messages::{self, SiteRequest};
+use super::records::PeerCluster;
 use crate::logical::{Error, Result};
-use crate::raft::transport::{DialError, SiteLine};
+use crate::raft::transport::{DialError, SiteConnection};
 
 /// Deadline of a request. It is long because lines may be slow; a lost node is noticed within seconds.
 const DEADLINE: Duration = Duration::from_secs(300);
 
 /// A connection to one node of another site.
-pub(super) struct Line {
+pub(super) struct Connection {
     pub address: String,
-    connection: SiteLine,
+    connection: SiteConnection,
 }
 
-impl Line {
+impl Connection {
     /// Returns the boot time at which the last bytes arrived, also of an answer that is not complete.
-    pub fn heard_at(&self) -> Duration {
-        self.connection.heard_at()
+    pub fn last_received_at(&self) -> Duration {
+        self.connection.last_received_at()
     }
 
     /// # Errors
     /// [`Error::Unavailable`] with the address and the reason.
-    pub async fn ask<T: DeserializeOwned>(&self, ask: &Ask) -> Result<T> {
+    pub async fn call<T: DeserializeOwned>(&self, ask: &SiteRequest) -> Result<T> {
         let answer = self.connection.call(messages::encode(ask), DEADLINE).await.map_err(|error| error.to_string());
         let answer = answer.and_then(|answer| messages::decode(&answer));
         answer.map_err(|reason| Error::Unavailable(format!("{}: {reason}", self.address)))
@@ -38,26 +38,27 @@ impl Line {
 impl Replication {
     /// # Errors
     /// [`Error::Forbidden`] if the other cluster does not know this one, otherwise [`Error::Unavailable`].
-    pub(super) async fn dial(&self, peer: &Peer, address: &str) -> Result<Line> {
+    pub(super) async fn dial(&self, peer: &PeerCluster, address: &str) -> Result<Connection> {
         match self.raft.transport().dial_site(address, &peer.cluster_id, &peer.keys).await {
-            Ok(connection) => Ok(Line { address: address.to_string(), connection }),
+            Ok(connection) => Ok(Connection { address: address.to_string(), connection }),
             Err(DialError::Refused(reason)) => Err(Error::Forbidden(format!("{address}: {reason}"))),
             Err(error) => Err(Error::Unavailable(error.to_string())),
         }
     }
 
     /// Sends a request to all nodes of these clusters at once. The stream has each node's cluster and answer.
-    pub(super) fn ask_all<'a, T: DeserializeOwned>(
+    pub(super) fn call_all<'a, T: DeserializeOwned>(
         &'a self,
-        peers: &'a [Peer],
-        ask: &'a Ask,
+        peers: &'a [PeerCluster],
+        ask: &'a SiteRequest,
         within: Duration,
-    ) -> FuturesUnordered<impl Future<Output = (&'a Peer, Result<T>)> + use<'a, T>> {
+    ) -> FuturesUnordered<impl Future<Output = (&'a PeerCluster, Result<T>)> + use<'a, T>> {
         let asked = FuturesUnordered::new();
         for peer in peers {
             for address in &peer.addresses {
                 asked.push(async move {
-                    let answer = tokio::time::timeout(within, async { self.dial(peer, address).await?.ask(ask).await });
+                    let answer =
+                        tokio::time::timeout(within, async { self.dial(peer, address).await?.call(ask).await });
                     let late = || Error::Unavailable(format!("{address}: no answer in time"));
                     (peer, answer.await.unwrap_or_else(|_| Err(late())))
                 });

@@ -10,23 +10,23 @@ use bytes::Bytes;
 use futures_util::StreamExt;
 use futures_util::stream::FuturesOrdered;
 
-use super::connection::Line;
-use super::messages::{About, Ask, Opened};
-use super::ranges::{self, Bounds, Range};
+use super::connection::Connection;
+use super::messages::{CheckpointInfo, ClusterInfo, SiteRequest};
+use super::ranges::{self, KeyBounds, RangeSummary};
 use super::records::Primary;
-use super::status::{NEVER_CURRENT, Phase};
+use super::status::{NEVER_CURRENT, PullPhase};
 use super::{Replication, lock};
 use crate::logical::{Error, Result};
-use crate::raft::command::Body;
-use crate::raft::restore::{Incoming, Staged};
-use crate::raft::sites::{Adopt, Position, is_sent};
-use crate::raft::snapshot::Contents;
+use crate::raft::command::CommandBody;
+use crate::raft::restore::{IncomingFile, StagedFile};
+use crate::raft::sites::{InstallCopy, Position, is_replicated};
+use crate::raft::snapshot::CheckpointReader;
 use crate::raft::state::Site;
 use crate::records::key_text;
 use crate::records::schema::Kind;
 use crate::runtime::UnixTime;
 use crate::runtime::delay::hold_point;
-use crate::runtime::disk::Open;
+use crate::runtime::disk::FileOptions;
 use crate::runtime::failpoint::{mark, mutant};
 use crate::telemetry::Metric;
 
@@ -46,25 +46,25 @@ const KEEP_PAUSE: Duration = Duration::from_secs(2);
 const LOST_BYTES: usize = 16 << 20;
 
 /// The file of a copy that broke off, and the offset of each fetched range in it, by hash.
-pub(super) struct Partial {
-    file: Staged,
+pub(super) struct PartialCopy {
+    file: StagedFile,
     fetched: BTreeMap<[u8; 32], u64>,
 }
 
 /// One attempt to copy a checkpoint.
-struct Copying<'a> {
+struct CopyAttempt<'a> {
     replication: &'a Replication,
-    line: &'a Line,
-    opened: &'a Opened,
+    connection: &'a Connection,
+    opened: &'a CheckpointInfo,
     site: &'a Site,
-    own: Contents,
-    earlier: Option<&'a Partial>,
+    own: CheckpointReader,
+    earlier: Option<&'a PartialCopy>,
 }
 
 /// The ranges that this secondary did not have.
 #[derive(Default)]
-struct Differences {
-    bounds: Vec<Bounds>,
+struct DifferingRanges {
+    bounds: Vec<KeyBounds>,
     /// Their offsets in the new file, by hash.
     offsets: BTreeMap<[u8; 32], u64>,
     bytes: u64,
@@ -72,25 +72,37 @@ struct Differences {
 
 impl Replication {
     /// Copies a new checkpoint of the node at `line`. `partial` keeps the file of an attempt that fails.
-    pub(super) async fn copy(&self, line: &Line, primary: &Primary, partial: &mut Option<Partial>) -> Result<()> {
+    pub(super) async fn copy_checkpoint(
+        &self,
+        line: &Connection,
+        primary: &Primary,
+        partial: &mut Option<PartialCopy>,
+    ) -> Result<()> {
         let (began, current_at) = (self.runtime.clock.boot(), self.runtime.clock.now());
         let own = self.raft.checkpoint_now().await.map_err(Error::Unavailable)?;
-        let (site, opened) = (self.site(), line.ask::<Opened>(&Ask::Open).await?);
+        let (site, opened) = (self.site(), line.call::<CheckpointInfo>(&SiteRequest::Open).await?);
         // The checkpoint of a primary that was replaced is not the present, so the lag goes on growing.
-        let about: About = line.ask(&Ask::About { confirmed: false }).await?;
+        let about: ClusterInfo = line.call(&SiteRequest::About { confirmed: false }).await?;
         let is_current = about.reign <= opened.at.reign;
         let earlier = site.standing.followed.and_then(|followed| followed.current_at);
         let current_at = if is_current { current_at } else { earlier.unwrap_or(NEVER_CURRENT) };
         // A seal that cannot take the primary's keys is found before the long part.
-        self.site_beside(&opened).await?;
+        self.site_writes_for_copy(&opened).await?;
         tracing::info!(from = line.address, keys = opened.keys, "replication: comparing all records with the primary");
         lock(&self.progress).keys = (0, opened.keys);
-        let own = Contents::open(&self.runtime.offload, own).await?;
-        let copying = Copying { replication: self, line, opened: &opened, site: &site, own, earlier: partial.as_ref() };
-        let mut incoming = Incoming::begin(self.raft.disk(), self.raft.data_dir(), FILE_NAME, opened.bytes).await?;
-        let mut differences = Differences::default();
-        let written = match copying.write(&mut incoming, &mut differences).await {
-            Ok(()) => copying.keep_lost_writes(primary, &differences.bounds).await,
+        let own = CheckpointReader::open(&self.runtime.offload, own).await?;
+        let copying = CopyAttempt {
+            replication: self,
+            connection: line,
+            opened: &opened,
+            site: &site,
+            own,
+            earlier: partial.as_ref(),
+        };
+        let mut incoming = IncomingFile::begin(self.raft.disk(), self.raft.data_dir(), FILE_NAME, opened.bytes).await?;
+        let mut differences = DifferingRanges::default();
+        let written = match copying.write_ranges(&mut incoming, &mut differences).await {
+            Ok(()) => copying.save_lost_writes(primary, &differences.bounds).await,
             failed => failed,
         };
         drop(copying);
@@ -100,7 +112,7 @@ impl Replication {
             return written;
         }
         let file = incoming.finish().await?;
-        let earlier = partial.replace(Partial { file, fetched: differences.offsets });
+        let earlier = partial.replace(PartialCopy { file, fetched: differences.offsets });
         if let Some(earlier) = earlier.filter(|earlier| earlier.file != file) {
             self.raft.discard(&earlier.file).await;
         }
@@ -108,11 +120,11 @@ impl Replication {
         tokio::select! {
             biased;
             committed = self.commit_copy(&site, &opened, (file, current_at), partial) => committed?,
-            () = keep_log(line, opened.at) => {}
+            () = retain_primary_log(line, opened.at) => {}
         }
         self.metrics.observe(Metric::ReplicationCopyTime, self.runtime.clock.boot().saturating_sub(began));
         tracing::info!(bytes = file.len, differed = differences.bytes, "replication: the copy is complete");
-        lock(&self.progress).reach(is_current.then_some(began));
+        lock(&self.progress).advance_current(is_current.then_some(began));
         Ok(())
     }
 
@@ -121,21 +133,21 @@ impl Replication {
     async fn commit_copy(
         &self,
         site: &Site,
-        opened: &Opened,
-        (file, current_at): (Staged, UnixTime),
-        partial: &mut Option<Partial>,
+        opened: &CheckpointInfo,
+        (file, current_at): (StagedFile, UnixTime),
+        partial: &mut Option<PartialCopy>,
     ) -> Result<()> {
         for _ in 0..ATTEMPTS {
             let _keys_stay = self.keys_stay.lock().await;
             let mut proposed = None;
             let command = async {
-                let (epoch, turn, beside) = (site.epoch, site.standing.turn, self.site_beside(opened).await?);
+                let (epoch, turn, beside) = (site.epoch, site.standing.turn, self.site_writes_for_copy(opened).await?);
                 hold_point("copy-prepared").await;
                 proposed = partial.take();
-                let adopt = Adopt { epoch, turn, file, at: opened.at, current_at, site: beside };
-                Ok::<_, Error>(Body::Adopt(Box::new(adopt)))
+                let adopt = InstallCopy { epoch, turn, file, at: opened.at, current_at, site: beside };
+                Ok::<_, Error>(CommandBody::Adopt(Box::new(adopt)))
             };
-            if self.raft.adopt(file, command).await? {
+            if self.raft.install_copy(file, command).await? {
                 self.node.seals.wake();
                 return self.node.refresh_keys().await;
             }
@@ -147,21 +159,22 @@ impl Replication {
 }
 
 /// Makes the primary keep its log after the checkpoint while this site installs the copy. Never ends.
-async fn keep_log(line: &Line, at: Position) {
-    let nothing = Ask::Fetch { at, from: Bytes::new(), to: Some(Bytes::new()) };
+async fn retain_primary_log(line: &Connection, at: Position) {
+    let nothing = SiteRequest::Fetch { at, from: Bytes::new(), to: Some(Bytes::new()) };
     loop {
         tokio::time::sleep(KEEP_PAUSE).await;
         // If the line is broken, the next request for steps reports that.
-        let _ = line.ask::<Bytes>(&nothing).await;
+        let _ = line.call::<Bytes>(&nothing).await;
     }
 }
 
-impl Copying<'_> {
+impl CopyAttempt<'_> {
     /// Writes all ranges of the primary's checkpoint, in order.
-    async fn write(&self, incoming: &mut Incoming, differences: &mut Differences) -> Result<()> {
+    async fn write_ranges(&self, incoming: &mut IncomingFile, differences: &mut DifferingRanges) -> Result<()> {
         let (mut next, mut offset) = (Some(Bytes::new()), 0);
         while let Some(from) = next.clone() {
-            let page: Vec<Range> = self.line.ask(&Ask::Ranges { at: self.opened.at, from }).await?;
+            let page: Vec<RangeSummary> =
+                self.connection.call(&SiteRequest::Ranges { at: self.opened.at, from }).await?;
             if page.is_empty() {
                 return Err(Error::Unavailable("the primary has listed no ranges".into()));
             }
@@ -171,7 +184,7 @@ impl Copying<'_> {
                     && let (Some(from), Some(range)) = (next.clone(), page.next())
                 {
                     next = range.to.clone();
-                    reading.push_back(self.records((from, range.to.clone()), range));
+                    reading.push_back(self.load_range((from, range.to.clone()), range));
                 }
                 let Some(read) = reading.next().await else { break };
                 let (range, records, differing) = read?;
@@ -185,8 +198,8 @@ impl Copying<'_> {
                 offset += records.len() as u64;
                 self.replication.metrics.add(Metric::ReplicationComparedBytes, range.bytes);
                 let mut progress = lock(&self.replication.progress);
-                let phase = if differences.bounds.is_empty() { Phase::Comparing } else { Phase::Fetching };
-                progress.hear(&self.line.address, phase, self.replication.runtime.clock.now());
+                let phase = if differences.bounds.is_empty() { PullPhase::Comparing } else { PullPhase::Fetching };
+                progress.record_contact(&self.connection.address, phase, self.replication.runtime.clock.now());
                 progress.keys.0 += range.keys;
             }
         }
@@ -194,36 +207,42 @@ impl Copying<'_> {
     }
 
     /// Returns a range with its records, and its bounds if this secondary has other records there.
-    async fn records(&self, bounds: Bounds, range: Range) -> Result<(Range, Bytes, Option<Bounds>)> {
+    async fn load_range(
+        &self,
+        bounds: KeyBounds,
+        range: RangeSummary,
+    ) -> Result<(RangeSummary, Bytes, Option<KeyBounds>)> {
         let length = usize::try_from(range.bytes).unwrap_or(usize::MAX);
-        let own = ranges::read(&self.own, bounds.clone(), length).await?;
-        if range.holds(&own) || self.site.standing.has_copy && !own.is_empty() && mutant("content-not-compared") {
+        let own = ranges::read_records(&self.own, bounds.clone(), length).await?;
+        if range.matches_records(&own)
+            || self.site.standing.has_copy && !own.is_empty() && mutant("content-not-compared")
+        {
             return Ok((range, own, None));
         }
-        if let Some(kept) = self.kept(&range, length).await {
+        if let Some(kept) = self.cached_range(&range, length).await {
             mark("copy-resumed");
             return Ok((range, kept, Some(bounds)));
         }
         let (from, to) = bounds.clone();
-        let fetched: Bytes = self.line.ask(&Ask::Fetch { at: self.opened.at, from, to }).await?;
-        if !range.holds(&fetched) {
-            return Err(Error::Unavailable(format!("{}: a range does not match its hash", self.line.address)));
+        let fetched: Bytes = self.connection.call(&SiteRequest::Fetch { at: self.opened.at, from, to }).await?;
+        if !range.matches_records(&fetched) {
+            return Err(Error::Unavailable(format!("{}: a range does not match its hash", self.connection.address)));
         }
         self.replication.metrics.add(Metric::ReplicationFetchedBytes, range.bytes);
         Ok((range, fetched, Some(bounds)))
     }
 
     /// Returns the records of a range that an earlier attempt has fetched.
-    async fn kept(&self, range: &Range, length: usize) -> Option<Bytes> {
+    async fn cached_range(&self, range: &RangeSummary, length: usize) -> Option<Bytes> {
         let (earlier, raft) = (self.earlier?, &self.replication.raft);
         let offset = *earlier.fetched.get(&range.hash)?;
-        let file = raft.disk().open(&earlier.file.path(raft.data_dir()), Open::READ).await.ok()?;
-        file.read_at(offset, length).await.ok().filter(|records| range.holds(records))
+        let file = raft.disk().open(&earlier.file.path(raft.data_dir()), FileOptions::READ).await.ok()?;
+        file.read_at(offset, length).await.ok().filter(|records| range.matches_records(records))
     }
 
     /// On a former primary: keeps a snapshot of the data that the copy overwrites. Only this site may have a key or a
     /// password that it has rotated after the fork.
-    async fn keep_lost_writes(&self, primary: &Primary, differing: &[Bounds]) -> Result<()> {
+    async fn save_lost_writes(&self, primary: &Primary, differing: &[KeyBounds]) -> Result<()> {
         let undoes = self.site.standing.followed.is_none() && !differing.is_empty();
         let Some(reign) = primary.own_reign.filter(|_| undoes) else { return Ok(()) };
         let path = self.replication.raft.data_dir().join(format!("lost-in-reign-{reign}.snap"));
@@ -235,21 +254,21 @@ impl Copying<'_> {
         })?;
         tracing::warn!("replication: {} keeps this cluster's data from before the copy", path.display());
         match self.opened.fork.filter(|fork| fork.reign == reign) {
-            Some(fork) => self.list_lost_keys(fork, differing).await,
+            Some(fork) => self.write_lost_keys(fork, differing).await,
             None => Ok(()),
         }
     }
 
     /// Writes the keys that this cluster had written after the new primary's last position to a file, for the operators.
-    async fn list_lost_keys(&self, fork: Position, differing: &[Bounds]) -> Result<()> {
+    async fn write_lost_keys(&self, fork: Position, differing: &[KeyBounds]) -> Result<()> {
         let mut list = Vec::new();
         for bounds in differing {
             let add = move |list: &mut Vec<u8>, key: &[u8], revision: u64, _: &[u8]| {
                 if list.len() >= LOST_BYTES {
                     return ControlFlow::Break(());
                 }
-                if revision > fork.index && is_sent(key) && key.first() != Some(&(Kind::SealedCount as u8)) {
-                    key_text::put(list, key);
+                if revision > fork.index && is_replicated(key) && key.first() != Some(&(Kind::SealedCount as u8)) {
+                    key_text::append_text(list, key);
                     list.push(b'\n');
                 }
                 ControlFlow::Continue(())

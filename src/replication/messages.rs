@@ -1,4 +1,4 @@
-//! The messages between two sites, in postcard. New requests go to the end of [`Ask`], and new fields to the end of
+//! The messages between two sites, in postcard. New requests go to the end of [`SiteRequest`], and new fields to the end of
 //! an answer, where older releases ignore them.
 
 use std::time::Duration;
@@ -7,22 +7,22 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::records::Claim;
-use super::role::News;
-use crate::raft::sites::{Mode, Position, Steps};
+use super::records::PromotionClaim;
+use super::role::ReignReport;
+use crate::raft::sites::{Mode, Position, StepBatch};
 use crate::raft::state::SetHash;
 use crate::runtime::UnixTime;
 
 /// A request to a node of another site.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Ask {
+pub(super) enum SiteRequest {
     /// Returns [`About`]. With `confirmed`, the node first asks its leader.
     About { confirmed: bool },
     /// Tells a former primary of a promotion. Returns [`About`].
-    Claim(Claim),
-    /// Returns [`Pulled`]. A secondary without a position in the present reign can continue by its `content`.
+    Claim(PromotionClaim),
+    /// Returns [`StepsReply`]. A secondary without a position in the present reign can continue by its `content`.
     Steps { after: Option<Position>, content: Option<SetHash> },
-    /// Takes a checkpoint. Returns [`Opened`].
+    /// Takes a checkpoint. Returns [`CheckpointInfo`].
     Open,
     /// Returns the next [`Range`](super::ranges::Range)s of the checkpoint at this position.
     Ranges { at: Position, from: Bytes },
@@ -32,12 +32,12 @@ pub(super) enum Ask {
     Siblings,
 }
 
-/// The first cluster version in which all members answer [`Ask::Siblings`].
+/// The first cluster version in which all members answer [`SiteRequest::Siblings`].
 pub(super) const SIBLINGS_VERSION: u32 = 4;
 
 /// A node's view of its cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct About {
+pub(super) struct ClusterInfo {
     pub mode: Mode,
     pub reign: u64,
     /// Whether a quorum has confirmed this view after the request arrived.
@@ -47,12 +47,12 @@ pub(super) struct About {
     /// The cluster's version.
     pub version: u32,
     /// Set if the cluster was promoted, until it follows another.
-    pub claim: Option<Claim>,
+    pub claim: Option<PromotionClaim>,
 }
 
-impl About {
-    pub fn news(&self) -> News {
-        News { reign: self.reign, is_demoted: self.mode != Mode::Primary }
+impl ClusterInfo {
+    pub fn reign_report(&self) -> ReignReport {
+        ReignReport { reign: self.reign, is_demoted: self.mode != Mode::Primary }
     }
 
     /// Returns whether the cluster is a primary now. A node without a quorum may have missed a demotion.
@@ -61,24 +61,24 @@ impl About {
     }
 }
 
-/// The answer to [`Ask::Steps`].
+/// The answer to [`SiteRequest::Steps`].
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Pulled {
-    pub about: About,
+pub(super) struct StepsReply {
+    pub about: ClusterInfo,
     /// The last position that the node has. If `about` is confirmed, it includes every write that was acknowledged
     /// until `waited` after the request arrived.
     pub head: Position,
     pub waited: Duration,
     /// `None` if this node cannot continue from the secondary's position.
-    pub steps: Option<Steps>,
+    pub steps: Option<StepBatch>,
     /// The time of the answer, by the node's clock.
-    #[serde(deserialize_with = "or_default")]
+    #[serde(deserialize_with = "deserialize_or_default")]
     pub sent_at: Option<UnixTime>,
 }
 
-/// The answer to [`Ask::Open`]: a checkpoint with all writes that were acknowledged before the request.
+/// The answer to [`SiteRequest::Open`]: a checkpoint with all writes that were acknowledged before the request.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Opened {
+pub(super) struct CheckpointInfo {
     pub at: Position,
     /// The last position that the primary had from the primary before it.
     pub fork: Option<Position>,
@@ -93,7 +93,9 @@ pub(super) struct Opened {
 }
 
 /// Reads the last field of a message. Older releases do not send it.
-pub(super) fn or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(from: D) -> Result<T, D::Error> {
+pub(super) fn deserialize_or_default<'de, D: Deserializer<'de>, T: Deserialize<'de> + Default>(
+    from: D,
+) -> Result<T, D::Error> {
     Ok(T::deserialize(from).unwrap_or_default())
 }
 
@@ -111,14 +113,20 @@ mod tests {
 
     #[test]
     fn release_aafa7ad4_and_this_one_read_each_others_steps() {
-        type Older = (About, Position, Duration, Option<Steps>);
-        let about =
-            About { mode: Mode::Primary, reign: 1, is_confirmed: true, addresses: vec![], version: 3, claim: None };
-        let older: Older = (about, Position { reign: 1, term: 2, index: 3 }, Duration::ZERO, None);
-        let pulled: Pulled = decode(&encode(&older)).unwrap();
+        type OldStepsReply = (ClusterInfo, Position, Duration, Option<StepBatch>);
+        let about = ClusterInfo {
+            mode: Mode::Primary,
+            reign: 1,
+            is_confirmed: true,
+            addresses: vec![],
+            version: 3,
+            claim: None,
+        };
+        let older: OldStepsReply = (about, Position { reign: 1, term: 2, index: 3 }, Duration::ZERO, None);
+        let pulled: StepsReply = decode(&encode(&older)).unwrap();
         assert_eq!((pulled.head, pulled.sent_at), (older.1, None));
-        let newer = encode(&Pulled { sent_at: Some(UnixTime(5)), ..pulled });
-        assert_eq!(decode::<Older>(&newer).unwrap().1, older.1);
-        assert_eq!(decode::<Pulled>(&newer).unwrap().sent_at, Some(UnixTime(5)));
+        let newer = encode(&StepsReply { sent_at: Some(UnixTime(5)), ..pulled });
+        assert_eq!(decode::<OldStepsReply>(&newer).unwrap().1, older.1);
+        assert_eq!(decode::<StepsReply>(&newer).unwrap().sent_at, Some(UnixTime(5)));
     }
 }

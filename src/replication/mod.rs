@@ -16,17 +16,17 @@
 //! | `status` | lag, status and metrics |
 
 mod activation;
+mod connection;
 mod copy;
 mod fence;
-mod connection;
 mod messages;
 mod modes;
+mod peer_order;
 mod promotion;
 mod pull;
 mod ranges;
 mod records;
 mod role;
-mod peer_order;
 mod seals;
 mod serve;
 mod status;
@@ -43,7 +43,7 @@ use crate::node::Node;
 use crate::raft::Raft;
 use crate::raft::sites::{Mode, REFUSAL};
 use crate::raft::state::Site;
-use crate::raft::transport::{Kind, PeerInfo};
+use crate::raft::transport::{MessageKind, PeerInfo};
 use crate::runtime::Runtime;
 use crate::runtime::TaskLock;
 use crate::state::SharedState;
@@ -53,28 +53,28 @@ use crate::telemetry::{LogThrottle, Metrics};
 const LOOK: Duration = Duration::from_millis(100);
 
 /// Writes a snapshot of the present state to a file.
-pub(crate) type KeepSnapshot = Box<dyn Fn(PathBuf) -> BoxFuture<'static, Result<(), Error>> + Send + Sync>;
+pub(crate) type SnapshotSaver = Box<dyn Fn(PathBuf) -> BoxFuture<'static, Result<(), Error>> + Send + Sync>;
 
 /// Writes an entry to the audit log, and waits until a device has accepted it.
-pub(crate) type Audit = Box<dyn Fn(serde_json::Value) -> BoxFuture<'static, Result<(), Error>> + Send + Sync>;
+pub(crate) type AuditWriter = Box<dyn Fn(serde_json::Value) -> BoxFuture<'static, Result<(), Error>> + Send + Sync>;
 
 /// This node's part in replication. Cheap to clone.
 #[derive(Clone)]
-pub struct Replication(Arc<Parts>);
+pub struct Replication(Arc<ReplicationInner>);
 
 /// The parts that all clones of a [`Replication`] share.
-pub struct Parts {
+pub struct ReplicationInner {
     runtime: Runtime,
     raft: Raft,
     node: Node,
     state: SharedState,
     metrics: Metrics,
-    serving: serve::Serving,
+    serving: serve::SecondarySessions,
     /// The progress of the loop in `pull`, on the leader of a secondary.
-    progress: Mutex<status::Progress>,
+    progress: Mutex<status::PullProgress>,
     fence: fence::Fence,
-    keep_snapshot: KeepSnapshot,
-    audit: Audit,
+    keep_snapshot: SnapshotSaver,
+    audit: AuditWriter,
     /// Limits the log lines that other sites can cause.
     throttle: LogThrottle,
     /// A copy may replace the keyring. So work that encrypts records of a secondary holds this lock.
@@ -82,9 +82,9 @@ pub struct Parts {
 }
 
 impl std::ops::Deref for Replication {
-    type Target = Parts;
+    type Target = ReplicationInner;
 
-    fn deref(&self) -> &Parts {
+    fn deref(&self) -> &ReplicationInner {
         &self.0
     }
 }
@@ -94,16 +94,16 @@ impl Replication {
         node: Node,
         state: SharedState,
         metrics: Metrics,
-        keep_snapshot: KeepSnapshot,
-        audit: Audit,
+        keep_snapshot: SnapshotSaver,
+        audit: AuditWriter,
     ) -> Replication {
-        Replication(Arc::new(Parts {
+        Replication(Arc::new(ReplicationInner {
             runtime: node.runtime.clone(),
             raft: node.raft.clone(),
             node,
             state,
             metrics,
-            serving: serve::Serving::default(),
+            serving: serve::SecondarySessions::default(),
             progress: Mutex::default(),
             fence: fence::Fence::default(),
             keep_snapshot,
@@ -116,10 +116,14 @@ impl Replication {
     /// Answers the requests of other sites, and those of members about other sites.
     pub fn serve_cluster_port(&self) {
         type Answer = fn(Replication, PeerInfo, Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
-        let answers: [(Kind, Answer); 3] = [
-            (Kind::Replicate, |this, peer, body| Box::pin(async move { this.answer(&peer.label, &body).await })),
-            (Kind::Activate, |this, peer, body| Box::pin(async move { this.answer_activation(&peer, &body).await })),
-            (Kind::Sites, |this, _, body| Box::pin(async move { Ok(this.answer_member(&body)) })),
+        let answers: [(MessageKind, Answer); 3] = [
+            (MessageKind::Replicate, |this, peer, body| {
+                Box::pin(async move { this.handle_site_request(&peer.label, &body).await })
+            }),
+            (MessageKind::Activate, |this, peer, body| {
+                Box::pin(async move { this.handle_activation(&peer, &body).await })
+            }),
+            (MessageKind::Sites, |this, _, body| Box::pin(async move { Ok(this.handle_member_request(&body)) })),
         ];
         let transport = self.raft.transport();
         for (kind, answer) in answers {
@@ -127,8 +131,8 @@ impl Replication {
             transport.register(kind, Arc::new(move |peer, body| answer(this.clone(), peer, body)));
         }
         let state = self.raft.state().clone();
-        transport.on_site(Arc::new(move |grant| {
-            records::admitted(&state.site(), &grant.cluster_id).is_some_and(|peer| grant.verify(&peer.keys))
+        transport.set_site_hook(Arc::new(move |grant| {
+            records::admitted_peer(&state.site(), &grant.cluster_id).is_some_and(|peer| grant.verify(&peer.keys))
         }));
     }
 
@@ -144,45 +148,45 @@ impl Replication {
             let standing = self.site().standing;
             tokio::select! {
                 biased;
-                () = self.raft.state().turned(standing.turn) => {}
-                () = self.work(standing.mode), if standing.mode != Mode::Disabled => {}
+                () = self.raft.state().wait_for_mode_change(standing.turn) => {}
+                () = self.run_mode(standing.mode), if standing.mode != Mode::Disabled => {}
             }
-            *lock(&self.progress) = status::Progress::default();
-            self.let_go();
+            *lock(&self.progress) = status::PullProgress::default();
+            self.release_unused();
         }
     }
 
     /// Takes the claim that a member passes on, if the request has one. Returns this node's view of the other sites.
-    fn answer_member(&self, body: &[u8]) -> Bytes {
+    fn handle_member_request(&self, body: &[u8]) -> Bytes {
         if let Ok(later) = messages::decode(body) {
-            self.note_later_reign(later);
+            self.record_later_reign(later);
         }
-        messages::encode(&self.seen())
+        messages::encode(&self.own_view())
     }
 
-    async fn work(&self, mode: Mode) {
+    async fn run_mode(&self, mode: Mode) {
         let lead = async {
             let leads = || self.raft.leader() == Some(self.raft.identity().incarnation());
             loop {
-                until(|| self.raft.leading().is_some()).await;
+                wait_until(|| self.raft.leader_term().is_some()).await;
                 let duty: BoxFuture<'_, ()> = match mode {
-                    Mode::Secondary => Box::pin(self.pull()),
-                    _ => Box::pin(self.call_former_primary()),
+                    Mode::Secondary => Box::pin(self.follow_primary()),
+                    _ => Box::pin(self.fence_former_primary()),
                 };
                 let watch: BoxFuture<'_, ()> = Box::pin(self.watch_secondaries());
-                let call: BoxFuture<'_, ()> = Box::pin(self.call_predecessors());
+                let call: BoxFuture<'_, ()> = Box::pin(self.fence_predecessors());
                 // A copy may take long, so it continues while the quorum is only slow.
                 tokio::select! {
                     biased;
-                    () = until(|| !leads()) => {}
-                    _ = join3(duty, watch, call) => until(|| !leads()).await,
+                    () = wait_until(|| !leads()) => {}
+                    _ = join3(duty, watch, call) => wait_until(|| !leads()).await,
                 }
-                *lock(&self.progress) = status::Progress::default();
+                *lock(&self.progress) = status::PullProgress::default();
             }
         };
         let tend = async {
             loop {
-                self.let_go();
+                self.release_unused();
                 self.audit_demotion();
                 self.yield_to_later_reign().await;
                 tokio::time::sleep(2 * LOOK).await;
@@ -218,11 +222,11 @@ impl Replication {
 
 /// Returns the error for a request that a secondary does not serve. A client that keeps its connection would never
 /// reach the site that serves, so the connection ends.
-pub(crate) fn refusal() -> Error {
+pub(crate) fn secondary_error() -> Error {
     Error::With { error: Box::new(Error::invalid(REFUSAL)), headers: vec![("connection", "close".into())] }
 }
 
-async fn until(holds: impl Fn() -> bool) {
+async fn wait_until(holds: impl Fn() -> bool) {
     while !holds() {
         tokio::time::sleep(LOOK).await;
     }

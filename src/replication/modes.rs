@@ -3,32 +3,32 @@
 use serde::{Deserialize, Serialize};
 
 use super::Replication;
-use super::activation::Token;
+use super::activation::ActivationToken;
 use super::records::{self, Primary};
 use super::seals::NEEDS_KMS;
 use crate::logical::{Error, Result};
-use crate::raft::command::{Body, Write};
-use crate::raft::sites::{Change, Mode, Turn};
+use crate::raft::command::{CommandBody, Write};
+use crate::raft::sites::{Mode, ModeChange, ModeTransition};
 use crate::raft::state::Site;
 use crate::raft::version::REPLICATES;
 use crate::records::codec::Record;
 use crate::records::schema;
 use crate::runtime::delay::hold_point;
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 
-/// Name of the [`Entrance`] record.
+/// Name of the [`PrimaryAddress`] record.
 pub(super) const ENTRANCE: &[u8] = b"entrance";
 
 /// On a primary: `host:port` of a load balancer in front of its cluster ports, for activation tokens.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Entrance(pub String);
+pub(super) struct PrimaryAddress(pub String);
 
-impl Record for Entrance {
+impl Record for PrimaryAddress {
     const NAME: &'static str = "record of the primary's cluster address";
 }
 
-pub(super) fn entrance(site: &Site) -> Result<Option<String>> {
-    Ok(site.record(ENTRANCE)?.map(|Entrance(address)| address))
+pub(super) fn read_primary_address(site: &Site) -> Result<Option<String>> {
+    Ok(site.record(ENTRANCE)?.map(|PrimaryAddress(address)| address))
 }
 
 impl Replication {
@@ -36,23 +36,23 @@ impl Replication {
     pub(crate) async fn enable_primary(&self, entrance: Option<String>) -> Result<()> {
         let site = self.site();
         self.expect_mode(&site, Mode::Disabled)?;
-        let writes = entrance.map(|address| records::put(ENTRANCE, &Entrance(address))).into_iter().collect();
-        self.turn(&site, Change::Enable { set: self.runtime.entropy.uuid() }, writes).await
+        let writes = entrance.map(|address| records::put(ENTRANCE, &PrimaryAddress(address))).into_iter().collect();
+        self.commit_mode_change(&site, ModeTransition::Enable { set: self.runtime.entropy.uuid() }, writes).await
     }
 
     /// Leaves the set. The cluster, which has this mode now, then serves the data that it has.
     pub(crate) async fn disable(&self, mode: Mode) -> Result<()> {
         let site = self.site();
         self.expect_mode(&site, mode)?;
-        if let Some(reason) = self.facts(&site, &self.seen(), true)?.version_obstacle() {
+        if let Some(reason) = self.role_inputs(&site, &self.own_view(), true)?.version_obstacle() {
             return Err(Error::invalid(format!("this secondary cannot serve its copy: {reason}")));
         }
-        self.turn(&site, Change::Disable, records::delete(&site, |_| true)).await
+        self.commit_mode_change(&site, ModeTransition::Disable, records::delete_matching(&site, |_| true)).await
     }
 
     /// Makes this cluster, which has this mode now, a secondary of the token's primary.
-    pub(crate) async fn join(&self, unsealed: &Unsealed, mode: Mode, token: &str) -> Result<()> {
-        let (site, token) = (self.site(), Token::parse(token)?);
+    pub(crate) async fn join_as_secondary(&self, unsealed: &UnsealedKeys, mode: Mode, token: &str) -> Result<()> {
+        let (site, token) = (self.site(), ActivationToken::parse(token)?);
         self.expect_mode(&site, mode)?;
         if token.primary.cluster_id == unsealed.secrets.cluster.cluster_id {
             return Err(Error::field("token", "this cluster has made the token itself: use it at the other site"));
@@ -61,23 +61,24 @@ impl Replication {
         if lacks_kms && !site.standing.has_copy {
             return Err(Error::invalid(NEEDS_KMS));
         }
-        let (welcome, root) = self.redeem(unsealed, &token).await?;
+        let (welcome, root) = self.redeem_token(unsealed, &token).await?;
         // Until the turn a copy from the present primary could replace the keyring.
         let _keys_stay = self.keys_stay.lock().await;
-        let (now, keyring) = (self.site(), self.node.unsealed().await?.keyring);
+        let (now, keyring) = (self.site(), self.node.require_unsealed().await?.keyring);
         self.expect_mode(&now, mode)?;
         let has_same_root = self.has_root_key(&root).await?;
         let is_same_set = now.standing.set == welcome.set;
         let keeps_copy = now.standing.has_copy && is_same_set && has_same_root;
         // Until the first copy from that primary, `disable` would serve the present one without a check.
-        if let Some(reason) = self.facts(&now, &self.seen(), true)?.version_obstacle().filter(|_| !keeps_copy) {
+        if let Some(reason) = self.role_inputs(&now, &self.own_view(), true)?.version_obstacle().filter(|_| !keeps_copy)
+        {
             return Err(Error::invalid(format!("this secondary cannot change to a primary with other data: {reason}")));
         }
         // The operation tokens from shares end too: the holders of the new primary's shares have not created them.
         let joined = records::predecessor_name(&token.primary.cluster_id);
         let keeps_predecessor = |name: &[u8]| is_same_set && name.starts_with(records::PREDECESSORS) && name != joined;
         let stays = |name: &[u8]| keeps_predecessor(name) || keeps_copy && name == records::NEW_SHARES;
-        let mut writes = records::delete(&now, |name| !stays(name));
+        let mut writes = records::delete_matching(&now, |name| !stays(name));
         if let Some(predecessor) = records::last_predecessor(&now)
             && let name = records::predecessor_name(&predecessor.peer.cluster_id)
             && keeps_predecessor(&name)
@@ -105,7 +106,12 @@ impl Replication {
             own_reign,
         };
         writes.push(records::put(records::PRIMARY, &primary));
-        self.turn(&now, Change::Join { set: welcome.set, reign: welcome.reign, has_same_root }, writes).await
+        self.commit_mode_change(
+            &now,
+            ModeTransition::Join { set: welcome.set, reign: welcome.reign, has_same_root },
+            writes,
+        )
+        .await
     }
 
     /// Makes this secondary forget its primary. It keeps its copy, and all that it knows about the copy.
@@ -113,20 +119,21 @@ impl Replication {
         let site = self.site();
         self.expect_mode(&site, Mode::Secondary)?;
         let mut writes =
-            records::delete(&site, |name| name == records::FORMER || name.starts_with(records::PREDECESSORS));
-        writes.extend(records::primary(&site)?.map(|primary| records::put(records::PRIMARY, &primary.forgotten())));
-        self.turn(&site, Change::Demote { reign: site.standing.reign }, writes).await
+            records::delete_matching(&site, |name| name == records::FORMER || name.starts_with(records::PREDECESSORS));
+        writes
+            .extend(records::primary(&site)?.map(|primary| records::put(records::PRIMARY, &primary.into_forgotten())));
+        self.commit_mode_change(&site, ModeTransition::Demote { reign: site.standing.reign }, writes).await
     }
 
     /// Replaces the addresses at which this secondary looks for its primary.
-    pub(crate) async fn move_primary(&self, addresses: Vec<String>) -> Result<()> {
+    pub(crate) async fn set_primary_addresses(&self, addresses: Vec<String>) -> Result<()> {
         let site = self.site();
         self.expect_mode(&site, Mode::Secondary)?;
         let none =
             || Error::field("update_primary_addrs", "this secondary has no primary yet: send an activation token");
         let mut primary = records::primary(&site)?.ok_or_else(none)?;
         (primary.entrance, primary.peer.addresses) = (addresses.first().cloned(), addresses);
-        self.commit_unless_turned(&site, vec![records::put(records::PRIMARY, &primary)]).await
+        self.commit_if_same_mode(&site, vec![records::put(records::PRIMARY, &primary)]).await
     }
 
     /// # Errors
@@ -134,7 +141,7 @@ impl Replication {
     pub(super) fn expect_mode(&self, site: &Site, expected: Mode) -> Result<()> {
         let version = self.raft.cluster_version();
         if version < REPLICATES {
-            let remedy = self.raft.what_raises_to(REPLICATES);
+            let remedy = self.raft.upgrade_instructions(REPLICATES);
             return Err(Error::Unavailable(format!(
                 "this needs version {REPLICATES} of the cluster, which has {version}: {remedy}"
             )));
@@ -147,10 +154,15 @@ impl Replication {
     }
 
     /// Commits a change of the mode, unless there was another since `site` was read.
-    pub(super) async fn turn(&self, site: &Site, change: Change, writes: Vec<Write>) -> Result<()> {
-        let turn = Turn { epoch: site.epoch, turn: site.standing.turn, change, writes };
+    pub(super) async fn commit_mode_change(
+        &self,
+        site: &Site,
+        change: ModeTransition,
+        writes: Vec<Write>,
+    ) -> Result<()> {
+        let turn = ModeChange { epoch: site.epoch, turn: site.standing.turn, change, writes };
         hold_point("mode-change").await;
-        self.state.propose(Body::Turn(Box::new(turn))).await?;
+        self.state.propose(CommandBody::Turn(Box::new(turn))).await?;
         let standing = self.site().standing;
         tracing::warn!(mode = standing.mode.name(), reign = standing.reign, "replication: the mode was set");
         Ok(())

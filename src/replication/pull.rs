@@ -3,16 +3,16 @@
 
 use std::time::Duration;
 
-use super::copy::Partial;
-use super::connection::Line;
-use super::messages::{About, Ask, Pulled};
+use super::connection::Connection;
+use super::copy::PartialCopy;
+use super::messages::{ClusterInfo, SiteRequest, StepsReply};
+use super::peer_order::{PeerOrder, PullAttempt};
 use super::records::{self, Primary};
-use super::peer_order::{Attempt, Round};
-use super::status::Phase;
+use super::status::PullPhase;
 use super::{LOOK, Replication, lock};
 use crate::logical::{Error, Result};
-use crate::raft::command::{Batch, Body, Check, Write};
-use crate::raft::sites::{Follow, Mode, Steps};
+use crate::raft::command::{Batch, CommandBody, KeyCheck, Write};
+use crate::raft::sites::{FollowSteps, Mode, StepBatch};
 use crate::raft::state::Site;
 use crate::records::schema;
 use crate::runtime::UnixTime;
@@ -41,38 +41,38 @@ const REPLACED: &str =
 
 /// The loop's state from one connection to the next. Times are boot times.
 #[derive(Default)]
-struct Pulling {
+struct PullState {
     /// Number of addresses that have failed since the last success.
     failures: usize,
-    round: Round,
+    round: PeerOrder,
     /// A head of the primary that is not applied yet, and the time at which it was the head.
     awaited: Option<(u64, Duration)>,
     failed_copies: usize,
-    mended: Option<Duration>,
+    repaired_at: Option<Duration>,
     streams_since: Option<Duration>,
-    partial: Option<Partial>,
+    partial: Option<PartialCopy>,
 }
 
 impl Replication {
     /// Follows the primary. Ends only if there is none.
-    pub(super) async fn pull(&self) {
-        let (mut pulling, throttle) = (Pulling::default(), LogThrottle::default());
+    pub(super) async fn follow_primary(&self) {
+        let (mut pulling, throttle) = (PullState::default(), LogThrottle::default());
         // A new leader does not know how long the primary has been silent.
         lock(&self.progress).reception.heard_at = Some(self.runtime.clock.boot());
         while let Ok(Some(primary)) = records::primary(&self.site()) {
-            if pulling.round.is_over() {
+            if pulling.round.is_exhausted() {
                 // A member that cannot give a copy must not be the first choice again.
-                pulling.round = Round::new(primary.reachable().addresses, pulling.failed_copies);
+                pulling.round = PeerOrder::new(primary.with_all_addresses().addresses, pulling.failed_copies);
                 if std::mem::take(&mut pulling.failures) > 0 {
                     tokio::time::sleep(RETRY).await;
                 }
             }
             let (address, must_copy) = match pulling.round.next_attempt() {
-                Some(Attempt::Steps(address)) => (address, false),
-                Some(Attempt::Copy(address)) => (address, true),
+                Some(PullAttempt::Steps(address)) => (address, false),
+                Some(PullAttempt::Copy(address)) => (address, true),
                 None => return,
             };
-            let ended = self.follow_at(&primary, &address, must_copy, &mut pulling).await;
+            let ended = self.follow_address(&primary, &address, must_copy, &mut pulling).await;
             pulling.failures += 1;
             pulling.streams_since = None;
             match ended {
@@ -80,62 +80,69 @@ impl Replication {
                     // The addresses may have changed during the stream. Without a copy no member can continue.
                     let site = self.site();
                     let present = records::primary(&site).ok().flatten().filter(|_| site.standing.has_copy);
-                    let candidates = present.map(|primary| primary.reachable().addresses);
-                    pulling.round.note_gap(address, candidates.unwrap_or_default());
+                    let candidates = present.map(|primary| primary.with_all_addresses().addresses);
+                    pulling.round.record_gap(address, candidates.unwrap_or_default());
                 }
                 Err(error) => {
                     if throttle.allows(&self.runtime.clock, &error.to_string()) {
                         tracing::warn!(%error, "replication: could not follow the primary, will retry");
                     }
-                    lock(&self.progress).fail(&error);
+                    lock(&self.progress).record_failure(&error);
                 }
             }
         }
     }
 
     /// Follows the node at `address` until it fails. Returns `Ok` if the node cannot continue from the position.
-    async fn follow_at(&self, primary: &Primary, address: &str, must_copy: bool, pulling: &mut Pulling) -> Result<()> {
+    async fn follow_address(
+        &self,
+        primary: &Primary,
+        address: &str,
+        must_copy: bool,
+        pulling: &mut PullState,
+    ) -> Result<()> {
         let dialled = self.dial(&primary.peer, address).await;
         if matches!(dialled, Ok(_) | Err(Error::Forbidden(_))) {
             lock(&self.progress).reception.is_refused = dialled.is_err();
         }
         // The first steps may take long to arrive, and a promotion must know meanwhile that they are on their way.
         let line = dialled?;
-        let about: About = line.ask(&Ask::About { confirmed: true }).await?;
+        let about: ClusterInfo = line.call(&SiteRequest::About { confirmed: true }).await?;
         lock(&self.progress).reception.has_source = about.is_confirmed;
-        self.learn(&about, pulling).await?;
+        self.store_primary_info(&about, pulling).await?;
         let listen = async {
             loop {
-                lock(&self.progress).reception.hear(line.heard_at());
+                lock(&self.progress).reception.record_contact(line.last_received_at());
                 tokio::time::sleep(2 * LOOK).await;
             }
         };
         tokio::select! {
             biased;
             never = listen => never,
-            ended = self.follow_on(primary, &line, must_copy, pulling) => ended,
+            ended = self.follow_connection(primary, &line, must_copy, pulling) => ended,
         }
     }
 
-    async fn follow_on(
+    async fn follow_connection(
         &self,
         primary: &Primary,
-        line: &Line,
+        line: &Connection,
         mut must_copy: bool,
-        pulling: &mut Pulling,
+        pulling: &mut PullState,
     ) -> Result<()> {
         let clock = &self.runtime.clock;
         loop {
             let is_diverged = self.site().standing.followed.is_some_and(|followed| followed.diverged);
-            let mends = is_diverged && pulling.mended.is_none_or(|at| clock.boot().saturating_sub(at) >= MEND_PAUSE);
+            let mends =
+                is_diverged && pulling.repaired_at.is_none_or(|at| clock.boot().saturating_sub(at) >= MEND_PAUSE);
             if mends {
                 tracing::error!("replication: this secondary's data differs from the primary's, comparing all records");
-                pulling.mended = Some(clock.boot());
+                pulling.repaired_at = Some(clock.boot());
             }
             if std::mem::take(&mut must_copy) || mends {
-                lock(&self.progress).hear(&line.address, Phase::Comparing, clock.now());
+                lock(&self.progress).record_contact(&line.address, PullPhase::Comparing, clock.now());
                 (pulling.awaited, pulling.streams_since) = (None, None);
-                let copied = Box::pin(self.copy(line, primary, &mut pulling.partial)).await;
+                let copied = Box::pin(self.copy_checkpoint(line, primary, &mut pulling.partial)).await;
                 pulling.failed_copies += usize::from(copied.is_err());
                 copied?;
             }
@@ -146,30 +153,32 @@ impl Replication {
                 Some(false) => {}
             }
             pulling.failures = 0;
-            pulling.round.note_steps();
+            pulling.round.record_steps();
         }
     }
 
     /// Asks for steps and commits them. Returns whether they reach the head, or `None` if the node cannot continue.
-    async fn pull_once(&self, line: &Line, pulling: &mut Pulling) -> Result<Option<bool>> {
+    async fn pull_once(&self, line: &Connection, pulling: &mut PullState) -> Result<Option<bool>> {
         let (site, sent) = (self.site(), self.runtime.clock.boot());
-        let ask =
-            Ask::Steps { after: site.standing.position(), content: site.standing.has_copy.then_some(site.content) };
-        let Pulled { about, head, waited, steps, sent_at } = line.ask(&ask).await?;
+        let ask = SiteRequest::Steps {
+            after: site.standing.position(),
+            content: site.standing.has_copy.then_some(site.content),
+        };
+        let StepsReply { about, head, waited, steps, sent_at } = line.call(&ask).await?;
         self.compare_clocks(sent + waited, sent_at);
-        let is_news = |steps: &Steps| Some(steps.upto) != site.standing.position();
+        let is_news = |steps: &StepBatch| Some(steps.upto) != site.standing.position();
         if !about.is_confirmed && !steps.as_ref().is_some_and(is_news) {
             return Err(Error::Unavailable(format!("{}: the node has no leader", line.address)));
         }
         lock(&self.progress).head = Some(head.index);
         lock(&self.progress).reception.has_source = true;
         // The version is stored before the records that need it.
-        self.learn(&about, pulling).await?;
+        self.store_primary_info(&about, pulling).await?;
         let Some(steps) = steps.filter(|_| site.standing.has_copy) else { return Ok(None) };
         // The head of a primary that was replaced is not the present.
         let is_replaced = about.reign > head.reign && !mutant("follows-replaced-primary");
         if !is_replaced {
-            lock(&self.progress).hear(&line.address, Phase::Streaming, self.runtime.clock.now());
+            lock(&self.progress).record_contact(&line.address, PullPhase::Streaming, self.runtime.clock.now());
         }
         let newest = (about.is_confirmed && !is_replaced).then_some((head.index, sent + waited));
         let reached = [newest, pulling.awaited].into_iter().flatten().find(|(head, _)| *head <= steps.upto.index);
@@ -186,7 +195,7 @@ impl Replication {
         if reached.is_some() || pulling.awaited.is_none() {
             pulling.awaited = newest.filter(|_| !is_at_head);
         }
-        lock(&self.progress).reach(current);
+        lock(&self.progress).advance_current(current);
         if is_replaced && is_at_head {
             return Err(Error::Unavailable(REPLACED.into()));
         }
@@ -206,16 +215,22 @@ impl Replication {
     }
 
     /// Proposes the steps, unless they change nothing. `current` is the boot time up to which they have all writes.
-    async fn commit_steps(&self, site: &Site, steps: Steps, is_final: bool, current: Option<Duration>) -> Result<()> {
+    async fn commit_steps(
+        &self,
+        site: &Site,
+        steps: StepBatch,
+        is_final: bool,
+        current: Option<Duration>,
+    ) -> Result<()> {
         let is_known = site.standing.followed.is_some_and(|known| {
             let differs = steps.content.map_or(known.diverged, |theirs| theirs != site.content);
             (known.position, known.is_final, known.diverged) == (steps.upto, is_final, differs)
         });
-        let seal = self.follow_seal(&steps.seal).await?;
+        let seal = self.seal_update_writes(&steps.seal).await?;
         if is_known && seal.is_none() {
             return Ok(());
         }
-        let follow = Follow {
+        let follow = FollowSteps {
             epoch: site.epoch,
             turn: site.standing.turn,
             from: site.standing.position(),
@@ -227,7 +242,7 @@ impl Replication {
             steps: steps.steps,
         };
         let changes_seal = follow.site.is_some();
-        self.state.propose(Body::Follow(Box::new(follow))).await?;
+        self.state.propose(CommandBody::Follow(Box::new(follow))).await?;
         if changes_seal {
             self.node.seals.wake();
         }
@@ -236,14 +251,14 @@ impl Replication {
 
     /// Stores the primary's addresses, version and news if they have changed, so that the next leader knows them.
     /// Deletes the root key that was handed over when it is no longer needed.
-    async fn learn(&self, about: &About, pulling: &Pulling) -> Result<()> {
+    async fn store_primary_info(&self, about: &ClusterInfo, pulling: &PullState) -> Result<()> {
         let site = self.site();
         let Some(mut primary) = records::primary(&site)? else { return Ok(()) };
-        let (mut writes, news) = (Vec::new(), about.news());
-        lock(&self.progress).reception.learn(news);
+        let (mut writes, news) = (Vec::new(), about.reign_report());
+        lock(&self.progress).reception.record_report(news);
         let is_later = site.standing.position().is_some_and(|position| news.reign > position.reign);
         if (news.is_demoted || is_later)
-            && Some(news) > records::news(&site)
+            && Some(news) > records::reign_report(&site)
             && self.raft.cluster_version() >= records::NOTES_VERSION
         {
             writes.push(records::put(records::NEWS, &news));
@@ -258,13 +273,13 @@ impl Replication {
         }
         if pulling.streams_since.is_some_and(|since| self.runtime.clock.boot().saturating_sub(since) > HANDED_KEY_TIME)
         {
-            writes.extend(records::delete(&site, |name| name == schema::HANDED_ROOT_KEY));
+            writes.extend(records::delete_matching(&site, |name| name == schema::HANDED_ROOT_KEY));
         }
         if writes.is_empty() {
             return Ok(());
         }
         hold_point("news-of-primary").await;
-        match self.commit_unless_turned(&site, writes).await {
+        match self.commit_if_same_mode(&site, writes).await {
             Err(Error::Conflict) => {
                 mark("mode-changed-during-pull");
                 Ok(())
@@ -274,7 +289,7 @@ impl Replication {
     }
 
     /// Commits plain records of the site, unless the mode or the primary has changed since `site` was read.
-    pub(super) async fn commit_unless_turned(&self, site: &Site, writes: Vec<Write>) -> Result<()> {
+    pub(super) async fn commit_if_same_mode(&self, site: &Site, writes: Vec<Write>) -> Result<()> {
         if writes.is_empty() {
             return Ok(());
         }
@@ -283,7 +298,10 @@ impl Replication {
         // Each change of the mode writes or deletes the record of the primary.
         let revision =
             stored.map(|stored| stored.revision).filter(|revision| Some(*revision) <= site.applied.map(|id| id.index));
-        let checks = vec![Check { key, revision: revision.ok_or(Error::Conflict)? }];
-        self.state.propose(Body::Batch(Batch { epoch: site.epoch, checks, writes, ..Batch::default() })).await.map(drop)
+        let checks = vec![KeyCheck { key, revision: revision.ok_or(Error::Conflict)? }];
+        self.state
+            .propose(CommandBody::Batch(Batch { epoch: site.epoch, checks, writes, ..Batch::default() }))
+            .await
+            .map(drop)
     }
 }

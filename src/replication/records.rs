@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use super::role::News;
+use super::role::ReignReport;
 use crate::logical::Result;
 use crate::raft::command::Write;
 use crate::raft::grant::{PublicKey, SignatureBytes};
@@ -20,41 +20,41 @@ pub(super) const SECONDARIES: &[u8] = b"secondary/";
 /// Name of the [`Primary`] record.
 pub(super) const PRIMARY: &[u8] = b"primary";
 
-/// Name of the [`Former`] record.
+/// Name of the [`FormerPrimary`] record.
 pub(super) const FORMER: &[u8] = b"former-primary";
 
 /// Prefix of the names of [`Predecessor`] records. The id of the cluster follows.
 pub(super) const PREDECESSORS: &[u8] = b"predecessor/";
 
-/// Name of the [`Claim`] record of a promoted cluster.
+/// Name of the [`PromotionClaim`] record of a promoted cluster.
 pub(super) const CLAIM: &[u8] = b"claim";
 
-/// Name of the [`News`] record of a secondary whose primary has reported a demotion or a later reign.
+/// Name of the [`ReignReport`] record of a secondary whose primary has reported a demotion or a later reign.
 pub(super) const NEWS: &[u8] = b"news";
 
-/// Name of the [`NewShares`] record.
+/// Name of the [`PendingShares`] record.
 pub(super) const NEW_SHARES: &[u8] = b"new-shares";
 
-/// The first cluster version in which a secondary stores [`News`], [`NewShares`] and [`Predecessor`].
+/// The first cluster version in which a secondary stores [`ReignReport`], [`PendingShares`] and [`Predecessor`].
 pub(super) const NOTES_VERSION: u32 = 4;
 
-impl Record for News {
+impl Record for ReignReport {
     const NAME: &'static str = "record of the primary's last report";
     const SINCE: u32 = NOTES_VERSION;
 }
 
 /// On a secondary without a KMS: the records of its primary's seal, whose shares it cannot take until it has a KMS.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct NewShares(pub Vec<(Bytes, Bytes)>);
+pub(super) struct PendingShares(pub Vec<(Bytes, Bytes)>);
 
-impl Record for NewShares {
+impl Record for PendingShares {
     const NAME: &'static str = "record of the primary's new shares";
     const SINCE: u32 = NOTES_VERSION;
 }
 
 /// Another cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Peer {
+pub(super) struct PeerCluster {
     pub cluster_id: String,
     /// Public halves of its cluster key, which signs the grants of its nodes.
     pub keys: Vec<PublicKey>,
@@ -71,7 +71,7 @@ pub(super) struct Secondary {
     pub secret: Bytes,
     /// End of the token's validity.
     pub expires: UnixTime,
-    pub peer: Option<Peer>,
+    pub peer: Option<PeerCluster>,
 }
 
 impl Record for Secondary {
@@ -82,7 +82,7 @@ impl Record for Secondary {
 /// On a secondary: the cluster that it follows. The record of a forgotten primary has neither keys nor addresses.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Primary {
-    pub peer: Peer,
+    pub peer: PeerCluster,
     /// The primary's name for this secondary.
     pub name: String,
     /// The address that an operator has named, such as a load balancer's. It stays when the members change.
@@ -99,8 +99,8 @@ impl Record for Primary {
 
 impl Primary {
     /// Returns the record that remains of a forgotten primary. The copy still needs its version.
-    pub fn forgotten(self) -> Primary {
-        let peer = Peer { keys: Vec::new(), addresses: Vec::new(), ..self.peer };
+    pub fn into_forgotten(self) -> Primary {
+        let peer = PeerCluster { keys: Vec::new(), addresses: Vec::new(), ..self.peer };
         Primary { peer, entrance: None, ..self }
     }
 
@@ -109,19 +109,19 @@ impl Primary {
     }
 
     /// Returns the primary with all addresses at which it may be reached.
-    pub fn reachable(&self) -> Peer {
+    pub fn with_all_addresses(&self) -> PeerCluster {
         let others = self.peer.addresses.iter().filter(|address| Some(*address) != self.entrance.as_ref());
-        Peer { addresses: self.entrance.iter().chain(others).cloned().collect(), ..self.peer.clone() }
+        PeerCluster { addresses: self.entrance.iter().chain(others).cloned().collect(), ..self.peer.clone() }
     }
 }
 
 /// On a promoted cluster: the primary before it, until that becomes its secondary.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Former {
-    pub peer: Peer,
+pub(super) struct FormerPrimary {
+    pub peer: PeerCluster,
 }
 
-impl Record for Former {
+impl Record for FormerPrimary {
     const NAME: &'static str = "record of the former primary";
 }
 
@@ -129,9 +129,9 @@ impl Record for Former {
 /// return and serve, and the third cluster does not know it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Predecessor {
-    pub peer: Peer,
+    pub peer: PeerCluster,
     /// The claim with which this cluster has replaced it.
-    pub claim: Claim,
+    pub claim: PromotionClaim,
 }
 
 impl Record for Predecessor {
@@ -141,25 +141,25 @@ impl Record for Predecessor {
 
 /// Proof that a cluster was promoted, signed by its cluster key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Claim {
+pub(super) struct PromotionClaim {
     pub reign: u64,
     signature: SignatureBytes,
 }
 
-impl Record for Claim {
+impl Record for PromotionClaim {
     const NAME: &'static str = "proof of the promotion";
 }
 
-impl Claim {
-    pub fn sign(key: &ed25519_dalek::SigningKey, set: &str, reign: u64) -> Claim {
-        Claim { reign, signature: SignatureBytes::sign(key, &Claim::message(set, reign)) }
+impl PromotionClaim {
+    pub fn sign(key: &ed25519_dalek::SigningKey, set: &str, reign: u64) -> PromotionClaim {
+        PromotionClaim { reign, signature: SignatureBytes::sign(key, &PromotionClaim::signed_bytes(set, reign)) }
     }
 
-    pub fn is_of(&self, peer: &Peer, set: &str) -> bool {
-        peer.keys.iter().any(|key| self.signature.verify(key, &Claim::message(set, self.reign)))
+    pub fn is_signed_by(&self, peer: &PeerCluster, set: &str) -> bool {
+        peer.keys.iter().any(|key| self.signature.verify(key, &PromotionClaim::signed_bytes(set, self.reign)))
     }
 
-    fn message(set: &str, reign: u64) -> Vec<u8> {
+    fn signed_bytes(set: &str, reign: u64) -> Vec<u8> {
         [b"holdfast promotion\0".as_slice(), &reign.to_be_bytes(), set.as_bytes()].concat()
     }
 }
@@ -181,7 +181,7 @@ pub(super) fn put(name: &[u8], record: &impl Record) -> Write {
 }
 
 /// Returns the deletions of all records whose names `goes` accepts.
-pub(super) fn delete(site: &Site, goes: impl Fn(&[u8]) -> bool) -> Vec<Write> {
+pub(super) fn delete_matching(site: &Site, goes: impl Fn(&[u8]) -> bool) -> Vec<Write> {
     site.names().filter(|name| goes(name)).map(|name| Write::Delete { key: key(name) }).collect()
 }
 
@@ -194,23 +194,23 @@ pub(super) fn last_primary(site: &Site) -> Result<Option<Primary>> {
     Ok(site.record(PRIMARY)?)
 }
 
-pub(super) fn news(site: &Site) -> Option<News> {
+pub(super) fn reign_report(site: &Site) -> Option<ReignReport> {
     site.record(NEWS).ok()?
 }
 
-pub(super) fn new_shares(site: &Site) -> Option<NewShares> {
+pub(super) fn pending_shares(site: &Site) -> Option<PendingShares> {
     site.record(NEW_SHARES).ok()?
 }
 
 /// Returns the sites that could be promoted against this one: its secondaries and its former primary.
-pub(super) fn rivals(site: &Site) -> Vec<Peer> {
-    secondary_peers(site).chain(former(site).map(|former| former.peer)).collect()
+pub(super) fn rival_sites(site: &Site) -> Vec<PeerCluster> {
+    secondary_peers(site).chain(former_primary(site).map(|former| former.peer)).collect()
 }
 
 /// Returns the former primary of a demoted site, with the claim that has replaced it.
 pub(super) fn last_predecessor(site: &Site) -> Option<Predecessor> {
-    let former = former(site).filter(|_| site.standing.mode == Mode::Secondary)?;
-    Some(Predecessor { peer: former.peer, claim: claim(site)? })
+    let former = former_primary(site).filter(|_| site.standing.mode == Mode::Secondary)?;
+    Some(Predecessor { peer: former.peer, claim: promotion_claim(site)? })
 }
 
 /// Returns the primaries that this site has replaced before its last demotion, and that do not follow it.
@@ -220,11 +220,11 @@ pub(super) fn predecessors(site: &Site) -> Vec<Predecessor> {
     stored.chain(last_predecessor(site)).collect()
 }
 
-pub(super) fn former(site: &Site) -> Option<Former> {
+pub(super) fn former_primary(site: &Site) -> Option<FormerPrimary> {
     site.record(FORMER).ok()?
 }
 
-pub(super) fn claim(site: &Site) -> Option<Claim> {
+pub(super) fn promotion_claim(site: &Site) -> Option<PromotionClaim> {
     site.record(CLAIM).ok()?
 }
 
@@ -237,18 +237,19 @@ pub(super) fn secondaries(site: &Site) -> impl Iterator<Item = (String, Secondar
 }
 
 /// Returns the clusters that have redeemed an activation token, and were not revoked.
-pub(super) fn secondary_peers(site: &Site) -> impl Iterator<Item = Peer> {
+pub(super) fn secondary_peers(site: &Site) -> impl Iterator<Item = PeerCluster> {
     secondaries(site).filter_map(|(_, secondary)| secondary.peer)
 }
 
 /// Returns the secondary with this cluster id, unless it was revoked.
-pub(super) fn secondary(site: &Site, cluster_id: &str) -> Option<Peer> {
+pub(super) fn secondary(site: &Site, cluster_id: &str) -> Option<PeerCluster> {
     secondary_peers(site).find(|peer| peer.cluster_id == cluster_id)
 }
 
 /// Returns the cluster with this id if it may connect: a secondary, or the former primary.
-pub(super) fn admitted(site: &Site, cluster_id: &str) -> Option<Peer> {
-    secondary(site, cluster_id).or_else(|| Some(former(site)?.peer).filter(|peer| peer.cluster_id == cluster_id))
+pub(super) fn admitted_peer(site: &Site, cluster_id: &str) -> Option<PeerCluster> {
+    secondary(site, cluster_id)
+        .or_else(|| Some(former_primary(site)?.peer).filter(|peer| peer.cluster_id == cluster_id))
 }
 
 #[cfg(test)]
@@ -257,8 +258,8 @@ mod tests {
 
     use super::*;
 
-    fn peer(key: [u8; 32]) -> Peer {
-        Peer { cluster_id: "c".into(), keys: vec![key], addresses: vec!["h:1".into()], api_address: "a".into() }
+    fn peer(key: [u8; 32]) -> PeerCluster {
+        PeerCluster { cluster_id: "c".into(), keys: vec![key], addresses: vec!["h:1".into()], api_address: "a".into() }
     }
 
     #[test]
@@ -268,9 +269,9 @@ mod tests {
         codec::assert_stored_as(&secondary, &format!("0101730201{of_peer}"));
         let primary = Primary { peer: peer([7; 32]), name: "n".into(), entrance: None, version: 3, own_reign: Some(2) };
         codec::assert_stored_as(&primary, &format!("01{of_peer}016e00030102"));
-        codec::assert_stored_as(&News { reign: 2, is_demoted: true }, "010201");
-        codec::assert_stored_as(&NewShares(vec![("k".into(), "v".into())]), "0101016b0176");
-        let claim = Claim::sign(&SigningKey::from_bytes(&[1; 32]), "set", 2);
+        codec::assert_stored_as(&ReignReport { reign: 2, is_demoted: true }, "010201");
+        codec::assert_stored_as(&PendingShares(vec![("k".into(), "v".into())]), "0101016b0176");
+        let claim = PromotionClaim::sign(&SigningKey::from_bytes(&[1; 32]), "set", 2);
         let signature = hex::encode(postcard::to_allocvec(&claim.signature).unwrap());
         codec::assert_stored_as(&Predecessor { peer: peer([7; 32]), claim }, &format!("01{of_peer}02{signature}"));
     }
@@ -278,9 +279,9 @@ mod tests {
     #[test]
     fn a_claim_holds_only_for_its_cluster_set_and_reign() {
         let key = SigningKey::from_bytes(&[1; 32]);
-        let (claim, own) = (Claim::sign(&key, "set", 2), peer(key.verifying_key().to_bytes()));
-        assert!(claim.is_of(&own, "set"));
-        assert!(!claim.is_of(&own, "other") && !claim.is_of(&peer([7; 32]), "set"));
-        assert!(!Claim { reign: 3, ..claim }.is_of(&own, "set"));
+        let (claim, own) = (PromotionClaim::sign(&key, "set", 2), peer(key.verifying_key().to_bytes()));
+        assert!(claim.is_signed_by(&own, "set"));
+        assert!(!claim.is_signed_by(&own, "other") && !claim.is_signed_by(&peer([7; 32]), "set"));
+        assert!(!PromotionClaim { reign: 3, ..claim }.is_signed_by(&own, "set"));
     }
 }

@@ -6,18 +6,18 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::Replication;
-use super::messages::Opened;
-use super::records::{self, NewShares};
+use super::messages::CheckpointInfo;
+use super::records::{self, PendingShares};
 use crate::barrier::{Keyring, RootKey};
 use crate::logical::{Error, Result};
-use crate::node::seal::auto_unseal::fetch_key::unwrap_any;
+use crate::node::seal::auto_unseal::fetch_key::unwrap_with_any_kms;
 use crate::raft::command::Write;
 use crate::raft::sites::SiteWrites;
 use crate::raft::state::Site;
 use crate::records::codec;
 use crate::records::plain::{self, SealConfig};
 use crate::records::schema::{self, Kind};
-use crate::seal::auto::{AutoSeal, Recovery};
+use crate::seal::auto::{AutoSeal, RecoveryConfig};
 use crate::seal::key::SHAMIR;
 
 /// The reason why a cluster with shares cannot take the root key of one with a KMS.
@@ -25,9 +25,9 @@ pub(super) const NEEDS_KMS: &str = "a KMS unseals the primary, so no shares can 
                                     KMS too (operator unseal -migrate), then try again";
 
 /// Returns the records of a primary's seal without the parts that only its KMS protects.
-pub(super) fn for_secondary(mut records: Vec<(Bytes, Bytes)>) -> Vec<(Bytes, Bytes)> {
+pub(super) fn strip_kms_parts(mut records: Vec<(Bytes, Bytes)>) -> Vec<(Bytes, Bytes)> {
     let [config_key, shares_key, ..] = schema::seal_keys();
-    match config_in(&records) {
+    match find_seal_config(&records) {
         Ok(Some(config)) if config.kind == SHAMIR => records,
         Ok(Some(config)) => {
             records.retain(|(key, _)| *key == shares_key);
@@ -38,28 +38,28 @@ pub(super) fn for_secondary(mut records: Vec<(Bytes, Bytes)>) -> Vec<(Bytes, Byt
     }
 }
 
-fn config_in(records: &[(Bytes, Bytes)]) -> Result<Option<SealConfig>> {
+fn find_seal_config(records: &[(Bytes, Bytes)]) -> Result<Option<SealConfig>> {
     let key = schema::key(Kind::SealConfig, b"");
     Ok(records.iter().find(|(known, _)| *known == key).map(|(_, bytes)| codec::decode(&key, bytes)).transpose()?)
 }
 
 /// Returns the records that give a secondary with the seal `own` the shares of its primary. The primary's ciphertext
 /// is used as it is. Returns `None` if the secondary needs a KMS for that.
-fn with_shares_of(own: &SealConfig, theirs: &[(Bytes, Bytes)]) -> Result<Option<BTreeMap<Bytes, Bytes>>> {
+fn merge_primary_shares(own: &SealConfig, theirs: &[(Bytes, Bytes)]) -> Result<Option<BTreeMap<Bytes, Bytes>>> {
     let keys = schema::seal_keys();
     let taken = |wanted: &[Bytes]| -> BTreeMap<Bytes, Bytes> {
         theirs.iter().filter(|(key, _)| wanted.contains(key)).cloned().collect()
     };
     // If the primary has no shares, the secondary keeps its own: operators need some to make a DR token.
-    let config = config_in(theirs)?.filter(|config| config.threshold > 0 && config.check_key != own.check_key);
+    let config = find_seal_config(theirs)?.filter(|config| config.threshold > 0 && config.check_key != own.check_key);
     let Some(config) = config else { return Ok(Some(BTreeMap::new())) };
-    match AutoSeal::of(own)? {
+    match AutoSeal::from_config(own)? {
         None => Ok((config.kind == SHAMIR).then(|| taken(&keys))),
         Some(mut auto) => {
             // If the shares are a further seal here, the active node adds the copy for the new ones.
             auto.copies.retain(|copy| copy.kind != SHAMIR);
             let mut records = taken(&keys[1..2]);
-            records.insert(keys[0].clone(), codec::encode(&auto.config(Recovery::of(&config))));
+            records.insert(keys[0].clone(), codec::encode(&auto.config(RecoveryConfig::from_config(&config))));
             Ok(Some(records))
         }
     }
@@ -68,19 +68,19 @@ fn with_shares_of(own: &SealConfig, theirs: &[(Bytes, Bytes)]) -> Result<Option<
 impl Replication {
     /// Returns the writes that follow a change of the primary's seal, or that catch up on one that had to wait for a
     /// KMS. A sealed node can make them too.
-    pub(super) async fn follow_seal(&self, theirs: &[(Bytes, Bytes)]) -> Result<Option<SiteWrites>> {
+    pub(super) async fn seal_update_writes(&self, theirs: &[(Bytes, Bytes)]) -> Result<Option<SiteWrites>> {
         let site = self.site();
-        let waiting = records::new_shares(&site).map(|NewShares(records)| records).unwrap_or_default();
+        let waiting = records::pending_shares(&site).map(|PendingShares(records)| records).unwrap_or_default();
         let theirs = if theirs.is_empty() { &waiting } else { theirs };
         if theirs.is_empty() {
             return Ok(None);
         }
-        let writes = self.take_shares(&site, &self.own_seal().await?, theirs, BTreeMap::new())?;
+        let writes = self.share_update_writes(&site, &self.own_seal().await?, theirs, BTreeMap::new())?;
         Ok((!writes.is_empty()).then_some(SiteWrites { before: site.own, writes }))
     }
 
     /// Returns the writes of `puts`, and those that give this site the primary's shares or note that it lacks them.
-    fn take_shares(
+    fn share_update_writes(
         &self,
         site: &Site,
         own: &SealConfig,
@@ -88,18 +88,18 @@ impl Replication {
         mut puts: BTreeMap<Bytes, Bytes>,
     ) -> Result<Vec<Write>> {
         let mut writes = Vec::new();
-        match with_shares_of(own, theirs)? {
+        match merge_primary_shares(own, theirs)? {
             Some(shares) => {
                 // A token that the retired shares have made ends with them.
                 let is_retired = |name: &[u8]| !shares.is_empty() && name.starts_with(schema::OPERATION_TOKENS);
-                writes = records::delete(site, |name| name == records::NEW_SHARES || is_retired(name));
+                writes = records::delete_matching(site, |name| name == records::NEW_SHARES || is_retired(name));
                 puts.extend(shares);
             }
-            None if records::new_shares(site).is_some_and(|known| known.0 == theirs) => {}
+            None if records::pending_shares(site).is_some_and(|known| known.0 == theirs) => {}
             None => {
                 tracing::warn!("replication: {}", super::role::RETIRED_SHARES);
                 if self.raft.cluster_version() >= records::NOTES_VERSION {
-                    writes.push(records::put(records::NEW_SHARES, &NewShares(theirs.to_vec())));
+                    writes.push(records::put(records::NEW_SHARES, &PendingShares(theirs.to_vec())));
                 }
             }
         }
@@ -111,14 +111,14 @@ impl Replication {
     ///
     /// # Errors
     /// If the copy has another keyring, and this node is sealed, lacks its root key, or cannot reach its KMS.
-    pub(super) async fn site_beside(&self, opened: &Opened) -> Result<SiteWrites> {
+    pub(super) async fn site_writes_for_copy(&self, opened: &CheckpointInfo) -> Result<SiteWrites> {
         let (site, mut config) = (self.site(), self.own_seal().await?);
         // A primary that has handed over another root key must not get its shares onto the present keyring.
         let needs_other_root = !site.standing.has_copy && site.names().any(|name| name == schema::HANDED_ROOT_KEY);
         let (keyring_key, mut records) = (schema::key(Kind::Keyring, b""), BTreeMap::new());
         let own_keyring = self.raft.state().get(&keyring_key).await?;
         if needs_other_root || own_keyring.is_none_or(|own| own.value != opened.keyring) {
-            let held = self.node.unsealed().await?.keyring;
+            let held = self.node.require_unsealed().await?.keyring;
             let theirs: plain::Keyring = codec::decode(&keyring_key, &opened.keyring)?;
             let mut roots = self.node.root_keys(&held).await?;
             if needs_other_root {
@@ -132,25 +132,28 @@ impl Replication {
                 )
             })?;
             for (key, stored) in self.raft.state().records_of_site().await? {
-                if schema::is_sealed(&key) {
+                if schema::is_encrypted(&key) {
                     let sealed = keyring.seal(&self.runtime.entropy, &key, &held.open(&key, &stored.value)?);
                     records.insert(key, sealed.bytes);
                 }
             }
             if !self.has_root_key(&root).await? {
-                config = self.seal_around(&root, config, opened).await?;
+                config = self.rewrap_seal(&root, config, opened).await?;
                 records.insert(schema::key(Kind::SealConfig, b""), codec::encode(&config));
             }
         }
-        Ok(SiteWrites { before: site.own, writes: self.take_shares(&site, &config, &opened.seal, records)? })
+        Ok(SiteWrites { before: site.own, writes: self.share_update_writes(&site, &config, &opened.seal, records)? })
     }
 
     /// Returns this cluster's seal around another root key.
-    async fn seal_around(&self, root: &RootKey, own: SealConfig, opened: &Opened) -> Result<SealConfig> {
-        match (AutoSeal::of(&own)?, config_in(&opened.seal)?) {
+    async fn rewrap_seal(&self, root: &RootKey, own: SealConfig, opened: &CheckpointInfo) -> Result<SealConfig> {
+        match (AutoSeal::from_config(&own)?, find_seal_config(&opened.seal)?) {
             (Some(auto), _) => {
-                let key = unwrap_any(&self.node, &auto).await.map_err(|error| Error::Unavailable(error.to_string()))?;
-                Ok(AutoSeal::new(&key, root, auto.copies, &self.runtime.entropy).config(Recovery::of(&own)))
+                let key = unwrap_with_any_kms(&self.node, &auto)
+                    .await
+                    .map_err(|error| Error::Unavailable(error.to_string()))?;
+                Ok(AutoSeal::new(&key, root, auto.copies, &self.runtime.entropy)
+                    .config(RecoveryConfig::from_config(&own)))
             }
             // The primary's seal and its secrets replace this one.
             (None, Some(theirs)) if theirs.kind == SHAMIR => Ok(own),
@@ -160,12 +163,15 @@ impl Replication {
 
     /// Returns whether this is the root key of the present state.
     pub(super) async fn has_root_key(&self, root: &RootKey) -> Result<bool> {
-        let keyring = self.state.plain::<plain::Keyring>(Kind::Keyring).await?;
+        let keyring = self.state.read_plain::<plain::Keyring>(Kind::Keyring).await?;
         Ok(keyring.is_some_and(|keyring| Keyring::decrypt(root, &keyring).is_ok()))
     }
 
     async fn own_seal(&self) -> Result<SealConfig> {
-        self.state.plain(Kind::SealConfig).await?.ok_or_else(|| Error::Internal("the seal's record is missing".into()))
+        self.state
+            .read_plain(Kind::SealConfig)
+            .await?
+            .ok_or_else(|| Error::Internal("the seal's record is missing".into()))
     }
 }
 
@@ -174,21 +180,21 @@ mod tests {
     use super::*;
     use crate::runtime::Entropy;
     use crate::seal::auto::SealKeyCopy;
-    use crate::seal::kms::Wrapped;
-    use crate::seal::{Params, SealKey};
+    use crate::seal::kms::WrappedKey;
+    use crate::seal::{SealKey, ShareParams};
 
-    const PARAMS: Params = Params { shares: 3, threshold: 2 };
+    const PARAMS: ShareParams = ShareParams { shares: 3, threshold: 2 };
 
-    fn with_kms(key: &SealKey, root: &RootKey, entropy: &Entropy) -> SealConfig {
-        let wrapped = Wrapped { key_id: "k".into(), context: String::new(), blob: Bytes::from_static(b"kms") };
+    fn kms_seal_config(key: &SealKey, root: &RootKey, entropy: &Entropy) -> SealConfig {
+        let wrapped = WrappedKey { key_id: "k".into(), context: String::new(), blob: Bytes::from_static(b"kms") };
         let copies = vec![SealKeyCopy::new("a", "transit", wrapped)];
-        AutoSeal::new(key, root, copies, entropy).config(Recovery::by(&SealKey::generate(entropy), PARAMS))
+        AutoSeal::new(key, root, copies, entropy).config(RecoveryConfig::from_key(&SealKey::generate(entropy), PARAMS))
     }
 
     /// Returns the records that a primary with this seal sends.
-    fn sent(config: &SealConfig) -> Vec<(Bytes, Bytes)> {
+    fn replicated_records(config: &SealConfig) -> Vec<(Bytes, Bytes)> {
         let values = [codec::encode(config), "shares".into(), "challenge".into(), "cookie".into()];
-        for_secondary(schema::seal_keys().into_iter().zip(values).collect())
+        strip_kms_parts(schema::seal_keys().into_iter().zip(values).collect())
     }
 
     #[test]
@@ -196,21 +202,29 @@ mod tests {
         let entropy = Entropy::seeded_u64(1);
         let root = RootKey::generate(&entropy);
         let [own, theirs] = [(); 2].map(|()| SealKey::generate(&entropy).wrap_root(&root, PARAMS, &entropy));
-        assert_eq!(with_shares_of(&own, &sent(&theirs)).unwrap(), Some(sent(&theirs).into_iter().collect()));
-        assert!(with_shares_of(&theirs, &sent(&theirs)).unwrap().unwrap().is_empty());
-        let with_kms = with_kms(&SealKey::generate(&entropy), &root, &entropy);
-        assert!(with_shares_of(&own, &sent(&with_kms)).unwrap().is_none(), "its old shares must still unseal it");
+        assert_eq!(
+            merge_primary_shares(&own, &replicated_records(&theirs)).unwrap(),
+            Some(replicated_records(&theirs).into_iter().collect())
+        );
+        assert!(merge_primary_shares(&theirs, &replicated_records(&theirs)).unwrap().unwrap().is_empty());
+        let with_kms = kms_seal_config(&SealKey::generate(&entropy), &root, &entropy);
+        assert!(
+            merge_primary_shares(&own, &replicated_records(&with_kms)).unwrap().is_none(),
+            "its old shares must still unseal it"
+        );
     }
 
     #[test]
     fn a_secondary_with_a_kms_keeps_it_and_takes_the_primarys_shares() {
         let entropy = Entropy::seeded_u64(2);
         let (root, key) = (RootKey::generate(&entropy), SealKey::generate(&entropy));
-        let (own, theirs) = (with_kms(&key, &root, &entropy), with_kms(&SealKey::generate(&entropy), &root, &entropy));
-        assert_eq!(sent(&theirs).len(), 2, "the secrets for joining the primary stay there");
-        let records: Vec<_> = with_shares_of(&own, &sent(&theirs)).unwrap().unwrap().into_iter().collect();
-        let next = config_in(&records).unwrap().unwrap();
-        assert_eq!((Recovery::of(&next), records.len()), (Recovery::of(&theirs), 2));
-        assert!(key.unwrap_root(&next).unwrap().key().same(root.key()));
+        let (own, theirs) =
+            (kms_seal_config(&key, &root, &entropy), kms_seal_config(&SealKey::generate(&entropy), &root, &entropy));
+        assert_eq!(replicated_records(&theirs).len(), 2, "the secrets for joining the primary stay there");
+        let records: Vec<_> =
+            merge_primary_shares(&own, &replicated_records(&theirs)).unwrap().unwrap().into_iter().collect();
+        let next = find_seal_config(&records).unwrap().unwrap();
+        assert_eq!((RecoveryConfig::from_config(&next), records.len()), (RecoveryConfig::from_config(&theirs), 2));
+        assert!(key.unwrap_root(&next).unwrap().key().constant_time_eq(root.key()));
     }
 }

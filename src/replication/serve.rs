@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::messages::{self, About, Ask, Opened, Pulled, encode};
-use super::role::Facts;
+use super::messages::{self, CheckpointInfo, ClusterInfo, SiteRequest, StepsReply, encode};
+use super::role::RoleInputs;
 use super::{LOOK, Replication, lock, ranges, records, seals};
 use crate::limits;
 use crate::logical::{Error, Result};
-use crate::raft::sites::{Mark, Position, Source};
-use crate::raft::snapshot::Contents;
+use crate::raft::sites::{HashedPosition, Position, SourceRange};
+use crate::raft::snapshot::CheckpointReader;
 use crate::raft::state::{SetHash, Site};
 use crate::records::schema::{self, Kind};
-use crate::runtime::failpoint::{marked, mutant};
+use crate::runtime::failpoint::{mark_if, mutant};
 
 /// Time that a request for steps waits for new entries. The lag of an idle secondary stays below it.
 const NEWS_WAIT: Duration = Duration::from_millis(400);
@@ -29,65 +29,68 @@ const COPY_SILENCE: Duration = Duration::from_secs(120);
 
 /// The secondaries that have asked this node, by cluster id.
 #[derive(Default)]
-pub(super) struct Serving(Mutex<BTreeMap<String, Served>>);
+pub(super) struct SecondarySessions(Mutex<BTreeMap<String, SecondarySession>>);
 
 #[derive(Default)]
-struct Served {
+struct SecondarySession {
     /// Boot time of the last request.
-    heard: Duration,
+    last_request: Duration,
     /// The position and the content that the secondary had committed at its last request for steps.
-    reached: Option<Mark>,
+    reached: Option<HashedPosition>,
     /// The checkpoint that the secondary is copying.
-    copy: Option<(Position, Arc<Contents>)>,
+    copy: Option<(Position, Arc<CheckpointReader>)>,
 }
 
-impl Serving {
+impl SecondarySessions {
     /// Returns the time since the last request of each secondary.
-    pub(super) fn silences(&self, now: Duration) -> Vec<(String, Duration)> {
+    pub(super) fn idle_times(&self, now: Duration) -> Vec<(String, Duration)> {
         lock(&self.0)
             .iter()
-            .map(|(cluster_id, served)| (cluster_id.clone(), now.saturating_sub(served.heard)))
+            .map(|(cluster_id, served)| (cluster_id.clone(), now.saturating_sub(served.last_request)))
             .collect()
     }
 
-    pub(super) fn reached(&self) -> Vec<(String, Mark)> {
+    pub(super) fn reached_positions(&self) -> Vec<(String, HashedPosition)> {
         lock(&self.0).iter().filter_map(|(cluster_id, served)| Some((cluster_id.clone(), served.reached?))).collect()
     }
 
-    fn with<T>(&self, cluster_id: &str, work: impl FnOnce(&mut Served) -> T) -> T {
+    fn with_session<T>(&self, cluster_id: &str, work: impl FnOnce(&mut SecondarySession) -> T) -> T {
         work(lock(&self.0).entry(cluster_id.to_string()).or_default())
     }
 }
 
 impl Replication {
     /// Answers a request of the cluster with this id.
-    pub(super) async fn answer(&self, cluster_id: &str, body: &[u8]) -> Result<Bytes, String> {
+    pub(super) async fn handle_site_request(&self, cluster_id: &str, body: &[u8]) -> Result<Bytes, String> {
         let (ask, site) = (messages::decode(body)?, self.site());
-        if let Ask::About { confirmed } = ask {
+        if let SiteRequest::About { confirmed } = ask {
             let is_confirmed = confirmed && self.raft.read_index().await.is_ok();
-            return Ok(encode(&self.about(&self.site(), is_confirmed)));
+            return Ok(encode(&self.cluster_info(&self.site(), is_confirmed)));
         }
         // The former primary may send a claim too, but it gets no data.
-        let is_claim = matches!(ask, Ask::Claim(_));
-        let peer = if is_claim { records::admitted(&site, cluster_id) } else { records::secondary(&site, cluster_id) };
+        let is_claim = matches!(ask, SiteRequest::Claim(_));
+        let peer =
+            if is_claim { records::admitted_peer(&site, cluster_id) } else { records::secondary(&site, cluster_id) };
         let peer = peer.ok_or("the primary has revoked this secondary")?;
         if !is_claim {
-            self.serving.with(cluster_id, |served| served.heard = self.runtime.clock.boot());
+            self.serving.with_session(cluster_id, |served| served.last_request = self.runtime.clock.boot());
         }
         let answer = match ask {
-            Ask::About { .. } => Ok(encode(&self.about(&site, false))),
-            Ask::Claim(claim) => {
+            SiteRequest::About { .. } => Ok(encode(&self.cluster_info(&site, false))),
+            SiteRequest::Claim(claim) => {
                 // A site sends its claim only while it or its successor serves.
-                self.take_claim(&peer, true, &claim);
-                Ok(encode(&self.about(&site, false)))
+                self.handle_claim(&peer, true, &claim);
+                Ok(encode(&self.cluster_info(&site, false)))
             }
-            Ask::Steps { after, content } => self.steps(cluster_id, after, content).await.map(|steps| encode(&steps)),
-            Ask::Open => self.open_copy(cluster_id).await.map(|opened| encode(&opened)),
-            Ask::Ranges { at, from } => self.list_ranges(cluster_id, at, from).await.map(|page| encode(&page)),
-            Ask::Fetch { at, from, to } => {
+            SiteRequest::Steps { after, content } => {
+                self.serve_steps(cluster_id, after, content).await.map(|steps| encode(&steps))
+            }
+            SiteRequest::Open => self.open_copy(cluster_id).await.map(|opened| encode(&opened)),
+            SiteRequest::Ranges { at, from } => self.list_ranges(cluster_id, at, from).await.map(|page| encode(&page)),
+            SiteRequest::Fetch { at, from, to } => {
                 self.read_range(cluster_id, at, (from, to)).await.map(|bytes| encode(&bytes))
             }
-            Ask::Siblings => Ok(encode(&self.has_silent_sibling(cluster_id).await)),
+            SiteRequest::Siblings => Ok(encode(&self.has_silent_sibling(cluster_id).await)),
         };
         answer.map_err(|error| error.to_string())
     }
@@ -107,36 +110,41 @@ impl Replication {
     }
 
     /// Closes the connections of revoked secondaries, and frees the checkpoints that no secondary reads any more.
-    pub(super) fn let_go(&self) {
+    pub(super) fn release_unused(&self) {
         let (site, now) = (self.site(), self.runtime.clock.boot());
-        self.raft.transport().close_sites(|cluster_id| records::admitted(&site, cluster_id).is_some());
+        self.raft.transport().close_sites(|cluster_id| records::admitted_peer(&site, cluster_id).is_some());
         lock(&self.serving.0).retain(|cluster_id, served| {
-            served.copy.take_if(|_| now.saturating_sub(served.heard) > COPY_SILENCE);
+            served.copy.take_if(|_| now.saturating_sub(served.last_request) > COPY_SILENCE);
             records::secondary(&site, cluster_id).is_some()
         });
     }
 
     /// Returns the cluster addresses of the members. The leader's is the last, so that standbys do the work.
-    pub(super) fn addresses(&self) -> Vec<String> {
+    pub(super) fn member_addresses(&self) -> Vec<String> {
         let mut members = self.raft.members();
         members.sort_by_key(|member| member.leader);
         members.into_iter().map(|member| member.address).collect()
     }
 
-    fn about(&self, site: &Site, is_confirmed: bool) -> About {
-        About {
+    fn cluster_info(&self, site: &Site, is_confirmed: bool) -> ClusterInfo {
+        ClusterInfo {
             mode: site.standing.mode,
-            reign: Facts::of(&site.standing, self.later_reign(site)).latest_reign(),
+            reign: RoleInputs::new(&site.standing, self.later_reign(site)).latest_reign(),
             is_confirmed,
-            addresses: self.addresses(),
+            addresses: self.member_addresses(),
             version: self.raft.cluster_version(),
-            claim: records::claim(site),
+            claim: records::promotion_claim(site),
         }
     }
 
-    async fn steps(&self, cluster_id: &str, after: Option<Position>, content: Option<SetHash>) -> Result<Pulled> {
-        let reached = after.zip(content).map(|(position, content)| Mark { position, content });
-        self.serving.with(cluster_id, |served| (served.copy, served.reached) = (None, reached));
+    async fn serve_steps(
+        &self,
+        cluster_id: &str,
+        after: Option<Position>,
+        content: Option<SetHash>,
+    ) -> Result<StepsReply> {
+        let reached = after.zip(content).map(|(position, content)| HashedPosition { position, content });
+        self.serving.with_session(cluster_id, |served| (served.copy, served.reached) = (None, reached));
         let (arrived, site) = (self.runtime.clock.boot(), self.site());
         if site.head().is_some_and(|head| Some(head.position) == after) {
             let next = site.applied.map_or(0, |id| id.index + 1);
@@ -146,76 +154,80 @@ impl Replication {
         // Without a quorum the node still sends what it has: these entries are committed.
         let is_confirmed = self.raft.read_index().await.is_ok();
         let site = self.site();
-        let (Some(source), Some(head)) = (site.standing.source, site.head()) else { return Err(no_source()) };
-        let steps = match continues_at(&source, after, content) {
+        let (Some(source), Some(head)) = (site.standing.source, site.head()) else { return Err(no_source_error()) };
+        let steps = match resume_position(&source, after, content) {
             Some(after) => {
                 self.raft.steps_after(after, head).await?.inspect(|_| self.raft.keep_log_for(cluster_id, after.index))
             }
             None => None,
         };
         let steps = steps.map(|mut steps| {
-            steps.seal = seals::for_secondary(steps.seal);
+            steps.seal = seals::strip_kms_parts(steps.seal);
             steps
         });
         let sent_at = Some(self.runtime.clock.now());
-        Ok(Pulled { about: self.about(&site, is_confirmed), head: head.position, waited, steps, sent_at })
+        Ok(StepsReply { about: self.cluster_info(&site, is_confirmed), head: head.position, waited, steps, sent_at })
     }
 
-    async fn open_copy(&self, cluster_id: &str) -> Result<Opened> {
-        self.serving.with(cluster_id, |served| served.copy = None);
+    async fn open_copy(&self, cluster_id: &str) -> Result<CheckpointInfo> {
+        self.serving.with_session(cluster_id, |served| served.copy = None);
         self.raft.keep_log_for(cluster_id, self.raft.state().applied());
         let checkpoint = self.raft.checkpoint_now().await.map_err(Error::Unavailable)?;
-        let contents = Contents::open(&self.runtime.offload, checkpoint).await?;
+        let contents = CheckpointReader::open(&self.runtime.offload, checkpoint).await?;
         let site = contents.site().await?;
-        let (Some(source), Some(head)) = (site.standing.source, site.head()) else { return Err(no_source()) };
+        let (Some(source), Some(head)) = (site.standing.source, site.head()) else { return Err(no_source_error()) };
         let mut seal = Vec::new();
         for key in schema::seal_keys() {
             seal.extend(contents.get(key.clone()).await?.map(|value| (key, value)));
         }
         let keyring = contents.get(schema::key(Kind::Keyring, b"")).await?.unwrap_or_default();
-        let (at, extent) = (head.position, contents.extent().await?);
-        self.serving.with(cluster_id, |served| {
-            *served = Served { heard: self.runtime.clock.boot(), reached: None, copy: Some((at, Arc::new(contents))) };
+        let (at, extent) = (head.position, contents.state_size().await?);
+        self.serving.with_session(cluster_id, |served| {
+            *served = SecondarySession {
+                last_request: self.runtime.clock.boot(),
+                reached: None,
+                copy: Some((at, Arc::new(contents))),
+            };
         });
-        let seal = seals::for_secondary(seal);
-        Ok(Opened { at, fork: source.fork, keyring, seal, keys: extent.keys, bytes: extent.bytes })
+        let seal = seals::strip_kms_parts(seal);
+        Ok(CheckpointInfo { at, fork: source.fork, keyring, seal, keys: extent.keys, bytes: extent.bytes })
     }
 
     /// Returns the checkpoint that a secondary is copying, and keeps the log after it.
-    fn copy_of(&self, cluster_id: &str, at: Position) -> Result<Arc<Contents>> {
-        let copy = self.serving.with(cluster_id, |served| served.copy.clone()).filter(|(held, _)| *held == at);
+    fn copied_checkpoint(&self, cluster_id: &str, at: Position) -> Result<Arc<CheckpointReader>> {
+        let copy = self.serving.with_session(cluster_id, |served| served.copy.clone()).filter(|(held, _)| *held == at);
         let (_, contents) = copy.ok_or_else(|| Error::Unavailable("this node has given the checkpoint up".into()))?;
         self.raft.keep_log_for(cluster_id, at.index);
         Ok(contents)
     }
 
-    async fn list_ranges(&self, cluster_id: &str, at: Position, from: Bytes) -> Result<Vec<ranges::Range>> {
-        let (contents, limits) = (self.copy_of(cluster_id, at)?, self.runtime.limits);
+    async fn list_ranges(&self, cluster_id: &str, at: Position, from: Bytes) -> Result<Vec<ranges::RangeSummary>> {
+        let (contents, limits) = (self.copied_checkpoint(cluster_id, at)?, self.runtime.limits);
         let (mut page, mut next) = (Vec::new(), Some(from));
         while let Some(from) = next.filter(|_| page.len() < limits.replication_ranges_page) {
-            let range = ranges::cut(&contents, from, limits.replication_range_bytes).await?;
+            let range = ranges::next_range(&contents, from, limits.replication_range_bytes).await?;
             next = range.to.clone();
             page.push(range);
         }
-        marked("ranges-second-page", page.last().is_some_and(|range| range.to.is_some()));
+        mark_if("ranges-second-page", page.last().is_some_and(|range| range.to.is_some()));
         Ok(page)
     }
 
-    async fn read_range(&self, cluster_id: &str, at: Position, bounds: ranges::Bounds) -> Result<Bytes> {
-        let contents = self.copy_of(cluster_id, at)?;
-        Ok(ranges::read(&contents, bounds, limits::MESSAGE_BYTES_MAX).await?)
+    async fn read_range(&self, cluster_id: &str, at: Position, bounds: ranges::KeyBounds) -> Result<Bytes> {
+        let contents = self.copied_checkpoint(cluster_id, at)?;
+        Ok(ranges::read_records(&contents, bounds, limits::MESSAGE_BYTES_MAX).await?)
     }
 }
 
 /// Returns the position in this reign from which a secondary continues. One that comes from another reign continues
 /// at the start, if it has exactly the content that this cluster had then.
-fn continues_at(source: &Source, after: Option<Position>, content: Option<SetHash>) -> Option<Position> {
+fn resume_position(source: &SourceRange, after: Option<Position>, content: Option<SetHash>) -> Option<Position> {
     let start = source.start;
     let is_of_reign = |after: &Position| after.reign == start.position.reign && after.index >= start.position.index;
     let is_at_start = |content: SetHash| content == start.content || mutant("resumes-past-the-fork");
     after.filter(is_of_reign).or_else(|| content.is_some_and(is_at_start).then_some(start.position))
 }
 
-fn no_source() -> Error {
+fn no_source_error() -> Error {
     Error::Unavailable("this node's cluster is not a primary".into())
 }

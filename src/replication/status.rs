@@ -10,14 +10,14 @@ use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::promotion::Demotion;
-use super::records::{self, Peer, Primary};
-use super::role::{Contact, Facts, Faults, Link, News};
+use super::promotion::DemotionResult;
+use super::records::{self, PeerCluster, Primary};
+use super::role::{PrimaryContact, PrimaryLink, ReignReport, RoleInputs, SecondaryFaults};
 use super::{Replication, lock, messages, modes};
 use crate::logical::{Error, Result};
-use crate::raft::sites::{Mark, Mode};
+use crate::raft::sites::{HashedPosition, Mode};
 use crate::raft::state::Site;
-use crate::raft::transport::Kind;
+use crate::raft::transport::MessageKind;
 use crate::runtime::UnixTime;
 use crate::runtime::failpoint::mutant;
 use crate::telemetry::Metric;
@@ -39,7 +39,7 @@ const CONNECTED: Duration = Duration::from_secs(5);
 
 /// The present work of a secondary's leader.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Phase {
+pub(super) enum PullPhase {
     #[default]
     Connecting,
     Failing,
@@ -50,8 +50,8 @@ pub(super) enum Phase {
 
 /// The progress of a secondary's leader.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Progress {
-    phase: Phase,
+pub(super) struct PullProgress {
+    phase: PullPhase,
     /// The node of the primary that answered last, and the time of that answer.
     heard: Option<(String, UnixTime)>,
     streams_since: Option<UnixTime>,
@@ -62,51 +62,51 @@ pub(super) struct Progress {
     current: Option<Duration>,
     /// Number of records that the present copy has compared, and of all.
     pub keys: (u64, u64),
-    /// Other members get this as a part of [`Report`], since this struct cannot grow in a message.
+    /// Other members get this as a part of [`ViewExtension`], since this struct cannot grow in a message.
     #[serde(skip)]
-    pub reception: Reception,
+    pub reception: ConnectionState,
 }
 
 /// The state of the line to the primary, for the decision about a promotion.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Reception {
+pub(super) struct ConnectionState {
     /// Whether the node at the other end has a quorum or has sent steps. Otherwise its signs of life do not count.
     pub has_source: bool,
     /// Boot time of the last sign of life.
     pub heard_at: Option<Duration>,
     pub is_refused: bool,
-    news: Option<News>,
+    news: Option<ReignReport>,
     /// The primary's clock minus this node's, in milliseconds.
     pub clock_skew_ms: Option<i64>,
 }
 
-impl Reception {
-    pub fn hear(&mut self, at: Duration) {
+impl ConnectionState {
+    pub fn record_contact(&mut self, at: Duration) {
         self.heard_at = self.heard_at.max(self.has_source.then_some(at));
     }
 
-    pub fn learn(&mut self, news: News) {
+    pub fn record_report(&mut self, news: ReignReport) {
         self.news = self.news.max(Some(news));
     }
 }
 
-impl Progress {
-    pub fn hear(&mut self, address: &str, phase: Phase, now: UnixTime) {
-        self.streams_since = (phase == Phase::Streaming).then(|| self.streams_since.unwrap_or(now));
+impl PullProgress {
+    pub fn record_contact(&mut self, address: &str, phase: PullPhase, now: UnixTime) {
+        self.streams_since = (phase == PullPhase::Streaming).then(|| self.streams_since.unwrap_or(now));
         (self.phase, self.heard) = (phase, Some((address.to_string(), now)));
         self.error.clear();
     }
 
-    pub fn reach(&mut self, current: Option<Duration>) {
+    pub fn advance_current(&mut self, current: Option<Duration>) {
         self.current = self.current.max(current);
     }
 
-    pub fn fail(&mut self, error: &Error) {
-        (self.phase, self.streams_since, self.error) = (Phase::Failing, None, error.to_string());
+    pub fn record_failure(&mut self, error: &Error) {
+        (self.phase, self.streams_since, self.error) = (PullPhase::Failing, None, error.to_string());
     }
 
     fn is_connected(&self) -> bool {
-        !matches!(self.phase, Phase::Connecting | Phase::Failing)
+        !matches!(self.phase, PullPhase::Connecting | PullPhase::Failing)
     }
 
     fn lag_entries(&self, site: &Site) -> Option<u64> {
@@ -116,28 +116,28 @@ impl Progress {
 
 /// One member's view of the other sites.
 #[derive(Default, Serialize, Deserialize)]
-pub(super) struct Seen {
+pub(super) struct MemberView {
     leads: bool,
     is_active: bool,
-    progress: Progress,
+    progress: PullProgress,
     lag: Option<Duration>,
     /// The time since the last request of each secondary, by cluster id.
     silences: Vec<(String, Duration)>,
-    #[serde(deserialize_with = "messages::or_default")]
-    report: Report,
+    #[serde(deserialize_with = "messages::deserialize_or_default")]
+    report: ViewExtension,
 }
 
-/// The part of [`Seen`] that release aafa7ad4 does not send.
+/// The part of [`MemberView`] that release aafa7ad4 does not send.
 #[derive(Default, Serialize, Deserialize)]
-struct Report {
-    contact: Contact,
+struct ViewExtension {
+    contact: PrimaryContact,
     lacks_space: bool,
     clock_skew_ms: Option<i64>,
     /// The position and the content that each secondary has committed, by cluster id.
-    reached: Vec<(String, Mark)>,
+    reached: Vec<(String, HashedPosition)>,
 }
 
-impl Seen {
+impl MemberView {
     /// Returns a sentence about the writes that a promotion loses now.
     pub(super) fn possible_loss(&self, site: &Site) -> String {
         let time =
@@ -165,9 +165,9 @@ pub(super) fn clock_warning(skew_ms: i64) -> Option<String> {
     })
 }
 
-impl Demotion {
+impl DemotionResult {
     /// Returns how far the secondaries of a demoted site have come, by the views of its members.
-    pub(super) fn of(site: &Site, members: &[Seen]) -> Demotion {
+    pub(super) fn from_views(site: &Site, members: &[MemberView]) -> DemotionResult {
         let (head, mut has_secondary, mut lagging) = (site.head(), false, Vec::new());
         for (name, peer) in records::secondaries(site).filter_map(|(name, known)| Some((name, known.peer?))) {
             has_secondary = true;
@@ -178,13 +178,13 @@ impl Demotion {
             }
         }
         let last_wal = head.map_or(0, |head| head.position.index);
-        let has_former = records::former(site).is_some();
-        Demotion { last_wal, is_in_step: has_secondary && lagging.is_empty(), lagging, has_former }
+        let has_former = records::former_primary(site).is_some();
+        DemotionResult { last_wal, is_in_step: has_secondary && lagging.is_empty(), lagging, has_former }
     }
 }
 
 impl Replication {
-    pub(super) fn seen(&self) -> Seen {
+    pub(super) fn own_view(&self) -> MemberView {
         let (now, progress) = (self.runtime.clock.boot(), lock(&self.progress).clone());
         // A new leader knows only the time in the last command, by the clock of the leader before it.
         let stored = || {
@@ -192,12 +192,12 @@ impl Replication {
             Some(self.runtime.clock.now().since(current_at) + CLOCK_MARGIN)
         };
         let lag = progress.current.map(|at| now.saturating_sub(at)).or_else(stored);
-        let (leads, is_active) = (self.raft.leading().is_some(), self.node.is_active());
-        let Reception { heard_at, is_refused, news, clock_skew_ms, .. } = progress.reception;
-        let contact = Contact { silence: now.saturating_sub(heard_at.unwrap_or(now)), is_refused, news };
+        let (leads, is_active) = (self.raft.leader_term().is_some(), self.node.is_active());
+        let ConnectionState { heard_at, is_refused, news, clock_skew_ms, .. } = progress.reception;
+        let contact = PrimaryContact { silence: now.saturating_sub(heard_at.unwrap_or(now)), is_refused, news };
         let lacks_space = self.raft.can_write().is_err();
-        let report = Report { contact, lacks_space, clock_skew_ms, reached: self.serving.reached() };
-        Seen { leads, is_active, progress, lag, silences: self.serving.silences(now), report }
+        let report = ViewExtension { contact, lacks_space, clock_skew_ms, reached: self.serving.reached_positions() };
+        MemberView { leads, is_active, progress, lag, silences: self.serving.idle_times(now), report }
     }
 
     /// Converts a boot time of this process to the wall clock.
@@ -207,24 +207,32 @@ impl Replication {
     }
 
     /// Collects the facts about this site's role. `can_audit` says whether this node's audit devices work.
-    pub(super) fn facts<'a>(&self, site: &'a Site, leader: &Seen, can_audit: bool) -> Result<Facts<'a>> {
+    pub(super) fn role_inputs<'a>(
+        &self,
+        site: &'a Site,
+        leader: &MemberView,
+        can_audit: bool,
+    ) -> Result<RoleInputs<'a>> {
         let (primary, version) = (records::last_primary(site)?, self.raft.cluster_version());
         let link = match &primary {
-            None => Link::None,
-            Some(primary) if primary.is_forgotten() => Link::Forgotten,
-            Some(_) => Link::Known,
+            None => PrimaryLink::None,
+            Some(primary) if primary.is_forgotten() => PrimaryLink::Forgotten,
+            Some(_) => PrimaryLink::Known,
         };
-        let faults = Faults {
+        let faults = SecondaryFaults {
             lacks_version: primary.map(|primary| (primary.version, version)).filter(|(needed, own)| needed > own),
             lacks_leader: !leader.leads,
             is_sealed: !leader.is_active,
             lacks_space: leader.report.lacks_space,
             lacks_audit: !can_audit,
-            has_retired_shares: records::new_shares(site).is_some(),
+            has_retired_shares: records::pending_shares(site).is_some(),
         };
-        let contact = Contact { news: leader.report.contact.news.max(records::news(site)), ..leader.report.contact };
-        let has_former = records::former(site).is_some();
-        Ok(Facts { link, has_former, contact, faults, ..Facts::of(&site.standing, self.later_reign(site)) })
+        let contact = PrimaryContact {
+            news: leader.report.contact.news.max(records::reign_report(site)),
+            ..leader.report.contact
+        };
+        let has_former = records::former_primary(site).is_some();
+        Ok(RoleInputs { link, has_former, contact, faults, ..RoleInputs::new(&site.standing, self.later_reign(site)) })
     }
 
     /// Returns the data of `sys/replication/dr/status`. `can_audit` says whether this node's audit devices work.
@@ -232,14 +240,14 @@ impl Replication {
         if self.raft.state().mode() == Mode::Disabled {
             return Ok(json!({ "mode": "disabled" }));
         }
-        let (members, site) = (self.seen_by_members().await, self.site());
+        let (members, site) = (self.member_views().await, self.site());
         let standing = &site.standing;
         let diverged = standing.followed.is_some_and(|followed| followed.diverged);
         let leader = members.iter().find(|seen| seen.leads).unwrap_or(&members[0]);
-        let facts = self.facts(&site, leader, can_audit)?;
+        let facts = self.role_inputs(&site, leader, can_audit)?;
         let mut status = match standing.mode {
-            Mode::Secondary => of_secondary(&site, leader, &facts)?,
-            _ => self.of_primary(&site, &members)?,
+            Mode::Secondary => secondary_status(&site, leader, &facts)?,
+            _ => self.primary_status(&site, &members)?,
         };
         let common = json!({
             "mode": standing.mode.name(),
@@ -259,45 +267,45 @@ impl Replication {
             (status["last_wal"], status["last_dr_wal"]) = (json!(head.position.index), json!(head.position.index));
         }
         if standing.mode == Mode::Secondary && standing.source.is_some() {
-            let Demotion { is_in_step, lagging, .. } = Demotion::of(&site, &members);
+            let DemotionResult { is_in_step, lagging, .. } = DemotionResult::from_views(&site, &members);
             (status["secondaries_in_step"], status["lagging_secondaries"]) = (json!(is_in_step), json!(lagging));
         }
         Ok(status)
     }
 
     /// Returns what this node has seen, and then what the members that know more have seen.
-    pub(super) async fn seen_by_members(&self) -> Vec<Seen> {
+    pub(super) async fn member_views(&self) -> Vec<MemberView> {
         let (transport, leader) = (self.raft.transport(), self.raft.leader());
         let is_source = self.site().standing.source.is_some();
         let mut asking = Vec::new();
         for peer in transport.peers() {
             if peer.connected && (is_source || Some(peer.incarnation) == leader) {
-                asking.push(transport.call(peer.incarnation, Kind::Sites, Bytes::new(), MEMBER_WAIT));
+                asking.push(transport.call(peer.incarnation, MessageKind::Sites, Bytes::new(), MEMBER_WAIT));
             }
         }
         let others = join_all(asking).await.into_iter().filter_map(|answer| messages::decode(&answer.ok()?).ok());
-        std::iter::once(self.seen()).chain(others).collect()
+        std::iter::once(self.own_view()).chain(others).collect()
     }
 
     /// Returns the secondaries that have asked no member within this time.
-    pub(super) async fn silent_secondaries(&self, time: Duration) -> Vec<Peer> {
-        let mut peers: Vec<Peer> = records::secondary_peers(&self.site()).collect();
+    pub(super) async fn silent_secondaries(&self, time: Duration) -> Vec<PeerCluster> {
+        let mut peers: Vec<PeerCluster> = records::secondary_peers(&self.site()).collect();
         if !peers.is_empty() {
-            let members = self.seen_by_members().await;
-            peers.retain(|peer| silence_of(peer, &members).is_none_or(|silence| silence >= time));
+            let members = self.member_views().await;
+            peers.retain(|peer| secondary_idle_time(peer, &members).is_none_or(|silence| silence >= time));
         }
         peers
     }
 
-    fn of_primary(&self, site: &Site, members: &[Seen]) -> Result<Value> {
+    fn primary_status(&self, site: &Site, members: &[MemberView]) -> Result<Value> {
         let now = self.runtime.clock.boot();
         let mut secondaries = Vec::new();
         for (name, peer) in records::secondaries(site).filter_map(|(name, known)| Some((name, known.peer?))) {
-            let silence = silence_of(&peer, members);
+            let silence = secondary_idle_time(&peer, members);
             secondaries.push(json!({
                 "node_id": name,
                 "api_address": peer.api_address,
-                "cluster_address": peer.addresses.last().map_or_else(String::new, |address| url(address)),
+                "cluster_address": peer.addresses.last().map_or_else(String::new, |address| format_url(address)),
                 "connection_status": connection_status(silence.is_some_and(|silence| silence < CONNECTED)),
                 "last_heartbeat": silence.map(|silence| self.wall_time(now.saturating_sub(silence)).rfc3339()),
             }));
@@ -306,14 +314,14 @@ impl Replication {
             "state": "running",
             "known_secondaries": records::secondaries(site).map(|(name, _)| name).collect::<Vec<_>>(),
             "secondaries": secondaries,
-            "primary_cluster_addr": modes::entrance(site)?.as_deref().map_or_else(String::new, url),
+            "primary_cluster_addr": modes::read_primary_address(site)?.as_deref().map_or_else(String::new, format_url),
         }))
     }
 
     /// Updates the gauges. Those about the line to the primary exist only on the leader of a secondary.
-    pub(crate) fn gauge(&self, can_audit: bool) {
+    pub(crate) fn update_gauges(&self, can_audit: bool) {
         let (site, flag) = (self.site(), |value: bool| f64::from(u8::from(value)));
-        let (standing, seen) = (&site.standing, self.seen());
+        let (standing, seen) = (&site.standing, self.own_view());
         if standing.turn == 0 {
             return;
         }
@@ -321,9 +329,9 @@ impl Replication {
         let (leads, progress) = (is_secondary && seen.leads, &seen.progress);
         let head = site.head().map(|head| head.position.index as f64);
         let diverged = standing.followed.is_some_and(|followed| followed.diverged);
-        let facts = self.facts(&site, &seen, can_audit).ok();
+        let facts = self.role_inputs(&site, &seen, can_audit).ok();
         let (reign, is_promotable) =
-            facts.map_or((standing.reign, false), |facts| (facts.latest_reign(), facts.obstacle().is_none()));
+            facts.map_or((standing.reign, false), |facts| (facts.latest_reign(), facts.promotion_obstacle().is_none()));
         let gauges = [
             (Metric::ReplicationPrimary, is_on.then_some(flag(!is_secondary))),
             (Metric::ReplicationSecondary, is_on.then_some(flag(is_secondary))),
@@ -338,7 +346,7 @@ impl Replication {
             (Metric::ReplicationConnected, leads.then_some(flag(progress.is_connected()))),
             (
                 Metric::ReplicationCopying,
-                leads.then_some(flag(matches!(progress.phase, Phase::Comparing | Phase::Fetching))),
+                leads.then_some(flag(matches!(progress.phase, PullPhase::Comparing | PullPhase::Fetching))),
             ),
             (Metric::ReplicationPromotable, leads.then_some(flag(is_promotable))),
         ];
@@ -352,29 +360,29 @@ impl Replication {
 }
 
 /// Returns the time since the last request of a secondary to any of the members.
-fn silence_of(secondary: &Peer, members: &[Seen]) -> Option<Duration> {
+fn secondary_idle_time(secondary: &PeerCluster, members: &[MemberView]) -> Option<Duration> {
     let silences = members.iter().flat_map(|seen| &seen.silences);
     silences.filter(|(id, _)| *id == secondary.cluster_id).map(|(_, silence)| *silence).min()
 }
 
-fn of_secondary(site: &Site, leader: &Seen, facts: &Facts<'_>) -> Result<Value> {
+fn secondary_status(site: &Site, leader: &MemberView, facts: &RoleInputs<'_>) -> Result<Value> {
     let (primary, progress) = (records::primary(site)?, &leader.progress);
     let (state, connection) = match progress.phase {
         _ if primary.is_none() => ("idle", "idle"),
-        Phase::Connecting => ("idle", "connecting"),
-        Phase::Failing => ("idle", "transientfailure"),
-        Phase::Comparing => ("merkle-diff", "ready"),
-        Phase::Fetching => ("merkle-sync", "ready"),
-        Phase::Streaming => ("stream-wals", "ready"),
+        PullPhase::Connecting => ("idle", "connecting"),
+        PullPhase::Failing => ("idle", "transientfailure"),
+        PullPhase::Comparing => ("merkle-diff", "ready"),
+        PullPhase::Fetching => ("merkle-sync", "ready"),
+        PullPhase::Streaming => ("stream-wals", "ready"),
     };
-    let obstacle = facts.obstacle();
-    let addresses = primary.iter().flat_map(|primary| primary.reachable().addresses);
-    let addresses: Vec<String> = addresses.map(|address| url(&address)).collect();
+    let obstacle = facts.promotion_obstacle();
+    let addresses = primary.iter().flat_map(|primary| primary.with_all_addresses().addresses);
+    let addresses: Vec<String> = addresses.map(|address| format_url(&address)).collect();
     let mut status = json!({
         "state": state,
         "connection_state": connection,
         "secondary_id": primary.as_ref().map_or("", |primary| primary.name.as_str()),
-        "primaries": primary.iter().map(|primary| shown(primary, leader)).collect::<Vec<_>>(),
+        "primaries": primary.iter().map(|primary| primary_to_json(primary, leader)).collect::<Vec<_>>(),
         "primary_cluster_addr": addresses.first().map_or("", String::as_str),
         "known_primary_cluster_addrs": addresses,
         "last_remote_wal": site.standing.position().map_or(0, |position| position.index),
@@ -385,17 +393,17 @@ fn of_secondary(site: &Site, leader: &Seen, facts: &Facts<'_>) -> Result<Value> 
         "promotable": obstacle.is_none(),
         "not_promotable_reason": obstacle.unwrap_or_default(),
     });
-    if matches!(progress.phase, Phase::Comparing | Phase::Fetching) {
+    if matches!(progress.phase, PullPhase::Comparing | PullPhase::Fetching) {
         (status["sync_progress"], status["sync_total_keys"]) = (json!(progress.keys.0), json!(progress.keys.1));
     }
     Ok(status)
 }
 
-fn shown(primary: &Primary, leader: &Seen) -> Value {
+fn primary_to_json(primary: &Primary, leader: &MemberView) -> Value {
     let progress = &leader.progress;
     json!({
         "api_address": primary.peer.api_address,
-        "cluster_address": progress.heard.as_ref().map_or_else(String::new, |(address, _)| url(address)),
+        "cluster_address": progress.heard.as_ref().map_or_else(String::new, |(address, _)| format_url(address)),
         "connection_status": connection_status(progress.is_connected()),
         "last_heartbeat": progress.heard.as_ref().map(|(_, at)| at.rfc3339()),
         // Vault has a text here.
@@ -407,6 +415,6 @@ fn connection_status(is_connected: bool) -> &'static str {
     if is_connected { "connected" } else { "disconnected" }
 }
 
-fn url(address: &str) -> String {
+fn format_url(address: &str) -> String {
     format!("https://{address}")
 }

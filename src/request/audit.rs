@@ -8,19 +8,22 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use crate::audit::broker::{REMEDY, Wanted};
-use crate::audit::{Broker, Confines, Definition, Event, Logged, MountInfo, Options, Origin, Outcome, StandIn};
+use crate::audit::broker::{DeviceSpec, REMEDY};
+use crate::audit::{
+    Broker, Definition, DefinitionSource, DeviceLimits, EmergencyDevice, Event, LoggedRequest, MountInfo, Options,
+    Outcome,
+};
 use crate::core::Core;
 use crate::lease;
-use crate::lease::keys::Due;
-use crate::logical::route::{Audit, Verb};
+use crate::lease::keys::DueTime;
+use crate::logical::route::{AuditMode, OperationSpec};
 use crate::logical::{Error, Operation, Request, Response, Result};
-use crate::mounts::table::{Class, Mount, Tuned};
+use crate::mounts::table::{Mount, MountClass, TuneValue};
 use crate::records::codec::{self, Record};
 use crate::records::schema;
-use crate::request::authorize::{Authorized, Caller};
+use crate::request::authorize::{AuthorizedRequest, Caller};
 use crate::runtime::Runtime;
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 use crate::state::views::{Table, TableView};
 use crate::telemetry::{LogThrottle, Metrics};
 use crate::token::{self, Salt};
@@ -32,15 +35,15 @@ pub struct AuditSettings {
     /// This node's own devices. They replace devices of the cluster at the same path.
     pub devices: Vec<Definition>,
     /// Files and addresses that devices enabled by the API may write to.
-    pub confines: Confines,
+    pub confines: DeviceLimits,
     /// The emergency device: an operator configured it to replace the cluster's devices on this node.
-    pub stand_in: Option<StandIn>,
+    pub stand_in: Option<EmergencyDevice>,
 }
 
 impl AuditSettings {
     /// Returns the devices that only this node has.
-    fn own(&self) -> Vec<Definition> {
-        self.devices.iter().cloned().chain(self.stand_in.as_ref().map(StandIn::definition)).collect()
+    fn local_devices(&self) -> Vec<Definition> {
+        self.devices.iter().cloned().chain(self.stand_in.as_ref().map(EmergencyDevice::definition)).collect()
     }
 }
 
@@ -70,7 +73,7 @@ impl Record for StoredHeaders {
 
 /// A setting, decoded if it is about the audit log.
 #[derive(Clone, Debug)]
-enum Setting {
+enum DecodedSetting {
     Devices(StoredDevices),
     Headers(StoredHeaders),
     Other,
@@ -85,65 +88,65 @@ pub(crate) struct AuditTable {
 }
 
 impl AuditTable {
-    fn of(all: Table<Setting>) -> AuditTable {
+    fn from_settings(all: Table<DecodedSetting>) -> AuditTable {
         let mut table = AuditTable::default();
         for found in all.into_values() {
             match (*found.record).clone() {
-                Setting::Devices(StoredDevices(devices)) => table.devices = devices,
-                Setting::Headers(StoredHeaders(headers)) => table.headers = headers.into_iter().collect(),
-                Setting::Other => {}
+                DecodedSetting::Devices(StoredDevices(devices)) => table.devices = devices,
+                DecodedSetting::Headers(StoredHeaders(headers)) => table.headers = headers.into_iter().collect(),
+                DecodedSetting::Other => {}
             }
         }
         table
     }
 }
 
-fn setting(key: &[u8], bytes: &[u8]) -> Result<Setting> {
+fn decode_setting(key: &[u8], bytes: &[u8]) -> Result<DecodedSetting> {
     let is = |name: &str| key == schema::key(schema::Kind::Setting, name.as_bytes());
     Ok(match () {
-        () if is(DEVICES) => Setting::Devices(codec::decode(key, bytes)?),
-        () if is(HEADERS) => Setting::Headers(codec::decode(key, bytes)?),
-        () => Setting::Other,
+        () if is(DEVICES) => DecodedSetting::Devices(codec::decode(key, bytes)?),
+        () if is(HEADERS) => DecodedSetting::Headers(codec::decode(key, bytes)?),
+        () => DecodedSetting::Other,
     })
 }
 
 /// The audit devices of this node, and the settings that they were started with.
-pub struct Auditing {
+pub struct AuditDevices {
     pub(crate) broker: Broker,
-    table: TableView<Setting, AuditTable>,
-    own: Mutex<Own>,
+    table: TableView<DecodedSetting, AuditTable>,
+    local: Mutex<LocalAuditState>,
     /// Limits the log lines about devices with invalid options.
     throttle: LogThrottle,
 }
 
-struct Own {
+struct LocalAuditState {
     settings: AuditSettings,
     /// Whether the use of the emergency device was written to its log.
-    is_noted: bool,
+    is_emergency_logged: bool,
     /// The cluster's settings that the running devices were started with. The inner `None` means that they could not be
     /// read.
     applied: Option<Option<Arc<AuditTable>>>,
     /// Random salt for hashes until the cluster's salt can be read. These hashes match no others.
     salt: Salt,
     /// Whether this node is currently considered able to write audit entries.
-    is_able: bool,
-    /// Time since which the devices contradict `is_able` (boot time).
-    otherwise_since: Option<Duration>,
+    can_audit: bool,
+    /// Time since which the devices contradict `can_audit` (boot time).
+    contradicted_since: Option<Duration>,
 }
 
-impl Auditing {
-    pub(crate) fn new(runtime: &Runtime, metrics: &Metrics, settings: AuditSettings) -> Auditing {
+impl AuditDevices {
+    pub(crate) fn new(runtime: &Runtime, metrics: &Metrics, settings: AuditSettings) -> AuditDevices {
         let salt = Salt(runtime.entropy.bytes());
-        Auditing {
+        AuditDevices {
             broker: Broker::new(runtime.clone(), metrics.clone()),
-            table: TableView::new(schema::Kind::Setting, setting, AuditTable::of),
-            own: Mutex::new(Own {
+            table: TableView::new(schema::Kind::Setting, decode_setting, AuditTable::from_settings),
+            local: Mutex::new(LocalAuditState {
                 settings,
-                is_noted: false,
+                is_emergency_logged: false,
                 applied: None,
                 salt,
-                is_able: true,
-                otherwise_since: None,
+                can_audit: true,
+                contradicted_since: None,
             }),
             throttle: LogThrottle::default(),
         }
@@ -155,27 +158,27 @@ impl Auditing {
     }
 
     /// Returns the devices that only this node has.
-    pub(crate) fn own_devices(&self) -> Vec<Definition> {
-        self.own().settings.own()
+    pub(crate) fn local_devices(&self) -> Vec<Definition> {
+        self.lock_state().settings.local_devices()
     }
 
     /// Returns whether an emergency device replaces the cluster's devices on this node.
-    pub(crate) fn has_stand_in(&self) -> bool {
-        self.own().settings.stand_in.is_some()
+    pub(crate) fn has_emergency_device(&self) -> bool {
+        self.lock_state().settings.stand_in.is_some()
     }
 
-    pub(crate) fn confines(&self) -> Confines {
-        self.own().settings.confines.clone()
+    pub(crate) fn device_limits(&self) -> DeviceLimits {
+        self.lock_state().settings.confines.clone()
     }
 
-    fn own(&self) -> MutexGuard<'_, Own> {
-        self.own.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_state(&self) -> MutexGuard<'_, LocalAuditState> {
+        self.local.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Starts and stops devices according to the configuration and the cluster's settings. A sealed node has no
     /// `table`, and uses the configuration alone.
-    fn apply(&self, runtime: &Runtime, table: Option<&Arc<AuditTable>>, salt: Option<&Salt>) {
-        let mut own = self.own();
+    fn sync_devices(&self, runtime: &Runtime, table: Option<&Arc<AuditTable>>, salt: Option<&Salt>) {
+        let mut own = self.lock_state();
         let is_applied = match (&own.applied, table) {
             (Some(Some(applied)), Some(table)) => Arc::ptr_eq(applied, table),
             // A sealed node keeps the devices that it had before.
@@ -185,7 +188,7 @@ impl Auditing {
         if is_applied {
             return;
         }
-        let of_node = own.settings.own();
+        let of_node = own.settings.local_devices();
         let configured = of_node.iter().map(|device| (device, true));
         let is_replaced =
             |path: &str| own.settings.stand_in.is_some() || of_node.iter().any(|device| device.path == path);
@@ -193,11 +196,11 @@ impl Auditing {
         let mut wanted = Vec::new();
         for (definition, is_own) in configured.chain(enabled.map(|device| (device, false))) {
             // The limits for devices of the API were checked on the node that enabled the device.
-            match Options::parse(&definition.kind, &definition.options, Origin::Config) {
+            match Options::parse(&definition.kind, &definition.options, DefinitionSource::Config) {
                 Ok(mut options) => {
-                    options.trust(is_own);
+                    options.set_trusted(is_own);
                     let (signs, salt) = (salt.is_some(), device_salt(salt.unwrap_or(&own.salt), definition));
-                    wanted.push(Wanted { definition: definition.clone(), options, salt, signs });
+                    wanted.push(DeviceSpec { definition: definition.clone(), options, salt, signs });
                 }
                 Err(error) if self.throttle.allows(&runtime.clock, &definition.path) => {
                     tracing::error!(device = definition.path, "audit device not started: {error}");
@@ -205,12 +208,12 @@ impl Auditing {
                 Err(_) => {}
             }
         }
-        self.broker.set(wanted);
-        if let Some(stand_in) = own.settings.stand_in.as_ref().filter(|_| !own.is_noted) {
-            self.broker.note("override", &json!(stand_in));
+        self.broker.set_devices(wanted);
+        if let Some(stand_in) = own.settings.stand_in.as_ref().filter(|_| !own.is_emergency_logged) {
+            self.broker.log_notice("override", &json!(stand_in));
             tracing::warn!("this node has an emergency audit device: it {}", stand_in.definition().description);
         }
-        own.is_noted = true;
+        own.is_emergency_logged = true;
         own.applied = Some(table.cloned());
     }
 }
@@ -225,8 +228,8 @@ pub(crate) fn device_salt(salt: &Salt, device: &Definition) -> [u8; 32] {
 const ABLE_PAUSE: Duration = Duration::from_secs(3);
 
 /// Proof that an audit device has accepted the entry of a request, with the data for the entry of its response.
-pub(crate) struct Audited {
-    logged: Logged,
+pub(crate) struct AuditReceipt {
+    logged: LoggedRequest,
     caller: Option<Arc<token::Entry>>,
     identity_policies: Vec<String>,
     mount: Option<Arc<Mount>>,
@@ -234,7 +237,7 @@ pub(crate) struct Audited {
     table: Option<Arc<AuditTable>>,
 }
 
-impl Audited {
+impl AuditReceipt {
     fn event<'a>(&'a self, core: &Core, request: &'a Request, refusal: Option<&'a Error>) -> Event<'a> {
         Event {
             time: core.runtime.clock.now(),
@@ -242,30 +245,30 @@ impl Audited {
             operation: self.operation,
             caller: self.caller.as_deref(),
             identity_policies: &self.identity_policies,
-            mount: self.mount.as_deref().map(shown),
+            mount: self.mount.as_deref().map(mount_info),
             refusal,
             headers: self.table.as_deref().map_or(&[], |table| &table.headers),
         }
     }
 }
 
-fn shown(mount: &Mount) -> MountInfo<'_> {
+fn mount_info(mount: &Mount) -> MountInfo<'_> {
     let names = |key: &str| match mount.tune.get(key) {
-        Some(Tuned::List(names)) => names.as_slice(),
+        Some(TuneValue::List(names)) => names.as_slice(),
         _ => &[],
     };
     MountInfo {
         path: &mount.path,
         kind: &mount.kind,
         accessor: &mount.accessor,
-        class: if mount.class == Class::Auth { "auth" } else { "secret" },
+        class: if mount.class == MountClass::Auth { "auth" } else { "secret" },
         plain_request_keys: names("audit_non_hmac_request_keys"),
         plain_response_keys: names("audit_non_hmac_response_keys"),
     }
 }
 
 /// Returns the accessors of the tokens that a response contains, without a token that was only renewed.
-fn given(renews: bool, response: &Response) -> Vec<String> {
+fn issued_accessors(renews: bool, response: &Response) -> Vec<String> {
     let mut accessors = Vec::new();
     if !renews {
         accessors.extend(response.auth.as_ref().map(|auth| auth.accessor.clone()));
@@ -281,20 +284,20 @@ fn given(renews: bool, response: &Response) -> Vec<String> {
 impl Core {
     /// Starts and stops devices after a change of the cluster's settings. Returns the settings, or `None` on a sealed
     /// node.
-    pub(crate) async fn follow_audit(&self, unsealed: Option<&Unsealed>) -> Result<Option<Arc<AuditTable>>> {
+    pub(crate) async fn sync_audit_devices(&self, unsealed: Option<&UnsealedKeys>) -> Result<Option<Arc<AuditTable>>> {
         let Some(unsealed) = unsealed else {
-            self.auditing.apply(&self.runtime, None, None);
+            self.auditing.sync_devices(&self.runtime, None, None);
             return Ok(None);
         };
         let table = self.auditing.table.get(self.raft.state(), &unsealed.keyring).await?;
-        self.auditing.apply(&self.runtime, Some(&table), Some(&unsealed.secrets.salt));
+        self.auditing.sync_devices(&self.runtime, Some(&table), Some(&unsealed.secrets.salt));
         Ok(Some(table))
     }
 
     /// Applies the settings of a configuration that was reloaded.
     pub fn reload_audit(&self, settings: AuditSettings) {
-        let mut own = self.auditing.own();
-        own.is_noted = own.is_noted && own.settings.stand_in == settings.stand_in;
+        let mut own = self.auditing.lock_state();
+        own.is_emergency_logged = own.is_emergency_logged && own.settings.stand_in == settings.stand_in;
         own.settings = settings;
         own.applied = None;
     }
@@ -312,24 +315,24 @@ impl Core {
     /// Returns whether this node can write audit entries, which an active node must. Failures shorter than
     /// [`ABLE_PAUSE`] do not count.
     pub(crate) async fn can_audit(&self) -> bool {
-        let unsealed = match self.node.secrets_now() {
-            Some(_) => self.node.unsealed().await.ok(),
+        let unsealed = match self.node.cached_secrets() {
+            Some(_) => self.node.require_unsealed().await.ok(),
             None => None,
         };
-        let _ = self.follow_audit(unsealed.as_ref()).await;
+        let _ = self.sync_audit_devices(unsealed.as_ref()).await;
         let (now, able) = (self.runtime.clock.boot(), self.auditing.broker.can_audit());
-        let mut own = self.auditing.own();
-        if able == own.is_able {
-            own.otherwise_since = None;
-        } else if now.saturating_sub(*own.otherwise_since.get_or_insert(now)) >= ABLE_PAUSE {
-            own.is_able = able;
-            own.otherwise_since = None;
+        let mut own = self.auditing.lock_state();
+        if able == own.can_audit {
+            own.contradicted_since = None;
+        } else if now.saturating_sub(*own.contradicted_since.get_or_insert(now)) >= ABLE_PAUSE {
+            own.can_audit = able;
+            own.contradicted_since = None;
             match able {
                 true => tracing::info!("an audit device accepts entries again: this node may become active"),
                 false => tracing::error!("no audit device accepts entries: another node must become active{REMEDY}"),
             }
         }
-        own.is_able
+        own.can_audit
     }
 
     /// Writes the audit entry of a request, before the request is carried out or refused.
@@ -338,16 +341,16 @@ impl Core {
     /// If no device accepts the entry.
     pub(crate) async fn audit_request(
         &self,
-        unsealed: Option<&Unsealed>,
+        unsealed: Option<&UnsealedKeys>,
         request: &Request,
-        audit: Audit,
+        audit: AuditMode,
         caller: Option<&Caller>,
         mount: Option<&Arc<Mount>>,
-        authorized: &Result<Authorized>,
-    ) -> Result<Audited> {
-        let table = self.follow_audit(unsealed).await?;
-        let audited = Audited {
-            logged: Logged::default(),
+        authorized: &Result<AuthorizedRequest>,
+    ) -> Result<AuditReceipt> {
+        let table = self.sync_audit_devices(unsealed).await?;
+        let audited = AuditReceipt {
+            logged: LoggedRequest::default(),
             caller: caller.map(|caller| Arc::clone(&caller.entry)),
             identity_policies: caller.map(|caller| caller.identity.policies.clone()).unwrap_or_default(),
             mount: mount.cloned(),
@@ -358,34 +361,42 @@ impl Core {
     }
 
     /// Writes the audit entry of a request that needs no token, or that failed before its token was checked.
-    pub(crate) async fn audit_early(
+    pub(crate) async fn audit_before_auth(
         &self,
         request: &Request,
-        audit: Audit,
+        audit: AuditMode,
         refusal: Option<&Error>,
-    ) -> Result<Audited> {
-        let unsealed = self.node.unsealed().await.ok();
+    ) -> Result<AuditReceipt> {
+        let unsealed = self.node.require_unsealed().await.ok();
         let mount = match &unsealed {
-            Some(unsealed) => self.mounts.routed(unsealed, request).await.ok().flatten().map(|routed| routed.mount),
+            Some(unsealed) => {
+                self.mounts.route_request(unsealed, request).await.ok().flatten().map(|routed| routed.mount)
+            }
             None => None,
         };
-        let table = self.follow_audit(unsealed.as_ref()).await?;
+        let table = self.sync_audit_devices(unsealed.as_ref()).await?;
         let operation = request.operation;
-        let audited =
-            Audited { logged: Logged::default(), caller: None, identity_policies: Vec::new(), mount, operation, table };
+        let audited = AuditReceipt {
+            logged: LoggedRequest::default(),
+            caller: None,
+            identity_policies: Vec::new(),
+            mount,
+            operation,
+            table,
+        };
         self.log_request(request, audit, audited, refusal).await
     }
 
     async fn log_request(
         &self,
         request: &Request,
-        audit: Audit,
-        mut audited: Audited,
+        audit: AuditMode,
+        mut audited: AuditReceipt,
         refusal: Option<&Error>,
-    ) -> Result<Audited> {
-        match self.auditing.broker.request(&audited.event(self, request, refusal)).await {
+    ) -> Result<AuditReceipt> {
+        match self.auditing.broker.log_request(&audited.event(self, request, refusal)).await {
             Ok(logged) => audited.logged = logged,
-            Err(refused) if audit == Audit::Later => {
+            Err(refused) if audit == AuditMode::Later => {
                 let (path, from) = (&request.path, &request.client.address);
                 let by = audited.caller.as_ref().map(|caller| caller.display_name.as_str()).unwrap_or_default();
                 tracing::error!(
@@ -405,13 +416,13 @@ impl Core {
     pub(crate) async fn audit_outcome(
         &self,
         request: &Request,
-        verb: Option<&Verb>,
-        audited: Option<&Audited>,
+        verb: Option<&OperationSpec>,
+        audited: Option<&AuditReceipt>,
         outcome: Result<Response>,
     ) -> Result<Response> {
-        let audit = verb.map_or(Audit::Strict, |verb| verb.audit);
+        let audit = verb.map_or(AuditMode::Strict, |verb| verb.audit);
         // Without devices there is nothing to write, unless this request has enabled the first one.
-        if !self.auditing.broker.is_on() && audit != Audit::Devices {
+        if !self.auditing.broker.is_on() && audit != AuditMode::Devices {
             return outcome;
         }
         let early;
@@ -420,22 +431,22 @@ impl Core {
             // The active node serves the request and writes the entries.
             (None, Err(Error::Standby)) => return outcome,
             (None, outcome) => {
-                early = Box::pin(self.audit_early(request, audit, outcome.as_ref().err())).await?;
+                early = Box::pin(self.audit_before_auth(request, audit, outcome.as_ref().err())).await?;
                 &early
             }
         };
-        if audit == Audit::Devices
-            && let Ok(unsealed) = self.node.unsealed().await
+        if audit == AuditMode::Devices
+            && let Ok(unsealed) = self.node.require_unsealed().await
         {
             // A new device logs the response to the request that enabled it.
-            let _ = self.follow_audit(Some(&unsealed)).await;
+            let _ = self.sync_audit_devices(Some(&unsealed)).await;
         }
         let event = audited.event(self, request, None);
         let shown: Outcome<'_> = outcome.as_ref();
-        match self.auditing.broker.response(&event, &audited.logged, shown).await {
+        match self.auditing.broker.log_response(&event, &audited.logged, shown).await {
             // The active node answers the request and writes its own entries.
             Err(_) if matches!(outcome, Err(Error::Standby)) => outcome,
-            Err(refused) if outcome.is_ok() && audit == Audit::AnswerLater => {
+            Err(refused) if outcome.is_ok() && audit == AuditMode::AnswerLater => {
                 let path = &request.path;
                 tracing::error!(
                     request_id = request.id,
@@ -443,27 +454,27 @@ impl Core {
                 );
                 outcome
             }
-            Err(refused) if audit != Audit::Later => {
-                Err(Box::pin(self.withhold(request, verb, outcome, refused.to_string())).await)
+            Err(refused) if audit != AuditMode::Later => {
+                Err(Box::pin(self.withhold_response(request, verb, outcome, refused.to_string())).await)
             }
             _ => outcome,
         }
     }
 
     /// Revokes tokens and a lease that were just created.
-    async fn take_back(&self, accessors: &[String], lease: Option<&str>) -> Result<()> {
+    async fn revoke_issued(&self, accessors: &[String], lease: Option<&str>) -> Result<()> {
         for _ in 0..self.runtime.limits.conflict_retries {
-            let unsealed = self.node.unsealed().await?;
+            let unsealed = self.node.require_unsealed().await?;
             let (mut txn, salt) = (self.state.begin(&unsealed), &unsealed.secrets.salt);
             for accessor in accessors {
-                if let Some((hash, entry)) = token_store::by_accessor(&mut txn, salt, accessor).await? {
+                if let Some((hash, entry)) = token_store::find_by_accessor(&mut txn, salt, accessor).await? {
                     token_store::revoke(&mut txn, salt, &hash, &entry);
                 }
             }
             if let Some(id) = lease
                 && let Some(lease) = lease::store::get(&mut txn, id).await?
             {
-                lease::store::end(&mut txn, &lease.mount, id, Due::Now);
+                lease::store::request_revocation(&mut txn, &lease.mount, id, DueTime::Now);
             }
             match self.state.commit(txn).await {
                 Err(Error::Conflict) => {}
@@ -474,10 +485,10 @@ impl Core {
     }
 
     /// Replaces a response that no audit device has logged by an error, and revokes the tokens and the lease in it.
-    async fn withhold(
+    async fn withhold_response(
         &self,
         request: &Request,
-        verb: Option<&Verb>,
+        verb: Option<&OperationSpec>,
         outcome: Result<Response>,
         reason: String,
     ) -> Error {
@@ -488,11 +499,11 @@ impl Core {
             // The reason of a refusal is information too, so it is not sent.
             Err(_) => Error::Unavailable(reason),
             Ok(response) => {
-                let accessors = given(renews, &response);
+                let accessors = issued_accessors(renews, &response);
                 // A renewed lease stays valid: its client had it before.
                 let lease = response.lease.as_ref().filter(|_| !renews);
                 if (!accessors.is_empty() || lease.is_some())
-                    && let Err(error) = self.take_back(&accessors, lease.map(|lease| lease.id.as_str())).await
+                    && let Err(error) = self.revoke_issued(&accessors, lease.map(|lease| lease.id.as_str())).await
                 {
                     tracing::error!(
                         request_id = request.id,

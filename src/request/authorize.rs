@@ -4,28 +4,28 @@ use std::sync::{Arc, LazyLock, Mutex, PoisonError};
 
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
-use crate::identity::cache::Entities;
+use crate::identity::cache::EntityCache;
 use crate::identity::resolve::Identity;
 use crate::limits;
-use crate::logical::contract::Contract;
-use crate::logical::route::{Access, Verb, Wrapping};
+use crate::logical::contract::EndpointContract;
+use crate::logical::route::{AccessRule, OperationSpec, WrappingUse};
 use crate::logical::{Error, Operation, Request, Result};
-use crate::policy::{Acl, Ask, Policy, Verdict};
+use crate::policy::{Acl, AclRequest, Policy, Verdict};
 use crate::records::schema::Kind;
 use crate::request::batch_key::{self, BatchKeyView};
 use crate::request::cors::{self, CorsView};
 use crate::request::wrap;
-use crate::runtime::failpoint::{marked, mutant};
+use crate::runtime::failpoint::{mark_if, mutant};
 use crate::runtime::{Runtime, UnixTime};
 use crate::secret::Secret;
 use crate::state::cache::WeightedCache;
 use crate::state::policies::PolicyRecord;
 use crate::state::views::View;
-use crate::state::{SharedState, Unsealed};
+use crate::state::{SharedState, UnsealedKeys};
 use crate::token::{Entry, Hash, cidr, keys};
 use crate::token_store::{self, batch};
 
-pub(crate) use crate::mounts::table::{Mount, Routed};
+pub(crate) use crate::mounts::table::{Mount, RouteMatch};
 
 /// The valid token of a request.
 #[derive(Clone)]
@@ -47,7 +47,7 @@ pub(crate) struct Caller {
 static NOBODY: LazyLock<Arc<Identity>> = LazyLock::new(Arc::default);
 
 /// A valid token, with only valid parents.
-pub(crate) struct Live {
+pub(crate) struct ValidToken {
     /// Hash of the id, which storage keys contain.
     pub hash: Hash,
     pub entry: Arc<Entry>,
@@ -60,12 +60,12 @@ pub(crate) struct Live {
 impl Caller {
     /// Returns the policies of the token and of its identity.
     pub(crate) fn policies(&self) -> Vec<String> {
-        together(&self.entry.policies, &self.identity.policies)
+        merge_names(&self.entry.policies, &self.identity.policies)
     }
 }
 
 /// Proof that the policies allow the request.
-pub(crate) struct Authorized {
+pub(crate) struct AuthorizedRequest {
     /// `None` for a path that needs no token.
     pub caller: Option<Caller>,
     /// Mount that serves the request.
@@ -81,7 +81,7 @@ pub(crate) struct Authorized {
     pub acl: Arc<Acl>,
 }
 
-impl Authorized {
+impl AuthorizedRequest {
     /// Returns the caller, on paths that need a token.
     pub(crate) fn caller(&self) -> Result<&Caller> {
         self.caller.as_ref().ok_or_else(Error::denied)
@@ -94,11 +94,11 @@ pub(crate) struct AccessRequest<'a> {
     /// The request's operation; a write is a create or an update.
     pub operation: Operation,
     /// Properties of the operation on the endpoint.
-    pub verb: Option<&'static Verb>,
-    pub wrapping: Wrapping,
-    pub routed: Option<&'a Routed>,
+    pub verb: Option<&'static OperationSpec>,
+    pub wrapping: WrappingUse,
+    pub routed: Option<&'a RouteMatch>,
     /// Row of the path, if it has one.
-    pub contract: Option<Contract>,
+    pub contract: Option<EndpointContract>,
     /// Positions of the path's segments whose case the endpoint ignores.
     pub caseless: &'a [usize],
 }
@@ -108,7 +108,7 @@ pub(crate) struct AccessRequest<'a> {
 pub struct AccessControl {
     pub(in crate::request) runtime: Runtime,
     pub(in crate::request) state: SharedState,
-    pub(crate) entities: Arc<Entities>,
+    pub(crate) entities: Arc<EntityCache>,
     tokens: View<Entry>,
     pub(crate) policies: View<PolicyRecord>,
     acls: AclCache,
@@ -118,7 +118,7 @@ pub struct AccessControl {
 
 impl AccessControl {
     /// Creates empty caches for the tokens and policies in `state`.
-    pub fn new(runtime: Runtime, state: SharedState, entities: Arc<Entities>) -> AccessControl {
+    pub fn new(runtime: Runtime, state: SharedState, entities: Arc<EntityCache>) -> AccessControl {
         let tokens = View::new(|key, bytes| Ok(Entry::decode(key, bytes)?), runtime.limits.view_bytes);
         let policies = View::new(PolicyRecord::decode, runtime.limits.view_bytes);
         let acls = AclCache(Mutex::new(WeightedCache::new(runtime.limits.acl_rules)));
@@ -129,8 +129,8 @@ impl AccessControl {
             tokens,
             policies,
             acls,
-            cors: cors::view(),
-            batch_key: batch_key::view(),
+            cors: cors::new_cache(),
+            batch_key: batch_key::new_cache(),
         }
     }
 
@@ -150,7 +150,7 @@ impl AccessControl {
     }
 
     /// Empties the caches, because the node is sealed.
-    pub(crate) fn forget(&self) {
+    pub(crate) fn clear_caches(&self) {
         self.entities.on_write(None);
         self.tokens.mark_dirty(None);
         self.batch_key.mark_dirty(None);
@@ -166,55 +166,55 @@ impl AccessControl {
     /// one.
     pub(crate) async fn authenticate(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         request: &Request,
-        wrapping: Wrapping,
+        wrapping: WrappingUse,
         spent: bool,
     ) -> Result<Option<Caller>> {
         let id = match wrapping {
-            Wrapping::None => request.token.clone(),
-            Wrapping::Rewraps | Wrapping::Unwraps => wrap::presented(&unsealed.secrets.salt, request),
+            WrappingUse::None => request.token.clone(),
+            WrappingUse::Rewraps | WrappingUse::Unwraps => wrap::caller_token(&unsealed.secrets.salt, request),
         };
         let Some(id) = id else { return Ok(None) };
-        self.caller_of(unsealed, txn, request, id, spent).await
+        self.authenticate_token(unsealed, txn, request, id, spent).await
     }
 
     /// Does the same as [`AccessControl::authenticate`] for the token `id`.
-    pub(super) async fn caller_of(
+    pub(super) async fn authenticate_token(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         request: &Request,
         id: Secret,
         spent: bool,
     ) -> Result<Option<Caller>> {
-        let found = self.token_of(unsealed, txn, id.danger_expose_text()).await?;
-        let Some(Live { hash, entry, revision, depth }) = found else { return Ok(None) };
-        if entry.is_used_up() && !spent || !cidr::allows(&entry.bound_cidrs, &request.client.address) {
+        let found = self.token_by_id(unsealed, txn, id.danger_expose_text()).await?;
+        let Some(ValidToken { hash, entry, revision, depth }) = found else { return Ok(None) };
+        if entry.is_used_up() && !spent || !cidr::allows_client(&entry.bound_cidrs, &request.client.address) {
             return Ok(None);
         }
-        let Some(identity) = self.identity_of(unsealed, txn, &entry).await? else { return Ok(None) };
+        let Some(identity) = self.token_identity(unsealed, txn, &entry).await? else { return Ok(None) };
         Ok(Some(Caller { id: Arc::new(id), hash, entry, revision, depth, identity }))
     }
 
     /// Returns the present identity of a token, or `None` if its entity is disabled or deleted.
-    pub(crate) async fn identity_of(
+    pub(crate) async fn token_identity(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         entry: &Entry,
     ) -> Result<Option<Arc<Identity>>> {
         match entry.entity_id.as_str() {
             "" => Ok(Some(Arc::clone(&NOBODY))),
-            entity => Ok(Box::pin(self.entities.identity_now(unsealed, txn, entity)).await?.map(Arc::new)),
+            entity => Ok(Box::pin(self.entities.load_identity(unsealed, txn, entity)).await?.map(Arc::new)),
         }
     }
 
     /// Returns the record of a token, or `None` if the token or one of its parents is invalid.
-    pub(crate) async fn live_token(
+    pub(crate) async fn valid_token_by_hash(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         hash: &Hash,
     ) -> Result<Option<Arc<Entry>>> {
@@ -223,45 +223,60 @@ impl AccessControl {
     }
 
     /// Returns the service or batch token with this id, or `None` if it or one of its parents is invalid.
-    pub(crate) async fn live_token_of(
+    pub(crate) async fn valid_token_by_id(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         id: &str,
-    ) -> Result<Option<Live>> {
-        Ok(self.token_of(unsealed, txn, id).await?.filter(|found| !found.entry.is_used_up()))
+    ) -> Result<Option<ValidToken>> {
+        Ok(self.token_by_id(unsealed, txn, id).await?.filter(|found| !found.entry.is_used_up()))
     }
 
-    /// Does the same as [`AccessControl::live_token_of`], but also accepts a token whose last use was taken.
-    pub(crate) async fn token_of(&self, unsealed: &Unsealed, txn: &mut BarrierTxn, id: &str) -> Result<Option<Live>> {
+    /// Does the same as [`AccessControl::valid_token_by_id`], but also accepts a token whose last use was taken.
+    pub(crate) async fn token_by_id(
+        &self,
+        unsealed: &UnsealedKeys,
+        txn: &mut BarrierTxn,
+        id: &str,
+    ) -> Result<Option<ValidToken>> {
         let hash = unsealed.secrets.salt.hash(id);
         if !batch::is_batch(id) {
             return self.token_with_parents(unsealed, txn, &hash).await;
         }
-        let Some(entry) = batch::open(&self.batch_key(unsealed).await?, id) else { return Ok(None) };
-        if self.is_over(&entry) {
+        let Some(entry) = batch::decrypt(&self.batch_key(unsealed).await?, id) else { return Ok(None) };
+        if self.is_expired(&entry) {
             return Ok(None);
         }
-        let depth = self.parents(unsealed, txn, &entry).await?;
-        Ok(depth.map(|depth| Live { hash, entry: Arc::new(entry), revision: 0, depth }))
+        let depth = self.count_valid_parents(unsealed, txn, &entry).await?;
+        Ok(depth.map(|depth| ValidToken { hash, entry: Arc::new(entry), revision: 0, depth }))
     }
 
-    async fn token_with_parents(&self, unsealed: &Unsealed, txn: &mut BarrierTxn, hash: &Hash) -> Result<Option<Live>> {
+    async fn token_with_parents(
+        &self,
+        unsealed: &UnsealedKeys,
+        txn: &mut BarrierTxn,
+        hash: &Hash,
+    ) -> Result<Option<ValidToken>> {
         let key = keys::token(hash);
         let found = self.tokens.get(self.state.replicated(), &unsealed.keyring, &key).await?;
         let Some(found) = found else { return Ok(None) };
-        if self.is_over(&found.record) || found.record.orphaning {
+        if self.is_expired(&found.record) || found.record.orphaning {
             return Ok(None);
         }
         if !mutant("token-not-in-read-set") {
-            txn.below().expect(&key, found.revision);
+            txn.raw_txn().expect_revision(&key, found.revision);
         }
-        let depth = self.parents(unsealed, txn, &found.record).await?;
-        Ok(depth.map(|depth| Live { hash: *hash, entry: found.record, revision: found.revision, depth }))
+        let depth = self.count_valid_parents(unsealed, txn, &found.record).await?;
+        Ok(depth.map(|depth| ValidToken { hash: *hash, entry: found.record, revision: found.revision, depth }))
     }
 
     /// Returns the number of a token's parents, or `None` if one of them is invalid.
-    async fn parents(&self, unsealed: &Unsealed, txn: &mut BarrierTxn, entry: &Entry) -> Result<Option<usize>> {
+    async fn count_valid_parents(
+        &self,
+        unsealed: &UnsealedKeys,
+        txn: &mut BarrierTxn,
+        entry: &Entry,
+    ) -> Result<Option<usize>> {
         let mut next = entry.parent.filter(|_| !mutant("parents-not-asked"));
         let mut depth = 0;
         while let Some(hash) = next {
@@ -271,33 +286,33 @@ impl AccessControl {
             depth += 1;
             // A later token may have the same chosen id as the deleted parent of a batch token. It is not the parent.
             let is_stranger = entry.batch && depth == 1 && found.record.created > entry.created;
-            if self.is_over(&found.record) || is_stranger || depth >= limits::TOKEN_DEPTH_MAX {
+            if self.is_expired(&found.record) || is_stranger || depth >= limits::TOKEN_DEPTH_MAX {
                 return Ok(None);
             }
-            txn.below().expect(&key, found.revision);
+            txn.raw_txn().expect_revision(&key, found.revision);
             // If the parent was revoked without its children, they are orphans, even before their records say so.
-            let is_orphaning = marked("parent-being-orphaned", found.record.orphaning);
+            let is_orphaning = mark_if("parent-being-orphaned", found.record.orphaning);
             next = found.record.parent.filter(|_| !is_orphaning);
         }
         Ok(Some(depth))
     }
 
     /// Returns whether a token has expired by this node's clock.
-    fn is_over(&self, entry: &Entry) -> bool {
+    fn is_expired(&self, entry: &Entry) -> bool {
         entry.is_expired(self.runtime.clock.now()) && !mutant("late-expiry")
     }
 
     /// Checks the request against the caller's policies.
     pub(crate) async fn authorize(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         caller: Option<Caller>,
         asked: AccessRequest<'_>,
-    ) -> Result<Authorized> {
+    ) -> Result<AuthorizedRequest> {
         let AccessRequest { request, operation, verb, wrapping, routed, contract, caseless } = asked;
         let caller = caller.ok_or_else(|| match wrapping {
-            Wrapping::Unwraps => wrap::not_opened(request),
+            WrappingUse::Unwraps => wrap::unwrap_error(request),
             // Clients recognise these words and log in again.
             _ if request.token.is_some() => Error::Denied(vec!["invalid token".into()]),
             _ => Error::no_token(),
@@ -307,25 +322,25 @@ impl AccessControl {
             false => self.acl(unsealed, &caller.policies(), &caller.identity).await?,
         };
         let (rules, path) = acl.ignoring_case(&request.path, caseless);
-        let ask = Ask { operation, path: &path, data: &request.data, wrap_ttl: request.wrap_ttl };
+        let ask = AclRequest { operation, path: &path, data: &request.data, wrap_ttl: request.wrap_ttl };
         let ignores_slash = contract.is_some_and(|contract| contract.ignores_slash(&path))
-            || routed.is_some_and(|routed| passes_over_slash(&routed.mount));
+            || routed.is_some_and(|routed| ignores_trailing_slash(&routed.mount));
         let verdict = if ignores_slash { verdict_without_slash(&rules, &ask) } else { rules.check(&ask) };
-        if present_path(&request.path).is_some_and(|path| acl.denies(&path)) {
+        if legacy_to_current_path(&request.path).is_some_and(|path| acl.denies(&path)) {
             return Err(Error::denied());
         }
-        let is_allowed = match verb.map_or(Access::Policy, |verb| verb.access) {
-            Access::Policy => verdict.allowed,
-            Access::Sudo => verdict.allowed && verdict.sudo,
+        let is_allowed = match verb.map_or(AccessRule::Policy, |verb| verb.access) {
+            AccessRule::Policy => verdict.allowed,
+            AccessRule::Sudo => verdict.allowed && verdict.sudo,
             // The answer contains only objects that the caller's policies allow.
-            Access::AnyToken | Access::Open => true,
+            AccessRule::AnyToken | AccessRule::Open => true,
         };
         if !is_allowed {
             return Err(Error::denied());
         }
-        let Routed { mount, revision, rest } = routed.ok_or_else(|| no_route(&request.path))?;
-        txn.below().expect(&mount.key(), *revision);
-        Ok(Authorized {
+        let RouteMatch { mount, revision, rest } = routed.ok_or_else(|| no_route_error(&request.path))?;
+        txn.raw_txn().expect_revision(&mount.key(), *revision);
+        Ok(AuthorizedRequest {
             mount: Arc::clone(mount),
             rest: rest.clone(),
             operation,
@@ -336,7 +351,7 @@ impl AccessControl {
     }
 
     /// Returns the combined rules of these policies for the tokens of this identity.
-    pub(crate) async fn acl(&self, unsealed: &Unsealed, names: &[String], identity: &Identity) -> Result<Arc<Acl>> {
+    pub(crate) async fn acl(&self, unsealed: &UnsealedKeys, names: &[String], identity: &Identity) -> Result<Arc<Acl>> {
         let mut revisions = Vec::with_capacity(names.len());
         let mut policies = Vec::with_capacity(names.len());
         for name in names {
@@ -354,7 +369,7 @@ impl AccessControl {
                 let names = [names, &[format!("entity {}", entity.record.id)]].concat();
                 revisions.push(entity.revision);
                 revisions.extend(identity.groups.iter().map(|group| group.revision));
-                let value = |name: &str| identity.value(name);
+                let value = |name: &str| identity.template_value(name);
                 Ok(self.acls.get(&names, &revisions, now, &policies, &value))
             }
             _ => Ok(self.acls.get(names, &revisions, now, &policies, &|_| None)),
@@ -363,7 +378,7 @@ impl AccessControl {
 }
 
 /// Returns the names of both lists, sorted and without duplicates.
-pub(crate) fn together(one: &[String], other: &[String]) -> Vec<String> {
+pub(crate) fn merge_names(one: &[String], other: &[String]) -> Vec<String> {
     let mut all: Vec<String> = one.iter().chain(other).cloned().collect();
     all.sort();
     all.dedup();
@@ -372,26 +387,26 @@ pub(crate) fn together(one: &[String], other: &[String]) -> Vec<String> {
 
 /// Returns whether a mount ignores a slash at the end of many paths. This is so for the server's own endpoints and KV
 /// version 2.
-fn passes_over_slash(mount: &Mount) -> bool {
+fn ignores_trailing_slash(mount: &Mount) -> bool {
     matches!(mount.kind.as_str(), "system" | "token") || mount.is_versioned_kv()
 }
 
 /// Checks a request to a path that ignores a slash at the end. The policies must allow the path with and without the
 /// slash; otherwise a rule that denies `sys/mounts/a` would not protect `sys/mounts/a/`. For lists, the policies
 /// themselves handle the slash.
-fn verdict_without_slash(acl: &Acl, ask: &Ask<'_>) -> Verdict {
+fn verdict_without_slash(acl: &Acl, ask: &AclRequest<'_>) -> Verdict {
     let verdict = acl.check(ask);
     match ask.path.strip_suffix('/').filter(|_| ask.operation != Operation::List) {
         None => verdict,
         Some(path) => {
-            let bare = acl.check(&Ask { path, ..*ask });
+            let bare = acl.check(&AclRequest { path, ..*ask });
             Verdict { allowed: verdict.allowed && bare.allowed, sudo: verdict.sudo && bare.sudo, ..verdict }
         }
     }
 }
 
 /// Returns the present path for an old path of Vault. A rule that denies the present path also denies the old one.
-fn present_path(path: &str) -> Option<String> {
+fn legacy_to_current_path(path: &str) -> Option<String> {
     let (family, rest) =
         ["auth/token/", "sys/"].iter().find_map(|family| Some((*family, path.strip_prefix(family)?)))?;
     let (verb, of) = rest.split_once('/').unwrap_or((rest, ""));
@@ -408,10 +423,10 @@ fn present_path(path: &str) -> Option<String> {
 }
 
 /// Cache of combined rules, by the names of their policies.
-pub(crate) struct AclCache(Mutex<WeightedCache<Vec<String>, Compiled>>);
+pub(crate) struct AclCache(Mutex<WeightedCache<Vec<String>, CompiledAcl>>);
 
 /// Combined rules.
-struct Compiled {
+struct CompiledAcl {
     /// Revision of each policy. If one has changed, the rules are outdated.
     revisions: Vec<u64>,
     acl: Arc<Acl>,
@@ -433,24 +448,24 @@ impl AclCache {
         let mut shelf = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(known) = shelf.get(names)
             && known.revisions == revisions
-            && known.acl.holds(now)
+            && known.acl.is_current(now)
         {
             return Arc::clone(&known.acl);
         }
         let acl = Arc::new(Acl::with_templates(policies, now, value));
         // Adds one for the memory of the cache entry itself.
         let rules = 1 + policies.iter().map(|policy| policy.rules.len()).sum::<usize>();
-        shelf.insert(names.to_vec(), Compiled { revisions: revisions.to_vec(), acl: Arc::clone(&acl) }, rules);
+        shelf.insert(names.to_vec(), CompiledAcl { revisions: revisions.to_vec(), acl: Arc::clone(&acl) }, rules);
         acl
     }
 }
 
 impl AccessControl {
     /// Takes one use of the caller's token, in a separate commit.
-    pub(crate) async fn spend(&self, unsealed: &Unsealed, caller: &Caller) -> Result<()> {
+    pub(crate) async fn consume_token_use(&self, unsealed: &UnsealedKeys, caller: &Caller) -> Result<()> {
         let mut txn = self.state.begin(unsealed);
-        txn.below().expect(&keys::token(&caller.hash), caller.revision);
-        let used = caller.entry.used(self.runtime.clock.now(), limits::LAST_USE);
+        txn.raw_txn().expect_revision(&keys::token(&caller.hash), caller.revision);
+        let used = caller.entry.after_use(self.runtime.clock.now(), limits::LAST_USE);
         token_store::update(&mut txn, &caller.hash, &caller.entry, &used);
         self.state.commit(txn).await
     }
@@ -458,31 +473,36 @@ impl AccessControl {
 
 impl Core {
     /// Returns whether the token of a long request is still valid, as far as this node knows.
-    pub(crate) async fn still_lives(&self, caller: &Caller) -> bool {
-        let Ok(unsealed) = self.node.unsealed().await else { return false };
+    pub(crate) async fn is_still_valid(&self, caller: &Caller) -> bool {
+        let Ok(unsealed) = self.node.require_unsealed().await else { return false };
         let mut txn = self.state.begin(&unsealed);
         self.access
-            .token_of(&unsealed, &mut txn, caller.id.danger_expose_text())
+            .token_by_id(&unsealed, &mut txn, caller.id.danger_expose_text())
             .await
             .is_ok_and(|found| found.is_some())
     }
 
     /// Returns whether a request with this token can safely be repeated: the token has no limited number of uses, as
     /// far as this node knows.
-    pub async fn takes_no_use(&self, token: Option<&Secret>) -> bool {
+    pub async fn has_unlimited_uses(&self, token: Option<&Secret>) -> bool {
         let Some(id) = token else { return true };
-        let Ok(unsealed) = self.node.unsealed().await else { return false };
+        let Ok(unsealed) = self.node.require_unsealed().await else { return false };
         let mut txn = self.state.begin(&unsealed);
-        let found = self.access.token_of(&unsealed, &mut txn, id.danger_expose_text()).await;
+        let found = self.access.token_by_id(&unsealed, &mut txn, id.danger_expose_text()).await;
         found.is_ok_and(|found| found.is_some_and(|found| found.entry.num_uses == 0))
     }
 
     /// Authorizes a request that needs no token, such as a login. If there is a token, it is ignored, because clients
     /// often send one that has just expired.
-    pub(crate) fn open_to_anybody(&self, txn: &mut BarrierTxn, routed: &Routed, request: &Request) -> Authorized {
-        let Routed { mount, revision, rest } = routed;
-        txn.below().expect(&mount.key(), *revision);
-        Authorized {
+    pub(crate) fn authorize_anonymous(
+        &self,
+        txn: &mut BarrierTxn,
+        routed: &RouteMatch,
+        request: &Request,
+    ) -> AuthorizedRequest {
+        let RouteMatch { mount, revision, rest } = routed;
+        txn.raw_txn().expect_revision(&mount.key(), *revision);
+        AuthorizedRequest {
             mount: Arc::clone(mount),
             rest: rest.clone(),
             operation: request.operation,
@@ -494,6 +514,6 @@ impl Core {
 }
 
 /// Returns the error for a path that no mount serves.
-pub(crate) fn no_route(path: &str) -> Error {
+pub(crate) fn no_route_error(path: &str) -> Error {
     Error::NoRoute(format!("no handler for route \"{path}\". route entry not found."))
 }

@@ -11,7 +11,7 @@ use crate::records::schema;
 use crate::request::authorize::AccessControl;
 use crate::runtime::Entropy;
 use crate::state::views::TableView;
-use crate::state::{Unsealed, settings};
+use crate::state::{UnsealedKeys, settings};
 use crate::token::Salt;
 
 /// Name of the setting.
@@ -30,7 +30,7 @@ impl Record for BatchKey {
 pub(crate) type BatchKeyView = TableView<Option<BatchKey>, Option<Salt>>;
 
 /// Creates an empty cache.
-pub(crate) fn view() -> BatchKeyView {
+pub(crate) fn new_cache() -> BatchKeyView {
     TableView::new(
         schema::Kind::Setting,
         // Other settings have the same kind of key; they are skipped.
@@ -46,7 +46,7 @@ pub(crate) fn replace(txn: &mut BarrierTxn, entropy: &Entropy) {
 
 impl AccessControl {
     /// Returns the secret from which the keys of batch tokens are derived.
-    pub(crate) async fn batch_key(&self, unsealed: &Unsealed) -> Result<Salt> {
+    pub(crate) async fn batch_key(&self, unsealed: &UnsealedKeys) -> Result<Salt> {
         let stored = self.batch_key.get(self.state.replicated(), &unsealed.keyring).await?;
         Ok(Option::as_ref(&stored).unwrap_or(&unsealed.secrets.salt).clone())
     }

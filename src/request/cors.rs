@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use crate::records::codec::{self, Record};
 use crate::records::schema;
 use crate::request::authorize::AccessControl;
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 use crate::state::settings;
 use crate::state::views::TableView;
 
@@ -59,7 +59,7 @@ impl Cors {
 pub(crate) type CorsView = TableView<Option<Cors>, Option<Arc<Cors>>>;
 
 /// Creates an empty cache.
-pub(crate) fn view() -> CorsView {
+pub(crate) fn new_cache() -> CorsView {
     TableView::new(
         schema::Kind::Setting,
         // Other settings have the same kind of key; they are skipped.
@@ -70,7 +70,7 @@ pub(crate) fn view() -> CorsView {
 
 impl AccessControl {
     /// Returns the CORS settings that this node has applied, or `None` if there are none or they cannot be read.
-    pub(crate) async fn cors(&self, unsealed: &Unsealed) -> Option<Arc<Cors>> {
+    pub(crate) async fn cors(&self, unsealed: &UnsealedKeys) -> Option<Arc<Cors>> {
         self.cors.get(self.state.replicated(), &unsealed.keyring).await.ok()?.as_ref().clone()
     }
 }

@@ -13,71 +13,76 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde_json::Value;
 
-use crate::backend::{Done, Intent};
+use crate::backend::{ExternalIntent, ExternalResult};
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::limits;
-use crate::logical::route::Wrapping;
+use crate::logical::route::WrappingUse;
 use crate::logical::{Error, Request, Response, Result};
-use crate::mounts::engine_memory::in_time;
-use crate::mounts::intents::{StoredIntent, UnderWay, encode, write};
+use crate::mounts::engine_memory::run_with_timeout;
+use crate::mounts::intents::{IntentGuard, StoredIntent, apply_writes, encode};
 use crate::mounts::table::Mount;
 use crate::mounts::view::MountView;
 use crate::records::codec;
-use crate::request::authorize::{Authorized, Routed};
-use crate::runtime::delay::{Wait, delay, hold_point};
-use crate::runtime::failpoint::{mark, marked};
-use crate::state::Unsealed;
+use crate::request::authorize::{AuthorizedRequest, RouteMatch};
+use crate::runtime::delay::{DelayPoint, delay, hold_point};
+use crate::runtime::failpoint::{mark, mark_if};
+use crate::state::UnsealedKeys;
 
 /// Next step of a request after its backend was called.
 #[expect(clippy::large_enum_variant, reason = "each request has one, which is nearly always an answer")]
-pub(crate) enum Next {
+pub(crate) enum NextStep {
     /// Commit the transaction and send the response.
-    Answer(Response),
+    Respond(Response),
     /// Let this mount's backend ask another service, and start the request again with the answer.
     Ask(Arc<Mount>, Value),
     /// Commit the transaction with the intent, and carry out the external change.
-    Act(Intent),
+    Act(ExternalIntent),
 }
 
 impl Core {
     /// Lets the mount's backend ask another service.
-    pub(crate) async fn ask_outside(&self, unsealed: &Unsealed, mount: &Mount, question: &Value) -> Result<Value> {
-        let (backend, kept, mut txn) = self.mounts.open_outside(unsealed, mount)?;
+    pub(crate) async fn query_external(
+        &self,
+        unsealed: &UnsealedKeys,
+        mount: &Mount,
+        question: &Value,
+    ) -> Result<Value> {
+        let (backend, kept, mut txn) = self.mounts.begin_external_work(unsealed, mount)?;
         let mut view = MountView::new(&mut txn, mount.namespace, &mount.uuid);
-        in_time(mount, backend.ask(question, self.mounts.outside(mount, &mut view, &kept))).await
+        run_with_timeout(mount, backend.ask(question, self.mounts.external_context(mount, &mut view, &kept))).await
     }
 
     /// Commits the transaction with the intent, carries out the external change, and commits the result.
-    pub(crate) async fn act_outside(
+    pub(crate) async fn run_external_change(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         mut txn: BarrierTxn,
         request: &Request,
-        authorized: &Authorized,
-        intent: Intent,
+        authorized: &AuthorizedRequest,
+        intent: ExternalIntent,
     ) -> Result<Response> {
         let mount = &authorized.mount;
-        let key = self.mounts.new_key(&mount.uuid);
+        let key = self.mounts.new_intent_key(&mount.uuid);
         let late_until = self.runtime.clock.now().plus(limits::OUTSIDE + limits::OUTSIDE_LATE);
         txn.put_record(key.clone(), &StoredIntent { intent: encode(&intent)?, late_until, given_up: false });
-        let _under_way = UnderWay::new(&self.mounts.intents, key.clone());
+        let _under_way = IntentGuard::new(&self.mounts.intents, key.clone());
         self.state.commit(txn).await?;
         self.runtime.trace.event("outside", format_args!("intent committed"));
         crate::runtime::failpoint::panic_at("intent committed");
-        delay(Wait::Outside).await;
+        delay(DelayPoint::Outside).await;
         let done = {
-            let (backend, kept, mut txn) = self.mounts.open_outside(unsealed, mount)?;
+            let (backend, kept, mut txn) = self.mounts.begin_external_work(unsealed, mount)?;
             let mut view = MountView::new(&mut txn, mount.namespace, &mount.uuid);
-            let act = backend.act(&intent.0, self.mounts.outside(mount, &mut view, &kept));
+            let act = backend.act(&intent.0, self.mounts.external_context(mount, &mut view, &kept));
             let late = |_| Err(Error::Unknown(format!("{} got no answer in time", mount.path)));
             tokio::time::timeout(limits::OUTSIDE, act).await.unwrap_or_else(late)
         };
         self.runtime.trace.event("outside", format_args!("intent carried out"));
         crate::runtime::failpoint::panic_at("intent carried out");
-        delay(Wait::Outside).await;
+        delay(DelayPoint::Outside).await;
         let (error, is_over) = match done {
-            Ok(done) => match self.commit_done(request, authorized, &key, done).await {
+            Ok(done) => match self.commit_external_result(request, authorized, &key, done).await {
                 Ok(answer) => return Ok(answer),
                 // It is unknown whether the result was committed. The rollback job finds out: the intent still exists
                 // only if the result was not committed.
@@ -96,9 +101,9 @@ impl Core {
                 (error, is_over)
             }
         };
-        if let Err(failure) = self.mounts.undo(unsealed, None, &key, is_over).await {
+        if let Err(failure) = self.mounts.undo_intent(unsealed, None, &key, is_over).await {
             tracing::warn!(mount = mount.path, error = %failure, "rollback of an external change failed, will retry");
-            self.mounts.intents.note_failure(&key, self.runtime.clock.boot());
+            self.mounts.intents.record_failure(&key, self.runtime.clock.boot());
         }
         Err(match error {
             // These errors would run the request again, but its change was already carried out once.
@@ -112,35 +117,35 @@ impl Core {
     }
 
     /// Commits the result of an external change. After a conflict, only this commit is repeated.
-    async fn commit_done(
+    async fn commit_external_result(
         &self,
         request: &Request,
-        authorized: &Authorized,
+        authorized: &AuthorizedRequest,
         key: &Bytes,
-        done: Done,
+        done: ExternalResult,
     ) -> Result<Response> {
-        let Done { data, warnings, lease, writes } = done;
+        let ExternalResult { data, warnings, lease, writes } = done;
         for _ in 0..self.runtime.limits.conflict_retries {
-            let unsealed = self.node.unsealed().await?;
+            let unsealed = self.node.require_unsealed().await?;
             let mut txn = self.state.begin(&unsealed);
             let stored = txn.get(key).await?.map(|stored| codec::decode::<StoredIntent>(key, &stored)).transpose()?;
-            if marked("intent-rolled-back-first", stored.is_none_or(|stored| stored.given_up)) {
+            if mark_if("intent-rolled-back-first", stored.is_none_or(|stored| stored.given_up)) {
                 return Err(Error::Unavailable("another node has rolled back this request".into()));
             }
             txn.delete(key.clone());
-            let now = self.still_authorized(&unsealed, &mut txn, request, authorized).await;
+            let now = self.reauthorize(&unsealed, &mut txn, request, authorized).await;
             // A token that became an orphan between the reads of its record and of its parent's looks revoked.
-            if now.is_err() && txn.below().is_outdated().await? {
+            if now.is_err() && txn.raw_txn().is_outdated().await? {
                 continue;
             }
             let now = now?;
-            write(&mut txn, &now.mount, &writes);
+            apply_writes(&mut txn, &now.mount, &writes);
             let (data, warnings, mount_type) = (data.clone(), warnings.clone(), now.mount.kind.clone());
             let mut answer = Response { data, warnings, mount_type, ..Response::default() };
             if let Some(lease) = lease.clone() {
-                answer = self.lease(&unsealed, &mut txn, &now, request, answer, lease).await?;
+                answer = self.create_lease(&unsealed, &mut txn, &now, request, answer, lease).await?;
             }
-            let answer = self.wrap_if_asked(&unsealed, &mut txn, request, answer).await?;
+            let answer = self.wrap_if_requested(&unsealed, &mut txn, request, answer).await?;
             hold_point("result-prepared").await;
             match self.state.commit(txn).await {
                 Err(Error::Conflict) => mark("result-of-change-conflicts"),
@@ -154,28 +159,28 @@ impl Core {
     }
 
     /// Checks the caller and the mount again: a token that was revoked in the meantime must not get a secret.
-    async fn still_authorized(
+    async fn reauthorize(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         request: &Request,
-        before: &Authorized,
-    ) -> Result<Authorized> {
+        before: &AuthorizedRequest,
+    ) -> Result<AuthorizedRequest> {
         let routed =
-            self.mounts.routed(unsealed, request).await?.filter(|routed| routed.mount.uuid == before.mount.uuid);
-        let Routed { mount, revision, rest } =
+            self.mounts.route_request(unsealed, request).await?.filter(|routed| routed.mount.uuid == before.mount.uuid);
+        let RouteMatch { mount, revision, rest } =
             routed.ok_or_else(|| Error::Unavailable("the mount was moved or disabled".into()))?;
-        txn.below().expect(&mount.key(), revision);
+        txn.raw_txn().expect_revision(&mount.key(), revision);
         let caller = match &before.caller {
             None => None,
             Some(_) => Some(
                 self.access
-                    .authenticate(unsealed, txn, request, Wrapping::None, true)
+                    .authenticate(unsealed, txn, request, WrappingUse::None, true)
                     .await?
                     .ok_or_else(Error::no_token)?,
             ),
         };
         let (operation, sudo, acl) = (before.operation, before.sudo, Arc::clone(&before.acl));
-        Ok(Authorized { caller, mount, rest, operation, sudo, acl })
+        Ok(AuthorizedRequest { caller, mount, rest, operation, sudo, acl })
     }
 }

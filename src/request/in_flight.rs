@@ -7,39 +7,39 @@ use serde_json::{Map, Value, json};
 
 use crate::logical::{Client, Operation, Request};
 use crate::runtime::UnixTime;
-use crate::telemetry::log::without_tokens;
+use crate::telemetry::log::redact_tokens;
 
 /// The requests that this node is serving.
 #[derive(Default)]
-pub(crate) struct InFlight(Arc<Mutex<Table>>);
+pub(crate) struct InFlightRequests(Arc<Mutex<RequestTable>>);
 
 #[derive(Default)]
-struct Table {
+struct RequestTable {
     next: u64,
-    requests: BTreeMap<u64, Flight>,
+    requests: BTreeMap<u64, RequestEntry>,
 }
 
 /// A request that is being served. Its text is formatted only when a client asks for the list.
-struct Flight {
+struct RequestEntry {
     id: String,
-    begun: UnixTime,
+    started: UnixTime,
     client: Client,
     path: String,
     operation: Operation,
 }
 
 /// Entry of a request in the list. Dropping it removes the request.
-pub(crate) struct Place {
+pub(crate) struct RequestGuard {
     number: u64,
-    table: Arc<Mutex<Table>>,
+    table: Arc<Mutex<RequestTable>>,
 }
 
-impl InFlight {
+impl InFlightRequests {
     /// Adds a request to the list.
-    pub(crate) fn begin(&self, request: &Request, now: UnixTime) -> Place {
-        let flight = Flight {
+    pub(crate) fn register(&self, request: &Request, now: UnixTime) -> RequestGuard {
+        let flight = RequestEntry {
             id: request.id.clone(),
-            begun: now,
+            started: now,
             client: request.client.clone(),
             path: request.path.clone(),
             operation: request.operation,
@@ -48,7 +48,7 @@ impl InFlight {
         let number = table.next;
         table.next += 1;
         table.requests.insert(number, flight);
-        Place { number, table: Arc::clone(&self.0) }
+        RequestGuard { number, table: Arc::clone(&self.0) }
     }
 
     /// Returns whether background jobs should slow down. A single request does not count, because it may be a waiting
@@ -58,15 +58,15 @@ impl InFlight {
     }
 
     /// Returns the response of the endpoint: the requests by id.
-    pub(crate) fn shown(&self) -> Map<String, Value> {
+    pub(crate) fn to_json(&self) -> Map<String, Value> {
         let table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let shown = |flight: &Flight| {
+        let shown = |flight: &RequestEntry| {
             json!({
-                "start_time": flight.begun.rfc3339(),
-                "client_remote_address": remote(&flight.client),
+                "start_time": flight.started.rfc3339(),
+                "client_remote_address": format_remote_address(&flight.client),
                 // Some clients send tokens in paths.
-                "request_path": format!("/v1/{}", without_tokens(flight.path.clone())),
-                "request_method": method(flight.operation),
+                "request_path": format!("/v1/{}", redact_tokens(flight.path.clone())),
+                "request_method": http_method(flight.operation),
                 "client_id": "",
             })
         };
@@ -74,13 +74,13 @@ impl InFlight {
     }
 }
 
-impl Drop for Place {
+impl Drop for RequestGuard {
     fn drop(&mut self) {
         self.table.lock().unwrap_or_else(PoisonError::into_inner).requests.remove(&self.number);
     }
 }
 
-fn remote(client: &Client) -> String {
+fn format_remote_address(client: &Client) -> String {
     match &*client.address {
         "" => String::new(),
         address if address.contains(':') => format!("[{address}]:{}", client.port),
@@ -88,7 +88,7 @@ fn remote(client: &Client) -> String {
     }
 }
 
-fn method(operation: Operation) -> &'static str {
+fn http_method(operation: Operation) -> &'static str {
     match operation {
         Operation::Read | Operation::Help => "GET",
         Operation::List => "LIST",

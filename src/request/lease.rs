@@ -9,26 +9,26 @@ use tokio::sync::Notify;
 use crate::backend::NewLease;
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
-use crate::lease::locks::Claims;
 use crate::lease::expiry_clock::ExpiryClock;
+use crate::lease::locks::LeaseLocks;
 use crate::lease::{self, Lease, store};
 use crate::limits;
 use crate::logical;
 use crate::logical::{Error, Request, Response, Result};
-use crate::mounts::engine_memory::in_time;
+use crate::mounts::engine_memory::run_with_timeout;
 use crate::mounts::view::MountView;
 use crate::records::schema::Kind;
-use crate::request::authorize::Authorized;
+use crate::request::authorize::AuthorizedRequest;
 use crate::runtime::UnixTime;
 use crate::runtime::failpoint::{mark, mutant};
-use crate::state::Unsealed;
-use crate::token::ttl::{self, Asked, Bounds};
+use crate::state::UnsealedKeys;
+use crate::token::ttl::{self, TtlBounds, TtlRequest};
 
 /// Data about leases that this node keeps in memory only.
 #[derive(Default)]
-pub(crate) struct Leases {
+pub(crate) struct LeaseState {
     /// Leases that are being renewed or ended now.
-    pub(crate) claims: Claims,
+    pub(crate) locks: LeaseLocks,
     /// Clock by which leases and tokens expire.
     pub(crate) clock: ExpiryClock,
     /// Wakes the job that ends leases.
@@ -37,7 +37,7 @@ pub(crate) struct Leases {
     retries: AtomicBool,
 }
 
-impl Leases {
+impl LeaseState {
     /// Wakes the job that ends leases, if a client waits for the end of the lease that was written.
     pub(crate) fn on_write(&self, key: Option<&[u8]>) {
         if key.is_none_or(|key| key.first() == Some(&(Kind::LeaseRetry as u8))) {
@@ -57,11 +57,11 @@ impl Leases {
 impl Core {
     /// Adds a lease to the response, in the transaction of the request. The lease ends with the calling token at the
     /// latest.
-    pub(crate) async fn lease(
+    pub(crate) async fn create_lease(
         &self,
-        _unsealed: &Unsealed,
+        _unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
-        authorized: &Authorized,
+        authorized: &AuthorizedRequest,
         request: &Request,
         mut response: Response,
         new: NewLease,
@@ -72,8 +72,8 @@ impl Core {
             return Err(Error::Internal("the engine's data for this lease is too large".into()));
         }
         let bounds = self.mounts.lease_bounds(mount);
-        let bounds = Bounds { max: ttl::lesser(new.max_ttl, bounds.max), ..bounds };
-        let (mut life, warning) = bounds.give(&Asked { ttl: new.ttl, ..Asked::default() });
+        let bounds = TtlBounds { max: ttl::min_nonzero(new.max_ttl, bounds.max), ..bounds };
+        let (mut life, warning) = bounds.grant(&TtlRequest { ttl: new.ttl, ..TtlRequest::default() });
         response.warnings.extend(warning);
         let mut max_ttl = new.max_ttl;
         let token = match &authorized.caller {
@@ -84,7 +84,7 @@ impl Core {
                 let left = caller.entry.expires.map_or(Duration::MAX, |expires| expires.since(now));
                 life = life.min(left);
                 // A renewal does not extend the lease beyond that.
-                max_ttl = ttl::lesser(max_ttl, left);
+                max_ttl = ttl::min_nonzero(max_ttl, left);
                 caller.entry.parent
             }
             caller => caller.as_ref().map(|caller| caller.hash),
@@ -116,15 +116,15 @@ impl Core {
     /// expiry is committed. Until then, the claim prevents that the lease is ended.
     pub(crate) async fn renew_engine_lease(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         id: &str,
         increment: Duration,
     ) -> Result<Response> {
-        let claim = self.leases.claims.take(id);
-        let mut txn = self.state.begin_in(unsealed, self.node.active_in().ok_or(Error::Standby)?);
+        let claim = self.leases.locks.try_lock(id);
+        let mut txn = self.state.begin_in_term(unsealed, self.node.active_term().ok_or(Error::Standby)?);
         let Some(old) = store::get(&mut txn, id).await? else { return Err(Error::invalid("lease not found")) };
         let now = self.lease_time();
-        if old.expires <= now || store::is_ending(&mut txn, id, &old).await? {
+        if old.expires <= now || store::is_revocation_requested(&mut txn, id, &old).await? {
             return Err(Error::invalid("lease expired"));
         }
         if claim.is_none() {
@@ -136,15 +136,16 @@ impl Core {
         }
         let gone = || Error::invalid("lease not found");
         let mount =
-            self.mounts.mount_of(unsealed, &old.mount).await?.filter(|mount| !mount.disabling).ok_or_else(gone)?;
-        let longest = ttl::lesser(old.max_ttl, self.mounts.lease_bounds(&mount).max);
+            self.mounts.mount_by_uuid(unsealed, &old.mount).await?.filter(|mount| !mount.disabling).ok_or_else(gone)?;
+        let longest = ttl::min_nonzero(old.max_ttl, self.mounts.lease_bounds(&mount).max);
         let asked = if increment.is_zero() { old.ttl } else { increment };
-        let (life, warning) = ttl::cut("TTL", asked, old.issued.plus(longest).since(now));
+        let (life, warning) = ttl::cap_with_warning("TTL", asked, old.issued.plus(longest).since(now));
         let until = now.plus(life);
         let secret: Value = serde_json::from_slice(&old.secret).map_err(|error| Error::Internal(error.to_string()))?;
-        let (backend, kept, mut reads) = self.mounts.open_outside(unsealed, &mount)?;
+        let (backend, kept, mut reads) = self.mounts.begin_external_work(unsealed, &mount)?;
         let mut view = MountView::new(&mut reads, mount.namespace, &mount.uuid);
-        in_time(&mount, backend.renew(&secret, until, self.mounts.outside(&mount, &mut view, &kept))).await?;
+        run_with_timeout(&mount, backend.renew(&secret, until, self.mounts.external_context(&mount, &mut view, &kept)))
+            .await?;
         crate::runtime::delay::hold_point("lease-renewal").await;
         let expires = if mutant("renewal-not-kept") { old.expires } else { until };
         store::update(&mut txn, id, &old, &Lease { renewed: Some(now), expires, ..old.clone() });

@@ -13,10 +13,10 @@ use crate::logical::{Error, Result};
 use crate::mounts::table::Mount;
 use crate::records::codec::Record;
 use crate::records::schema::Kind;
-use crate::request::limits::Limits;
-use crate::request::rate_limits::{fit, is_same_role};
+use crate::request::limits::ClientLimits;
+use crate::request::rate_limits::{is_same_role, match_rule};
 use crate::runtime::TaskLock;
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 use crate::token::{Entry, entry};
 
 /// Prefix of the settings that hold the quotas.
@@ -28,7 +28,7 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 /// A lease count quota.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct LeaseCount {
+pub(crate) struct LeaseCountQuota {
     pub name: String,
     /// Path, with the same rules as in a rate limit.
     pub path: String,
@@ -39,14 +39,14 @@ pub(crate) struct LeaseCount {
     pub inheritable: bool,
 }
 
-impl Record for LeaseCount {
+impl Record for LeaseCountQuota {
     const NAME: &'static str = "lease count";
     // A leader that cannot read this record would not enforce the quota.
     const SINCE: u32 = 2;
 }
 
 /// A lease or token that is about to be created.
-pub(crate) struct Given<'a> {
+pub(crate) struct LeaseRequest<'a> {
     /// Path of the request.
     pub path: &'a str,
     pub mount: &'a Mount,
@@ -59,7 +59,7 @@ pub(crate) struct Given<'a> {
 /// Results of the last counts, by the revision of the quota's record.
 #[derive(Default)]
 pub(crate) struct Counters {
-    known: Mutex<BTreeMap<u64, Counter>>,
+    cached: Mutex<BTreeMap<u64, Counter>>,
     /// This lock is held during a count. Other requests wait for it and use its result.
     counting: TaskLock,
 }
@@ -69,13 +69,13 @@ struct Counter {
     /// Leases and tokens at the last count, and those created since.
     count: u64,
     /// Earliest time of the next count (boot time).
-    rests_until: Duration,
+    next_count_at: Duration,
 }
 
 impl Counters {
     /// Adds `room` if the limit `most` is not reached. Returns whether it was added, or `None` before the first count.
-    fn take(&self, revision: u64, most: u64, room: u64) -> Option<bool> {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+    fn try_reserve(&self, revision: u64, most: u64, room: u64) -> Option<bool> {
+        let mut known = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
         let counter = known.get_mut(&revision)?;
         let is_free = counter.count < most;
         if is_free {
@@ -84,32 +84,32 @@ impl Counters {
         Some(is_free)
     }
 
-    fn rests(&self, revision: u64, now: Duration) -> Option<Duration> {
-        let known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
-        known.get(&revision).map(|counter| counter.rests_until.saturating_sub(now)).filter(|wait| !wait.is_zero())
+    fn time_until_recount(&self, revision: u64, now: Duration) -> Option<Duration> {
+        let known = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
+        known.get(&revision).map(|counter| counter.next_count_at.saturating_sub(now)).filter(|wait| !wait.is_zero())
     }
 
     fn set(&self, revision: u64, counter: Counter) {
-        let mut known = self.known.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut known = self.cached.lock().unwrap_or_else(PoisonError::into_inner);
         // Counters of deleted quotas are left in the map, so its size is limited.
         while known.len() >= limits::LEASE_COUNTERS && known.pop_first().is_some() {}
         known.insert(revision, counter);
     }
 }
 
-impl Limits {
+impl ClientLimits {
     /// Checks a new lease or token against the quota that matches it most closely.
     ///
     /// # Errors
     /// 429 if the limit of the quota is reached.
-    pub(crate) async fn keep_to_lease_counts(&self, unsealed: &Unsealed, given: Given<'_>) -> Result<()> {
+    pub(crate) async fn enforce_lease_counts(&self, unsealed: &UnsealedKeys, given: LeaseRequest<'_>) -> Result<()> {
         let all = self.quotas.get(self.state.replicated(), &unsealed.keyring).await?;
         let fitting = all.lease_counts.iter().filter_map(|found| {
-            let fit = fit(&found.1.path, &found.1.role, given.path, &given.mount.path, given.role)?;
+            let fit = match_rule(&found.1.path, &found.1.role, given.path, &given.mount.path, given.role)?;
             Some((fit, found))
         });
         let Some((_, (revision, rule))) = fitting.max_by_key(|(fit, _)| *fit) else { return Ok(()) };
-        let take = || self.lease_counts.take(*revision, rule.max_leases, u64::from(given.counts));
+        let take = || self.lease_counts.try_reserve(*revision, rule.max_leases, u64::from(given.counts));
         if take() == Some(true) {
             return Ok(());
         }
@@ -118,13 +118,13 @@ impl Limits {
             return Ok(());
         }
         let began = self.runtime.clock.boot();
-        let wait = match self.lease_counts.rests(*revision, began) {
+        let wait = match self.lease_counts.time_until_recount(*revision, began) {
             Some(wait) => wait,
             None => {
                 let count = self.count_leases(unsealed, rule, rule.max_leases).await?;
                 let now = self.runtime.clock.boot();
                 let wait = (5 * now.saturating_sub(began)).max(PAUSE);
-                self.lease_counts.set(*revision, Counter { count, rests_until: now + wait });
+                self.lease_counts.set(*revision, Counter { count, next_count_at: now + wait });
                 if take() == Some(true) {
                     return Ok(());
                 }
@@ -137,12 +137,12 @@ impl Limits {
     }
 
     /// Counts the leases and tokens of a quota, up to `most`.
-    pub(crate) async fn count_leases(&self, unsealed: &Unsealed, rule: &LeaseCount, most: u64) -> Result<u64> {
-        let below = below(&rule.path);
+    pub(crate) async fn count_leases(&self, unsealed: &UnsealedKeys, rule: &LeaseCountQuota, most: u64) -> Result<u64> {
+        let below = lease_id_prefix(&rule.path);
         let mut count = 0;
         // Leases of secrets have no role.
         if rule.role.is_empty() {
-            let mut pages = self.state.replicated().pages(&lease::keys::record(&below));
+            let mut pages = self.state.replicated().pages(&lease::keys::record_key(&below));
             while count < most
                 && let Some(page) = pages.keys().await?
             {
@@ -160,7 +160,7 @@ impl Limits {
             for (key, stored) in &page {
                 let entry = Entry::decode(key, &unsealed.keyring.open(key, &stored.value)?)?;
                 let lives = entry.expires.is_some_and(|end| end > now) && !entry.orphaning && !entry.is_used_up();
-                let role = entry.login.as_ref().and_then(role_of);
+                let role = entry.login.as_ref().and_then(login_role);
                 let is_of_role = rule.role.is_empty() || role.is_some_and(|role| is_same_role(role, &rule.role));
                 if lives && is_of_role && format!("{}/", entry.path).starts_with(&below) {
                     count += 1;
@@ -172,7 +172,7 @@ impl Limits {
 }
 
 /// Returns the beginning of the lease ids that a quota's path matches.
-fn below(path: &str) -> String {
+fn lease_id_prefix(path: &str) -> String {
     match path.strip_suffix('*') {
         Some(beginning) => beginning.to_string(),
         None if path.trim_matches('/').is_empty() => String::new(),
@@ -184,7 +184,7 @@ fn below(path: &str) -> String {
 pub(crate) const ROLES: [&str; 3] = ["role", "role_name", "cert_name"];
 
 /// Returns the role that an auth method has stored with a login.
-pub(crate) fn role_of(login: &entry::Login) -> Option<&String> {
+pub(crate) fn login_role(login: &entry::Login) -> Option<&String> {
     ROLES.into_iter().find_map(|name| login.data.get(name))
 }
 
@@ -196,17 +196,28 @@ mod tests {
     #[test]
     fn new_leases_are_added_to_the_last_count() {
         let (counters, seconds) = (Counters::default(), Duration::from_secs);
-        assert_eq!(counters.take(1, 2, 1), None);
-        counters.set(1, Counter { count: 0, rests_until: seconds(5) });
-        assert_eq!([1, 0, 1, 1].map(|room| counters.take(1, 2, room)), [true, true, true, false].map(Some));
-        assert_eq!((counters.rests(1, seconds(3)), counters.rests(1, seconds(5))), (Some(seconds(2)), None));
-        assert_eq!(["", "auth/a", "auth/a/", "db/creds/x*"].map(below), ["", "auth/a/", "auth/a/", "db/creds/x"]);
+        assert_eq!(counters.try_reserve(1, 2, 1), None);
+        counters.set(1, Counter { count: 0, next_count_at: seconds(5) });
+        assert_eq!([1, 0, 1, 1].map(|room| counters.try_reserve(1, 2, room)), [true, true, true, false].map(Some));
+        assert_eq!(
+            (counters.time_until_recount(1, seconds(3)), counters.time_until_recount(1, seconds(5))),
+            (Some(seconds(2)), None)
+        );
+        assert_eq!(
+            ["", "auth/a", "auth/a/", "db/creds/x*"].map(lease_id_prefix),
+            ["", "auth/a/", "auth/a/", "db/creds/x"]
+        );
     }
 
     #[test]
     fn golden_bytes() {
-        let rule =
-            LeaseCount { name: "n".into(), path: "p".into(), role: "r".into(), max_leases: 300, inheritable: true };
+        let rule = LeaseCountQuota {
+            name: "n".into(),
+            path: "p".into(),
+            role: "r".into(),
+            max_leases: 300,
+            inheritable: true,
+        };
         codec::assert_stored_as(&rule, "01016e01700172ac0201");
     }
 }

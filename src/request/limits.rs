@@ -8,17 +8,17 @@ use crate::config::lockout::Lockouts as LockoutRules;
 use crate::mounts::Mounts;
 use crate::request::lease_counts::Counters;
 use crate::request::lockout::Lockouts;
-use crate::request::rate_limits::{self, QuotaView, Rates};
+use crate::request::rate_limits::{self, QuotaView, RateCounters};
 use crate::runtime::Runtime;
 use crate::state::SharedState;
 
 /// Counters of the active node for the limits of clients.
-pub struct Limits {
+pub struct ClientLimits {
     pub(super) runtime: Runtime,
     pub(super) state: SharedState,
     pub(super) mounts: Arc<Mounts>,
     pub(super) quotas: QuotaView,
-    pub(super) rates: Rates,
+    pub(super) rates: RateCounters,
     pub(super) lease_counts: Counters,
     pub(super) lockouts: Lockouts,
     /// Lockout settings for mounts without their own.
@@ -27,7 +27,7 @@ pub struct Limits {
     pub(super) wake_jobs: Arc<Notify>,
 }
 
-impl Limits {
+impl ClientLimits {
     /// Creates the counters. The rules for them are read from `state`.
     pub fn new(
         runtime: Runtime,
@@ -35,13 +35,13 @@ impl Limits {
         mounts: Arc<Mounts>,
         lockout_rules: LockoutRules,
         wake_jobs: Arc<Notify>,
-    ) -> Limits {
-        Limits {
+    ) -> ClientLimits {
+        ClientLimits {
             runtime,
             state,
             mounts,
-            quotas: rate_limits::view(),
-            rates: Rates::default(),
+            quotas: rate_limits::new_cache(),
+            rates: RateCounters::default(),
             lease_counts: Counters::default(),
             lockouts: Lockouts::default(),
             lockout_rules,

@@ -12,11 +12,11 @@ use sha2::{Digest, Sha256};
 use crate::config::lockout as config;
 use crate::limits;
 use crate::logical::{Error, Result};
-use crate::mounts::table::{Mount, Tuned};
+use crate::mounts::table::{Mount, TuneValue};
 use crate::records::codec::Record;
-use crate::request::limits::Limits;
+use crate::request::limits::ClientLimits;
 use crate::runtime::UnixTime;
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 use crate::state::cache::WeightedCache;
 use crate::state::settings;
 
@@ -40,13 +40,13 @@ const TIDY_EVERY: Duration = Duration::from_secs(10);
 const SETTING: &str = "lockouts";
 
 /// Failed logins by the accessor of the mount and the user name. Names of users that do not exist are counted too.
-pub(crate) struct Lockouts(Mutex<Known>);
+pub(crate) struct Lockouts(Mutex<LockoutState>);
 
-struct Known {
+struct LockoutState {
     /// Failures of names that may exist, by the accessor of the mount. They stay until they end.
-    users: BTreeMap<String, Users>,
+    users: BTreeMap<String, FailuresByName>,
     /// Failures of names that do not exist. They protect nothing, so new ones replace old ones.
-    strangers: WeightedCache<(String, String), Failures>,
+    unknown_users: WeightedCache<(String, String), Failures>,
     /// Boot time at which ended failures were last removed.
     tidied: Duration,
     /// Number of lockouts and unlocks.
@@ -60,15 +60,15 @@ struct Known {
 }
 
 /// Failures of one mount by name.
-type Users = BTreeMap<String, Failures>;
+type FailuresByName = BTreeMap<String, Failures>;
 
-impl Known {
+impl LockoutState {
     fn get(&self, key: &(String, String)) -> Option<Failures> {
-        self.users.get(&key.0).and_then(|users| users.get(&key.1)).or_else(|| self.strangers.get(key)).copied()
+        self.users.get(&key.0).and_then(|users| users.get(&key.1)).or_else(|| self.unknown_users.get(key)).copied()
     }
 
     fn insert_user(&mut self, key: (String, String), failures: Failures) {
-        self.strangers.remove(&key);
+        self.unknown_users.remove(&key);
         self.users.entry(key.0).or_default().insert(key.1, failures);
     }
 
@@ -83,9 +83,9 @@ impl Known {
     }
 
     /// Returns accessor, name and remaining time of each lockout; those of users first.
-    fn locked(&self, now: Duration) -> impl Iterator<Item = (String, String, Duration)> + '_ {
+    fn active_lockouts(&self, now: Duration) -> impl Iterator<Item = (String, String, Duration)> + '_ {
         let users = self.users.iter().flat_map(|(accessor, users)| users.iter().map(move |user| (accessor, user)));
-        let strangers = self.strangers.iter().map(|((accessor, name), failures)| (accessor, (name, failures)));
+        let strangers = self.unknown_users.iter().map(|((accessor, name), failures)| (accessor, (name, failures)));
         let locked = users.chain(strangers).filter(move |(_, (_, failures))| failures.is_locked(now));
         locked.map(move |(accessor, (name, failures))| (accessor.clone(), name.clone(), failures.ends - now))
     }
@@ -93,12 +93,12 @@ impl Known {
 
 /// Locked names at the time `at`, each with the remaining time of its lockout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Written {
+struct StoredLockouts {
     at: UnixTime,
     names: Vec<(String, String, Duration)>,
 }
 
-impl Record for Written {
+impl Record for StoredLockouts {
     const NAME: &'static str = "list of locked names";
 }
 
@@ -118,9 +118,9 @@ impl Failures {
 
 impl Default for Lockouts {
     fn default() -> Lockouts {
-        Lockouts(Mutex::new(Known {
+        Lockouts(Mutex::new(LockoutState {
             users: BTreeMap::new(),
-            strangers: WeightedCache::new(limits::LOCKOUT_NAMES),
+            unknown_users: WeightedCache::new(limits::LOCKOUT_NAMES),
             tidied: Duration::ZERO,
             changes: 0,
             written: 0,
@@ -131,43 +131,45 @@ impl Default for Lockouts {
 }
 
 /// Lockout settings of a mount.
-pub(crate) struct Rules {
+pub(crate) struct LockoutPolicy {
     threshold: u64,
-    lasts: Duration,
-    forgotten: Duration,
+    duration: Duration,
+    counter_reset: Duration,
 }
 
-impl Rules {
+impl LockoutPolicy {
     /// Creates rules with this threshold and the default times.
-    pub(crate) fn new(threshold: u64) -> Rules {
-        Rules { threshold, lasts: MINUTES_15, forgotten: MINUTES_15 }
+    pub(crate) fn new(threshold: u64) -> LockoutPolicy {
+        LockoutPolicy { threshold, duration: MINUTES_15, counter_reset: MINUTES_15 }
     }
 
     /// Returns the rules of a mount, or `None` if lockout is disabled there.
-    fn of(mount: &Mount, configured: &config::Lockouts) -> Option<Rules> {
+    fn for_mount(mount: &Mount, configured: &config::Lockouts) -> Option<LockoutPolicy> {
         let number = |name: &str| match mount.tune.get(name) {
-            Some(Tuned::Number(number)) => u64::try_from(*number).ok().filter(|number| *number > 0),
+            Some(TuneValue::Number(number)) => u64::try_from(*number).ok().filter(|number| *number > 0),
             _ => None,
         };
         let (method, all) = (configured.get(&mount.kind), configured.get("all"));
         let stanzas = || [method, all].into_iter().flatten();
         let disabled = match (configured.get(config::EVERYWHERE), mount.tune.get("user_lockout_disable")) {
             (Some(_), _) => true,
-            (None, Some(Tuned::Flag(disabled))) => *disabled,
+            (None, Some(TuneValue::Flag(disabled))) => *disabled,
             _ => stanzas().find_map(|stanza| stanza.disabled).unwrap_or(false),
         };
         let seconds = |name: &str| number(name).map(Duration::from_secs);
         let (lasts, forgotten) = (seconds("user_lockout_duration"), seconds("user_lockout_counter_reset_duration"));
         let threshold = number("user_lockout_threshold");
-        (!disabled).then(|| Rules {
+        (!disabled).then(|| LockoutPolicy {
             threshold: threshold.or_else(|| stanzas().find_map(|stanza| stanza.threshold)).unwrap_or(THRESHOLD),
-            lasts: lasts.or_else(|| stanzas().find_map(|stanza| stanza.duration)).unwrap_or(MINUTES_15),
-            forgotten: forgotten.or_else(|| stanzas().find_map(|stanza| stanza.counter_reset)).unwrap_or(MINUTES_15),
+            duration: lasts.or_else(|| stanzas().find_map(|stanza| stanza.duration)).unwrap_or(MINUTES_15),
+            counter_reset: forgotten
+                .or_else(|| stanzas().find_map(|stanza| stanza.counter_reset))
+                .unwrap_or(MINUTES_15),
         })
     }
 }
 
-fn key(accessor: &str, name: &str) -> (String, String) {
+fn lockout_key(accessor: &str, name: &str) -> (String, String) {
     let name = if name.len() > NAME_BYTES { hex::encode(Sha256::digest(name)) } else { name.to_string() };
     (accessor.to_string(), name)
 }
@@ -175,27 +177,27 @@ fn key(accessor: &str, name: &str) -> (String, String) {
 impl Lockouts {
     /// Returns whether a name is locked out. So is a name whose failures cannot be counted.
     pub(crate) fn is_locked(&self, accessor: &str, name: &str, now: Duration) -> bool {
-        let key = key(accessor, name);
+        let key = lockout_key(accessor, name);
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         !known.has_room(&key, now) || known.get(&key).is_some_and(|failures| failures.is_locked(now))
     }
 
-    pub(crate) fn forget(&self, accessor: &str, name: &str) {
-        let key = key(accessor, name);
+    pub(crate) fn clear(&self, accessor: &str, name: &str) {
+        let key = lockout_key(accessor, name);
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         known.changes += u64::from(known.get(&key).is_some_and(|failures| failures.is_lockout));
-        known.strangers.remove(&key);
+        known.unknown_users.remove(&key);
         if let Some(users) = known.users.get_mut(accessor) {
             users.remove(&key.1);
         }
     }
 
     /// Counts a failure of a name that may exist.
-    pub(crate) fn fail(&self, accessor: &str, name: &str, rules: &Rules, now: Duration) {
-        self.count(key(accessor, name), true, rules, now);
+    pub(crate) fn record_failure(&self, accessor: &str, name: &str, rules: &LockoutPolicy, now: Duration) {
+        self.count_failure(lockout_key(accessor, name), true, rules, now);
     }
 
-    fn count(&self, key: (String, String), may_exist: bool, rules: &Rules, now: Duration) {
+    fn count_failure(&self, key: (String, String), may_exist: bool, rules: &LockoutPolicy, now: Duration) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if !known.has_room(&key, now) {
             return;
@@ -204,13 +206,13 @@ impl Lockouts {
         if !failures.is_lockout {
             failures.count += 1;
             failures.is_lockout = failures.count >= rules.threshold;
-            failures.ends = now.saturating_add(if failures.is_lockout { rules.lasts } else { rules.forgotten });
+            failures.ends = now.saturating_add(if failures.is_lockout { rules.duration } else { rules.counter_reset });
             known.changes += u64::from(failures.is_lockout);
         }
         if !may_exist && !known.users.get(&key.0).is_some_and(|users| users.contains_key(&key.1)) {
-            return known.strangers.insert(key, failures, 1);
+            return known.unknown_users.insert(key, failures, 1);
         }
-        let is_last = |users: &Users| users.len() + 1 == limits::LOCKOUT_NAMES && !users.contains_key(&key.1);
+        let is_last = |users: &FailuresByName| users.len() + 1 == limits::LOCKOUT_NAMES && !users.contains_key(&key.1);
         if known.users.get(&key.0).is_some_and(is_last) {
             tracing::warn!(accessor = key.0, "too many names have failed logins: others are refused until some expire");
         }
@@ -218,10 +220,10 @@ impl Lockouts {
     }
 
     /// Loads the lockouts that the previous active node has stored and that have not ended. Called once a term.
-    fn take_over(&self, written: Option<Written>, term: u64, now: UnixTime, boot: Duration) {
+    fn load_stored(&self, written: Option<StoredLockouts>, term: u64, now: UnixTime, boot: Duration) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         known.term = term;
-        let Some(Written { at, names }) = written else { return };
+        let Some(StoredLockouts { at, names }) = written else { return };
         for (accessor, name, left) in names {
             let (key, left) = ((accessor, name), left.saturating_sub(now.since(at)));
             // If this node was active before, it may already have counters for some names. A running lockout is kept.
@@ -232,86 +234,86 @@ impl Lockouts {
     }
 
     /// Returns whether changes must be stored now.
-    fn has_news(&self, boot: Duration) -> bool {
+    fn needs_storing(&self, boot: Duration) -> bool {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         known.changes != known.written && known.written_at.is_none_or(|at| boot >= at + HANDED_ON_EVERY)
     }
 
     /// Returns the names to store and the number of changes that they include, or `None` if nothing must be stored now.
-    fn to_write(&self, now: UnixTime, boot: Duration) -> Option<(Written, u64)> {
-        if !self.has_news(boot) {
+    fn unstored_lockouts(&self, now: UnixTime, boot: Duration) -> Option<(StoredLockouts, u64)> {
+        if !self.needs_storing(boot) {
             return None;
         }
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        Some((Written { at: now, names: known.locked(boot).take(HANDED_ON).collect() }, known.changes))
+        Some((StoredLockouts { at: now, names: known.active_lockouts(boot).take(HANDED_ON).collect() }, known.changes))
     }
 
-    fn is_written(&self, changes: u64, boot: Duration) {
+    fn mark_stored(&self, changes: u64, boot: Duration) {
         let mut known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         (known.written, known.written_at) = (changes, Some(boot));
     }
 
     /// Returns the accessors and names that are locked now, sorted.
-    pub(crate) fn locked(&self, now: Duration) -> Vec<(String, String)> {
+    pub(crate) fn locked_names(&self, now: Duration) -> Vec<(String, String)> {
         let known = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut locked: Vec<_> = known.locked(now).map(|(accessor, name, _)| (accessor, name)).collect();
+        let mut locked: Vec<_> = known.active_lockouts(now).map(|(accessor, name, _)| (accessor, name)).collect();
         locked.sort();
         locked
     }
 }
 
-impl Limits {
+impl ClientLimits {
     /// Resets the failures of a name after a login with the right credentials. Returns an error if the name is locked.
     pub(crate) fn clear_failures(&self, mount: &Mount, name: &str) -> Result<()> {
-        if Rules::of(mount, &self.lockout_rules).is_some()
+        if LockoutPolicy::for_mount(mount, &self.lockout_rules).is_some()
             && self.lockouts.is_locked(&mount.accessor, name, self.runtime.clock.boot())
         {
             return Err(Error::no_token());
         }
-        self.lockouts.forget(&mount.accessor, name);
+        self.lockouts.clear(&mount.accessor, name);
         Ok(())
     }
 
     /// Counts a failed login. Returns the error for the client.
     pub(crate) fn record_failure(&self, mount: &Mount, name: &str, may_exist: bool, refusal: Error) -> Error {
-        let Some(rules) = Rules::of(mount, &self.lockout_rules) else { return refusal };
+        let Some(rules) = LockoutPolicy::for_mount(mount, &self.lockout_rules) else { return refusal };
         let now = self.runtime.clock.boot();
         // The same error as for the right password, so that a guesser cannot tell the difference.
         if self.lockouts.is_locked(&mount.accessor, name, now) {
             return Error::no_token();
         }
-        self.lockouts.count(key(&mount.accessor, name), may_exist, &rules, now);
-        if self.lockouts.has_news(now) {
+        self.lockouts.count_failure(lockout_key(&mount.accessor, name), may_exist, &rules, now);
+        if self.lockouts.needs_storing(now) {
             self.wake_jobs.notify_one();
         }
         refusal
     }
 
     /// Loads the lockouts of the previous active node, and stores the present ones for the next.
-    pub(crate) async fn hand_on_lockouts(&self, unsealed: &Unsealed, term: u64) -> Result<()> {
+    pub(crate) async fn sync_lockouts(&self, unsealed: &UnsealedKeys, term: u64) -> Result<()> {
         let (now, boot) = (self.runtime.clock.now(), self.runtime.clock.boot());
         let is_taken_over = self.lockouts.0.lock().unwrap_or_else(PoisonError::into_inner).term == term;
         if !is_taken_over {
             let written = settings::get(&mut self.state.begin(unsealed), SETTING).await?;
-            self.lockouts.take_over(written, term, now, boot);
+            self.lockouts.load_stored(written, term, now, boot);
         }
-        if let Some((written, changes)) = self.lockouts.to_write(now, boot) {
-            let mut txn = self.state.begin_in(unsealed, term);
+        if let Some((written, changes)) = self.lockouts.unstored_lockouts(now, boot) {
+            let mut txn = self.state.begin_in_term(unsealed, term);
             settings::put(&mut txn, SETTING, &written);
             self.state.commit(txn).await?;
-            self.lockouts.is_written(changes, boot);
+            self.lockouts.mark_stored(changes, boot);
         }
         Ok(())
     }
 
     /// Returns the accessors and names that are locked now.
-    pub(crate) fn locked_out(&self) -> Vec<(String, String)> {
-        self.lockouts.locked(self.runtime.clock.boot())
+    pub(crate) fn locked_users(&self) -> Vec<(String, String)> {
+        self.lockouts.locked_names(self.runtime.clock.boot())
     }
 
     /// Ends the lockout of a name.
     pub(crate) fn unlock(&self, accessor: &str, name: &str) {
-        self.lockouts.forget(accessor, name);
+        self.lockouts.clear(accessor, name);
     }
 }
 
@@ -327,11 +329,12 @@ mod tests {
             ("userpass".to_string(), stanza(None, Some(false))),
         ]);
         let mut mount = Mount { kind: "userpass".into(), ..Mount::default() };
-        let threshold =
-            |mount: &Mount, configured: &config::Lockouts| Rules::of(mount, configured).map(|rules| rules.threshold);
+        let threshold = |mount: &Mount, configured: &config::Lockouts| {
+            LockoutPolicy::for_mount(mount, configured).map(|rules| rules.threshold)
+        };
         assert_eq!(threshold(&mount, &configured), Some(9));
         assert_eq!(threshold(&Mount { kind: "ldap".into(), ..Mount::default() }, &configured), None);
-        mount.tune.insert("user_lockout_threshold".into(), Tuned::Number(3));
+        mount.tune.insert("user_lockout_threshold".into(), TuneValue::Number(3));
         assert_eq!(threshold(&mount, &configured), Some(3));
         configured.insert(config::EVERYWHERE.into(), stanza(None, Some(true)));
         assert_eq!(threshold(&mount, &configured), None);
@@ -340,9 +343,9 @@ mod tests {
     #[test]
     fn failures_in_a_row_lock_a_name_for_a_while() {
         let seconds = Duration::from_secs;
-        let rules = Rules { threshold: 2, lasts: seconds(10), forgotten: seconds(5) };
+        let rules = LockoutPolicy { threshold: 2, duration: seconds(10), counter_reset: seconds(5) };
         let all = Lockouts::default();
-        let fail = |at: u64| all.fail("m", "ann", &rules, seconds(at));
+        let fail = |at: u64| all.record_failure("m", "ann", &rules, seconds(at));
         let locked = |at: u64| all.is_locked("m", "ann", seconds(at));
         fail(0);
         fail(5);
@@ -351,76 +354,82 @@ mod tests {
         assert!(
             locked(6) && locked(15) && !all.is_locked("m", "bob", seconds(6)) && !all.is_locked("n", "ann", seconds(6))
         );
-        assert_eq!(all.locked(seconds(6)), [("m".to_string(), "ann".to_string())]);
+        assert_eq!(all.locked_names(seconds(6)), [("m".to_string(), "ann".to_string())]);
         fail(15);
         assert!(!locked(16), "failures during a lockout do not prolong it");
         fail(17);
         assert!(!locked(17), "the count starts again at zero");
         fail(18);
-        all.forget("m", "ann");
+        all.clear("m", "ann");
         assert!(!locked(18));
     }
 
     #[test]
     fn the_next_active_node_loads_lockouts() {
         let seconds = Duration::from_secs;
-        let rules = Rules { threshold: 2, lasts: seconds(100), forgotten: seconds(100) };
+        let rules = LockoutPolicy { threshold: 2, duration: seconds(100), counter_reset: seconds(100) };
         let (before, now) = (Lockouts::default(), UnixTime(0));
-        before.fail("m", "bob", &rules, seconds(0));
-        assert!(before.to_write(now, seconds(0)).is_none(), "a failure is no lockout");
+        before.record_failure("m", "bob", &rules, seconds(0));
+        assert!(before.unstored_lockouts(now, seconds(0)).is_none(), "a failure is no lockout");
         for _ in 0..2 {
-            before.fail("m", "ann", &rules, seconds(10));
+            before.record_failure("m", "ann", &rules, seconds(10));
         }
-        let (written, changes) = before.to_write(now, seconds(20)).unwrap();
+        let (written, changes) = before.unstored_lockouts(now, seconds(20)).unwrap();
         assert_eq!(written.names, [("m".to_string(), "ann".to_string(), seconds(90))]);
-        before.is_written(changes, seconds(20));
-        assert!(before.to_write(now, seconds(40)).is_none());
-        before.forget("m", "ann");
-        assert!(before.to_write(now, seconds(21)).is_none(), "the last commit was too recent");
-        assert!(before.to_write(now, seconds(40)).unwrap().0.names.is_empty());
+        before.mark_stored(changes, seconds(20));
+        assert!(before.unstored_lockouts(now, seconds(40)).is_none());
+        before.clear("m", "ann");
+        assert!(before.unstored_lockouts(now, seconds(21)).is_none(), "the last commit was too recent");
+        assert!(before.unstored_lockouts(now, seconds(40)).unwrap().0.names.is_empty());
         // The next node has another boot time, and becomes active 30 seconds later.
         let next = Lockouts::default();
-        next.fail("m", "ann", &rules, seconds(900));
-        next.take_over(Some(written.clone()), 2, now.plus(seconds(30)), seconds(1000));
+        next.record_failure("m", "ann", &rules, seconds(900));
+        next.load_stored(Some(written.clone()), 2, now.plus(seconds(30)), seconds(1000));
         assert!(next.is_locked("m", "ann", seconds(1059)) && !next.is_locked("m", "ann", seconds(1060)));
         let late = Lockouts::default();
-        late.take_over(Some(written), 2, now.plus(seconds(90)), seconds(1000));
-        assert!(late.locked(seconds(1000)).is_empty());
+        late.load_stored(Some(written), 2, now.plus(seconds(90)), seconds(1000));
+        assert!(late.locked_names(seconds(1000)).is_empty());
     }
 
     #[test]
     fn long_names_are_kept_as_hashes() {
         let (all, long) = (Lockouts::default(), "x".repeat(1 << 20));
-        all.fail("m", &long, &Rules::new(1), Duration::ZERO);
+        all.record_failure("m", &long, &LockoutPolicy::new(1), Duration::ZERO);
         assert!(all.is_locked("m", &long, Duration::ZERO) && !all.is_locked("m", &long[1..], Duration::ZERO));
-        let shown = all.locked(Duration::ZERO).remove(0).1;
+        let shown = all.locked_names(Duration::ZERO).remove(0).1;
         assert!(shown.len() <= NAME_BYTES);
-        all.forget("m", &shown);
+        all.clear("m", &shown);
         assert!(!all.is_locked("m", &long, Duration::ZERO));
     }
 
     #[test]
     fn unknown_names_displace_no_user() {
         let (all, now) = (Lockouts::default(), Duration::ZERO);
-        all.fail("m", "ann", &Rules::new(1), now);
-        all.fail("m", "bob", &Rules::new(2), now);
+        all.record_failure("m", "ann", &LockoutPolicy::new(1), now);
+        all.record_failure("m", "bob", &LockoutPolicy::new(2), now);
         for number in 0..2 * limits::LOCKOUT_NAMES {
-            all.count(key(["a", "m"][number % 2], &number.to_string()), false, &Rules::new(1), now);
+            all.count_failure(
+                lockout_key(["a", "m"][number % 2], &number.to_string()),
+                false,
+                &LockoutPolicy::new(1),
+                now,
+            );
         }
         assert!(all.is_locked("m", "ann", now) && !all.is_locked("m", "carol", now));
         assert_eq!(
-            all.to_write(UnixTime(0), now).unwrap().0.names[0].1,
+            all.unstored_lockouts(UnixTime(0), now).unwrap().0.names[0].1,
             "ann",
             "the next active node gets users first"
         );
-        all.fail("m", "bob", &Rules::new(2), now);
+        all.record_failure("m", "bob", &LockoutPolicy::new(2), now);
         assert!(all.is_locked("m", "bob", now), "the first failure still counts");
     }
 
     #[test]
     fn a_full_mount_refuses_names_that_it_cannot_count() {
         let (all, now) = (Lockouts::default(), Duration::ZERO);
-        (0..limits::LOCKOUT_NAMES).for_each(|number| all.fail("m", &number.to_string(), &Rules::new(5), now));
+        (0..limits::LOCKOUT_NAMES)
+            .for_each(|number| all.record_failure("m", &number.to_string(), &LockoutPolicy::new(5), now));
         assert!(all.is_locked("m", "ann", now));
         assert!(!all.is_locked("m", "7", now) && !all.is_locked("other", "ann", now));
         assert!(!all.is_locked("m", "ann", MINUTES_15));

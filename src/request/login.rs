@@ -7,12 +7,12 @@ use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::limits;
 use crate::logical::{Auth, Error, Request, Response, Result};
-use crate::mounts::table::{Mount, Tuned};
+use crate::mounts::table::{Mount, TuneValue};
 use crate::policy::name;
 use crate::records::schema;
-use crate::request::authorize::together;
-use crate::request::lease_counts::{self, Given};
-use crate::state::Unsealed;
+use crate::request::authorize::merge_names;
+use crate::request::lease_counts::{self, LeaseRequest};
+use crate::state::UnsealedKeys;
 use crate::token::cidr::{self, Cidr};
 use crate::token::role::TokenType;
 use crate::token::{self, Entry, ttl};
@@ -23,7 +23,7 @@ impl Core {
     /// required.
     pub(crate) async fn log_in(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         mount: &Mount,
         request: &Request,
@@ -32,18 +32,18 @@ impl Core {
         if let Some(alias) = &login.alias {
             let custom = &login.token.alias_metadata;
             let entity = self.access.entities.entity_of_login(txn, mount, alias, custom, &login.groups).await?;
-            let asked = Box::pin(self.second_factor(unsealed, txn, mount, request, &login, &entity)).await?;
+            let asked = Box::pin(self.require_second_factor(unsealed, txn, mount, request, &login, &entity)).await?;
             if let Some(asked) = asked {
                 return Ok(asked);
             }
         }
-        self.token_of_login(unsealed, txn, mount, request, &request.path, login).await
+        self.create_login_token(unsealed, txn, mount, request, &request.path, login).await
     }
 
     /// Creates the token of a login at `path`.
-    pub(crate) async fn token_of_login(
+    pub(crate) async fn create_login_token(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         mount: &Mount,
         request: &Request,
@@ -61,7 +61,7 @@ impl Core {
             mut remembered,
             mut warnings,
         } = login;
-        if !cidr::allows(&params.bound_cidrs, &request.client.address) {
+        if !cidr::allows_client(&params.bound_cidrs, &request.client.address) {
             return Err(Error::denied());
         }
         if params.strictly_bind_ip {
@@ -69,7 +69,7 @@ impl Core {
             params.bound_cidrs =
                 vec![own.map_err(|_| Error::invalid("the token needs the client's address, which is unknown"))?];
         }
-        let policies = given_policies(policies, &params)?;
+        let policies = login_policies(policies, &params)?;
         let entity = match &alias {
             Some(alias) => {
                 let custom = &params.alias_metadata;
@@ -83,12 +83,12 @@ impl Core {
             remembered.retain(|name, _| lease_counts::ROLES.contains(&name.as_str()));
         }
         let bounds = self.mounts.lease_bounds(mount);
-        let bounds = ttl::Bounds { max: ttl::lesser(params.max_ttl, bounds.max), ..bounds };
+        let bounds = ttl::TtlBounds { max: ttl::min_nonzero(params.max_ttl, bounds.max), ..bounds };
         let (ttl, period, explicit_max) = (params.ttl, params.period, params.explicit_max_ttl);
-        let (life, warning) = bounds.give(&ttl::Asked { ttl, period, explicit_max, root: false });
+        let (life, warning) = bounds.grant(&ttl::TtlRequest { ttl, period, explicit_max, root: false });
         warnings.extend(warning);
         let now = self.runtime.clock.now();
-        let prefix = mount.shown_path().trim_end_matches('/').replace('/', "-");
+        let prefix = mount.api_path().trim_end_matches('/').replace('/', "-");
         let mut entry = Entry {
             policies,
             path: path.to_string(),
@@ -105,40 +105,40 @@ impl Core {
             bound_cidrs: params.bound_cidrs,
             batch,
             identity_policies: match &entity {
-                Some(entity) => self.access.entities.policies_of_new(txn, entity).await?,
+                Some(entity) => self.access.entities.policies_in_txn(txn, entity).await?,
                 None => Vec::new(),
             },
             entity_id: entity.map(|entity| entity.id).unwrap_or_default(),
             login: Some(token::entry::Login { mount: mount.uuid, accessor: mount.accessor.clone(), data: remembered }),
             ..Entry::default()
         };
-        let role = entry.login.as_ref().and_then(lease_counts::role_of).map(String::as_str);
-        self.limits.keep_to_lease_counts(unsealed, Given { path, mount, role, counts: !batch }).await?;
+        let role = entry.login.as_ref().and_then(lease_counts::login_role).map(String::as_str);
+        self.limits.enforce_lease_counts(unsealed, LeaseRequest { path, mount, role, counts: !batch }).await?;
         let (salt, entropy) = (&unsealed.secrets.salt, &self.runtime.entropy);
         let id = if batch {
-            let id = batch::seal(&self.access.batch_key(unsealed).await?, entropy, &entry);
+            let id = batch::encrypt(&self.access.batch_key(unsealed).await?, entropy, &entry);
             if id.len() > limits::TOKEN_BYTES_MAX {
                 return Err(Error::invalid("the batch token would be too long; reduce its metadata"));
             }
             id
         } else {
-            entry.accessor = token::id::accessor(entropy);
-            let id = token::id::service(entropy);
+            entry.accessor = token::id::new_accessor(entropy);
+            let id = token::id::new_service_id(entropy);
             token_store::create(txn, salt, &salt.hash(&id), &entry);
             id
         };
-        let auth = auth(&entry, id, life);
+        let auth = build_auth(&entry, id, life);
         Ok(Response { auth: Some(auth), warnings, ..Response::default() })
     }
 }
 
 /// Returns the policies of the token: those of the method, of the role or user, and `default` unless it is turned off.
-pub(crate) fn given_policies(mut policies: Vec<String>, params: &TokenParams) -> Result<Vec<String>> {
+pub(crate) fn login_policies(mut policies: Vec<String>, params: &TokenParams) -> Result<Vec<String>> {
     policies.extend(params.policies.iter().cloned());
     if !params.no_default_policy {
         policies.push(name::DEFAULT.into());
     }
-    let policies = name::fold_all(&policies);
+    let policies = name::normalize_for_token(&policies);
     match policies.iter().any(|policy| policy == name::ROOT) {
         true => Err(Error::invalid("auth methods cannot create root tokens")),
         false => Ok(policies),
@@ -148,7 +148,7 @@ pub(crate) fn given_policies(mut policies: Vec<String>, params: &TokenParams) ->
 /// Returns whether the token is a batch token. The role or user decides, unless the mount has a fixed type.
 fn is_batch(mount: &Mount, params: &TokenParams) -> bool {
     let of_the_mount = match mount.tune.get("token_type") {
-        Some(Tuned::Text(name)) => TokenType::parse(name).unwrap_or_default(),
+        Some(TuneValue::Text(name)) => TokenType::parse(name).unwrap_or_default(),
         _ => TokenType::default(),
     };
     let kind = match (of_the_mount, params.kind) {
@@ -160,24 +160,24 @@ fn is_batch(mount: &Mount, params: &TokenParams) -> bool {
 }
 
 /// Returns the `auth` part of the response for a token with this lifetime.
-pub(crate) fn auth(entry: &Entry, id: String, life: Duration) -> Auth {
+pub(crate) fn build_auth(entry: &Entry, id: String, life: Duration) -> Auth {
     Auth {
         client_token: id,
         accessor: entry.accessor.clone(),
-        policies: together(&entry.policies, &entry.identity_policies),
+        policies: merge_names(&entry.policies, &entry.identity_policies),
         token_policies: entry.policies.clone(),
         identity_policies: entry.identity_policies.clone(),
         entity_id: entry.entity_id.clone(),
         metadata: entry.metadata.clone(),
         lease_duration: life,
         renewable: entry.renewable,
-        token_type: type_of(entry),
+        token_type: token_type_name(entry),
         orphan: entry.parent.is_none(),
         num_uses: entry.num_uses,
         mfa_requirement: None,
     }
 }
 
-pub(crate) fn type_of(entry: &Entry) -> &'static str {
+pub(crate) fn token_type_name(entry: &Entry) -> &'static str {
     if entry.batch { "batch" } else { "service" }
 }

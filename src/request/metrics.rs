@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use crate::core::Core;
-use crate::logical::route::Verb;
+use crate::logical::route::OperationSpec;
 use crate::logical::{Operation, Request, Response};
-use crate::mounts::table::{Class, Mount};
+use crate::mounts::table::{Mount, MountClass};
 use crate::telemetry::Metric;
 
 /// Lifetimes by which the metrics count new tokens and leases: the upper limit in seconds, and the label.
@@ -23,10 +23,10 @@ const LIVES: &[(u64, &str)] = &[
 
 impl Core {
     /// Counts a request that a mount has served. It was received at `began` (boot time).
-    pub(crate) fn count_served(
+    pub(crate) fn record_request_metrics(
         &self,
         request: &Request,
-        verb: Option<&Verb>,
+        verb: Option<&OperationSpec>,
         mount: &Mount,
         began: Duration,
         response: Option<&Response>,
@@ -38,26 +38,26 @@ impl Core {
         let Some(response) = response else { return };
         if let Some(lease) = &response.lease {
             metrics.observe(Metric::LeaseRegister, took);
-            metrics.add_for(Metric::LeaseCreation, &[&mount.kind, &mount.path, life(lease.duration)], 1);
+            metrics.add_for(Metric::LeaseCreation, &[&mount.kind, &mount.path, ttl_label(lease.duration)], 1);
         }
         let Some(auth) = &response.auth else { return };
         if verb.is_some_and(|verb| verb.renews) {
             return;
         }
-        if mount.class == Class::Auth && mount.kind != "token" {
+        if mount.class == MountClass::Auth && mount.kind != "token" {
             metrics.observe(Metric::HandleLogin, took);
             metrics.observe(Metric::LeaseRegisterAuth, took);
         }
         for figure in [Metric::TokenCreate, Metric::TokenCreateAccessor, Metric::TokenStore] {
             metrics.observe(figure, took);
         }
-        let labels = [&*mount.kind, &mount.path, life(auth.lease_duration), auth.token_type];
+        let labels = [&*mount.kind, &mount.path, ttl_label(auth.lease_duration), auth.token_type];
         metrics.add_for(Metric::TokenCreation, &labels, 1);
     }
 }
 
 /// Returns the label from [`LIVES`] for a lifetime.
-pub(crate) fn life(given: Duration) -> &'static str {
+pub(crate) fn ttl_label(given: Duration) -> &'static str {
     LIVES.iter().find(|(most, _)| (1..=*most).contains(&given.as_secs())).map_or("+Inf", |(_, name)| name)
 }
 

@@ -8,7 +8,6 @@ pub(crate) mod audit;
 pub(crate) mod authorize;
 pub(crate) mod batch_key;
 pub(crate) mod cors;
-pub(crate) mod openapi_budget;
 pub(crate) mod external;
 pub(crate) mod in_flight;
 pub(crate) mod lease;
@@ -17,6 +16,7 @@ pub(crate) mod limits;
 pub(crate) mod lockout;
 pub(crate) mod login;
 pub(crate) mod metrics;
+pub(crate) mod openapi_budget;
 pub(crate) mod operation_token;
 pub mod pipeline;
 pub(crate) mod policies;
@@ -27,15 +27,15 @@ pub(crate) mod streamed_list;
 pub(crate) mod upgrades;
 pub(crate) mod wrap;
 
+use crate::request::in_flight::InFlightRequests;
 use crate::request::openapi_budget::DocumentBudget;
-use crate::request::in_flight::InFlight;
 use crate::state::commit::ConflictQueue;
 use crate::telemetry::LogThrottle;
 
 /// The requests that this node serves now.
 #[derive(Default)]
-pub(crate) struct Traffic {
-    pub(crate) in_flight: InFlight,
+pub(crate) struct RequestTracking {
+    pub(crate) in_flight: InFlightRequests,
     /// Limits the log lines about slow requests.
     slow_log: LogThrottle,
     /// Queue of requests that had too many conflicts.

@@ -17,7 +17,7 @@ impl Default for DocumentBudget {
 
 impl DocumentBudget {
     /// Waits for the share of the largest document, with one permit for each byte.
-    pub(crate) async fn share(&self) -> Result<OwnedSemaphorePermit> {
+    pub(crate) async fn acquire_permit(&self) -> Result<OwnedSemaphorePermit> {
         let share = Arc::clone(&self.0).acquire_many_owned(u32::try_from(limits::OPENAPI_BYTES).unwrap_or(u32::MAX));
         let share = tokio::time::timeout(limits::OPENAPI_WAIT, share).await.ok().and_then(|share| share.ok());
         share.ok_or_else(|| Error::Unavailable("too many requests for the OpenAPI document at once".into()))

@@ -12,22 +12,22 @@ use serde::{Deserialize, Serialize};
 
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Request, Result};
-use crate::node::seal::init::root_entry;
+use crate::node::seal::init::root_token_entry;
 use crate::records::codec::{self, Record};
 use crate::records::schema;
 use crate::request::authorize::Caller;
 use crate::runtime::UnixTime;
 use crate::runtime::failpoint::mark;
 use crate::secret::Secret;
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 use crate::token::{Entry, Hash};
 use crate::token_store::batch;
 
 /// The field with the token. Without it, the request's ordinary token counts.
 pub(crate) const FIELD: Field =
-    Field::new("dr_operation_token", Kind::Text, "DR operation token, which a DR secondary needs.").secret();
+    Field::new("dr_operation_token", FieldKind::Text, "DR operation token, which a DR secondary needs.").secret();
 
 /// A token that was made from shares. The record is plain, because a copy replaces the keyring.
 #[derive(Serialize, Deserialize)]
@@ -40,19 +40,19 @@ impl Record for OperationToken {
     const NAME: &'static str = "DR operation token";
 }
 
-fn key(hash: &Hash) -> Bytes {
+fn storage_key(hash: &Hash) -> Bytes {
     schema::key(schema::Kind::Replication, &[schema::OPERATION_TOKENS, hash].concat())
 }
 
 /// Returns the error for a cluster that has no operation tokens.
-pub(crate) fn not_a_secondary() -> Error {
+pub(crate) fn not_secondary_error() -> Error {
     Error::invalid("this cluster is not a DR secondary")
 }
 
 /// Stores a new token under the hash of its id.
 pub(crate) fn create(txn: &mut BarrierTxn, hash: &Hash, entry: &Entry) {
     let token = OperationToken { accessor: entry.accessor.clone(), created: entry.created };
-    txn.below().put_plain(key(hash), codec::encode(&token));
+    txn.raw_txn().put_plain(storage_key(hash), codec::encode(&token));
 }
 
 /// Deletes the caller's token.
@@ -60,7 +60,7 @@ pub(crate) fn delete(txn: &mut BarrierTxn, caller: &Caller) -> Result<()> {
     if caller.entry.batch {
         return Err(Error::invalid("a batch token cannot be deleted: it is valid until it expires"));
     }
-    txn.below().delete(key(&caller.hash));
+    txn.raw_txn().delete(storage_key(&caller.hash));
     Ok(())
 }
 
@@ -69,15 +69,15 @@ impl Core {
     ///
     /// # Errors
     /// If the request has no valid operation token.
-    pub(crate) async fn operator(
+    pub(crate) async fn authenticate_dr_operator(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         request: &Request,
     ) -> Result<Caller> {
         crate::runtime::delay::hold_point("operation-token-check").await;
         // A copy may have replaced the keys before the transaction began. A later copy fails its commit.
-        if !Arc::ptr_eq(&self.node.unsealed().await?.keyring, &unsealed.keyring) {
+        if !Arc::ptr_eq(&self.node.require_unsealed().await?.keyring, &unsealed.keyring) {
             mark("keys-copied-during-operation");
             return Err(Error::Conflict);
         }
@@ -85,19 +85,19 @@ impl Core {
         let id = in_field.or_else(|| request.token.clone());
         let id = id.ok_or_else(|| Error::invalid("DR operation token was not provided"))?;
         let caller = match batch::is_batch(id.danger_expose_text()) {
-            true => self.access.caller_of(unsealed, txn, request, id, false).await?,
-            false => from_shares(unsealed, txn, id).await?,
+            true => self.access.authenticate_token(unsealed, txn, request, id, false).await?,
+            false => find_token_holder(unsealed, txn, id).await?,
         };
         caller.ok_or_else(|| Error::Forbidden("invalid dr operation token: permission denied".into()))
     }
 }
 
 /// Returns the holder of a token that was made from shares. It may call every endpoint that a secondary serves.
-async fn from_shares(unsealed: &Unsealed, txn: &mut BarrierTxn, id: Secret) -> Result<Option<Caller>> {
+async fn find_token_holder(unsealed: &UnsealedKeys, txn: &mut BarrierTxn, id: Secret) -> Result<Option<Caller>> {
     let hash = unsealed.secrets.salt.hash(id.danger_expose_text());
-    let Some(stored) = txn.below().get(&key(&hash)).await? else { return Ok(None) };
-    let OperationToken { accessor, created } = codec::decode(&key(&hash), &stored.value)?;
-    let entry = Arc::new(Entry { display_name: "dr-operation-token".into(), ..root_entry(accessor, created) });
+    let Some(stored) = txn.raw_txn().get(&storage_key(&hash)).await? else { return Ok(None) };
+    let OperationToken { accessor, created } = codec::decode(&storage_key(&hash), &stored.value)?;
+    let entry = Arc::new(Entry { display_name: "dr-operation-token".into(), ..root_token_entry(accessor, created) });
     Ok(Some(Caller { id: Arc::new(id), hash, entry, revision: stored.revision, depth: 0, identity: Arc::default() }))
 }
 

@@ -7,18 +7,22 @@ use crate::policy::builtin;
 use crate::records::{codec, schema};
 use crate::request::authorize::AccessControl;
 use crate::runtime::UnixTime;
-use crate::state::Unsealed;
-use crate::state::policies::{PolicyRecord, Stored, expiry_key, key};
-use crate::state::views::Found;
+use crate::state::UnsealedKeys;
+use crate::state::policies::{PolicyRecord, StoredPolicy, expiry_key, key};
+use crate::state::views::VersionedRecord;
 
 /// Returns the policy's name in a key from [`expiry_key`].
-fn expiring(key: &[u8]) -> Option<&str> {
+fn name_from_expiry_key(key: &[u8]) -> Option<&str> {
     std::str::from_utf8(key.get(9..)?).ok()
 }
 
 impl AccessControl {
     /// Returns the record of a policy, or `None` if the policy does not exist or has expired.
-    pub(crate) async fn policy(&self, unsealed: &Unsealed, name: &str) -> Result<Option<Found<PolicyRecord>>> {
+    pub(crate) async fn policy(
+        &self,
+        unsealed: &UnsealedKeys,
+        name: &str,
+    ) -> Result<Option<VersionedRecord<PolicyRecord>>> {
         let found = self.policy_record(unsealed, name).await?;
         let now = self.runtime.clock.now();
         Ok(found.filter(|found| !found.record.stored.is_expired(now)))
@@ -26,28 +30,37 @@ impl AccessControl {
 
     /// Returns the record of a policy, even if it has expired and is not deleted yet. Some built-in policies are not in
     /// storage.
-    pub(crate) async fn policy_record(&self, unsealed: &Unsealed, name: &str) -> Result<Option<Found<PolicyRecord>>> {
-        if let Some(parsed) = builtin::unwritten(name) {
-            let stored = Stored { version: 0, ..Stored::new(name, &parsed.text, UnixTime(0)) };
+    pub(crate) async fn policy_record(
+        &self,
+        unsealed: &UnsealedKeys,
+        name: &str,
+    ) -> Result<Option<VersionedRecord<PolicyRecord>>> {
+        if let Some(parsed) = builtin::find_unstored(name) {
+            let stored = StoredPolicy { version: 0, ..StoredPolicy::new(name, &parsed.text, UnixTime(0)) };
             let record = PolicyRecord { stored, parsed: Arc::new(parsed) };
-            return Ok(Some(Found { revision: 0, record: Arc::new(record) }));
+            return Ok(Some(VersionedRecord { revision: 0, record: Arc::new(record) }));
         }
         self.policies.get(self.state.replicated(), &unsealed.keyring, &key(name)).await
     }
 
     /// Deletes a page of expired policies, which have no effect any more. Returns whether there were any.
-    pub(crate) async fn remove_ended_policies(&self, unsealed: &Unsealed, term: u64, page: usize) -> Result<bool> {
+    pub(crate) async fn remove_expired_policies(
+        &self,
+        unsealed: &UnsealedKeys,
+        term: u64,
+        page: usize,
+    ) -> Result<bool> {
         let now = self.runtime.clock.now();
-        let mut txn = self.state.begin_in(unsealed, term);
+        let mut txn = self.state.begin_in_term(unsealed, term);
         let from = schema::key(schema::Kind::PolicyExpiry, b"");
         let until = expiry_key(UnixTime(now.0.saturating_add(1)), "");
         let ended = txn.scan_keys(&from, &until, page as u32).await?;
         for index in &ended {
             txn.delete(index.clone());
-            let Some(name) = expiring(index) else { continue };
+            let Some(name) = name_from_expiry_key(index) else { continue };
             let Some(bytes) = txn.get(&key(name)).await? else { continue };
             // The policy may have been written again, with another expiry or none.
-            if codec::decode::<Stored>(&key(name), &bytes)?.is_expired(now) {
+            if codec::decode::<StoredPolicy>(&key(name), &bytes)?.is_expired(now) {
                 txn.delete(key(name));
             }
         }

@@ -10,13 +10,13 @@ use serde::{Deserialize, Serialize};
 use crate::barrier::BarrierTxn;
 use crate::limits;
 use crate::logical::{Error, Request, Result};
-use crate::mounts::table::Routed;
+use crate::mounts::table::RouteMatch;
 use crate::mounts::view::MountView;
 use crate::records::codec::{self, Record};
 use crate::records::schema::{Kind, key};
-use crate::request::lease_counts::{self, LeaseCount};
-use crate::request::limits::Limits;
-use crate::state::Unsealed;
+use crate::request::lease_counts::{self, LeaseCountQuota};
+use crate::request::limits::ClientLimits;
+use crate::state::UnsealedKeys;
 use crate::state::cache::WeightedCache;
 use crate::state::views::TableView;
 
@@ -51,7 +51,7 @@ impl Record for RateLimit {
 
 /// Options for all rules.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Common {
+pub(crate) struct QuotaConfig {
     /// Requests to these paths are not counted. A path that was given as absolute begins with a slash.
     pub exempt_paths: Vec<String>,
     /// Whether responses have headers with the remaining number of requests.
@@ -60,18 +60,18 @@ pub(crate) struct Common {
     pub audited: bool,
 }
 
-impl Record for Common {
+impl Record for QuotaConfig {
     const NAME: &'static str = "setting";
 }
 
-impl Common {
+impl QuotaConfig {
     fn exempts(&self, path: &str) -> bool {
         self.exempt_paths.iter().any(|known| known.strip_prefix('/').unwrap_or(known) == path)
     }
 }
 
-impl Default for Common {
-    fn default() -> Common {
+impl Default for QuotaConfig {
+    fn default() -> QuotaConfig {
         // Operators need these paths in an emergency.
         let exempt = [
             "sys/generate-recovery-token/attempt",
@@ -82,60 +82,61 @@ impl Default for Common {
             "sys/seal-status",
             "sys/unseal",
         ];
-        Common { exempt_paths: exempt.map(String::from).to_vec(), headers: false, audited: false }
+        QuotaConfig { exempt_paths: exempt.map(String::from).to_vec(), headers: false, audited: false }
     }
 }
 
 /// A setting, decoded if it is about quotas.
-pub(crate) enum Stored {
+pub(crate) enum QuotaRecord {
     Rule(RateLimit),
-    LeaseCount(LeaseCount),
-    Common(Common),
+    LeaseCount(LeaseCountQuota),
+    Common(QuotaConfig),
     Other,
 }
 
 /// All quotas, each with the revision of its record.
 #[derive(Default)]
-pub(crate) struct Rules {
+pub(crate) struct QuotaRules {
     rules: Vec<(u64, RateLimit)>,
-    pub(crate) lease_counts: Vec<(u64, LeaseCount)>,
-    common: Common,
+    pub(crate) lease_counts: Vec<(u64, LeaseCountQuota)>,
+    common: QuotaConfig,
 }
 
-impl Rules {
+impl QuotaRules {
     /// Returns whether the request is a login at a mount that has a rule for a role.
-    fn needs_role(&self, routed: &Routed) -> bool {
-        let is_for_role = |rule: &RateLimit| rule.fits("", &routed.mount.path, Some(&rule.role)) == Some(Fit::Role);
+    fn needs_role(&self, routed: &RouteMatch) -> bool {
+        let is_for_role =
+            |rule: &RateLimit| rule.match_level("", &routed.mount.path, Some(&rule.role)) == Some(MatchLevel::Role);
         routed.rest.starts_with("login") && self.rules.iter().any(|(_, rule)| is_for_role(rule))
     }
 }
 
-pub(crate) type QuotaView = TableView<Stored, Rules>;
+pub(crate) type QuotaView = TableView<QuotaRecord, QuotaRules>;
 
-pub(crate) fn view() -> QuotaView {
+pub(crate) fn new_cache() -> QuotaView {
     TableView::new(
         Kind::Setting,
         |at, bytes| {
             let name = at.get(1..).unwrap_or_default();
             if name.starts_with(RULES.as_bytes()) {
-                return Ok(Stored::Rule(codec::decode(at, bytes)?));
+                return Ok(QuotaRecord::Rule(codec::decode(at, bytes)?));
             }
             if name.starts_with(lease_counts::RULES.as_bytes()) {
-                return Ok(Stored::LeaseCount(codec::decode(at, bytes)?));
+                return Ok(QuotaRecord::LeaseCount(codec::decode(at, bytes)?));
             }
             match name == COMMON.as_bytes() {
-                true => Ok(Stored::Common(codec::decode(at, bytes)?)),
-                false => Ok(Stored::Other),
+                true => Ok(QuotaRecord::Common(codec::decode(at, bytes)?)),
+                false => Ok(QuotaRecord::Other),
             }
         },
         |table| {
-            let mut all = Rules::default();
+            let mut all = QuotaRules::default();
             for found in table.into_values() {
                 match &*found.record {
-                    Stored::Rule(rule) => all.rules.push((found.revision, rule.clone())),
-                    Stored::LeaseCount(rule) => all.lease_counts.push((found.revision, rule.clone())),
-                    Stored::Common(common) => all.common = common.clone(),
-                    Stored::Other => {}
+                    QuotaRecord::Rule(rule) => all.rules.push((found.revision, rule.clone())),
+                    QuotaRecord::LeaseCount(rule) => all.lease_counts.push((found.revision, rule.clone())),
+                    QuotaRecord::Common(common) => all.common = common.clone(),
+                    QuotaRecord::Other => {}
                 }
             }
             all
@@ -145,34 +146,34 @@ pub(crate) fn view() -> QuotaView {
 
 /// How closely a rule matches a request, from the weakest match to the closest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Fit {
+pub(crate) enum MatchLevel {
     All,
     Mount,
     /// Length of the beginning; a longer one is closer.
-    Beginning(usize),
+    Prefix(usize),
     Path,
     Role,
 }
 
 impl RateLimit {
-    fn fits(&self, path: &str, mount: &str, role: Option<&str>) -> Option<Fit> {
-        fit(&self.path, &self.role, path, mount, role)
+    fn match_level(&self, path: &str, mount: &str, role: Option<&str>) -> Option<MatchLevel> {
+        match_rule(&self.path, &self.role, path, mount, role)
     }
 }
 
 /// Returns how closely a rule with the path `of` and the role `of_role` matches a request to `path` in `mount`, or
 /// `None` if it does not match.
-pub(crate) fn fit(of: &str, of_role: &str, path: &str, mount: &str, role: Option<&str>) -> Option<Fit> {
+pub(crate) fn match_rule(of: &str, of_role: &str, path: &str, mount: &str, role: Option<&str>) -> Option<MatchLevel> {
     let own = of.trim_end_matches('/');
     if !of_role.is_empty() {
         return (own == mount.trim_end_matches('/') && role.is_some_and(|role| is_same_role(role, of_role)))
-            .then_some(Fit::Role);
+            .then_some(MatchLevel::Role);
     }
     match own.strip_suffix('*') {
-        _ if own.is_empty() => Some(Fit::All),
-        Some(beginning) => path.starts_with(beginning).then_some(Fit::Beginning(beginning.len())),
-        None if own == mount.trim_end_matches('/') => Some(Fit::Mount),
-        None => (own == path.trim_end_matches('/')).then_some(Fit::Path),
+        _ if own.is_empty() => Some(MatchLevel::All),
+        Some(beginning) => path.starts_with(beginning).then_some(MatchLevel::Prefix(beginning.len())),
+        None if own == mount.trim_end_matches('/') => Some(MatchLevel::Mount),
+        None => (own == path.trim_end_matches('/')).then_some(MatchLevel::Path),
     }
 }
 
@@ -182,7 +183,7 @@ pub(crate) fn is_same_role(one: &str, other: &str) -> bool {
 }
 
 /// Remaining requests, by the revision of the rule and the address of the client.
-pub(crate) struct Rates(Mutex<WeightedCache<(u64, Arc<str>), Window>>);
+pub(crate) struct RateCounters(Mutex<WeightedCache<(u64, Arc<str>), Window>>);
 
 #[derive(Clone, Copy)]
 struct Window {
@@ -193,9 +194,9 @@ struct Window {
     blocked: Duration,
 }
 
-impl Default for Rates {
-    fn default() -> Rates {
-        Rates(Mutex::new(WeightedCache::new(limits::RATED_CLIENTS)))
+impl Default for RateCounters {
+    fn default() -> RateCounters {
+        RateCounters(Mutex::new(WeightedCache::new(limits::RATED_CLIENTS)))
     }
 }
 
@@ -211,14 +212,21 @@ pub(crate) struct Allowance {
 
 /// Whether a request uses up one of its client's requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Counting {
+pub(crate) enum CountMode {
     Always,
     /// An allowed request is counted later, when its fields are known.
     OnlyIfRefused,
 }
 
-impl Rates {
-    fn take(&self, revision: u64, rule: &RateLimit, client: &Arc<str>, now: Duration, counting: Counting) -> Allowance {
+impl RateCounters {
+    fn consume(
+        &self,
+        revision: u64,
+        rule: &RateLimit,
+        client: &Arc<str>,
+        now: Duration,
+        counting: CountMode,
+    ) -> Allowance {
         let limit = (rule.rate.ceil() as u64).max(1);
         let key = (revision, Arc::clone(client));
         let mut windows = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -231,7 +239,7 @@ impl Rates {
         } else if window.blocked <= now && !rule.block_interval.is_zero() {
             window.blocked = now + rule.block_interval;
         }
-        if counting == Counting::Always || !allowed {
+        if counting == CountMode::Always || !allowed {
             windows.insert(key, window, 1);
         }
         Allowance { limit, left: window.left, wait: window.ends.max(window.blocked).saturating_sub(now), allowed }
@@ -244,22 +252,22 @@ impl Allowance {
         let mut headers = vec![
             ("X-Ratelimit-Limit", self.limit.to_string()),
             ("X-Ratelimit-Remaining", self.left.to_string()),
-            ("X-Ratelimit-Reset", self.seconds().to_string()),
+            ("X-Ratelimit-Reset", self.retry_after_seconds().to_string()),
         ];
         if !self.allowed {
-            headers.push(("Retry-After", self.seconds().to_string()));
+            headers.push(("Retry-After", self.retry_after_seconds().to_string()));
         }
         headers
     }
 
     /// Returns the time to wait in whole seconds, at least one.
-    fn seconds(&self) -> u64 {
+    fn retry_after_seconds(&self) -> u64 {
         (self.wait.as_secs() + u64::from(self.wait.subsec_nanos() > 0)).max(1)
     }
 }
 
 /// Decision of the rate limits about a request.
-pub(crate) enum Counted {
+pub(crate) enum RateDecision {
     /// The request is served, and its response has these headers.
     Allowed(Vec<(&'static str, String)>),
     Refused {
@@ -270,21 +278,21 @@ pub(crate) enum Counted {
     },
 }
 
-impl Limits {
+impl ClientLimits {
     /// Returns whether the cluster has rate limits. Then only the active node may serve requests, because it counts
     /// them.
-    pub(crate) async fn has_rate_limits(&self, unsealed: &Unsealed) -> Result<bool> {
+    pub(crate) async fn has_rate_limits(&self, unsealed: &UnsealedKeys) -> Result<bool> {
         Ok(!self.quotas.get(self.state.replicated(), &unsealed.keyring).await?.rules.is_empty())
     }
 
     /// Counts a request for the rule that matches it most closely. Returns `None` if no rule matches.
     pub(crate) async fn count_request(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         request: &Request,
-        routed: Option<&Routed>,
-    ) -> Result<Option<Counted>> {
+        routed: Option<&RouteMatch>,
+    ) -> Result<Option<RateDecision>> {
         let all = self.quotas.get(self.state.replicated(), &unsealed.keyring).await?;
         if all.rules.is_empty() || all.common.exempts(&request.path) {
             return Ok(None);
@@ -293,58 +301,65 @@ impl Limits {
             Some(routed) => self.role_of_login(txn, request, routed).await?,
             None => None,
         };
-        Ok(self.count(&all, request, routed, role.as_deref(), Counting::Always))
+        Ok(self.count_for_best_rule(&all, request, routed, role.as_deref(), CountMode::Always))
     }
 
-    /// Does the same as [`Limits::count_request`] for a request whose fields are unknown or name no role.
+    /// Does the same as [`ClientLimits::count_request`] for a request whose fields are unknown or name no role.
     pub(crate) async fn count_without_fields(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         request: &Request,
-        counting: Counting,
-    ) -> Result<Option<Counted>> {
+        counting: CountMode,
+    ) -> Result<Option<RateDecision>> {
         let all = self.quotas.get(self.state.replicated(), &unsealed.keyring).await?;
         if all.rules.is_empty() || all.common.exempts(&request.path) {
             return Ok(None);
         }
-        let routed = self.mounts.routed(unsealed, request).await?;
+        let routed = self.mounts.route_request(unsealed, request).await?;
         // The rule of the login's role may allow more than the others.
-        if counting == Counting::OnlyIfRefused && routed.as_ref().is_some_and(|routed| all.needs_role(routed)) {
+        if counting == CountMode::OnlyIfRefused && routed.as_ref().is_some_and(|routed| all.needs_role(routed)) {
             return Ok(None);
         }
-        Ok(self.count(&all, request, routed.as_ref(), None, counting))
+        Ok(self.count_for_best_rule(&all, request, routed.as_ref(), None, counting))
     }
 
-    fn count(
+    fn count_for_best_rule(
         &self,
-        all: &Rules,
+        all: &QuotaRules,
         request: &Request,
-        routed: Option<&Routed>,
+        routed: Option<&RouteMatch>,
         role: Option<&str>,
-        counting: Counting,
-    ) -> Option<Counted> {
+        counting: CountMode,
+    ) -> Option<RateDecision> {
         let mount = routed.map_or("", |routed| &routed.mount.path);
-        let fitting = all.rules.iter().filter_map(|found| Some((found.1.fits(&request.path, mount, role)?, found)));
+        let fitting =
+            all.rules.iter().filter_map(|found| Some((found.1.match_level(&request.path, mount, role)?, found)));
         let (_, (revision, rule)) = fitting.max_by_key(|(fit, _)| *fit)?;
-        let allowance = self.rates.take(*revision, rule, &request.client.address, self.runtime.clock.boot(), counting);
+        let allowance =
+            self.rates.consume(*revision, rule, &request.client.address, self.runtime.clock.boot(), counting);
         let mut headers = allowance.headers();
         if !all.common.headers {
             headers.retain(|(name, _)| *name == "Retry-After");
         }
         if allowance.allowed {
-            return Some(Counted::Allowed(headers));
+            return Some(RateDecision::Allowed(headers));
         }
         let message = format!("request path {:?}: rate limit quota exceeded", request.path);
-        Some(Counted::Refused { error: Error::TooMany { message, headers }, audited: all.common.audited })
+        Some(RateDecision::Refused { error: Error::TooMany { message, headers }, audited: all.common.audited })
     }
 
     /// Returns the role that a login request names.
-    async fn role_of_login(&self, txn: &mut BarrierTxn, request: &Request, routed: &Routed) -> Result<Option<String>> {
+    async fn role_of_login(
+        &self,
+        txn: &mut BarrierTxn,
+        request: &Request,
+        routed: &RouteMatch,
+    ) -> Result<Option<String>> {
         let mount = &routed.mount;
         let Some(backend) = self.mounts.backend(mount) else { return Ok(None) };
-        let kept = self.mounts.kept(mount);
+        let kept = self.mounts.mount_cache(mount);
         let mut view = MountView::new(txn, mount.namespace, &mount.uuid);
-        backend.role_of_login(self.mounts.call(request, mount, &routed.rest, &mut view, &kept)).await
+        backend.role_of_login(self.mounts.call_context(request, mount, &routed.rest, &mut view, &kept)).await
     }
 }
 
@@ -369,24 +384,27 @@ mod tests {
 
     #[test]
     fn the_closest_rule_applies() {
-        let fit = |path: &str, role: &str| rule(path, role).fits("auth/a/login", "auth/a/", Some("web"));
+        let fit = |path: &str, role: &str| rule(path, role).match_level("auth/a/login", "auth/a/", Some("web"));
         let order =
             [fit("", ""), fit("auth/a", ""), fit("auth/a/*", ""), fit("auth/a/l*", ""), fit("auth/a/login", "")];
         assert!(order.iter().all(Option::is_some) && order.is_sorted());
-        assert_eq!((fit("auth/a/", "web"), fit("auth/a", "other"), fit("auth/b", "")), (Some(Fit::Role), None, None));
-        assert_eq!(fit("auth/a", "Web"), Some(Fit::Role));
+        assert_eq!(
+            (fit("auth/a/", "web"), fit("auth/a", "other"), fit("auth/b", "")),
+            (Some(MatchLevel::Role), None, None)
+        );
+        assert_eq!(fit("auth/a", "Web"), Some(MatchLevel::Role));
     }
 
     #[test]
     fn requests_of_each_client_are_limited() {
-        let (rates, rule) = (Rates::default(), rule("", ""));
+        let (rates, rule) = (RateCounters::default(), rule("", ""));
         let take = |client: &str, at: u64| {
-            rates.take(1, &rule, &client.into(), Duration::from_millis(at), Counting::Always).allowed
+            rates.consume(1, &rule, &client.into(), Duration::from_millis(at), CountMode::Always).allowed
         };
         assert_eq!([take("a", 0), take("a", 1), take("a", 2), take("b", 2)], [true, true, false, true]);
         assert!(take("a", 1000));
         let blocking = RateLimit { block_interval: Duration::from_secs(9), ..rule.clone() };
-        let take = |at: u64| rates.take(2, &blocking, &"a".into(), Duration::from_millis(at), Counting::Always);
+        let take = |at: u64| rates.consume(2, &blocking, &"a".into(), Duration::from_millis(at), CountMode::Always);
         assert_eq!([take(0), take(0), take(0), take(8999)].map(|one| one.allowed), [true, true, false, false]);
         assert_eq!(take(8999).headers().last(), Some(&("Retry-After", "1".to_string())));
         assert!(take(9000).allowed);
@@ -396,9 +414,9 @@ mod tests {
     fn golden_bytes() {
         let rule = RateLimit { name: "n".into(), inheritable: true, ..rule("p", "r") };
         codec::assert_stored_as(&rule, "01016e0170017200000000000000400100000001");
-        let common = Common { exempt_paths: vec!["p".into()], headers: true, audited: false };
+        let common = QuotaConfig { exempt_paths: vec!["p".into()], headers: true, audited: false };
         codec::assert_stored_as(&common, "010101700100");
-        let common = Common { exempt_paths: vec!["p".into(), "/q".into()], ..common };
+        let common = QuotaConfig { exempt_paths: vec!["p".into(), "/q".into()], ..common };
         assert_eq!(["p", "q", "r"].map(|path| common.exempts(path)), [true, true, false]);
     }
 }

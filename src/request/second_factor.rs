@@ -15,9 +15,9 @@ use crate::identity::Entity;
 use crate::logical::{Auth, Error, Request, Response, Result};
 use crate::mounts::table::Mount;
 use crate::mounts::view::MountView;
-use crate::request::lockout::Rules;
+use crate::request::lockout::LockoutPolicy;
 use crate::runtime::UnixTime;
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 
 /// Time limit for the second factor.
 const PATIENCE: Duration = Duration::from_secs(300);
@@ -30,7 +30,7 @@ const SWEPT: usize = 10;
 
 /// A login that waits for its second factor.
 #[derive(Serialize, Deserialize)]
-struct Waiting {
+struct PendingLogin {
     /// UUID of the auth mount.
     mount: [u8; 16],
     path: String,
@@ -41,23 +41,23 @@ struct Waiting {
     wanted: BTreeMap<String, Vec<String>>,
 }
 
-fn ends_key(until: UnixTime, id: &str) -> String {
+fn expiry_index_key(until: UnixTime, id: &str) -> String {
     format!("{ENDS}{:012}.{id}", until.seconds())
 }
 
 impl Core {
     /// Returns the mount that stores the data of second factors.
-    async fn identity_mount(&self, unsealed: &Unsealed) -> Result<std::sync::Arc<Mount>> {
+    async fn identity_mount(&self, unsealed: &UnsealedKeys) -> Result<std::sync::Arc<Mount>> {
         let router = self.mounts.table(unsealed).await?;
-        let found = router.at("identity/").map(|found| std::sync::Arc::clone(&found.record));
+        let found = router.by_path("identity/").map(|found| std::sync::Arc::clone(&found.record));
         found.ok_or_else(|| Error::Internal("there is no identity mount".into()))
     }
 
     /// Returns a response that asks for the second factor, or `None` if the login requires none or the request contains
     /// it.
-    pub(crate) async fn second_factor(
+    pub(crate) async fn require_second_factor(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         mount: &Mount,
         request: &Request,
@@ -68,7 +68,7 @@ impl Core {
         let all: Option<BTreeMap<String, Enforcement>> =
             record::get(&mut MountView::new(txn, identity.namespace, &identity.uuid), ENFORCEMENTS).await?;
         let Some(all) = all.filter(|all| !all.is_empty()) else { return Ok(None) };
-        let groups = self.access.entities.groups_of_new(txn, entity).await?;
+        let groups = self.access.entities.groups_in_txn(txn, entity).await?;
         let holds = |one: &Enforcement| {
             one.auth_method_accessors.contains(&mount.accessor)
                 || one.auth_method_types.contains(&mount.kind)
@@ -82,7 +82,7 @@ impl Core {
         }
         let mut data = MountView::new(txn, identity.namespace, &identity.uuid);
         if let Some(given) = request.headers.get("x-vault-mfa") {
-            let given = of_header(given);
+            let given = parse_mfa_header(given);
             return self.check_factors(&mut data, &entity.id, &wanted, &given).await.map(|()| None);
         }
         let now = self.runtime.clock.now();
@@ -98,17 +98,17 @@ impl Core {
         for (name, methods) in &wanted {
             let mut any = Vec::new();
             for method in methods {
-                let known: Option<Method> = record::get(&mut data, &format!("{METHODS}{method}")).await?;
+                let known: Option<MfaMethod> = record::get(&mut data, &format!("{METHODS}{method}")).await?;
                 let name = known.map(|known| known.name).unwrap_or_default();
                 any.push(json!({ "type": "totp", "id": method, "uses_passcode": true, "name": name }));
             }
             constraints.insert(name.clone(), json!({ "any": any }));
         }
         let (path, login, entity) = (request.path.clone(), login.clone(), entity.id.clone());
-        let waiting = Waiting { mount: mount.uuid, path, entity, login, until, wanted };
+        let waiting = PendingLogin { mount: mount.uuid, path, entity, login, until, wanted };
         record::put(&mut data, &format!("{WAITING}{id}"), &waiting);
-        data.put(&ends_key(until, &id), b"");
-        let mfa_requirement = Some(requirement(&id, constraints));
+        data.put(&expiry_index_key(until, &id), b"");
+        let mfa_requirement = Some(requirement_to_json(&id, constraints));
         let auth = Auth { token_type: "default", mfa_requirement, ..Auth::default() };
         let text = "A login request was issued that is subject to MFA validation. Please make sure to validate the login by \
                     sending another request to sys/mfa/validate endpoint.";
@@ -118,26 +118,26 @@ impl Core {
     /// Serves `sys/mfa/validate`: checks the second factor and creates the token of the login.
     pub(crate) async fn finish_login(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         request: &Request,
     ) -> Result<Response> {
         let id = request.text("mfa_request_id")?.filter(|id| !id.is_empty());
         let id = id.ok_or_else(|| Error::invalid("missing mfa_request_id"))?;
-        let given = of_payload(request)?;
+        let given = parse_mfa_payload(request)?;
         let identity = self.identity_mount(unsealed).await?;
         let mut data = MountView::new(txn, identity.namespace, &identity.uuid);
         let place = format!("{WAITING}{id}");
-        let waiting: Option<Waiting> = record::get(&mut data, &place).await?;
+        let waiting: Option<PendingLogin> = record::get(&mut data, &place).await?;
         let waiting = waiting.filter(|waiting| waiting.until > self.runtime.clock.now());
         let waiting = waiting.ok_or_else(|| Error::invalid("invalid request ID"))?;
         self.check_factors(&mut data, &waiting.entity, &waiting.wanted, &given).await?;
         // The commit that creates the token also deletes the login, so that a login gives only one token.
         data.delete(&place);
-        data.delete(&ends_key(waiting.until, &id));
-        let mount = self.mounts.mount_of(unsealed, &waiting.mount).await?.filter(|mount| !mount.disabling);
+        data.delete(&expiry_index_key(waiting.until, &id));
+        let mount = self.mounts.mount_by_uuid(unsealed, &waiting.mount).await?.filter(|mount| !mount.disabling);
         let mount = mount.ok_or_else(|| Error::invalid("the auth method of this login was disabled"))?;
-        self.token_of_login(unsealed, txn, &mount, request, &waiting.path, waiting.login).await
+        self.create_login_token(unsealed, txn, &mount, request, &waiting.path, waiting.login).await
     }
 
     /// Checks that the codes satisfy all enforcements. Each code is accepted only once.
@@ -156,7 +156,7 @@ impl Core {
                     reason.clear();
                     break;
                 }
-                let method: Option<Method> = record::get(data, &format!("{METHODS}{id}")).await?;
+                let method: Option<MfaMethod> = record::get(data, &format!("{METHODS}{id}")).await?;
                 let Some(method) = method else { continue };
                 let Some(code) = given.get(id).or_else(|| given.get(&method.name)) else { continue };
                 match self.check_code(data, entity, id, &method, code).await? {
@@ -180,7 +180,7 @@ impl Core {
         data: &mut MountView<'_>,
         entity: &str,
         id: &str,
-        method: &Method,
+        method: &MfaMethod,
         code: &str,
     ) -> Result<Result<(), String>> {
         let place = secret_key(id, entity);
@@ -188,19 +188,19 @@ impl Core {
             return Ok(Err("MFA secret for method not present for entity".into()));
         };
         let (now, boot) = (self.runtime.clock.now(), self.runtime.clock.boot());
-        let rules = Rules::new(method.max_validation_attempts);
+        let rules = LockoutPolicy::new(method.max_validation_attempts);
         if self.limits.lockouts.is_locked(id, entity, boot) {
             return Ok(Err("too many wrong codes: try again later".into()));
         }
-        let Some(step) = key.matching(code.trim(), now) else {
-            self.limits.lockouts.fail(id, entity, &rules, boot);
+        let Some(step) = key.find_matching_step(code.trim(), now) else {
+            self.limits.lockouts.record_failure(id, entity, &rules, boot);
             return Ok(Err("failed to validate TOTP passcode".into()));
         };
         if key.used.contains(&step) {
             return Ok(Err("code already used; new code is available in the next time period".into()));
         }
-        self.limits.lockouts.forget(id, entity);
-        let oldest = key.step(now).saturating_sub(key.skew);
+        self.limits.lockouts.clear(id, entity);
+        let oldest = key.time_step(now).saturating_sub(key.skew);
         key.used.retain(|used| *used >= oldest);
         key.used.push(step);
         record::put(data, &place, &key);
@@ -209,23 +209,23 @@ impl Core {
 }
 
 /// Parses the header: `METHOD:CODE` or `METHOD:passcode=CODE`, separated by commas.
-fn of_header(text: &str) -> BTreeMap<String, String> {
+fn parse_mfa_header(text: &str) -> BTreeMap<String, String> {
     let pairs = text.split(',').filter_map(|one| one.trim().split_once(':'));
-    pairs.map(|(method, code)| (method.to_string(), bare_code(code))).collect()
+    pairs.map(|(method, code)| (method.to_string(), strip_passcode_prefix(code))).collect()
 }
 
-fn bare_code(text: &str) -> String {
+fn strip_passcode_prefix(text: &str) -> String {
     text.trim().strip_prefix("passcode=").unwrap_or(text.trim()).to_string()
 }
 
 /// Returns the codes in the body, by the id or name of their method.
-fn of_payload(request: &Request) -> Result<BTreeMap<String, String>> {
+fn parse_mfa_payload(request: &Request) -> Result<BTreeMap<String, String>> {
     let unfit = || Error::field("mfa_payload", "expected an object with a code for each method");
     let Some(Value::Object(given)) = request.data.get("mfa_payload") else { return Err(unfit()) };
     let code = |value: &Value| match value {
-        Value::String(code) => Some(bare_code(code)),
+        Value::String(code) => Some(strip_passcode_prefix(code)),
         Value::Number(code) => Some(code.to_string()),
-        Value::Array(codes) => codes.first().map(|code| bare_code(code.as_str().unwrap_or_default())),
+        Value::Array(codes) => codes.first().map(|code| strip_passcode_prefix(code.as_str().unwrap_or_default())),
         _ => None,
     };
     given.iter().map(|(method, value)| Ok((method.clone(), code(value).ok_or_else(unfit)?))).collect()
@@ -239,7 +239,7 @@ pub(crate) const ENFORCEMENTS: &str = "mfa/enforcements";
 /// Settings of an MFA method, which define its codes.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct Method {
+pub(crate) struct MfaMethod {
     pub(crate) name: String,
     pub(crate) issuer: String,
     pub(crate) period: u64,
@@ -251,9 +251,9 @@ pub(crate) struct Method {
     pub(crate) max_validation_attempts: u64,
 }
 
-impl Default for Method {
-    fn default() -> Method {
-        Method {
+impl Default for MfaMethod {
+    fn default() -> MfaMethod {
+        MfaMethod {
             name: String::new(),
             issuer: String::new(),
             period: 30,
@@ -267,8 +267,8 @@ impl Default for Method {
     }
 }
 
-impl Method {
-    pub(crate) fn shown(&self, id: &str) -> Value {
+impl MfaMethod {
+    pub(crate) fn to_json(&self, id: &str) -> Value {
         json!({
             "algorithm": self.algorithm,
             "digits": self.digits,
@@ -301,7 +301,7 @@ pub(crate) struct Enforcement {
 }
 
 impl Enforcement {
-    pub(crate) fn lists(&mut self) -> [(&'static str, &mut Vec<String>); 5] {
+    pub(crate) fn list_fields_mut(&mut self) -> [(&'static str, &mut Vec<String>); 5] {
         [
             ("mfa_method_ids", &mut self.mfa_method_ids),
             ("auth_method_accessors", &mut self.auth_method_accessors),
@@ -311,9 +311,9 @@ impl Enforcement {
         ]
     }
 
-    pub(crate) fn shown(&mut self, name: &str) -> Value {
+    pub(crate) fn build_json(&mut self, name: &str) -> Value {
         let mut shown = json!({ "id": self.id, "name": name, "namespace_id": "root", "namespace_path": "" });
-        for (field, list) in self.lists() {
+        for (field, list) in self.list_fields_mut() {
             shown[field] = json!(list);
         }
         shown
@@ -326,6 +326,6 @@ pub(crate) fn secret_key(method: &str, entity: &str) -> String {
 }
 
 /// Returns the part of the response that lists the required second factors.
-pub(crate) fn requirement(request: &str, constraints: Map<String, Value>) -> Value {
+pub(crate) fn requirement_to_json(request: &str, constraints: Map<String, Value>) -> Value {
     json!({ "mfa_request_id": request, "mfa_constraints": constraints })
 }

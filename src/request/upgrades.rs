@@ -5,11 +5,11 @@ use std::time::Duration;
 use crate::core::Core;
 use crate::limits;
 use crate::logical::{Error, Result};
-use crate::mounts::table::Class;
-use crate::state::Unsealed;
+use crate::mounts::table::MountClass;
+use crate::state::UnsealedKeys;
 
 /// Returns the error for a mount that is being upgraded (400).
-pub(crate) fn unavailable() -> Error {
+pub(crate) fn upgrading_error() -> Error {
     Error::invalid(
         "Upgrading from non-versioned to versioned data. This backend will be unavailable for a brief period and will \
          resume service shortly.",
@@ -21,17 +21,17 @@ const WAIT: Duration = Duration::from_secs(2);
 
 /// Starts requested upgrades, and waits up to [`WAIT`] for their end. Until then the mounts serve no requests, but
 /// scripts send their next command at once.
-pub(crate) async fn await_upgrades(core: &Core, unsealed: &Unsealed) {
+pub(crate) async fn await_upgrades(core: &Core, unsealed: &UnsealedKeys) {
     let done = async {
         while is_upgrading(core, unsealed).await.unwrap_or(false) {
-            core.node.work_came.notify_one();
+            core.node.work_signal.notify_one();
             tokio::time::sleep(limits::ACTIVE_POLL).await;
         }
     };
     let _ = tokio::time::timeout(WAIT, done).await;
 }
 
-async fn is_upgrading(core: &Core, unsealed: &Unsealed) -> Result<bool> {
+async fn is_upgrading(core: &Core, unsealed: &UnsealedKeys) -> Result<bool> {
     let router = core.mounts.table(unsealed).await?;
-    Ok(router.all(Class::Secret).any(|found| found.record.upgrading))
+    Ok(router.all(MountClass::Secret).any(|found| found.record.upgrading))
 }

@@ -16,7 +16,7 @@ use crate::mounts::table::Mount;
 use crate::mounts::view::MountView;
 use crate::request::authorize::Caller;
 use crate::secret::Secret;
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 use crate::telemetry::render::{OPENMETRICS_TYPE, PROMETHEUS_TYPE};
 use crate::token::{self, Entry, Hash};
 use crate::token_store;
@@ -34,15 +34,15 @@ const CONTENT_TYPE: &str = "content_type";
 const JSON: &str = "application/json";
 
 /// A wrapped response.
-struct Wrapped {
+struct WrappedResponse {
     body: String,
     status: u16,
     content_type: String,
 }
 
-impl Wrapped {
+impl WrappedResponse {
     /// Returns the response as it would be sent, or `None` if it has no data.
-    fn of(response: &Response, request_id: &str) -> Option<Wrapped> {
+    fn from_response(response: &Response, request_id: &str) -> Option<WrappedResponse> {
         let (body, status, content_type) = match &response.raw {
             Some(raw) => (Cow::Borrowed(&raw.body[..]), raw.status, raw.content_type),
             None if response.data.is_none() && response.auth.is_none() => return None,
@@ -56,7 +56,7 @@ impl Wrapped {
             }
         };
         let body = String::from_utf8_lossy(&body).trim_end().to_string();
-        Some(Wrapped { body, status, content_type: content_type.to_string() })
+        Some(WrappedResponse { body, status, content_type: content_type.to_string() })
     }
 
     fn to_record(&self) -> Value {
@@ -70,9 +70,9 @@ impl Wrapped {
         record
     }
 
-    fn from_record(record: &Value) -> Option<Wrapped> {
+    fn from_record(record: &Value) -> Option<WrappedResponse> {
         let status = record[STATUS].as_u64().and_then(|status| u16::try_from(status).ok());
-        Some(Wrapped {
+        Some(WrappedResponse {
             body: record[RECORD].as_str()?.to_string(),
             status: status.unwrap_or(200),
             content_type: record[CONTENT_TYPE].as_str().unwrap_or(JSON).to_string(),
@@ -83,7 +83,7 @@ impl Wrapped {
     fn into_response(self) -> Response {
         let known = [JSON, PROMETHEUS_TYPE, OPENMETRICS_TYPE];
         let content_type = known.into_iter().find(|known| *known == self.content_type).unwrap_or(JSON);
-        let raw = crate::logical::Raw { content_type, body: self.body.into(), status: self.status };
+        let raw = crate::logical::RawBody { content_type, body: self.body.into(), status: self.status };
         Response { raw: Some(raw), ..Response::default() }
     }
 }
@@ -94,10 +94,10 @@ pub(crate) fn invalid_token() -> Error {
 }
 
 /// Returns the error for an unwrap request with an invalid token.
-pub(crate) fn not_opened(request: &Request) -> Error {
-    match (&request.token, named(request)) {
+pub(crate) fn unwrap_error(request: &Request) -> Error {
+    match (&request.token, token_in_body(request)) {
         // The caller's own token is invalid, not the wrapping token.
-        (Some(token), Some(id)) if !token.same(id.as_bytes()) => Error::no_token(),
+        (Some(token), Some(id)) if !token.constant_time_eq(id.as_bytes()) => Error::no_token(),
         (Some(_), _) => invalid_token(),
         (None, Some(_)) => Error::denied(),
         (None, None) => Error::Forbidden("error validating wrapping token: token is empty".into()),
@@ -105,18 +105,19 @@ pub(crate) fn not_opened(request: &Request) -> Error {
 }
 
 /// Returns the wrapping token in the body, if there is one.
-fn named(request: &Request) -> Option<&str> {
+fn token_in_body(request: &Request) -> Option<&str> {
     request.data.get("token").and_then(Value::as_str).filter(|id| !id.is_empty())
 }
 
 /// Returns whether an unwrap or rewrap ends the caller's own token. Then no separate use of the token is counted.
-pub(crate) fn ends_own_token(caller: &Caller, request: &Request) -> bool {
-    let presented = |id: &str| request.token.as_ref().is_some_and(|token| token.same(id.as_bytes()));
-    caller.entry.wraps.is_some() && named(request).is_none_or(|id| caller.id.same(id.as_bytes()) || presented(id))
+pub(crate) fn consumes_caller_token(caller: &Caller, request: &Request) -> bool {
+    let presented = |id: &str| request.token.as_ref().is_some_and(|token| token.constant_time_eq(id.as_bytes()));
+    caller.entry.wraps.is_some()
+        && token_in_body(request).is_none_or(|id| caller.id.constant_time_eq(id.as_bytes()) || presented(id))
 }
 
 /// Returns the caller's token of an unwrap or rewrap. It may be a JWT.
-pub(crate) fn presented(salt: &token::Salt, request: &Request) -> Option<Secret> {
+pub(crate) fn caller_token(salt: &token::Salt, request: &Request) -> Option<Secret> {
     let given = request.token.as_ref()?;
     let opaque = token::jwt::decode(salt, given.danger_expose_text()).map(|id| Secret::new(id.into_bytes()));
     Some(opaque.unwrap_or_else(|| given.clone()))
@@ -124,29 +125,29 @@ pub(crate) fn presented(salt: &token::Salt, request: &Request) -> Option<Secret>
 
 impl Core {
     /// Wraps the response if the request asks for it and the response has data.
-    pub(crate) async fn wrap_if_asked(
+    pub(crate) async fn wrap_if_requested(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         request: &Request,
         response: Response,
     ) -> Result<Response> {
-        let Some(ttl) = request.wraps_for() else { return Ok(response) };
+        let Some(ttl) = request.requested_wrap_ttl() else { return Ok(response) };
         // Help is never wrapped, because it contains no secrets. A streamed response cannot be stored.
         if response.wrap_info.is_some() || response.rest.is_some() || request.operation == Operation::Help {
             return Ok(response);
         }
         let ttl = ttl.min(self.settings.max_lease_ttl);
         let response = Response { flat: false, ..response };
-        let Some(wrapped) = Wrapped::of(&response, &request.id) else { return Ok(response) };
+        let Some(wrapped) = WrappedResponse::from_response(&response, &request.id) else { return Ok(response) };
         let mut info = Box::pin(self.wrap(unsealed, txn, &request.path, ttl, &wrapped)).await?;
         info.wrapped_accessor = response.auth.as_ref().map(|auth| auth.accessor.clone()).or(response.accessor);
-        self.reshape(unsealed, request, &mut info);
+        self.apply_wrap_format(unsealed, request, &mut info);
         Ok(Response { wrap_info: Some(info), warnings: response.warnings, ..Response::default() })
     }
 
     /// Turns the wrapping token into a JWT if the request asks for that.
-    fn reshape(&self, unsealed: &Unsealed, request: &Request, info: &mut WrapInfo) {
+    fn apply_wrap_format(&self, unsealed: &UnsealedKeys, request: &Request, info: &mut WrapInfo) {
         if request.headers.get("x-vault-wrap-format").is_some_and(|format| format.eq_ignore_ascii_case("jwt")) {
             let claims = token::jwt::Claims {
                 address: &self.settings.node.api_addr,
@@ -161,18 +162,18 @@ impl Core {
     /// Creates a wrapping token and stores the response in its cubbyhole.
     async fn wrap(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         path: &str,
         ttl: Duration,
-        wrapped: &Wrapped,
+        wrapped: &WrappedResponse,
     ) -> Result<WrapInfo> {
         let now = self.runtime.clock.now();
         let entropy = &self.runtime.entropy;
-        let (id, accessor) = (token::id::service(entropy), token::id::accessor(entropy));
+        let (id, accessor) = (token::id::new_service_id(entropy), token::id::new_accessor(entropy));
         let hash = unsealed.secrets.salt.hash(&id);
         // Lists of leases and lookups of the wrapping token show its path.
-        let stored_path = crate::telemetry::log::without_token_in_path(path.to_string());
+        let stored_path = crate::telemetry::log::redact_token_in_path(path.to_string());
         let entry = Entry {
             accessor: accessor.clone(),
             policies: vec![POLICY.to_string()],
@@ -202,16 +203,16 @@ impl Core {
         })
     }
 
-    async fn cubbyhole_mount(&self, unsealed: &Unsealed) -> Result<std::sync::Arc<Mount>> {
+    async fn cubbyhole_mount(&self, unsealed: &UnsealedKeys) -> Result<std::sync::Arc<Mount>> {
         let router = self.mounts.table(unsealed).await?;
-        let found = router.at("cubbyhole/").ok_or_else(|| Error::Internal("there is no cubbyhole".into()))?;
+        let found = router.by_path("cubbyhole/").ok_or_else(|| Error::Internal("there is no cubbyhole".into()))?;
         Ok(std::sync::Arc::clone(&found.record))
     }
 
     /// Returns the wrapping token from the body of a request, or else the caller's own token.
     pub(crate) async fn wrapping_token(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         request: &Request,
     ) -> Result<(Hash, Entry)> {
@@ -231,16 +232,16 @@ impl Core {
     /// it.
     pub(crate) async fn unwrap(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         request: &Request,
     ) -> Result<Response> {
         let (hash, entry) = self.wrapping_token(unsealed, txn, request).await?;
-        let wrapped = self.take_wrapped(unsealed, txn, &hash, &entry).await?;
-        if let Some(ttl) = request.wraps_for() {
+        let wrapped = self.take_wrapped_response(unsealed, txn, &hash, &entry).await?;
+        if let Some(ttl) = request.requested_wrap_ttl() {
             let ttl = ttl.min(self.settings.max_lease_ttl);
             let mut info = Box::pin(self.wrap(unsealed, txn, &request.path, ttl, &wrapped)).await?;
-            self.reshape(unsealed, request, &mut info);
+            self.apply_wrap_format(unsealed, request, &mut info);
             return Ok(Response { wrap_info: Some(info), ..Response::default() });
         }
         Ok(wrapped.into_response())
@@ -249,33 +250,33 @@ impl Core {
     /// Moves the response to a new wrapping token with the same time to live.
     pub(crate) async fn rewrap(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         request: &Request,
     ) -> Result<Response> {
         let (hash, entry) = self.wrapping_token(unsealed, txn, request).await?;
-        let wrapped = self.take_wrapped(unsealed, txn, &hash, &entry).await?;
+        let wrapped = self.take_wrapped_response(unsealed, txn, &hash, &entry).await?;
         let path = entry.wraps.clone().unwrap_or_default();
         let info = self.wrap(unsealed, txn, &path, entry.creation_ttl, &wrapped).await?;
         Ok(Response { wrap_info: Some(info), ..Response::default() })
     }
 
-    async fn take_wrapped(
+    async fn take_wrapped_response(
         &self,
-        unsealed: &Unsealed,
+        unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
         hash: &Hash,
         entry: &Entry,
-    ) -> Result<Wrapped> {
+    ) -> Result<WrappedResponse> {
         let mount = self.cubbyhole_mount(unsealed).await?;
         let name = format!("{}{RECORD}", engine::prefix(hash));
         let mut cubbyhole = MountView::new(txn, mount.namespace, &mount.uuid);
         let object = engine::decode(&cubbyhole.get(&name).await?.ok_or_else(invalid_token)?)?;
-        let wrapped = Wrapped::from_record(&object).ok_or_else(invalid_token)?;
+        let wrapped = WrappedResponse::from_record(&object).ok_or_else(invalid_token)?;
         cubbyhole.delete(&name);
         token_store::remove_record(txn, &unsealed.secrets.salt, hash, entry);
         if crate::runtime::failpoint::mutant("unwrap-twice") {
-            txn.below().forget_reads();
+            txn.raw_txn().forget_reads();
         }
         Ok(wrapped)
     }

@@ -12,7 +12,7 @@ use tokio::signal::unix::{self, SignalKind};
 pub struct Child {
     process: std::process::Child,
     /// Whether the program has its own process group, which then gets its signals.
-    is_apart: bool,
+    is_detached: bool,
     signals: unix::Signal,
     ended: bool,
 }
@@ -33,14 +33,14 @@ impl Child {
         if is_apart {
             command.stdin(Stdio::null()).process_group(0);
         }
-        Ok(Child { process: command.spawn()?, is_apart, signals, ended: false })
+        Ok(Child { process: command.spawn()?, is_detached: is_apart, signals, ended: false })
     }
 
     /// Waits until the program has ended. Returns its exit code in the form that shells use.
     ///
     /// # Errors
     /// If the system does not report it.
-    pub async fn ended(&mut self) -> io::Result<u8> {
+    pub async fn wait(&mut self) -> io::Result<u8> {
         loop {
             if let Some(status) = self.process.try_wait()? {
                 self.ended = true;
@@ -69,7 +69,7 @@ impl Child {
         };
         let process = i32::try_from(self.process.id()).ok().and_then(Pid::from_raw);
         match process.filter(|_| !self.ended) {
-            Some(process) if self.is_apart => Ok(rustix::process::kill_process_group(process, signal)?),
+            Some(process) if self.is_detached => Ok(rustix::process::kill_process_group(process, signal)?),
             Some(process) => Ok(rustix::process::kill_process(process, signal)?),
             None => Err(io::ErrorKind::NotFound.into()),
         }

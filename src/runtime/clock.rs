@@ -33,20 +33,20 @@ impl UnixTime {
 
     /// Formats the time as RFC 3339 in UTC with microseconds, the highest precision of syslog (RFC 5424).
     pub fn rfc3339_micros(self) -> String {
-        self.shown("%Y-%m-%dT%H:%M:%S%.6fZ")
+        self.format_with("%Y-%m-%dT%H:%M:%S%.6fZ")
     }
 
     /// Formats the time for syslog (RFC 3164), in UTC: `Mar  3 10:15:30`.
     pub fn syslog(self) -> String {
-        self.shown("%b %e %H:%M:%S")
+        self.format_with("%b %e %H:%M:%S")
     }
 
     /// Formats the time for file names, which then sort by time: `20260323-101530123`, in UTC.
     pub fn file_stamp(self) -> String {
-        self.shown("%Y%m%d-%H%M%S%.3f").replace('.', "")
+        self.format_with("%Y%m%d-%H%M%S%.3f").replace('.', "")
     }
 
-    fn shown(self, format: &str) -> String {
+    fn format_with(self, format: &str) -> String {
         let timestamp = jiff::Timestamp::from_nanosecond(i128::from(self.0)).unwrap_or_default();
         timestamp.strftime(format).to_string()
     }

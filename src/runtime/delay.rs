@@ -8,7 +8,7 @@ pub use simulated::{DelaySource, delay, hold_point, install, misses_cache};
 
 /// The thing that a task waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Wait {
+pub enum DelayPoint {
     /// A read of the state.
     Read,
     /// A record that was read for a view, before it is cached.
@@ -29,7 +29,7 @@ pub enum Wait {
 /// Returns at once: only simulations delay tasks.
 #[cfg(not(feature = "mutants"))]
 #[inline(always)]
-pub fn delay(_wait: Wait) -> std::future::Ready<()> {
+pub fn delay(_wait: DelayPoint) -> std::future::Ready<()> {
     std::future::ready(())
 }
 
@@ -53,12 +53,12 @@ mod simulated {
 
     use futures_util::future::BoxFuture;
 
-    use super::Wait;
+    use super::DelayPoint;
 
     /// Decides on the delays of all nodes of a simulation.
     pub trait DelaySource {
         /// Returns the delay of the present task, if it gets one.
-        fn delay(&self, wait: Wait) -> Option<BoxFuture<'static, ()>>;
+        fn delay(&self, wait: DelayPoint) -> Option<BoxFuture<'static, ()>>;
         /// Returns whether a cache has lost the record that the present task asks for.
         fn misses_cache(&self) -> bool;
         /// Returns a future that ends when the scenario releases the present task, if it is held at this point.
@@ -78,7 +78,7 @@ mod simulated {
 
     /// Waits as long as the simulation wants. Call this before and after the work, so that its result may be from any
     /// moment of the wait.
-    pub async fn delay(wait: Wait) {
+    pub async fn delay(wait: DelayPoint) {
         if let Some(delay) = SOURCE.with_borrow(|source| source.as_ref()?.delay(wait)) {
             delay.await;
         }

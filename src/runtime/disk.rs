@@ -16,7 +16,7 @@ use super::Entropy;
 
 /// Options for [`Disk::open`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Open {
+pub struct FileOptions {
     /// Create the file if it is missing.
     pub create: bool,
     /// Fail if the file exists (with `create`).
@@ -30,20 +30,23 @@ pub struct Open {
     pub append: bool,
 }
 
-impl Open {
+impl FileOptions {
     /// Opens an existing file for reading only.
-    pub const READ: Open = Open { create: false, exclusive: false, truncate: false, read_only: true, append: false };
+    pub const READ: FileOptions =
+        FileOptions { create: false, exclusive: false, truncate: false, read_only: true, append: false };
     /// Opens a file for reading and writing, and creates it if it is missing.
-    pub const WRITE: Open = Open { create: true, exclusive: false, truncate: false, read_only: false, append: false };
+    pub const WRITE: FileOptions =
+        FileOptions { create: true, exclusive: false, truncate: false, read_only: false, append: false };
     /// Opens a file to append lines, and creates it if it is missing.
-    pub const APPEND: Open = Open { append: true, ..Open::WRITE };
+    pub const APPEND: FileOptions = FileOptions { append: true, ..FileOptions::WRITE };
     /// Creates a new file for reading and writing. It is an error if the file exists.
-    pub const NEW: Open = Open { create: true, exclusive: true, truncate: false, read_only: false, append: false };
+    pub const NEW: FileOptions =
+        FileOptions { create: true, exclusive: true, truncate: false, read_only: false, append: false };
 }
 
 /// Options for [`Disk::open_log`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct OpenLog {
+pub struct LogFileOptions {
     /// Permissions of the file. `None` keeps those of an existing file, and a new one gets 0600.
     pub mode: Option<u32>,
     /// Whether to follow a symbolic link in the last part of the path.
@@ -67,7 +70,7 @@ impl From<io::Error> for AppendError {
 
 /// An entry of a directory.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Entry {
+pub struct DirEntry {
     /// The last part of the path.
     pub name: String,
     pub is_dir: bool,
@@ -77,7 +80,7 @@ pub struct Entry {
 
 /// The operations that a disk must provide. Paths are absolute or relative to the process.
 pub trait DiskSource: Send + Sync + 'static {
-    fn open(&self, path: PathBuf, open: Open) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>>;
+    fn open(&self, path: PathBuf, open: FileOptions) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>>;
     /// Renames a file or directory. An existing file is replaced.
     fn rename(&self, from: PathBuf, to: PathBuf) -> BoxFuture<'static, io::Result<()>>;
     fn remove(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>>;
@@ -86,20 +89,20 @@ pub trait DiskSource: Send + Sync + 'static {
     /// Creates a directory and its missing parents, with mode 0700.
     fn create_dir_all(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>>;
     /// Returns the entries of a directory, sorted by name.
-    fn list(&self, path: PathBuf) -> BoxFuture<'static, io::Result<Vec<Entry>>>;
+    fn list(&self, path: PathBuf) -> BoxFuture<'static, io::Result<Vec<DirEntry>>>;
     /// Makes the names in a directory durable.
     fn sync_dir(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>>;
     /// Locks a file against other processes until the lock is dropped. Creates the file if it is missing. Returns
     /// `WouldBlock` if another process has locked it. A simulation has no other processes, so the default does
     /// nothing.
-    fn lock(&self, path: PathBuf) -> BoxFuture<'static, io::Result<Lock>> {
+    fn lock(&self, path: PathBuf) -> BoxFuture<'static, io::Result<FileLock>> {
         let _ = path;
-        Box::pin(async { Ok(Lock::new(())) })
+        Box::pin(async { Ok(FileLock::new(())) })
     }
     /// Opens a file to append lines, and creates it if it is missing. Work on it does not wait for work on other files.
-    fn open_log(&self, path: PathBuf, open: OpenLog) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>> {
+    fn open_log(&self, path: PathBuf, open: LogFileOptions) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>> {
         let _ = open;
-        self.open(path, Open::WRITE)
+        self.open(path, FileOptions::WRITE)
     }
     /// Returns the same disk for the files of audit logs. Returns `None` if a blocked file never delays work on other
     /// files.
@@ -115,14 +118,14 @@ pub trait DiskSource: Send + Sync + 'static {
 }
 
 /// A lock on a file, released when dropped.
-pub struct Lock {
+pub struct FileLock {
     _guard: Box<dyn Send + Sync>,
 }
 
-impl Lock {
+impl FileLock {
     /// Returns a lock that drops `guard` when it is released.
-    pub fn new(guard: impl Send + Sync + 'static) -> Lock {
-        Lock { _guard: Box::new(guard) }
+    pub fn new(guard: impl Send + Sync + 'static) -> FileLock {
+        FileLock { _guard: Box::new(guard) }
     }
 }
 
@@ -174,7 +177,7 @@ pub trait FileSource: Send + Sync + 'static {
     fn preallocate(&self, len: u64) -> BoxFuture<'static, io::Result<()>>;
 }
 
-/// Number of bytes that [`File::pieces`] reads at once.
+/// Number of bytes that [`File::into_stream`] reads at once.
 const PIECE: usize = 1 << 20;
 
 /// An open file.
@@ -192,7 +195,7 @@ impl File {
     }
 
     /// Returns the content of the file in parts, as it is when each part is read.
-    pub fn pieces(self) -> impl Stream<Item = io::Result<Bytes>> + Send + Unpin + 'static {
+    pub fn into_stream(self) -> impl Stream<Item = io::Result<Bytes>> + Send + Unpin + 'static {
         Box::pin(stream::try_unfold((self, 0), |(file, offset)| async move {
             let left = usize::try_from(file.size().await?.saturating_sub(offset)).unwrap_or(usize::MAX);
             if left == 0 {
@@ -214,7 +217,7 @@ impl File {
         self.0.read_to_end().await
     }
 
-    /// Writes all bytes at the end of a file that was opened for that ([`Open::append`]).
+    /// Writes all bytes at the end of a file that was opened for that ([`FileOptions::append`]).
     pub async fn append(&self, bytes: Bytes) -> io::Result<()> {
         self.0.append(bytes).await
     }
@@ -261,7 +264,7 @@ impl Disk {
         Disk(Arc::new(source))
     }
 
-    pub async fn open(&self, path: &Path, open: Open) -> io::Result<File> {
+    pub async fn open(&self, path: &Path, open: FileOptions) -> io::Result<File> {
         Ok(File::new(self.0.open(path.to_path_buf(), open).await?))
     }
 
@@ -269,7 +272,7 @@ impl Disk {
     ///
     /// # Errors
     /// `InvalidInput` if the path is not a file.
-    pub async fn open_log(&self, path: &Path, open: OpenLog) -> io::Result<File> {
+    pub async fn open_log(&self, path: &Path, open: LogFileOptions) -> io::Result<File> {
         Ok(File::new(self.0.open_log(path.to_path_buf(), open).await?))
     }
 
@@ -281,7 +284,7 @@ impl Disk {
 
     /// Reads a whole file.
     pub async fn read(&self, path: &Path) -> io::Result<Bytes> {
-        let file = self.open(path, Open::READ).await?;
+        let file = self.open(path, FileOptions::READ).await?;
         match file.size().await? {
             0 => file.read_to_end().await,
             len => file.read_at(0, usize::try_from(len).map_err(io::Error::other)?).await,
@@ -300,15 +303,15 @@ impl Disk {
     /// Replaces a file atomically and durably: writes a temporary file, syncs it, renames it, and syncs the
     /// directory. After a crash the file contains either the old bytes or the new ones.
     pub async fn replace(&self, path: &Path, bytes: Bytes) -> io::Result<()> {
-        self.replace_by(path, ".new", bytes).await
+        self.replace_via_temp(path, ".new", bytes).await
     }
 
     /// Like [`Disk::replace`], for a file that other processes may replace at the same time.
     pub async fn replace_shared(&self, path: &Path, bytes: Bytes, entropy: &Entropy) -> io::Result<()> {
-        self.replace_by(path, &format!(".{}", entropy.uuid()), bytes).await
+        self.replace_via_temp(path, &format!(".{}", entropy.uuid()), bytes).await
     }
 
-    async fn replace_by(&self, path: &Path, suffix: &str, bytes: Bytes) -> io::Result<()> {
+    async fn replace_via_temp(&self, path: &Path, suffix: &str, bytes: Bytes) -> io::Result<()> {
         let directory = match path.parent().ok_or_else(|| io::Error::other("a file without a directory"))? {
             here if here.as_os_str().is_empty() => Path::new("."),
             directory => directory,
@@ -316,7 +319,8 @@ impl Disk {
         let mut temporary = path.as_os_str().to_os_string();
         temporary.push(suffix);
         let temporary = PathBuf::from(temporary);
-        let file = self.open(&temporary, Open { create: true, truncate: true, ..Open::default() }).await?;
+        let file =
+            self.open(&temporary, FileOptions { create: true, truncate: true, ..FileOptions::default() }).await?;
         file.write_at(0, bytes).await?;
         file.sync().await?;
         self.rename(&temporary, path).await?;
@@ -332,7 +336,7 @@ impl Disk {
     ///
     /// # Errors
     /// `WouldBlock` if another process has locked it.
-    pub async fn lock(&self, path: &Path) -> io::Result<Lock> {
+    pub async fn lock(&self, path: &Path) -> io::Result<FileLock> {
         self.0.lock(path.to_path_buf()).await
     }
 
@@ -351,7 +355,7 @@ impl Disk {
     }
 
     /// Returns the entries of a directory, sorted by name.
-    pub async fn list(&self, path: &Path) -> io::Result<Vec<Entry>> {
+    pub async fn list(&self, path: &Path) -> io::Result<Vec<DirEntry>> {
         self.0.list(path.to_path_buf()).await
     }
 

@@ -6,43 +6,43 @@ use std::sync::{Arc, Mutex, PoisonError};
 use rand_core::{RngCore, SeedableRng};
 
 #[derive(Clone)]
-enum Source {
+enum EntropySource {
     Os(fn(&mut [u8])),
     Seeded(Arc<Mutex<rand_chacha::ChaCha12Rng>>),
 }
 
 /// A handle to the node's entropy.
 #[derive(Clone)]
-pub struct Entropy(Source);
+pub struct Entropy(EntropySource);
 
 impl Entropy {
     /// Returns the entropy of the operating system, which `fill` writes into a buffer.
-    pub(crate) fn os(fill: fn(&mut [u8])) -> Entropy {
-        Entropy(Source::Os(fill))
+    pub(crate) fn from_os(fill: fn(&mut [u8])) -> Entropy {
+        Entropy(EntropySource::Os(fill))
     }
 
     /// Returns a repeatable stream of random values, only for simulations and tests.
     pub fn seeded(seed: [u8; 32]) -> Entropy {
-        Entropy(Source::Seeded(Arc::new(Mutex::new(rand_chacha::ChaCha12Rng::from_seed(seed)))))
+        Entropy(EntropySource::Seeded(Arc::new(Mutex::new(rand_chacha::ChaCha12Rng::from_seed(seed)))))
     }
 
     /// Returns a repeatable stream of random values from a number, only for simulations and tests.
     pub fn seeded_u64(seed: u64) -> Entropy {
-        Entropy(Source::Seeded(Arc::new(Mutex::new(rand_chacha::ChaCha12Rng::seed_from_u64(seed)))))
+        Entropy(EntropySource::Seeded(Arc::new(Mutex::new(rand_chacha::ChaCha12Rng::seed_from_u64(seed)))))
     }
 
     /// Returns an independent generator (ChaCha12) that is seeded once from this one, for code that needs many random
     /// values.
     #[must_use]
-    pub fn stream(&self) -> Entropy {
+    pub fn fork(&self) -> Entropy {
         Entropy::seeded(self.bytes())
     }
 
     /// Fills `bytes` with random bytes.
     pub fn fill(&self, bytes: &mut [u8]) {
         match &self.0 {
-            Source::Os(fill) => fill(bytes),
-            Source::Seeded(rng) => rng.lock().unwrap_or_else(PoisonError::into_inner).fill_bytes(bytes),
+            EntropySource::Os(fill) => fill(bytes),
+            EntropySource::Seeded(rng) => rng.lock().unwrap_or_else(PoisonError::into_inner).fill_bytes(bytes),
         }
     }
 

@@ -11,7 +11,7 @@ static ACTIVE: std::sync::OnceLock<String> = std::sync::OnceLock::new();
 /// Activates a deliberate bug in this process. Call this at most once. For tests, the variable `HOLDFAST_TEST_MUTANT`
 /// does the same.
 #[cfg(feature = "mutants")]
-pub fn plant(name: &str) {
+pub fn activate_mutant(name: &str) {
     ACTIVE.get_or_init(|| name.to_string());
 }
 
@@ -19,7 +19,7 @@ pub fn plant(name: &str) {
 #[cfg(feature = "mutants")]
 pub fn mutant(name: &'static str) -> bool {
     if REACHED.lock().unwrap_or_else(std::sync::PoisonError::into_inner).insert(name) {
-        report_place(name);
+        report_reached(name);
     }
     #[cfg(test)]
     if PLANTED_HERE.get() == Some(name) {
@@ -31,7 +31,7 @@ pub fn mutant(name: &'static str) -> bool {
 /// Prints the name of a place that this process reaches for the first time, if the variable `HOLDFAST_TEST_REACHED` is
 /// set.
 #[cfg(feature = "mutants")]
-fn report_place(name: &str) {
+fn report_reached(name: &str) {
     static WANTED: std::sync::OnceLock<bool> = std::sync::OnceLock::new();
     if *WANTED.get_or_init(|| std::env::var_os("HOLDFAST_TEST_REACHED").is_some()) {
         eprintln!("reached the place {name}");
@@ -44,7 +44,7 @@ static REACHED: std::sync::Mutex<std::collections::BTreeSet<&'static str>> =
 
 /// Returns the names of the deliberate bugs whose places in the code this process has reached.
 #[cfg(feature = "mutants")]
-pub fn reached() -> Vec<&'static str> {
+pub fn reached_mutants() -> Vec<&'static str> {
     REACHED.lock().unwrap_or_else(std::sync::PoisonError::into_inner).iter().copied().collect()
 }
 
@@ -61,7 +61,7 @@ pub(crate) const fn mark(_name: &'static str) {}
 
 /// Returns `condition`, and notes the mark `name` if it is true.
 #[inline(always)]
-pub(crate) fn marked(name: &'static str, condition: bool) -> bool {
+pub(crate) fn mark_if(name: &'static str, condition: bool) -> bool {
     if condition {
         mark(name);
     }
@@ -75,7 +75,7 @@ thread_local! {
 
 /// Returns the marks that the simulation in this thread has reached.
 #[cfg(feature = "mutants")]
-pub fn marks() -> Vec<&'static str> {
+pub fn reached_marks() -> Vec<&'static str> {
     MARKS.with_borrow(|marks| marks.iter().copied().collect())
 }
 
@@ -87,7 +87,7 @@ thread_local! {
 /// Activates a deliberate bug in this thread, and so in all tasks of a `#[tokio::test]`. Tests use it to show that
 /// another test finds the bug.
 #[cfg(all(test, feature = "mutants"))]
-pub(crate) fn plant_here(name: &'static str) {
+pub(crate) fn activate_in_thread(name: &'static str) {
     PLANTED_HERE.set(Some(name));
 }
 
@@ -105,20 +105,20 @@ thread_local! {
 
 /// Makes all nodes of the simulation in this thread lose the answers to some transactions, or ends that.
 #[cfg(feature = "mutants")]
-pub fn lose_answers(loses: bool) {
+pub fn set_reply_loss(loses: bool) {
     LOSES_ANSWERS.set(loses);
 }
 
 /// Returns whether the simulation is losing answers.
 #[cfg(feature = "mutants")]
-pub(crate) fn loses_answers() -> bool {
+pub(crate) fn is_losing_replies() -> bool {
     LOSES_ANSWERS.get()
 }
 
 /// Returns false: only simulations lose answers.
 #[cfg(not(feature = "mutants"))]
 #[inline(always)]
-pub(crate) const fn loses_answers() -> bool {
+pub(crate) const fn is_losing_replies() -> bool {
     false
 }
 

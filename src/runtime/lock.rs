@@ -3,7 +3,7 @@
 
 use tokio::sync::{Mutex, MutexGuard, TryLockError};
 
-use super::delay::{Wait, delay};
+use super::delay::{DelayPoint, delay};
 
 /// tokio's mutex. In a simulation a task may come late to it, and may be slow to continue once it has the lock.
 #[derive(Debug, Default)]
@@ -15,9 +15,9 @@ impl<T> TaskLock<T> {
     }
 
     pub async fn lock(&self) -> MutexGuard<'_, T> {
-        delay(Wait::Lock).await;
+        delay(DelayPoint::Lock).await;
         let guard = self.0.lock().await;
-        delay(Wait::Lock).await;
+        delay(DelayPoint::Lock).await;
         guard
     }
 

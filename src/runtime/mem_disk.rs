@@ -17,19 +17,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, ready};
 
-use self::tree::Tree;
-use super::disk::{Disk, DiskSource, Entry, FileSource, Open};
+use self::tree::FileTree;
+use super::disk::{DirEntry, Disk, DiskSource, FileOptions, FileSource};
 
 /// A disk in memory. Clones share it. Paths begin at its root, whether absolute or not.
 #[derive(Clone)]
-pub struct MemDisk(Arc<Mutex<World>>);
+pub struct MemDisk(Arc<Mutex<DiskState>>);
 
 /// A copy of all files of a [`MemDisk`] at one moment.
 #[derive(Clone)]
-pub struct Image(Tree);
+pub struct DiskImage(FileTree);
 
-struct World {
-    tree: Tree,
+struct DiskState {
+    tree: FileTree,
     /// Number of restarts. Handles from before a restart are invalid.
     boot: u64,
     /// Number of open handles for each file.
@@ -39,7 +39,7 @@ struct World {
 impl MemDisk {
     /// Returns an empty disk.
     pub fn new() -> MemDisk {
-        MemDisk(Arc::new(Mutex::new(World { tree: Tree::new(), boot: 0, open: BTreeMap::new() })))
+        MemDisk(Arc::new(Mutex::new(DiskState { tree: FileTree::new(), boot: 0, open: BTreeMap::new() })))
     }
 
     /// Returns a handle for a [`super::Runtime`].
@@ -51,85 +51,85 @@ impl MemDisk {
     /// synced is kept or lost. Of the changed names in a directory without [`DiskSource::sync_dir`], only the first
     /// changes are kept. Open files become invalid: all their methods fail.
     pub fn power_cut(&self, draw: &mut dyn FnMut(u64) -> u64) {
-        let mut world = self.world();
+        let mut world = self.lock_state();
         world.tree.power_cut(draw);
         world.restart();
     }
 
     /// Simulates the end of the process: all written data is kept, and open files become invalid.
     pub fn crash(&self) {
-        let mut world = self.world();
-        world.tree.settle();
+        let mut world = self.lock_state();
+        world.tree.sync_all();
         world.restart();
     }
 
     /// Returns a copy of all files, as written.
-    pub fn image(&self) -> Image {
-        let mut tree = self.world().tree.clone();
-        tree.settle();
-        Image(tree)
+    pub fn image(&self) -> DiskImage {
+        let mut tree = self.lock_state().tree.clone();
+        tree.sync_all();
+        DiskImage(tree)
     }
 
     /// Replaces all files by an earlier copy. Open files become invalid.
-    pub fn restore(&self, image: &Image) {
-        let mut world = self.world();
+    pub fn restore(&self, image: &DiskImage) {
+        let mut world = self.lock_state();
         world.tree = image.0.clone();
         world.restart();
     }
 
     /// Empties the disk. Open files become invalid.
     pub fn wipe(&self) {
-        self.restore(&Image(Tree::new()));
+        self.restore(&DiskImage(FileTree::new()));
     }
 
     /// Flips the bits of `mask` in the byte at `offset` of a file, without any error.
     ///
     /// # Errors
     /// If the file or the byte does not exist.
-    pub fn rot(&self, path: &Path, offset: u64, mask: u8) -> io::Result<()> {
-        let mut world = self.world();
+    pub fn flip_bits(&self, path: &Path, offset: u64, mask: u8) -> io::Result<()> {
+        let mut world = self.lock_state();
         let node = world.tree.find_file(path)?.ok_or(io::ErrorKind::NotFound)?;
-        let rotten = world.tree.file(node).is_some_and(|content| content.rot(offset, mask));
+        let rotten = world.tree.file(node).is_some_and(|content| content.flip_bits(offset, mask));
         rotten.then_some(()).ok_or_else(|| io::ErrorKind::UnexpectedEof.into())
     }
 
     /// Returns all files, sorted.
     pub fn paths(&self) -> Vec<PathBuf> {
-        self.world().tree.paths()
+        self.lock_state().tree.paths()
     }
 
     /// Returns a file's bytes as written, or `None` if it is missing.
     pub fn bytes(&self, path: &Path) -> Option<Vec<u8>> {
-        let mut world = self.world();
+        let mut world = self.lock_state();
         let node = world.tree.find_file(path).ok()??;
         let content = world.tree.file(node)?;
         content.read(0, usize::try_from(content.len()).ok()?).ok()
     }
 
-    fn world(&self) -> MutexGuard<'_, World> {
+    fn lock_state(&self) -> MutexGuard<'_, DiskState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn now<T: Send + 'static>(
+    fn run_now<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut World) -> io::Result<T>,
+        work: impl FnOnce(&mut DiskState) -> io::Result<T>,
     ) -> BoxFuture<'static, io::Result<T>> {
-        Box::pin(ready(work(&mut self.world())))
+        Box::pin(ready(work(&mut self.lock_state())))
     }
 }
 
-impl World {
+impl DiskState {
     fn restart(&mut self) {
         self.boot += 1;
         self.open.clear();
     }
 
-    fn collect(&mut self) {
+    fn remove_unreachable(&mut self) {
         let open: BTreeSet<u64> = self.open.keys().copied().collect();
-        self.tree.collect(&open);
+        self.tree.remove_unreachable(&open);
     }
 
-    fn open(&mut self, path: &Path, open: Open) -> io::Result<u64> {
+    fn open(&mut self, path: &Path, open: FileOptions) -> io::Result<u64> {
         let node = match self.tree.find_file(path)? {
             Some(_) if open.create && open.exclusive => return Err(io::ErrorKind::AlreadyExists.into()),
             Some(node) => node,
@@ -147,41 +147,41 @@ impl World {
 }
 
 impl DiskSource for MemDisk {
-    fn open(&self, path: PathBuf, open: Open) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>> {
+    fn open(&self, path: PathBuf, open: FileOptions) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>> {
         let disk = self.clone();
-        self.now(|world| {
+        self.run_now(|world| {
             let node = world.open(&path, open)?;
             Ok(Box::new(MemFile { disk, node, boot: world.boot, read_only: open.read_only }) as Box<dyn FileSource>)
         })
     }
 
     fn rename(&self, from: PathBuf, to: PathBuf) -> BoxFuture<'static, io::Result<()>> {
-        self.now(|world| world.tree.rename(&from, &to))
+        self.run_now(|world| world.tree.rename(&from, &to))
     }
 
     fn remove(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
-        self.now(|world| world.tree.remove_file(&path))
+        self.run_now(|world| world.tree.remove_file(&path))
     }
 
     fn remove_all(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
-        self.now(|world| world.tree.remove_all(&path))
+        self.run_now(|world| world.tree.remove_all(&path))
     }
 
     fn create_dir_all(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
-        self.now(|world| world.tree.create_dir_all(&path))
+        self.run_now(|world| world.tree.create_dir_all(&path))
     }
 
-    fn list(&self, path: PathBuf) -> BoxFuture<'static, io::Result<Vec<Entry>>> {
-        self.now(|world| {
-            let entry = |(name, is_dir, len)| Entry { name, is_dir, len };
+    fn list(&self, path: PathBuf) -> BoxFuture<'static, io::Result<Vec<DirEntry>>> {
+        self.run_now(|world| {
+            let entry = |(name, is_dir, len)| DirEntry { name, is_dir, len };
             Ok(world.tree.list(&path)?.into_iter().map(entry).collect())
         })
     }
 
     fn sync_dir(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
-        self.now(|world| {
+        self.run_now(|world| {
             world.tree.sync_dir(&path)?;
-            world.collect();
+            world.remove_unreachable();
             Ok(())
         })
     }
@@ -199,12 +199,12 @@ struct MemFile {
 }
 
 impl MemFile {
-    fn now<T: Send + 'static>(
+    fn run_now<T: Send + 'static>(
         &self,
-        work: impl FnOnce(&mut content::Content) -> io::Result<T>,
+        work: impl FnOnce(&mut content::FileContent) -> io::Result<T>,
     ) -> BoxFuture<'static, io::Result<T>> {
         let (boot, node) = (self.boot, self.node);
-        self.disk.now(|world| {
+        self.disk.run_now(|world| {
             if world.boot != boot {
                 return Err(io::Error::other("the file was opened before the disk was restarted"));
             }
@@ -212,43 +212,46 @@ impl MemFile {
         })
     }
 
-    fn change(&self, work: impl FnOnce(&mut content::Content) -> io::Result<()>) -> BoxFuture<'static, io::Result<()>> {
+    fn modify(
+        &self,
+        work: impl FnOnce(&mut content::FileContent) -> io::Result<()>,
+    ) -> BoxFuture<'static, io::Result<()>> {
         if self.read_only {
             return Box::pin(ready(Err(io::ErrorKind::PermissionDenied.into())));
         }
-        self.now(work)
+        self.run_now(work)
     }
 }
 
 impl FileSource for MemFile {
     fn read_at(&self, offset: u64, len: usize) -> BoxFuture<'static, io::Result<Bytes>> {
-        self.now(|content| content.read(offset, len).map(Bytes::from))
+        self.run_now(|content| content.read(offset, len).map(Bytes::from))
     }
 
     fn write_at(&self, offset: u64, bytes: Bytes) -> BoxFuture<'static, io::Result<()>> {
-        self.change(|content| content.write(offset, &bytes))
+        self.modify(|content| content.write(offset, &bytes))
     }
 
     fn sync(&self) -> BoxFuture<'static, io::Result<()>> {
-        self.now(|content| {
+        self.run_now(|content| {
             content.sync();
             Ok(())
         })
     }
 
     fn len(&self) -> BoxFuture<'static, io::Result<u64>> {
-        self.now(|content| Ok(content.len()))
+        self.run_now(|content| Ok(content.len()))
     }
 
     fn set_len(&self, len: u64) -> BoxFuture<'static, io::Result<()>> {
-        self.change(|content| {
+        self.modify(|content| {
             content.set_len(len);
             Ok(())
         })
     }
 
     fn preallocate(&self, len: u64) -> BoxFuture<'static, io::Result<()>> {
-        self.change(|content| {
+        self.modify(|content| {
             content.set_len(len.max(content.len()));
             Ok(())
         })
@@ -257,7 +260,7 @@ impl FileSource for MemFile {
 
 impl Drop for MemFile {
     fn drop(&mut self) {
-        let mut world = self.disk.world();
+        let mut world = self.disk.lock_state();
         if world.boot == self.boot
             && let Some(handles) = world.open.get_mut(&self.node)
         {

@@ -73,12 +73,12 @@ pub trait NetworkSource: Send + Sync + 'static {
     /// Connects to a unix socket.
     fn connect_unix(&self, path: &Path) -> BoxFuture<'static, io::Result<Stream>>;
     /// Returns a socket that sends datagrams to `host:port`.
-    fn datagrams(&self, address: String) -> BoxFuture<'static, io::Result<Datagrams>> {
-        Box::pin(async move { Err(no_datagrams(&address)) })
+    fn datagrams(&self, address: String) -> BoxFuture<'static, io::Result<DatagramSocket>> {
+        Box::pin(async move { Err(no_datagrams_error(&address)) })
     }
     /// Returns a socket that sends datagrams to a unix socket.
-    fn datagrams_unix(&self, path: &Path) -> BoxFuture<'static, io::Result<Datagrams>> {
-        let error = no_datagrams(&path.display().to_string());
+    fn datagrams_unix(&self, path: &Path) -> BoxFuture<'static, io::Result<DatagramSocket>> {
+        let error = no_datagrams_error(&path.display().to_string());
         Box::pin(async move { Err(error) })
     }
     /// Returns the addresses of this machine. A simulation has none.
@@ -87,7 +87,7 @@ pub trait NetworkSource: Send + Sync + 'static {
     }
 }
 
-fn no_datagrams(to: &str) -> io::Error {
+fn no_datagrams_error(to: &str) -> io::Error {
     io::Error::new(io::ErrorKind::Unsupported, format!("this network does not support datagrams: {to}"))
 }
 
@@ -98,11 +98,11 @@ pub trait DatagramSource: Send + Sync + 'static {
 }
 
 /// A socket that sends datagrams to one address.
-pub struct Datagrams(Box<dyn DatagramSource>);
+pub struct DatagramSocket(Box<dyn DatagramSource>);
 
-impl Datagrams {
-    pub fn new(source: impl DatagramSource) -> Datagrams {
-        Datagrams(Box::new(source))
+impl DatagramSocket {
+    pub fn new(source: impl DatagramSource) -> DatagramSocket {
+        DatagramSocket(Box::new(source))
     }
 
     /// Sends one datagram, complete or not at all. The call may block forever (a full Unix socket), so set a deadline.
@@ -134,7 +134,7 @@ impl Listener {
     }
 
     /// Returns the bound address; `None` for a unix socket.
-    pub fn local(&self) -> Option<SocketAddr> {
+    pub fn local_addr(&self) -> Option<SocketAddr> {
         self.0.local()
     }
 }
@@ -178,12 +178,12 @@ impl Network {
     }
 
     /// Returns a socket that sends datagrams to `host:port`.
-    pub async fn datagrams(&self, address: &str) -> io::Result<Datagrams> {
+    pub async fn datagrams(&self, address: &str) -> io::Result<DatagramSocket> {
         self.0.datagrams(address.to_string()).await
     }
 
     /// Returns a socket that sends datagrams to a unix socket.
-    pub async fn datagrams_unix(&self, path: &Path) -> io::Result<Datagrams> {
+    pub async fn datagrams_unix(&self, path: &Path) -> io::Result<DatagramSocket> {
         self.0.datagrams_unix(path).await
     }
 

@@ -39,20 +39,23 @@ pub trait OffloadSource: Send + Sync + 'static {
 /// A handle to the pools.
 #[derive(Clone)]
 pub struct Offload {
-    shared: Arc<Shared>,
+    shared: Arc<OffloadInner>,
     /// Address of the client that the computations are for; `None` for the server's own.
     client: Option<Arc<str>>,
 }
 
-struct Shared {
+struct OffloadInner {
     source: Box<dyn OffloadSource>,
     /// The places in [`Pool::Compute`] of each client that has a job there.
-    places: Mutex<BTreeMap<Option<Arc<str>>, Weak<Semaphore>>>,
+    client_permits: Mutex<BTreeMap<Option<Arc<str>>, Weak<Semaphore>>>,
 }
 
 impl Offload {
     pub fn new(source: impl OffloadSource) -> Offload {
-        Offload { shared: Arc::new(Shared { source: Box::new(source), places: Mutex::default() }), client: None }
+        Offload {
+            shared: Arc::new(OffloadInner { source: Box::new(source), client_permits: Mutex::default() }),
+            client: None,
+        }
     }
 
     /// Returns a handle whose computations count for the client with this address.
@@ -108,7 +111,7 @@ impl Offload {
     /// Panics if `work` panicked.
     pub async fn run<T: Send + 'static>(&self, pool: Pool, work: impl FnOnce() -> T + Send + 'static) -> T {
         let (sender, receiver) = tokio::sync::oneshot::channel();
-        let place = if pool == Pool::Compute { self.place().await } else { None };
+        let place = if pool == Pool::Compute { self.acquire_client_permit().await } else { None };
         let job = move || {
             drop(sender.send(work()));
             drop(place);
@@ -118,9 +121,9 @@ impl Offload {
     }
 
     /// Waits for one of the client's places. Its other jobs wait here, and not in the pool before those of other clients.
-    async fn place(&self) -> Option<OwnedSemaphorePermit> {
+    async fn acquire_client_permit(&self) -> Option<OwnedSemaphorePermit> {
         let places = {
-            let mut all = self.shared.places.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut all = self.shared.client_permits.lock().unwrap_or_else(PoisonError::into_inner);
             all.get(&self.client).and_then(Weak::upgrade).unwrap_or_else(|| {
                 all.retain(|_, places| places.strong_count() > 0);
                 let places = Arc::new(Semaphore::new(limits::COMPUTE_THREADS_PER_CLIENT));

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 use zeroize::Zeroizing;
 
 use super::key::SHAMIR;
-use super::kms::Wrapped;
-use super::{Params, SealError, SealKey, SharesKey};
+use super::kms::WrappedKey;
+use super::{SealError, SealKey, ShareParams, SharesKey};
 use crate::barrier::RootKey;
 use crate::records::codec::{self, Record};
 use crate::records::plain::SealConfig;
@@ -46,8 +46,8 @@ pub struct SealKeyCopy {
 }
 
 impl SealKeyCopy {
-    pub fn new(name: &str, kind: &str, wrapped: Wrapped) -> SealKeyCopy {
-        let Wrapped { key_id, context, blob } = wrapped;
+    pub fn new(name: &str, kind: &str, wrapped: WrappedKey) -> SealKeyCopy {
+        let WrappedKey { key_id, context, blob } = wrapped;
         SealKeyCopy { name: name.into(), kind: kind.into(), key_id, context, blob }
     }
 
@@ -58,34 +58,34 @@ impl SealKeyCopy {
         SealKeyCopy { name: SHAMIR.into(), kind: SHAMIR.into(), key_id, context, blob }
     }
 
-    pub fn wrapped(&self) -> Wrapped {
-        Wrapped { key_id: self.key_id.clone(), context: self.context.clone(), blob: self.blob.clone() }
+    pub fn wrapped(&self) -> WrappedKey {
+        WrappedKey { key_id: self.key_id.clone(), context: self.context.clone(), blob: self.blob.clone() }
     }
 }
 
 /// The recovery shares: they prove the rights of operators where services unseal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Recovery {
+pub struct RecoveryConfig {
     pub shares: u8,
     pub threshold: u8,
     /// The check key of the recovery key, or of the seal key if there are no shares.
     pub check_key: [u8; 32],
 }
 
-impl Recovery {
+impl RecoveryConfig {
     /// Takes over the shares of the present seal: shares that unsealed become recovery shares, and the other way round.
-    pub fn of(config: &SealConfig) -> Recovery {
-        Recovery { shares: config.shares, threshold: config.threshold, check_key: config.check_key }
+    pub fn from_config(config: &SealConfig) -> RecoveryConfig {
+        RecoveryConfig { shares: config.shares, threshold: config.threshold, check_key: config.check_key }
     }
 
     /// Returns the record for shares of a recovery key.
-    pub fn by(key: &SealKey, params: Params) -> Recovery {
-        Recovery { shares: params.shares, threshold: params.threshold, check_key: key.check_key() }
+    pub fn from_key(key: &SealKey, params: ShareParams) -> RecoveryConfig {
+        RecoveryConfig { shares: params.shares, threshold: params.threshold, check_key: key.check_key() }
     }
 
     /// Returns the record for a cluster without shares: every operator with access to the services may do everything.
-    pub fn none(seal_key: &SealKey) -> Recovery {
-        Recovery { shares: 0, threshold: 0, check_key: seal_key.check_key() }
+    pub fn none(seal_key: &SealKey) -> RecoveryConfig {
+        RecoveryConfig { shares: 0, threshold: 0, check_key: seal_key.check_key() }
     }
 }
 
@@ -99,7 +99,7 @@ impl AutoSeal {
     ///
     /// # Errors
     /// [`SealError::Record`] if the record cannot be read.
-    pub fn of(config: &SealConfig) -> Result<Option<AutoSeal>, SealError> {
+    pub fn from_config(config: &SealConfig) -> Result<Option<AutoSeal>, SealError> {
         if config.kind == SHAMIR {
             return Ok(None);
         }
@@ -108,7 +108,7 @@ impl AutoSeal {
     }
 
     /// Returns the configuration to store.
-    pub fn config(&self, recovery: Recovery) -> SealConfig {
+    pub fn config(&self, recovery: RecoveryConfig) -> SealConfig {
         SealConfig {
             kind: self.copies.first().map_or_else(|| "auto".to_string(), |copy| copy.kind.clone()),
             shares: recovery.shares,
@@ -126,7 +126,7 @@ impl AutoSeal {
     }
 
     /// Replaces the shares of `old` by those of `new`.
-    pub(super) fn with_shares(mut self, old: &SealKey, new: &SealKey, entropy: &Entropy) -> AutoSeal {
+    pub(super) fn replace_shares(mut self, old: &SealKey, new: &SealKey, entropy: &Entropy) -> AutoSeal {
         if let Some(key) = self.open_by_shares(old) {
             self.copies.retain(|copy| copy.kind != SHAMIR);
             self.copies.push(SealKeyCopy::by_shares(&key, &new.shares_key(), entropy));
@@ -135,7 +135,7 @@ impl AutoSeal {
     }
 
     /// Adds the copy that the shares of `made` decrypt. If the seal key was replaced since, this copy is added later.
-    pub(super) fn with_shares_of(mut self, made: AutoSeal) -> AutoSeal {
+    pub(super) fn add_shares_copy(mut self, made: AutoSeal) -> AutoSeal {
         self.copies.retain(|copy| copy.kind != SHAMIR);
         if made.check_key == self.check_key {
             self.copies.extend(made.copies.into_iter().filter(|copy| copy.kind == SHAMIR));
@@ -147,7 +147,7 @@ impl AutoSeal {
     ///
     /// # Errors
     /// If the key belongs to another seal.
-    pub fn take(&self, unwrapped: &Zeroizing<Vec<u8>>) -> Result<SealKey, SealError> {
+    pub fn verify_seal_key(&self, unwrapped: &Zeroizing<Vec<u8>>) -> Result<SealKey, SealError> {
         let key = SealKey::from_slice(unwrapped)?;
         if key.check_key() == self.check_key { Ok(key) } else { Err(SealError::WrongKey) }
     }
@@ -157,16 +157,16 @@ impl AutoSeal {
 ///
 /// # Errors
 /// [`SealError::Record`] if the configuration cannot be read.
-pub fn opened_by(config: &SealConfig) -> Result<[u8; 32], SealError> {
-    Ok(AutoSeal::of(config)?.map_or(config.check_key, |auto| auto.check_key))
+pub fn seal_check_key(config: &SealConfig) -> Result<[u8; 32], SealError> {
+    Ok(AutoSeal::from_config(config)?.map_or(config.check_key, |auto| auto.check_key))
 }
 
 /// Returns the configuration for a node that is joining: it says how to decrypt the seal key, but lacks the root key.
 ///
 /// # Errors
-/// Like [`AutoSeal::of`].
+/// Like [`AutoSeal::from_config`].
 pub fn without_root_key(config: &SealConfig) -> Result<SealConfig, SealError> {
-    let wrapped_root_key = match AutoSeal::of(config)? {
+    let wrapped_root_key = match AutoSeal::from_config(config)? {
         Some(auto) => codec::encode(&AutoSeal { root_key: Bytes::new(), ..auto }),
         None => Bytes::new(),
     };
@@ -180,25 +180,26 @@ mod tests {
 
     fn copy(key: &SealKey) -> SealKeyCopy {
         let blob = Bytes::copy_from_slice(key.danger_expose());
-        SealKeyCopy::new("a", "static", Wrapped { key_id: "k1".into(), context: "cluster".into(), blob })
+        SealKeyCopy::new("a", "static", WrappedKey { key_id: "k1".into(), context: "cluster".into(), blob })
     }
 
     #[test]
     fn recovery_shares_prove_rights_but_do_not_unseal() {
         let entropy = Entropy::seeded_u64(1);
         let (key, root) = (SealKey::generate(&entropy), RootKey::generate(&entropy));
-        let (people, params) = (SealKey::generate(&entropy), Params { shares: 3, threshold: 2 });
-        let shares = crate::seal::init::split(&people, params, &entropy);
-        let config = AutoSeal::new(&key, &root, vec![copy(&key)], &entropy).config(Recovery::by(&people, params));
+        let (people, params) = (SealKey::generate(&entropy), ShareParams { shares: 3, threshold: 2 });
+        let shares = crate::seal::init::split_seal_key(&people, params, &entropy);
+        let config =
+            AutoSeal::new(&key, &root, vec![copy(&key)], &entropy).config(RecoveryConfig::from_key(&people, params));
         assert_eq!((config.kind.as_str(), config.shares, config.threshold), ("static", 3, 2));
         let mut progress = UnsealProgress::new();
         for share in &shares[1..] {
             progress.add(&hex::encode(share.danger_expose()), &entropy).expect("a share");
         }
-        let recovered = progress.resolve(&config).expect("they fit").expect("they are enough");
+        let recovered = progress.combine(&config).expect("they fit").expect("they are enough");
         assert_eq!(recovered.unwrap_root(&config).err(), Some(SealError::WrongKey));
-        assert!(key.unwrap_root(&config).expect("it opens").key().same(root.key()));
-        assert_eq!(opened_by(&config), Ok(key.check_key()));
+        assert!(key.unwrap_root(&config).expect("it opens").key().constant_time_eq(root.key()));
+        assert_eq!(seal_check_key(&config), Ok(key.check_key()));
     }
 
     #[test]
@@ -208,7 +209,7 @@ mod tests {
         let copies = vec![copy(&key), SealKeyCopy::by_shares(&key, &old.shares_key(), &entropy)];
         let auto = AutoSeal::new(&key, &RootKey::generate(&entropy), copies, &entropy);
         assert!(auto.open_by_shares(&old).is_some() && auto.open_by_shares(&new).is_none());
-        let auto = auto.with_shares(&old, &new, &entropy);
+        let auto = auto.replace_shares(&old, &new, &entropy);
         assert!(auto.open_by_shares(&old).is_none() && auto.open_by_shares(&new).is_some());
         assert_eq!(auto.copies.len(), 2);
         let stored = SharesKey::decode(&new.shares_key().encode()).expect("readable");
@@ -221,14 +222,14 @@ mod tests {
     fn a_joiner_gets_the_seal_key_copies_but_not_the_root_key() {
         let entropy = Entropy::seeded_u64(2);
         let (key, root) = (SealKey::generate(&entropy), RootKey::generate(&entropy));
-        let recovery = Recovery::none(&key);
+        let recovery = RecoveryConfig::none(&key);
         let auto = AutoSeal::new(&key, &root, vec![copy(&key)], &entropy);
-        let told = AutoSeal::of(&without_root_key(&auto.config(recovery)).expect("readable"));
+        let told = AutoSeal::from_config(&without_root_key(&auto.config(recovery)).expect("readable"));
         let told = told.expect("readable").expect("it is none of Shamir's");
         assert_eq!((told.root_key.len(), &told.copies), (0, &auto.copies));
         let unwrapped = Zeroizing::new(told.copies[0].blob.to_vec());
-        assert!(told.take(&unwrapped).is_ok());
+        assert!(told.verify_seal_key(&unwrapped).is_ok());
         let damaged = SealConfig { wrapped_root_key: Bytes::from_static(b"\x01\x02"), ..auto.config(recovery) };
-        assert!(matches!(AutoSeal::of(&damaged), Err(SealError::Record(_))));
+        assert!(matches!(AutoSeal::from_config(&damaged), Err(SealError::Record(_))));
     }
 }

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use ed25519_dalek::{Signer, SigningKey};
 use zeroize::Zeroizing;
 
-use super::auto::{AutoSeal, Recovery, SealKeyCopy};
-use super::{Params, SealKey, SharesKey, shamir};
+use super::auto::{AutoSeal, RecoveryConfig, SealKeyCopy};
+use super::{SealKey, ShareParams, SharesKey, shamir};
 use crate::barrier::cipher::Key;
 use crate::barrier::{BarrierTxn, Keyring, RootKey};
 use crate::records::schema::{self, Kind};
@@ -17,7 +17,7 @@ use crate::secret::Secret;
 
 /// The result of an init. The caller starts a transaction with [`Init::keyring`], calls [`Init::write`], adds the first
 /// mounts, policies and the root token, and commits.
-pub struct Init {
+pub struct InitResult {
     /// The shares of the seal key. They are shown once and never stored.
     pub shares: Vec<Secret>,
     /// Encrypts the rest of the batch, and unseals this node after the commit.
@@ -30,40 +30,44 @@ pub struct Init {
 }
 
 /// The parts of a cluster whose seal key is already encrypted by services.
-pub struct AutoInit {
+pub struct AutoInitParams {
     /// Associated data of the copies.
     pub cluster_id: String,
     pub key: SealKey,
     /// The copies that the services encrypted.
     pub copies: Vec<SealKeyCopy>,
     /// Number and threshold of the recovery shares; `None` for no shares.
-    pub recovery: Option<Params>,
+    pub recovery: Option<ShareParams>,
     /// Whether the shares are one of several seals, and unseal the cluster too.
     pub shares_open: bool,
 }
 
 /// Creates the cluster's id and keys. An empty `name` is replaced by a generated one.
-pub fn init(params: Params, name: &str, now: UnixTime, entropy: &Entropy) -> Init {
-    make(name, now, entropy, None, |root| {
+pub fn init(params: ShareParams, name: &str, now: UnixTime, entropy: &Entropy) -> InitResult {
+    build_init(name, now, entropy, None, |root| {
         let seal_key = SealKey::generate(entropy);
         let config = seal_key.wrap_root(root, params, entropy);
         let people = Some(seal_key.shares_key());
-        (split(&seal_key, params, entropy), config, seal_key, people)
+        (split_seal_key(&seal_key, params, entropy), config, seal_key, people)
     })
 }
 
 /// Like [`init`], for a cluster that services unseal. The shares are recovery shares.
-pub fn init_auto(auto: AutoInit, name: &str, now: UnixTime, entropy: &Entropy) -> Init {
-    let AutoInit { cluster_id, key, mut copies, recovery, shares_open } = auto;
-    make(name, now, entropy, Some(cluster_id), |root| {
+pub fn init_auto(auto: AutoInitParams, name: &str, now: UnixTime, entropy: &Entropy) -> InitResult {
+    let AutoInitParams { cluster_id, key, mut copies, recovery, shares_open } = auto;
+    build_init(name, now, entropy, Some(cluster_id), |root| {
         let (recovery, shares, people) = match recovery {
-            None => (Recovery::none(&key), Vec::new(), None),
+            None => (RecoveryConfig::none(&key), Vec::new(), None),
             Some(params) => {
                 let people = SealKey::generate(entropy);
                 if shares_open {
                     copies.push(SealKeyCopy::by_shares(&key, &people.shares_key(), entropy));
                 }
-                (Recovery::by(&people, params), split(&people, params, entropy), Some(people.shares_key()))
+                (
+                    RecoveryConfig::from_key(&people, params),
+                    split_seal_key(&people, params, entropy),
+                    Some(people.shares_key()),
+                )
             }
         };
         let config = AutoSeal::new(&key, root, copies, entropy).config(recovery);
@@ -71,13 +75,13 @@ pub fn init_auto(auto: AutoInit, name: &str, now: UnixTime, entropy: &Entropy) -
     })
 }
 
-fn make(
+fn build_init(
     name: &str,
     now: UnixTime,
     entropy: &Entropy,
     cluster_id: Option<String>,
     seal: impl FnOnce(&RootKey) -> (Vec<Secret>, plain::SealConfig, SealKey, Option<SharesKey>),
-) -> Init {
+) -> InitResult {
     let cluster_key = ClusterKey::generate(entropy);
     let cluster_id = cluster_id.unwrap_or_else(|| entropy.uuid());
     let cluster_name = match name {
@@ -100,15 +104,15 @@ fn make(
         (schema::key(Kind::ClusterSecret, schema::CHALLENGE_KEY), encode(seal_key.challenge_key().danger_expose())),
     ];
     secret.extend(people.map(|people| (schema::key(Kind::ClusterSecret, schema::SHARES_KEY), people.encode())));
-    Init { shares, keyring: Arc::new(keyring), record, cluster_key, plain, secret }
+    InitResult { shares, keyring: Arc::new(keyring), record, cluster_key, plain, secret }
 }
 
-impl Init {
+impl InitResult {
     /// Writes the records. The commit fails if the cluster exists already.
     pub fn write(&self, txn: &mut BarrierTxn) {
-        txn.below().expect(&schema::key(Kind::Init, b""), 0);
+        txn.raw_txn().expect_revision(&schema::key(Kind::Init, b""), 0);
         for (key, value) in &self.plain {
-            txn.below().put_plain(key.clone(), value.clone());
+            txn.raw_txn().put_plain(key.clone(), value.clone());
         }
         for (key, value) in &self.secret {
             txn.put(key.clone(), value);
@@ -117,7 +121,7 @@ impl Init {
 }
 
 /// Returns the shares in hex and in base64, in the same order: `keys` and `keys_base64` of an answer.
-pub fn share_texts(shares: &[Secret]) -> (Vec<String>, Vec<String>) {
+pub fn encode_shares(shares: &[Secret]) -> (Vec<String>, Vec<String>) {
     use base64::Engine;
     let base64 = base64::engine::general_purpose::STANDARD;
     let shares = || shares.iter().map(Secret::danger_expose);
@@ -158,7 +162,7 @@ impl ClusterKey {
 }
 
 /// Splits a seal key; a single share is the key itself.
-pub(super) fn split(key: &SealKey, params: Params, entropy: &Entropy) -> Vec<Secret> {
+pub(super) fn split_seal_key(key: &SealKey, params: ShareParams, entropy: &Entropy) -> Vec<Secret> {
     match params.threshold {
         ..=1 => vec![Secret::new(key.danger_expose().to_vec())],
         threshold => shamir::split(key.danger_expose(), params.shares, threshold, entropy)
@@ -189,7 +193,7 @@ mod tests {
 
     const NOW: UnixTime = UnixTime(1_700_000_000_000_000_000);
 
-    fn record<T: codec::Record>(init: &Init, kind: Kind) -> T {
+    fn record<T: codec::Record>(init: &InitResult, kind: Kind) -> T {
         let key = schema::key(kind, b"");
         let (_, bytes) = init.plain.iter().find(|(found, _)| *found == key).unwrap();
         codec::decode(&key, bytes).unwrap()
@@ -197,22 +201,22 @@ mod tests {
 
     #[test]
     fn the_shares_decrypt_all_records() {
-        let init = init(Params { shares: 5, threshold: 3 }, "", NOW, &Entropy::seeded_u64(1));
+        let init = init(ShareParams { shares: 5, threshold: 3 }, "", NOW, &Entropy::seeded_u64(1));
         let config: SealConfig = record(&init, Kind::SealConfig);
-        let (hex, base64) = share_texts(&init.shares);
+        let (hex, base64) = encode_shares(&init.shares);
         assert_eq!((hex.len(), base64.len()), (5, 5));
 
         let mut progress = UnsealProgress::new();
         for share in [&hex[1], &base64[4], &hex[0]] {
             progress.add(share, &Entropy::seeded_u64(2)).unwrap();
         }
-        let seal_key = progress.resolve(&config).unwrap().unwrap();
+        let seal_key = progress.combine(&config).unwrap().unwrap();
         let root = seal_key.unwrap_root(&config).unwrap();
         let keyring = Keyring::decrypt(&root, &record(&init, Kind::Keyring)).unwrap();
         let sealed = init.keyring.seal(&Entropy::seeded_u64(3), b"k", b"v");
         assert_eq!(keyring.open(b"k", &sealed.bytes).unwrap().as_slice(), b"v");
         let rewrapped = RootKey::unwrap_under(&keyring, &record(&init, Kind::RootKey)).unwrap();
-        assert!(rewrapped.key().same(root.key()));
+        assert!(rewrapped.key().constant_time_eq(root.key()));
 
         let cluster_key = ClusterKey::decode(&init.secret[0].1).unwrap();
         assert_eq!(init.record.cluster_keys, [cluster_key.public()]);
@@ -221,14 +225,14 @@ mod tests {
 
     #[test]
     fn the_same_seed_gives_the_same_cluster_and_a_generated_name() {
-        let make = |seed, name| init(Params { shares: 1, threshold: 1 }, name, NOW, &Entropy::seeded_u64(seed));
+        let make = |seed, name| init(ShareParams { shares: 1, threshold: 1 }, name, NOW, &Entropy::seeded_u64(seed));
         let (a, b) = (make(1, ""), make(1, ""));
         assert_eq!(a.plain, b.plain);
-        assert_eq!(share_texts(&a.shares), share_texts(&b.shares));
+        assert_eq!(encode_shares(&a.shares), encode_shares(&b.shares));
         assert!(a.record.cluster_name.starts_with("vault-cluster-"));
         assert_eq!(make(1, "prod").record.cluster_name, "prod");
         assert_ne!(a.record.cluster_id, make(2, "").record.cluster_id);
-        assert!(a.plain.iter().all(|(key, _)| !schema::is_sealed(key)));
-        assert!(a.secret.iter().all(|(key, _)| schema::is_sealed(key)));
+        assert!(a.plain.iter().all(|(key, _)| !schema::is_encrypted(key)));
+        assert!(a.secret.iter().all(|(key, _)| schema::is_encrypted(key)));
     }
 }

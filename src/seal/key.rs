@@ -9,7 +9,7 @@ use sha2::Sha256;
 use zeroize::Zeroizing;
 
 use super::auto::AutoSeal;
-use super::{Params, SealError};
+use super::{SealError, ShareParams};
 use crate::barrier::RootKey;
 use crate::barrier::cipher::Key;
 use crate::records::plain::{self, SealConfig};
@@ -38,7 +38,7 @@ impl SealKey {
     }
 
     /// Encrypts `root`, and returns the seal configuration to store.
-    pub fn wrap_root(&self, root: &RootKey, params: Params, entropy: &Entropy) -> SealConfig {
+    pub fn wrap_root(&self, root: &RootKey, params: ShareParams, entropy: &Entropy) -> SealConfig {
         SealConfig {
             kind: SHAMIR.to_string(),
             shares: params.shares,
@@ -69,7 +69,7 @@ impl SealKey {
     /// # Errors
     /// [`SealError::WrongKey`] if this is not the seal key of `config`, or the record was changed.
     pub fn unwrap_root(&self, config: &SealConfig) -> Result<RootKey, SealError> {
-        let (check_key, wrapped) = match AutoSeal::of(config)? {
+        let (check_key, wrapped) = match AutoSeal::from_config(config)? {
             Some(auto) => (auto.check_key, auto.root_key),
             None => (config.check_key, config.wrapped_root_key.clone()),
         };
@@ -194,7 +194,7 @@ mod tests {
 
     use super::*;
 
-    const PARAMS: Params = Params { shares: 5, threshold: 3 };
+    const PARAMS: ShareParams = ShareParams { shares: 5, threshold: 3 };
 
     #[test]
     fn decrypts_only_its_own_root_key() {
@@ -202,7 +202,7 @@ mod tests {
         let (seal, root) = (SealKey::generate(&entropy), RootKey::generate(&entropy));
         let config = seal.wrap_root(&root, PARAMS, &entropy);
         assert_eq!((config.kind.as_str(), config.shares, config.threshold), ("shamir", 5, 3));
-        assert!(seal.unwrap_root(&config).unwrap().key().same(root.key()));
+        assert!(seal.unwrap_root(&config).unwrap().key().constant_time_eq(root.key()));
 
         let other = SealKey::generate(&entropy);
         assert_eq!(other.unwrap_root(&config).err(), Some(SealError::WrongKey));

@@ -14,9 +14,9 @@ pub mod rekey;
 pub mod shamir;
 pub mod unseal;
 
-pub use init::{ClusterKey, Init, init};
+pub use init::{ClusterKey, InitResult, init};
 pub use key::{ChallengeKey, SealKey, SharesKey};
-pub use params::Params;
+pub use params::ShareParams;
 pub use rekey::rekey;
 pub use unseal::UnsealProgress;
 

@@ -6,19 +6,19 @@ use super::SealError;
 
 /// The number of shares of a seal key, and how many of them unseal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Params {
+pub struct ShareParams {
     /// Number of shares, at least one.
     pub shares: u8,
     /// Number of shares needed to unseal: one if there is one share, else at least two.
     pub threshold: u8,
 }
 
-impl Params {
+impl ShareParams {
     /// Checks the two numbers.
     ///
     /// # Errors
     /// [`SealError::Params`] with the texts of the API.
-    pub fn new(shares: i64, threshold: i64) -> Result<Params, SealError> {
+    pub fn new(shares: i64, threshold: i64) -> Result<ShareParams, SealError> {
         let problem = match (shares, threshold) {
             (..=0, _) => "shares must be at least one",
             (_, ..=0) => "threshold must be at least one",
@@ -27,7 +27,7 @@ impl Params {
             _ if threshold > shares => "threshold cannot be larger than shares",
             _ => {
                 let narrow = |n: i64| u8::try_from(n).expect("checked to be in 1..=255");
-                return Ok(Params { shares: narrow(shares), threshold: narrow(threshold) });
+                return Ok(ShareParams { shares: narrow(shares), threshold: narrow(threshold) });
             }
         };
         Err(SealError::Params(format!("invalid seal configuration: {problem}")))
@@ -38,26 +38,26 @@ impl Params {
     /// # Errors
     /// [`SealError::Params`] if the body is invalid, or has fields for recovery shares, which a Shamir seal does not
     /// have.
-    pub fn parse(body: &Map<String, Value>) -> Result<Params, SealError> {
-        refuse(body, ["recovery_shares", "recovery_threshold", "recovery_pgp_keys"], "shamir")?;
-        Params::new(integer(body, "secret_shares")?, integer(body, "secret_threshold")?)
+    pub fn parse(body: &Map<String, Value>) -> Result<ShareParams, SealError> {
+        refuse_fields(body, ["recovery_shares", "recovery_threshold", "recovery_pgp_keys"], "shamir")?;
+        ShareParams::new(read_integer(body, "secret_shares")?, read_integer(body, "secret_threshold")?)
     }
 
     /// Reads the body of an init where a seal of type `kind` unseals; `None` for an init without recovery shares.
     ///
     /// # Errors
     /// Like [`Params::parse`].
-    pub fn parse_recovery(body: &Map<String, Value>, kind: &str) -> Result<Option<Params>, SealError> {
-        refuse(body, ["secret_shares", "secret_threshold", "pgp_keys"], kind)?;
-        match (integer(body, "recovery_shares")?, integer(body, "recovery_threshold")?) {
+    pub fn parse_recovery(body: &Map<String, Value>, kind: &str) -> Result<Option<ShareParams>, SealError> {
+        refuse_fields(body, ["secret_shares", "secret_threshold", "pgp_keys"], kind)?;
+        match (read_integer(body, "recovery_shares")?, read_integer(body, "recovery_threshold")?) {
             (0, 0) => Ok(None),
-            (shares, threshold) => Params::new(shares, threshold).map(Some),
+            (shares, threshold) => ShareParams::new(shares, threshold).map(Some),
         }
     }
 }
 
 /// Refuses fields that do not apply to this type of seal.
-fn refuse(body: &Map<String, Value>, fields: [&str; 3], kind: &str) -> Result<(), SealError> {
+fn refuse_fields(body: &Map<String, Value>, fields: [&str; 3], kind: &str) -> Result<(), SealError> {
     let given: Vec<&str> = fields.into_iter().filter(|field| is_set(body.get(*field))).collect();
     match given.is_empty() {
         true => Ok(()),
@@ -77,7 +77,7 @@ fn is_set(value: Option<&Value>) -> bool {
     }
 }
 
-fn integer(body: &Map<String, Value>, field: &str) -> Result<i64, SealError> {
+fn read_integer(body: &Map<String, Value>, field: &str) -> Result<i64, SealError> {
     match body.get(field) {
         None | Some(Value::Null) => Some(0),
         Some(Value::Number(number)) => number.as_i64(),
@@ -92,21 +92,24 @@ mod tests {
 
     use super::*;
 
-    fn parse(body: Value) -> Result<Params, String> {
+    fn parse(body: Value) -> Result<ShareParams, String> {
         let Value::Object(body) = body else { panic!("an object") };
-        Params::parse(&body).map_err(|error| error.to_string())
+        ShareParams::parse(&body).map_err(|error| error.to_string())
     }
 
     #[test]
     fn accepts_the_parameters_of_the_api() {
         assert_eq!(
             parse(json!({"secret_shares": 5, "secret_threshold": 3, "pgp_keys": null, "recovery_shares": 0})),
-            Ok(Params { shares: 5, threshold: 3 })
+            Ok(ShareParams { shares: 5, threshold: 3 })
         );
-        assert_eq!(parse(json!({"secret_shares": 1, "secret_threshold": 1})), Ok(Params { shares: 1, threshold: 1 }));
+        assert_eq!(
+            parse(json!({"secret_shares": 1, "secret_threshold": 1})),
+            Ok(ShareParams { shares: 1, threshold: 1 })
+        );
         assert_eq!(
             parse(json!({"secret_shares": 255, "secret_threshold": 255, "root_token_pgp_key": ""})),
-            Ok(Params { shares: 255, threshold: 255 })
+            Ok(ShareParams { shares: 255, threshold: 255 })
         );
     }
 

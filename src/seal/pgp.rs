@@ -63,12 +63,12 @@ type Result<T> = std::result::Result<T, PgpError>;
 #[derive(Clone, Debug)]
 pub struct Recipient {
     fingerprint: String,
-    key: Key,
+    key: EncryptionKey,
 }
 
 /// The part of a PGP key that encrypts.
 #[derive(Clone, Debug)]
-enum Key {
+enum EncryptionKey {
     Primary(PublicKey),
     Sub(PublicSubkey),
 }
@@ -80,20 +80,20 @@ impl Recipient {
     /// If the key is malformed, too long, expired or revoked, or cannot encrypt.
     pub fn read(key: &str, now: UnixTime, entropy: &Entropy) -> Result<Recipient> {
         let mut left = limits::PGP_SIGNATURES;
-        Recipient::read_within(&mut left, key, now, entropy)
+        Recipient::read_with_budget(&mut left, key, now, entropy)
     }
 
     /// Like [`Recipient::read`]. Checks at most `left` signatures, and subtracts those that it checked.
-    fn read_within(left: &mut usize, key: &str, now: UnixTime, entropy: &Entropy) -> Result<Recipient> {
+    fn read_with_budget(left: &mut usize, key: &str, now: UnixTime, entropy: &Entropy) -> Result<Recipient> {
         let key = parse(&decode(key)?)?;
         let unusable = |why| PgpError::Unusable { id: key.primary_key.legacy_key_id().to_string(), why };
-        let signatures = own_signatures(&key);
+        let signatures = count_self_signatures(&key);
         *left = left.checked_sub(signatures).ok_or_else(|| {
             let most = limits::PGP_SIGNATURES;
             PgpError::Malformed(format!("more than {most} signatures: {SMALLER}"))
         })?;
-        let fits = |key: &Key| key.encrypt(b"a trial", entropy).is_ok();
-        let found = encrypting(&key, now).map_err(unusable)?.into_iter().find(fits);
+        let fits = |key: &EncryptionKey| key.encrypt(b"a trial", entropy).is_ok();
+        let found = encryption_keys(&key, now).map_err(unusable)?.into_iter().find(fits);
         let found = found.ok_or_else(|| unusable("none of its keys is for encryption, or they have expired"))?;
         Ok(Recipient { fingerprint: key.fingerprint().to_string(), key: found })
     }
@@ -128,7 +128,7 @@ impl Recipients {
         }
         let mut left = limits::PGP_SIGNATURES;
         let read = |(at, key): (usize, &String)| {
-            Recipient::read_within(&mut left, key, now, entropy).map_err(|problem| PgpError::OneOf {
+            Recipient::read_with_budget(&mut left, key, now, entropy).map_err(|problem| PgpError::OneOf {
                 number: at + 1,
                 count: keys.len(),
                 problem: Box::new(problem),
@@ -151,7 +151,7 @@ impl Recipients {
     ///
     /// # Errors
     /// Like [`Recipient::encrypt`].
-    pub fn hand_out(&self, shares: &[Secret], entropy: &Entropy) -> Result<Vec<Secret>> {
+    pub fn encrypt_shares(&self, shares: &[Secret], entropy: &Entropy) -> Result<Vec<Secret>> {
         if self.is_empty() {
             return Ok(shares.to_vec());
         }
@@ -167,7 +167,7 @@ impl Recipients {
 ///
 /// # Errors
 /// If the file has another format, or contains a private key.
-pub fn from_file(file: &[u8]) -> Result<Vec<u8>> {
+pub fn read_key_file(file: &[u8]) -> Result<Vec<u8>> {
     let armoured = file.windows(ARMOUR.len()).any(|part| part == ARMOUR);
     let key = match file.first() {
         Some(first) if is_binary(*first) => file.to_vec(),
@@ -179,7 +179,7 @@ pub fn from_file(file: &[u8]) -> Result<Vec<u8>> {
         }
         _ => decode(&String::from_utf8_lossy(file))?,
     };
-    check(&key).map(|()| key)
+    check_first_packet(&key).map(|()| key)
 }
 
 fn decode(key: &str) -> Result<Vec<u8>> {
@@ -197,22 +197,22 @@ fn decode(key: &str) -> Result<Vec<u8>> {
 }
 
 fn parse(key: &[u8]) -> Result<SignedPublicKey> {
-    check(key)?;
+    check_first_packet(key)?;
     SignedPublicKey::from_bytes(key).map_err(|error| PgpError::Malformed(error.to_string()))
 }
 
 /// Checks the first packet of a key.
-fn check(key: &[u8]) -> Result<()> {
+fn check_first_packet(key: &[u8]) -> Result<()> {
     let malformed = |why: &str| Err(PgpError::Malformed(why.into()));
     match key.first() {
         None => malformed("it is empty"),
         Some(first) if !is_binary(*first) => {
             malformed("it is not the binary form, which `gpg --export KEY | base64 -w0` gives")
         }
-        Some(first) if packet(*first) == u8::from(Tag::SecretKey) => {
+        Some(first) if packet_type(*first) == u8::from(Tag::SecretKey) => {
             malformed("it is a private key, which you must not share: give the public key")
         }
-        Some(first) if packet(*first) != u8::from(Tag::PublicKey) => malformed("it is not a public key"),
+        Some(first) if packet_type(*first) != u8::from(Tag::PublicKey) => malformed("it is not a public key"),
         Some(_) => Ok(()),
     }
 }
@@ -222,17 +222,17 @@ fn is_binary(first: u8) -> bool {
 }
 
 /// Returns the type of a packet from its first byte, in the new or the old format.
-fn packet(first: u8) -> u8 {
+fn packet_type(first: u8) -> u8 {
     if first & 0x40 != 0 { first & 0x3f } else { first >> 2 & 0x0f }
 }
 
 /// Returns the parts of a key that can encrypt now, the newest subkey first.
-fn encrypting(key: &SignedPublicKey, now: UnixTime) -> std::result::Result<Vec<Key>, &'static str> {
+fn encryption_keys(key: &SignedPublicKey, now: UnixTime) -> std::result::Result<Vec<EncryptionKey>, &'static str> {
     let (primary, details) = (&key.primary_key, &key.details);
     if primary.version() < KeyVersion::V4 {
         return Err("its format is too old: its fingerprint cannot be trusted");
     }
-    let own = |signature: &&Signature| is_own(key, signature);
+    let own = |signature: &&Signature| is_self_signature(key, signature);
     if details.revocation_signatures.iter().filter(own).any(|signature| signature.verify_key(primary).is_ok()) {
         return Err("it was revoked");
     }
@@ -244,11 +244,11 @@ fn encrypting(key: &SignedPublicKey, now: UnixTime) -> std::result::Result<Vec<K
         };
         user.signatures.iter().filter(own).filter(certifies)
     });
-    let about: Vec<&Signature> = newest(direct).into_iter().chain(newest(certified)).collect();
+    let about: Vec<&Signature> = newest_signature(direct).into_iter().chain(newest_signature(certified)).collect();
     if about.is_empty() {
         return Err("it has not signed itself");
     }
-    if about.iter().any(|signature| is_over(primary, signature, now)) {
+    if about.iter().any(|signature| is_expired(primary, signature, now)) {
         return Err("it has expired");
     }
     let mut subkeys: Vec<&PublicSubkey> = Vec::new();
@@ -260,38 +260,39 @@ fn encrypting(key: &SignedPublicKey, now: UnixTime) -> std::result::Result<Vec<K
             .filter(own)
             .filter(valid)
             .partition(|signature| signature.typ() == Some(SignatureType::SubkeyBinding));
-        let holds = |binding: &&Signature| is_for_encryption(binding) && !is_over(&subkey.key, binding, now);
-        if revoked.is_empty() && newest(bound.into_iter()).as_ref().is_some_and(holds) {
+        let holds = |binding: &&Signature| is_for_encryption(binding) && !is_expired(&subkey.key, binding, now);
+        if revoked.is_empty() && newest_signature(bound.into_iter()).as_ref().is_some_and(holds) {
             subkeys.push(&subkey.key);
         }
     }
     subkeys.sort_by_key(|subkey| std::cmp::Reverse(subkey.created_at()));
-    let primary = about.iter().all(|signature| is_for_encryption(signature)).then(|| Key::Primary(primary.clone()));
-    Ok(subkeys.into_iter().cloned().map(Key::Sub).chain(primary).collect())
+    let primary =
+        about.iter().all(|signature| is_for_encryption(signature)).then(|| EncryptionKey::Primary(primary.clone()));
+    Ok(subkeys.into_iter().cloned().map(EncryptionKey::Sub).chain(primary).collect())
 }
 
 /// Returns the number of signatures to check. Those by other keys are ignored.
-fn own_signatures(key: &SignedPublicKey) -> usize {
+fn count_self_signatures(key: &SignedPublicKey) -> usize {
     let details = &key.details;
     let users = details.users.iter().flat_map(|user| &user.signatures);
     let subkeys = key.public_subkeys.iter().flat_map(|subkey| &subkey.signatures);
     let all = details.revocation_signatures.iter().chain(&details.direct_signatures).chain(users).chain(subkeys);
-    all.filter(|signature| is_own(key, signature)).count()
+    all.filter(|signature| is_self_signature(key, signature)).count()
 }
 
 /// Returns whether the signature names the primary key as its issuer, or no issuer.
-fn is_own(key: &SignedPublicKey, signature: &Signature) -> bool {
+fn is_self_signature(key: &SignedPublicKey, signature: &Signature) -> bool {
     let (id, fingerprint) = (key.legacy_key_id(), key.fingerprint());
     signature.issuer_key_id().into_iter().all(|issuer| *issuer == id)
         && signature.issuer_fingerprint().into_iter().all(|issuer| *issuer == fingerprint)
 }
 
-fn newest<'a>(signatures: impl Iterator<Item = &'a Signature>) -> Option<&'a Signature> {
+fn newest_signature<'a>(signatures: impl Iterator<Item = &'a Signature>) -> Option<&'a Signature> {
     signatures.max_by_key(|signature| signature.created().map(Timestamp::as_secs))
 }
 
 /// Returns whether the signature says that the key has expired.
-fn is_over(key: &impl KeyDetails, signature: &Signature, now: UnixTime) -> bool {
+fn is_expired(key: &impl KeyDetails, signature: &Signature, now: UnixTime) -> bool {
     let life = signature.key_expiration_time().map(|life| std::time::Duration::from(life).as_secs());
     let end = |life: u64| i64::from(key.created_at().as_secs()).saturating_add_unsigned(life);
     life.is_some_and(|life| life > 0 && end(life) <= now.seconds())
@@ -303,23 +304,23 @@ fn is_for_encryption(signature: &Signature) -> bool {
     flags.encrypt_comms() || flags.encrypt_storage() || flags == KeyFlags::default()
 }
 
-impl Key {
+impl EncryptionKey {
     fn encrypt(&self, text: &[u8], entropy: &Entropy) -> ::pgp::errors::Result<Vec<u8>> {
-        let random = || Random(entropy);
+        let random = || EntropyRng(entropy);
         let text = Bytes::from_owner(Zeroizing::new(text.to_vec()));
         let mut message = MessageBuilder::from_bytes("", text).seipd_v1(random(), SymmetricKeyAlgorithm::AES256);
         match self {
-            Key::Primary(key) => message.encrypt_to_key(random(), key)?,
-            Key::Sub(key) => message.encrypt_to_key(random(), key)?,
+            EncryptionKey::Primary(key) => message.encrypt_to_key(random(), key)?,
+            EncryptionKey::Sub(key) => message.encrypt_to_key(random(), key)?,
         };
         message.to_vec(random())
     }
 }
 
 /// Passes the node's entropy to the library.
-struct Random<'a>(&'a Entropy);
+struct EntropyRng<'a>(&'a Entropy);
 
-impl RngCore for Random<'_> {
+impl RngCore for EntropyRng<'_> {
     fn next_u32(&mut self) -> u32 {
         u32::from_le_bytes(self.0.bytes())
     }
@@ -338,7 +339,7 @@ impl RngCore for Random<'_> {
     }
 }
 
-impl CryptoRng for Random<'_> {}
+impl CryptoRng for EntropyRng<'_> {}
 
 const ARMOUR: &[u8] = b"-----BEGIN PGP ";
 

@@ -1,15 +1,15 @@
 //! Replaces the shares. A new seal key encrypts the root key. The root key and all data below it stay the same. If
 //! services unseal the cluster, the shares are those of the recovery key, and the seal key stays the same too.
 
-use super::auto::{AutoSeal, Recovery};
-use super::{ChallengeKey, Params, SealKey, SharesKey, init};
+use super::auto::{AutoSeal, RecoveryConfig};
+use super::{ChallengeKey, SealKey, ShareParams, SharesKey, init};
 use crate::barrier::RootKey;
 use crate::records::plain::SealConfig;
 use crate::runtime::Entropy;
 use crate::secret::Secret;
 
 /// The result of a rekey. Only the client that requested it gets the shares.
-pub struct Rekeyed {
+pub struct RekeyResult {
     pub shares: Vec<Secret>,
     /// Records of the new seal, to be committed.
     pub seal: NewSeal,
@@ -32,9 +32,11 @@ impl NewSeal {
     /// # Errors
     /// If a record cannot be read.
     pub fn config_after(&self, present: &SealConfig) -> Result<Option<SealConfig>, super::SealError> {
-        Ok(match (AutoSeal::of(present)?, AutoSeal::of(&self.config)?) {
+        Ok(match (AutoSeal::from_config(present)?, AutoSeal::from_config(&self.config)?) {
             (None, None) => Some(self.config.clone()),
-            (Some(present), Some(made)) => Some(present.with_shares_of(made).config(Recovery::of(&self.config))),
+            (Some(present), Some(made)) => {
+                Some(present.add_shares_copy(made).config(RecoveryConfig::from_config(&self.config)))
+            }
             _ => None,
         })
     }
@@ -47,33 +49,37 @@ impl NewSeal {
 pub fn rekey(
     key: &SealKey,
     present: &SealConfig,
-    params: Params,
+    params: ShareParams,
     entropy: &Entropy,
-) -> Result<Rekeyed, super::SealError> {
+) -> Result<RekeyResult, super::SealError> {
     let new = SealKey::generate(entropy);
-    if let Some(auto) = AutoSeal::of(present)? {
+    if let Some(auto) = AutoSeal::from_config(present)? {
         key.verify(present)?;
-        return Ok(recovery_shares(&auto.with_shares(key, &new, entropy), &new, params, entropy));
+        return Ok(recovery_shares(&auto.replace_shares(key, &new, entropy), &new, params, entropy));
     }
     let root: RootKey = key.unwrap_root(present)?;
     let config = new.wrap_root(&root, params, entropy);
     let seal = NewSeal { config, challenge_key: Some(new.challenge_key()), shares_key: new.shares_key() };
-    Ok(Rekeyed { shares: init::split(&new, params, entropy), seal })
+    Ok(RekeyResult { shares: init::split_seal_key(&new, params, entropy), seal })
 }
 
 /// Creates the first recovery shares of a cluster that services unseal and that was initialised without any.
 ///
 /// # Errors
 /// [`super::SealError::WrongKey`] if operators' shares unseal the cluster.
-pub fn first_recovery(present: &SealConfig, params: Params, entropy: &Entropy) -> Result<Rekeyed, super::SealError> {
-    let auto = AutoSeal::of(present)?.ok_or(super::SealError::WrongKey)?;
+pub fn create_recovery_shares(
+    present: &SealConfig,
+    params: ShareParams,
+    entropy: &Entropy,
+) -> Result<RekeyResult, super::SealError> {
+    let auto = AutoSeal::from_config(present)?.ok_or(super::SealError::WrongKey)?;
     Ok(recovery_shares(&auto, &SealKey::generate(entropy), params, entropy))
 }
 
-fn recovery_shares(auto: &AutoSeal, new: &SealKey, params: Params, entropy: &Entropy) -> Rekeyed {
-    let config = auto.config(Recovery::by(new, params));
+fn recovery_shares(auto: &AutoSeal, new: &SealKey, params: ShareParams, entropy: &Entropy) -> RekeyResult {
+    let config = auto.config(RecoveryConfig::from_key(new, params));
     let seal = NewSeal { config, challenge_key: None, shares_key: new.shares_key() };
-    Rekeyed { shares: init::split(new, params, entropy), seal }
+    RekeyResult { shares: init::split_seal_key(new, params, entropy), seal }
 }
 
 #[cfg(test)]
@@ -82,28 +88,31 @@ mod tests {
 
     use super::*;
     use crate::seal::auto::SealKeyCopy;
-    use crate::seal::kms::Wrapped;
+    use crate::seal::kms::WrappedKey;
     use crate::seal::{SealError, UnsealProgress};
 
     #[test]
     fn only_the_new_shares_decrypt_the_root_key() {
         let entropy = Entropy::seeded_u64(1);
         let (old, root) = (SealKey::generate(&entropy), RootKey::generate(&entropy));
-        let present = old.wrap_root(&root, Params { shares: 1, threshold: 1 }, &entropy);
+        let present = old.wrap_root(&root, ShareParams { shares: 1, threshold: 1 }, &entropy);
         for (shares, threshold) in [(1, 1), (3, 2), (5, 5)] {
-            let made = rekey(&old, &present, Params { shares, threshold }, &entropy).expect("it opens");
+            let made = rekey(&old, &present, ShareParams { shares, threshold }, &entropy).expect("it opens");
             let config = &made.seal.config;
             assert_eq!((made.shares.len(), config.shares, config.threshold), (shares.into(), shares, threshold));
             let mut progress = UnsealProgress::new();
             for share in made.shares.iter().rev().take(threshold.into()) {
                 progress.add(&hex::encode(share.danger_expose()), &entropy).expect("a share");
             }
-            let key = progress.resolve(config).expect("they fit").expect("they are enough");
-            assert!(key.unwrap_root(config).expect("it opens").key().same(root.key()));
+            let key = progress.combine(config).expect("they fit").expect("they are enough");
+            assert!(key.unwrap_root(config).expect("it opens").key().constant_time_eq(root.key()));
             let challenge_key = made.seal.challenge_key.expect("another one");
             assert_eq!(key.challenge_key().danger_expose(), challenge_key.danger_expose());
             assert_eq!(old.unwrap_root(config).err(), Some(SealError::WrongKey));
-            assert_eq!(rekey(&old, config, Params { shares, threshold }, &entropy).err(), Some(SealError::WrongKey));
+            assert_eq!(
+                rekey(&old, config, ShareParams { shares, threshold }, &entropy).err(),
+                Some(SealError::WrongKey)
+            );
         }
     }
 
@@ -111,41 +120,41 @@ mod tests {
     fn new_recovery_shares_keep_the_latest_copies_of_the_seal_key() {
         let entropy = Entropy::seeded_u64(2);
         let [key, next] = std::array::from_fn(|_| SealKey::generate(&entropy));
-        let (root, params) = (RootKey::generate(&entropy), Params { shares: 3, threshold: 2 });
+        let (root, params) = (RootKey::generate(&entropy), ShareParams { shares: 3, threshold: 2 });
         let copy = |key_id: &str| {
-            let wrapped = Wrapped { key_id: key_id.into(), context: String::new(), blob: Bytes::new() };
+            let wrapped = WrappedKey { key_id: key_id.into(), context: String::new(), blob: Bytes::new() };
             SealKeyCopy::new("a", "static", wrapped)
         };
-        let present = AutoSeal::new(&key, &root, vec![copy("k1")], &entropy).config(Recovery::none(&key));
-        let made = first_recovery(&present, params, &entropy).expect("services open it");
-        let renewed = AutoSeal::new(&next, &root, vec![copy("k2")], &entropy).config(Recovery::none(&key));
+        let present = AutoSeal::new(&key, &root, vec![copy("k1")], &entropy).config(RecoveryConfig::none(&key));
+        let made = create_recovery_shares(&present, params, &entropy).expect("services open it");
+        let renewed = AutoSeal::new(&next, &root, vec![copy("k2")], &entropy).config(RecoveryConfig::none(&key));
         let stored = made.seal.config_after(&renewed).expect("readable").expect("services still open it");
-        let auto = AutoSeal::of(&stored).expect("readable").expect("services open it");
+        let auto = AutoSeal::from_config(&stored).expect("readable").expect("services open it");
         assert_eq!((auto.copies[0].key_id.as_str(), auto.check_key), ("k2", next.check_key()));
         assert_eq!((stored.shares, stored.threshold, stored.check_key), (3, 2, made.seal.config.check_key));
         let by_people = key.wrap_root(&root, params, &entropy);
         assert!(made.seal.config_after(&by_people).expect("readable").is_none());
-        assert!(first_recovery(&by_people, params, &entropy).is_err());
+        assert!(create_recovery_shares(&by_people, params, &entropy).is_err());
     }
 
     #[test]
     fn new_shares_get_a_copy_only_of_the_present_seal_key() {
         let entropy = Entropy::seeded_u64(3);
         let [key, next, old] = std::array::from_fn(|_| SealKey::generate(&entropy));
-        let (root, params) = (RootKey::generate(&entropy), Params { shares: 1, threshold: 1 });
+        let (root, params) = (RootKey::generate(&entropy), ShareParams { shares: 1, threshold: 1 });
         let config_with = |key: &SealKey| {
-            let wrapped = Wrapped { key_id: "k1".into(), context: String::new(), blob: Bytes::new() };
+            let wrapped = WrappedKey { key_id: "k1".into(), context: String::new(), blob: Bytes::new() };
             let by_shares = SealKeyCopy::by_shares(key, &old.shares_key(), &entropy);
             let copies = vec![SealKeyCopy::new("a", "static", wrapped), by_shares];
-            AutoSeal::new(key, &root, copies, &entropy).config(Recovery::by(&old, params))
+            AutoSeal::new(key, &root, copies, &entropy).config(RecoveryConfig::from_key(&old, params))
         };
         let made = rekey(&old, &config_with(&key), params, &entropy).expect("the old shares fit");
         let mut progress = UnsealProgress::new();
         progress.add(&hex::encode(made.shares[0].danger_expose()), &entropy).expect("a share");
-        let new = progress.resolve(&made.seal.config).expect("it fits").expect("it is enough");
+        let new = progress.combine(&made.seal.config).expect("it fits").expect("it is enough");
         let stored_over = |key: &SealKey| {
             let stored = made.seal.config_after(&config_with(key)).expect("readable").expect("services still open it");
-            AutoSeal::of(&stored).expect("readable").expect("services open it")
+            AutoSeal::from_config(&stored).expect("readable").expect("services open it")
         };
 
         let auto = stored_over(&key);

@@ -2,7 +2,7 @@
 //!
 //! A node accepts shares before it can use them: before it has joined, or while it does not know the present seal
 //! configuration because it is behind the cluster. The shares stay here (a *pending unseal*) until
-//! [`UnsealProgress::resolve`] can check them. A reset or the end of the process deletes them.
+//! [`UnsealProgress::combine`] can check them. A reset or the end of the process deletes them.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
@@ -32,7 +32,7 @@ impl UnsealProgress {
     /// If the text cannot be a share; the attempt continues.
     pub fn add(&mut self, text: &str, entropy: &Entropy) -> Result<(), SealError> {
         let share = decode(text)?;
-        if self.shares.iter().any(|known| known.same(share.danger_expose())) {
+        if self.shares.iter().any(|known| known.constant_time_eq(share.danger_expose())) {
             return Ok(());
         }
         // Limits the memory that requests can take: a seal has at most 255 shares.
@@ -63,7 +63,7 @@ impl UnsealProgress {
     ///
     /// # Errors
     /// If the text is empty, or neither hex nor base64.
-    pub fn read(text: &str) -> Result<Zeroizing<Vec<u8>>, SealError> {
+    pub fn decode_share(text: &str) -> Result<Zeroizing<Vec<u8>>, SealError> {
         let text = text.trim();
         if text.is_empty() {
             return Err(SealError::NoShare);
@@ -84,7 +84,7 @@ impl UnsealProgress {
     ///
     /// # Errors
     /// If there are enough shares but they do not unseal. After an error, as after a success, the attempt is over.
-    pub fn resolve(&mut self, config: &SealConfig) -> Result<Option<SealKey>, SealError> {
+    pub fn combine(&mut self, config: &SealConfig) -> Result<Option<SealKey>, SealError> {
         if !self.is_complete(config) {
             return Ok(None);
         }
@@ -99,7 +99,7 @@ impl UnsealProgress {
 }
 
 fn decode(text: &str) -> Result<Secret, SealError> {
-    let bytes = UnsealProgress::read(text)?;
+    let bytes = UnsealProgress::decode_share(text)?;
     match bytes.len() {
         ..SHARE_MIN => Err(SealError::TooShort),
         SHARE_MIN..=SHARE_MAX => Ok(Secret::new(bytes.to_vec())),
@@ -116,7 +116,7 @@ pub(super) const SHARE_MAX: usize = 33;
 mod tests {
     use super::*;
     use crate::barrier::RootKey;
-    use crate::seal::Params;
+    use crate::seal::ShareParams;
 
     struct Cluster {
         config: SealConfig,
@@ -126,15 +126,15 @@ mod tests {
     fn cluster(seed: u64, shares: u8, threshold: u8) -> Cluster {
         let entropy = Entropy::seeded_u64(seed);
         let key = SealKey::generate(&entropy);
-        let config = key.wrap_root(&RootKey::generate(&entropy), Params { shares, threshold }, &entropy);
-        let parts = crate::seal::init::split(&key, Params { shares, threshold }, &entropy);
+        let config = key.wrap_root(&RootKey::generate(&entropy), ShareParams { shares, threshold }, &entropy);
+        let parts = crate::seal::init::split_seal_key(&key, ShareParams { shares, threshold }, &entropy);
         Cluster { config, shares: parts.iter().map(|part| hex::encode(part.danger_expose())).collect() }
     }
 
     /// Adds a share and resolves at once, like a node that has caught up.
     fn step(progress: &mut UnsealProgress, share: &str, cluster: &Cluster) -> Result<bool, String> {
         progress.add(share, &Entropy::seeded_u64(9)).map_err(|error| error.to_string())?;
-        progress.resolve(&cluster.config).map(|key| key.is_some()).map_err(|error| error.to_string())
+        progress.combine(&cluster.config).map(|key| key.is_some()).map_err(|error| error.to_string())
     }
 
     #[test]
@@ -218,10 +218,10 @@ mod tests {
         // The node's own configuration is out of date, with a threshold of two.
         assert!(progress.is_complete(&old.config));
         assert!(!progress.is_complete(&new.config));
-        assert!(progress.resolve(&new.config).unwrap().is_none());
+        assert!(progress.combine(&new.config).unwrap().is_none());
         progress.add(&new.shares[2], &entropy).unwrap();
         progress.add(&new.shares[3], &entropy).unwrap();
-        let key = progress.resolve(&new.config).unwrap().unwrap();
+        let key = progress.combine(&new.config).unwrap().unwrap();
         assert!(key.unwrap_root(&new.config).is_ok());
 
         progress.add(&old.shares[0], &entropy).unwrap();

@@ -63,7 +63,7 @@ impl LogArgs {
     ///
     /// # Errors
     /// The error names the flag.
-    pub fn set(&self, log: &mut Log) -> Result<(), String> {
+    pub fn apply_to(&self, log: &mut Log) -> Result<(), String> {
         if let Some(level) = &self.level {
             log.level = Level::parse(level).map_err(|error| format!("-log-level: {error}"))?;
         }
@@ -80,7 +80,7 @@ impl LogArgs {
             log.rotate_duration = duration;
         }
         if let Some(files) = self.rotate_max_files {
-            log.rotate_max_files = logging::archives_kept(files);
+            log.rotate_max_files = logging::parse_max_files(files);
         }
         Ok(())
     }

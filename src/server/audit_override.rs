@@ -6,14 +6,14 @@ use std::collections::BTreeMap;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::audit::{Options, Origin, StandIn};
+use crate::audit::{DefinitionSource, EmergencyDevice, Options};
 use crate::config::{self, Config};
 use crate::runtime::Runtime;
 
 const FILE: &str = "audit-override.json";
 
 /// Returns the device in this node's data; `None` if there is none. An unreadable file is logged.
-pub(super) async fn of(config: &Config, runtime: &Runtime) -> Option<StandIn> {
+pub(super) async fn load_device(config: &Config, runtime: &Runtime) -> Option<EmergencyDevice> {
     let file = config.storage.path.as_ref()?.join(FILE);
     match read(runtime, &file).await {
         Ok(found) => found,
@@ -24,21 +24,21 @@ pub(super) async fn of(config: &Config, runtime: &Runtime) -> Option<StandIn> {
     }
 }
 
-async fn read(runtime: &Runtime, file: &Path) -> io::Result<Option<StandIn>> {
+async fn read(runtime: &Runtime, file: &Path) -> io::Result<Option<EmergencyDevice>> {
     let Some(text) = runtime.disk.read_if_exists(file).await? else { return Ok(None) };
-    let found: StandIn = serde_json::from_slice(&text).map_err(io::Error::other)?;
-    Options::parse(&found.kind, &found.options, Origin::Config).map_err(io::Error::other)?;
+    let found: EmergencyDevice = serde_json::from_slice(&text).map_err(io::Error::other)?;
+    Options::parse(&found.kind, &found.options, DefinitionSource::Config).map_err(io::Error::other)?;
     Ok(Some(found))
 }
 
 /// Returns the path of the file.
-async fn place(
+async fn override_file_path(
     runtime: &Runtime,
     files: &[PathBuf],
     environment: &BTreeMap<String, String>,
 ) -> Result<PathBuf, String> {
     let interfaces = runtime.net.interfaces().unwrap_or_default();
-    let config = config::load_on(&runtime.disk, files, environment, &interfaces).await;
+    let config = config::load_with_interfaces(&runtime.disk, files, environment, &interfaces).await;
     let config = config.map_err(|error| error.to_string())?;
     let data = config.storage.path.ok_or("the configuration has no data directory")?;
     match runtime.disk.list(&data).await {
@@ -51,12 +51,12 @@ async fn place(
 ///
 /// # Errors
 /// The error says what is wrong with the configuration or the file.
-pub async fn show(
+pub async fn read_device(
     runtime: &Runtime,
     files: &[PathBuf],
     environment: &BTreeMap<String, String>,
-) -> Result<Option<StandIn>, String> {
-    let file = place(runtime, files, environment).await?;
+) -> Result<Option<EmergencyDevice>, String> {
+    let file = override_file_path(runtime, files, environment).await?;
     read(runtime, &file).await.map_err(|error| format!("{}: {error}", file.display()))
 }
 
@@ -64,24 +64,24 @@ pub async fn show(
 ///
 /// # Errors
 /// The error says what is wrong with the configuration, the device or the file.
-pub async fn set(
+pub async fn write_device(
     runtime: &Runtime,
     files: &[PathBuf],
     environment: &BTreeMap<String, String>,
-    device: Option<&StandIn>,
+    device: Option<&EmergencyDevice>,
 ) -> Result<(), String> {
-    let file = place(runtime, files, environment).await?;
+    let file = override_file_path(runtime, files, environment).await?;
     let done = match device {
         None => match runtime.disk.remove(&file).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
             removed => removed,
         },
         Some(device) => {
-            Options::parse(&device.kind, &device.options, Origin::Config)?;
+            Options::parse(&device.kind, &device.options, DefinitionSource::Config)?;
             let text = serde_json::to_vec_pretty(device).map_err(|error| error.to_string())?;
             match runtime.disk.replace(&file, text.into()).await {
                 // The command may run as root, but the server must be able to read the file.
-                Ok(()) => crate::runtime::real::give_to_owner_of_directory(&file),
+                Ok(()) => crate::runtime::real::inherit_directory_owner(&file),
                 failed => failed,
             }
         }

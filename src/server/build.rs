@@ -5,16 +5,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::audit::{self, Choice, Confines, Definition};
+use crate::audit::{self, Definition, DeviceLimits, EntryFilter};
 use crate::config::audit::AuditStanza;
-use crate::config::listener::{Bind, Listener, Serves};
+use crate::config::listener::{BindAddress, Listener, ServedPaths};
 use crate::config::storage::StorageKind;
 use crate::config::{Config, ConfigError, SealKind, SealStanza};
 use crate::core::{AuditSettings, Settings};
 use crate::http::{Address, ListenerOptions};
-use crate::logical::Access;
+use crate::logical::ListenerAccess;
 use crate::node;
-use crate::node::seal::auto_unseal::{Schedule, Seal};
+use crate::node::seal::auto_unseal::{CheckSchedule, Seal};
 use crate::raft::log;
 use crate::raft::node::Options;
 use crate::raft::settings::Timing;
@@ -81,7 +81,7 @@ impl Default for Tuning {
 ///
 /// # Errors
 /// The error names the stanza. This does not contact the services.
-pub(super) async fn seals(
+pub(super) async fn build_seals(
     config: &Config,
     runtime: &Runtime,
     environment: &Environment,
@@ -93,10 +93,10 @@ pub(super) async fn seals(
         if stanza.kind == SealKind::Transit && !stanza.disabled && address.trim_end_matches('/') == own {
             return Err(stanza
                 .options
-                .wrong("address", "is the address of this server itself, which cannot unseal itself"));
+                .option_error("address", "is the address of this server itself, which cannot unseal itself"));
         }
-        let kms = crate::seal::kms::open(stanza, runtime, &environment.0).await?;
-        let checks = schedule(stanza)?;
+        let kms = crate::seal::kms::create_kms(stanza, runtime, &environment.0).await?;
+        let checks = seal_check_schedule(stanza)?;
         let seal = Seal { name: stanza.name.clone(), kind: stanza.kind, disabled: stanza.disabled, kms, checks };
         seals.push((stanza.priority, seal));
     }
@@ -104,14 +104,14 @@ pub(super) async fn seals(
 }
 
 /// Returns the interval at which a seal is checked.
-fn schedule(stanza: &SealStanza) -> Result<Schedule, ConfigError> {
-    let (options, usual) = (&stanza.options, Schedule::default());
+fn seal_check_schedule(stanza: &SealStanza) -> Result<CheckSchedule, ConfigError> {
+    let (options, usual) = (&stanza.options, CheckSchedule::default());
     let time = |key: &str, usual: Duration| match options.duration(key)? {
-        Some(Duration::ZERO) => Err(options.wrong(key, "must be more than 0")),
+        Some(Duration::ZERO) => Err(options.option_error(key, "must be more than 0")),
         given => Ok(given.unwrap_or(usual)),
     };
     let working = time("health_check_interval", usual.working.unwrap_or_default())?;
-    Ok(Schedule {
+    Ok(CheckSchedule {
         working: options.flag("health_check_enabled")?.unwrap_or(true).then_some(working),
         failing: time("health_check_interval_unhealthy", usual.failing)?,
         timeout: time("health_check_timeout", usual.timeout)?,
@@ -119,7 +119,7 @@ fn schedule(stanza: &SealStanza) -> Result<Schedule, ConfigError> {
 }
 
 /// Returns the settings for Raft.
-pub(super) fn setup(config: &Config, runtime: &Runtime, tuning: Tuning) -> Setup {
+pub(super) fn raft_setup(config: &Config, runtime: &Runtime, tuning: Tuning) -> Setup {
     let storage = &config.storage;
     let engine = match storage.kind {
         StorageKind::Inmem => EngineKind::Memory,
@@ -127,7 +127,7 @@ pub(super) fn setup(config: &Config, runtime: &Runtime, tuning: Tuning) -> Setup
     };
     let data_dir = storage.path.clone().unwrap_or_else(|| PathBuf::from("/data"));
     let listen = match storage.kind {
-        StorageKind::Raft => cluster_listen(config),
+        StorageKind::Raft => cluster_listen_addresses(config),
         // No node joins a single node, so it takes any free port.
         StorageKind::Inmem | StorageKind::File => vec!["127.0.0.1:0".to_string()],
     };
@@ -155,7 +155,7 @@ pub(super) fn setup(config: &Config, runtime: &Runtime, tuning: Tuning) -> Setup
         background_flush: tuning.background_flush,
         transport: TransportConfig {
             suspect_after: timing.heartbeat * 4,
-            dead_after: timing.without_leader() * 2,
+            dead_after: timing.max_leaderless_time() * 2,
             knows: tuning.knows,
             ..TransportConfig::default()
         },
@@ -164,13 +164,13 @@ pub(super) fn setup(config: &Config, runtime: &Runtime, tuning: Tuning) -> Setup
 
 /// Returns the addresses for the cluster port: first the advertised one, then those of the listeners. Addresses that
 /// an API listener needs are left out.
-fn cluster_listen(config: &Config) -> Vec<String> {
+fn cluster_listen_addresses(config: &Config) -> Vec<String> {
     let apis: Vec<u16> = config
         .listeners
         .iter()
         .filter_map(|listener| match &listener.bind {
-            Bind::Tcp { address, .. } => Some(address.port),
-            Bind::Unix(_) => None,
+            BindAddress::Tcp { address, .. } => Some(address.port),
+            BindAddress::Unix(_) => None,
         })
         .collect();
     let mut listen = config.cluster_listen();
@@ -183,7 +183,7 @@ fn cluster_listen(config: &Config) -> Vec<String> {
 }
 
 /// Returns the settings for the core.
-pub(super) fn settings(config: &Config) -> Settings {
+pub(super) fn core_settings(config: &Config) -> Settings {
     Settings {
         node: node::Settings {
             cluster_name: config.cluster_name.clone().unwrap_or_default(),
@@ -208,14 +208,14 @@ pub(super) fn settings(config: &Config) -> Settings {
             .map(|step| (step, config.telemetry.num_lease_metrics_buckets)),
         serves_scrapers: !config.telemetry.prometheus_retention_time.is_zero(),
         log_slow_requests: config.log_slow_requests,
-        audit: audit(config),
+        audit: audit_settings(config),
         standby_reads: config.standby_reads,
-        sanitized: super::sanitized::shown(config),
+        sanitized: super::sanitized::to_json(config),
     }
 }
 
 /// Returns this node's audit devices, and the directories for those that the API enables.
-pub(super) fn audit(config: &Config) -> AuditSettings {
+pub(super) fn audit_settings(config: &Config) -> AuditSettings {
     let device = |stanza: &AuditStanza| Definition {
         path: format!("{}/", stanza.path),
         kind: stanza.kind.name().to_string(),
@@ -235,7 +235,7 @@ pub(super) fn audit(config: &Config) -> AuditSettings {
     closed.retain(|directory| !directory.as_os_str().is_empty());
     AuditSettings {
         devices: config.audit.iter().map(device).collect(),
-        confines: Confines {
+        confines: DeviceLimits {
             allowed: config.audit_allowed_dirs.clone(),
             closed,
             prefix: config.allow_audit_log_prefixing,
@@ -250,24 +250,25 @@ pub(super) fn audit(config: &Config) -> AuditSettings {
 /// The error names the stanza with file and line.
 pub(super) fn check_audit(config: &Config) -> Result<Vec<String>, ConfigError> {
     let (mut fallback, mut warnings) = (None, Vec::new());
-    for (stanza, device) in config.audit.iter().zip(audit(config).devices) {
-        let options = audit::Options::parse(&device.kind, &device.options, audit::Origin::Config);
-        let options = options.map_err(|error| stanza.options.missing(&error))?;
-        if options.choice == Choice::Rest
+    for (stanza, device) in config.audit.iter().zip(audit_settings(config).devices) {
+        let options = audit::Options::parse(&device.kind, &device.options, audit::DefinitionSource::Config);
+        let options = options.map_err(|error| stanza.options.stanza_error(&error))?;
+        if options.choice == EntryFilter::Rest
             && let Some(other) = fallback.replace(&stanza.path)
         {
-            return Err(stanza.options.missing(&format!("{other:?} is already the fallback device")));
+            return Err(stanza.options.stanza_error(&format!("{other:?} is already the fallback device")));
         }
-        warnings.extend(options.unknown.iter().map(|name| stanza.options.wrong(name, "has no effect").to_string()));
+        warnings
+            .extend(options.unknown.iter().map(|name| stanza.options.option_error(name, "has no effect").to_string()));
     }
     Ok(warnings)
 }
 
 /// Returns the settings for a listener.
-pub(super) fn listener(listener: &Listener, console: bool) -> ListenerOptions {
+pub(super) fn listener_options(listener: &Listener, console: bool) -> ListenerOptions {
     let address = match &listener.bind {
-        Bind::Tcp { address, .. } => Address::Tcp(address.to_string()),
-        Bind::Unix(file) => Address::Unix(file.clone()),
+        BindAddress::Tcp { address, .. } => Address::Tcp(address.to_string()),
+        BindAddress::Unix(file) => Address::Unix(file.clone()),
     };
     let bytes = listener.max_request_size.map_or(usize::MAX, |size| usize::try_from(size).unwrap_or(usize::MAX));
     ListenerOptions {
@@ -280,21 +281,21 @@ pub(super) fn listener(listener: &Listener, console: bool) -> ListenerOptions {
         headers: listener.response_headers.clone(),
         proxy: listener.proxy_protocol.clone(),
         forwarded_for: Some(listener.forwarded_for.clone()).filter(|forwarded| !forwarded.authorized.is_empty()),
-        access: Access {
+        access: ListenerAccess {
             metrics: listener.unauthenticated_metrics_access,
             in_flight_requests: listener.unauthenticated_in_flight_requests_access,
         },
-        console: console && listener.serves != Serves::OnlyMetrics,
+        console: console && listener.serves != ServedPaths::OnlyMetrics,
         serves: listener.serves,
         metrics_path: listener.metrics_path.clone(),
         hidden: listener.hidden.clone(),
-        closed: closed(listener),
+        closed: closed_paths(listener),
         ..ListenerOptions::new(address)
     }
 }
 
 /// Returns the paths that this listener does not serve without a token.
-fn closed(listener: &Listener) -> Vec<&'static str> {
+fn closed_paths(listener: &Listener) -> Vec<&'static str> {
     let families = [
         (listener.disable_unauthed_generate_root_endpoints, "sys/generate-root/"),
         (listener.disable_unauthed_operation_token_endpoints, "sys/replication/dr/secondary/generate-operation-token/"),

@@ -5,7 +5,10 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 use tokio::signal::unix::Signal;
 
-use super::process::{environment, load_again, say, started, until_stopped, warn, write_pid_file, write_private};
+use super::process::{
+    environment, load_for_reload, log_config_warnings, print_line, run_until_stopped, startup_line, write_pid_file,
+    write_private,
+};
 use super::{Environment, Node, ServerArgs, Tuning};
 use crate::config::Config;
 use crate::config::listener::Tls;
@@ -35,9 +38,9 @@ pub(super) async fn serve(
     let metrics = Metrics::new(runtime.clock.clone());
     let log = telemetry::log::init(&config.log, &runtime, &metrics).await;
     let log = log.map_err(|error| error.to_string())?;
-    warn(&config);
+    log_config_warnings(&config);
     let tls = match args.dev_tls {
-        true => Some(DevTls::make(&args, &runtime)?),
+        true => Some(DevTls::generate(&args, &runtime)?),
         false => None,
     };
     if let Some(tls) = &tls {
@@ -45,14 +48,14 @@ pub(super) async fn serve(
     }
     let pid_file = config.pid_file.clone();
     let mut members = match args.dev_three_node {
-        true => three_members(args.dev_address(), &runtime, tls.as_ref()).await?,
+        true => three_node_configs(args.dev_address(), &runtime, tls.as_ref()).await?,
         false => vec![(config, runtime.clone())],
     };
     members.iter_mut().for_each(|(config, _)| config.ui = true);
     let others = members.split_off(1);
     let (config, own) = members.pop().ok_or("no node to start")?;
     let environment = environment();
-    let first = start_closed(config, own, metrics, environment.clone()).await?;
+    let first = start_without_accepting(config, own, metrics, environment.clone()).await?;
     let secrets = prepare(first.core(), args.dev_root_token_id.as_deref(), args.dev_kv_version).await?;
     if let Some(path) = args.dev_token_file.as_ref().filter(|_| !args.dev_no_store_token) {
         // Containers and services often have no writable home directory.
@@ -60,27 +63,27 @@ pub(super) async fn serve(
             tracing::warn!(error, "could not store the root token for the client on this machine: use the printed one");
         }
     }
-    first.open();
+    first.accept_clients();
     let mut nodes = vec![first];
     for (config, own) in others {
         let node =
-            Node::start_with(config, own, tuning(environment.clone()), Metrics::new(runtime.clock.clone())).await;
+            Node::start_with(config, own, dev_tuning(environment.clone()), Metrics::new(runtime.clock.clone())).await;
         nodes.push(node.map_err(|error| error.to_string())?);
     }
     for node in &nodes[1..] {
         unseal(node.core(), &secrets.share).await?;
     }
-    until_all_vote(&nodes).await;
+    wait_for_voters(&nodes).await;
     let ca = tls.as_ref().map(|tls| tls.path(CA_FILE));
     if let Some(path) = &args.dev_cluster_json {
-        write_private(&runtime, path, describe(&nodes, ca.as_deref(), &secrets)).await?;
+        write_private(&runtime, path, format_cluster_json(&nodes, ca.as_deref(), &secrets)).await?;
     }
     if let Some(path) = &pid_file {
         write_pid_file(path, &runtime).await?;
     }
     print_banner(&nodes, args.product, ca.as_deref(), &secrets);
     let args = &args;
-    until_stopped(&nodes[0], &log, args.product, hang_up, || load_again(args, &runtime)).await?;
+    run_until_stopped(&nodes[0], &log, args.product, hang_up, || load_for_reload(args, &runtime)).await?;
     for node in nodes {
         node.shutdown().await;
     }
@@ -99,32 +102,34 @@ pub(super) async fn serve(
 ///
 /// # Errors
 /// The reason as text.
-pub async fn in_memory(runtime: Runtime) -> Result<(Node, String), String> {
+pub async fn start_in_memory(runtime: Runtime) -> Result<(Node, String), String> {
     let config = Config::dev("127.0.0.1:0").map_err(|error| error.to_string())?;
     let metrics = Metrics::new(runtime.clock.clone());
-    let node = start_closed(config, runtime, metrics, Environment::default()).await?;
+    let node = start_without_accepting(config, runtime, metrics, Environment::default()).await?;
     let secrets = prepare(node.core(), None, "2").await?;
-    node.open();
+    node.accept_clients();
     Ok((node, secrets.root_token))
 }
 
 /// Accepts no client before the setup is complete: scripts that wait for the server would otherwise connect before the
 /// token exists.
-async fn start_closed(
+async fn start_without_accepting(
     config: Config,
     runtime: Runtime,
     metrics: Metrics,
     environment: Environment,
 ) -> Result<Node, String> {
-    Node::start_closed(config, runtime, tuning(environment), metrics).await.map_err(|error| error.to_string())
+    Node::start_without_accepting(config, runtime, dev_tuning(environment), metrics)
+        .await
+        .map_err(|error| error.to_string())
 }
 
-fn tuning(environment: Environment) -> Tuning {
+fn dev_tuning(environment: Environment) -> Tuning {
     Tuning { disk_engine: EngineKind::Memory, segment_bytes: 1 << 20, environment, ..Tuning::default() }
 }
 
 /// Starts three nodes at the address and the next two pairs of ports, each with its own disk in memory.
-async fn three_members(
+async fn three_node_configs(
     address: &str,
     runtime: &Runtime,
     tls: Option<&DevTls>,
@@ -150,15 +155,15 @@ async fn three_members(
     Ok(members)
 }
 
-pub(super) struct Secrets {
+pub(super) struct DevCredentials {
     pub(super) share: String,
     root_token: String,
 }
 
 /// Initialises and unseals a node, and waits until it is active.
-pub(super) async fn initialize(core: &Core) -> Result<Secrets, String> {
+pub(super) async fn initialize(core: &Core) -> Result<DevCredentials, String> {
     let body = json!({ "secret_shares": 1, "secret_threshold": 1 });
-    let answer = call(core, Operation::Update, "sys/init", body, None).await?;
+    let answer = call_core(core, Operation::Update, "sys/init", body, None).await?;
     let text = |value: &Value| value.as_str().map(String::from).ok_or("the initialization returned no keys");
     let (share, root_token) = (text(&answer["keys_base64"][0])?, text(&answer["root_token"])?);
     unseal(core, &share).await?;
@@ -170,27 +175,27 @@ pub(super) async fn initialize(core: &Core) -> Result<Secrets, String> {
         }
         tokio::time::sleep(std::time::Duration::from_millis(10)).await;
     }
-    Ok(Secrets { share, root_token })
+    Ok(DevCredentials { share, root_token })
 }
 
 /// Initialises a node, mounts KV and creates the requested root token.
-async fn prepare(core: &Core, root_token_id: Option<&str>, kv_version: &str) -> Result<Secrets, String> {
-    let Secrets { share, mut root_token } = initialize(core).await?;
+async fn prepare(core: &Core, root_token_id: Option<&str>, kv_version: &str) -> Result<DevCredentials, String> {
+    let DevCredentials { share, mut root_token } = initialize(core).await?;
     let mount =
         json!({ "type": "kv", "options": { "version": kv_version }, "description": "key/value secret storage" });
-    call(core, Operation::Update, "sys/mounts/secret", mount, Some(&root_token)).await?;
+    call_core(core, Operation::Update, "sys/mounts/secret", mount, Some(&root_token)).await?;
     if let Some(id) = root_token_id {
         let body = json!({ "id": id, "policies": ["root"], "no_parent": true });
-        call(core, Operation::Update, "auth/token/create", body, Some(&root_token)).await?;
-        call(core, Operation::Update, "auth/token/revoke-self", json!({}), Some(&root_token)).await?;
+        call_core(core, Operation::Update, "auth/token/create", body, Some(&root_token)).await?;
+        call_core(core, Operation::Update, "auth/token/revoke-self", json!({}), Some(&root_token)).await?;
         root_token = id.to_string();
     }
-    Ok(Secrets { share, root_token })
+    Ok(DevCredentials { share, root_token })
 }
 
 pub(super) async fn unseal(core: &Core, share: &str) -> Result<(), String> {
     for _ in 0..1000 {
-        match call(core, Operation::Update, "sys/unseal", json!({ "key": share }), None).await {
+        match call_core(core, Operation::Update, "sys/unseal", json!({ "key": share }), None).await {
             Ok(status) if status["sealed"] == json!(false) => return Ok(()),
             // A joining node accepts shares only after it has found its cluster.
             Ok(_) | Err(_) => tokio::time::sleep(std::time::Duration::from_millis(50)).await,
@@ -201,7 +206,7 @@ pub(super) async fn unseal(core: &Core, share: &str) -> Result<(), String> {
 
 /// Waits until all nodes vote, so that the cluster survives the loss of a node from the start. Returns false if they
 /// do not within a minute.
-pub(super) async fn until_all_vote(nodes: &[Node]) -> bool {
+pub(super) async fn wait_for_voters(nodes: &[Node]) -> bool {
     for _ in 0..1200 {
         if nodes[0].raft().members().iter().filter(|member| member.voter).count() >= nodes.len() {
             return true;
@@ -211,7 +216,7 @@ pub(super) async fn until_all_vote(nodes: &[Node]) -> bool {
     false
 }
 
-async fn call(
+async fn call_core(
     core: &Core,
     operation: Operation,
     path: &str,
@@ -240,16 +245,16 @@ async fn call(
 /// The certificate of `-dev-tls`, created at each start.
 struct DevTls {
     directory: PathBuf,
-    made: http::SelfSigned,
+    certificates: http::SelfSignedCerts,
 }
 
 impl DevTls {
-    fn make(args: &ServerArgs, runtime: &Runtime) -> Result<DevTls, String> {
+    fn generate(args: &ServerArgs, runtime: &Runtime) -> Result<DevTls, String> {
         let of_its_own = || std::env::temp_dir().join(format!("holdfast-tls-{}", runtime.entropy.uuid()));
         let directory = args.dev_tls_cert_dir.clone().unwrap_or_else(of_its_own);
         let names = ["localhost".to_string(), "127.0.0.1".to_string(), "::1".to_string()];
         let made = http::self_signed(&runtime.entropy, &names).map_err(|error| error.to_string())?;
-        Ok(DevTls { directory, made })
+        Ok(DevTls { directory, certificates: made })
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -260,7 +265,9 @@ impl DevTls {
     async fn install(&self, config: &mut Config, runtime: &Runtime) -> Result<(), String> {
         let directory = &self.directory;
         runtime.disk.create_dir_all(directory).await.map_err(|error| format!("{}: {error}", directory.display()))?;
-        for (name, text) in [(CA_FILE, &self.made.ca), (CERT_FILE, &self.made.cert), (KEY_FILE, &self.made.key)] {
+        for (name, text) in
+            [(CA_FILE, &self.certificates.ca), (CERT_FILE, &self.certificates.cert), (KEY_FILE, &self.certificates.key)]
+        {
             write_private(runtime, &self.path(name), text.clone()).await?;
         }
         // The first listener is the development server's; the others keep their settings.
@@ -277,31 +284,31 @@ impl DevTls {
 }
 
 /// Returns the content of the file for `-dev-cluster-json`: addresses and credentials.
-fn describe(nodes: &[Node], ca: Option<&Path>, secrets: &Secrets) -> String {
+fn format_cluster_json(nodes: &[Node], ca: Option<&Path>, secrets: &DevCredentials) -> String {
     let api = |node: &Node| json!({ "api_address": node.core().node.api_addr() });
     let ca = ca.map(|ca| ca.display().to_string()).unwrap_or_default();
     let nodes: Vec<Value> = nodes.iter().map(api).collect();
     format!("{:#}\n", json!({ "nodes": nodes, "ca_cert_path": ca, "root_token": secrets.root_token }))
 }
 
-fn print_banner(nodes: &[Node], product: &str, ca: Option<&Path>, secrets: &Secrets) {
+fn print_banner(nodes: &[Node], product: &str, ca: Option<&Path>, secrets: &DevCredentials) {
     let scheme = if ca.is_some() { "https" } else { "http" };
-    say(&started(product));
-    say(
+    print_line(&startup_line(product));
+    print_line(
         "    For development only: all data is in memory and is lost when the server stops. Never use it in production.\n",
     );
     for (number, node) in nodes.iter().enumerate() {
         for address in node.addresses().into_iter().take(1).flatten() {
-            say(&format!("    Node {}: {scheme}://{address}", number + 1));
+            print_line(&format!("    Node {}: {scheme}://{address}", number + 1));
         }
     }
     if let Some(address) = nodes.first().and_then(|node| node.addresses().into_iter().flatten().next()) {
-        say(&format!("\n    $ export VAULT_ADDR='{scheme}://{address}'"));
+        print_line(&format!("\n    $ export VAULT_ADDR='{scheme}://{address}'"));
     }
     if let Some(ca) = ca {
         // An absolute path works in every directory.
         let ca = std::path::absolute(ca).unwrap_or_else(|_| ca.to_path_buf());
-        say(&format!("    $ export VAULT_CACERT='{}'", ca.display()));
+        print_line(&format!("    $ export VAULT_CACERT='{}'", ca.display()));
     }
-    say(&format!("\nUnseal Key: {}\nRoot Token: {}\n", secrets.share, secrets.root_token));
+    print_line(&format!("\nUnseal Key: {}\nRoot Token: {}\n", secrets.share, secrets.root_token));
 }

@@ -14,8 +14,8 @@ use crate::config::HostPort;
 use crate::config::storage::{Pem, RetryJoin};
 use crate::node::Node;
 use crate::node::admit::JoinReply;
-use crate::raft::join::{Answer, Challenge, Granted, decode, encode};
-use crate::raft::transport::Kind;
+use crate::raft::join::{Challenge, ChallengeResponse, GrantReply, decode, encode};
+use crate::raft::transport::MessageKind;
 use crate::runtime::Runtime;
 use crate::telemetry::LogThrottle;
 
@@ -46,7 +46,7 @@ const SETBACKS_MAX: u32 = 8;
 /// Contacts the targets of `retry_join` and those that operators request, until the node belongs to a cluster. After
 /// that, asks the targets for the members' current addresses whenever there is no leader. So a cluster in which every
 /// address has changed forms again.
-pub(super) async fn follow(node: Node, runtime: Runtime, configured: Vec<RetryJoin>) {
+pub(super) async fn run_join_loop(node: Node, runtime: Runtime, configured: Vec<RetryJoin>) {
     let throttle = LogThrottle::default();
     let mut met: Option<Duration> = None;
     loop {
@@ -54,29 +54,30 @@ pub(super) async fn follow(node: Node, runtime: Runtime, configured: Vec<RetryJo
         if node.is_self_removed() {
             return;
         }
-        if node.belongs() {
+        if node.is_in_cluster() {
             // This also happens while there is a leader, because another cluster may have replaced this one by
             // restoring its snapshot.
             let now = runtime.clock.boot();
             if node.knows_no_leader() || met.is_none_or(|met| now.saturating_sub(met) > MEET_AGAIN) {
                 met = Some(now);
-                let meeting: FuturesUnordered<_> = targets.iter().map(|target| introduce(&node, target)).collect();
+                let meeting: FuturesUnordered<_> =
+                    targets.iter().map(|target| discover_members(&node, target)).collect();
                 meeting.collect::<()>().await;
             }
         } else {
             if node.wants_challenge() {
-                ask_all(&node, &runtime, &targets, &throttle).await;
+                request_challenges(&node, &runtime, &targets, &throttle).await;
             }
-            bring_answer(&node, &runtime, &targets, &throttle).await;
+            answer_challenge(&node, &runtime, &targets, &throttle).await;
         }
-        let _ = tokio::time::timeout(PAUSE, node.shares_came()).await;
+        let _ = tokio::time::timeout(PAUSE, node.wait_for_join_input()).await;
     }
 }
 
 /// Connects to the target's cluster port, whichever member is there, and learns the addresses in its address book.
-async fn introduce(node: &Node, target: &RetryJoin) {
+async fn discover_members(node: &Node, target: &RetryJoin) {
     for address in cluster_addresses(node, target).into_iter().rev() {
-        if node.introduce(&address).await {
+        if node.discover_member(&address).await {
             return;
         }
     }
@@ -85,49 +86,53 @@ async fn introduce(node: &Node, target: &RetryJoin) {
 /// Asks all targets and uses the first challenge. Only an answer to the challenge shows whether it is valid, and that
 /// needs the shares. A target whose challenge has failed is asked later than the others from then on: otherwise a
 /// fast but false target could keep this node out of the cluster forever.
-async fn ask_all(node: &Node, runtime: &Runtime, targets: &[RetryJoin], throttle: &LogThrottle) {
+async fn request_challenges(node: &Node, runtime: &Runtime, targets: &[RetryJoin], throttle: &LogThrottle) {
     let in_turn = async |target| {
-        tokio::time::sleep(SETBACK * node.setbacks(&name(target)).min(SETBACKS_MAX)).await;
-        (target, challenge_of(node, runtime, target).await)
+        tokio::time::sleep(SETBACK * node.challenge_failures(&target_address(target)).min(SETBACKS_MAX)).await;
+        (target, fetch_challenge(node, runtime, target).await)
     };
     let mut asked: FuturesUnordered<_> = targets.iter().map(in_turn).collect();
     while let Some((target, challenge)) = asked.next().await {
         match challenge {
             // Another target, which an operator has requested, may have answered first.
             Ok(_) if !node.wants_challenge() => return,
-            Ok(challenge) => return node.take_challenge(challenge, &name(target)),
-            Err(error) if throttle.allows(&runtime.clock, &name(target)) => {
+            Ok(challenge) => return node.store_challenge(challenge, &target_address(target)),
+            Err(error) if throttle.allows(&runtime.clock, &target_address(target)) => {
                 tracing::warn!(
-                    at = name(target),
+                    at = target_address(target),
                     error,
                     "joining: could not join through this retry_join target, will retry"
                 );
             }
             Err(error) => {
-                tracing::debug!(at = name(target), error, "joining: could not join through this retry_join target")
+                tracing::debug!(
+                    at = target_address(target),
+                    error,
+                    "joining: could not join through this retry_join target"
+                )
             }
         }
     }
 }
 
 /// Requests a challenge from one target. The operator waits for the result.
-pub(super) fn ask_one(node: Node, target: RetryJoin) -> BoxFuture<'static, Result<Challenge, String>> {
+pub(super) fn request_challenge(node: Node, target: RetryJoin) -> BoxFuture<'static, Result<Challenge, String>> {
     Box::pin(async move {
         let runtime = node.runtime.clone();
-        challenge_of(&node, &runtime, &target).await
+        fetch_challenge(&node, &runtime, &target).await
     })
 }
 
 /// Returns a target's challenge: by its API, or by its cluster port.
-async fn challenge_of(node: &Node, runtime: &Runtime, target: &RetryJoin) -> Result<Challenge, String> {
+async fn fetch_challenge(node: &Node, runtime: &Runtime, target: &RetryJoin) -> Result<Challenge, String> {
     let asked = async {
-        let by_api = match Api::new(runtime, target).await {
+        let by_api = match JoinClient::new(runtime, target).await {
             Ok(api) => api.post::<_, Challenge>("challenge", &Map::new()).await,
             Err(error) => Err(error),
         };
         match by_api {
             Ok(challenge) => Ok(challenge),
-            Err(error) => match at_cluster_port(node, target, Kind::JoinChallenge, &()).await {
+            Err(error) => match call_cluster_port(node, target, MessageKind::JoinChallenge, &()).await {
                 Some(JoinReply::Challenge(challenge)) => Ok(*challenge),
                 Some(JoinReply::Refused(reason)) => Err(reason),
                 _ => Err(error),
@@ -138,13 +143,14 @@ async fn challenge_of(node: &Node, runtime: &Runtime, target: &RetryJoin) -> Res
 }
 
 /// If there are enough shares, sends the answer to the target that made the challenge.
-async fn bring_answer(node: &Node, runtime: &Runtime, targets: &[RetryJoin], throttle: &LogThrottle) {
+async fn answer_challenge(node: &Node, runtime: &Runtime, targets: &[RetryJoin], throttle: &LogThrottle) {
     let Some(answer) = node.join_answer() else { return };
     let brought = async {
         let answer = answer.map_err(|error| error.to_string())?;
         let from = node.challenger();
-        let target = targets.iter().find(|target| name(target) == from).ok_or("its target is no longer configured")?;
-        let granted = granted_by(node, runtime, target, &answer).await?;
+        let target =
+            targets.iter().find(|target| target_address(target) == from).ok_or("its target is no longer configured")?;
+        let granted = send_challenge_answer(node, runtime, target, &answer).await?;
         node.accept_grant(&granted).await.map_err(|error| error.to_string())
     };
     if let Err(error) = brought.await {
@@ -156,14 +162,19 @@ async fn bring_answer(node: &Node, runtime: &Runtime, targets: &[RetryJoin], thr
     }
 }
 
-async fn granted_by(node: &Node, runtime: &Runtime, target: &RetryJoin, answer: &Answer) -> Result<Granted, String> {
-    let by_api = match Api::new(runtime, target).await {
-        Ok(api) => api.post::<_, Granted>("answer", answer).await,
+async fn send_challenge_answer(
+    node: &Node,
+    runtime: &Runtime,
+    target: &RetryJoin,
+    answer: &ChallengeResponse,
+) -> Result<GrantReply, String> {
+    let by_api = match JoinClient::new(runtime, target).await {
+        Ok(api) => api.post::<_, GrantReply>("answer", answer).await,
         Err(error) => Err(error),
     };
     match by_api {
         Ok(granted) => Ok(granted),
-        Err(error) => match at_cluster_port(node, target, Kind::JoinAnswer, answer).await {
+        Err(error) => match call_cluster_port(node, target, MessageKind::JoinAnswer, answer).await {
             Some(JoinReply::Granted(granted)) => Ok(*granted),
             Some(JoinReply::Refused(reason)) => Err(reason),
             _ => Err(error),
@@ -172,7 +183,7 @@ async fn granted_by(node: &Node, runtime: &Runtime, target: &RetryJoin, answer: 
 }
 
 /// Returns the target's address.
-fn name(target: &RetryJoin) -> String {
+fn target_address(target: &RetryJoin) -> String {
     target.leader_api_addr.to_string()
 }
 
@@ -189,10 +200,10 @@ fn cluster_addresses(node: &Node, target: &RetryJoin) -> Vec<String> {
 }
 
 /// Tries all possible cluster ports of a target, and follows the address in the answer.
-async fn at_cluster_port(
+async fn call_cluster_port(
     node: &Node,
     target: &RetryJoin,
-    kind: Kind,
+    kind: MessageKind,
     message: &(impl Serialize + Clone),
 ) -> Option<JoinReply> {
     let mut addresses = cluster_addresses(node, target);
@@ -212,10 +223,10 @@ async fn at_cluster_port(
 }
 
 /// A client for the target's API.
-pub(super) struct Api(pub(super) Client);
+pub(super) struct JoinClient(pub(super) Client);
 
-impl Api {
-    pub(super) async fn new(runtime: &Runtime, target: &RetryJoin) -> Result<Api, String> {
+impl JoinClient {
+    pub(super) async fn new(runtime: &Runtime, target: &RetryJoin) -> Result<JoinClient, String> {
         let mut config = ClientConfig::at(target.leader_api_addr.to_string());
         config.timeout = DEADLINE;
         config.max_retries = 0;
@@ -224,26 +235,27 @@ impl Api {
         config.answer_bytes_max = ANSWER_BYTES_MAX;
         // Read here, so that the error names a missing file even if the target is down.
         if let Some(ca) = &target.ca_cert {
-            config.tls.ca_cert_bytes = Some(pem(runtime, ca).await?);
+            config.tls.ca_cert_bytes = Some(load_pem(runtime, ca).await?);
         }
         if let Some((certificate, key)) = &target.client {
-            config.tls.client_pem = Some((pem(runtime, certificate).await?, pem(runtime, key).await?));
+            config.tls.client_pem = Some((load_pem(runtime, certificate).await?, load_pem(runtime, key).await?));
         }
         config.tls.server_name = target.tls_servername.clone();
-        Ok(Api(Client::new(runtime.clone(), config)))
+        Ok(JoinClient(Client::new(runtime.clone(), config)))
     }
 
     async fn post<Q: Serialize, A: DeserializeOwned>(&self, what: &str, message: &Q) -> Result<A, String> {
         let path = format!("sys/storage/raft/bootstrap/{what}");
         let body = serde_json::to_value(message).map_err(|error| error.to_string())?;
-        let answer = self.0.send(ApiRequest::put(path, body).anonymous()).await.map_err(|error| reason(&error))?;
-        answer.parse().map_err(|error| reason(&error))
+        let answer =
+            self.0.send(ApiRequest::put(path, body).anonymous()).await.map_err(|error| failure_reason(&error))?;
+        answer.parse().map_err(|error| failure_reason(&error))
     }
 }
 
 /// Returns the reason for a failed request. It leaves out the answer of any other kind of server: a client may make a
 /// node without a cluster send such a request, and must not be able to read other services through it.
-fn reason(error: &ClientError) -> String {
+fn failure_reason(error: &ClientError) -> String {
     match error {
         ClientError::Api(error) if error.messages().is_none() => {
             format!("{}: this is not a response of the Vault API", error.response.status)
@@ -252,7 +264,7 @@ fn reason(error: &ClientError) -> String {
     }
 }
 
-async fn pem(runtime: &Runtime, pem: &Pem) -> Result<Vec<u8>, String> {
+async fn load_pem(runtime: &Runtime, pem: &Pem) -> Result<Vec<u8>, String> {
     match pem {
         Pem::Inline(text) => Ok(text.clone().into_bytes()),
         Pem::File(path) => {

@@ -8,10 +8,10 @@ use tokio::time::{sleep, timeout};
 
 use crate::config::telemetry::Telemetry;
 use crate::core::Core;
-use crate::core::jobs::gauges::gauge;
+use crate::core::jobs::gauges::update_gauges;
 use crate::runtime::Runtime;
-use crate::telemetry::export::{Host, Style};
-use crate::telemetry::{Exporter, LogThrottle, Metrics, Naming};
+use crate::telemetry::export::{Host, LineFormat};
+use crate::telemetry::{Exporter, LogThrottle, MetricNaming, Metrics};
 
 /// Deadline for a connection and for each message.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -30,7 +30,7 @@ pub(super) fn start(
     core: &Core,
 ) -> Vec<tokio::task::JoinHandle<()>> {
     metrics.set_series_max(config.maximum_gauge_cardinality as usize);
-    metrics.set_naming(Naming {
+    metrics.set_naming(MetricNaming {
         prefix: config.metrics_prefix.clone(),
         host: config.enable_hostname_label.then(crate::runtime::real::host_name),
         namespaces: config.add_lease_metrics_namespace_labels,
@@ -41,19 +41,19 @@ pub(super) fn start(
         name: crate::runtime::real::host_name(),
         prefix: config.metrics_prefix.clone().unwrap_or_else(|| "vault".into()),
     });
-    let plain = Style::Plain(host);
+    let plain = LineFormat::Plain(host);
     let (mut exporters, mut tasks) = (Vec::new(), Vec::new());
     if let Some(address) = &config.statsite_address {
         let (exporter, lines) = Exporter::new(plain.clone());
         exporters.push(exporter);
-        tasks.push(tokio::spawn(send(runtime.clone(), Way::Stream, address.to_string(), lines)));
+        tasks.push(tokio::spawn(send(runtime.clone(), StatsdTransport::Stream, address.to_string(), lines)));
     }
-    let tagged = Style::Tagged(config.dogstatsd_tags.clone());
+    let tagged = LineFormat::Tagged(config.dogstatsd_tags.clone());
     for (address, style) in [(&config.statsd_address, plain), (&config.dogstatsd_addr, tagged)] {
         if let Some(address) = address {
             let (exporter, lines) = Exporter::new(style);
             exporters.push(exporter);
-            tasks.push(tokio::spawn(send(runtime.clone(), Way::Datagrams, address.to_string(), lines)));
+            tasks.push(tokio::spawn(send(runtime.clone(), StatsdTransport::Datagrams, address.to_string(), lines)));
         }
     }
     if let Some(config) = &config.otlp {
@@ -64,7 +64,7 @@ pub(super) fn start(
         let core = core.clone();
         tasks.push(tokio::spawn(async move {
             loop {
-                gauge(&core);
+                update_gauges(&core);
                 sleep(LOOK).await;
             }
         }));
@@ -74,18 +74,18 @@ pub(super) fn start(
 
 /// The protocol for the lines.
 #[derive(Clone, Copy)]
-enum Way {
+enum StatsdTransport {
     Stream,
     Datagrams,
 }
 
 /// Sends lines as they arrive. Lines that cannot be sent are lost, which is logged now and then.
-async fn send(runtime: Runtime, way: Way, address: String, mut lines: mpsc::Receiver<String>) {
+async fn send(runtime: Runtime, way: StatsdTransport, address: String, mut lines: mpsc::Receiver<String>) {
     let throttle = LogThrottle::default();
     loop {
         let sent = match way {
-            Way::Stream => send_stream(&runtime, &address, &mut lines).await,
-            Way::Datagrams => send_datagrams(&runtime, &address, &mut lines).await,
+            StatsdTransport::Stream => send_stream(&runtime, &address, &mut lines).await,
+            StatsdTransport::Datagrams => send_datagrams(&runtime, &address, &mut lines).await,
         };
         match sent {
             Ok(()) => return,

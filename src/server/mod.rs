@@ -6,8 +6,8 @@ pub mod bench;
 mod build;
 mod dev;
 pub mod diagnose;
-mod metrics_export;
 mod join;
+mod metrics_export;
 mod otlp;
 mod process;
 pub mod recover;
@@ -22,17 +22,17 @@ use futures_util::future::BoxFuture;
 use crate::api;
 use crate::barrier::Barrier;
 use crate::config::{Config, StorageKind};
-use crate::core::snapshots::startup_restore::begin_with;
+use crate::core::snapshots::startup_restore::restore_at_startup;
 use crate::core::{AuditSettings, Core};
-use crate::http::{self, ForwardedAnswer, ForwardedRequest, Handler, HealthFacts};
+use crate::http::{self, ForwardedReply, ForwardedRequest, Handler, HealthStatus};
 use crate::limits;
 use crate::logical::{Error, Operation, Request, Response, Result};
 use crate::node::admit;
 use crate::node::seal::auto_unseal::checks::watch_seals;
-use crate::node::seal::driver::follow_seal;
+use crate::node::seal::driver::run_seal_driver;
 use crate::raft::Raft;
 use crate::raft::start::StartError;
-use crate::raft::transport::{CallError, Kind, REMOVED};
+use crate::raft::transport::{CallError, MessageKind, REMOVED};
 use crate::request::cors::Cors;
 use crate::request::pipeline;
 use crate::runtime::Runtime;
@@ -41,8 +41,8 @@ use crate::telemetry::{Metric, Metrics};
 
 pub use args::{LogArgs, ServerArgs};
 pub use build::{Environment, Tuning};
-pub use dev::in_memory;
-pub use process::{can_read_again, hold_signals, interfaces, run, variables, write_pid_file};
+pub use dev::start_in_memory;
+pub use process::{check_rereadable, environment_variables, install_signal_handlers, interfaces, run, write_pid_file};
 
 /// Maximum time that a stopping node waits for running requests.
 const DRAIN: Duration = Duration::from_secs(10);
@@ -54,7 +54,7 @@ pub struct Node {
     core: Core,
     raft: Raft,
     http: http::Server,
-    forwards: Forwards,
+    forwards: ForwardCounter,
     tasks: Vec<tokio::task::JoinHandle<()>>,
     runtime: Runtime,
     environment: build::Environment,
@@ -91,23 +91,23 @@ impl Node {
         tuning: Tuning,
         metrics: Metrics,
     ) -> std::result::Result<Node, ServerError> {
-        Node::start_by(config, runtime, tuning, metrics, http::Server::accept).await
+        Node::start_boxed(config, runtime, tuning, metrics, http::Server::accept).await
     }
 
-    /// Starts a node whose listeners are bound but accept no client before [`Node::open`].
-    async fn start_closed(
+    /// Starts a node whose listeners are bound but accept no client before [`Node::accept_clients`].
+    async fn start_without_accepting(
         config: Config,
         runtime: Runtime,
         tuning: Tuning,
         metrics: Metrics,
     ) -> std::result::Result<Node, ServerError> {
-        Node::start_by(config, runtime, tuning, metrics, |_| {}).await
+        Node::start_boxed(config, runtime, tuning, metrics, |_| {}).await
     }
 
     /// The future is boxed so that this crate compiles it. Otherwise the simulator and each test program would compile
     /// most of the server again.
     #[inline(never)]
-    fn start_by(
+    fn start_boxed(
         config: Config,
         runtime: Runtime,
         tuning: Tuning,
@@ -130,24 +130,24 @@ impl Node {
             StorageKind::Raft | StorageKind::File => runtime.clone(),
         };
         let (environment, archive) = (tuning.environment.clone(), tuning.restore.clone());
-        let raft = Raft::start(&data, build::setup(&config, &runtime, tuning)).await?;
-        let mut settings = build::settings(&config);
-        settings.audit.stand_in = audit_override::of(&config, &data).await;
+        let raft = Raft::start(&data, build::raft_setup(&config, &runtime, tuning)).await?;
+        let mut settings = build::core_settings(&config);
+        settings.audit.stand_in = audit_override::load_device(&config, &data).await;
         let core = Core::new(runtime.clone(), settings, raft.clone(), Barrier::new(), metrics.clone());
         let syncs = metrics.clone();
-        raft.observe_syncs(move |took| syncs.fsync(took));
-        core.node.load_known().await.map_err(ServerError::State)?;
-        core.node.set_asker(join::ask_one);
+        raft.observe_syncs(move |took| syncs.observe_fsync(took));
+        core.node.load_cluster_state().await.map_err(ServerError::State)?;
+        core.node.set_challenge_fetcher(join::request_challenge);
         core.mounts.set_environment(Arc::clone(&environment.0));
-        core.node.set_seals(build::seals(&config, &runtime, &environment).await?);
+        core.node.set_seals(build::build_seals(&config, &runtime, &environment).await?);
         if !config.storage.retry_join.is_empty() {
             core.node.expect_to_join();
         }
-        let handler: Arc<dyn Handler> = Arc::new(Served { core: core.clone(), raft: raft.clone() });
+        let handler: Arc<dyn Handler> = Arc::new(CoreHandler { core: core.clone(), raft: raft.clone() });
         // The snapshot must be restored before the node looks for a cluster to join.
         if let Some(archive) = archive {
             let failed = |error: Error| ServerError::Restore(format!("{}: {error}", archive.display()));
-            match begin_with(&core, &archive).await.map_err(failed)? {
+            match restore_at_startup(&core, &archive).await.map_err(failed)? {
                 true => {
                     tracing::info!(
                         "the new cluster starts from the snapshot {}: unseal it with the keys of the cluster that the \
@@ -160,26 +160,26 @@ impl Node {
                 }
             }
         }
-        let forwards = Forwards::default();
+        let forwards = ForwardCounter::default();
         serve_cluster_port(&core, &raft, &handler, &metrics, &forwards);
-        let listeners = config.listeners.iter().map(|listener| build::listener(listener, config.ui)).collect();
+        let listeners = config.listeners.iter().map(|listener| build::listener_options(listener, config.ui)).collect();
         let mut tasks = metrics_export::start(&config.telemetry, &runtime, &metrics, &core);
         let http = http::Server::bind(&runtime, listeners, handler, metrics).await?;
         open(&http);
         tasks.extend([
             tokio::spawn(core.node.clone().follow_role()),
-            tokio::spawn(follow_seal(core.node.clone())),
+            tokio::spawn(run_seal_driver(core.node.clone())),
             tokio::spawn(watch_seals(core.node.clone())),
             tokio::spawn(core.replication.clone().run()),
-            tokio::spawn(join::follow(core.node.clone(), runtime.clone(), config.storage.retry_join.clone())),
+            tokio::spawn(join::run_join_loop(core.node.clone(), runtime.clone(), config.storage.retry_join.clone())),
         ]);
-        let pod = registration::find(&config, &runtime, &environment.0).await.map(Arc::new);
-        tasks.extend(pod.clone().map(|pod| tokio::spawn(pod.follow(core.clone()))));
+        let pod = registration::find_pod(&config, &runtime, &environment.0).await.map(Arc::new);
+        tasks.extend(pod.clone().map(|pod| tokio::spawn(pod.keep_labels_current(core.clone()))));
         Ok(Node { core, raft, http, forwards, tasks, runtime, environment, pod })
     }
 
     /// Accepts clients, including those that have connected since the start.
-    fn open(&self) {
+    fn accept_clients(&self) {
         self.http.accept();
     }
 
@@ -222,8 +222,8 @@ impl Node {
 
     /// Sets the audit devices of a configuration that was read again.
     pub async fn reload_audit(&self, config: &Config) {
-        let stand_in = audit_override::of(config, &self.runtime).await;
-        self.core.reload_audit(AuditSettings { stand_in, ..build::audit(config) });
+        let stand_in = audit_override::load_device(config, &self.runtime).await;
+        self.core.reload_audit(AuditSettings { stand_in, ..build::audit_settings(config) });
     }
 
     /// Sets the seals of a configuration that was read again. The active node then changes the cluster's seals.
@@ -231,19 +231,19 @@ impl Node {
     /// # Errors
     /// The error names the stanza. The current seals stay.
     pub async fn set_seals(&self, config: &Config) -> Result<(), crate::config::ConfigError> {
-        self.core.node.set_seals(build::seals(config, &self.runtime, &self.environment).await?);
+        self.core.node.set_seals(build::build_seals(config, &self.runtime, &self.environment).await?);
         Ok(())
     }
 
     /// Transfers the leadership, completes running requests, and stops Raft.
     pub async fn shutdown(self) {
-        if self.raft.leading().is_some()
+        if self.raft.leader_term().is_some()
             && let Err(error) = self.raft.step_down().await
         {
             tracing::info!(error, "stopping, but could not hand leadership over: the other nodes elect a leader");
         }
         // Other members then look for the new leader.
-        self.raft.transport().decline(Kind::Forward);
+        self.raft.transport().decline(MessageKind::Forward);
         tokio::join!(self.http.shutdown(DRAIN), self.forwards.drain(DRAIN));
         self.core.drain_audit(AUDIT_DRAIN).await;
         for task in &self.tasks {
@@ -251,7 +251,7 @@ impl Node {
         }
         self.core.node.stop();
         if let Some(pod) = &self.pod {
-            pod.leave().await;
+            pod.mark_inactive().await;
         }
         // A disk that does not answer must not delay the exit: acknowledged writes are on disk.
         if tokio::time::timeout(DRAIN, self.raft.stop()).await.is_err() {
@@ -262,15 +262,15 @@ impl Node {
 
 /// Counts forwarded requests that this node serves.
 #[derive(Clone, Default)]
-struct Forwards(Arc<tokio::sync::watch::Sender<usize>>);
+struct ForwardCounter(Arc<tokio::sync::watch::Sender<usize>>);
 
 /// A forwarded request; ends on drop.
-struct Forwarded(Forwards);
+struct ForwardGuard(ForwardCounter);
 
-impl Forwards {
-    fn begin(&self) -> Forwarded {
+impl ForwardCounter {
+    fn begin(&self) -> ForwardGuard {
         self.0.send_modify(|under_way| *under_way += 1);
-        Forwarded(self.clone())
+        ForwardGuard(self.clone())
     }
 
     /// Waits until all forwarded requests are answered, at most for `within`.
@@ -282,19 +282,19 @@ impl Forwards {
     }
 }
 
-impl Drop for Forwarded {
+impl Drop for ForwardGuard {
     fn drop(&mut self) {
         self.0.0.send_modify(|under_way| *under_way -= 1);
     }
 }
 
 /// Gives the listeners access to the core.
-struct Served {
+struct CoreHandler {
     core: Core,
     raft: Raft,
 }
 
-impl Handler for Served {
+impl Handler for CoreHandler {
     fn handle(&self, request: Request) -> BoxFuture<'static, Result<Response>> {
         let core = self.core.clone();
         Box::pin(async move { pipeline::process_request(&core, &request).await })
@@ -305,29 +305,29 @@ impl Handler for Served {
         request: &'a Request,
         may_be_large: bool,
     ) -> BoxFuture<'a, Result<Option<pipeline::BodyLimit>>> {
-        pipeline::admit(&self.core, request, may_be_large)
+        pipeline::admit_body(&self.core, request, may_be_large)
     }
 
     fn refuse<'a>(&'a self, request: &'a Request, error: Error) -> BoxFuture<'a, Error> {
-        Box::pin(pipeline::refuse(&self.core, request, error))
+        Box::pin(pipeline::refuse_body(&self.core, request, error))
     }
 
     fn takes_upload(&self, path: &str, operation: Operation) -> bool {
-        api::sys::verb_of(path, operation).is_some_and(|verb| verb.streams_in)
+        api::sys::find_operation_spec(path, operation).is_some_and(|verb| verb.streams_in)
     }
 
-    fn health(&self) -> HealthFacts {
+    fn health(&self) -> HealthStatus {
         self.core.node.health()
     }
 
     fn cors(&self) -> BoxFuture<'_, Option<Arc<Cors>>> {
         Box::pin(async move {
-            let unsealed = self.core.node.unsealed().await.ok()?;
+            let unsealed = self.core.node.require_unsealed().await.ok()?;
             self.core.access.cors(&unsealed).await
         })
     }
 
-    fn forward(&self, request: ForwardedRequest) -> BoxFuture<'static, Result<ForwardedAnswer>> {
+    fn forward(&self, request: ForwardedRequest) -> BoxFuture<'static, Result<ForwardedReply>> {
         let (core, raft) = (self.core.clone(), self.raft.clone());
         Box::pin(async move {
             let began = core.runtime.clock.boot();
@@ -347,7 +347,7 @@ impl Handler for Served {
 
 /// Forwards a request to the active node, and waits until there is one. The request is sent again only if it certainly
 /// had no effect.
-async fn forward(core: &Core, raft: &Raft, request: ForwardedRequest) -> Result<ForwardedAnswer> {
+async fn forward(core: &Core, raft: &Raft, request: ForwardedRequest) -> Result<ForwardedReply> {
     let read = request.is_plain_read().then(|| request.token());
     let offload = &core.runtime.offload;
     let bytes = bytes::Bytes::from(offload.compute(request.size(), move || request.encode()).await);
@@ -364,13 +364,13 @@ async fn forward(core: &Core, raft: &Raft, request: ForwardedRequest) -> Result<
             let id = request.id.clone();
             match pipeline::process_request(core, &request).await {
                 Err(Error::Standby) => {}
-                Ok(response) => return Ok(http::response::whole(response, &id).await),
+                Ok(response) => return Ok(http::response::buffered_reply(response, &id).await),
                 Err(error) => return Err(error),
             }
         } else if let Some(leader) = raft.leader().filter(|leader| *leader != own) {
-            match raft.transport().call(leader, Kind::Forward, bytes.clone(), limits::FORWARD_DEADLINE).await {
+            match raft.transport().call(leader, MessageKind::Forward, bytes.clone(), limits::FORWARD_DEADLINE).await {
                 Ok(answer) => {
-                    if let Some(answer) = http::forward::served(&answer)? {
+                    if let Some(answer) = http::forward::decode_reply(&answer)? {
                         return Ok(answer);
                     }
                     // The request may have waited at the old leader until another node became the leader. The time to
@@ -379,7 +379,7 @@ async fn forward(core: &Core, raft: &Raft, request: ForwardedRequest) -> Result<
                 }
                 Err(CallError::Unknown(reason)) => match &read {
                     // A read can be sent again, to the next leader.
-                    Some(token) if core.takes_no_use(token.as_ref()).await => deadline += asked.elapsed(),
+                    Some(token) if core.has_unlimited_uses(token.as_ref()).await => deadline += asked.elapsed(),
                     _ => return Err(Error::Unknown(reason)),
                 },
                 // The request was carried out, but its answer cannot be forwarded.
@@ -399,11 +399,17 @@ async fn forward(core: &Core, raft: &Raft, request: ForwardedRequest) -> Result<
 }
 
 /// Serves the requests of other members.
-fn serve_cluster_port(core: &Core, raft: &Raft, handler: &Arc<dyn Handler>, metrics: &Metrics, forwards: &Forwards) {
+fn serve_cluster_port(
+    core: &Core,
+    raft: &Raft,
+    handler: &Arc<dyn Handler>,
+    metrics: &Metrics,
+    forwards: &ForwardCounter,
+) {
     let (handler, metrics, forwards) = (Arc::clone(handler), metrics.clone(), forwards.clone());
     let offload = core.runtime.offload.clone();
     raft.transport().register(
-        Kind::Forward,
+        MessageKind::Forward,
         Arc::new(move |_, bytes| {
             let (handler, metrics, offload) = (Arc::clone(&handler), metrics.clone(), offload.clone());
             let under_way = forwards.begin();

@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::config::telemetry::Otlp;
 use crate::core::Core;
-use crate::core::jobs::gauges::gauge;
+use crate::core::jobs::gauges::update_gauges;
 use crate::outbound::{Http, HttpOptions, Request, TlsFiles};
 use crate::runtime::Runtime;
 use crate::telemetry::otlp::{self, Resource, Span, Tracer};
@@ -50,7 +50,7 @@ pub(super) fn start(
     };
     let collector = Arc::new(collector);
     vec![
-        tokio::spawn(Arc::clone(&collector).send_figures(metrics.clone(), core.clone())),
+        tokio::spawn(Arc::clone(&collector).send_metrics(metrics.clone(), core.clone())),
         tokio::spawn(collector.send_spans(spans)),
     ]
 }
@@ -64,9 +64,9 @@ struct Collector {
 }
 
 impl Collector {
-    async fn send_figures(self: Arc<Self>, metrics: Metrics, core: Core) {
+    async fn send_metrics(self: Arc<Self>, metrics: Metrics, core: Core) {
         loop {
-            gauge(&core);
+            update_gauges(&core);
             self.post("/v1/metrics", &metrics.render_otlp(&self.resource)).await;
             sleep(self.config.interval).await;
         }
@@ -80,7 +80,7 @@ impl Collector {
             {
                 gathered.push(span);
             }
-            self.post("/v1/traces", &otlp::traces(&self.resource, &gathered, &self.runtime.entropy)).await;
+            self.post("/v1/traces", &otlp::render_traces(&self.resource, &gathered, &self.runtime.entropy)).await;
         }
     }
 
@@ -92,7 +92,7 @@ impl Collector {
             let header = (HeaderName::from_bytes(name.as_bytes()), HeaderValue::from_str(value));
             if let (Ok(name), Ok(mut value)) = header {
                 value.set_sensitive(true);
-                request = request.with(name, value);
+                request = request.with_header(name, value);
             }
         }
         let problem = match self.http.send(request).await {

@@ -9,9 +9,9 @@ use std::time::Duration;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::{Environment, Node, ServerArgs, Tuning, dev};
-use crate::config::{self, Bind, Config, Pem};
+use crate::config::{self, BindAddress, Config, Pem};
 use crate::raft::start;
-use crate::runtime::disk::Open;
+use crate::runtime::disk::FileOptions;
 use crate::runtime::net::Interface;
 use crate::runtime::{Pool, Runtime};
 use crate::telemetry::{self, LogHandle, Metrics};
@@ -42,7 +42,7 @@ fn start(args: ServerArgs) -> Result<ExitCode, String> {
     }
     // The restriction applies only to threads that start later, so this must come before the runtime.
     let config = load_and_confine(&args)?;
-    let tokio = worker_threads()?;
+    let tokio = build_tokio_runtime()?;
     let outcome = tokio.block_on(serve(args, config));
     // Tasks that still wait for a disk end with the process.
     tokio.shutdown_background();
@@ -50,7 +50,7 @@ fn start(args: ServerArgs) -> Result<ExitCode, String> {
 }
 
 /// Starts one thread for each processor. Syncs, RocksDB and long computations have their own threads.
-pub(super) fn worker_threads() -> Result<tokio::runtime::Runtime, String> {
+pub(super) fn build_tokio_runtime() -> Result<tokio::runtime::Runtime, String> {
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     builder.enable_all().thread_stack_size(THREAD_STACK_BYTES);
     builder.build().map_err(|error| format!("the runtime cannot be started: {error}"))
@@ -66,14 +66,14 @@ fn load_and_confine(args: &ServerArgs) -> Result<Config, String> {
         let config = load(args, &runtime).await?;
         let places = match args.dev {
             true => None,
-            false => own_places(&config, &runtime).await.map_err(|error| format!("landlock: {error}"))?,
+            false => writable_directories(&config, &runtime).await.map_err(|error| format!("landlock: {error}"))?,
         };
         Ok::<_, String>((config, places))
     });
     tokio.shutdown_background();
     let (config, places) = read?;
     if let Some(places) = places
-        && !crate::runtime::real::write_only_in(&places).map_err(|error| format!("landlock: {error}"))?
+        && !crate::runtime::real::restrict_writes_to(&places).map_err(|error| format!("landlock: {error}"))?
     {
         let _ =
             writeln!(std::io::stderr(), "landlock: this kernel does not support it, so the process is not restricted");
@@ -82,7 +82,7 @@ fn load_and_confine(args: &ServerArgs) -> Result<Config, String> {
 }
 
 /// Returns the directories in which a server writes; missing ones are created. `None` if it may write anywhere.
-async fn own_places(config: &Config, runtime: &Runtime) -> Result<Option<Vec<PathBuf>>, String> {
+async fn writable_directories(config: &Config, runtime: &Runtime) -> Result<Option<Vec<PathBuf>>, String> {
     let Some(further) = &config.landlock else { return Ok(None) };
     let parent = |path: &Path| match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent.to_path_buf(),
@@ -94,8 +94,8 @@ async fn own_places(config: &Config, runtime: &Runtime) -> Result<Option<Vec<Pat
     let files = [&config.log.file, &config.pid_file, &config.node_key_path].into_iter().flatten().cloned().chain(audit);
     places.extend(files.filter(|file| file.is_absolute() || file.components().count() > 1).map(|file| parent(&file)));
     places.extend(config.listeners.iter().filter_map(|listener| match &listener.bind {
-        Bind::Unix(socket) => Some(parent(&socket.path)),
-        Bind::Tcp { .. } => None,
+        BindAddress::Unix(socket) => Some(parent(&socket.path)),
+        BindAddress::Tcp { .. } => None,
     }));
     for place in &places {
         if runtime.disk.list(place).await.is_err() {
@@ -110,9 +110,11 @@ async fn own_places(config: &Config, runtime: &Runtime) -> Result<Option<Vec<Pat
 
 async fn serve(args: ServerArgs, mut config: Config) -> Result<ExitCode, String> {
     if args.migrate {
-        say("-migrate is not needed here: start the server, then give the shares with `operator unseal -migrate`.");
+        print_line(
+            "-migrate is not needed here: start the server, then give the shares with `operator unseal -migrate`.",
+        );
     }
-    let hang_up = hold_signals()?;
+    let hang_up = install_signal_handlers()?;
     let runtime = Runtime::real();
     if args.dev {
         return dev::serve(args, config, runtime, hang_up).await.map(|()| ExitCode::SUCCESS);
@@ -120,7 +122,7 @@ async fn serve(args: ServerArgs, mut config: Config) -> Result<ExitCode, String>
     let metrics = Metrics::new(runtime.clock.clone());
     let log = telemetry::log::init(&config.log, &runtime, &metrics).await;
     let log = log.map_err(|error| error.to_string())?;
-    tell_panics();
+    install_panic_hook();
     if let Some(path) = &config.storage.path {
         if !Tuning::default().disk_engine.is_built() {
             return Err(format!(
@@ -129,15 +131,15 @@ async fn serve(args: ServerArgs, mut config: Config) -> Result<ExitCode, String>
                 path.display()
             ));
         }
-        is_directory(path, &runtime).await?;
+        check_is_directory(path, &runtime).await?;
         // This check comes before the server changes anything in the directory.
-        start::not_of_another(&runtime, path).await.map_err(|error| error.to_string())?;
+        start::refuse_foreign_dir(&runtime, path).await.map_err(|error| error.to_string())?;
         check_owner(path, args.restore.is_some(), &runtime).await?;
     }
     harden(&config)?;
-    warn(&config);
-    warn_of_open_keys(&config, &runtime).await;
-    keep_node_id(&mut config, &runtime).await?;
+    log_config_warnings(&config);
+    warn_of_readable_keys(&config, &runtime).await;
+    ensure_node_id(&mut config, &runtime).await?;
     let pid_file = config.pid_file.clone();
     let tuning = Tuning { environment: environment(), restore: args.restore.clone(), ..Tuning::default() };
     let node = Node::start_with(config, runtime.clone(), tuning, metrics).await;
@@ -156,11 +158,11 @@ async fn serve(args: ServerArgs, mut config: Config) -> Result<ExitCode, String>
     let args = &args;
     let outcome = tokio::select! {
         biased;
-        fault = faulted(&node), if args.exit_on_core_shutdown => {
+        fault = wait_for_fault(&node), if args.exit_on_core_shutdown => {
             tracing::error!("stopping because of a fault (-exit-on-core-shutdown): {fault}");
             ExitCode::FAILURE
         }
-        stopped = until_stopped(&node, &log, args.product, hang_up, || load_again(args, &runtime)) => {
+        stopped = run_until_stopped(&node, &log, args.product, hang_up, || load_for_reload(args, &runtime)) => {
             stopped?;
             ExitCode::SUCCESS
         }
@@ -174,7 +176,7 @@ async fn serve(args: ServerArgs, mut config: Config) -> Result<ExitCode, String>
 }
 
 /// Checks that the data directory is a directory, before its mode is changed or files are read there.
-async fn is_directory(path: &Path, runtime: &Runtime) -> Result<(), String> {
+async fn check_is_directory(path: &Path, runtime: &Runtime) -> Result<(), String> {
     match runtime.disk.list(path).await {
         Err(error) if error.kind() == std::io::ErrorKind::NotADirectory => {
             Err(format!("storage: the path {} is a file: give a directory that only this server uses", path.display()))
@@ -202,7 +204,7 @@ async fn check_owner(path: &Path, restores: bool, runtime: &Runtime) -> Result<(
 }
 
 /// Waits until this node's log or state has failed permanently.
-async fn faulted(node: &Node) -> String {
+async fn wait_for_fault(node: &Node) -> String {
     loop {
         if let Some(fault) = node.raft().fault() {
             return fault;
@@ -212,12 +214,12 @@ async fn faulted(node: &Node) -> String {
 }
 
 /// Prints a line. A closed standard output must not end the server.
-pub(super) fn say(line: &str) {
+pub(super) fn print_line(line: &str) {
     let _ = writeln!(std::io::stdout(), "{line}");
 }
 
 /// Logs the warnings of the configuration.
-pub(super) fn warn(config: &Config) {
+pub(super) fn log_config_warnings(config: &Config) {
     for warning in &config.warnings {
         tracing::warn!("{warning}");
     }
@@ -231,7 +233,7 @@ pub(super) fn warn(config: &Config) {
 ///
 /// # Errors
 /// If the process cannot listen for signals.
-pub fn hold_signals() -> Result<Signal, String> {
+pub fn install_signal_handlers() -> Result<Signal, String> {
     let listen = |kind| signal(kind).map_err(|error| error.to_string());
     // After the first call a signal never ends the process again, even if the listener is dropped.
     drop(listen(SignalKind::user_defined1())?);
@@ -241,22 +243,22 @@ pub fn hold_signals() -> Result<Signal, String> {
 
 /// Returns the configuration that the arguments name, with the settings of the arguments.
 pub(super) async fn load(args: &ServerArgs, runtime: &Runtime) -> Result<Config, String> {
-    let environment = variables();
+    let environment = environment_variables();
     let interfaces = interfaces(runtime);
     let config = match args.dev {
         true => config::load_dev(&runtime.disk, &args.config, &environment, &interfaces, args.dev_address()).await,
-        false => config::load_on(&runtime.disk, &args.config, &environment, &interfaces).await,
+        false => config::load_with_interfaces(&runtime.disk, &args.config, &environment, &interfaces).await,
     };
     let mut config = config.map_err(|error| error.to_string())?;
     let warnings = super::build::check_audit(&config).map_err(|error| error.to_string())?;
     config.warnings.extend(warnings);
-    args.log.set(&mut config.log)?;
+    args.log.apply_to(&mut config.log)?;
     Ok(config)
 }
 
 /// Like [`load`], for a reload.
-pub(super) async fn load_again(args: &ServerArgs, runtime: &Runtime) -> Result<Config, String> {
-    can_read_again(&args.config)?;
+pub(super) async fn load_for_reload(args: &ServerArgs, runtime: &Runtime) -> Result<Config, String> {
+    check_rereadable(&args.config)?;
     load(args, runtime).await
 }
 
@@ -264,7 +266,7 @@ pub(super) async fn load_again(args: &ServerArgs, runtime: &Runtime) -> Result<C
 ///
 /// # Errors
 /// The error names the pipe.
-pub fn can_read_again(files: &[PathBuf]) -> Result<(), String> {
+pub fn check_rereadable(files: &[PathBuf]) -> Result<(), String> {
     match files.iter().find(|file| crate::runtime::real::is_pipe(file)) {
         Some(pipe) => Err(format!("{} is a pipe, which can be read only once", pipe.display())),
         None => Ok(()),
@@ -273,11 +275,11 @@ pub fn can_read_again(files: &[PathBuf]) -> Result<(), String> {
 
 /// Returns the environment of the process for a node.
 pub(super) fn environment() -> Environment {
-    Environment(Arc::new(variables()))
+    Environment(Arc::new(environment_variables()))
 }
 
 /// Returns the environment variables. Those that are not UTF-8 are left out.
-pub fn variables() -> std::collections::BTreeMap<String, String> {
+pub fn environment_variables() -> std::collections::BTreeMap<String, String> {
     let text = |(name, value): (std::ffi::OsString, std::ffi::OsString)| {
         Some((name.into_string().ok()?, value.into_string().ok()?))
     };
@@ -293,7 +295,7 @@ pub fn interfaces(runtime: &Runtime) -> Vec<Interface> {
 }
 
 /// Logs panics with their message and place. A panic ends only one request or task.
-fn tell_panics() {
+fn install_panic_hook() {
     std::panic::set_hook(Box::new(|panic| {
         let place = panic.location().map(ToString::to_string).unwrap_or_default();
         let words = panic.payload_as_str().unwrap_or("no words");
@@ -307,7 +309,7 @@ fn harden(config: &Config) -> Result<(), String> {
     use rustix::process::{Resource, Rlimit, setrlimit};
     let _ = setrlimit(Resource::Core, Rlimit { current: Some(0), maximum: Some(0) });
     if let Some(path) = &config.storage.path
-        && let Err(error) = crate::runtime::real::keep_to_owner(path)
+        && let Err(error) = crate::runtime::real::restrict_to_owner(path)
     {
         tracing::warn!(%error, "other users can access {}, and its permissions could not be changed", path.display());
     }
@@ -325,7 +327,7 @@ fn harden(config: &Config) -> Result<(), String> {
 
 /// Warns of private keys that every user of this machine can read. Copied files often have such permissions. The server
 /// starts anyway.
-async fn warn_of_open_keys(config: &Config, runtime: &Runtime) {
+async fn warn_of_readable_keys(config: &Config, runtime: &Runtime) {
     let own = config.listeners.iter().filter_map(|listener| Some(listener.tls.as_ref()?.key_file.clone()));
     let shown = config.storage.retry_join.iter().filter_map(|join| match &join.client {
         Some((_, Pem::File(key))) => Some(key.clone()),
@@ -334,7 +336,7 @@ async fn warn_of_open_keys(config: &Config, runtime: &Runtime) {
     let keys: std::collections::BTreeSet<PathBuf> = own.chain(shown).chain(config.node_key_path.clone()).collect();
     for key in keys {
         let path = key.clone();
-        let mode = runtime.offload.run(Pool::Disk, move || crate::runtime::real::mode(&path)).await;
+        let mode = runtime.offload.run(Pool::Disk, move || crate::runtime::real::file_mode(&path)).await;
         if mode.is_ok_and(|mode| mode & 0o007 != 0) {
             tracing::warn!("all users of this machine can read the private key {0}: run chmod o= {0}", key.display());
         }
@@ -342,7 +344,7 @@ async fn warn_of_open_keys(config: &Config, runtime: &Runtime) {
 }
 
 /// Generates a `node_id` and stores it next to the data, if the configuration has none.
-pub(super) async fn keep_node_id(config: &mut Config, runtime: &Runtime) -> Result<(), String> {
+pub(super) async fn ensure_node_id(config: &mut Config, runtime: &Runtime) -> Result<(), String> {
     let storage = &mut config.storage;
     let Some(directory) = storage.path.clone().filter(|_| storage.node_id.is_none()) else { return Ok(()) };
     let path = directory.join("node-id");
@@ -366,27 +368,27 @@ pub async fn write_pid_file(path: &Path, runtime: &Runtime) -> Result<(), String
     let pid = format!("{}\n", std::process::id());
     // The file is overwritten in place, because the server's user may own the file but not the directory.
     let written = async {
-        let file = runtime.disk.open(path, Open { truncate: true, ..Open::WRITE }).await?;
+        let file = runtime.disk.open(path, FileOptions { truncate: true, ..FileOptions::WRITE }).await?;
         file.write_at(0, pid.into_bytes().into()).await
     };
     written.await.map_err(|error| format!("pid_file {}: {error}", path.display()))
 }
 
 fn print_summary(node: &Node, product: &str) {
-    say(&started(product));
+    print_line(&startup_line(product));
     for (number, address) in node.addresses().into_iter().enumerate() {
         let address = address.map_or_else(|| "unix socket".to_string(), |address| address.to_string());
-        say(&format!("    Listener {}: {address}", number + 1));
+        print_line(&format!("    Listener {}: {address}", number + 1));
     }
 }
 
 /// Returns the first line, with the words that scripts wait for.
-pub(super) fn started(product: &str) -> String {
+pub(super) fn startup_line(product: &str) -> String {
     format!("==> {product} server started! (Holdfast {})", crate::VERSION)
 }
 
 /// Waits for the signal to stop, and reloads on SIGHUP.
-pub(super) async fn until_stopped<F>(
+pub(super) async fn run_until_stopped<F>(
     node: &Node,
     log: &LogHandle,
     product: &str,
@@ -399,21 +401,21 @@ where
     let listen = |kind| signal(kind).map_err(|error| error.to_string());
     let mut terminate = listen(SignalKind::terminate())?;
     let mut interrupt = listen(SignalKind::interrupt())?;
-    crate::runtime::real::tell_manager(sd_notify::NotifyState::Ready);
+    crate::runtime::real::notify_systemd(sd_notify::NotifyState::Ready);
     loop {
         tokio::select! {
             biased;
             _ = terminate.recv() => break,
             _ = interrupt.recv() => break,
             _ = hang_up.recv() => {
-                crate::runtime::real::tell_manager_of_reload();
+                crate::runtime::real::notify_systemd_reload();
                 reload(node, log, load().await).await;
-                crate::runtime::real::tell_manager(sd_notify::NotifyState::Ready);
+                crate::runtime::real::notify_systemd(sd_notify::NotifyState::Ready);
             }
         }
     }
-    crate::runtime::real::tell_manager(sd_notify::NotifyState::Stopping);
-    say(&format!("==> {product} shutdown triggered"));
+    crate::runtime::real::notify_systemd(sd_notify::NotifyState::Stopping);
+    print_line(&format!("==> {product} shutdown triggered"));
     Ok(())
 }
 

@@ -7,7 +7,7 @@ use super::{Tuning, build, process};
 use crate::config;
 use crate::config::storage::StorageKind;
 use crate::raft::Raft;
-pub use crate::raft::recover::Recovered;
+pub use crate::raft::recover::RecoveryOutcome;
 use crate::runtime::{Pool, Runtime};
 
 /// Recovers the node of a server with these configuration files and this environment.
@@ -18,9 +18,9 @@ pub async fn recover(
     runtime: &Runtime,
     files: &[PathBuf],
     environment: &BTreeMap<String, String>,
-) -> Result<Recovered, String> {
+) -> Result<RecoveryOutcome, String> {
     let interfaces = runtime.net.interfaces().unwrap_or_default();
-    let config = config::load_on(&runtime.disk, files, environment, &interfaces).await;
+    let config = config::load_with_interfaces(&runtime.disk, files, environment, &interfaces).await;
     let mut config = config.map_err(|error| error.to_string())?;
     let path = match (config.storage.kind, config.storage.path.clone()) {
         (StorageKind::Raft, Some(path)) => path,
@@ -40,14 +40,14 @@ pub async fn recover(
         return Err(format!("{}: there is no data of a node here", path.display()));
     }
     // The command may run as another user, but the server must be able to open these files.
-    let owner = runtime.offload.run(Pool::Disk, move || crate::runtime::real::other_owner(&identity)).await;
+    let owner = runtime.offload.run(Pool::Disk, move || crate::runtime::real::foreign_owner(&identity)).await;
     if let Some(owner) = owner.map_err(|error| format!("{}: {error}", path.display()))? {
         return Err(format!(
             "{} belongs to {owner}: run this command as that user (sudo -u {owner} ...)",
             path.display()
         ));
     }
-    process::keep_node_id(&mut config, runtime).await?;
-    let setup = build::setup(&config, runtime, Tuning::default());
+    process::ensure_node_id(&mut config, runtime).await?;
+    let setup = build::raft_setup(&config, runtime, Tuning::default());
     Raft::recover(runtime, &setup).await.map_err(|error| error.to_string())
 }

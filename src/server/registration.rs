@@ -13,7 +13,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::config::{Config, ServiceRegistration};
 use crate::core::Core;
-use crate::node::node_info::HealthFacts;
+use crate::node::node_info::HealthStatus;
 use crate::outbound::{Http, HttpOptions, Request, TlsFiles};
 use crate::runtime::Runtime;
 use crate::telemetry::LogThrottle;
@@ -40,7 +40,11 @@ pub(super) struct Pod {
 
 /// Returns `None` if the configuration does not ask for labels, or if something is missing, which is logged. The
 /// server runs without labels.
-pub(super) async fn find(config: &Config, runtime: &Runtime, environment: &BTreeMap<String, String>) -> Option<Pod> {
+pub(super) async fn find_pod(
+    config: &Config,
+    runtime: &Runtime,
+    environment: &BTreeMap<String, String>,
+) -> Option<Pod> {
     let ServiceRegistration::Kubernetes { namespace, pod_name } = config.service_registration.as_ref()?;
     let host = environment.get("KUBERNETES_SERVICE_HOST");
     let port = environment.get("KUBERNETES_SERVICE_PORT");
@@ -70,11 +74,11 @@ pub(super) async fn find(config: &Config, runtime: &Runtime, environment: &BTree
 
 impl Pod {
     /// Keeps the labels up to date until the node stops.
-    pub(super) async fn follow(self: Arc<Self>, core: Core) {
+    pub(super) async fn keep_labels_current(self: Arc<Self>, core: Core) {
         let mut sent = None;
         loop {
-            let labels = labels(&core.node.health());
-            if sent.as_ref() != Some(&labels) && self.label(&labels).await {
+            let labels = labels_from_health(&core.node.health());
+            if sent.as_ref() != Some(&labels) && self.set_labels(&labels).await {
                 sent = Some(labels);
             }
             sleep(LOOK).await;
@@ -82,9 +86,9 @@ impl Pod {
     }
 
     /// Sets the labels of a node that serves no requests. The other labels stay: the node is still initialised.
-    pub(super) async fn leave(&self) {
+    pub(super) async fn mark_inactive(&self) {
         let gone = json!({ "vault-active": "false", "vault-perf-standby": "false", "vault-sealed": "true" });
-        if timeout(LEAVE, self.label(&gone)).await.is_err() {
+        if timeout(LEAVE, self.set_labels(&gone)).await.is_err() {
             tracing::info!(
                 "service_registration: this node stops, but the API server did not update the pod's labels in time"
             );
@@ -92,7 +96,7 @@ impl Pod {
     }
 
     /// Returns whether the labels were set.
-    async fn label(&self, labels: &Value) -> bool {
+    async fn set_labels(&self, labels: &Value) -> bool {
         let problem = match self.patch(labels).await {
             Ok(()) => return true,
             Err(problem) => problem,
@@ -112,7 +116,7 @@ impl Pod {
         let token = token.map_err(|error| format!("{ACCOUNT}/token: {error}"))?;
         let body = json!({ "metadata": { "labels": labels } }).to_string();
         let request = Request::new(Method::PATCH, self.url.clone(), bytes::Bytes::from(body))
-            .with(CONTENT_TYPE, HeaderValue::from_static("application/merge-patch+json"))
+            .with_header(CONTENT_TYPE, HeaderValue::from_static("application/merge-patch+json"))
             .with_secret(AUTHORIZATION, &format!("Bearer {}", String::from_utf8_lossy(&token).trim()))
             .map_err(|broken| broken.reason)?;
         let answer = self.http.send(request).await.map_err(|broken| broken.reason)?;
@@ -129,7 +133,7 @@ impl Pod {
     }
 }
 
-fn labels(health: &HealthFacts) -> Value {
+fn labels_from_health(health: &HealthStatus) -> Value {
     json!({
         "vault-active": (!health.standby).to_string(),
         "vault-initialized": health.initialized.to_string(),
@@ -201,9 +205,9 @@ mod tests {
             runtime,
             throttle: LogThrottle::default(),
         };
-        let health = HealthFacts { initialized: true, version: "1.2.3+hf.4".into(), ..HealthFacts::default() };
-        assert!(pod.label(&labels(&health)).await);
-        let problem = pod.patch(&labels(&health)).await.unwrap_err();
+        let health = HealthStatus { initialized: true, version: "1.2.3+hf.4".into(), ..HealthStatus::default() };
+        assert!(pod.set_labels(&labels_from_health(&health)).await);
+        let problem = pod.patch(&labels_from_health(&health)).await.unwrap_err();
         assert!(problem.contains("the verb patch"), "{problem}");
         let seen = server.0.lock().unwrap().clone();
         assert!(seen[0].starts_with("PATCH /api/v1/namespaces/vault/pods/vault-0 HTTP/1.1\r\n"), "{seen:?}");
@@ -211,7 +215,7 @@ mod tests {
         for label in [r#""vault-active":"true""#, r#""vault-sealed":"false""#, r#""vault-version":"1.2.3_hf.4""#] {
             assert!(seen[0].contains(label), "{label} in {seen:?}");
         }
-        pod.leave().await;
+        pod.mark_inactive().await;
         let last = server.0.lock().unwrap().last().cloned().unwrap();
         assert!(last.contains(r#""vault-active":"false""#) && !last.contains("vault-initialized"), "{last}");
     }

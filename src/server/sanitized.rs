@@ -3,11 +3,11 @@
 
 use serde_json::{Map, Value, json};
 
-use crate::config::listener::{Bind, ClientAuth, Listener, ProxyBehavior};
+use crate::config::listener::{BindAddress, ClientAuth, Listener, ProxyBehavior};
 use crate::config::{Config, HostPort, StorageKind};
 
 /// Returns the visible keys of a configuration.
-pub(super) fn shown(config: &Config) -> Map<String, Value> {
+pub(super) fn to_json(config: &Config) -> Map<String, Value> {
     let seconds = |duration: std::time::Duration| duration.as_secs();
     let shown = json!({
         "api_addr": config.api_addr.to_string(),
@@ -27,14 +27,14 @@ pub(super) fn shown(config: &Config) -> Map<String, Value> {
         "enable_response_header_hostname": false,
         "enable_response_header_raft_node_id": false,
         "enable_ui": config.ui,
-        "listeners": config.listeners.iter().map(listener).collect::<Vec<_>>(),
+        "listeners": config.listeners.iter().map(listener_to_json).collect::<Vec<_>>(),
         "log_format": config.log.format.name(),
         "log_level": config.log.level.name(),
         "max_lease_ttl": seconds(config.max_lease_ttl),
         "pid_file": config.pid_file.as_ref().map(|path| path.display().to_string()).unwrap_or_default(),
         "plugin_directory": "",
         "raw_storage_endpoint": false,
-        "seals": seals(config),
+        "seals": seals_to_json(config),
         "storage": {
             "cluster_addr": format!("https://{}", config.cluster_addr),
             "disable_clustering": false,
@@ -49,7 +49,7 @@ pub(super) fn shown(config: &Config) -> Map<String, Value> {
         "telemetry": {
             "add_lease_metrics_namespace_labels": config.telemetry.add_lease_metrics_namespace_labels,
             "disable_hostname": config.telemetry.disable_hostname,
-            "dogstatsd_addr": server(&config.telemetry.dogstatsd_addr),
+            "dogstatsd_addr": format_address(&config.telemetry.dogstatsd_addr),
             "dogstatsd_tags": config.telemetry.dogstatsd_tags,
             "enable_hostname_label": config.telemetry.enable_hostname_label,
             "lease_metrics_epsilon": nanoseconds(config.telemetry.lease_metrics_epsilon.unwrap_or_default()),
@@ -57,8 +57,8 @@ pub(super) fn shown(config: &Config) -> Map<String, Value> {
             "metrics_prefix": config.telemetry.metrics_prefix.clone().unwrap_or_default(),
             "num_lease_metrics_buckets": config.telemetry.num_lease_metrics_buckets,
             "prometheus_retention_time": nanoseconds(config.telemetry.prometheus_retention_time),
-            "statsd_address": server(&config.telemetry.statsd_address),
-            "statsite_address": server(&config.telemetry.statsite_address),
+            "statsd_address": format_address(&config.telemetry.statsd_address),
+            "statsite_address": format_address(&config.telemetry.statsite_address),
             "usage_gauge_period": nanoseconds(config.telemetry.usage_gauge_period.unwrap_or_default()),
         },
     });
@@ -69,7 +69,7 @@ pub(super) fn shown(config: &Config) -> Map<String, Value> {
 }
 
 /// Returns all seals without their options, which may be secrets.
-fn seals(config: &Config) -> Vec<Value> {
+fn seals_to_json(config: &Config) -> Vec<Value> {
     match config.seals.as_slice() {
         [] => vec![json!({ "disabled": false, "type": "shamir" })],
         seals => seals
@@ -81,7 +81,7 @@ fn seals(config: &Config) -> Vec<Value> {
     }
 }
 
-fn server(address: &Option<HostPort>) -> String {
+fn format_address(address: &Option<HostPort>) -> String {
     address.as_ref().map(ToString::to_string).unwrap_or_default()
 }
 
@@ -90,15 +90,15 @@ fn nanoseconds(duration: std::time::Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
-fn listener(listener: &Listener) -> Value {
+fn listener_to_json(listener: &Listener) -> Value {
     let mut config = Map::new();
     let kind = match &listener.bind {
-        Bind::Tcp { address, cluster_address } => {
+        BindAddress::Tcp { address, cluster_address } => {
             config.insert("address".into(), address.to_string().into());
             config.insert("cluster_address".into(), cluster_address.to_string().into());
             "tcp"
         }
-        Bind::Unix(file) => {
+        BindAddress::Unix(file) => {
             config.insert("address".into(), file.path.display().to_string().into());
             "unix"
         }

@@ -8,7 +8,7 @@ use std::ops::Bound;
 /// order of the keys, and starts again at the first key after the last one. So it does not need to record the order of
 /// use, and every value is removed at some time.
 pub(crate) struct WeightedCache<K, V> {
-    kept: BTreeMap<K, (V, usize)>,
+    entries: BTreeMap<K, (V, usize)>,
     weight: usize,
     capacity: usize,
     hand: Option<K>,
@@ -16,14 +16,14 @@ pub(crate) struct WeightedCache<K, V> {
 
 impl<K: Ord + Clone, V> WeightedCache<K, V> {
     pub(crate) fn new(capacity: usize) -> WeightedCache<K, V> {
-        WeightedCache { kept: BTreeMap::new(), weight: 0, capacity, hand: None }
+        WeightedCache { entries: BTreeMap::new(), weight: 0, capacity, hand: None }
     }
 
     pub(crate) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
     {
-        self.kept.get(key).map(|(value, _)| value)
+        self.entries.get(key).map(|(value, _)| value)
     }
 
     /// Inserts a value, or replaces the one with the same key.
@@ -31,31 +31,31 @@ impl<K: Ord + Clone, V> WeightedCache<K, V> {
         self.remove(&key);
         while self.weight + weight > self.capacity {
             let behind = self.hand.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
-            let next = self.kept.range((behind, Bound::Unbounded)).next().or_else(|| self.kept.first_key_value());
+            let next = self.entries.range((behind, Bound::Unbounded)).next().or_else(|| self.entries.first_key_value());
             let Some(victim) = next.map(|(key, _)| key.clone()) else { break };
             self.remove(&victim);
             self.hand = Some(victim);
         }
         self.weight += weight;
-        self.kept.insert(key, (value, weight));
+        self.entries.insert(key, (value, weight));
     }
 
     pub(crate) fn remove<Q: Ord + ?Sized>(&mut self, key: &Q)
     where
         K: Borrow<Q>,
     {
-        if let Some((_, weight)) = self.kept.remove(key) {
+        if let Some((_, weight)) = self.entries.remove(key) {
             self.weight -= weight;
         }
     }
 
     /// Returns all keys and values, sorted by key.
     pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
-        self.kept.iter().map(|(key, (value, _))| (key, value))
+        self.entries.iter().map(|(key, (value, _))| (key, value))
     }
 
     pub(crate) fn clear(&mut self) {
-        self.kept.clear();
+        self.entries.clear();
         self.weight = 0;
     }
 }
@@ -67,7 +67,7 @@ mod tests {
     #[test]
     fn values_are_removed_in_turn() {
         let mut shelf = WeightedCache::new(3);
-        let keys = |shelf: &WeightedCache<u8, ()>| shelf.kept.keys().copied().collect::<Vec<_>>();
+        let keys = |shelf: &WeightedCache<u8, ()>| shelf.entries.keys().copied().collect::<Vec<_>>();
         (1..=5).for_each(|key| shelf.insert(key, (), 1));
         assert_eq!(keys(&shelf), [3, 4, 5]);
         // The search for a value to remove continues after the last removed key, and restarts at the end.

@@ -5,23 +5,26 @@ use std::sync::Arc;
 use crate::barrier::Txn;
 use crate::barrier::{BarrierTxn, NameHashing};
 use crate::logical::{Error, Result};
-use crate::raft::command::{Body, Outcome};
+use crate::raft::command::{CommandBody, Outcome};
 use crate::records::codec;
 use crate::records::schema::{self, Kind};
 use crate::runtime::TaskLock;
 use crate::runtime::delay::hold_point;
-use crate::runtime::failpoint::marked;
+use crate::runtime::failpoint::mark_if;
 use crate::state::SharedState;
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 use crate::telemetry::Metric;
 
 impl SharedState {
     /// Begins a transaction on the current state.
-    pub(crate) fn begin(&self, unsealed: &Unsealed) -> BarrierTxn {
+    pub(crate) fn begin(&self, unsealed: &UnsealedKeys) -> BarrierTxn {
         let txn = Txn::new(self.raft.state().clone());
         BarrierTxn::new(txn, Arc::clone(&unsealed.keyring), self.runtime.entropy.clone())
             .timed(self.runtime.clock.clone())
-            .hashing_names(NameHashing { salt: unsealed.secrets.salt.0, cluster_version: self.raft.cluster_version() })
+            .with_name_hashing(NameHashing {
+                salt: unsealed.secrets.salt.0,
+                cluster_version: self.raft.cluster_version(),
+            })
     }
 
     /// Commits the transaction; does nothing if it wrote nothing.
@@ -30,37 +33,37 @@ impl SharedState {
     /// [`Error::Conflict`] if a record in the read set has changed, [`Error::Standby`] or [`Error::Unavailable`] if the
     /// transaction was certainly not committed, [`Error::Unknown`] if that is unknown.
     pub(crate) async fn commit(&self, mut txn: BarrierTxn) -> Result<()> {
-        txn.take_read_times().into_iter().for_each(|took| self.metrics.barrier_get(took));
+        txn.take_read_times().into_iter().for_each(|took| self.metrics.observe_barrier_get(took));
         txn.take_list_times().into_iter().for_each(|took| self.metrics.observe(Metric::BarrierList, took));
         if txn.is_read_only() {
             return Ok(());
         }
         hold_point("commit").await;
-        let (needed, version) = (txn.below().needs_version(), self.raft.cluster_version());
+        let (needed, version) = (txn.raw_txn().needs_version(), self.raft.cluster_version());
         if needed > version {
             return Err(Error::Unavailable(format!(
                 "this needs version {needed} of the cluster, which has {version}: {}",
-                self.raft.what_raises_to(needed)
+                self.raft.upgrade_instructions(needed)
             )));
         }
         while let Some(batch) = txn.take_batch_ahead() {
-            self.propose_by(Body::Batch(batch), false).await?;
+            self.propose_with_reserve(CommandBody::Batch(batch), false).await?;
         }
-        let deletion = txn.deletes().then(|| self.runtime.clock.boot());
-        let uses_reserve = txn.below().uses_reserve();
-        let body = Body::Batch(txn.into_batch());
+        let deletion = txn.has_deletes().then(|| self.runtime.clock.boot());
+        let uses_reserve = txn.raw_txn().uses_reserve();
+        let body = CommandBody::Batch(txn.into_batch());
         if crate::runtime::failpoint::mutant("answer-before-commit") {
             let state = self.clone();
             tokio::spawn(async move { state.propose(body).await });
             return Ok(());
         }
-        if crate::runtime::failpoint::loses_answers() && self.runtime.entropy.below(5) == 0 {
+        if crate::runtime::failpoint::is_losing_replies() && self.runtime.entropy.below(5) == 0 {
             // As after a deadline, the command may be applied before or after the caller gets the error.
             let patience = std::time::Duration::from_millis(self.runtime.entropy.below(20));
-            let _ = tokio::time::timeout(patience, self.propose_by(body, uses_reserve)).await;
-            return Err(lost_answer());
+            let _ = tokio::time::timeout(patience, self.propose_with_reserve(body, uses_reserve)).await;
+            return Err(lost_reply_error());
         }
-        self.propose_by(body, uses_reserve).await?;
+        self.propose_with_reserve(body, uses_reserve).await?;
         if let Some(begun) = deletion {
             self.metrics.observe(Metric::BarrierDelete, self.runtime.clock.boot().saturating_sub(begun));
         }
@@ -71,24 +74,24 @@ impl SharedState {
     ///
     /// # Errors
     /// As [`SharedState::commit`]; [`Error::Invalid`] if `apply` refused the command.
-    pub(crate) async fn propose(&self, body: Body) -> Result<bool> {
-        let deletes = matches!(body, Body::DeletePrefix { .. });
-        let done = self.propose_by(body, deletes).await;
+    pub(crate) async fn propose(&self, body: CommandBody) -> Result<bool> {
+        let deletes = matches!(body, CommandBody::DeletePrefix { .. });
+        let done = self.propose_with_reserve(body, deletes).await;
         match self.runtime.limits.lost_answers {
-            1.. if self.runtime.entropy.below(self.runtime.limits.lost_answers) == 0 => Err(lost_answer()),
+            1.. if self.runtime.entropy.below(self.runtime.limits.lost_answers) == 0 => Err(lost_reply_error()),
             _ => done,
         }
     }
 
-    async fn propose_by(&self, body: Body, uses_reserve: bool) -> Result<bool> {
+    async fn propose_with_reserve(&self, body: CommandBody, uses_reserve: bool) -> Result<bool> {
         let clock = &self.runtime.clock;
         let begun = clock.boot();
         // The future is boxed, because it has two kilobytes: reads, which are most requests, do not need that space.
-        match Box::pin(self.raft.propose_by(body, uses_reserve)).await {
+        match Box::pin(self.raft.propose_with_reserve(body, uses_reserve)).await {
             Ok(applied) => match applied.outcome {
                 Outcome::Done { more } => {
                     let took = clock.boot().saturating_sub(begun);
-                    self.metrics.commit(took);
+                    self.metrics.observe_commit(took);
                     self.metrics.observe(Metric::BarrierPut, took);
                     self.metrics.add(Metric::RaftApply, 1);
                     Ok(more)
@@ -101,7 +104,7 @@ impl SharedState {
     }
 }
 
-fn lost_answer() -> Error {
+fn lost_reply_error() -> Error {
     Error::Unknown("the simulation has lost the answer".into())
 }
 
@@ -118,17 +121,17 @@ impl ConflictQueue {
 }
 
 impl SharedState {
-    pub(crate) fn begin_in(&self, unsealed: &Unsealed, term: u64) -> BarrierTxn {
+    pub(crate) fn begin_in_term(&self, unsealed: &UnsealedKeys, term: u64) -> BarrierTxn {
         let mut txn = self.begin(unsealed);
-        txn.below().bind_to_term(term);
+        txn.raw_txn().bind_to_term(term);
         // Background jobs expire, revoke and delete, so they may use the space that is reserved for this.
-        txn.below().use_reserve();
+        txn.raw_txn().use_reserve();
         txn
     }
 
     pub(crate) async fn delete_prefix(&self, prefix: Vec<u8>) -> Result<()> {
         let epoch = self.raft.state().epoch();
-        while marked("cubbyhole-second-page", self.delete_page(epoch, &prefix).await?) {}
+        while mark_if("cubbyhole-second-page", self.delete_page(epoch, &prefix).await?) {}
         Ok(())
     }
 
@@ -136,7 +139,7 @@ impl SharedState {
     /// left.
     pub(crate) async fn delete_page(&self, epoch: u64, prefix: &[u8]) -> Result<bool> {
         let prefix = bytes::Bytes::copy_from_slice(prefix);
-        self.propose(Body::DeletePrefix { epoch, prefix, limit: self.runtime.limits.delete_page }).await
+        self.propose(CommandBody::DeletePrefix { epoch, prefix, limit: self.runtime.limits.delete_page }).await
     }
 
     /// Ensures that later reads see all writes that were acknowledged before this call.
@@ -148,7 +151,7 @@ impl SharedState {
     }
 
     /// Reads an unencrypted record whose key is only its kind.
-    pub(crate) async fn plain<T: codec::Record>(&self, kind: Kind) -> Result<Option<T>> {
+    pub(crate) async fn read_plain<T: codec::Record>(&self, kind: Kind) -> Result<Option<T>> {
         let key = schema::key(kind, b"");
         let stored = self.raft.state().get(&key).await?;
         Ok(stored.map(|stored| codec::decode(&key, &stored.value)).transpose()?)

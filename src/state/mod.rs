@@ -17,7 +17,7 @@ use crate::raft::state::State;
 use crate::runtime::Runtime;
 use crate::telemetry::Metrics;
 
-pub use unsealed::{Secrets, Unsealed};
+pub use unsealed::{Secrets, UnsealedKeys};
 
 /// Access to the replicated state for all other modules. Cheap to clone.
 #[derive(Clone)]

@@ -7,14 +7,14 @@ use serde::{Deserialize, Serialize};
 
 use crate::logical::{Error, Result};
 use crate::policy::Policy;
-use crate::policy::template::Allowed;
+use crate::policy::template::AllowedChars;
 use crate::records::codec::{self, Record};
 use crate::records::schema;
 use crate::runtime::UnixTime;
 
 /// Record of a policy.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stored {
+pub struct StoredPolicy {
     /// Normalized name, in lower case.
     pub name: String,
     /// Text of the policy, unchanged from the request.
@@ -35,14 +35,14 @@ pub struct Stored {
     pub wildcards_in_templates: bool,
 }
 
-impl Record for Stored {
+impl Record for StoredPolicy {
     const NAME: &'static str = "policy";
 }
 
-impl Stored {
+impl StoredPolicy {
     /// Returns the first version of a policy.
-    pub fn new(name: &str, text: &str, now: UnixTime) -> Stored {
-        Stored {
+    pub fn new(name: &str, text: &str, now: UnixTime) -> StoredPolicy {
+        StoredPolicy {
             name: name.into(),
             text: text.into(),
             version: 1,
@@ -74,7 +74,7 @@ impl Stored {
 
 /// A policy's record, parsed.
 pub struct PolicyRecord {
-    pub stored: Stored,
+    pub stored: StoredPolicy,
     pub parsed: Arc<Policy>,
 }
 
@@ -84,12 +84,12 @@ impl PolicyRecord {
     /// # Errors
     /// If the record has a newer format or is damaged, or if this build cannot parse the policy.
     pub fn decode(key: &[u8], bytes: &[u8]) -> Result<PolicyRecord> {
-        let stored: Stored = codec::decode(key, bytes)?;
+        let stored: StoredPolicy = codec::decode(key, bytes)?;
         let mut parsed = Policy::parse(&stored.name, &stored.text).map_err(|error| {
             Error::Internal(format!("the stored policy {:?} cannot be parsed: {error}", stored.name))
         })?;
         parsed.in_templates =
-            Allowed { slashes: stored.slashes_in_templates, wildcards: stored.wildcards_in_templates };
+            AllowedChars { slashes: stored.slashes_in_templates, wildcards: stored.wildcards_in_templates };
         Ok(PolicyRecord { stored, parsed: Arc::new(parsed) })
     }
 }
@@ -111,12 +111,12 @@ mod tests {
     #[test]
     fn golden_bytes() {
         let now = UnixTime(1_700_000_000_000_000_000);
-        let policy = Stored {
+        let policy = StoredPolicy {
             version: 300,
             checked: true,
             expires: Some(now),
             wildcards_in_templates: true,
-            ..Stored::new("p", "path \"a\" {}", now)
+            ..StoredPolicy::new("p", "path \"a\" {}", now)
         };
         codec::assert_stored_as(
             &policy,

@@ -3,21 +3,21 @@
 use std::sync::Arc;
 
 use crate::barrier::Keyring;
-use crate::raft::command::Body;
+use crate::raft::command::CommandBody;
 use crate::raft::testing::{POLL, setup};
 use crate::raft::{Raft, version};
 use crate::records::plain;
 use crate::runtime::Runtime;
 use crate::runtime::mem_disk::MemDisk;
 use crate::seal::{ChallengeKey, ClusterKey};
-use crate::state::{Secrets, Unsealed};
+use crate::state::{Secrets, UnsealedKeys};
 use crate::token::Salt;
 
 /// Starts a node that leads its own cluster, which has the newest version.
 pub(crate) async fn single_node() -> (Runtime, Raft) {
     let (runtime, raft) = empty_node().await;
     raft.initialize(&raft.transport().advertised()).await.expect("a cluster of one");
-    while raft.propose(Body::ClusterVersion { epoch: 0, version: version::KNOWN }).await.is_err() {
+    while raft.propose(CommandBody::ClusterVersion { epoch: 0, version: version::KNOWN }).await.is_err() {
         tokio::time::sleep(POLL).await;
     }
     (runtime, raft)
@@ -31,7 +31,7 @@ pub(crate) async fn empty_node() -> (Runtime, Raft) {
 }
 
 /// Returns new keys, which are not stored in any state.
-pub(crate) fn unsealed(runtime: &Runtime) -> Unsealed {
+pub(crate) fn unsealed(runtime: &Runtime) -> UnsealedKeys {
     let (entropy, created) = (&runtime.entropy, runtime.clock.now());
     let cluster_key = ClusterKey::generate(entropy);
     let cluster_keys = vec![cluster_key.public()];
@@ -43,5 +43,5 @@ pub(crate) fn unsealed(runtime: &Runtime) -> Unsealed {
         cluster: plain::Init { cluster_id: entropy.uuid(), cluster_name: "test".into(), cluster_keys, created },
         check_key: [4; 32],
     };
-    Unsealed { keyring: Arc::new(Keyring::generate(entropy, created)), secrets: Arc::new(secrets) }
+    UnsealedKeys { keyring: Arc::new(Keyring::generate(entropy, created)), secrets: Arc::new(secrets) }
 }

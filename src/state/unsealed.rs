@@ -11,7 +11,7 @@ use crate::token::Salt;
 /// until its end. Other crates can read the keys, but cannot create this proof.
 #[derive(Clone)]
 #[non_exhaustive]
-pub struct Unsealed {
+pub struct UnsealedKeys {
     /// Encrypts and decrypts values.
     pub keyring: Arc<Keyring>,
     pub secrets: Arc<Secrets>,

@@ -11,35 +11,35 @@ use crate::barrier::{BarrierTxn, Keyring};
 use crate::logical::Result;
 use crate::raft::state::State;
 use crate::records::schema;
-use crate::runtime::delay::{Wait, delay, misses_cache};
-use crate::runtime::failpoint::{marked, mutant};
+use crate::runtime::delay::{DelayPoint, delay, misses_cache};
+use crate::runtime::failpoint::{mark_if, mutant};
 use crate::state::cache::WeightedCache;
 
 /// A decoded record and the revision it was decoded from.
-pub struct Found<T> {
+pub struct VersionedRecord<T> {
     /// Log index of the record's last write.
     pub revision: u64,
     pub record: Arc<T>,
 }
 
-impl<T> Clone for Found<T> {
+impl<T> Clone for VersionedRecord<T> {
     fn clone(&self) -> Self {
-        Found { revision: self.revision, record: Arc::clone(&self.record) }
+        VersionedRecord { revision: self.revision, record: Arc::clone(&self.record) }
     }
 }
 
 /// Decodes one kind of record from its storage key and its plain value.
-pub type Decode<T> = fn(&[u8], &[u8]) -> Result<T>;
+pub type RecordDecoder<T> = fn(&[u8], &[u8]) -> Result<T>;
 
 /// A cache for records of one kind, by storage key, with a limit for its size.
 pub struct View<T> {
-    decode: Decode<T>,
-    cache: Mutex<Cache<T>>,
+    decode: RecordDecoder<T>,
+    cache: Mutex<ViewCache<T>>,
 }
 
-struct Cache<T> {
+struct ViewCache<T> {
     /// The weight of a record is its approximate size in memory, in bytes.
-    found: WeightedCache<Bytes, Found<T>>,
+    cached: WeightedCache<Bytes, VersionedRecord<T>>,
     /// Loads in progress for each key: their number, and whether the key has been written since they started.
     loading: BTreeMap<Bytes, (usize, bool)>,
 }
@@ -49,40 +49,40 @@ const RECORD_ALLOWANCE: usize = 512;
 
 impl<T: Send + Sync + 'static> View<T> {
     /// `capacity` is the maximum size of all records in bytes. A single record may be larger.
-    pub fn new(decode: Decode<T>, capacity: usize) -> View<T> {
-        View { decode, cache: Mutex::new(Cache { found: WeightedCache::new(capacity), loading: BTreeMap::new() }) }
+    pub fn new(decode: RecordDecoder<T>, capacity: usize) -> View<T> {
+        View { decode, cache: Mutex::new(ViewCache { cached: WeightedCache::new(capacity), loading: BTreeMap::new() }) }
     }
 
     /// Returns the record of `key` at the current index of the state; `None` if there is none.
     ///
     /// # Errors
     /// If the store or the barrier fails, or the record has an unknown format.
-    pub async fn get(&self, state: &State, keyring: &Keyring, key: &Bytes) -> Result<Option<Found<T>>> {
+    pub async fn get(&self, state: &State, keyring: &Keyring, key: &Bytes) -> Result<Option<VersionedRecord<T>>> {
         {
             let mut cache = self.lock();
             if misses_cache() {
-                cache.found.remove(key);
+                cache.cached.remove(key);
             }
-            if let Some(found) = cache.found.get(key) {
+            if let Some(found) = cache.cached.get(key) {
                 return Ok(Some(found.clone()));
             }
             cache.loading.entry(key.clone()).or_insert((0, false)).0 += 1;
         }
         let loaded = self.load(state, keyring, key).await;
-        delay(Wait::View).await;
+        delay(DelayPoint::View).await;
         let mut cache = self.lock();
-        let stale = marked("view-written-during-load", cache.finish_load(key));
+        let stale = mark_if("view-written-during-load", cache.finish_load(key));
         let Some((found, bytes)) = loaded? else { return Ok(None) };
         if !stale || mutant("cache-stale-load") {
-            cache.found.insert(key.clone(), found.clone(), bytes);
+            cache.cached.insert(key.clone(), found.clone(), bytes);
         }
         Ok(Some(found))
     }
 
     /// Returns the record and its approximate size in memory, in bytes.
-    async fn load(&self, state: &State, keyring: &Keyring, key: &Bytes) -> Result<Option<(Found<T>, usize)>> {
+    async fn load(&self, state: &State, keyring: &Keyring, key: &Bytes) -> Result<Option<(VersionedRecord<T>, usize)>> {
         let Some(stored) = state.get(key).await? else { return Ok(None) };
-        let found = decoded(self.decode, key, stored.revision, &keyring.open(key, &stored.value)?)?;
+        let found = decode_record(self.decode, key, stored.revision, &keyring.open(key, &stored.value)?)?;
         Ok(Some((found, RECORD_ALLOWANCE + stored.value.len())))
     }
 
@@ -91,13 +91,13 @@ impl<T: Send + Sync + 'static> View<T> {
         let mut cache = self.lock();
         match key {
             Some(key) => {
-                cache.found.remove(key);
+                cache.cached.remove(key);
                 if let Some((_, stale)) = cache.loading.get_mut(key) {
                     *stale = true;
                 }
             }
             None => {
-                cache.found.clear();
+                cache.cached.clear();
                 for (_, stale) in cache.loading.values_mut() {
                     *stale = true;
                 }
@@ -105,12 +105,12 @@ impl<T: Send + Sync + 'static> View<T> {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Cache<T>> {
+    fn lock(&self) -> MutexGuard<'_, ViewCache<T>> {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl<T> Cache<T> {
+impl<T> ViewCache<T> {
     /// Ends one load. Returns whether the key was written during the load.
     fn finish_load(&mut self, key: &Bytes) -> bool {
         let Some((count, stale)) = self.loading.get_mut(key) else { return true };
@@ -124,17 +124,17 @@ impl<T> Cache<T> {
 }
 
 /// Records of one kind by storage key.
-pub type Table<T> = BTreeMap<Bytes, Found<T>>;
+pub type Table<T> = BTreeMap<Bytes, VersionedRecord<T>>;
 
 /// A value that is built from all records of one kind, for small tables that readers need as a whole.
 pub struct TableView<T, D> {
     kind: schema::Kind,
-    decode: Decode<T>,
+    decode: RecordDecoder<T>,
     build: fn(Table<T>) -> D,
-    cache: Mutex<Built<D>>,
+    cache: Mutex<TableCache<D>>,
 }
 
-struct Built<D> {
+struct TableCache<D> {
     /// Number of writes to the table.
     writes: u64,
     built: Option<Arc<D>>,
@@ -142,8 +142,8 @@ struct Built<D> {
 
 impl<T: Send + Sync + 'static, D> TableView<T, D> {
     /// `build` creates the value for readers from all records of `kind`.
-    pub fn new(kind: schema::Kind, decode: Decode<T>, build: fn(Table<T>) -> D) -> TableView<T, D> {
-        TableView { kind, decode, build, cache: Mutex::new(Built { writes: 0, built: None }) }
+    pub fn new(kind: schema::Kind, decode: RecordDecoder<T>, build: fn(Table<T>) -> D) -> TableView<T, D> {
+        TableView { kind, decode, build, cache: Mutex::new(TableCache { writes: 0, built: None }) }
     }
 
     /// Returns the value from all records at the current index of the state.
@@ -159,9 +159,9 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
             cache.writes
         };
         let built = Arc::new((self.build)(self.load(state, keyring).await?));
-        delay(Wait::View).await;
+        delay(DelayPoint::View).await;
         let mut cache = self.lock();
-        if !marked("table-written-during-load", cache.writes != writes) || mutant("table-cached-after-write") {
+        if !mark_if("table-written-during-load", cache.writes != writes) || mutant("table-cached-after-write") {
             cache.built = Some(Arc::clone(&built));
         }
         Ok(built)
@@ -170,15 +170,15 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
     /// Reads at most `limit` records in a transaction. Returns the value from them and their number. All of them are
     /// added to the read set, so the commit fails if the table has changed. The cache cannot be used for this, since
     /// the store can be one commit ahead of it.
-    pub async fn read_in(&self, txn: &mut BarrierTxn, limit: u32) -> Result<(D, usize)> {
+    pub async fn read_in_txn(&self, txn: &mut BarrierTxn, limit: u32) -> Result<(D, usize)> {
         let from = schema::key(self.kind, b"");
         let mut table = Table::new();
         for (key, revision, plain) in txn.scan(&from, &schema::prefix_end(&from), limit).await? {
-            let found = decoded(self.decode, &key, revision, &plain)?;
+            let found = decode_record(self.decode, &key, revision, &plain)?;
             table.insert(key, found);
         }
         if mutant("table-not-in-read-set") {
-            txn.below().forget_reads();
+            txn.raw_txn().forget_reads();
         }
         let records = table.len();
         Ok(((self.build)(table), records))
@@ -188,7 +188,7 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
         let (mut pages, mut table) = (state.pages(&[self.kind as u8]), Table::new());
         while let Some(page) = pages.records().await? {
             for (key, stored) in page {
-                let found = decoded(self.decode, &key, stored.revision, &keyring.open(&key, &stored.value)?)?;
+                let found = decode_record(self.decode, &key, stored.revision, &keyring.open(&key, &stored.value)?)?;
                 table.insert(key, found);
             }
         }
@@ -204,13 +204,13 @@ impl<T: Send + Sync + 'static, D> TableView<T, D> {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Built<D>> {
+    fn lock(&self) -> MutexGuard<'_, TableCache<D>> {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn decoded<T>(decode: Decode<T>, key: &[u8], revision: u64, plain: &[u8]) -> Result<Found<T>> {
-    Ok(Found { revision, record: Arc::new(decode(key, plain)?) })
+fn decode_record<T>(decode: RecordDecoder<T>, key: &[u8], revision: u64, plain: &[u8]) -> Result<VersionedRecord<T>> {
+    Ok(VersionedRecord { revision, record: Arc::new(decode(key, plain)?) })
 }
 
 #[cfg(test)]

@@ -5,11 +5,11 @@ use std::fmt::Write;
 
 use tokio::sync::mpsc;
 
-use super::naming::Named;
+use super::naming::SeriesName;
 
 /// The format of lines.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Style {
+pub enum LineFormat {
     /// statsd and statsite. They keep one value for each name, so the gauges of several nodes need different names.
     Plain(Option<Host>),
     /// DogStatsD, with these tags on each line in addition to the labels.
@@ -26,7 +26,7 @@ pub struct Host {
 /// Passes lines to the sender. If its queue is full, lines are dropped, so that nothing waits for a metric.
 #[derive(Clone, Debug)]
 pub struct Exporter {
-    style: Style,
+    style: LineFormat,
     lines: mpsc::Sender<String>,
 }
 
@@ -35,35 +35,35 @@ const WAITING: usize = 4096;
 
 impl Exporter {
     /// Returns an exporter and its queue.
-    pub fn new(style: Style) -> (Exporter, mpsc::Receiver<String>) {
+    pub fn new(style: LineFormat) -> (Exporter, mpsc::Receiver<String>) {
         let (sender, lines) = mpsc::channel(WAITING);
         (Exporter { style, lines: sender }, lines)
     }
 
     /// Sends the change of a metric. `kind` is `c` for an increase of a counter, `g` for a gauge, `ms` for a duration.
-    pub(super) fn send(&self, named: &Named<'_>, kind: &str, value: f64) {
-        let _ = self.lines.try_send(self.line(named, kind, value));
+    pub(super) fn send(&self, named: &SeriesName<'_>, kind: &str, value: f64) {
+        let _ = self.lines.try_send(self.format_line(named, kind, value));
     }
 
-    fn line(&self, (name, labels): &Named<'_>, kind: &str, value: f64) -> String {
-        let mut line = clean(name);
+    fn format_line(&self, (name, labels): &SeriesName<'_>, kind: &str, value: f64) -> String {
+        let mut line = sanitize(name);
         match &self.style {
-            Style::Plain(host) => {
+            LineFormat::Plain(host) => {
                 if let Some(host) = host.as_ref().filter(|_| kind == "g") {
                     let prefix = format!("{}.", host.prefix);
                     line = match line.strip_prefix(&prefix).filter(|_| !host.prefix.is_empty()) {
-                        Some(rest) => format!("{prefix}{}.{rest}", clean(&host.name)),
-                        None => format!("{}.{line}", clean(&host.name)),
+                        Some(rest) => format!("{prefix}{}.{rest}", sanitize(&host.name)),
+                        None => format!("{}.{line}", sanitize(&host.name)),
                     };
                 }
                 for (_, value) in labels {
-                    let _ = write!(line, ".{}", clean(value));
+                    let _ = write!(line, ".{}", sanitize(value));
                 }
                 let _ = write!(line, ":{value}|{kind}");
             }
-            Style::Tagged(tags) => {
+            LineFormat::Tagged(tags) => {
                 let _ = write!(line, ":{value}|{kind}");
-                let own = labels.iter().map(|(label, value)| format!("{label}:{}", clean(value)));
+                let own = labels.iter().map(|(label, value)| format!("{label}:{}", sanitize(value)));
                 let tags: Vec<String> = tags.iter().cloned().chain(own).collect();
                 if !tags.is_empty() {
                     let _ = write!(line, "|#{}", tags.join(","));
@@ -75,7 +75,7 @@ impl Exporter {
 }
 
 /// Removes characters that have a meaning in a line.
-fn clean(text: &str) -> String {
+fn sanitize(text: &str) -> String {
     text.replace([':', '|', '@', '#', ',', ' ', '\n'], "_")
 }
 
@@ -98,16 +98,16 @@ mod tests {
             metrics.add(Metric::RaftApply, 3);
             metrics.set_flag(Metric::Unsealed, true);
             metrics.observe_for(Metric::Route, &["read", "secret/"], Duration::from_micros(1500));
-            metrics.commit(Duration::from_millis(2));
+            metrics.observe_commit(Duration::from_millis(2));
             std::iter::from_fn(|| lines.try_recv().ok()).collect::<Vec<_>>()
         };
         for (prefix, name) in [("vault", "vault.n1.core.unsealed.c_1:1|g"), ("", "n1.vault.core.unsealed.c_1:1|g")] {
             let host = Host { name: "n1".into(), prefix: prefix.into() };
-            let lines = lines(Style::Plain(Some(host)));
+            let lines = lines(LineFormat::Plain(Some(host)));
             assert_eq!((lines[0].as_str(), lines[1].as_str()), ("vault.raft.apply:3|c", name));
         }
         assert_eq!(
-            lines(Style::Plain(None)),
+            lines(LineFormat::Plain(None)),
             [
                 "vault.raft.apply:3|c",
                 "vault.core.unsealed.c_1:1|g",
@@ -115,6 +115,6 @@ mod tests {
                 "vault.raft.commitTime:2|ms"
             ]
         );
-        assert_eq!(lines(Style::Tagged(vec!["a:b".into()]))[1], "vault.core.unsealed:1|g|#a:b,cluster:c_1");
+        assert_eq!(lines(LineFormat::Tagged(vec!["a:b".into()]))[1], "vault.core.unsealed:1|g|#a:b,cluster:c_1");
     }
 }

@@ -16,32 +16,32 @@ const WAITING_BYTES: usize = 256 * 1024;
 
 /// All clients that follow the log.
 #[derive(Default)]
-pub(super) struct Followers(RwLock<Vec<Arc<Buffer>>>);
+pub(super) struct LogSubscribers(RwLock<Vec<Arc<SubscriberBuffer>>>);
 
 /// A client's buffer.
-pub(super) struct Buffer {
+pub(super) struct SubscriberBuffer {
     pub level: Level,
     pub format: LogFormat,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<PendingLines>,
     more: Notify,
 }
 
 #[derive(Default)]
-struct Waiting {
+struct PendingLines {
     text: String,
     lost: u64,
 }
 
 /// The log lines from now on, for one client.
-pub struct Follower {
-    buffer: Arc<Buffer>,
-    all: Arc<Followers>,
+pub struct LogSubscription {
+    buffer: Arc<SubscriberBuffer>,
+    all: Arc<LogSubscribers>,
 }
 
-impl Followers {
+impl LogSubscribers {
     /// Adds a client. Returns `None` if there are already [`FOLLOWERS_MAX`].
-    pub fn add(self: &Arc<Self>, level: Level, format: LogFormat) -> Option<Follower> {
-        let buffer = Arc::new(Buffer { level, format, waiting: Mutex::default(), more: Notify::new() });
+    pub fn add(self: &Arc<Self>, level: Level, format: LogFormat) -> Option<LogSubscription> {
+        let buffer = Arc::new(SubscriberBuffer { level, format, waiting: Mutex::default(), more: Notify::new() });
         let mut all = self.0.write().unwrap_or_else(PoisonError::into_inner);
         if all.len() >= FOLLOWERS_MAX {
             return None;
@@ -49,19 +49,19 @@ impl Followers {
         all.push(Arc::clone(&buffer));
         drop(all);
         tracing::callsite::rebuild_interest_cache();
-        Some(Follower { buffer, all: Arc::clone(self) })
+        Some(LogSubscription { buffer, all: Arc::clone(self) })
     }
 
     /// Returns the buffers whose level passes the test.
-    pub fn of(&self, shows: impl Fn(Level) -> bool) -> Vec<Arc<Buffer>> {
+    pub fn buffers_matching(&self, shows: impl Fn(Level) -> bool) -> Vec<Arc<SubscriberBuffer>> {
         let all = self.0.read().unwrap_or_else(PoisonError::into_inner);
         all.iter().filter(|buffer| shows(buffer.level)).cloned().collect()
     }
 }
 
-impl Buffer {
+impl SubscriberBuffer {
     /// Adds a line, or counts it as lost.
-    pub fn line(&self, line: &str) {
+    pub fn push_line(&self, line: &str) {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
         // After a lost line, all further lines are dropped until the client has read the buffer.
         match waiting.lost == 0 && waiting.text.len() + line.len() <= WAITING_BYTES {
@@ -72,18 +72,18 @@ impl Buffer {
         self.more.notify_one();
     }
 
-    fn take(&self) -> Waiting {
+    fn take(&self) -> PendingLines {
         std::mem::take(&mut *self.waiting.lock().unwrap_or_else(PoisonError::into_inner))
     }
 }
 
-impl Follower {
+impl LogSubscription {
     /// Waits for lines, and returns all since the last call.
     pub async fn next(&mut self) -> Bytes {
         loop {
-            let Waiting { mut text, lost } = self.buffer.take();
+            let PendingLines { mut text, lost } = self.buffer.take();
             if lost > 0 {
-                text.push_str(&told(lost, self.buffer.format));
+                text.push_str(&format_lost_notice(lost, self.buffer.format));
             }
             if !text.is_empty() {
                 return text.into();
@@ -93,7 +93,7 @@ impl Follower {
     }
 }
 
-impl Drop for Follower {
+impl Drop for LogSubscription {
     fn drop(&mut self) {
         let mut all = self.all.0.write().unwrap_or_else(PoisonError::into_inner);
         all.retain(|buffer| !Arc::ptr_eq(buffer, &self.buffer));
@@ -103,7 +103,7 @@ impl Drop for Follower {
 }
 
 /// Returns the line that replaces lost lines.
-fn told(lost: u64, format: LogFormat) -> String {
+fn format_lost_notice(lost: u64, format: LogFormat) -> String {
     let text = format!("{lost} log lines were dropped here: the client reads too slowly");
     match format {
         LogFormat::Standard => format!("{text}\n"),
@@ -117,24 +117,24 @@ mod tests {
 
     #[tokio::test]
     async fn a_slow_client_gets_the_number_of_lost_lines() {
-        let all = Arc::new(Followers::default());
+        let all = Arc::new(LogSubscribers::default());
         let mut follower = all.add(Level::Info, LogFormat::Standard).unwrap();
         let line = format!("{}\n", "x".repeat(1023));
         for _ in 0..300 {
-            all.of(|level| level == Level::Info).iter().for_each(|buffer| buffer.line(&line));
+            all.buffers_matching(|level| level == Level::Info).iter().for_each(|buffer| buffer.push_line(&line));
         }
         let text = String::from_utf8(follower.next().await.to_vec()).unwrap();
         assert!(text.len() < WAITING_BYTES + 100);
         assert!(text.ends_with("x\n44 log lines were dropped here: the client reads too slowly\n"));
-        all.of(|_| true)[0].line("next\n");
+        all.buffers_matching(|_| true)[0].push_line("next\n");
         assert_eq!(follower.next().await, "next\n");
         drop(follower);
-        assert!(all.of(|_| true).is_empty());
+        assert!(all.buffers_matching(|_| true).is_empty());
     }
 
     #[test]
     fn the_number_of_clients_is_limited() {
-        let all = Arc::new(Followers::default());
+        let all = Arc::new(LogSubscribers::default());
         let followers: Vec<_> = (0..40).filter_map(|_| all.add(Level::Info, LogFormat::Json)).collect();
         assert_eq!(followers.len(), FOLLOWERS_MAX);
     }

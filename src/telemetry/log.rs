@@ -18,8 +18,8 @@ use tracing_subscriber::layer::{Context, Layer, SubscriberExt};
 use crate::runtime::{Clock, Runtime, UnixTime};
 use crate::telemetry::log_settings::{Level, Log, LogFormat};
 
-use super::follow::{Follower, Followers};
-use super::log_file::{self, Sink};
+use super::follow::{LogSubscribers, LogSubscription};
+use super::log_file::{self, LogSink};
 use super::metrics::Metrics;
 
 /// The reason why the log could not be set up.
@@ -45,7 +45,7 @@ impl Level {
     }
 
     /// Libraries log more than Holdfast's own code.
-    fn filter_of_libraries(self) -> LevelFilter {
+    fn library_filter(self) -> LevelFilter {
         match self {
             Level::Error => LevelFilter::ERROR,
             Level::Warn | Level::Info => LevelFilter::WARN,
@@ -54,7 +54,7 @@ impl Level {
         }
     }
 
-    fn of_byte(byte: u8) -> Level {
+    fn from_byte(byte: u8) -> Level {
         [Level::Error, Level::Warn, Level::Info, Level::Debug, Level::Trace]
             .into_iter()
             .nth(byte.into())
@@ -65,9 +65,9 @@ impl Level {
 /// Changes the log while the server runs.
 #[derive(Clone)]
 pub struct LogHandle {
-    levels: Arc<Levels>,
-    sinks: Vec<Sink>,
-    followers: Arc<Followers>,
+    levels: Arc<LogLevels>,
+    sinks: Vec<LogSink>,
+    followers: Arc<LogSubscribers>,
 }
 
 /// Set once the log of the process is set up.
@@ -75,7 +75,7 @@ static OF_PROCESS: OnceLock<LogHandle> = OnceLock::new();
 
 impl LogHandle {
     /// Returns `None` if the process has no log, as in a simulation.
-    pub fn of_process() -> Option<LogHandle> {
+    pub fn global() -> Option<LogHandle> {
         OF_PROCESS.get().cloned()
     }
 
@@ -87,7 +87,7 @@ impl LogHandle {
 
     /// Sets the level of a part, or of all parts if `part` is `None`. The level `None` restores the configured one.
     pub fn override_level(&self, part: Option<&str>, level: Option<Level>) {
-        let configured = Level::of_byte(self.levels.configured.load(Ordering::Relaxed));
+        let configured = Level::from_byte(self.levels.configured.load(Ordering::Relaxed));
         let mut parts = self.levels.parts.write().unwrap_or_else(PoisonError::into_inner);
         match part {
             None => {
@@ -101,11 +101,11 @@ impl LogHandle {
     }
 
     pub fn levels(&self) -> Vec<(&'static str, Level)> {
-        PARTS.iter().map(|part| (*part, self.levels.of(part))).collect()
+        PARTS.iter().map(|part| (*part, self.levels.level_for(part))).collect()
     }
 
     /// Follows the log from now on with the given level and format. Returns `None` if there are too many followers.
-    pub fn follow(&self, level: Level, format: LogFormat) -> Option<Follower> {
+    pub fn follow(&self, level: Level, format: LogFormat) -> Option<LogSubscription> {
         self.followers.add(level, format)
     }
 
@@ -154,8 +154,8 @@ pub async fn start(
         let sink = log_file::file(path, options, runtime, metrics).await;
         sinks.push(sink.map_err(|error| LogError::File { path: path.clone(), error })?);
     }
-    let levels = Arc::new(Levels::new(options.level));
-    let followers = Arc::<Followers>::default();
+    let levels = Arc::new(LogLevels::new(options.level));
+    let followers = Arc::<LogSubscribers>::default();
     let handle = LogHandle { levels: Arc::clone(&levels), sinks: sinks.clone(), followers: Arc::clone(&followers) };
     Ok((LogLayer { levels, format: options.format, clock: runtime.clock.clone(), sinks, followers }, handle))
 }
@@ -189,34 +189,34 @@ fn log_name(target: &str) -> (&str, &str) {
 }
 
 /// Returns the part to which a target belongs.
-fn part(target: &str) -> &str {
+fn part_of_target(target: &str) -> &str {
     let (start, _) = log_name(target);
     start.split("::").next().unwrap_or(start)
 }
 
-struct Levels {
+struct LogLevels {
     configured: AtomicU8,
     base: AtomicU8,
     parts: RwLock<BTreeMap<String, Level>>,
 }
 
-impl Levels {
-    fn new(level: Level) -> Levels {
+impl LogLevels {
+    fn new(level: Level) -> LogLevels {
         let level = level as u8;
-        Levels { configured: AtomicU8::new(level), base: AtomicU8::new(level), parts: RwLock::default() }
+        LogLevels { configured: AtomicU8::new(level), base: AtomicU8::new(level), parts: RwLock::default() }
     }
 
     fn base(&self) -> Level {
-        Level::of_byte(self.base.load(Ordering::Relaxed))
+        Level::from_byte(self.base.load(Ordering::Relaxed))
     }
 
-    fn of(&self, part: &str) -> Level {
+    fn level_for(&self, part: &str) -> Level {
         let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
         parts.get(part).copied().unwrap_or_else(|| self.base())
     }
 
     /// Returns the most detailed level of all parts.
-    fn most(&self) -> Level {
+    fn most_verbose(&self) -> Level {
         let parts = self.parts.read().unwrap_or_else(PoisonError::into_inner);
         parts.values().copied().fold(self.base(), Level::max)
     }
@@ -224,43 +224,45 @@ impl Levels {
 
 /// Converts events to lines and passes them to the writers, without waiting.
 pub struct LogLayer {
-    levels: Arc<Levels>,
+    levels: Arc<LogLevels>,
     format: LogFormat,
     clock: Clock,
-    sinks: Vec<Sink>,
-    followers: Arc<Followers>,
+    sinks: Vec<LogSink>,
+    followers: Arc<LogSubscribers>,
 }
 
 impl LogLayer {
     /// Returns whether the server's own log contains the event.
-    fn takes(&self, metadata: &Metadata<'_>) -> bool {
-        shows(self.levels.of(part(metadata.target())), metadata)
+    fn is_logged(&self, metadata: &Metadata<'_>) -> bool {
+        is_enabled_at(self.levels.level_for(part_of_target(metadata.target())), metadata)
     }
 
     fn is_wanted(&self, metadata: &Metadata<'_>) -> bool {
-        metadata.is_event() && (self.takes(metadata) || !self.followers.of(|level| follows(level, metadata)).is_empty())
+        metadata.is_event()
+            && (self.is_logged(metadata)
+                || !self.followers.buffers_matching(|level| is_streamed_at(level, metadata)).is_empty())
     }
 }
 
 /// Returns whether a log of this level contains the event.
-fn shows(level: Level, metadata: &Metadata<'_>) -> bool {
+fn is_enabled_at(level: Level, metadata: &Metadata<'_>) -> bool {
     let filter = match crate_name(metadata) {
         // openraft warns about each attempt to reach a node that is down, many times a second.
         "openraft" if level < Level::Debug => LevelFilter::ERROR,
         // AWS's crates log requests, answers and the output of programs, which contain keys. Our own lines have their errors.
         name if name.starts_with("aws_") => LevelFilter::OFF,
-        name if LIBRARIES.contains(&name) => level.filter_of_libraries(),
+        name if LIBRARIES.contains(&name) => level.library_filter(),
         _ => level.filter(),
     };
     *metadata.level() <= filter
 }
 
-/// Like [`shows`], for a client that follows the log. Sending log lines to it causes trace events of libraries, which
+/// Like [`is_enabled_at`], for a client that follows the log. Sending log lines to it causes trace events of libraries, which
 /// must not cause further lines.
-fn follows(level: Level, metadata: &Metadata<'_>) -> bool {
+fn is_streamed_at(level: Level, metadata: &Metadata<'_>) -> bool {
     match LIBRARIES.contains(&crate_name(metadata)) {
-        true => shows(level.min(Level::Debug), metadata),
-        false => shows(level, metadata),
+        true => is_enabled_at(level.min(Level::Debug), metadata),
+        false => is_enabled_at(level, metadata),
     }
 }
 
@@ -278,31 +280,31 @@ impl<S: Subscriber> Layer<S> for LogLayer {
     }
 
     fn max_level_hint(&self) -> Option<LevelFilter> {
-        let followed = self.followers.of(|_| true).iter().map(|follower| follower.level).max();
-        Some(followed.map_or(self.levels.most(), |level| level.max(self.levels.most())).filter())
+        let followed = self.followers.buffers_matching(|_| true).iter().map(|follower| follower.level).max();
+        Some(followed.map_or(self.levels.most_verbose(), |level| level.max(self.levels.most_verbose())).filter())
     }
 
     fn on_event(&self, event: &Event<'_>, _: Context<'_, S>) {
-        let mut fields = Fields::default();
+        let mut fields = EventFields::default();
         event.record(&mut fields);
         let (now, metadata) = (self.clock.now(), event.metadata());
-        if self.takes(metadata) {
-            let line = line(self.format, now, metadata, &fields);
-            self.sinks.iter().for_each(|sink| sink.line(&line));
+        if self.is_logged(metadata) {
+            let line = format_line(self.format, now, metadata, &fields);
+            self.sinks.iter().for_each(|sink| sink.push_line(&line));
         }
-        for follower in self.followers.of(|level| follows(level, metadata)) {
-            follower.line(&line(follower.format, now, metadata, &fields));
+        for follower in self.followers.buffers_matching(|level| is_streamed_at(level, metadata)) {
+            follower.push_line(&format_line(follower.format, now, metadata, &fields));
         }
     }
 }
 
 #[derive(Default)]
-struct Fields {
+struct EventFields {
     message: String,
     others: Vec<(&'static str, String)>,
 }
 
-impl Visit for Fields {
+impl Visit for EventFields {
     fn record_str(&mut self, field: &Field, value: &str) {
         self.put(field, value.to_string());
     }
@@ -312,9 +314,9 @@ impl Visit for Fields {
     }
 }
 
-impl Fields {
+impl EventFields {
     fn put(&mut self, field: &Field, value: String) {
-        let value = without_tokens(value);
+        let value = redact_tokens(value);
         match field.name() {
             "message" => self.message = value,
             name => self.others.push((name, value)),
@@ -322,16 +324,16 @@ impl Fields {
     }
 }
 
-fn line(format: LogFormat, now: UnixTime, metadata: &Metadata<'_>, fields: &Fields) -> String {
-    let module = module(metadata.target());
+fn format_line(format: LogFormat, now: UnixTime, metadata: &Metadata<'_>, fields: &EventFields) -> String {
+    let module = module_name(metadata.target());
     match format {
         LogFormat::Standard => standard_line(now, metadata.level(), &module, fields),
         LogFormat::Json => json_line(now, metadata.level(), &module, fields),
     }
 }
 
-fn standard_line(now: UnixTime, level: &tracing::Level, module: &str, fields: &Fields) -> String {
-    let mut line = format!("{} {:<7} {module}: ", stamp(now, "%Y-%m-%dT%H:%M:%S%.3fZ"), format!("[{level}]"));
+fn standard_line(now: UnixTime, level: &tracing::Level, module: &str, fields: &EventFields) -> String {
+    let mut line = format!("{} {:<7} {module}: ", format_time(now, "%Y-%m-%dT%H:%M:%S%.3fZ"), format!("[{level}]"));
     write_escaped(&mut line, &fields.message);
     for (index, (name, value)) in fields.others.iter().enumerate() {
         line.push_str(if index == 0 { ": " } else { " " });
@@ -348,14 +350,14 @@ fn standard_line(now: UnixTime, level: &tracing::Level, module: &str, fields: &F
     line
 }
 
-fn json_line(now: UnixTime, level: &tracing::Level, module: &str, fields: &Fields) -> String {
+fn json_line(now: UnixTime, level: &tracing::Level, module: &str, fields: &EventFields) -> String {
     let text = |text: &str| serde_json::Value::from(text).to_string();
     let mut line = format!(
         "{{\"@level\":\"{}\",\"@message\":{},\"@module\":{},\"@timestamp\":\"{}\"",
         level.as_str().to_ascii_lowercase(),
         text(&fields.message),
         text(module),
-        stamp(now, "%Y-%m-%dT%H:%M:%S%.6fZ"),
+        format_time(now, "%Y-%m-%dT%H:%M:%S%.6fZ"),
     );
     for (name, value) in &fields.others {
         let _ = write!(line, ",{}:{}", text(name), text(value));
@@ -365,12 +367,12 @@ fn json_line(now: UnixTime, level: &tracing::Level, module: &str, fields: &Field
 }
 
 /// Converts `holdfast::core::seal` to `core.seal`.
-fn module(target: &str) -> String {
+fn module_name(target: &str) -> String {
     let (start, rest) = log_name(target);
     [start, rest].concat().replace("::", ".")
 }
 
-fn stamp(now: UnixTime, format: &str) -> String {
+fn format_time(now: UnixTime, format: &str) -> String {
     match jiff::Timestamp::from_nanosecond(i128::from(now.0)) {
         Ok(time) => time.strftime(format).to_string(),
         Err(_) => "0001-01-01T00:00:00.000Z".to_string(),
@@ -390,9 +392,9 @@ fn write_escaped(line: &mut String, text: &str) {
 
 /// Removes tokens from a text for others, such as a log line or a path. No code should put a token there; if it happens
 /// anyway, the token's prefix or its place in a path reveals it.
-pub fn without_tokens(text: String) -> String {
+pub fn redact_tokens(text: String) -> String {
     let mut from = 0;
-    let mut text = without_token_in_path(text);
+    let mut text = redact_token_in_path(text);
     while let Some(found) = text[from..].find("hv") {
         let start = from + found;
         from = start + 2;
@@ -410,7 +412,7 @@ pub fn without_tokens(text: String) -> String {
 }
 
 /// Hides the end of a path of [`IN_PATH`], also within a longer text. A token with a chosen id has no known prefix.
-pub(crate) fn without_token_in_path(mut text: String) -> String {
+pub(crate) fn redact_token_in_path(mut text: String) -> String {
     let Some(begin) = text.find("auth/token/") else { return text };
     let Some(family) = IN_PATH.iter().find(|family| text[begin..].starts_with(**family)) else { return text };
     let from = begin + family.len();

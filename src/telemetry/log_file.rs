@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::runtime::disk::Open;
+use crate::runtime::disk::FileOptions;
 use crate::runtime::{Clock, Disk, File, Offload, Pool, Runtime};
 
 use super::metrics::Metrics;
@@ -19,22 +19,22 @@ use crate::telemetry::log_settings::Log;
 
 /// The queue of a writer.
 #[derive(Clone)]
-pub(super) struct Sink {
-    queue: mpsc::Sender<Message>,
+pub(super) struct LogSink {
+    queue: mpsc::Sender<SinkMessage>,
     dropped: Arc<AtomicU64>,
     metrics: Metrics,
 }
 
-enum Message {
+enum SinkMessage {
     Line(Box<str>),
     Reopen,
     Flush(oneshot::Sender<()>),
 }
 
-impl Sink {
+impl LogSink {
     /// Adds a line to the queue. If it is full, the line is dropped and counted.
-    pub(super) fn line(&self, line: &str) {
-        if self.queue.try_send(Message::Line(line.into())).is_err() {
+    pub(super) fn push_line(&self, line: &str) {
+        if self.queue.try_send(SinkMessage::Line(line.into())).is_err() {
             self.dropped.fetch_add(1, Ordering::Relaxed);
             self.metrics.add(Metric::LogLinesDropped, 1);
         }
@@ -43,23 +43,23 @@ impl Sink {
     /// Makes the writer reopen its file.
     pub(super) fn reopen(&self) {
         let queue = self.queue.clone();
-        tokio::spawn(async move { queue.send(Message::Reopen).await });
+        tokio::spawn(async move { queue.send(SinkMessage::Reopen).await });
     }
 
     /// Waits until all lines so far have been written.
     pub(super) async fn flush(&self) {
         let (sender, done) = oneshot::channel();
-        if self.queue.send(Message::Flush(sender)).await.is_ok() {
+        if self.queue.send(SinkMessage::Flush(sender)).await.is_ok() {
             let _ = done.await;
         }
     }
 }
 
-pub(super) fn standard_error(runtime: &Runtime, metrics: &Metrics) -> Sink {
-    start(Target::StandardError(runtime.offload.clone()), metrics)
+pub(super) fn standard_error(runtime: &Runtime, metrics: &Metrics) -> LogSink {
+    start(LogTarget::StandardError(runtime.offload.clone()), metrics)
 }
 
-pub(super) async fn file(path: &Path, options: &Log, runtime: &Runtime, metrics: &Metrics) -> io::Result<Sink> {
+pub(super) async fn file(path: &Path, options: &Log, runtime: &Runtime, metrics: &Metrics) -> io::Result<LogSink> {
     let path =
         if path.as_os_str().as_encoded_bytes().ends_with(b"/") { path.join(DEFAULT_NAME) } else { path.to_path_buf() };
     let mut log = LogFile {
@@ -73,19 +73,19 @@ pub(super) async fn file(path: &Path, options: &Log, runtime: &Runtime, metrics:
         opened: runtime.clock.boot(),
     };
     log.open().await?;
-    Ok(start(Target::File(log), metrics))
+    Ok(start(LogTarget::File(log), metrics))
 }
 
-fn start(target: Target, metrics: &Metrics) -> Sink {
+fn start(target: LogTarget, metrics: &Metrics) -> LogSink {
     let (queue, receiver) = mpsc::channel(QUEUE_LINES);
     let dropped = Arc::new(AtomicU64::new(0));
     tokio::spawn(write_loop(receiver, target, Arc::clone(&dropped), metrics.clone()));
-    Sink { queue, dropped, metrics: metrics.clone() }
+    LogSink { queue, dropped, metrics: metrics.clone() }
 }
 
 async fn write_loop(
-    mut receiver: mpsc::Receiver<Message>,
-    mut target: Target,
+    mut receiver: mpsc::Receiver<SinkMessage>,
+    mut target: LogTarget,
     dropped: Arc<AtomicU64>,
     metrics: Metrics,
 ) {
@@ -98,12 +98,12 @@ async fn write_loop(
         let (mut text, mut lines, mut waiting, mut reopen) = (String::new(), 0, Vec::new(), false);
         for message in batch.drain(..) {
             match message {
-                Message::Line(line) => {
+                SinkMessage::Line(line) => {
                     text.push_str(&line);
                     lines += 1;
                 }
-                Message::Reopen => reopen = true,
-                Message::Flush(sender) => waiting.push(sender),
+                SinkMessage::Reopen => reopen = true,
+                SinkMessage::Flush(sender) => waiting.push(sender),
             }
         }
         let lost = dropped.swap(0, Ordering::Relaxed);
@@ -125,24 +125,24 @@ async fn write_loop(
     }
 }
 
-enum Target {
+enum LogTarget {
     StandardError(Offload),
     File(LogFile),
 }
 
-impl Target {
+impl LogTarget {
     fn reopen(&mut self) {
-        if let Target::File(log) = self {
+        if let LogTarget::File(log) = self {
             log.file = None;
         }
     }
 
     async fn write(&mut self, text: String) -> io::Result<()> {
         match self {
-            Target::StandardError(offload) => {
+            LogTarget::StandardError(offload) => {
                 offload.run(Pool::Disk, move || io::stderr().lock().write_all(text.as_bytes())).await
             }
-            Target::File(log) => log.write(text).await,
+            LogTarget::File(log) => log.write(text).await,
         }
     }
 }
@@ -164,7 +164,7 @@ impl LogFile {
         if let Some(directory) = self.path.parent().filter(|directory| !directory.as_os_str().is_empty()) {
             self.disk.create_dir_all(directory).await?;
         }
-        let file = self.disk.open(&self.path, Open::APPEND).await?;
+        let file = self.disk.open(&self.path, FileOptions::APPEND).await?;
         self.file = Some(file.clone());
         // The same file keeps its age: otherwise a daily SIGHUP would prevent the rotation by age.
         if file.size().await? == 0 {
@@ -190,13 +190,13 @@ impl LogFile {
         // Reads the length each time, because logrotate's copytruncate may have emptied the file. A pipe has no length
         // and is never rotated.
         let len = file.size().await?;
-        if len > 0 && self.is_due(len, text.len() as u64) {
+        if len > 0 && self.is_rotation_due(len, text.len() as u64) {
             file = self.rotate().await?;
         }
         file.append(Bytes::from(text)).await
     }
 
-    fn is_due(&self, len: u64, more: u64) -> bool {
+    fn is_rotation_due(&self, len: u64, more: u64) -> bool {
         // `/dev/stdout` may be a file, but it must not be renamed. `/dev/shm` has ordinary files.
         let is_device = self.path.starts_with("/dev") && !self.path.starts_with("/dev/shm");
         if is_device || self.path.starts_with("/proc") {

@@ -3,7 +3,7 @@ use tracing_subscriber::layer::SubscriberExt;
 use super::*;
 use crate::runtime::real;
 
-async fn logged(options: Log, events: impl Fn(&LogHandle)) -> Vec<(String, String)> {
+async fn capture_log(options: Log, events: impl Fn(&LogHandle)) -> Vec<(String, String)> {
     let directory = tempfile::tempdir().unwrap();
     let runtime = Runtime::real();
     let metrics = Metrics::new(runtime.clock.clone());
@@ -24,7 +24,7 @@ async fn logged(options: Log, events: impl Fn(&LogHandle)) -> Vec<(String, Strin
 
 #[tokio::test]
 async fn standard_lines() {
-    let files = logged(Log::default(), |_| {
+    let files = capture_log(Log::default(), |_| {
         tracing::info!(target: "core", nodes = 3, name = "a b", "started");
         tracing::warn!(target: "holdfast::core::seal", "line\nbreak");
         tracing::debug!(target: "core", "not shown");
@@ -59,7 +59,7 @@ fn moved_modules_keep_their_part_and_name() {
         ("holdfast::requests", "requests", "requests"),
         ("request::client", "request", "request.client"),
     ] {
-        assert_eq!((part(target), module(target).as_str()), (its_part, name), "{target}");
+        assert_eq!((part_of_target(target), module_name(target).as_str()), (its_part, name), "{target}");
     }
 }
 
@@ -74,13 +74,13 @@ fn only_crates_of_the_server_lose_their_name() {
         ("openraft::core", "openraft", "openraft.core"),
         ("holdfast", "holdfast", "holdfast"),
     ] {
-        assert_eq!((part(target), module(target).as_str()), (its_part, name), "{target}");
+        assert_eq!((part_of_target(target), module_name(target).as_str()), (its_part, name), "{target}");
     }
 }
 
 #[tokio::test]
 async fn level_of_core_covers_the_steps_of_requests() {
-    let files = logged(Log::default(), |handle| {
+    let files = capture_log(Log::default(), |handle| {
         handle.override_level(Some("core"), Some(Level::Debug));
         tracing::debug!(target: "holdfast::request::lockout", "a step");
         tracing::debug!(target: "holdfast_core::core::jobs", "a job");
@@ -95,7 +95,7 @@ async fn level_of_core_covers_the_steps_of_requests() {
 #[tokio::test]
 async fn json_lines() {
     let options = Log { format: LogFormat::Json, ..Log::default() };
-    let files = logged(options, |_| tracing::info!(target: "core", nodes = 3, "a \"b\"")).await;
+    let files = capture_log(options, |_| tracing::info!(target: "core", nodes = 3, "a \"b\"")).await;
     let mut line: serde_json::Value = serde_json::from_str(&files[0].1).unwrap();
     line["@timestamp"].take();
     assert_eq!(
@@ -117,7 +117,7 @@ async fn files_are_rotated_and_old_ones_removed() {
         tracing::info!(target: "core", number, "a line that is long enough to fill more than half of a file");
         handle.flush(Duration::from_secs(10)).await;
     }
-    let names = |entries: Vec<crate::runtime::disk::Entry>| entries.into_iter().map(|e| e.name).collect::<Vec<_>>();
+    let names = |entries: Vec<crate::runtime::disk::DirEntry>| entries.into_iter().map(|e| e.name).collect::<Vec<_>>();
     let entries = names(runtime.disk.list(directory.path()).await.unwrap());
     assert_eq!(entries.len(), 3, "{entries:?}");
     assert!(entries.contains(&"holdfast.log".to_string()));
@@ -148,8 +148,11 @@ async fn group_members_and_pipes_can_read_the_log() {
         handle.flush(Duration::from_secs(10)).await;
         // logrotate's copytruncate empties the file like this.
         if name == "file" {
-            let file =
-                runtime.disk.open(&directory.path().join(name), crate::runtime::disk::Open::WRITE).await.unwrap();
+            let file = runtime
+                .disk
+                .open(&directory.path().join(name), crate::runtime::disk::FileOptions::WRITE)
+                .await
+                .unwrap();
             file.set_len(0).await.unwrap();
         }
         tracing::info!(target: "core", "second");
@@ -165,9 +168,9 @@ async fn group_members_and_pipes_can_read_the_log() {
     let fifo = rustix::fs::FileType::Fifo;
     rustix::fs::mknodat(rustix::fs::CWD, &pipe, fifo, 0o600.into(), 0).unwrap();
     // Keeps the pipe open until the lines are read.
-    let end = runtime.disk.open(&pipe, crate::runtime::disk::Open::default()).await.unwrap();
+    let end = runtime.disk.open(&pipe, crate::runtime::disk::FileOptions::default()).await.unwrap();
     log_to("pipe").await;
-    let reader = runtime.disk.open(&pipe, crate::runtime::disk::Open::READ).await.unwrap();
+    let reader = runtime.disk.open(&pipe, crate::runtime::disk::FileOptions::READ).await.unwrap();
     drop(end);
     let text = String::from_utf8(reader.read_to_end().await.unwrap().to_vec()).unwrap();
     assert!(text.contains("first") && text.contains("second"), "{text}");
@@ -198,14 +201,14 @@ async fn a_reopened_file_keeps_its_age() {
 #[test]
 fn levels_have_names_and_numbers() {
     for level in [Level::Error, Level::Warn, Level::Info, Level::Debug, Level::Trace] {
-        assert_eq!((Level::parse(&level.name().to_uppercase()), Level::of_byte(level as u8)), (Ok(level), level));
+        assert_eq!((Level::parse(&level.name().to_uppercase()), Level::from_byte(level as u8)), (Ok(level), level));
     }
     assert!(Level::parse("loud").is_err());
 }
 
 #[test]
 fn tokens_are_removed() {
-    let cut = |text: &str| without_tokens(text.to_string());
+    let cut = |text: &str| redact_tokens(text.to_string());
     assert_eq!(
         cut("x hvs.abcdefghijklmnopqrstuvwx y hvb.AAAAAAAAAAAAAAAAAAAAAAAA"),
         "x hvs.[redacted] y hvb.[redacted]"

@@ -10,10 +10,10 @@ use tokio::time::Instant;
 use crate::runtime::{Clock, UnixTime};
 
 use super::export::Exporter;
-use super::naming::Naming;
+use super::naming::MetricNaming;
 use super::otlp::Tracer;
-use super::table::{ALL, Kind, Metric};
-use super::window::{Seen, Window};
+use super::table::{ALL, Metric, MetricKind};
+use super::window::{SlidingWindow, WindowStats};
 
 /// A handle to a node's metrics.
 #[derive(Clone)]
@@ -21,12 +21,12 @@ pub struct Metrics(Arc<Registry>);
 
 struct Registry {
     clock: Clock,
-    figures: Vec<Stored>,
+    metrics: Vec<MetricStorage>,
     /// The cluster's name, as soon as it is known.
     cluster: OnceLock<String>,
     /// Maximum number of series of one metric.
     series_max: AtomicUsize,
-    naming: OnceLock<Naming>,
+    naming: OnceLock<MetricNaming>,
     /// Receives each change too.
     exporters: OnceLock<Vec<Exporter>>,
     /// Receives traces of requests.
@@ -35,21 +35,21 @@ struct Registry {
 }
 
 /// The values of a metric.
-enum Stored {
-    One(Value),
+enum MetricStorage {
+    One(MetricValue),
     /// One value for each combination of labels, sorted by them.
-    Many(RwLock<Vec<(Labels, Value)>>),
+    Many(RwLock<Vec<(Labels, MetricValue)>>),
 }
 
 /// The values of the labels, in the order of the table.
 type Labels = Box<[Box<str>]>;
 
-enum Value {
+enum MetricValue {
     Counter(AtomicU64),
     /// The bits of an `f64`; [`UNSET`] until the first value, so that a metric that does not apply to a node is not
     /// shown as zero.
     Gauge(AtomicU64),
-    Summary(Mutex<Window>),
+    Summary(Mutex<SlidingWindow>),
     Histogram(Box<Histogram>),
 }
 
@@ -66,10 +66,10 @@ pub const BOUNDS: [f64; 18] =
 
 /// A value for the renderers.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Shown {
+pub(super) enum MetricReading {
     Counter(u64),
     Gauge(f64),
-    Summary(Seen),
+    Summary(WindowStats),
     /// Cumulative counts by [`BOUNDS`], the count of all, and their sum in seconds.
     Histogram(Vec<u64>, u64, f64),
 }
@@ -77,14 +77,14 @@ pub(super) enum Shown {
 impl Metrics {
     /// Returns a registry in which all counters are zero and all gauges unset.
     pub fn new(clock: Clock) -> Metrics {
-        let stored = |figure: &Metric| match figure.told_labels() {
-            [] => Stored::One(Value::new(figure.spec().kind)),
-            _ => Stored::Many(RwLock::default()),
+        let stored = |figure: &Metric| match figure.explicit_labels() {
+            [] => MetricStorage::One(MetricValue::new(figure.spec().kind)),
+            _ => MetricStorage::Many(RwLock::default()),
         };
         let began = clock.now();
         let metrics = Metrics(Arc::new(Registry {
             clock,
-            figures: ALL.iter().map(stored).collect(),
+            metrics: ALL.iter().map(stored).collect(),
             cluster: OnceLock::new(),
             series_max: AtomicUsize::new(SERIES_MAX),
             naming: OnceLock::new(),
@@ -115,12 +115,12 @@ impl Metrics {
     }
 
     /// Sets the names of the series. Only the first call counts.
-    pub fn set_naming(&self, naming: Naming) {
+    pub fn set_naming(&self, naming: MetricNaming) {
         let _ = self.0.naming.set(naming);
     }
 
-    pub(super) fn naming(&self) -> &Naming {
-        self.0.naming.get_or_init(Naming::default)
+    pub(super) fn naming(&self) -> &MetricNaming {
+        self.0.naming.get_or_init(MetricNaming::default)
     }
 
     /// Sends each change from now on to these exporters. Only the first call counts.
@@ -145,8 +145,8 @@ impl Metrics {
 
     /// Like [`Metrics::add`], for these values of the metric's labels.
     pub fn add_for(&self, figure: Metric, labels: &[&str], by: u64) {
-        self.change(figure, labels, |value| match value {
-            Value::Counter(count) => drop(count.fetch_add(by, Ordering::Relaxed)),
+        self.update_value(figure, labels, |value| match value {
+            MetricValue::Counter(count) => drop(count.fetch_add(by, Ordering::Relaxed)),
             _ => debug_assert!(false, "{figure:?} is no counter"),
         });
         self.export(figure, labels, "c", || by as f64);
@@ -159,8 +159,8 @@ impl Metrics {
 
     /// Like [`Metrics::set`], for these values of the metric's labels.
     pub fn set_for(&self, figure: Metric, labels: &[&str], value: f64) {
-        self.change(figure, labels, |stored| match stored {
-            Value::Gauge(bits) => bits.store(value.to_bits(), Ordering::Relaxed),
+        self.update_value(figure, labels, |stored| match stored {
+            MetricValue::Gauge(bits) => bits.store(value.to_bits(), Ordering::Relaxed),
             _ => debug_assert!(false, "{figure:?} is no gauge"),
         });
         self.export(figure, labels, "g", || value);
@@ -168,14 +168,14 @@ impl Metrics {
 
     /// Replaces all series of a gauge at once.
     pub fn set_all(&self, figure: Metric, series: impl IntoIterator<Item = (Vec<String>, f64)>) {
-        let Stored::Many(known) = &self.0.figures[figure as usize] else {
+        let MetricStorage::Many(known) = &self.0.metrics[figure as usize] else {
             return debug_assert!(false, "{figure:?} has no labels");
         };
-        let mut all: Vec<(Labels, Value)> = Vec::new();
+        let mut all: Vec<(Labels, MetricValue)> = Vec::new();
         for (labels, value) in series.into_iter().take(self.0.series_max.load(Ordering::Relaxed)) {
             let told: Vec<&str> = labels.iter().map(String::as_str).collect();
             self.export(figure, &told, "g", || value);
-            let value = Value::Gauge(AtomicU64::new(value.to_bits()));
+            let value = MetricValue::Gauge(AtomicU64::new(value.to_bits()));
             all.push((labels.into_iter().map(String::into_boxed_str).collect(), value));
         }
         all.sort_by(|(one, _), (other, _)| one.cmp(other));
@@ -184,10 +184,10 @@ impl Metrics {
 
     /// Removes a gauge that does not apply to this node any more, until it is set again.
     pub fn clear(&self, figure: Metric) {
-        match &self.0.figures[figure as usize] {
-            Stored::One(Value::Gauge(bits)) => bits.store(UNSET, Ordering::Relaxed),
-            Stored::One(_) => {}
-            Stored::Many(series) => series.write().unwrap_or_else(PoisonError::into_inner).clear(),
+        match &self.0.metrics[figure as usize] {
+            MetricStorage::One(MetricValue::Gauge(bits)) => bits.store(UNSET, Ordering::Relaxed),
+            MetricStorage::One(_) => {}
+            MetricStorage::Many(series) => series.write().unwrap_or_else(PoisonError::into_inner).clear(),
         }
     }
 
@@ -197,9 +197,9 @@ impl Metrics {
     }
 
     /// Adds to a gauge, from zero if it was unset.
-    pub fn shift(&self, figure: Metric, by: f64) {
-        self.change(figure, &[], |value| match value {
-            Value::Gauge(bits) => {
+    pub fn add_to_gauge(&self, figure: Metric, by: f64) {
+        self.update_value(figure, &[], |value| match value {
+            MetricValue::Gauge(bits) => {
                 let shifted = |bits| Some((by + if bits == UNSET { 0.0 } else { f64::from_bits(bits) }).to_bits());
                 let _ = bits.fetch_update(Ordering::Relaxed, Ordering::Relaxed, shifted);
             }
@@ -214,79 +214,81 @@ impl Metrics {
 
     /// Like [`Metrics::observe`], for these values of the metric's labels.
     pub fn observe_for(&self, figure: Metric, labels: &[&str], duration: Duration) {
-        self.change(figure, labels, |value| match value {
-            Value::Summary(window) => {
+        self.update_value(figure, labels, |value| match value {
+            MetricValue::Summary(window) => {
                 let now = self.0.clock.boot();
                 window.lock().unwrap_or_else(PoisonError::into_inner).add(duration, now);
             }
-            Value::Histogram(histogram) => histogram.add(duration),
+            MetricValue::Histogram(histogram) => histogram.add(duration),
             _ => debug_assert!(false, "{figure:?} holds no durations"),
         });
         // Exporters get the same duration from the summary already.
-        if figure.spec().kind == Kind::Summary {
+        if figure.spec().kind == MetricKind::Summary {
             self.export(figure, labels, "ms", || duration.as_secs_f64() * 1000.0);
         }
     }
 
     /// Counts a running request until the value is dropped.
-    pub fn request_started(&self) -> UnderWay {
-        self.shift(Metric::InFlightRequests, 1.0);
-        UnderWay { metrics: self.clone(), began: Instant::now() }
+    pub fn request_started(&self) -> InFlight {
+        self.add_to_gauge(Metric::InFlightRequests, 1.0);
+        InFlight { metrics: self.clone(), began: Instant::now() }
     }
 
     /// Records the duration of a request.
-    pub fn request(&self, duration: Duration) {
+    pub fn observe_request(&self, duration: Duration) {
         self.observe(Metric::HandleRequest, duration);
         self.observe(Metric::HandleRequestSeconds, duration);
     }
 
     /// Records the duration of a commit at the leader.
-    pub fn commit(&self, duration: Duration) {
+    pub fn observe_commit(&self, duration: Duration) {
         self.observe(Metric::RaftCommitTime, duration);
         self.observe(Metric::RaftCommitTimeSeconds, duration);
     }
 
     /// Records the duration of reading and decrypting a value.
-    pub fn barrier_get(&self, duration: Duration) {
+    pub fn observe_barrier_get(&self, duration: Duration) {
         self.observe(Metric::BarrierGet, duration);
         self.observe(Metric::BarrierGetSeconds, duration);
     }
 
     /// Records the duration of a sync of the log.
-    pub fn fsync(&self, duration: Duration) {
+    pub fn observe_fsync(&self, duration: Duration) {
         self.observe(Metric::RaftFsync, duration);
         self.observe(Metric::RaftFsyncSeconds, duration);
     }
 
     /// Returns the total duration of the log's syncs since the start.
-    pub fn synced(&self) -> Duration {
-        match &self.0.figures[Metric::RaftFsyncSeconds as usize] {
-            Stored::One(Value::Histogram(syncs)) => Duration::from_nanos(syncs.nanos.load(Ordering::Relaxed)),
+    pub fn total_sync_time(&self) -> Duration {
+        match &self.0.metrics[Metric::RaftFsyncSeconds as usize] {
+            MetricStorage::One(MetricValue::Histogram(syncs)) => {
+                Duration::from_nanos(syncs.nanos.load(Ordering::Relaxed))
+            }
             _ => Duration::ZERO,
         }
     }
 
     /// Records the time since a quorum last acknowledged the leader.
-    pub fn last_contact(&self, duration: Duration) {
+    pub fn observe_last_contact(&self, duration: Duration) {
         self.observe(Metric::RaftLastContact, duration);
         self.set(Metric::RaftLastContactSeconds, duration.as_secs_f64());
     }
 
     /// Returns the series of a metric with their labels, without unset gauges.
-    pub(super) fn shown(&self, figure: Metric) -> Vec<(Vec<String>, Shown)> {
+    pub(super) fn read_series(&self, figure: Metric) -> Vec<(Vec<String>, MetricReading)> {
         let now = self.0.clock.boot();
-        match &self.0.figures[figure as usize] {
-            Stored::One(value) => value.shown(now).map(|shown| (Vec::new(), shown)).into_iter().collect(),
-            Stored::Many(series) => {
+        match &self.0.metrics[figure as usize] {
+            MetricStorage::One(value) => value.reading(now).map(|shown| (Vec::new(), shown)).into_iter().collect(),
+            MetricStorage::Many(series) => {
                 let series = series.read().unwrap_or_else(PoisonError::into_inner);
                 let owned = |labels: &Labels| labels.iter().map(|label| label.to_string()).collect();
-                series.iter().filter_map(|(labels, value)| Some((owned(labels), value.shown(now)?))).collect()
+                series.iter().filter_map(|(labels, value)| Some((owned(labels), value.reading(now)?))).collect()
             }
         }
     }
 
     /// Returns the start time of the counters.
-    pub(super) fn began(&self) -> UnixTime {
+    pub(super) fn start_time(&self) -> UnixTime {
         self.0.began
     }
 
@@ -295,13 +297,13 @@ impl Metrics {
     }
 
     /// Changes the value for these labels, or creates it.
-    fn change(&self, figure: Metric, labels: &[&str], change: impl FnOnce(&Value)) {
-        let series = match &self.0.figures[figure as usize] {
-            Stored::One(value) => return change(value),
-            Stored::Many(series) => series,
+    fn update_value(&self, figure: Metric, labels: &[&str], change: impl FnOnce(&MetricValue)) {
+        let series = match &self.0.metrics[figure as usize] {
+            MetricStorage::One(value) => return change(value),
+            MetricStorage::Many(series) => series,
         };
-        debug_assert_eq!(labels.len(), figure.told_labels().len(), "labels of {figure:?}");
-        let find = |series: &[(Labels, Value)]| {
+        debug_assert_eq!(labels.len(), figure.explicit_labels().len(), "labels of {figure:?}");
+        let find = |series: &[(Labels, MetricValue)]| {
             series.binary_search_by(|(known, _)| known.iter().map(|label| &**label).cmp(labels.iter().copied()))
         };
         let known = series.read().unwrap_or_else(PoisonError::into_inner);
@@ -313,7 +315,7 @@ impl Metrics {
         match find(&series) {
             Ok(at) => change(&series[at].1),
             Err(at) if series.len() < self.0.series_max.load(Ordering::Relaxed) => {
-                let value = Value::new(figure.spec().kind);
+                let value = MetricValue::new(figure.spec().kind);
                 change(&value);
                 series.insert(at, (labels.iter().map(|label| Box::from(*label)).collect(), value));
             }
@@ -331,26 +333,28 @@ impl Metrics {
     }
 }
 
-impl Value {
-    fn new(kind: Kind) -> Value {
+impl MetricValue {
+    fn new(kind: MetricKind) -> MetricValue {
         match kind {
-            Kind::Counter => Value::Counter(AtomicU64::new(0)),
-            Kind::Gauge | Kind::Total => Value::Gauge(AtomicU64::new(UNSET)),
-            Kind::Summary => Value::Summary(Mutex::default()),
-            Kind::Histogram => Value::Histogram(Box::default()),
+            MetricKind::Counter => MetricValue::Counter(AtomicU64::new(0)),
+            MetricKind::Gauge | MetricKind::Total => MetricValue::Gauge(AtomicU64::new(UNSET)),
+            MetricKind::Summary => MetricValue::Summary(Mutex::default()),
+            MetricKind::Histogram => MetricValue::Histogram(Box::default()),
         }
     }
 
     /// Returns `None` for an unset gauge.
-    fn shown(&self, now: Duration) -> Option<Shown> {
+    fn reading(&self, now: Duration) -> Option<MetricReading> {
         Some(match self {
-            Value::Counter(count) => Shown::Counter(count.load(Ordering::Relaxed)),
-            Value::Gauge(bits) => match bits.load(Ordering::Relaxed) {
+            MetricValue::Counter(count) => MetricReading::Counter(count.load(Ordering::Relaxed)),
+            MetricValue::Gauge(bits) => match bits.load(Ordering::Relaxed) {
                 UNSET => return None,
-                bits => Shown::Gauge(f64::from_bits(bits)),
+                bits => MetricReading::Gauge(f64::from_bits(bits)),
             },
-            Value::Summary(window) => Shown::Summary(window.lock().unwrap_or_else(PoisonError::into_inner).seen(now)),
-            Value::Histogram(histogram) => histogram.shown(),
+            MetricValue::Summary(window) => {
+                MetricReading::Summary(window.lock().unwrap_or_else(PoisonError::into_inner).stats(now))
+            }
+            MetricValue::Histogram(histogram) => histogram.reading(),
         })
     }
 }
@@ -365,7 +369,7 @@ impl Histogram {
         self.count.fetch_add(1, Ordering::Relaxed);
     }
 
-    fn shown(&self) -> Shown {
+    fn reading(&self) -> MetricReading {
         let mut below = 0;
         let cumulative = self.buckets.iter().map(|bucket| {
             below += bucket.load(Ordering::Relaxed);
@@ -375,26 +379,26 @@ impl Histogram {
         // The count is read separately from the buckets and may be behind them. The total must never be smaller than a
         // bucket.
         let count = self.count.load(Ordering::Relaxed).max(below);
-        Shown::Histogram(cumulative, count, self.nanos.load(Ordering::Relaxed) as f64 / 1e9)
+        MetricReading::Histogram(cumulative, count, self.nanos.load(Ordering::Relaxed) as f64 / 1e9)
     }
 }
 
 /// A running request; dropping it, also in a panic, decreases the gauge.
-pub struct UnderWay {
+pub struct InFlight {
     metrics: Metrics,
     began: Instant,
 }
 
-impl UnderWay {
+impl InFlight {
     /// Records the duration of the completed request.
     pub fn done(self) {
-        self.metrics.request(self.began.elapsed());
+        self.metrics.observe_request(self.began.elapsed());
     }
 }
 
-impl Drop for UnderWay {
+impl Drop for InFlight {
     fn drop(&mut self) {
-        self.metrics.shift(Metric::InFlightRequests, -1.0);
+        self.metrics.add_to_gauge(Metric::InFlightRequests, -1.0);
     }
 }
 

@@ -18,15 +18,15 @@ pub mod otlp;
 #[cfg(not(madsim))]
 pub mod profile;
 pub mod render;
-pub mod table;
 pub mod request_times;
+pub mod table;
 pub mod window;
 
 pub use export::Exporter;
-pub use follow::Follower;
+pub use follow::LogSubscription;
 pub use log::{LogError, LogHandle};
 pub use log_throttle::LogThrottle;
 pub use metrics::Metrics;
-pub use naming::Naming;
+pub use naming::MetricNaming;
+pub use request_times::{RequestStep, RequestTimes};
 pub use table::Metric;
-pub use request_times::{Part, Times};

@@ -6,7 +6,7 @@ use super::table::Metric;
 
 /// The operator's settings for names.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Naming {
+pub struct MetricNaming {
     /// Replaces the prefix `vault`.
     pub prefix: Option<String>,
     /// The value of the label `host`; `None` for no such label.
@@ -20,18 +20,18 @@ pub struct Naming {
     pub default: bool,
 }
 
-impl Default for Naming {
-    fn default() -> Naming {
-        Naming { prefix: None, host: None, namespaces: false, rules: Vec::new(), default: true }
+impl Default for MetricNaming {
+    fn default() -> MetricNaming {
+        MetricNaming { prefix: None, host: None, namespaces: false, rules: Vec::new(), default: true }
     }
 }
 
 /// The dotted name of a series and its labels.
-pub type Named<'a> = (Cow<'static, str>, Vec<(&'static str, Cow<'a, str>)>);
+pub type SeriesName<'a> = (Cow<'static, str>, Vec<(&'static str, Cow<'a, str>)>);
 
-impl Naming {
+impl MetricNaming {
     /// Returns the name and labels of the series with these values of its labels; `None` if it is hidden.
-    pub fn name<'a>(&'a self, figure: Metric, cluster: Option<&'a str>, values: &[&'a str]) -> Option<Named<'a>> {
+    pub fn name<'a>(&'a self, figure: Metric, cluster: Option<&'a str>, values: &[&'a str]) -> Option<SeriesName<'a>> {
         let spec = figure.spec();
         let (mut name, mut labels) = (Cow::Borrowed(spec.name), Vec::new());
         if let Some(cluster) = cluster.filter(|_| spec.labels.first() == Some(&"cluster")) {
@@ -41,14 +41,14 @@ impl Naming {
         if spec.labels.contains(&"namespace") || self.namespaces && figure == Metric::LeasesByEnd {
             labels.push(("namespace", Cow::Borrowed("root")));
         }
-        for (label, value) in figure.told_labels().iter().zip(values) {
+        for (label, value) in figure.explicit_labels().iter().zip(values) {
             let place = format!("{{{label}}}");
             match name.contains(&place) {
                 true => name = Cow::Owned(name.replace(&place, &value.replace('/', "-"))),
                 false => labels.push((*label, Cow::Borrowed(*value))),
             }
         }
-        if !self.shows(&name) {
+        if !self.is_allowed(&name) {
             return None;
         }
         if let Some(prefix) = &self.prefix
@@ -60,7 +60,7 @@ impl Naming {
         Some((name, labels))
     }
 
-    fn shows(&self, name: &str) -> bool {
+    fn is_allowed(&self, name: &str) -> bool {
         let fitting = self.rules.iter().filter(|(_, beginning)| name.starts_with(beginning));
         fitting.max_by_key(|(shown, beginning)| (beginning.len(), !shown)).map_or(self.default, |(shown, _)| *shown)
     }
@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn names_follow_the_configuration() {
-        let naming = Naming {
+        let naming = MetricNaming {
             prefix: Some("hf".into()),
             host: Some("n1".into()),
             namespaces: true,

@@ -5,9 +5,9 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::sync::mpsc;
 
-use super::metrics::{BOUNDS, Metrics, Shown};
-use super::table::{ALL, Kind, Metric};
-use super::request_times::Times;
+use super::metrics::{BOUNDS, MetricReading, Metrics};
+use super::request_times::RequestTimes;
+use super::table::{ALL, Metric, MetricKind};
 use super::window::QUANTILES;
 use crate::runtime::{Entropy, UnixTime};
 
@@ -18,12 +18,12 @@ pub type Resource = Vec<(&'static str, String)>;
 #[derive(Debug)]
 pub struct Span {
     /// The client's span; `None` if the client sent none.
-    pub parent: Option<Parent>,
+    pub parent: Option<TraceParent>,
     /// Operation and mount, so that there are few different names.
     pub name: String,
     /// Start of the request.
     pub began: UnixTime,
-    pub times: Times,
+    pub times: RequestTimes,
     pub attributes: Vec<(&'static str, String)>,
     /// The reason of a failure that the server has caused.
     pub failure: Option<String>,
@@ -31,16 +31,16 @@ pub struct Span {
 
 /// The caller's span from the header `traceparent` (W3C Trace Context).
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Parent {
+pub struct TraceParent {
     trace: String,
     span: String,
     /// True if the caller records this trace.
     pub sampled: bool,
 }
 
-impl Parent {
+impl TraceParent {
     /// Parses the header. Returns `None` if it is malformed.
-    pub fn parse(header: &str) -> Option<Parent> {
+    pub fn parse(header: &str) -> Option<TraceParent> {
         let mut parts = header.trim().split('-');
         let (version, trace, span, flags) = (parts.next()?, parts.next()?, parts.next()?, parts.next()?);
         let is_hex = |text: &str, length: usize| {
@@ -53,7 +53,7 @@ impl Parent {
             return None;
         }
         let sampled = u8::from_str_radix(flags, 16).is_ok_and(|flags| flags & 1 == 1);
-        Some(Parent { trace: trace.to_string(), span: span.to_string(), sampled })
+        Some(TraceParent { trace: trace.to_string(), span: span.to_string(), sampled })
     }
 }
 
@@ -75,13 +75,13 @@ impl Tracer {
         (Tracer { all, spans }, told)
     }
 
-    pub fn tell(&self, span: Span) {
+    pub fn send_span(&self, span: Span) {
         let _ = self.spans.try_send(span);
     }
 }
 
 /// Returns an `ExportTraceServiceRequest`.
-pub fn traces(resource: &Resource, spans: &[Span], entropy: &Entropy) -> Value {
+pub fn render_traces(resource: &Resource, spans: &[Span], entropy: &Entropy) -> Value {
     let spans: Vec<Value> = spans.iter().flat_map(|span| span_json(span, entropy)).collect();
     json!({ "resourceSpans": [{
         "resource": { "attributes": attributes(resource) },
@@ -93,14 +93,14 @@ pub fn traces(resource: &Resource, spans: &[Span], entropy: &Entropy) -> Value {
 fn span_json(span: &Span, entropy: &Entropy) -> Vec<Value> {
     let own = hex::encode(entropy.bytes::<8>());
     let trace = span.parent.as_ref().map_or_else(|| hex::encode(entropy.bytes::<16>()), |parent| parent.trace.clone());
-    let at = |after: Duration| nanos(span.began.plus(after));
+    let at = |after: Duration| format_nanos(span.began.plus(after));
     let mut request = json!({
         "traceId": trace,
         "spanId": own,
         "name": span.name,
         "kind": 2,
         "startTimeUnixNano": at(Duration::ZERO),
-        "endTimeUnixNano": at(span.times.whole()),
+        "endTimeUnixNano": at(span.times.total()),
         "attributes": attributes(&span.attributes),
         "status": match &span.failure {
             Some(reason) => json!({ "code": 2, "message": reason }),
@@ -127,19 +127,19 @@ fn span_json(span: &Span, entropy: &Entropy) -> Vec<Value> {
 impl Metrics {
     /// Returns an `ExportMetricsServiceRequest` with the present values of all metrics.
     pub fn render_otlp(&self, resource: &Resource) -> Value {
-        let (now, since) = (nanos(self.clock().now()), nanos(self.began()));
+        let (now, since) = (format_nanos(self.clock().now()), format_nanos(self.start_time()));
         let mut metrics: Vec<Value> = Vec::new();
         for figure in ALL {
-            self.each(*figure, |(name, labels), shown| {
-                let (kind, data, mut point) = point(*figure, &shown);
+            self.for_each_series(*figure, |(name, labels), shown| {
+                let (kind, data, mut point) = data_point(*figure, &shown);
                 point["attributes"] = attributes(labels);
                 point["startTimeUnixNano"] = since.as_str().into();
                 point["timeUnixNano"] = now.as_str().into();
                 // Series with the same name belong to one metric.
                 if metrics.last().is_none_or(|last| last["name"] != name.as_ref()) {
                     let unit = match figure.spec().kind {
-                        Kind::Summary => "ms",
-                        Kind::Histogram => "s",
+                        MetricKind::Summary => "ms",
+                        MetricKind::Histogram => "s",
                         _ => "",
                     };
                     let mut metric = json!({ "name": name, "description": figure.spec().help, "unit": unit });
@@ -159,14 +159,16 @@ impl Metrics {
 }
 
 /// Returns the kind of a metric, its fields without points, and the point of one series.
-fn point(figure: Metric, shown: &Shown) -> (&'static str, Value, Value) {
+fn data_point(figure: Metric, shown: &MetricReading) -> (&'static str, Value, Value) {
     // 2 is "cumulative": since the start.
     let total = || json!({ "aggregationTemporality": 2, "isMonotonic": true, "dataPoints": [] });
     match shown {
-        Shown::Counter(count) => ("sum", total(), json!({ "asInt": count.to_string() })),
-        Shown::Gauge(value) if figure.spec().kind == Kind::Total => ("sum", total(), json!({ "asDouble": value })),
-        Shown::Gauge(value) => ("gauge", json!({ "dataPoints": [] }), json!({ "asDouble": value })),
-        Shown::Summary(seen) => {
+        MetricReading::Counter(count) => ("sum", total(), json!({ "asInt": count.to_string() })),
+        MetricReading::Gauge(value) if figure.spec().kind == MetricKind::Total => {
+            ("sum", total(), json!({ "asDouble": value }))
+        }
+        MetricReading::Gauge(value) => ("gauge", json!({ "dataPoints": [] }), json!({ "asDouble": value })),
+        MetricReading::Summary(seen) => {
             let quantile = |(quantile, value)| json!({ "quantile": quantile, "value": value });
             let quantiles: Vec<Value> =
                 seen.quantiles.iter().flat_map(|values| QUANTILES.iter().zip(values).map(quantile)).collect();
@@ -174,7 +176,7 @@ fn point(figure: Metric, shown: &Shown) -> (&'static str, Value, Value) {
                 json!({ "count": seen.total_count.to_string(), "sum": seen.total_sum, "quantileValues": quantiles });
             ("summary", json!({ "dataPoints": [] }), point)
         }
-        Shown::Histogram(cumulative, count, sum) => {
+        MetricReading::Histogram(cumulative, count, sum) => {
             let ends = cumulative.iter().copied().chain([*count]);
             let buckets = ends.scan(0, |below, end| Some((end - std::mem::replace(below, end)).to_string()));
             let buckets: Vec<String> = buckets.collect();
@@ -191,7 +193,7 @@ fn attributes<K: AsRef<str>, V: AsRef<str>>(labels: &[(K, V)]) -> Value {
 }
 
 /// Formats nanoseconds. In JSON, 64-bit numbers are strings.
-fn nanos(time: UnixTime) -> String {
+fn format_nanos(time: UnixTime) -> String {
     time.0.to_string()
 }
 
@@ -199,11 +201,11 @@ fn nanos(time: UnixTime) -> String {
 mod tests {
     use super::*;
     use crate::runtime::Runtime;
-    use crate::telemetry::request_times::Part;
+    use crate::telemetry::request_times::RequestStep;
 
     #[test]
     fn incomplete_parents_are_ignored() {
-        let parse = Parent::parse;
+        let parse = TraceParent::parse;
         let (trace, span) = ("4bf92f3577b34da6a3ce929d0e0e4736", "00f067aa0ba902b7");
         let parent = parse(&format!("00-{trace}-{span}-01")).unwrap();
         assert!(parent.sampled && parent.trace == trace && parent.span == span);
@@ -224,10 +226,10 @@ mod tests {
 
     #[test]
     fn a_request_becomes_a_span_with_a_span_for_each_step() {
-        let mut times = Times::begin(Duration::ZERO);
-        times.spent(Part::Policy, Duration::from_micros(3));
-        times.spent(Part::Audit, Duration::from_micros(10));
-        let parent = Parent::parse("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01");
+        let mut times = RequestTimes::begin(Duration::ZERO);
+        times.record_step(RequestStep::Policy, Duration::from_micros(3));
+        times.record_step(RequestStep::Audit, Duration::from_micros(10));
+        let parent = TraceParent::parse("00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-01");
         let span = Span {
             parent,
             name: "read secret/".into(),
@@ -236,7 +238,7 @@ mod tests {
             attributes: vec![("path", "secret/a".into())],
             failure: None,
         };
-        let sent = traces(&vec![("service.name", "holdfast".into())], &[span], &Entropy::seeded_u64(1));
+        let sent = render_traces(&vec![("service.name", "holdfast".into())], &[span], &Entropy::seeded_u64(1));
         let spans = sent["resourceSpans"][0]["scopeSpans"][0]["spans"].as_array().unwrap();
         let told: Vec<String> =
             spans.iter().map(|span| format!("{} {}", span["name"], span["endTimeUnixNano"])).collect();
@@ -251,7 +253,7 @@ mod tests {
         let metrics = Metrics::new(Runtime::real().clock);
         metrics.add(Metric::RaftApply, 3);
         metrics.set_flag(Metric::Unsealed, true);
-        metrics.request(Duration::from_millis(2));
+        metrics.observe_request(Duration::from_millis(2));
         let sent = metrics.render_otlp(&Vec::new());
         let all = sent["resourceMetrics"][0]["scopeMetrics"][0]["metrics"].as_array().unwrap();
         let find = |name: &str| all.iter().find(|metric| metric["name"] == name).unwrap();

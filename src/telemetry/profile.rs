@@ -24,7 +24,7 @@ type Stacks = BTreeMap<Vec<String>, u64>;
 ///
 /// # Errors
 /// If another profile is running, or the system does not allow profiling.
-pub async fn take(duration: Duration, runtime: &Runtime) -> Result<Vec<u8>, String> {
+pub async fn capture_profile(duration: Duration, runtime: &Runtime) -> Result<Vec<u8>, String> {
     let guard = ProfilerGuardBuilder::default().frequency(FREQUENCY.cast_signed()).blocklist(&SKIPPED).build();
     let guard = guard.map_err(|error| match error {
         Error::Running => "another profile is being taken".to_string(),
@@ -33,14 +33,14 @@ pub async fn take(duration: Duration, runtime: &Runtime) -> Result<Vec<u8>, Stri
     let began = runtime.clock.now();
     tokio::time::sleep(duration).await;
     let packed = runtime.offload.run(Pool::Compute, move || {
-        let stacks = stacks(guard)?;
-        pack(&profile(&stacks, began, duration)).map_err(|error| error.to_string())
+        let stacks = collect_stacks(guard)?;
+        compress(&encode_profile(&stacks, began, duration)).map_err(|error| error.to_string())
     });
     packed.await
 }
 
 /// Stops sampling and looks up the names of the functions, which takes some time.
-fn stacks(guard: ProfilerGuard<'_>) -> Result<Stacks, String> {
+fn collect_stacks(guard: ProfilerGuard<'_>) -> Result<Stacks, String> {
     let report = guard.report().build().map_err(|error| error.to_string())?;
     drop(guard);
     let mut stacks = Stacks::new();
@@ -51,31 +51,32 @@ fn stacks(guard: ProfilerGuard<'_>) -> Result<Stacks, String> {
     Ok(stacks)
 }
 
-fn pack(profile: &Message) -> io::Result<Vec<u8>> {
+fn compress(profile: &ProtoMessage) -> io::Result<Vec<u8>> {
     let mut packed = GzEncoder::new(Vec::new(), Compression::default());
     packed.write_all(&profile.0)?;
     packed.finish()
 }
 
 /// Returns the message `Profile`. Each function is one location, with the number of its name in the table of strings.
-fn profile(stacks: &Stacks, began: UnixTime, duration: Duration) -> Message {
+fn encode_profile(stacks: &Stacks, began: UnixTime, duration: Duration) -> ProtoMessage {
     let mut texts: Vec<&str> = vec!["", "samples", "count", "cpu", "nanoseconds"];
     let first = texts.len();
     let names: std::collections::BTreeSet<&str> = stacks.keys().flatten().map(String::as_str).collect();
     texts.extend(names);
     let number = |name: &String| texts[first..].binary_search(&name.as_str()).map_or(0, |at| (first + at) as u64);
     let period = 1_000_000_000 / u64::from(FREQUENCY);
-    let (samples, cpu) = (Message::default().number(1, 1).number(2, 2), Message::default().number(1, 3).number(2, 4));
+    let (samples, cpu) =
+        (ProtoMessage::default().number(1, 1).number(2, 2), ProtoMessage::default().number(1, 3).number(2, 4));
 
-    let mut profile = Message::default().message(1, &samples).message(1, &cpu);
+    let mut profile = ProtoMessage::default().message(1, &samples).message(1, &cpu);
     for (stack, count) in stacks {
-        let sample = stack.iter().fold(Message::default(), |sample, name| sample.number(1, number(name)));
+        let sample = stack.iter().fold(ProtoMessage::default(), |sample, name| sample.number(1, number(name)));
         profile = profile.message(2, &sample.number(2, *count).number(2, count * period));
     }
     for id in first as u64..texts.len() as u64 {
-        let line = Message::default().number(1, id);
-        profile = profile.message(4, &Message::default().number(1, id).message(4, &line));
-        profile = profile.message(5, &Message::default().number(1, id).number(2, id).number(3, id));
+        let line = ProtoMessage::default().number(1, id);
+        profile = profile.message(4, &ProtoMessage::default().number(1, id).message(4, &line));
+        profile = profile.message(5, &ProtoMessage::default().number(1, id).number(2, id).number(3, id));
     }
     let profile = texts.iter().fold(profile, |profile, text| profile.bytes(6, text.as_bytes()));
     profile
@@ -87,10 +88,10 @@ fn profile(stacks: &Stacks, began: UnixTime, duration: Duration) -> Message {
 
 /// A message of protocol buffers (protobuf.dev/programming-guides/encoding).
 #[derive(Default)]
-struct Message(Vec<u8>);
+struct ProtoMessage(Vec<u8>);
 
-impl Message {
-    fn varint(mut self, mut value: u64) -> Message {
+impl ProtoMessage {
+    fn varint(mut self, mut value: u64) -> ProtoMessage {
         while value > 0x7f {
             self.0.push(((value & 0x7f) as u8) | 0x80);
             value >>= 7;
@@ -99,17 +100,17 @@ impl Message {
         self
     }
 
-    fn number(self, field: u64, value: u64) -> Message {
+    fn number(self, field: u64, value: u64) -> ProtoMessage {
         self.varint(field << 3).varint(value)
     }
 
-    fn bytes(self, field: u64, bytes: &[u8]) -> Message {
+    fn bytes(self, field: u64, bytes: &[u8]) -> ProtoMessage {
         let mut message = self.varint((field << 3) | 2).varint(bytes.len() as u64);
         message.0.extend_from_slice(bytes);
         message
     }
 
-    fn message(self, field: u64, other: &Message) -> Message {
+    fn message(self, field: u64, other: &ProtoMessage) -> ProtoMessage {
         self.bytes(field, &other.0)
     }
 }
@@ -121,7 +122,7 @@ mod tests {
     #[test]
     fn a_profile_has_the_expected_bytes() {
         let stacks = Stacks::from([(vec!["b".to_string(), "a".to_string()], 300)]);
-        let shown = hex::encode(profile(&stacks, UnixTime(1), Duration::from_nanos(2)).0);
+        let shown = hex::encode(encode_profile(&stacks, UnixTime(1), Duration::from_nanos(2)).0);
         let parts = [
             // The units: samples, and nanoseconds of CPU time.
             "0a0408011002",

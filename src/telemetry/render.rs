@@ -6,10 +6,10 @@ use std::fmt::{Display, Write};
 
 use serde_json::{Map, Value, json};
 
-use super::metrics::{BOUNDS, Metrics, Shown};
-use super::naming::Named;
-use super::table::{self, ALL, Kind, Metric};
-use super::window::{INTERVAL, QUANTILES, Seen};
+use super::metrics::{BOUNDS, MetricReading, Metrics};
+use super::naming::SeriesName;
+use super::table::{self, ALL, Metric, MetricKind};
+use super::window::{INTERVAL, QUANTILES, WindowStats};
 
 /// The media type of [`Metrics::render_prometheus`].
 pub const PROMETHEUS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
@@ -18,7 +18,7 @@ pub const PROMETHEUS_TYPE: &str = "text/plain; version=0.0.4; charset=utf-8";
 pub const OPENMETRICS_TYPE: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
 /// Returns the text format that the header `Accept` prefers, as a value for `format`; `None` if it names neither.
-pub fn preferred(accept: &str) -> Option<&'static str> {
+pub fn preferred_format(accept: &str) -> Option<&'static str> {
     let mut best = (None, 0.0);
     for kind in accept.split(',') {
         let format = if kind.contains("application/openmetrics-text") {
@@ -38,7 +38,7 @@ pub fn preferred(accept: &str) -> Option<&'static str> {
 }
 
 /// Prints the lines for name, type and help of a metric.
-type Head = fn(&str, Metric) -> String;
+type HeaderFormatter = fn(&str, Metric) -> String;
 
 impl Metrics {
     pub fn render_prometheus(&self) -> String {
@@ -55,7 +55,7 @@ impl Metrics {
     pub fn render_unlabelled(&self, gauges: &[Metric]) -> String {
         let mut out = String::new();
         for gauge in gauges {
-            self.each(*gauge, |(name, _), shown| {
+            self.for_each_series(*gauge, |(name, _), shown| {
                 let name = table::prometheus_name(name);
                 out.push_str(&prometheus_head(&name, *gauge));
                 write_series(&mut out, &name, &[], &shown);
@@ -64,13 +64,13 @@ impl Metrics {
         out
     }
 
-    fn render_text(&self, head: Head) -> String {
+    fn render_text(&self, head: HeaderFormatter) -> String {
         let mut out = String::with_capacity(32 * 1024);
         for figure in ALL {
             // If a label is a part of the name, each series has its own name. No two may have the same.
             let mut families: BTreeMap<String, String> = BTreeMap::new();
             let in_name = figure.spec().name.contains('{');
-            self.each(*figure, |(name, labels), shown| {
+            self.for_each_series(*figure, |(name, labels), shown| {
                 let name = table::prometheus_name(name);
                 match families.get_mut(&name) {
                     Some(_) if in_name => {}
@@ -92,16 +92,16 @@ impl Metrics {
         let (mut gauges, mut counters) = (Vec::new(), Vec::new());
         let (mut samples, mut summaries) = (Vec::new(), Vec::new());
         for figure in ALL {
-            self.each(*figure, |named, shown| match shown {
-                Shown::Counter(count) => counters.push(counter(named, count)),
-                Shown::Gauge(value) => {
+            self.for_each_series(*figure, |named, shown| match shown {
+                MetricReading::Counter(count) => counters.push(counter_json(named, count)),
+                MetricReading::Gauge(value) => {
                     gauges.push(json!({ "Name": named.0, "Value": value, "Labels": labels_json(named) }));
                 }
-                Shown::Summary(seen) if seen.count > 0 => {
-                    samples.push(sample(named, &seen));
-                    summaries.push(summary(named, &seen));
+                MetricReading::Summary(seen) if seen.count > 0 => {
+                    samples.push(sample_json(named, &seen));
+                    summaries.push(summary_json(named, &seen));
                 }
-                Shown::Summary(_) | Shown::Histogram(..) => {}
+                MetricReading::Summary(_) | MetricReading::Histogram(..) => {}
             });
         }
         let mut shown = Map::new();
@@ -115,8 +115,8 @@ impl Metrics {
     }
 
     /// Calls `show` for each visible series of a metric, with its name.
-    pub(super) fn each(&self, figure: Metric, mut show: impl FnMut(&Named<'_>, Shown)) {
-        for (values, shown) in self.shown(figure) {
+    pub(super) fn for_each_series(&self, figure: Metric, mut show: impl FnMut(&SeriesName<'_>, MetricReading)) {
+        for (values, shown) in self.read_series(figure) {
             let values: Vec<&str> = values.iter().map(String::as_str).collect();
             if let Some(named) = self.naming().name(figure, self.cluster(), &values) {
                 show(&named, shown);
@@ -151,13 +151,13 @@ fn openmetrics_head(name: &str, figure: Metric) -> String {
     format!("# TYPE {family} {kind}\n# HELP {family} {}\n", figure.spec().help)
 }
 
-fn write_series(out: &mut String, name: &str, labels: &[Label<'_>], shown: &Shown) {
+fn write_series(out: &mut String, name: &str, labels: &[Label<'_>], shown: &MetricReading) {
     let plain = labels_text(labels, None);
     match shown {
-        Shown::Counter(count) => drop(writeln!(out, "{name}{plain} {count}")),
-        Shown::Gauge(value) => drop(writeln!(out, "{name}{plain} {value}")),
-        Shown::Summary(seen) if seen.total_count == 0 => {}
-        Shown::Summary(seen) => {
+        MetricReading::Counter(count) => drop(writeln!(out, "{name}{plain} {count}")),
+        MetricReading::Gauge(value) => drop(writeln!(out, "{name}{plain} {value}")),
+        MetricReading::Summary(seen) if seen.total_count == 0 => {}
+        MetricReading::Summary(seen) => {
             for (index, quantile) in QUANTILES.iter().enumerate() {
                 let labels = labels_text(labels, Some(("quantile", quantile)));
                 let value = seen.quantiles.map_or(f64::NAN, |values| values[index]);
@@ -165,7 +165,7 @@ fn write_series(out: &mut String, name: &str, labels: &[Label<'_>], shown: &Show
             }
             let _ = writeln!(out, "{name}_sum{plain} {}\n{name}_count{plain} {}", seen.total_sum, seen.total_count);
         }
-        Shown::Histogram(cumulative, count, sum) => {
+        MetricReading::Histogram(cumulative, count, sum) => {
             for (bound, below) in BOUNDS.iter().zip(cumulative) {
                 let _ = writeln!(out, "{name}_bucket{} {below}", labels_text(labels, Some(("le", bound))));
             }
@@ -185,35 +185,35 @@ fn labels_text(labels: &[Label<'_>], more: Option<(&str, &dyn Display)>) -> Stri
     if parts.is_empty() { String::new() } else { format!("{{{}}}", parts.join(",")) }
 }
 
-fn labels_json((_, labels): &Named<'_>) -> Value {
+fn labels_json((_, labels): &SeriesName<'_>) -> Value {
     labels.iter().map(|(name, value)| (name.to_string(), json!(value))).collect()
 }
 
 fn type_text(figure: Metric) -> &'static str {
     match figure.spec().kind {
-        Kind::Counter | Kind::Total => "counter",
-        Kind::Gauge => "gauge",
-        Kind::Summary => "summary",
-        Kind::Histogram => "histogram",
+        MetricKind::Counter | MetricKind::Total => "counter",
+        MetricKind::Gauge => "gauge",
+        MetricKind::Summary => "summary",
+        MetricKind::Histogram => "histogram",
     }
 }
 
-fn counter(named: &Named<'_>, count: u64) -> Value {
+fn counter_json(named: &SeriesName<'_>, count: u64) -> Value {
     json!({
         "Name": named.0, "Count": count, "Rate": 0, "Sum": count as f64, "Min": 0, "Max": 0, "Mean": 0, "Stddev": 0,
         "Labels": labels_json(named),
     })
 }
 
-fn sample(named: &Named<'_>, seen: &Seen) -> Value {
+fn sample_json(named: &SeriesName<'_>, seen: &WindowStats) -> Value {
     json!({
         "Name": named.0, "Count": seen.count, "Rate": seen.sum / (2.0 * INTERVAL.as_secs_f64()), "Sum": seen.sum,
         "Min": seen.min, "Max": seen.max, "Mean": seen.mean, "Stddev": seen.deviation, "Labels": labels_json(named),
     })
 }
 
-fn summary(named: &Named<'_>, seen: &Seen) -> Value {
-    let mut summary = sample(named, seen);
+fn summary_json(named: &SeriesName<'_>, seen: &WindowStats) -> Value {
+    let mut summary = sample_json(named, seen);
     if let (Value::Object(fields), Some(values)) = (&mut summary, seen.quantiles) {
         let quantiles = QUANTILES.iter().zip(values).map(|(quantile, value)| (quantile.to_string(), json!(value)));
         fields.insert("Quantiles".into(), Value::Object(quantiles.collect()));
@@ -229,9 +229,9 @@ mod tests {
     use crate::runtime::clock::ClockSource;
     use crate::runtime::{Clock, UnixTime};
 
-    struct Fixed;
+    struct FixedClock;
 
-    impl ClockSource for Fixed {
+    impl ClockSource for FixedClock {
         fn now(&self) -> UnixTime {
             UnixTime(1_774_260_937_123_000_000)
         }
@@ -241,14 +241,14 @@ mod tests {
     }
 
     fn metrics() -> Metrics {
-        let metrics = Metrics::new(Clock::new(Fixed));
+        let metrics = Metrics::new(Clock::new(FixedClock));
         metrics.set_cluster("c\"1");
         metrics.set_flag(Metric::Unsealed, true);
         metrics.add(Metric::RaftApply, 3);
-        metrics.request(Duration::from_millis(2));
-        metrics.request(Duration::from_millis(4));
-        metrics.commit(Duration::from_micros(800));
-        metrics.last_contact(Duration::from_millis(20));
+        metrics.observe_request(Duration::from_millis(2));
+        metrics.observe_request(Duration::from_millis(4));
+        metrics.observe_commit(Duration::from_micros(800));
+        metrics.observe_last_contact(Duration::from_millis(20));
         metrics.set(Metric::TokenCount, 7.0);
         metrics.clear(Metric::TokenCount);
         metrics
@@ -327,7 +327,7 @@ mod tests {
             ("text/plain, */*", None),
             ("", None),
         ] {
-            assert_eq!(preferred(accept), format, "{accept}");
+            assert_eq!(preferred_format(accept), format, "{accept}");
         }
     }
 
@@ -352,14 +352,14 @@ mod tests {
 
     #[test]
     fn running_requests_are_counted_even_if_they_panic() {
-        let metrics = Metrics::new(Clock::new(Fixed));
+        let metrics = Metrics::new(Clock::new(FixedClock));
         let first = metrics.request_started();
         let second = metrics.request_started();
-        assert_eq!(metrics.shown(Metric::InFlightRequests), [(vec![], Shown::Gauge(2.0))]);
+        assert_eq!(metrics.read_series(Metric::InFlightRequests), [(vec![], MetricReading::Gauge(2.0))]);
         drop(first);
         second.done();
-        assert_eq!(metrics.shown(Metric::InFlightRequests), [(vec![], Shown::Gauge(0.0))]);
-        let [(_, Shown::Summary(seen))] = &metrics.shown(Metric::HandleRequest)[..] else { panic!() };
+        assert_eq!(metrics.read_series(Metric::InFlightRequests), [(vec![], MetricReading::Gauge(0.0))]);
+        let [(_, MetricReading::Summary(seen))] = &metrics.read_series(Metric::HandleRequest)[..] else { panic!() };
         assert_eq!(seen.count, 1);
     }
 }

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// The steps of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Part {
+pub enum RequestStep {
     /// Waiting for other requests that write the same data.
     Queue,
     /// Waiting until a quorum has confirmed that this node is the leader.
@@ -22,17 +22,17 @@ pub enum Part {
 }
 
 /// All steps with their names, in order.
-pub const PARTS: [(Part, &str); 7] = [
-    (Part::Queue, "queue"),
-    (Part::Quorum, "quorum"),
-    (Part::Policy, "policy"),
-    (Part::Audit, "audit"),
-    (Part::Engine, "engine"),
-    (Part::Outside, "outside"),
-    (Part::Raft, "raft"),
+pub const PARTS: [(RequestStep, &str); 7] = [
+    (RequestStep::Queue, "queue"),
+    (RequestStep::Quorum, "quorum"),
+    (RequestStep::Policy, "policy"),
+    (RequestStep::Audit, "audit"),
+    (RequestStep::Engine, "engine"),
+    (RequestStep::Outside, "outside"),
+    (RequestStep::Raft, "raft"),
 ];
 
-impl Part {
+impl RequestStep {
     pub fn name(self) -> &'static str {
         PARTS[self as usize].1
     }
@@ -44,22 +44,22 @@ const STEPS: usize = 12;
 
 /// The times of one request. The struct is small, because every request has one.
 #[derive(Clone, Debug, Default)]
-pub struct Times {
+pub struct RequestTimes {
     began: Duration,
     /// Microseconds from the start to the last step.
     last: u32,
     spent: [u32; PARTS.len()],
-    steps: [Option<(Part, u32)>; STEPS],
+    steps: [Option<(RequestStep, u32)>; STEPS],
 }
 
-impl Times {
+impl RequestTimes {
     /// Starts the measurement. `now` is the boot time.
-    pub fn begin(now: Duration) -> Times {
-        Times { began: now, ..Times::default() }
+    pub fn begin(now: Duration) -> RequestTimes {
+        RequestTimes { began: now, ..RequestTimes::default() }
     }
 
     /// Records the time since the last step for this one.
-    pub fn spent(&mut self, part: Part, now: Duration) {
+    pub fn record_step(&mut self, part: RequestStep, now: Duration) {
         let now = micros(now.saturating_sub(self.began)).max(self.last);
         self.spent[part as usize] = self.spent[part as usize].saturating_add(now - self.last);
         self.last = now;
@@ -72,23 +72,23 @@ impl Times {
     }
 
     /// Returns the time from the start to the last step.
-    pub fn whole(&self) -> Duration {
+    pub fn total(&self) -> Duration {
         Duration::from_micros(self.last.into())
     }
 
     /// Returns the total time of a step.
-    pub fn of(&self, part: Part) -> Duration {
+    pub fn step_total(&self, part: RequestStep) -> Duration {
         Duration::from_micros(self.spent[part as usize].into())
     }
 
     /// Returns the step that took longest.
-    pub fn longest(&self) -> Part {
+    pub fn longest(&self) -> RequestStep {
         let parts = PARTS.iter().map(|(part, _)| *part);
-        parts.max_by_key(|part| self.spent[*part as usize]).unwrap_or(Part::Engine)
+        parts.max_by_key(|part| self.spent[*part as usize]).unwrap_or(RequestStep::Engine)
     }
 
     /// Returns the first steps in order, with start and end.
-    pub fn steps(&self) -> impl Iterator<Item = (Part, Duration, Duration)> {
+    pub fn steps(&self) -> impl Iterator<Item = (RequestStep, Duration, Duration)> {
         let mut from = Duration::ZERO;
         self.steps.iter().flatten().map(move |(part, end)| {
             let to = Duration::from_micros((*end).into());
@@ -108,20 +108,22 @@ mod tests {
     #[test]
     fn each_part_has_its_time() {
         let at = Duration::from_millis;
-        let mut times = Times::begin(at(100));
-        for (part, now) in [(Part::Policy, 101), (Part::Audit, 141), (Part::Audit, 151), (Part::Raft, 158)] {
-            times.spent(part, at(now));
+        let mut times = RequestTimes::begin(at(100));
+        for (part, now) in
+            [(RequestStep::Policy, 101), (RequestStep::Audit, 141), (RequestStep::Audit, 151), (RequestStep::Raft, 158)]
+        {
+            times.record_step(part, at(now));
         }
         // A clock that jumps back removes no time.
-        times.spent(Part::Queue, at(90));
-        assert_eq!((times.whole(), times.longest().name()), (at(58), "audit"));
-        assert_eq!((times.of(Part::Audit), times.of(Part::Queue)), (at(50), at(0)));
+        times.record_step(RequestStep::Queue, at(90));
+        assert_eq!((times.total(), times.longest().name()), (at(58), "audit"));
+        assert_eq!((times.step_total(RequestStep::Audit), times.step_total(RequestStep::Queue)), (at(50), at(0)));
         let steps: Vec<_> = times.steps().map(|(part, from, to)| (part.name(), from, to)).collect();
         assert_eq!(steps[..3], [("policy", at(0), at(1)), ("audit", at(1), at(51)), ("raft", at(51), at(58))]);
         for round in 0..100 {
-            times.spent(if round % 2 == 0 { Part::Queue } else { Part::Policy }, at(200 + round));
+            times.record_step(if round % 2 == 0 { RequestStep::Queue } else { RequestStep::Policy }, at(200 + round));
         }
         assert_eq!(times.steps().count(), STEPS);
-        assert_eq!(PARTS.iter().map(|(part, _)| times.of(*part)).sum::<Duration>(), times.whole());
+        assert_eq!(PARTS.iter().map(|(part, _)| times.step_total(*part)).sum::<Duration>(), times.total());
     }
 }

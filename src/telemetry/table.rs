@@ -7,7 +7,7 @@
 
 /// The kind of a metric, which determines how its values change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum MetricKind {
     /// A value that only grows.
     Counter,
     /// A value that rises and falls.
@@ -22,10 +22,10 @@ pub enum Kind {
 
 /// The definition of a metric.
 #[derive(Clone, Copy, Debug)]
-pub struct Spec {
+pub struct MetricSpec {
     /// The dotted name.
     pub name: &'static str,
-    pub kind: Kind,
+    pub kind: MetricKind,
     /// Description of the metric, in one sentence.
     pub help: &'static str,
     /// The names of the labels.
@@ -39,8 +39,8 @@ macro_rules! figures {
         pub enum Metric { $(#[doc = $help] $figure,)* }
 
         /// Definitions of all metrics, in the order of [`Metric`].
-        pub const TABLE: &[Spec] = &[
-            $(Spec { name: $name, kind: Kind::$kind, help: $help, labels: &[$($($label),*)?] },)*
+        pub const TABLE: &[MetricSpec] = &[
+            $(MetricSpec { name: $name, kind: MetricKind::$kind, help: $help, labels: &[$($($label),*)?] },)*
         ];
 
         pub const ALL: &[Metric] = &[$(Metric::$figure,)*];
@@ -200,12 +200,12 @@ figures! {
 }
 
 impl Metric {
-    pub fn spec(self) -> &'static Spec {
+    pub fn spec(self) -> &'static MetricSpec {
         &TABLE[self as usize]
     }
 
     /// Returns the labels that are not added automatically.
-    pub fn told_labels(self) -> &'static [&'static str] {
+    pub fn explicit_labels(self) -> &'static [&'static str] {
         let labels = self.spec().labels;
         let labels = labels.strip_prefix(&["cluster"]).unwrap_or(labels);
         labels.strip_prefix(&["namespace"]).unwrap_or(labels)

@@ -47,7 +47,7 @@ impl Interval {
 
 /// A sliding window over two intervals, and totals since the start.
 #[derive(Clone, Debug)]
-pub struct Window {
+pub struct SlidingWindow {
     current: Interval,
     last: Interval,
     count: u64,
@@ -56,7 +56,7 @@ pub struct Window {
 
 /// The values of a window, in milliseconds.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Seen {
+pub struct WindowStats {
     pub count: u64,
     pub sum: f64,
     pub min: f64,
@@ -72,19 +72,19 @@ pub struct Seen {
     pub total_sum: f64,
 }
 
-/// The quantiles of [`Seen::quantiles`].
+/// The quantiles of [`WindowStats::quantiles`].
 pub const QUANTILES: [f64; 3] = [0.5, 0.9, 0.99];
 
-impl Default for Window {
-    fn default() -> Window {
-        Window { current: Interval::new(0), last: Interval::new(0), count: 0, sum: 0.0 }
+impl Default for SlidingWindow {
+    fn default() -> SlidingWindow {
+        SlidingWindow { current: Interval::new(0), last: Interval::new(0), count: 0, sum: 0.0 }
     }
 }
 
-impl Window {
+impl SlidingWindow {
     /// Adds a duration. `now` may count from any fixed point.
     pub fn add(&mut self, duration: Duration, now: Duration) {
-        self.roll(now);
+        self.roll_interval(now);
         let ms = duration.as_secs_f64() * 1000.0;
         self.current.add(ms);
         self.count += 1;
@@ -92,17 +92,17 @@ impl Window {
     }
 
     /// Returns the values of the window at `now`.
-    pub fn seen(&mut self, now: Duration) -> Seen {
-        self.roll(now);
+    pub fn stats(&mut self, now: Duration) -> WindowStats {
+        self.roll_interval(now);
         let (a, b) = (&self.last, &self.current);
         let count = a.count + b.count;
         if count == 0 {
-            return Seen { total_count: self.count, total_sum: self.sum, ..Seen::default() };
+            return WindowStats { total_count: self.count, total_sum: self.sum, ..WindowStats::default() };
         }
         let (sum, n) = (a.sum + b.sum, count as f64);
         let variance = if count > 1 { (a.squares + b.squares - sum * sum / n) / (n - 1.0) } else { 0.0 };
         let (min, max) = (a.min.min(b.min), a.max.max(b.max));
-        Seen {
+        WindowStats {
             count,
             sum,
             min,
@@ -127,7 +127,7 @@ impl Window {
         f64::INFINITY
     }
 
-    fn roll(&mut self, now: Duration) {
+    fn roll_interval(&mut self, now: Duration) {
         let number = now.as_secs() / INTERVAL.as_secs();
         if number <= self.current.number {
             return;
@@ -154,31 +154,31 @@ mod tests {
 
     #[test]
     fn the_window_slides() {
-        let mut window = Window::default();
+        let mut window = SlidingWindow::default();
         let at = Duration::from_secs;
         window.add(Duration::from_millis(100), at(1));
         window.add(Duration::from_millis(300), at(9));
-        let seen = window.seen(at(12));
+        let seen = window.stats(at(12));
         assert_eq!((seen.count, seen.sum, seen.mean, seen.min, seen.max), (2, 400.0, 200.0, 100.0, 300.0));
         window.add(Duration::from_millis(1), at(15));
-        assert_eq!(window.seen(at(15)).count, 3);
-        assert_eq!(window.seen(at(25)).count, 1);
-        let empty = window.seen(at(45));
+        assert_eq!(window.stats(at(15)).count, 3);
+        assert_eq!(window.stats(at(25)).count, 1);
+        let empty = window.stats(at(45));
         assert_eq!((empty.count, empty.quantiles, empty.total_count, empty.total_sum), (0, None, 3, 401.0));
         // A duration is counted even if the clock stands still or goes back.
         window.add(Duration::from_millis(1), at(0));
-        assert_eq!(window.seen(at(0)).count, 1);
+        assert_eq!(window.stats(at(0)).count, 1);
     }
 
     proptest! {
         #[test]
         fn quantiles_are_close(mut micros in prop::collection::vec(1_u64..50_000_000, 1..300)) {
-            let mut window = Window::default();
+            let mut window = SlidingWindow::default();
             for micros in &micros {
                 window.add(Duration::from_micros(*micros), Duration::ZERO);
             }
             micros.sort_unstable();
-            let seen = window.seen(Duration::ZERO);
+            let seen = window.stats(Duration::ZERO);
             for (quantile, shown) in QUANTILES.iter().zip(seen.quantiles.unwrap()) {
                 let rank = ((quantile * micros.len() as f64).ceil() as usize).max(1) - 1;
                 let exact = micros[rank] as f64 / 1000.0;

@@ -7,16 +7,16 @@ use super::run::Failure;
 use super::value::Value;
 
 /// Returns whether two values are equal.
-pub fn same(a: &Value, b: &Value) -> Result<bool, Failure> {
+pub fn are_equal(a: &Value, b: &Value) -> Result<bool, Failure> {
     match (a, b) {
         (Value::Nil, _) | (_, Value::Nil) => Ok(matches!((a, b), (Value::Nil, Value::Nil))),
         (Value::Bool(a), Value::Bool(b)) => Ok(a == b),
-        _ => Ok(order(a, b)? == Some(Ordering::Equal)),
+        _ => Ok(compare_values(a, b)? == Some(Ordering::Equal)),
     }
 }
 
 /// Returns the order of two values; `None` if one of them is NaN.
-pub fn order(a: &Value, b: &Value) -> Result<Option<Ordering>, Failure> {
+pub fn compare_values(a: &Value, b: &Value) -> Result<Option<Ordering>, Failure> {
     match (a, b) {
         (Value::Int(a), Value::Int(b)) => Ok(Some(a.cmp(b))),
         (Value::Float(a), Value::Float(b)) => Ok(a.partial_cmp(b)),
@@ -25,13 +25,13 @@ pub fn order(a: &Value, b: &Value) -> Result<Option<Ordering>, Failure> {
         (Value::Text(a), Value::Bytes(b)) => Ok(Some(a.as_bytes().cmp(b))),
         (Value::Bytes(a), Value::Text(b)) => Ok(Some(a[..].cmp(b.as_bytes()))),
         (Value::Number(_), Value::Int(_) | Value::Float(_)) | (Value::Int(_) | Value::Float(_), Value::Number(_)) => {
-            Ok(real(a).partial_cmp(&real(b)))
+            Ok(to_f64(a).partial_cmp(&to_f64(b)))
         }
         _ => Err(format!("{} and {} cannot be compared", a.kind(), b.kind()).into()),
     }
 }
 
-fn real(value: &Value) -> f64 {
+fn to_f64(value: &Value) -> f64 {
     match value.as_number() {
         Value::Int(number) => number as f64,
         Value::Float(number) => number,

@@ -1,11 +1,11 @@
 //! Go's `text/template`, for all parts of the program that use such templates.
 //!
-//! The agent renders files with the functions of Consul Template that need no Consul ([`Syntax::usual`]). Names of
-//! database users, LDAP filters and addresses use short templates with their own functions ([`Template::short`]).
+//! The agent renders files with the functions of Consul Template that need no Consul ([`Syntax::consul_template`]). Names of
+//! database users, LDAP filters and addresses use short templates with their own functions ([`Template::parse_short`]).
 //!
 //! A template is parsed once ([`Template::parse`]) and rendered each time its secrets change
 //! ([`Template::render`]). Rendering does no I/O: data from outside is a [`Query`], and a query without an answer
-//! ends the rendering with [`Stop::Missing`]. The caller fetches the answer and renders again, so that a template
+//! ends the rendering with [`RenderError::Missing`]. The caller fetches the answer and renders again, so that a template
 //! sees either all of its values or none.
 
 mod compare;
@@ -25,7 +25,7 @@ use std::fmt;
 
 use crate::runtime::UnixTime;
 
-pub use functions::{Function, layout};
+pub use functions::{Function, format_time};
 pub use value::{Record, Value};
 
 /// Maximum size of a template in bytes.
@@ -63,16 +63,16 @@ pub struct Syntax {
 pub enum Functions {
     /// Functions of Consul Template.
     ConsulTemplate,
-    /// Functions of the caller ([`Function::of_caller`]).
+    /// Functions of the caller ([`Function::caller_defined`]).
     Caller(&'static [Function]),
 }
 
 /// Runs a function of the caller by its name.
-pub type Caller<'a> = &'a dyn Fn(&str, &[Value]) -> Result<Value, String>;
+pub type CallerFunctions<'a> = &'a dyn Fn(&str, &[Value]) -> Result<Value, String>;
 
 impl Syntax {
     /// Returns the syntax of Consul Template, with `{{` and `}}`.
-    pub fn usual(name: impl Into<String>) -> Syntax {
+    pub fn consul_template(name: impl Into<String>) -> Syntax {
         Syntax {
             name: name.into(),
             left: "{{".to_string(),
@@ -133,7 +133,7 @@ impl fmt::Debug for Query {
 }
 
 /// All data that a template can access.
-pub struct World<'a> {
+pub struct RenderContext<'a> {
     /// Returns the answer to a query, if it is known.
     pub known: &'a dyn Fn(&Query) -> Option<Value>,
     /// Returns a variable of the environment.
@@ -145,7 +145,7 @@ pub struct World<'a> {
 }
 
 /// A file that the template writes with `writeToFile`.
-pub struct Written {
+pub struct ExtraFile {
     pub path: String,
     /// Owner by name or number; empty for the user of the agent.
     pub user: String,
@@ -158,16 +158,16 @@ pub struct Written {
 }
 
 /// Result of rendering a template.
-pub struct Rendered {
+pub struct RenderOutput {
     /// Text of the template.
     pub output: Vec<u8>,
     /// Other files that the template writes.
-    pub written: Vec<Written>,
+    pub written: Vec<ExtraFile>,
 }
 
 /// Reason why a template was not rendered.
 #[derive(Debug)]
-pub enum Stop {
+pub enum RenderError {
     /// The answer to this query is needed first.
     Missing(Query),
     /// The template failed with this error.
@@ -185,11 +185,11 @@ impl Template {
     ///
     /// # Errors
     /// If the template is invalid, or calls an unknown function.
-    pub fn short(text: &str, functions: &'static [Function]) -> Result<Template, String> {
+    pub fn parse_short(text: &str, functions: &'static [Function]) -> Result<Template, String> {
         if text.len() > SHORT_MAX {
             return Err(format!("the template is longer than {SHORT_MAX} bytes"));
         }
-        let syntax = Syntax { functions: Functions::Caller(functions), ..Syntax::usual("") };
+        let syntax = Syntax { functions: Functions::Caller(functions), ..Syntax::consul_template("") };
         Template::parse(text, syntax).map_err(|error| error.reason)
     }
 
@@ -209,7 +209,7 @@ impl Template {
     }
 
     /// Renders the template. Also returns all of its queries, even after an error.
-    pub fn render(&self, world: &World<'_>) -> (BTreeSet<Query>, Result<Rendered, Stop>) {
+    pub fn render(&self, world: &RenderContext<'_>) -> (BTreeSet<Query>, Result<RenderOutput, RenderError>) {
         run::render(&self.templates, &self.syntax, world, &|_, _| Err(String::new()), Value::Nil)
     }
 
@@ -217,13 +217,13 @@ impl Template {
     ///
     /// # Errors
     /// If the template names an unknown field, or a function refuses its arguments.
-    pub fn fill(&self, fields: &[(&str, &str)], caller: Caller<'_>) -> Result<String, String> {
-        let world = World { known: &|_| None, variable: &|_| None, now: UnixTime(0), strict: true };
+    pub fn render_short(&self, fields: &[(&str, &str)], caller: CallerFunctions<'_>) -> Result<String, String> {
+        let world = RenderContext { known: &|_| None, variable: &|_| None, now: UnixTime(0), strict: true };
         let fields = fields.iter().map(|(name, value)| ((*name).to_string(), Value::from(*value))).collect();
         match run::render(&self.templates, &self.syntax, &world, caller, fields).1 {
             Ok(rendered) => String::from_utf8(rendered.output).map_err(|_| "the text is not UTF-8".to_string()),
-            Err(Stop::Failed(error)) => Err(error.reason),
-            Err(Stop::Missing(query)) => Err(format!("{query} cannot be asked here")),
+            Err(RenderError::Failed(error)) => Err(error.reason),
+            Err(RenderError::Missing(query)) => Err(format!("{query} cannot be asked here")),
         }
     }
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::scan::{Kind, Token};
+use super::scan::{Token, TokenKind};
 use super::tree::{Branches, Command, Node, Operand, Pipeline};
 use super::value::Value;
 use super::{Error, Syntax, functions};
@@ -27,7 +27,7 @@ struct Parser<'a> {
 }
 
 #[derive(PartialEq, Eq)]
-enum Ended {
+enum BlockEnd {
     End,
     Else,
     Text,
@@ -38,11 +38,11 @@ pub fn parse(tokens: Vec<Token>, syntax: &Syntax) -> Result<Templates, Error> {
     let variables = vec!["$".to_string()];
     let tokens = tokens.into_iter().peekable();
     let mut parser = Parser { syntax, tokens, line: 1, variables, loops: 0, depth: 0, templates: Templates::new() };
-    let (nodes, ended) = parser.block(true)?;
+    let (nodes, ended) = parser.parse_block(true)?;
     match ended {
-        Ended::Text => {}
-        Ended::End => return parser.error("\"end\" without a block"),
-        Ended::Else => return parser.error("\"else\" without an \"if\", \"with\" or \"range\""),
+        BlockEnd::Text => {}
+        BlockEnd::End => return parser.error("\"end\" without a block"),
+        BlockEnd::Else => return parser.error("\"else\" without an \"if\", \"with\" or \"range\""),
     }
     parser.templates.insert(String::new(), nodes);
     Ok(parser.templates)
@@ -53,38 +53,38 @@ impl Parser<'_> {
         Err(self.syntax.error(self.line, reason))
     }
 
-    fn next(&mut self) -> Kind {
+    fn next(&mut self) -> TokenKind {
         match self.tokens.next() {
             Some(token) => {
                 self.line = token.line;
                 token.kind
             }
-            None => Kind::End,
+            None => TokenKind::End,
         }
     }
 
-    fn peek(&mut self) -> &Kind {
-        self.tokens.peek().map_or(&Kind::End, |token| &token.kind)
+    fn peek(&mut self) -> &TokenKind {
+        self.tokens.peek().map_or(&TokenKind::End, |token| &token.kind)
     }
 
     /// Consumes the next token if it is this word.
-    fn takes_word(&mut self, wanted: &str) -> bool {
-        let found = matches!(self.peek(), Kind::Word(word) if word == wanted);
+    fn consume_word(&mut self, wanted: &str) -> bool {
+        let found = matches!(self.peek(), TokenKind::Word(word) if word == wanted);
         if found {
             self.next();
         }
         found
     }
 
-    fn close(&mut self) -> Result<(), Error> {
+    fn expect_close(&mut self) -> Result<(), Error> {
         match self.next() {
-            Kind::Close => Ok(()),
-            other => self.error(format!("unexpected {}", other.shown())),
+            TokenKind::Close => Ok(()),
+            other => self.error(format!("unexpected {}", other.describe())),
         }
     }
 
     /// Runs `read` one level deeper, and checks the nesting.
-    fn deeper<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
+    fn with_nesting<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
         if self.depth == DEPTH_MAX {
             return self.error(format!("blocks and parentheses are nested more than {DEPTH_MAX} deep"));
         }
@@ -95,64 +95,65 @@ impl Parser<'_> {
     }
 
     /// Parses nodes up to an `end`, an `else` or the end of the file. Leaves the rest of the `else` to the caller.
-    fn block(&mut self, is_file: bool) -> Result<(Vec<Node>, Ended), Error> {
+    fn parse_block(&mut self, is_file: bool) -> Result<(Vec<Node>, BlockEnd), Error> {
         let mut nodes = Vec::new();
         loop {
             match self.next() {
-                Kind::Text(text) => nodes.push(Node::Text(text.into())),
-                Kind::End => return Ok((nodes, Ended::Text)),
-                Kind::Open => {
+                TokenKind::Text(text) => nodes.push(Node::Text(text.into())),
+                TokenKind::End => return Ok((nodes, BlockEnd::Text)),
+                TokenKind::Open => {
                     let word = match self.peek() {
-                        Kind::Word(word) => word.clone(),
+                        TokenKind::Word(word) => word.clone(),
                         _ => String::new(),
                     };
                     if !is_keyword(&word) {
-                        nodes.push(self.action()?);
+                        nodes.push(self.parse_action()?);
                         continue;
                     }
                     self.next();
                     match word.as_str() {
                         "end" => {
-                            self.close()?;
-                            return Ok((nodes, Ended::End));
+                            self.expect_close()?;
+                            return Ok((nodes, BlockEnd::End));
                         }
-                        "else" => return Ok((nodes, Ended::Else)),
-                        "define" if is_file => self.define()?,
+                        "else" => return Ok((nodes, BlockEnd::Else)),
+                        "define" if is_file => self.parse_define()?,
                         "define" => return self.error("\"define\" is not allowed within a block"),
-                        _ => nodes.push(self.deeper(|parser| parser.keyword(&word))?),
+                        _ => nodes.push(self.with_nesting(|parser| parser.parse_keyword(&word))?),
                     }
                 }
-                other => return self.error(format!("unexpected {}", other.shown())),
+                other => return self.error(format!("unexpected {}", other.describe())),
             }
         }
     }
 
-    fn action(&mut self) -> Result<Node, Error> {
-        let pipeline = self.pipeline(false)?;
-        self.close()?;
+    fn parse_action(&mut self) -> Result<Node, Error> {
+        let pipeline = self.parse_pipeline(false)?;
+        self.expect_close()?;
         Ok(Node::Action(pipeline))
     }
 
-    fn keyword(&mut self, word: &str) -> Result<Node, Error> {
+    fn parse_keyword(&mut self, word: &str) -> Result<Node, Error> {
         match word {
             "if" | "with" => {
                 let known = self.variables.len();
-                let branches = self.branches(word)?;
+                let branches = self.parse_branches(word)?;
                 self.variables.truncate(known);
                 Ok(if word == "if" { Node::If(branches) } else { Node::With(branches) })
             }
-            "range" => self.range(),
+            "range" => self.parse_range(),
             "template" => {
-                let (line, name) = (self.line, self.name("template")?);
-                let data = if matches!(self.peek(), Kind::Close) { None } else { Some(self.pipeline(false)?) };
-                self.close()?;
+                let (line, name) = (self.line, self.parse_name("template")?);
+                let data =
+                    if matches!(self.peek(), TokenKind::Close) { None } else { Some(self.parse_pipeline(false)?) };
+                self.expect_close()?;
                 Ok(Node::Template(line, name, data))
             }
             "block" => {
-                let (line, name) = (self.line, self.name("block")?);
-                let data = self.pipeline(false)?;
-                self.close()?;
-                let nodes = self.own_block("block")?;
+                let (line, name) = (self.line, self.parse_name("block")?);
+                let data = self.parse_pipeline(false)?;
+                self.expect_close()?;
+                let nodes = self.parse_template_body("block")?;
                 self.templates.insert(name.clone(), nodes);
                 Ok(Node::Template(line, name, Some(data)))
             }
@@ -160,65 +161,65 @@ impl Parser<'_> {
                 if self.loops == 0 {
                     return self.error(format!("{word:?} outside of a \"range\""));
                 }
-                self.close()?;
+                self.expect_close()?;
                 Ok(if word == "break" { Node::Break } else { Node::Continue })
             }
         }
     }
 
     /// Parses the rest of an `if` or `with`, through its `end`.
-    fn branches(&mut self, word: &str) -> Result<Branches, Error> {
+    fn parse_branches(&mut self, word: &str) -> Result<Branches, Error> {
         let (begin, mut arms) = (self.line, Vec::new());
         loop {
-            let condition = self.pipeline(false)?;
-            self.close()?;
+            let condition = self.parse_pipeline(false)?;
+            self.expect_close()?;
             let known = self.variables.len();
-            let (nodes, ended) = self.block(false)?;
+            let (nodes, ended) = self.parse_block(false)?;
             self.variables.truncate(known);
             arms.push((condition, nodes));
             let goes_on = match ended {
-                Ended::Else => self.takes_word(word),
+                BlockEnd::Else => self.consume_word(word),
                 ended => {
-                    self.is_ended(&ended, word, begin)?;
+                    self.expect_end(&ended, word, begin)?;
                     return Ok(Branches { arms, otherwise: Vec::new() });
                 }
             };
             if !goes_on {
-                return Ok(Branches { arms, otherwise: self.otherwise(word, begin)? });
+                return Ok(Branches { arms, otherwise: self.parse_else(word, begin)? });
             }
         }
     }
 
     /// Parses the rest of a last `else`, through its `end`.
-    fn otherwise(&mut self, word: &str, begin: u32) -> Result<Vec<Node>, Error> {
-        self.close()?;
+    fn parse_else(&mut self, word: &str, begin: u32) -> Result<Vec<Node>, Error> {
+        self.expect_close()?;
         let known = self.variables.len();
-        let (nodes, ended) = self.block(false)?;
+        let (nodes, ended) = self.parse_block(false)?;
         self.variables.truncate(known);
-        self.is_ended(&ended, word, begin)?;
+        self.expect_end(&ended, word, begin)?;
         Ok(nodes)
     }
 
-    fn is_ended(&self, ended: &Ended, word: &str, begin: u32) -> Result<(), Error> {
+    fn expect_end(&self, ended: &BlockEnd, word: &str, begin: u32) -> Result<(), Error> {
         match ended {
-            Ended::End => Ok(()),
-            Ended::Else => self.error(format!("a second \"else\" for the {word:?} in line {begin}")),
-            Ended::Text => Err(self.syntax.error(begin, format!("{word:?} has no \"end\""))),
+            BlockEnd::End => Ok(()),
+            BlockEnd::Else => self.error(format!("a second \"else\" for the {word:?} in line {begin}")),
+            BlockEnd::Text => Err(self.syntax.error(begin, format!("{word:?} has no \"end\""))),
         }
     }
 
-    fn range(&mut self) -> Result<Node, Error> {
+    fn parse_range(&mut self) -> Result<Node, Error> {
         let (begin, known) = (self.line, self.variables.len());
-        let over = self.pipeline(true)?;
-        self.close()?;
+        let over = self.parse_pipeline(true)?;
+        self.expect_close()?;
         self.loops += 1;
-        let result = self.block(false);
+        let result = self.parse_block(false);
         self.loops -= 1;
         let (nodes, ended) = result?;
         let otherwise = match ended {
-            Ended::Else => self.otherwise("range", begin)?,
+            BlockEnd::Else => self.parse_else("range", begin)?,
             ended => {
-                self.is_ended(&ended, "range", begin)?;
+                self.expect_end(&ended, "range", begin)?;
                 Vec::new()
             }
         };
@@ -226,40 +227,40 @@ impl Parser<'_> {
         Ok(Node::Range(over, nodes, otherwise))
     }
 
-    fn define(&mut self) -> Result<(), Error> {
-        let name = self.name("define")?;
-        self.close()?;
-        let nodes = self.deeper(|parser| parser.own_block("define"))?;
+    fn parse_define(&mut self) -> Result<(), Error> {
+        let name = self.parse_name("define")?;
+        self.expect_close()?;
+        let nodes = self.with_nesting(|parser| parser.parse_template_body("define"))?;
         self.templates.insert(name, nodes);
         Ok(())
     }
 
     /// Parses the block of a named template, which does not see the surrounding variables.
-    fn own_block(&mut self, word: &str) -> Result<Vec<Node>, Error> {
+    fn parse_template_body(&mut self, word: &str) -> Result<Vec<Node>, Error> {
         let begin = self.line;
         let around = std::mem::replace(&mut self.variables, vec!["$".to_string()]);
         let loops = std::mem::take(&mut self.loops);
-        let (nodes, ended) = self.block(false)?;
+        let (nodes, ended) = self.parse_block(false)?;
         (self.variables, self.loops) = (around, loops);
-        self.is_ended(&ended, word, begin)?;
+        self.expect_end(&ended, word, begin)?;
         Ok(nodes)
     }
 
-    fn name(&mut self, word: &str) -> Result<String, Error> {
+    fn parse_name(&mut self, word: &str) -> Result<String, Error> {
         match self.next() {
-            Kind::Literal(Value::Text(name)) => Ok(name.to_string()),
-            other => self.error(format!("{word:?} needs a name in quotes, not {}", other.shown())),
+            TokenKind::Literal(Value::Text(name)) => Ok(name.to_string()),
+            other => self.error(format!("{word:?} needs a name in quotes, not {}", other.describe())),
         }
     }
 
     /// Parses a pipeline up to a closing delimiter or parenthesis, and leaves that for the caller.
-    fn pipeline(&mut self, is_range: bool) -> Result<Pipeline, Error> {
-        let (variables, assigns, first) = self.targets(is_range)?;
+    fn parse_pipeline(&mut self, is_range: bool) -> Result<Pipeline, Error> {
+        let (variables, assigns, first) = self.parse_assignment(is_range)?;
         let line = self.line;
         let mut commands = Vec::new();
         let mut next = first;
         loop {
-            let (command, goes_on) = self.command(next.take())?;
+            let (command, goes_on) = self.parse_command(next.take())?;
             if !commands.is_empty() && matches!(command.operands[0], Operand::Value(_) | Operand::Dot) {
                 return self.error("\"|\" must be followed by a function");
             }
@@ -277,22 +278,22 @@ impl Parser<'_> {
 
     /// Parses the variables before `:=` or `=`. Returns a variable that is not assigned as the first
     /// operand of the command.
-    fn targets(&mut self, is_range: bool) -> Result<(Vec<String>, bool, Option<Operand>), Error> {
+    fn parse_assignment(&mut self, is_range: bool) -> Result<(Vec<String>, bool, Option<Operand>), Error> {
         let mut variables: Vec<String> = Vec::new();
-        while let Kind::Variable(name) = self.peek() {
+        while let TokenKind::Variable(name) = self.peek() {
             let name = name.clone();
             self.next();
             let declares = match self.peek() {
-                Kind::Declare => true,
-                Kind::Assign => false,
-                Kind::Comma if is_range && variables.is_empty() => {
+                TokenKind::Declare => true,
+                TokenKind::Assign => false,
+                TokenKind::Comma if is_range && variables.is_empty() => {
                     self.next();
                     variables.push(name);
                     continue;
                 }
-                _ if variables.is_empty() => return Ok((variables, false, Some(self.variable(name)?))),
+                _ if variables.is_empty() => return Ok((variables, false, Some(self.resolve_variable(name)?))),
                 other => {
-                    let shown = other.shown();
+                    let shown = other.describe();
                     return self.error(format!("unexpected {shown}"));
                 }
             };
@@ -300,7 +301,7 @@ impl Parser<'_> {
             variables.push(name);
             if !declares {
                 for name in &variables {
-                    self.variable(name.clone())?;
+                    self.resolve_variable(name.clone())?;
                 }
             }
             return Ok((variables, !declares, None));
@@ -311,7 +312,7 @@ impl Parser<'_> {
         }
     }
 
-    fn variable(&self, name: String) -> Result<Operand, Error> {
+    fn resolve_variable(&self, name: String) -> Result<Operand, Error> {
         match self.variables.contains(&name) {
             true => Ok(Operand::Variable(name)),
             false => self.error(format!("undefined variable {name}")),
@@ -319,54 +320,54 @@ impl Parser<'_> {
     }
 
     /// Parses a command. Returns whether another command follows.
-    fn command(&mut self, first: Option<Operand>) -> Result<(Command, bool), Error> {
+    fn parse_command(&mut self, first: Option<Operand>) -> Result<(Command, bool), Error> {
         let mut operands = Vec::new();
         let mut first = first;
         loop {
             let operand = match first.take() {
-                Some(operand) => self.fields(operand)?,
+                Some(operand) => self.parse_fields(operand)?,
                 None => match self.peek() {
-                    Kind::Close | Kind::Right | Kind::Pipe => {
+                    TokenKind::Close | TokenKind::Right | TokenKind::Pipe => {
                         self.next();
                         return self.error("a value is missing");
                     }
-                    _ => self.operand()?,
+                    _ => self.parse_operand()?,
                 },
             };
             operands.push(operand);
             let line = self.line;
             let is_spaced = self.tokens.peek().is_some_and(|token| token.spaced);
             match self.peek() {
-                Kind::Close | Kind::Right => return Ok((Command { line, operands }, false)),
-                Kind::Pipe => {
+                TokenKind::Close | TokenKind::Right => return Ok((Command { line, operands }, false)),
+                TokenKind::Pipe => {
                     self.next();
                     return Ok((Command { line, operands }, true));
                 }
-                Kind::Declare | Kind::Assign | Kind::Comma => {
-                    let shown = self.next().shown();
+                TokenKind::Declare | TokenKind::Assign | TokenKind::Comma => {
+                    let shown = self.next().describe();
                     return self.error(format!("unexpected {shown}"));
                 }
                 _ if is_spaced => {}
                 _ => {
-                    let shown = self.next().shown();
+                    let shown = self.next().describe();
                     return self.error(format!("a space is missing before {shown}"));
                 }
             }
         }
     }
 
-    fn operand(&mut self) -> Result<Operand, Error> {
+    fn parse_operand(&mut self) -> Result<Operand, Error> {
         let operand = match self.next() {
-            Kind::Literal(value) => Operand::Value(value),
-            Kind::Dot => Operand::Dot,
-            Kind::Field(name) => Operand::Fields(Box::new(Operand::Dot), vec![name]),
-            Kind::Variable(name) => self.variable(name)?,
-            Kind::Left => {
-                let inner = self.deeper(|parser| parser.pipeline(false))?;
+            TokenKind::Literal(value) => Operand::Value(value),
+            TokenKind::Dot => Operand::Dot,
+            TokenKind::Field(name) => Operand::Fields(Box::new(Operand::Dot), vec![name]),
+            TokenKind::Variable(name) => self.resolve_variable(name)?,
+            TokenKind::Left => {
+                let inner = self.with_nesting(|parser| parser.parse_pipeline(false))?;
                 self.next();
                 Operand::Inner(inner)
             }
-            Kind::Word(word) => match word.as_str() {
+            TokenKind::Word(word) => match word.as_str() {
                 "true" => Operand::Value(true.into()),
                 "false" => Operand::Value(false.into()),
                 "nil" => Operand::Value(Value::Nil),
@@ -375,21 +376,21 @@ impl Parser<'_> {
                     return self.error(format!("the function {word:?} is on this template's function_denylist"));
                 }
                 word => Operand::Function(
-                    functions::named(word, self.syntax.functions).or_else(|reason| self.error(reason))?,
+                    functions::find_function(word, self.syntax.functions).or_else(|reason| self.error(reason))?,
                 ),
             },
-            other => return self.error(format!("unexpected {}", other.shown())),
+            other => return self.error(format!("unexpected {}", other.describe())),
         };
-        self.fields(operand)
+        self.parse_fields(operand)
     }
 
     /// Parses the fields that follow an operand without a space.
-    fn fields(&mut self, operand: Operand) -> Result<Operand, Error> {
+    fn parse_fields(&mut self, operand: Operand) -> Result<Operand, Error> {
         let (mut operand, mut names) = match operand {
             Operand::Fields(inner, names) => (*inner, names),
             operand => (operand, Vec::new()),
         };
-        while let Some(Token { kind: Kind::Field(name), spaced: false, .. }) = self.tokens.peek() {
+        while let Some(Token { kind: TokenKind::Field(name), spaced: false, .. }) = self.tokens.peek() {
             names.push(name.clone());
             self.next();
         }

@@ -11,21 +11,21 @@ const WIDTH_MAX: usize = 1_000_000;
 const LARGE: i32 = 6;
 
 /// Returns the text that an action writes.
-pub fn shown(value: &Value) -> Result<Vec<u8>, Failure> {
+pub fn format_output(value: &Value) -> Result<Vec<u8>, Failure> {
     match value {
         Value::Nil => Ok(b"<no value>".to_vec()),
         Value::Text(text) => Ok(text.as_bytes().to_vec()),
         value => {
             let mut out = Vec::new();
-            plain(value, &mut out);
-            fits(out.len())?;
+            write_value(value, &mut out);
+            check_length(out.len())?;
             Ok(out)
         }
     }
 }
 
 /// Refuses a text that would be too long, before it is built.
-pub fn fits(bytes: usize) -> Result<(), Failure> {
+pub fn check_length(bytes: usize) -> Result<(), Failure> {
     match bytes > OUTPUT_MAX {
         true => Err(format!("the result is larger than {} MiB", OUTPUT_MAX >> 20).into()),
         false => Ok(()),
@@ -33,12 +33,12 @@ pub fn fits(bytes: usize) -> Result<(), Failure> {
 }
 
 /// Formats a value as `%v` does.
-pub fn plain(value: &Value, out: &mut Vec<u8>) {
+pub fn write_value(value: &Value, out: &mut Vec<u8>) {
     match value {
         Value::Nil => out.extend_from_slice(b"<nil>"),
         Value::Bool(truth) => out.extend_from_slice(truth.to_string().as_bytes()),
         Value::Int(number) => out.extend_from_slice(number.to_string().as_bytes()),
-        Value::Float(number) => out.extend_from_slice(float(*number).as_bytes()),
+        Value::Float(number) => out.extend_from_slice(format_float(*number).as_bytes()),
         Value::Number(text) | Value::Text(text) => out.extend_from_slice(text.as_bytes()),
         Value::Bytes(bytes) => out.extend_from_slice(bytes),
         Value::List(values) => {
@@ -47,7 +47,7 @@ pub fn plain(value: &Value, out: &mut Vec<u8>) {
                 if at > 0 {
                     out.push(b' ');
                 }
-                plain(value, out);
+                write_value(value, out);
             }
             out.push(b']');
         }
@@ -59,7 +59,7 @@ pub fn plain(value: &Value, out: &mut Vec<u8>) {
                 }
                 out.extend_from_slice(key.as_bytes());
                 out.push(b':');
-                plain(value, out);
+                write_value(value, out);
             }
             out.push(b']');
         }
@@ -69,7 +69,7 @@ pub fn plain(value: &Value, out: &mut Vec<u8>) {
                 if at > 0 {
                     out.push(b' ');
                 }
-                plain(value, out);
+                write_value(value, out);
             }
             out.push(b'}');
         }
@@ -78,14 +78,14 @@ pub fn plain(value: &Value, out: &mut Vec<u8>) {
 }
 
 /// Returns the shortest digits of a number, and the power of ten of the first digit.
-fn digits(number: f64) -> (String, i32) {
+fn shortest_digits(number: f64) -> (String, i32) {
     let text = format!("{:e}", number.abs());
     let (mantissa, exponent) = text.split_once('e').unwrap_or((&text, "0"));
     (mantissa.replace('.', ""), exponent.parse().unwrap_or(0))
 }
 
 /// Formats a number; with an exponent if the number is small, or at least 10 to the power of `large`.
-fn general(number: f64, large: i32) -> String {
+fn format_general(number: f64, large: i32) -> String {
     if !number.is_finite() {
         return if number.is_nan() {
             "NaN"
@@ -96,15 +96,15 @@ fn general(number: f64, large: i32) -> String {
         }
         .to_string();
     }
-    let (digits, exponent) = digits(number);
+    let (digits, exponent) = shortest_digits(number);
     match exponent < -4 || exponent >= large {
-        true => with_exponent(number, &digits, exponent),
+        true => format_exponent(number, &digits, exponent),
         false => number.to_string(),
     }
 }
 
 /// Formats a number as `1.5e+06`. Go writes at least two digits of the exponent.
-fn with_exponent(number: f64, digits: &str, exponent: i32) -> String {
+fn format_exponent(number: f64, digits: &str, exponent: i32) -> String {
     let sign = if number.is_sign_negative() { "-" } else { "" };
     let (first, rest) = digits.split_at(1);
     let point = if rest.is_empty() { "" } else { "." };
@@ -113,36 +113,36 @@ fn with_exponent(number: f64, digits: &str, exponent: i32) -> String {
 }
 
 /// Formats a number as actions and YAML do.
-pub fn float(number: f64) -> String {
-    general(number, LARGE)
+pub fn format_float(number: f64) -> String {
+    format_general(number, LARGE)
 }
 
 /// Formats a number as Go's JSON does.
-pub fn json_float(number: f64) -> String {
-    let (digits, exponent) = digits(number);
+pub fn format_json_float(number: f64) -> String {
+    let (digits, exponent) = shortest_digits(number);
     match !(-6..21).contains(&exponent) && number != 0.0 {
-        true => with_exponent(number, &digits, exponent).replace("e-0", "e-"),
+        true => format_exponent(number, &digits, exponent).replace("e-0", "e-"),
         false => number.to_string(),
     }
 }
 
 /// Joins values as `print` does: with a space between two values if neither is a string.
-pub fn joined(values: &[Value]) -> Result<Vec<u8>, Failure> {
+pub fn join_values(values: &[Value]) -> Result<Vec<u8>, Failure> {
     let mut out = Vec::new();
     let is_text = |value: &Value| matches!(value, Value::Text(_) | Value::Bytes(_) | Value::Number(_));
     for (at, value) in values.iter().enumerate() {
         if at > 0 && !is_text(value) && !is_text(&values[at - 1]) {
             out.push(b' ');
         }
-        plain(value, &mut out);
-        fits(out.len())?;
+        write_value(value, &mut out);
+        check_length(out.len())?;
     }
     Ok(out)
 }
 
 /// Flags, width and precision between `%` and the letter.
 #[derive(Default)]
-struct Form {
+struct FormatSpec {
     left: bool,
     plus: bool,
     sharp: bool,
@@ -166,7 +166,7 @@ impl<'a> Arguments<'a> {
     }
 
     /// Reads a number such as `[2]`, if there is one.
-    fn pick<'b>(&mut self, text: &'b str) -> &'b str {
+    fn parse_index<'b>(&mut self, text: &'b str) -> &'b str {
         let number = text.strip_prefix('[').and_then(|rest| rest.split_once(']'));
         match number.and_then(|(number, rest)| Some((number.parse::<usize>().ok()?.checked_sub(1)?, rest))) {
             Some((at, rest)) => {
@@ -179,24 +179,24 @@ impl<'a> Arguments<'a> {
 }
 
 /// Formats values as `printf` does.
-pub fn formatted(format: &str, values: &[Value]) -> Result<Vec<u8>, Failure> {
+pub fn sprintf(format: &str, values: &[Value]) -> Result<Vec<u8>, Failure> {
     let mut out = Vec::new();
     let mut arguments = Arguments { values, next: 0, picked: false };
     let mut rest = format;
     while let Some((before, after)) = rest.split_once('%') {
         out.extend_from_slice(before.as_bytes());
-        let (form, after) = form(after, &mut arguments)?;
+        let (form, after) = parse_format_spec(after, &mut arguments)?;
         let mut chars = after.chars();
         match chars.next() {
             None => out.extend_from_slice(b"%!(NOVERB)"),
             Some('%') => out.push(b'%'),
             Some(verb) => match arguments.next() {
                 None => out.extend_from_slice(format!("%!{verb}(MISSING)").as_bytes()),
-                Some(value) => pad(&form, &written(&form, verb, value), value, &mut out),
+                Some(value) => write_padded(&form, &format_verb(&form, verb, value), value, &mut out),
             },
         }
         rest = chars.as_str();
-        fits(out.len())?;
+        check_length(out.len())?;
     }
     out.extend_from_slice(rest.as_bytes());
     let extra = values.get(arguments.next..).filter(|extra| !extra.is_empty() && !arguments.picked);
@@ -206,16 +206,16 @@ pub fn formatted(format: &str, values: &[Value]) -> Result<Vec<u8>, Failure> {
             if at > 0 {
                 out.extend_from_slice(b", ");
             }
-            typed(value, &mut out);
+            write_type_and_value(value, &mut out);
         }
         out.push(b')');
     }
-    fits(out.len())?;
+    check_length(out.len())?;
     Ok(out)
 }
 
-fn form<'a>(text: &'a str, arguments: &mut Arguments<'_>) -> Result<(Form, &'a str), Failure> {
-    let mut form = Form::default();
+fn parse_format_spec<'a>(text: &'a str, arguments: &mut Arguments<'_>) -> Result<(FormatSpec, &'a str), Failure> {
+    let mut form = FormatSpec::default();
     let mut rest = text;
     loop {
         match rest.as_bytes().first() {
@@ -229,7 +229,7 @@ fn form<'a>(text: &'a str, arguments: &mut Arguments<'_>) -> Result<(Form, &'a s
         rest = &rest[1..];
     }
     let mut number = |rest: &'a str| -> Result<(Option<usize>, &'a str), Failure> {
-        let rest = arguments.pick(rest);
+        let rest = arguments.parse_index(rest);
         let (found, rest) = match rest.strip_prefix('*') {
             Some(after) => match arguments.next() {
                 Some(Value::Int(width)) => (usize::try_from(*width).ok(), after),
@@ -251,10 +251,10 @@ fn form<'a>(text: &'a str, arguments: &mut Arguments<'_>) -> Result<(Form, &'a s
         let (precision, after) = number(after)?;
         (form.precision, rest) = (Some(precision.unwrap_or(0)), after);
     }
-    Ok((form, arguments.pick(rest)))
+    Ok((form, arguments.parse_index(rest)))
 }
 
-fn pad(form: &Form, text: &[u8], value: &Value, out: &mut Vec<u8>) {
+fn write_padded(form: &FormatSpec, text: &[u8], value: &Value, out: &mut Vec<u8>) {
     let length = String::from_utf8_lossy(text).chars().count();
     let missing = form.width.saturating_sub(length);
     let is_number = matches!(value, Value::Int(_) | Value::Float(_) | Value::Number(_));
@@ -273,12 +273,12 @@ fn pad(form: &Form, text: &[u8], value: &Value, out: &mut Vec<u8>) {
     }
 }
 
-fn written(form: &Form, verb: char, value: &Value) -> Vec<u8> {
+fn format_verb(form: &FormatSpec, verb: char, value: &Value) -> Vec<u8> {
     if verb == 'T' {
-        return kind(value).as_bytes().to_vec();
+        return go_type_name(value).as_bytes().to_vec();
     }
     if let (Value::List(values), 's' | 'd' | 'q' | 'x' | 'X' | 'f' | 't') = (value, verb) {
-        let parts: Vec<Vec<u8>> = values.iter().map(|value| written(form, verb, value)).collect();
+        let parts: Vec<Vec<u8>> = values.iter().map(|value| format_verb(form, verb, value)).collect();
         return [b"[", parts.join(&b' ').as_slice(), b"]"].concat();
     }
     let number = match (verb, value) {
@@ -303,11 +303,11 @@ fn written(form: &Form, verb: char, value: &Value) -> Vec<u8> {
     };
     match (verb, &number) {
         ('v', Value::Int(number)) | ('d', Value::Int(number)) => whole(*number, number.unsigned_abs().to_string()),
-        ('v', Value::Text(text)) if form.sharp => quoted(text.as_bytes()).into_bytes(),
-        ('v', Value::Float(number)) => signed(*number < 0.0, float(number.abs())),
+        ('v', Value::Text(text)) if form.sharp => quote_like_go(text.as_bytes()).into_bytes(),
+        ('v', Value::Float(number)) => signed(*number < 0.0, format_float(number.abs())),
         ('s' | 'v', Value::Text(_) | Value::Number(_) | Value::Bytes(_)) => {
             let mut out = Vec::new();
-            plain(value, &mut out);
+            write_value(value, &mut out);
             match form.precision {
                 Some(length) => String::from_utf8_lossy(&out).chars().take(length).collect::<String>().into_bytes(),
                 None => out,
@@ -315,15 +315,15 @@ fn written(form: &Form, verb: char, value: &Value) -> Vec<u8> {
         }
         ('v', _) => {
             let mut out = Vec::new();
-            plain(value, &mut out);
+            write_value(value, &mut out);
             out
         }
         ('q', Value::Text(text) | Value::Number(text)) if form.sharp && !text.contains('`') => {
             format!("`{text}`").into_bytes()
         }
-        ('q', Value::Text(text) | Value::Number(text)) => quoted(text.as_bytes()).into_bytes(),
-        ('q', Value::Bytes(bytes)) => quoted(bytes).into_bytes(),
-        ('q', Value::Int(n)) => format!("'{}'", char_of(*n)).into_bytes(),
+        ('q', Value::Text(text) | Value::Number(text)) => quote_like_go(text.as_bytes()).into_bytes(),
+        ('q', Value::Bytes(bytes)) => quote_like_go(bytes).into_bytes(),
+        ('q', Value::Int(n)) => format!("'{}'", int_to_char(*n)).into_bytes(),
         ('x', Value::Text(text) | Value::Number(text)) => hex::encode(text.as_bytes()).into_bytes(),
         ('X', Value::Text(text) | Value::Number(text)) => hex::encode_upper(text.as_bytes()).into_bytes(),
         ('x', Value::Bytes(bytes)) => hex::encode(bytes).into_bytes(),
@@ -333,7 +333,7 @@ fn written(form: &Form, verb: char, value: &Value) -> Vec<u8> {
         ('o', Value::Int(n)) => whole(*n, format!("{}{:o}", if form.sharp { "0" } else { "" }, n.unsigned_abs())),
         ('b', Value::Int(n)) => whole(*n, format!("{:b}", n.unsigned_abs())),
         ('U', Value::Int(n)) => format!("U+{n:04X}").into_bytes(),
-        ('c', Value::Int(n)) => char_of(*n).to_string().into_bytes(),
+        ('c', Value::Int(n)) => int_to_char(*n).to_string().into_bytes(),
         ('t', Value::Bool(truth)) => truth.to_string().into_bytes(),
         ('f' | 'F', Value::Float(number)) => {
             signed(*number < 0.0, format!("{:.*}", form.precision.unwrap_or(6), number.abs()))
@@ -353,33 +353,33 @@ fn written(form: &Form, verb: char, value: &Value) -> Vec<u8> {
                 None => number.abs(),
             };
             let large = form.precision.map_or(LARGE, |digits| i32::try_from(digits.max(1)).unwrap_or(i32::MAX));
-            let text = general(rounded, large);
+            let text = format_general(rounded, large);
             signed(*number < 0.0, if verb == 'G' { text.to_uppercase() } else { text })
         }
         _ => {
             let mut out = format!("%!{verb}(").into_bytes();
-            typed(value, &mut out);
+            write_type_and_value(value, &mut out);
             out.push(b')');
             out
         }
     }
 }
 
-fn char_of(number: i64) -> char {
+fn int_to_char(number: i64) -> char {
     u32::try_from(number).ok().and_then(char::from_u32).unwrap_or(char::REPLACEMENT_CHARACTER)
 }
 
 /// Formats type and value as `int=5`, for the text that `printf` writes for a wrong letter.
-fn typed(value: &Value, out: &mut Vec<u8>) {
+fn write_type_and_value(value: &Value, out: &mut Vec<u8>) {
     if !matches!(value, Value::Nil) {
-        out.extend_from_slice(kind(value).as_bytes());
+        out.extend_from_slice(go_type_name(value).as_bytes());
         out.push(b'=');
     }
-    plain(value, out);
+    write_value(value, out);
 }
 
 /// Returns the name of the matching Go type.
-fn kind(value: &Value) -> &'static str {
+fn go_type_name(value: &Value) -> &'static str {
     match value {
         Value::Nil | Value::Scratch => "<nil>",
         Value::Bool(_) => "bool",
@@ -394,7 +394,7 @@ fn kind(value: &Value) -> &'static str {
 }
 
 /// Quotes a string, with Go's escapes.
-pub fn quoted(bytes: &[u8]) -> String {
+pub fn quote_like_go(bytes: &[u8]) -> String {
     let mut out = String::from("\"");
     for chunk in bytes.utf8_chunks() {
         for c in chunk.valid().chars() {

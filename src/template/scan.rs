@@ -6,7 +6,7 @@ use super::{Error, Syntax};
 /// A token with its position.
 #[derive(Clone, Debug)]
 pub struct Token {
-    pub kind: Kind,
+    pub kind: TokenKind,
     /// Line, from 1.
     pub line: u32,
     /// Whether white space precedes the token. It separates the operands of a command.
@@ -14,7 +14,7 @@ pub struct Token {
 }
 
 #[derive(Clone, Debug)]
-pub enum Kind {
+pub enum TokenKind {
     /// Text outside of actions.
     Text(String),
     /// `{{`, or another left delimiter.
@@ -47,25 +47,25 @@ pub enum Kind {
     End,
 }
 
-impl Kind {
+impl TokenKind {
     /// Describes the token for errors.
-    pub fn shown(&self) -> String {
+    pub fn describe(&self) -> String {
         match self {
-            Kind::Text(_) => "text".to_string(),
-            Kind::Open => "the left delimiter".to_string(),
-            Kind::Close => "the end of the action".to_string(),
-            Kind::Word(word) => format!("{word:?}"),
-            Kind::Field(name) => format!("\".{name}\""),
-            Kind::Variable(name) => format!("{name:?}"),
-            Kind::Dot => "\".\"".to_string(),
-            Kind::Literal(value) => value.kind().to_string(),
-            Kind::Pipe => "\"|\"".to_string(),
-            Kind::Declare => "\":=\"".to_string(),
-            Kind::Assign => "\"=\"".to_string(),
-            Kind::Comma => "\",\"".to_string(),
-            Kind::Left => "\"(\"".to_string(),
-            Kind::Right => "\")\"".to_string(),
-            Kind::End => "the end of the template".to_string(),
+            TokenKind::Text(_) => "text".to_string(),
+            TokenKind::Open => "the left delimiter".to_string(),
+            TokenKind::Close => "the end of the action".to_string(),
+            TokenKind::Word(word) => format!("{word:?}"),
+            TokenKind::Field(name) => format!("\".{name}\""),
+            TokenKind::Variable(name) => format!("{name:?}"),
+            TokenKind::Dot => "\".\"".to_string(),
+            TokenKind::Literal(value) => value.kind().to_string(),
+            TokenKind::Pipe => "\"|\"".to_string(),
+            TokenKind::Declare => "\":=\"".to_string(),
+            TokenKind::Assign => "\"=\"".to_string(),
+            TokenKind::Comma => "\",\"".to_string(),
+            TokenKind::Left => "\"(\"".to_string(),
+            TokenKind::Right => "\")\"".to_string(),
+            TokenKind::End => "the end of the template".to_string(),
         }
     }
 }
@@ -80,7 +80,7 @@ struct Scanner<'a> {
     tokens: Vec<Token>,
 }
 
-/// Returns all tokens of a text. The last one is [`Kind::End`].
+/// Returns all tokens of a text. The last one is [`TokenKind::End`].
 pub fn scan(text: &str, syntax: &Syntax) -> Result<Vec<Token>, Error> {
     let mut scanner = Scanner { rest: text, line: 1, syntax, tokens: Vec::new() };
     // Whether the previous action removes the white space after it.
@@ -94,30 +94,30 @@ pub fn scan(text: &str, syntax: &Syntax) -> Result<Vec<Token>, Error> {
         let trims_before = after.is_some_and(|after| after.starts_with('-') && after[1..].starts_with(SPACES));
         let after = if trims_before { after.map(|after| &after[1..]) } else { after };
         let kept = if trims { plain.trim_start_matches(SPACES) } else { plain };
-        let line = scanner.line + lines(&plain[..plain.len() - kept.len()]);
+        let line = scanner.line + count_newlines(&plain[..plain.len() - kept.len()]);
         let kept = if trims_before { kept.trim_end_matches(SPACES) } else { kept };
         if !kept.is_empty() {
-            scanner.tokens.push(Token { kind: Kind::Text(kept.to_string()), line, spaced: false });
+            scanner.tokens.push(Token { kind: TokenKind::Text(kept.to_string()), line, spaced: false });
         }
-        scanner.line += lines(plain);
+        scanner.line += count_newlines(plain);
         let Some(after) = after else {
-            scanner.push(Kind::End, false);
+            scanner.push(TokenKind::End, false);
             return Ok(scanner.tokens);
         };
         scanner.rest = after;
-        trims = match scanner.comment(trims_before)? {
+        trims = match scanner.skip_comment(trims_before)? {
             Some(trims) => trims,
-            None => scanner.action()?,
+            None => scanner.scan_action()?,
         };
     }
 }
 
-fn lines(text: &str) -> u32 {
+fn count_newlines(text: &str) -> u32 {
     u32::try_from(text.bytes().filter(|byte| *byte == b'\n').count()).unwrap_or(u32::MAX)
 }
 
 impl<'a> Scanner<'a> {
-    fn push(&mut self, kind: Kind, spaced: bool) {
+    fn push(&mut self, kind: TokenKind, spaced: bool) {
         self.tokens.push(Token { kind, line: self.line, spaced });
     }
 
@@ -127,13 +127,13 @@ impl<'a> Scanner<'a> {
 
     fn skip(&mut self, bytes: usize) -> &'a str {
         let (skipped, rest) = self.rest.split_at(bytes);
-        self.line += lines(skipped);
+        self.line += count_newlines(skipped);
         self.rest = rest;
         skipped
     }
 
     /// Skips a comment, if there is one. Returns whether it removes the white space after it.
-    fn comment(&mut self, trimmed: bool) -> Result<Option<bool>, Error> {
+    fn skip_comment(&mut self, trimmed: bool) -> Result<Option<bool>, Error> {
         let body = if trimmed { &self.rest[1..] } else { self.rest };
         if !body.starts_with("/*") {
             return Ok(None);
@@ -150,9 +150,9 @@ impl<'a> Scanner<'a> {
     }
 
     /// Scans an action through its right delimiter. Returns whether it removes the white space after it.
-    fn action(&mut self) -> Result<bool, Error> {
+    fn scan_action(&mut self) -> Result<bool, Error> {
         let (begin, mut open) = (self.line, 0_usize);
-        self.push(Kind::Open, false);
+        self.push(TokenKind::Open, false);
         loop {
             let spaces = self.rest.len() - self.rest.trim_start_matches(SPACES).len();
             let spaced = spaces > 0;
@@ -162,7 +162,7 @@ impl<'a> Scanner<'a> {
                 if open > 0 {
                     return self.error("a parenthesis is not closed");
                 }
-                self.push(Kind::Close, spaced);
+                self.push(TokenKind::Close, spaced);
                 self.skip(self.syntax.right.len() + usize::from(trims));
                 return Ok(trims);
             }
@@ -171,41 +171,43 @@ impl<'a> Scanner<'a> {
             };
             let next = self.rest[first.len_utf8()..].chars().next().unwrap_or(' ');
             let (kind, length) = match first {
-                '|' => (Kind::Pipe, 1),
-                ',' => (Kind::Comma, 1),
-                '=' => (Kind::Assign, 1),
-                ':' if next == '=' => (Kind::Declare, 2),
+                '|' => (TokenKind::Pipe, 1),
+                ',' => (TokenKind::Comma, 1),
+                '=' => (TokenKind::Assign, 1),
+                ':' if next == '=' => (TokenKind::Declare, 2),
                 '(' => {
                     open += 1;
-                    (Kind::Left, 1)
+                    (TokenKind::Left, 1)
                 }
                 ')' if open > 0 => {
                     open -= 1;
-                    (Kind::Right, 1)
+                    (TokenKind::Right, 1)
                 }
                 ')' => return self.error("\")\" without \"(\""),
                 '"' | '`' | '\'' => {
                     let line = self.line;
-                    let value = self.quoted(first)?;
-                    self.tokens.push(Token { kind: Kind::Literal(value), line, spaced });
+                    let value = self.scan_quoted(first)?;
+                    self.tokens.push(Token { kind: TokenKind::Literal(value), line, spaced });
                     continue;
                 }
                 '$' => {
-                    let name = word(&self.rest[1..]);
-                    (Kind::Variable(format!("${name}")), 1 + name.len())
+                    let name = leading_word(&self.rest[1..]);
+                    (TokenKind::Variable(format!("${name}")), 1 + name.len())
                 }
-                '.' if !next.is_ascii_digit() => match word(&self.rest[1..]) {
-                    "" => (Kind::Dot, 1),
-                    name => (Kind::Field(name.to_string()), 1 + name.len()),
+                '.' if !next.is_ascii_digit() => match leading_word(&self.rest[1..]) {
+                    "" => (TokenKind::Dot, 1),
+                    name => (TokenKind::Field(name.to_string()), 1 + name.len()),
                 },
                 '+' | '-' | '.' | '0'..='9' => {
-                    let text = number_text(self.rest);
-                    let Some(value) = number(text) else { return self.error(format!("{text:?} is not a number")) };
-                    (Kind::Literal(value), text.len())
+                    let text = leading_number(self.rest);
+                    let Some(value) = parse_number(text) else {
+                        return self.error(format!("{text:?} is not a number"));
+                    };
+                    (TokenKind::Literal(value), text.len())
                 }
-                _ if is_word(first) => {
-                    let name = word(self.rest);
-                    (Kind::Word(name.to_string()), name.len())
+                _ if is_word_char(first) => {
+                    let name = leading_word(self.rest);
+                    (TokenKind::Word(name.to_string()), name.len())
                 }
                 '\u{a0}' => {
                     return self.error("replace the no-break space, often copied from a web page, by a normal space");
@@ -215,15 +217,15 @@ impl<'a> Scanner<'a> {
                 }
                 _ => return self.error(format!("unexpected character {first:?}")),
             };
-            let named = matches!(kind, Kind::Word(_) | Kind::Field(_) | Kind::Variable(_));
+            let named = matches!(kind, TokenKind::Word(_) | TokenKind::Field(_) | TokenKind::Variable(_));
             self.push(kind, spaced);
             self.skip(length);
-            self.end_of_name(named)?;
+            self.check_name_end(named)?;
         }
     }
 
     /// Refuses characters that cannot follow a name.
-    fn end_of_name(&self, named: bool) -> Result<(), Error> {
+    fn check_name_end(&self, named: bool) -> Result<(), Error> {
         let ends = |c: char| SPACES.contains(&c) || matches!(c, '.' | ',' | '|' | ':' | '=' | '(' | ')');
         match self.rest.chars().next() {
             Some('-') if named && !self.rest.starts_with(&self.syntax.right) => {
@@ -236,7 +238,7 @@ impl<'a> Scanner<'a> {
         }
     }
 
-    fn quoted(&mut self, quote: char) -> Result<Value, Error> {
+    fn scan_quoted(&mut self, quote: char) -> Result<Value, Error> {
         let inner = &self.rest[1..];
         if quote == '`' {
             let Some(end) = inner.find('`') else { return self.error("a string is not closed") };
@@ -258,13 +260,15 @@ impl<'a> Scanner<'a> {
             }
             count += 1;
             if c == '\\' {
-                let Some(escaped) = escape(&mut chars, quote) else { return self.error("invalid escape in a string") };
+                let Some(escaped) = parse_escape(&mut chars, quote) else {
+                    return self.error("invalid escape in a string");
+                };
                 match escaped {
-                    Escaped::Byte(byte) => {
+                    EscapeValue::Byte(byte) => {
                         code = i64::from(byte);
                         bytes.push(byte);
                     }
-                    Escaped::Char(c) => {
+                    EscapeValue::Char(c) => {
                         code = i64::from(u32::from(c));
                         bytes.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes());
                     }
@@ -284,13 +288,13 @@ impl<'a> Scanner<'a> {
     }
 }
 
-enum Escaped {
+enum EscapeValue {
     Byte(u8),
     Char(char),
 }
 
 /// Reads a Go escape after its backslash.
-fn escape(chars: &mut std::str::Chars<'_>, quote: char) -> Option<Escaped> {
+fn parse_escape(chars: &mut std::str::Chars<'_>, quote: char) -> Option<EscapeValue> {
     let first = chars.next()?;
     let mut digits = |count: usize, base: u32| {
         let begin = if base == 8 { first.to_string() } else { String::new() };
@@ -298,8 +302,8 @@ fn escape(chars: &mut std::str::Chars<'_>, quote: char) -> Option<Escaped> {
         let is_whole = text.len() == count + begin.len() && text.chars().all(|c| c.is_digit(base));
         u32::from_str_radix(&text, base).ok().filter(|_| is_whole)
     };
-    let byte = |number: u32| u8::try_from(number).ok().map(Escaped::Byte);
-    let char = |number: u32| char::from_u32(number).map(Escaped::Char);
+    let byte = |number: u32| u8::try_from(number).ok().map(EscapeValue::Byte);
+    let char = |number: u32| char::from_u32(number).map(EscapeValue::Char);
     match first {
         'a' => char(7),
         'b' => char(8),
@@ -309,7 +313,7 @@ fn escape(chars: &mut std::str::Chars<'_>, quote: char) -> Option<Escaped> {
         't' => char(9),
         'v' => char(11),
         '\\' => char(92),
-        c if c == quote => Some(Escaped::Char(c)),
+        c if c == quote => Some(EscapeValue::Char(c)),
         'x' => byte(digits(2, 16)?),
         'u' => char(digits(4, 16)?),
         'U' => char(digits(8, 16)?),
@@ -318,29 +322,29 @@ fn escape(chars: &mut std::str::Chars<'_>, quote: char) -> Option<Escaped> {
     }
 }
 
-fn is_word(c: char) -> bool {
+fn is_word_char(c: char) -> bool {
     c == '_' || c.is_alphanumeric()
 }
 
 /// Returns the name at the start of a text; may be empty.
-fn word(text: &str) -> &str {
-    &text[..text.find(|c| !is_word(c)).unwrap_or(text.len())]
+fn leading_word(text: &str) -> &str {
+    &text[..text.find(|c| !is_word_char(c)).unwrap_or(text.len())]
 }
 
 /// Returns the number at the start of a text, as written.
-fn number_text(text: &str) -> &str {
+fn leading_number(text: &str) -> &str {
     let mut before = ' ';
     let is_hex = text.trim_start_matches(['+', '-']).starts_with(['0']) && text.contains(['x', 'X']);
     let end = text.find(|c: char| {
         let signs = matches!(c, '+' | '-') && (before == ' ' || (!is_hex && matches!(before, 'e' | 'E')));
         before = c;
-        !(signs || c == '.' || is_word(c))
+        !(signs || c == '.' || is_word_char(c))
     });
     &text[..end.unwrap_or(text.len())]
 }
 
 /// Reads a number in Go's syntax: decimal, `0x`, `0o` or `0b`, with optional underscores, fraction and exponent.
-fn number(text: &str) -> Option<Value> {
+fn parse_number(text: &str) -> Option<Value> {
     let (negative, digits) = match text.as_bytes().first()? {
         b'-' => (true, &text[1..]),
         b'+' => (false, &text[1..]),

@@ -6,17 +6,17 @@ use super::*;
 
 /// Returns the output, or the error.
 fn render_with(text: &str, strict: bool) -> Result<String, String> {
-    let template = Template::parse(text, Syntax::usual("t")).map_err(|error| error.to_string())?;
+    let template = Template::parse(text, Syntax::consul_template("t")).map_err(|error| error.to_string())?;
     let secret = json!({ "Data": { "data": { "user": "app", "password": "s3cr<e>t & \"more\"" } } });
     let known = |query: &Query| match query {
-        Query::Read(path) if path == "secret/data/app" => Some(Value::of_answer(&secret)),
+        Query::Read(path) if path == "secret/data/app" => Some(Value::from_response(&secret)),
         _ => None,
     };
-    let world = World { known: &known, variable: &|_| None, now: UnixTime(1_700_000_000_123_456_789), strict };
+    let world = RenderContext { known: &known, variable: &|_| None, now: UnixTime(1_700_000_000_123_456_789), strict };
     match template.render(&world).1 {
         Ok(rendered) => Ok(String::from_utf8(rendered.output).unwrap()),
-        Err(Stop::Failed(error)) => Err(error.to_string()),
-        Err(Stop::Missing(query)) => Err(format!("missing {query}")),
+        Err(RenderError::Failed(error)) => Err(error.to_string()),
+        Err(RenderError::Missing(query)) => Err(format!("missing {query}")),
     }
 }
 
@@ -82,15 +82,15 @@ fn times_follow_the_example_layout() {
 
 #[test]
 fn other_delimiters_replace_the_usual_ones() {
-    let syntax = Syntax { left: "[[".into(), right: "]]".into(), ..Syntax::usual("t") };
+    let syntax = Syntax { left: "[[".into(), right: "]]".into(), ..Syntax::consul_template("t") };
     let template = Template::parse("{{ a }} [[- \" b\" -]] c [[/* x */]]", syntax).unwrap();
-    let world = World { known: &|_| None, variable: &|_| None, now: UnixTime(0), strict: false };
+    let world = RenderContext { known: &|_| None, variable: &|_| None, now: UnixTime(0), strict: false };
     assert_eq!(template.render(&world).1.unwrap().output, b"{{ a }} bc ");
 }
 
 #[test]
 fn functions_can_be_denied() {
-    let syntax = Syntax { denied: vec!["env".into()], ..Syntax::usual("t") };
+    let syntax = Syntax { denied: vec!["env".into()], ..Syntax::consul_template("t") };
     let error = Template::parse("{{ env \"HOME\" }}", syntax).unwrap_err().to_string();
     assert_eq!(error, "t:1: the function \"env\" is on this template's function_denylist");
 }
@@ -120,7 +120,7 @@ fn runaway_templates_are_refused() {
 
 #[test]
 fn every_function_is_known_once() {
-    let mut names: Vec<&str> = functions::names().collect();
+    let mut names: Vec<&str> = functions::function_names().collect();
     names.sort_unstable();
     let all = names.len();
     names.dedup();

@@ -61,30 +61,32 @@ impl Value {
     }
 
     /// Converts a part of a server's response.
-    pub fn of_answer(json: &Json) -> Value {
-        Value::of_json(json, &|number| Value::Number(number.to_string().into()))
+    pub fn from_response(json: &Json) -> Value {
+        Value::from_json(json, &|number| Value::Number(number.to_string().into()))
     }
 
     /// Converts a document that a function parsed. Its numbers can be used in calculations.
     pub fn of_document(json: &Json) -> Value {
-        Value::of_json(json, &|number| Value::Float(number.as_f64().unwrap_or_default()))
+        Value::from_json(json, &|number| Value::Float(number.as_f64().unwrap_or_default()))
     }
 
-    pub(super) fn of_json(json: &Json, number: &dyn Fn(&serde_json::Number) -> Value) -> Value {
+    pub(super) fn from_json(json: &Json, number: &dyn Fn(&serde_json::Number) -> Value) -> Value {
         match json {
             Json::Null => Value::Nil,
             Json::Bool(truth) => Value::Bool(*truth),
             Json::Number(written) => number(written),
             Json::String(text) => text.as_str().into(),
-            Json::Array(values) => values.iter().map(|value| Value::of_json(value, number)).collect(),
-            Json::Object(map) => map.iter().map(|(key, value)| (key.clone(), Value::of_json(value, number))).collect(),
+            Json::Array(values) => values.iter().map(|value| Value::from_json(value, number)).collect(),
+            Json::Object(map) => {
+                map.iter().map(|(key, value)| (key.clone(), Value::from_json(value, number))).collect()
+            }
         }
     }
 
     /// Formats the value as `%v` does.
     pub fn to_text(&self) -> String {
         let mut out = Vec::new();
-        super::print::plain(self, &mut out);
+        super::print::write_value(self, &mut out);
         String::from_utf8_lossy(&out).into_owned()
     }
 
@@ -131,11 +133,11 @@ impl Value {
 
     /// Converts the value to JSON. Bytes that are not UTF-8 are converted with losses.
     pub fn to_json(&self) -> Json {
-        self.json_with(super::print::json_float)
+        self.to_json_with(super::print::format_json_float)
     }
 
     /// Converts the value to JSON. `float` formats the numbers.
-    pub(super) fn json_with(&self, float: fn(f64) -> String) -> Json {
+    pub(super) fn to_json_with(&self, float: fn(f64) -> String) -> Json {
         match self {
             Value::Nil | Value::Scratch => Json::Null,
             Value::Bool(truth) => Json::Bool(*truth),
@@ -144,36 +146,36 @@ impl Value {
             Value::Number(text) => json_number(text),
             Value::Text(text) => Json::String(text.to_string()),
             Value::Bytes(bytes) => Json::String(String::from_utf8_lossy(bytes).into_owned()),
-            Value::List(values) => Json::Array(values.iter().map(|value| value.json_with(float)).collect()),
+            Value::List(values) => Json::Array(values.iter().map(|value| value.to_json_with(float)).collect()),
             Value::Map(map) => {
-                Json::Object(map.iter().map(|(key, value)| (key.clone(), value.json_with(float))).collect())
+                Json::Object(map.iter().map(|(key, value)| (key.clone(), value.to_json_with(float))).collect())
             }
             Value::Record(record) => {
                 let fields = record.fields.iter();
-                Json::Object(fields.map(|(name, value)| ((*name).to_string(), value.json_with(float))).collect())
+                Json::Object(fields.map(|(name, value)| ((*name).to_string(), value.to_json_with(float))).collect())
             }
         }
     }
 
     /// Returns the size of the value in bytes and elements, counting shared parts each time. Returns `None` if it is
     /// larger than `most`, or nested too deeply.
-    pub fn weight(&self, most: usize) -> Option<usize> {
-        fn weigh(value: &Value, depth: usize, left: usize) -> Option<usize> {
+    pub fn size_up_to(&self, most: usize) -> Option<usize> {
+        fn measure(value: &Value, depth: usize, left: usize) -> Option<usize> {
             let left = left.checked_sub(1)?;
             match value {
                 Value::Text(text) | Value::Number(text) => left.checked_sub(text.len()),
                 Value::Bytes(bytes) => left.checked_sub(bytes.len()),
                 Value::List(values) if depth > 0 => {
-                    values.iter().try_fold(left, |left, value| weigh(value, depth - 1, left))
+                    values.iter().try_fold(left, |left, value| measure(value, depth - 1, left))
                 }
                 Value::Map(map) if depth > 0 => map
                     .iter()
-                    .try_fold(left, |left, (key, value)| weigh(value, depth - 1, left.checked_sub(key.len())?)),
+                    .try_fold(left, |left, (key, value)| measure(value, depth - 1, left.checked_sub(key.len())?)),
                 Value::List(_) | Value::Map(_) => None,
                 _ => Some(left),
             }
         }
-        weigh(self, DEPTH_MAX, most).map(|left| most - left)
+        measure(self, DEPTH_MAX, most).map(|left| most - left)
     }
 }
 

@@ -23,7 +23,7 @@ pub enum JsonError {
 /// # Errors
 /// If the text is invalid, nested too deeply, or has too many values.
 pub fn parse<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, JsonError> {
-    measure(bytes)?;
+    estimate_memory(bytes)?;
     Ok(serde_json::from_slice(bytes)?)
 }
 
@@ -43,7 +43,7 @@ pub fn parse_field<T: DeserializeOwned>(text: impl AsRef<[u8]>) -> Result<T, Jso
 ///
 /// # Errors
 /// If the text is nested too deeply or has too many values.
-pub fn measure(bytes: &[u8]) -> Result<usize, JsonError> {
+pub fn estimate_memory(bytes: &[u8]) -> Result<usize, JsonError> {
     let (mut depth, mut values, mut containers) = (0_usize, 1_usize, 0_usize);
     let mut bytes = bytes.iter();
     while let Some(byte) = bytes.next() {
@@ -90,15 +90,15 @@ mod tests {
     fn nested_objects_count_as_values() {
         for (open, close) in [("{\"\":", "}"), ("[", "]")] {
             let nested = format!("{}0{}", open.repeat(90), close.repeat(90));
-            assert!(measure(list_of(&nested, 1000).as_bytes()).is_ok());
+            assert!(estimate_memory(list_of(&nested, 1000).as_bytes()).is_ok());
             assert!(matches!(parse::<Value>(list_of(&nested, 1200).as_bytes()), Err(JsonError::TooManyValues)));
         }
     }
 
     #[test]
     fn a_full_batch_of_objects_fits() {
-        assert!(measure(list_of("{\"input\":\"\"}", limits::JSON_VALUES).as_bytes()).is_ok());
-        assert!(measure(list_of("0", limits::JSON_VALUES + 1).as_bytes()).is_err());
+        assert!(estimate_memory(list_of("{\"input\":\"\"}", limits::JSON_VALUES).as_bytes()).is_ok());
+        assert!(estimate_memory(list_of("0", limits::JSON_VALUES + 1).as_bytes()).is_err());
     }
 
     #[test]

@@ -4,20 +4,20 @@
 use serde_json::Value;
 
 /// Returns a whole document, with a newline at its end.
-pub fn document(value: &Value) -> String {
+pub fn format_document(value: &Value) -> String {
     let mut out = String::new();
     match value {
-        Value::Object(map) if !map.is_empty() => object(map, 0, &mut out),
-        Value::Array(values) if !values.is_empty() => array(values, 0, &mut out),
+        Value::Object(map) if !map.is_empty() => write_object(map, 0, &mut out),
+        Value::Array(values) if !values.is_empty() => write_array(values, 0, &mut out),
         _ => {
-            scalar(value, 0, &mut out);
+            write_scalar(value, 0, &mut out);
             out.push('\n');
         }
     }
     out
 }
 
-fn object(map: &serde_json::Map<String, Value>, indent: usize, out: &mut String) {
+fn write_object(map: &serde_json::Map<String, Value>, indent: usize, out: &mut String) {
     let mut pairs: Vec<_> = map.iter().collect();
     pairs.sort_by_key(|(key, _)| *key);
     for (at, (key, value)) in pairs.into_iter().enumerate() {
@@ -25,37 +25,37 @@ fn object(map: &serde_json::Map<String, Value>, indent: usize, out: &mut String)
         if at > 0 || !out.ends_with("- ") {
             out.push_str(&" ".repeat(indent));
         }
-        out.push_str(&string(key));
+        out.push_str(&format_string(key));
         out.push(':');
         match value {
             Value::Object(map) if !map.is_empty() => {
                 out.push('\n');
-                object(map, indent + 2, out);
+                write_object(map, indent + 2, out);
             }
             Value::Array(values) if !values.is_empty() => {
                 out.push('\n');
-                array(values, indent, out);
+                write_array(values, indent, out);
             }
             _ => {
                 out.push(' ');
-                scalar(value, indent + 2, out);
+                write_scalar(value, indent + 2, out);
                 out.push('\n');
             }
         }
     }
 }
 
-fn array(values: &[Value], indent: usize, out: &mut String) {
+fn write_array(values: &[Value], indent: usize, out: &mut String) {
     for (at, value) in values.iter().enumerate() {
         if at > 0 || !out.ends_with("- ") {
             out.push_str(&" ".repeat(indent));
         }
         out.push_str("- ");
         match value {
-            Value::Object(map) if !map.is_empty() => object(map, indent + 2, out),
-            Value::Array(values) if !values.is_empty() => array(values, indent + 2, out),
+            Value::Object(map) if !map.is_empty() => write_object(map, indent + 2, out),
+            Value::Array(values) if !values.is_empty() => write_array(values, indent + 2, out),
             _ => {
-                scalar(value, indent + 2, out);
+                write_scalar(value, indent + 2, out);
                 out.push('\n');
             }
         }
@@ -63,7 +63,7 @@ fn array(values: &[Value], indent: usize, out: &mut String) {
 }
 
 /// Removes the zeros at the end of a fraction, which JSON keeps.
-fn shortest(number: String) -> String {
+fn trim_trailing_zeros(number: String) -> String {
     let is_fraction = number.contains('.') && !number.contains(['e', 'E']);
     match number.parse::<f64>() {
         Ok(value) if is_fraction => value.to_string(),
@@ -71,9 +71,9 @@ fn shortest(number: String) -> String {
     }
 }
 
-fn scalar(value: &Value, indent: usize, out: &mut String) {
+fn write_scalar(value: &Value, indent: usize, out: &mut String) {
     match value {
-        Value::String(text) if block(text) => {
+        Value::String(text) if fits_literal_block(text) => {
             out.push_str(if text.ends_with('\n') { "|" } else { "|-" });
             for line in text.strip_suffix('\n').unwrap_or(text).split('\n') {
                 out.push('\n');
@@ -83,39 +83,39 @@ fn scalar(value: &Value, indent: usize, out: &mut String) {
                 }
             }
         }
-        Value::String(text) => out.push_str(&string(text)),
-        Value::Number(number) => out.push_str(&shortest(number.to_string())),
+        Value::String(text) => out.push_str(&format_string(text)),
+        Value::Number(number) => out.push_str(&trim_trailing_zeros(number.to_string())),
         other => out.push_str(&other.to_string()),
     }
 }
 
 /// Returns whether a text of several lines can be written as a literal block.
-fn block(text: &str) -> bool {
+fn fits_literal_block(text: &str) -> bool {
     text.contains('\n')
         && !text.starts_with([' ', '\n', '\t'])
         && !text.ends_with("\n\n")
-        && text.chars().all(|c| c == '\n' || c == '\t' || printable(c))
+        && text.chars().all(|c| c == '\n' || c == '\t' || is_printable(c))
         && text.split('\n').all(|line| !line.ends_with(' '))
 }
 
-fn string(text: &str) -> String {
-    if plain(text) {
+fn format_string(text: &str) -> String {
+    if is_plain_scalar(text) {
         return text.to_string();
     }
     // Single quotes are used if the text needs quotes only because of its punctuation.
-    if !is_ambiguous(text) && text.chars().all(printable) {
+    if !is_ambiguous(text) && text.chars().all(is_printable) {
         return format!("'{}'", text.replace('\'', "''"));
     }
     // A JSON string is also a YAML string, except for characters that YAML does not allow without an escape.
     let mut out = String::new();
     for c in Value::from(text).to_string().chars() {
-        if printable(c) { out.push(c) } else { out.push_str(&format!("\\U{:08X}", u32::from(c))) }
+        if is_printable(c) { out.push(c) } else { out.push_str(&format!("\\U{:08X}", u32::from(c))) }
     }
     out
 }
 
 /// Returns whether a character may appear in a document without an escape (YAML 1.1, section 5.1).
-fn printable(c: char) -> bool {
+fn is_printable(c: char) -> bool {
     !c.is_control() && !matches!(c, '\u{feff}' | '\u{2028}' | '\u{2029}' | '\u{fffe}' | '\u{ffff}')
 }
 
@@ -129,7 +129,7 @@ fn is_ambiguous(text: &str) -> bool {
 }
 
 /// Returns whether a YAML 1.1 reader takes the text without quotes for exactly this string.
-fn plain(text: &str) -> bool {
+fn is_plain_scalar(text: &str) -> bool {
     !is_ambiguous(text)
         && text.trim() == text
         && !text.starts_with([
@@ -138,7 +138,7 @@ fn plain(text: &str) -> bool {
         && !text.contains(": ")
         && !text.contains(" #")
         && !text.ends_with(':')
-        && text.chars().all(printable)
+        && text.chars().all(is_printable)
 }
 
 /// Returns whether the text looks like a number of any kind, a date, a time or a sexagesimal number.
@@ -171,14 +171,14 @@ mod tests {
         let expected = "at: \"2026-11-24T22:56:12.04Z\"\nd: 0s\ne: \"\"\nm:\n  o: {}\n  x:\n  - 1\n  - a\n  - null\n\
                         \"n\": 1\nnul: null\nnum: \"12\"\np: |\n  a\n  b\nservers:\n- address: 127.0.0.1:18401\n  \
                         voter: true\nt: 'a: b'\nversion: 2.7.2\n\"y\": two\n";
-        assert_eq!(document(&value), expected);
+        assert_eq!(format_document(&value), expected);
     }
 
     proptest::proptest! {
         #[test]
         fn yaml_decodes_to_the_encoded_value(texts in proptest::collection::vec(".{0,12}|[-0-9.:eE_+ a-z\n#]{0,8}", 0..5)) {
             let value = json!({ "l": texts, "m": { "k": texts } });
-            let back: Value = serde_yaml_ng::from_str(&document(&value)).unwrap();
+            let back: Value = serde_yaml_ng::from_str(&format_document(&value)).unwrap();
             proptest::prop_assert_eq!(back, value);
         }
     }

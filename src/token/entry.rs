@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::Hash;
 use crate::cidr::Cidr;
-use crate::records::codec::{self, Added, Record, Unreadable};
+use crate::records::codec::{self, AddedFields, Record, UnreadableRecord};
 use crate::runtime::UnixTime;
 
 /// The stored record of a token.
@@ -67,7 +67,7 @@ pub struct Login {
 
 impl Record for Entry {
     const NAME: &'static str = "token";
-    const ADDED: &'static [Added] = &[Added { empty_bytes: 3, cluster_version: 2 }];
+    const ADDED: &'static [AddedFields] = &[AddedFields { empty_bytes: 3, cluster_version: 2 }];
 
     fn format(&self) -> u8 {
         let is_first = self.entity_id.is_empty() && self.login.is_none() && self.identity_policies.is_empty();
@@ -81,7 +81,7 @@ impl Entry {
 
     /// Returns the record after one more use. After its last use a token is invalid, except for the request that took
     /// this use. The record stays for the time `while_in_use`, because that request still reads it.
-    pub fn used(&self, now: UnixTime, while_in_use: Duration) -> Entry {
+    pub fn after_use(&self, now: UnixTime, while_in_use: Duration) -> Entry {
         match self.num_uses {
             0 | Entry::USED_UP => self.clone(),
             1 => {
@@ -98,7 +98,7 @@ impl Entry {
     }
 
     /// Returns the uses left as the API shows them: -1 while the last one is in progress.
-    pub fn shown_uses(&self) -> i64 {
+    pub fn remaining_uses(&self) -> i64 {
         if self.is_used_up() { -1 } else { i64::try_from(self.num_uses).unwrap_or(i64::MAX) }
     }
 
@@ -110,7 +110,7 @@ impl Entry {
     ///
     /// # Errors
     /// If a newer version wrote the record, or it is damaged.
-    pub fn decode(key: &[u8], bytes: &[u8]) -> Result<Entry, Unreadable> {
+    pub fn decode(key: &[u8], bytes: &[u8]) -> Result<Entry, UnreadableRecord> {
         codec::decode(key, bytes)
     }
 

@@ -1,10 +1,10 @@
 //! Decides which policies a new token may get.
 
-use super::role::{Role, any_glob};
+use super::role::{Role, matches_any_glob};
 use crate::policy::name;
 
 /// Requested policies of a new token, and the rights of the client.
-pub struct Asked<'a> {
+pub struct PolicyRequest<'a> {
     /// The requested policies, folded; `None` if the request has no list. An empty list, or one with only empty names,
     /// gives no policies: probably a variable of a script was not set, and then the new token must not inherit all
     /// policies of the client's token.
@@ -25,11 +25,11 @@ pub struct Asked<'a> {
 ///
 /// # Errors
 /// If the client may not give a requested policy.
-pub fn policies(asked: Asked<'_>, role: Option<&Role>) -> Result<Vec<String>, GrantError> {
+pub fn grant_policies(asked: PolicyRequest<'_>, role: Option<&Role>) -> Result<Vec<String>, GrantError> {
     let inherits = asked.policies.is_none();
     let no_default = asked.no_default_policy || role.is_some_and(|role| role.no_default_policy);
-    let naming = role.filter(|role| role.names_policies());
-    let forbidding = role.filter(|role| forbids(role));
+    let naming = role.filter(|role| role.has_allowed_policies());
+    let forbidding = role.filter(|role| has_disallowed_policies(role));
     // In this case the client needs the policy `default` itself to give it.
     let is_of_the_makers = !asked.sudo && naming.is_none() && forbidding.is_none();
     let adds_default = !no_default
@@ -44,15 +44,19 @@ pub fn policies(asked: Asked<'_>, role: Option<&Role>) -> Result<Vec<String>, Gr
     if adds_default && !is_root && (!inherits || naming.is_some() || forbidding.is_some()) {
         given.push(name::DEFAULT.into());
     }
-    let mut given = name::fold_all(&given);
-    name::assignable(&given)?;
+    let mut given = name::normalize_for_token(&given);
+    name::check_assignable(&given)?;
     if let Some(role) = naming {
         let mut allowed = role.allowed_policies.clone();
         allowed.extend(adds_default.then(|| name::DEFAULT.to_string()));
-        let allowed = name::fold_all(&allowed);
+        let allowed = name::normalize_for_token(&allowed);
         let globs = &role.allowed_policies_glob;
-        if !given.iter().all(|policy| allowed.contains(policy) || any_glob(globs, policy)) {
-            return Err(GrantError::NotAllowed { given: list(&given), allowed: list(&allowed), globs: list(globs) });
+        if !given.iter().all(|policy| allowed.contains(policy) || matches_any_glob(globs, policy)) {
+            return Err(GrantError::NotAllowed {
+                given: format_list(&given),
+                allowed: format_list(&allowed),
+                globs: format_list(globs),
+            });
         }
     } else if is_of_the_makers && !given.iter().all(|policy| asked.makers.contains(policy)) {
         return Err(GrantError::NotOfTheMaker);
@@ -70,12 +74,12 @@ pub fn policies(asked: Asked<'_>, role: Option<&Role>) -> Result<Vec<String>, Gr
     Ok(given)
 }
 
-fn forbids(role: &Role) -> bool {
+fn has_disallowed_policies(role: &Role) -> bool {
     !role.disallowed_policies.is_empty() || !role.disallowed_policies_glob.is_empty()
 }
 
 /// Formats a list of texts as the API's errors do.
-fn list(texts: &[String]) -> String {
+fn format_list(texts: &[String]) -> String {
     let quoted: Vec<String> = texts.iter().map(|text| format!("{text:?}")).collect();
     format!("[{}]", quoted.join(" "))
 }
@@ -114,7 +118,7 @@ mod tests {
     }
 
     /// Returns the requested policies. An empty text is a request without a list, a dash a request with an empty list.
-    fn asked(text: &str) -> Option<Vec<String>> {
+    fn requested_policies(text: &str) -> Option<Vec<String>> {
         (!text.is_empty()).then(|| names(text.trim_matches('-')))
     }
 
@@ -197,8 +201,13 @@ mod tests {
             ("-", "//web*/", "default"),
             ("-", "web2///!", ""),
         ] {
-            let asked_for = Asked { policies: asked(text), no_default_policy: false, makers: &maker, sudo: false };
-            let given = policies(asked_for, role(role_text).as_ref());
+            let asked_for = PolicyRequest {
+                policies: requested_policies(text),
+                no_default_policy: false,
+                makers: &maker,
+                sudo: false,
+            };
+            let given = grant_policies(asked_for, role(role_text).as_ref());
             let shown = given.map_or_else(|error| error.to_string(), |given| given.join(" "));
             assert_eq!(shown, expected, "{text:?} with {role_text:?}");
         }
@@ -219,8 +228,8 @@ mod tests {
             ("-", true, &root, true, ""),
             ("-", false, &bare, false, ""),
         ] {
-            let asked_for = Asked { policies: asked(text), no_default_policy, makers, sudo };
-            let shown = policies(asked_for, None).map_or_else(|error| error.to_string(), |given| given.join(" "));
+            let asked_for = PolicyRequest { policies: requested_policies(text), no_default_policy, makers, sudo };
+            let shown = grant_policies(asked_for, None).map_or_else(|error| error.to_string(), |given| given.join(" "));
             assert_eq!(shown, expected, "{text:?}");
         }
     }

@@ -34,16 +34,16 @@ impl Salt {
     }
 }
 
-pub fn service(entropy: &Entropy) -> String {
-    service_of_length(entropy, SERVICE_LENGTH)
+pub fn new_service_id(entropy: &Entropy) -> String {
+    new_service_id_of_length(entropy, SERVICE_LENGTH)
 }
 
 /// Returns an id of this length, with its prefix.
-pub fn service_of_length(entropy: &Entropy, length: usize) -> String {
+pub fn new_service_id_of_length(entropy: &Entropy, length: usize) -> String {
     format!("{SERVICE}{}", entropy.base62(length.saturating_sub(SERVICE.len())))
 }
 
-pub fn accessor(entropy: &Entropy) -> String {
+pub fn new_accessor(entropy: &Entropy) -> String {
     entropy.base62(ACCESSOR_CHARACTERS)
 }
 
@@ -55,7 +55,7 @@ mod tests {
     #[test]
     fn scanners_find_service_tokens() {
         let rule = regex::Regex::new(r#"\b(hvs\.[\w-]{90,120})(?:['"\s;]|$)"#).unwrap();
-        let id = service(&crate::runtime::Runtime::real().entropy);
+        let id = new_service_id(&crate::runtime::Runtime::real().entropy);
         assert!(rule.is_match(&format!("VAULT_TOKEN=\"{id}\"")), "{id}");
         assert_eq!(id.len(), SERVICE_LENGTH);
     }

@@ -42,7 +42,7 @@ pub fn encode(salt: &Salt, id: &str, claims: Claims<'_>) -> String {
 pub fn decode(salt: &Salt, text: &str) -> Option<String> {
     let (signed, signature) = text.rsplit_once('.')?;
     let (_, payload) = signed.split_once('.')?;
-    if !Secret::new(BASE64.decode(signature).ok()?).same(&sign(salt, signed)) {
+    if !Secret::new(BASE64.decode(signature).ok()?).constant_time_eq(&sign(salt, signed)) {
         return None;
     }
     let payload: Value = serde_json::from_slice(&BASE64.decode(payload).ok()?).ok()?;

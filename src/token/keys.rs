@@ -11,7 +11,7 @@ pub fn token(hash: &Hash) -> Bytes {
 }
 
 /// Reverses [`token`].
-pub fn token_of(key: &[u8]) -> Option<Hash> {
+pub fn parse_token(key: &[u8]) -> Option<Hash> {
     key.strip_prefix(&[Kind::Token as u8])?.try_into().ok()
 }
 
@@ -26,12 +26,12 @@ pub fn child(parent: &Hash, child: &Hash) -> Bytes {
 }
 
 /// Returns the prefix of a parent's children in that index.
-pub fn children(parent: &Hash) -> Bytes {
+pub fn children_prefix(parent: &Hash) -> Bytes {
     key(Kind::TokenChild, parent)
 }
 
 /// Returns the child's HMAC; reverses [`child`].
-pub fn child_of(key: &[u8]) -> Option<Hash> {
+pub fn parse_child(key: &[u8]) -> Option<Hash> {
     key.get(33..65)?.try_into().ok()
 }
 
@@ -41,47 +41,47 @@ pub fn expiry(at: UnixTime, hash: &Hash) -> Bytes {
 }
 
 /// Reverses [`expiry`].
-pub fn expiry_of(key: &[u8]) -> Option<(UnixTime, Hash)> {
+pub fn parse_expiry(key: &[u8]) -> Option<(UnixTime, Hash)> {
     let at = i64::from_be_bytes(key.get(1..9)?.try_into().ok()?);
     Some((UnixTime(at), key.get(9..41)?.try_into().ok()?))
 }
 
 /// Returns the smallest key after all tokens that have expired at `now`.
-pub fn expired_until(now: UnixTime) -> Bytes {
+pub fn expiry_upper_bound(now: UnixTime) -> Bytes {
     key(Kind::TokenExpiry, &now.0.max(0).saturating_add(1).to_be_bytes())
 }
 
 /// Returns the key that marks a revoked token whose children must be removed.
-pub fn revoking(hash: &Hash) -> Bytes {
+pub fn revocation_marker(hash: &Hash) -> Bytes {
     key(Kind::Pending, &[b"tree/".as_slice(), hash].concat())
 }
 
-/// Reverses [`revoking`].
-pub fn revoking_of(key: &[u8]) -> Option<Hash> {
+/// Reverses [`revocation_marker`].
+pub fn parse_revocation_marker(key: &[u8]) -> Option<Hash> {
     key.strip_prefix(&[Kind::Pending as u8])?.strip_prefix(b"tree/")?.try_into().ok()
 }
 
-/// Returns the prefix of the keys of [`revoking`].
-pub fn all_revoking() -> Bytes {
+/// Returns the prefix of the keys of [`revocation_marker`].
+pub fn revocation_prefix() -> Bytes {
     key(Kind::Pending, b"tree/")
 }
 
 /// Returns the key that marks a revoked token whose children must become orphans.
-pub fn orphaning(hash: &Hash) -> Bytes {
+pub fn orphaning_marker(hash: &Hash) -> Bytes {
     key(Kind::Pending, &[b"orphan/".as_slice(), hash].concat())
 }
 
-/// Reverses [`orphaning`].
-pub fn orphaning_of(key: &[u8]) -> Option<Hash> {
+/// Reverses [`orphaning_marker`].
+pub fn parse_orphaning_marker(key: &[u8]) -> Option<Hash> {
     key.strip_prefix(&[Kind::Pending as u8])?.strip_prefix(b"orphan/")?.try_into().ok()
 }
 
-/// Returns the prefix of the keys of [`orphaning`].
-pub fn all_orphaning() -> Bytes {
+/// Returns the prefix of the keys of [`orphaning_marker`].
+pub fn orphaning_prefix() -> Bytes {
     key(Kind::Pending, b"orphan/")
 }
 
 /// Returns the key that marks a running `tidy`. Its value is the last key checked.
-pub fn tidying() -> Bytes {
+pub fn tidy_marker() -> Bytes {
     key(Kind::Pending, b"tidy")
 }

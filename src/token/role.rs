@@ -6,7 +6,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::cidr::Cidr;
-use crate::records::codec::{self, Record, Unreadable};
+use crate::records::codec::{self, Record, UnreadableRecord};
 use crate::records::schema::{Kind, NAMESPACE_ROOT, key};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,7 +36,7 @@ pub struct Role {
     /// Aliases that a client may name for a token, with `*` for any text; `None` if never set.
     pub allowed_entity_aliases: Option<Vec<String>>,
     /// Fields that were last set by an older name. Answers then contain that name too.
-    pub older_names: OlderNames,
+    pub older_names: LegacyFieldNames,
 }
 
 impl Record for Role {
@@ -45,7 +45,7 @@ impl Record for Role {
 
 /// Fields that have an older name.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct OlderNames {
+pub struct LegacyFieldNames {
     pub period: bool,
     pub explicit_max_ttl: bool,
     pub bound_cidrs: bool,
@@ -108,7 +108,7 @@ impl Default for Role {
             no_default_policy: false,
             token_type: TokenType::default(),
             allowed_entity_aliases: None,
-            older_names: OlderNames::default(),
+            older_names: LegacyFieldNames::default(),
         }
     }
 }
@@ -119,7 +119,7 @@ impl Role {
     }
 
     /// Returns the prefix of all roles' keys.
-    pub fn all() -> Bytes {
+    pub fn key_prefix() -> Bytes {
         Role::key("")
     }
 
@@ -136,43 +136,44 @@ impl Role {
     ///
     /// # Errors
     /// If a newer version wrote the record, or it is damaged.
-    pub fn decode(key: &[u8], bytes: &[u8]) -> Result<Role, Unreadable> {
+    pub fn decode(key: &[u8], bytes: &[u8]) -> Result<Role, UnreadableRecord> {
         codec::decode(key, bytes)
     }
 
     /// Returns whether tokens get policies of the role, not of the client's token.
-    pub fn names_policies(&self) -> bool {
+    pub fn has_allowed_policies(&self) -> bool {
         !self.allowed_policies.is_empty() || !self.allowed_policies_glob.is_empty()
     }
 
     pub fn disallows(&self, policy: &str) -> bool {
-        self.disallowed_policies.iter().any(|name| name == policy) || any_glob(&self.disallowed_policies_glob, policy)
+        self.disallowed_policies.iter().any(|name| name == policy)
+            || matches_any_glob(&self.disallowed_policies_glob, policy)
     }
 
     pub fn allows_alias(&self, alias: &str) -> bool {
-        self.allowed_entity_aliases.as_deref().is_some_and(|globs| any_glob(globs, &alias.to_lowercase()))
+        self.allowed_entity_aliases.as_deref().is_some_and(|globs| matches_any_glob(globs, &alias.to_lowercase()))
     }
 }
 
 /// Returns whether the text is a valid name of a role: letters, digits and `_`. In the middle, `-` and
 /// `.` are allowed too.
-pub fn is_name(name: &str) -> bool {
+pub fn is_valid_name(name: &str) -> bool {
     let is_word = |c: char| c.is_ascii_alphanumeric() || c == '_';
     name.chars().all(|c| is_word(c) || c == '-' || c == '.') && name.starts_with(is_word) && name.ends_with(is_word)
 }
 
 /// Returns whether the text is a valid path suffix: like a name, with at least three characters.
 pub fn is_path_suffix(suffix: &str) -> bool {
-    suffix.len() >= 3 && is_name(suffix)
+    suffix.len() >= 3 && is_valid_name(suffix)
 }
 
 /// Returns whether one of the patterns matches; `*` stands for any text, also an empty one.
-pub(super) fn any_glob(patterns: &[String], text: &str) -> bool {
-    patterns.iter().any(|pattern| glob(pattern, text))
+pub(super) fn matches_any_glob(patterns: &[String], text: &str) -> bool {
+    patterns.iter().any(|pattern| matches_glob(pattern, text))
 }
 
 /// Returns whether the pattern matches; `*` stands for any text, also an empty one.
-pub fn glob(pattern: &str, text: &str) -> bool {
+pub fn matches_glob(pattern: &str, text: &str) -> bool {
     let Some((head, rest)) = pattern.split_once('*') else { return pattern == text };
     let Some(mut text) = text.strip_prefix(head) else { return false };
     let Some((middle, tail)) = rest.rsplit_once('*') else { return text.ends_with(rest) };
@@ -202,8 +203,8 @@ mod tests {
             ("a*b*b", "abb", "ab"),
             ("*", "", "\0never"),
         ] {
-            assert!(glob(pattern, fits), "{pattern} {fits}");
-            assert!(pattern == "*" || !glob(pattern, does_not), "{pattern} {does_not}");
+            assert!(matches_glob(pattern, fits), "{pattern} {fits}");
+            assert!(pattern == "*" || !matches_glob(pattern, does_not), "{pattern} {does_not}");
         }
     }
 
@@ -221,7 +222,7 @@ mod tests {
             ("a/b", false, false),
             ("é1", false, false),
         ] {
-            assert_eq!((is_name(name), is_path_suffix(name)), (is, suffix), "{name}");
+            assert_eq!((is_valid_name(name), is_path_suffix(name)), (is, suffix), "{name}");
         }
         assert_eq!(Role::name_of(&Role::key("web")).as_deref(), Some("web"));
     }
@@ -252,7 +253,7 @@ mod tests {
             period: Duration::from_secs(3600),
             num_uses: 2,
             allowed_entity_aliases: Some(vec!["x".into()]),
-            older_names: OlderNames { period: true, ..OlderNames::default() },
+            older_names: LegacyFieldNames { period: true, ..LegacyFieldNames::default() },
             ..Role::default()
         };
         codec::assert_stored_as(&role, "01010161000102622a00010106737566666978003c00901c0002000201010178010000");

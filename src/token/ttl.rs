@@ -5,12 +5,12 @@ use std::time::Duration;
 
 use super::Entry;
 use super::role::Role;
-use crate::duration::go_text;
+use crate::duration::format_like_go;
 use crate::runtime::UnixTime;
 
 /// Limits of the mount that creates the token, or of the system if the mount has none.
 #[derive(Clone, Copy, Debug)]
-pub struct Bounds {
+pub struct TtlBounds {
     /// Lifetime of a token for which the client requests none.
     pub default: Duration,
     /// Maximum lifetime.
@@ -19,7 +19,7 @@ pub struct Bounds {
 
 /// Lifetime that the client requests; zero for nothing.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Asked {
+pub struct TtlRequest {
     pub ttl: Duration,
     /// Lifetime after each renewal.
     pub period: Duration,
@@ -30,42 +30,43 @@ pub struct Asked {
 }
 
 /// Lifetime, zero for a token that never expires; and a warning if it is shorter than requested.
-pub type Given = (Duration, Option<String>);
+pub type GrantedTtl = (Duration, Option<String>);
 
-impl Bounds {
-    pub fn give(&self, asked: &Asked) -> Given {
+impl TtlBounds {
+    pub fn grant(&self, asked: &TtlRequest) -> GrantedTtl {
         let bound = match asked.explicit_max.is_zero() {
             true => self.max,
             false => self.max.min(asked.explicit_max),
         };
         match (asked.period.is_zero(), asked.ttl.is_zero()) {
-            (false, _) => cut("period", asked.period, bound),
-            (true, false) => cut("TTL", asked.ttl, bound),
+            (false, _) => cap_with_warning("period", asked.period, bound),
+            (true, false) => cap_with_warning("TTL", asked.ttl, bound),
             (true, true) if asked.root && asked.explicit_max.is_zero() => (Duration::ZERO, None),
             // The client requested this limit, so there is no warning.
             (true, true) if asked.root => (bound, None),
-            (true, true) => cut("TTL", self.default, bound),
+            (true, true) => cap_with_warning("TTL", self.default, bound),
         }
     }
 
     /// Returns the lifetime after a renewal at `now`: the period if the token has one, else `increment`, else the last
     /// lifetime. The limits of the token apply, and those that its role has now.
-    pub fn renew(&self, entry: &Entry, role: Option<&Role>, now: UnixTime, increment: Duration) -> Given {
-        let period = lesser(entry.period, role.map_or(Duration::ZERO, |role| role.period));
-        let explicit_max = lesser(entry.explicit_max_ttl, role.map_or(Duration::ZERO, |role| role.explicit_max_ttl));
+    pub fn renew(&self, entry: &Entry, role: Option<&Role>, now: UnixTime, increment: Duration) -> GrantedTtl {
+        let period = min_nonzero(entry.period, role.map_or(Duration::ZERO, |role| role.period));
+        let explicit_max =
+            min_nonzero(entry.explicit_max_ttl, role.map_or(Duration::ZERO, |role| role.explicit_max_ttl));
         let left_of = |life: Duration| entry.created.plus(life).since(now);
         let own = if explicit_max.is_zero() { Duration::MAX } else { left_of(explicit_max) };
         match (period.is_zero(), increment.is_zero()) {
             // The mount limits each period, but not the sum of all periods.
-            (false, _) => cut("period", period, own.min(self.max)),
-            (true, false) => cut("TTL", increment, own.min(left_of(self.max))),
-            (true, true) => cut("TTL", entry.last_ttl(), own.min(left_of(self.max))),
+            (false, _) => cap_with_warning("period", period, own.min(self.max)),
+            (true, false) => cap_with_warning("TTL", increment, own.min(left_of(self.max))),
+            (true, true) => cap_with_warning("TTL", entry.last_ttl(), own.min(left_of(self.max))),
         }
     }
 }
 
 /// Returns the smaller of two limits; zero means no limit.
-pub fn lesser(one: Duration, other: Duration) -> Duration {
+pub fn min_nonzero(one: Duration, other: Duration) -> Duration {
     match (one.is_zero(), other.is_zero()) {
         (true, _) => other,
         (_, true) => one,
@@ -74,14 +75,14 @@ pub fn lesser(one: Duration, other: Duration) -> Duration {
 }
 
 /// Limits `asked` to `bound`, with a warning that names the value `what`.
-pub fn cut(what: &str, asked: Duration, bound: Duration) -> Given {
+pub fn cap_with_warning(what: &str, asked: Duration, bound: Duration) -> GrantedTtl {
     if asked <= bound {
         return (asked, None);
     }
     // When a renewal arrives, the remaining time of a limit is always slightly shorter than the whole limit.
-    let (shown, limit) = (rounded(asked), rounded(bound));
+    let (shown, limit) = (round_to_seconds(asked), round_to_seconds(bound));
     let warning = (shown > limit).then(|| {
-        let (asked, bound) = (short(asked), short(limit));
+        let (asked, bound) = (format_short(asked), format_short(limit));
         format!(
             "{what} of \"{asked}\" exceeded the effective max_ttl of \"{bound}\"; {what} value is capped accordingly"
         )
@@ -90,13 +91,13 @@ pub fn cut(what: &str, asked: Duration, bound: Duration) -> Given {
 }
 
 /// Rounds to the nearest second.
-pub fn rounded(duration: Duration) -> Duration {
+pub fn round_to_seconds(duration: Duration) -> Duration {
     Duration::from_secs(duration.saturating_add(Duration::from_millis(500)).as_secs())
 }
 
 /// Formats a duration for warnings: `20m` instead of `20m0s`.
-fn short(duration: Duration) -> String {
-    let text = go_text(duration);
+fn format_short(duration: Duration) -> String {
+    let text = format_like_go(duration);
     let text = text.strip_suffix("m0s").map_or(text.clone(), |rest| format!("{rest}m"));
     text.strip_suffix("h0m").map_or(text.clone(), |rest| format!("{rest}h"))
 }
@@ -106,8 +107,9 @@ mod tests {
     use super::*;
 
     const H: Duration = Duration::from_secs(3600);
-    const BOUNDS: Bounds = Bounds { default: Duration::from_secs(768 * 3600), max: Duration::from_secs(768 * 3600) };
-    const TUNED: Bounds = Bounds { default: H, max: Duration::from_secs(2 * 3600) };
+    const BOUNDS: TtlBounds =
+        TtlBounds { default: Duration::from_secs(768 * 3600), max: Duration::from_secs(768 * 3600) };
+    const TUNED: TtlBounds = TtlBounds { default: H, max: Duration::from_secs(2 * 3600) };
 
     fn parse(text: &str) -> Duration {
         crate::duration::parse(text).unwrap_or_default()
@@ -116,7 +118,7 @@ mod tests {
     #[test]
     fn warnings_show_short_durations() {
         for (seconds, shown) in [(1200, "20m"), (2_764_800, "768h"), (61, "1m1s"), (30, "30s"), (0, "0s")] {
-            assert_eq!(short(Duration::from_secs(seconds)), shown);
+            assert_eq!(format_short(Duration::from_secs(seconds)), shown);
         }
     }
 
@@ -146,8 +148,8 @@ mod tests {
             (TUNED, "", "", "3h", false, "1h", None),
             (TUNED, "", "3h", "", false, "2h", Some(capped("period", "3h", "2h"))),
         ] {
-            let asked = Asked { ttl: parse(ttl), period: parse(period), explicit_max: parse(explicit), root };
-            assert_eq!(bounds.give(&asked), (parse(given), warning), "{ttl:?} {period:?} {explicit:?} {root}");
+            let asked = TtlRequest { ttl: parse(ttl), period: parse(period), explicit_max: parse(explicit), root };
+            assert_eq!(bounds.grant(&asked), (parse(given), warning), "{ttl:?} {period:?} {explicit:?} {root}");
         }
     }
 

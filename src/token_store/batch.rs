@@ -24,22 +24,22 @@ pub fn is_batch(id: &str) -> bool {
 }
 
 /// Returns the token: seed, nonce, ciphertext and tag in base64.
-pub fn seal(salt: &Salt, entropy: &Entropy, entry: &Entry) -> String {
+pub fn encrypt(salt: &Salt, entropy: &Entropy, entry: &Entry) -> String {
     let seed: [u8; SEED_BYTES] = entropy.bytes();
     let mut record = entry.encode();
     let padding = RECORD_BYTES.saturating_sub(record.len());
     record.resize(record.len() + padding, 0);
     // The first release ignores bytes behind a record, so it can read these tokens too.
     record.push(u8::try_from(padding).expect("a record's padding is short"));
-    let sealed = key(salt, &seed).encrypt(entropy, CONTEXT, &record);
+    let sealed = derive_key(salt, &seed).encrypt(entropy, CONTEXT, &record);
     format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode([seed.as_slice(), &sealed].concat()))
 }
 
 /// Returns the record; `None` if another cluster created the token.
-pub fn open(salt: &Salt, id: &str) -> Option<Entry> {
+pub fn decrypt(salt: &Salt, id: &str) -> Option<Entry> {
     let bytes = URL_SAFE_NO_PAD.decode(id.strip_prefix(PREFIX)?).ok()?;
     let (seed, sealed) = bytes.split_at_checked(SEED_BYTES)?;
-    let record = key(salt, seed).decrypt(CONTEXT, sealed)?;
+    let record = derive_key(salt, seed).decrypt(CONTEXT, sealed)?;
     // Tokens of the first release have no padding.
     Entry::decode(b"", &record).ok().or_else(|| {
         let (padding, record) = record.split_last()?;
@@ -48,7 +48,7 @@ pub fn open(salt: &Salt, id: &str) -> Option<Entry> {
     })
 }
 
-fn key(salt: &Salt, seed: &[u8]) -> Key {
+fn derive_key(salt: &Salt, seed: &[u8]) -> Key {
     let mut key = zeroize::Zeroizing::new([0; 32]);
     hkdf::Hkdf::<sha2::Sha256>::new(Some(seed), &salt.0)
         .expand(CONTEXT, key.as_mut_slice())
@@ -66,16 +66,16 @@ mod tests {
         let entropy = Runtime::real().entropy;
         let salt = Salt([7; 32]);
         let entry = Entry { display_name: "token".into(), policies: vec!["a".into()], ..Entry::default() };
-        let id = seal(&salt, &entropy, &entry);
+        let id = encrypt(&salt, &entropy, &entry);
         assert!(is_batch(&id));
-        assert_eq!(open(&salt, &id), Some(entry));
-        assert_eq!(open(&Salt([8; 32]), &id), None);
+        assert_eq!(decrypt(&salt, &id), Some(entry));
+        assert_eq!(decrypt(&Salt([8; 32]), &id), None);
         for damaged in [&id[..id.len() - 2], "hvb.", "hvb.AAAA", "hvb.!", "hvs.abc", ""] {
-            assert_eq!(open(&salt, damaged), None, "{damaged}");
+            assert_eq!(decrypt(&salt, damaged), None, "{damaged}");
         }
         let mut flipped = id.into_bytes();
         flipped[20] = if flipped[20] == b'A' { b'B' } else { b'A' };
-        assert_eq!(open(&salt, std::str::from_utf8(&flipped).expect("ASCII")), None);
+        assert_eq!(decrypt(&salt, std::str::from_utf8(&flipped).expect("ASCII")), None);
     }
 
     /// Tokens of the first release stay valid until they expire.
@@ -83,9 +83,9 @@ mod tests {
     fn a_token_without_padding_opens() {
         let entropy = Runtime::real().entropy;
         let (salt, entry) = (Salt([7; 32]), Entry { policies: vec!["a".into()], ..Entry::default() });
-        let sealed = key(&salt, &[3; SEED_BYTES]).encrypt(&entropy, CONTEXT, &entry.encode());
+        let sealed = derive_key(&salt, &[3; SEED_BYTES]).encrypt(&entropy, CONTEXT, &entry.encode());
         let id = format!("{PREFIX}{}", URL_SAFE_NO_PAD.encode([&[3; SEED_BYTES], sealed.as_slice()].concat()));
-        assert_eq!(open(&salt, &id), Some(entry));
+        assert_eq!(decrypt(&salt, &id), Some(entry));
     }
 
     /// The rule of gitleaks, which other scanners copy.
@@ -96,9 +96,9 @@ mod tests {
         let policies = |names: &[&str]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
         for policies in [policies(&[]), policies(&["default", "team-payments-read", "team-payments-write"])] {
             let entry = Entry { policies, ..Entry::default() };
-            let id = seal(&Salt([7; 32]), &entropy, &entry);
+            let id = encrypt(&Salt([7; 32]), &entropy, &entry);
             assert!(rule.is_match(&id), "{id}");
-            assert_eq!(open(&Salt([7; 32]), &id), Some(entry));
+            assert_eq!(decrypt(&Salt([7; 32]), &id), Some(entry));
         }
     }
 }

@@ -24,14 +24,14 @@ pub fn create(txn: &mut BarrierTxn, salt: &Salt, hash: &Hash, entry: &Entry) {
 /// # Errors
 /// If the store or the barrier fails.
 pub async fn get(txn: &mut BarrierTxn, hash: &Hash) -> Result<Option<Entry>, BarrierError> {
-    Ok(record(txn, hash).await?.filter(|entry| !entry.orphaning))
+    Ok(get_including_revoked(txn, hash).await?.filter(|entry| !entry.orphaning))
 }
 
 /// Does the same as [`get`], but also returns the record of a revoked token.
 ///
 /// # Errors
 /// If the store or the barrier fails.
-pub async fn record(txn: &mut BarrierTxn, hash: &Hash) -> Result<Option<Entry>, BarrierError> {
+pub async fn get_including_revoked(txn: &mut BarrierTxn, hash: &Hash) -> Result<Option<Entry>, BarrierError> {
     let key = keys::token(hash);
     match txn.get(&key).await? {
         None => Ok(None),
@@ -43,7 +43,7 @@ pub async fn record(txn: &mut BarrierTxn, hash: &Hash) -> Result<Option<Entry>, 
 ///
 /// # Errors
 /// If the store or the barrier fails.
-pub async fn by_accessor(
+pub async fn find_by_accessor(
     txn: &mut BarrierTxn,
     salt: &Salt,
     accessor: &str,
@@ -70,12 +70,12 @@ pub fn update(txn: &mut BarrierTxn, hash: &Hash, old: &Entry, new: &Entry) {
 /// parents are. Background work then removes their records and the token's cubbyhole.
 pub fn revoke(txn: &mut BarrierTxn, salt: &Salt, hash: &Hash, entry: &Entry) {
     remove_record(txn, salt, hash, entry);
-    txn.put(keys::revoking(hash), b"");
+    txn.put(keys::revocation_marker(hash), b"");
 }
 
 /// Does the same as [`revoke`], for background work. With `is_bare` (the token has no children and no cubbyhole), no
 /// work is left for this token, so that removing a tree needs only one commit per page.
-pub fn revoke_whole(txn: &mut BarrierTxn, salt: &Salt, hash: &Hash, entry: &Entry, is_bare: bool) {
+pub fn revoke_in_background(txn: &mut BarrierTxn, salt: &Salt, hash: &Hash, entry: &Entry, is_bare: bool) {
     match is_bare {
         true => remove_record(txn, salt, hash, entry),
         false => revoke(txn, salt, hash, entry),
@@ -88,7 +88,7 @@ pub fn revoke_before_orphaning(txn: &mut BarrierTxn, salt: &Salt, hash: &Hash, e
     remove_record(txn, salt, hash, entry);
     let left = Entry { orphaning: true, parent: None, expires: None, ..entry.clone() };
     txn.put_record(keys::token(hash), &left);
-    txn.put(keys::orphaning(hash), b"");
+    txn.put(keys::orphaning_marker(hash), b"");
 }
 
 /// Removes the parent of the tokens in `children`, which are keys of [`keys::child`].
@@ -98,7 +98,7 @@ pub fn revoke_before_orphaning(txn: &mut BarrierTxn, salt: &Salt, hash: &Hash, e
 pub async fn make_orphans(txn: &mut BarrierTxn, children: &[bytes::Bytes]) -> Result<(), BarrierError> {
     for key in children {
         txn.delete(key.clone());
-        let Some(hash) = keys::child_of(key) else { continue };
+        let Some(hash) = keys::parse_child(key) else { continue };
         if let Some(old) = get(txn, &hash).await? {
             update(txn, &hash, &old, &Entry { parent: None, ..old.clone() });
         }
@@ -122,10 +122,14 @@ pub fn remove_record(txn: &mut BarrierTxn, salt: &Salt, hash: &Hash, entry: &Ent
 ///
 /// # Errors
 /// If the store fails.
-pub async fn expired(txn: &mut BarrierTxn, now: UnixTime, limit: u32) -> Result<Vec<(UnixTime, Hash)>, BarrierError> {
+pub async fn list_expired(
+    txn: &mut BarrierTxn,
+    now: UnixTime,
+    limit: u32,
+) -> Result<Vec<(UnixTime, Hash)>, BarrierError> {
     let from = schema::key(schema::Kind::TokenExpiry, b"");
-    let found = txn.scan_keys(&from, &keys::expired_until(now), limit).await?;
-    Ok(found.iter().filter_map(|key| keys::expiry_of(key)).collect())
+    let found = txn.scan_keys(&from, &keys::expiry_upper_bound(now), limit).await?;
+    Ok(found.iter().filter_map(|key| keys::parse_expiry(key)).collect())
 }
 
 #[cfg(test)]
@@ -141,7 +145,7 @@ mod tests {
         Entry { accessor: accessor.into(), parent, expires, ..Entry::default() }
     }
 
-    async fn family() -> Store {
+    async fn store_with_token_tree() -> Store {
         let mut store = Store::new().await;
         let mut txn = store.begin();
         create(&mut txn, &SALT, &PARENT, &entry("p", None, None));
@@ -152,36 +156,36 @@ mod tests {
 
     #[tokio::test]
     async fn a_token_is_found_by_accessor_and_expiry_and_leaves_nothing() {
-        let mut store = family().await;
+        let mut store = store_with_token_tree().await;
         let mut txn = store.begin();
-        let (hash, old) = by_accessor(&mut txn, &SALT, "c").await.unwrap().unwrap();
+        let (hash, old) = find_by_accessor(&mut txn, &SALT, "c").await.unwrap().unwrap();
         assert_eq!((hash, old.parent), (CHILD, Some(PARENT)));
-        assert_eq!(expired(&mut txn, UnixTime(49), 9).await.unwrap(), []);
-        assert_eq!(expired(&mut txn, UnixTime(50), 9).await.unwrap(), [(UnixTime(50), CHILD)]);
+        assert_eq!(list_expired(&mut txn, UnixTime(49), 9).await.unwrap(), []);
+        assert_eq!(list_expired(&mut txn, UnixTime(50), 9).await.unwrap(), [(UnixTime(50), CHILD)]);
 
         let renewed = Entry { expires: Some(UnixTime(90)), ..old.clone() };
         update(&mut txn, &CHILD, &old, &renewed);
         store.commit(txn).await;
         let mut txn = store.begin();
-        assert_eq!(expired(&mut txn, UnixTime(89), 9).await.unwrap(), []);
-        assert_eq!(expired(&mut txn, UnixTime(90), 9).await.unwrap(), [(UnixTime(90), CHILD)]);
+        assert_eq!(list_expired(&mut txn, UnixTime(89), 9).await.unwrap(), []);
+        assert_eq!(list_expired(&mut txn, UnixTime(90), 9).await.unwrap(), [(UnixTime(90), CHILD)]);
 
-        revoke_whole(&mut txn, &SALT, &CHILD, &renewed, true);
+        revoke_in_background(&mut txn, &SALT, &CHILD, &renewed, true);
         store.commit(txn).await;
         assert_eq!(store.keys().await, [keys::token(&PARENT), keys::accessor(&SALT.hash("p"))]);
     }
 
     #[tokio::test]
     async fn children_of_a_revoked_token_can_become_orphans() {
-        let mut store = family().await;
+        let mut store = store_with_token_tree().await;
         let mut txn = store.begin();
         let parent = get(&mut txn, &PARENT).await.unwrap().unwrap();
         revoke_before_orphaning(&mut txn, &SALT, &PARENT, &parent);
         store.commit(txn).await;
         let mut txn = store.begin();
         assert_eq!(get(&mut txn, &PARENT).await.unwrap(), None);
-        assert!(record(&mut txn, &PARENT).await.unwrap().is_some_and(|left| left.orphaning));
-        assert!(by_accessor(&mut txn, &SALT, "p").await.unwrap().is_none());
+        assert!(get_including_revoked(&mut txn, &PARENT).await.unwrap().is_some_and(|left| left.orphaning));
+        assert!(find_by_accessor(&mut txn, &SALT, "p").await.unwrap().is_none());
 
         make_orphans(&mut txn, &[keys::child(&PARENT, &CHILD)]).await.unwrap();
         store.commit(txn).await;

@@ -4,7 +4,7 @@ use std::process::Command;
 
 use crate::support::ports::Ports;
 use crate::support::programs::lacks;
-use crate::support::{Node, root, until};
+use crate::support::{Node, root, poll_until};
 
 /// Signs in, writes a secret, follows a change of the leader, seals and unseals. axe-core checks the accessibility of
 /// each page.
@@ -37,7 +37,7 @@ fn run(script: &str) {
     let mut dev = Node::new("dev", folder.path().join("dev"), ports.next(), ports.next());
     let address = format!("-dev-listen-address=127.0.0.1:{}", dev.api);
     dev.spawn(&["-dev-three-node", "-dev-root-token-id=root", &address]);
-    until("it is ready", 30, || dev.log().contains("Root Token").then_some(()));
+    poll_until("it is ready", 30, || dev.log().contains("Root Token").then_some(()));
     let log = dev.log();
     let share = log.lines().find_map(|line| line.strip_prefix("Unseal Key: ")).expect("a share");
     person.env("UNSEAL_KEY", share);

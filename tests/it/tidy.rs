@@ -158,7 +158,7 @@ fn every_planted_bug_has_a_scenario_or_a_test() {
     let names = |begin: &str| -> Vec<String> {
         all.split(begin).skip(1).filter_map(|rest| Some(rest.split_once('"')?.0.to_string())).collect()
     };
-    let (planted, by_test) = (names("mutant(\""), names("plant_here(\""));
+    let (planted, by_test) = (names("mutant(\""), names("activate_in_thread(\""));
     let sought = |name: &String| by_scenario.contains(&name.as_str()) || by_test.contains(name);
     let lost: Vec<&String> = planted.iter().filter(|name| !sought(name)).collect();
     assert!(planted.len() > 20 && lost.is_empty(), "no scenario and no test plants {lost:?}");

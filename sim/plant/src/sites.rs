@@ -56,9 +56,9 @@ const SAID_ONLY: &[&str] = &[
     "metrics",
     "panic_at",
     "die_at",
-    "point::",
+    "failpoint::",
     "mark(\"",
-    "delay(Wait::",
+    "delay(DelayPoint::",
     "misses_cache",
     "syncs.",
 ];
@@ -94,7 +94,7 @@ impl Finder<'_> {
         let digest = Sha256::digest(format!("{words} {count}"));
         *count += 1;
         let name: String = digest.iter().take(4).map(|byte| format!("{byte:02x}")).collect();
-        let changed = changed.replace(BUG, &format!("crate::runtime::point::mutant(\"{name}\")"));
+        let changed = changed.replace(BUG, &format!("crate::runtime::failpoint::mutant(\"{name}\")"));
         let line = self.text[..range.start].matches('\n').count() + 1;
         self.found.push(Site { name, file: self.file.into(), line, function, what, original, range, changed });
     }

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeSet;
 
-use holdfast::archive::pairs::Pairs;
-use holdfast::archive::{Part, Reader};
+use holdfast::archive::pairs::PairReader;
+use holdfast::archive::{ArchivePart, Reader};
 use holdfast::lease;
 use holdfast::records::key_text;
 use holdfast::records::schema::{Kind, REMOVALS};
@@ -16,9 +16,9 @@ use holdfast::token;
 /// # Errors
 /// If the snapshot cannot be read.
 pub fn find(snapshot: &[u8]) -> Result<Vec<String>, String> {
-    let (mut reader, mut pairs, mut keys) = (Reader::default(), Pairs::default(), BTreeSet::new());
+    let (mut reader, mut pairs, mut keys) = (Reader::default(), PairReader::default(), BTreeSet::new());
     for part in reader.push(snapshot).map_err(|error| error.to_string())? {
-        if let Part::State(bytes) = part {
+        if let ArchivePart::State(bytes) = part {
             pairs.push(&bytes);
         }
     }
@@ -43,16 +43,16 @@ fn owner(key: &[u8]) -> Option<Vec<u8>> {
         };
     }
     if is(Kind::TokenChild) {
-        return token::keys::child_of(key).map(|child| token::keys::token(&child).to_vec());
+        return token::keys::parse_child(key).map(|child| token::keys::token(&child).to_vec());
     }
     if is(Kind::TokenExpiry) {
-        return token::keys::expiry_of(key).map(|(_, hash)| token::keys::token(&hash).to_vec());
+        return token::keys::parse_expiry(key).map(|(_, hash)| token::keys::token(&hash).to_vec());
     }
     if is(Kind::LeaseDue) || is(Kind::LeaseRetry) {
-        return lease::keys::parse_timed(key).map(|(_, _, id)| lease::keys::record(id).to_vec());
+        return lease::keys::parse_schedule_key(key).map(|(_, _, id)| lease::keys::record_key(id).to_vec());
     }
     if is(Kind::LeaseOfToken) {
-        return lease::keys::parse_of_token(key).map(|(_, id)| lease::keys::record(id).to_vec());
+        return lease::keys::parse_token_index_key(key).map(|(_, id)| lease::keys::record_key(id).to_vec());
     }
     if is(Kind::PolicyExpiry) {
         return Some([&[Kind::Policy as u8], key.get(9..)?].concat());
@@ -71,7 +71,7 @@ fn other_owner(key: &[u8]) -> Option<Vec<u8>> {
         return Some(token::keys::token(key.get(1..33)?.try_into().ok()?).to_vec());
     }
     if is(Kind::LeaseDue) || is(Kind::LeaseRetry) {
-        return lease::keys::parse_timed(key).map(|(mount, ..)| [&[Kind::Mount as u8][..], &mount].concat());
+        return lease::keys::parse_schedule_key(key).map(|(mount, ..)| [&[Kind::Mount as u8][..], &mount].concat());
     }
     None
 }
@@ -99,11 +99,11 @@ mod tests {
         let mut state = Vec::new();
         for key in [vec![Kind::Mount as u8; 17], data(Kind::Mount as u8), data(9)] {
             let mut text = Vec::new();
-            key_text::put(&mut text, &key);
-            pairs::put(&mut state, &text, b"");
+            key_text::append_text(&mut text, &key);
+            pairs::append_record(&mut state, &text, b"");
         }
         let mut writer = Writer::begin(&Meta { size: state.len() as u64, ..Meta::default() }, UnixTime(0));
-        writer.state(&state);
+        writer.write_state(&state);
         let mut archive = writer.take().to_vec();
         let sums = writer.end_state();
         archive.extend_from_slice(&writer.finish(&sums, b""));
@@ -120,10 +120,10 @@ mod tests {
         assert_eq!(owner(&data(&format!("{}/a", hex::encode(hash)))), Some(token.clone()));
         assert_eq!(owner(&token::keys::child(&[1; 32], &hash)), Some(token.clone()));
         assert_eq!(owner(&token), None);
-        let lease = lease::keys::record("db/creds/1").to_vec();
-        assert_eq!(owner(&lease::keys::of_token(&hash, &mount, "db/creds/1")), Some(lease));
-        assert_eq!(other_owner(&lease::keys::of_token(&hash, &mount, "db/creds/1")), Some(token.clone()));
+        let lease = lease::keys::record_key("db/creds/1").to_vec();
+        assert_eq!(owner(&lease::keys::token_index_key(&hash, &mount, "db/creds/1")), Some(lease));
+        assert_eq!(other_owner(&lease::keys::token_index_key(&hash, &mount, "db/creds/1")), Some(token.clone()));
         assert_eq!(other_owner(&token::keys::child(&hash, &[1; 32])), Some(token.clone()));
-        assert!(is_unfinished_work(&token::keys::revoking(&hash)) && !is_unfinished_work(&token));
+        assert!(is_unfinished_work(&token::keys::revocation_marker(&hash)) && !is_unfinished_work(&token));
     }
 }

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use holdfast::runtime::delay::{Wait, delay};
-use holdfast::runtime::disk::{DiskSource, Entry, File, FileSource, Open};
+use holdfast::runtime::delay::{DelayPoint, delay};
+use holdfast::runtime::disk::{DirEntry, DiskSource, File, FileOptions, FileSource};
 use holdfast::runtime::{Disk, Trace};
 
 use crate::draw::Draw;
@@ -145,7 +145,7 @@ enum Call {
 impl Layer {
     /// Runs `call` with the latency and the faults of this moment.
     async fn run<T>(&self, call: Call, what: &str, run: impl Future<Output = io::Result<T>>) -> io::Result<T> {
-        delay(Wait::Disk).await;
+        delay(DelayPoint::Disk).await;
         self.gate.pass().await;
         let faults = self.faults.now();
         let latency = if call == Call::Sync { &faults.sync_latency } else { &faults.latency };
@@ -167,7 +167,7 @@ impl Layer {
                 Err(io::Error::from_raw_os_error(errno))
             }
         };
-        delay(Wait::Disk).await;
+        delay(DelayPoint::Disk).await;
         self.gate.pass().await;
         result
     }
@@ -188,7 +188,7 @@ const EIO: i32 = 5;
 const ENOSPC: i32 = 28;
 
 impl DiskSource for FaultDisk {
-    fn open(&self, path: PathBuf, open: Open) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>> {
+    fn open(&self, path: PathBuf, open: FileOptions) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>> {
         let (inner, layer) = self.at(&path);
         Box::pin(async move {
             let call = if open.create { Call::Write } else { Call::Read };
@@ -224,7 +224,7 @@ impl DiskSource for FaultDisk {
         Box::pin(async move { layer.run(Call::Write, "create_dir_all", inner.create_dir_all(&path)).await })
     }
 
-    fn list(&self, path: PathBuf) -> BoxFuture<'static, io::Result<Vec<Entry>>> {
+    fn list(&self, path: PathBuf) -> BoxFuture<'static, io::Result<Vec<DirEntry>>> {
         let (inner, layer) = self.at(&path);
         Box::pin(async move { layer.run(Call::Read, "list", inner.list(&path)).await })
     }
@@ -321,7 +321,7 @@ mod tests {
         run(async {
             let faults = DiskFaults::default();
             let disk = layered(&faults);
-            let file = disk.open(Path::new("/log"), Open::WRITE).await.unwrap();
+            let file = disk.open(Path::new("/log"), FileOptions::WRITE).await.unwrap();
             faults.change(|faults| faults.fail_sync = true);
             assert_eq!(file.sync().await.unwrap_err().raw_os_error(), Some(EIO));
             faults.change(|faults| faults.full = true);
@@ -337,7 +337,7 @@ mod tests {
     fn a_stuck_sync_returns_only_after_healing() {
         run(async {
             let faults = DiskFaults::default();
-            let file = layered(&faults).open(Path::new("/log"), Open::WRITE).await.unwrap();
+            let file = layered(&faults).open(Path::new("/log"), FileOptions::WRITE).await.unwrap();
             faults.stick_syncs();
             let hour = Duration::from_secs(3600);
             assert!(tokio::time::timeout(hour, file.sync()).await.is_err());

@@ -4,4 +4,4 @@
 pub mod fault;
 
 pub use fault::{DiskFaults, FaultDisk};
-pub use holdfast::runtime::mem_disk::{Image, MemDisk};
+pub use holdfast::runtime::mem_disk::{DiskImage, MemDisk};

@@ -27,9 +27,9 @@ impl Driver {
         match &step.action {
             Action::Wait(span) => tokio::time::sleep(self.draw.duration(span)).await,
             Action::LoseAnswers(span) => {
-                holdfast::runtime::failpoint::lose_answers(true);
+                holdfast::runtime::failpoint::set_reply_loss(true);
                 tokio::time::sleep(self.draw.duration(span)).await;
-                holdfast::runtime::failpoint::lose_answers(false);
+                holdfast::runtime::failpoint::set_reply_loss(false);
             }
             Action::Repeat { times, steps } => {
                 let times = times.start + self.draw.below(times.end - times.start);

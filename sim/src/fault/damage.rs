@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::disk::Image;
+use crate::disk::DiskImage;
 use crate::draw::Draw;
 use crate::world::installation::{AUDIT, DATA};
 use crate::world::node::Node;
@@ -11,7 +11,7 @@ use crate::world::node::Node;
 /// A copy of all data of a node: its simulated disk and its directory on the real file system.
 pub struct Copy {
     pub node: usize,
-    disk: Image,
+    disk: DiskImage,
     real: tempfile::TempDir,
 }
 
@@ -57,7 +57,7 @@ pub fn rot(node: &Node, part: &str, draw: &Draw) -> io::Result<String> {
     let paths = node.disk.paths().into_iter().filter(|path| path.to_string_lossy().contains(part));
     let files = paths.map(|path| (path.clone(), node.disk.bytes(&path).unwrap_or_default())).collect();
     let (path, offset, mask) = rotten_byte(files, part, draw)?;
-    node.disk.rot(&path, offset, mask)?;
+    node.disk.flip_bits(&path, offset, mask)?;
     Ok(format!("{}:{offset} mask={mask:08b}", path.display()))
 }
 

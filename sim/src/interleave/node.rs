@@ -8,12 +8,12 @@ use holdfast::barrier::Barrier;
 use holdfast::core::{Core, Settings};
 use holdfast::node::Node;
 use holdfast::node::admit::{JoinReply, serve_cluster_port};
-use holdfast::node::seal::driver::follow_seal;
+use holdfast::node::seal::driver::run_seal_driver;
 use holdfast::raft::node::Options;
 use holdfast::raft::settings::Timing;
 use holdfast::raft::start::Setup;
 use holdfast::raft::state::EngineKind;
-use holdfast::raft::transport::{Kind, TransportConfig};
+use holdfast::raft::transport::{MessageKind, TransportConfig};
 use holdfast::raft::{Raft, join, log};
 use holdfast::runtime::Runtime;
 use holdfast::telemetry::Metrics;
@@ -53,7 +53,7 @@ pub async fn start(spec: Spec, runtime: Runtime) -> Result<Core, String> {
         background_flush: false,
         transport: TransportConfig {
             suspect_after: timing.heartbeat * 4,
-            dead_after: timing.without_leader() * 2,
+            dead_after: timing.max_leaderless_time() * 2,
             ..TransportConfig::default()
         },
     };
@@ -80,10 +80,10 @@ pub async fn start(spec: Spec, runtime: Runtime) -> Result<Core, String> {
     };
     let metrics = Metrics::new(runtime.clock.clone());
     let core = Core::new(runtime, settings, raft, Barrier::new(), metrics);
-    core.node.load_known().await.map_err(|error| error.to_string())?;
+    core.node.load_cluster_state().await.map_err(|error| error.to_string())?;
     serve_cluster_port(&core.node);
     tokio::spawn(core.node.clone().follow_role());
-    tokio::spawn(follow_seal(core.node.clone()));
+    tokio::spawn(run_seal_driver(core.node.clone()));
     tokio::spawn(follow_others(core.node.clone(), spec.others));
     Ok(core)
 }
@@ -92,24 +92,25 @@ pub async fn start(spec: Spec, runtime: Runtime) -> Result<Core, String> {
 async fn follow_others(node: Node, others: Vec<String>) {
     loop {
         for address in &others {
-            match node.belongs() {
-                true if node.knows_no_leader() => drop(node.introduce(address).await),
+            match node.is_in_cluster() {
+                true if node.knows_no_leader() => drop(node.discover_member(address).await),
                 true => {}
                 false => join_at(&node, address).await,
             }
         }
-        let _ = tokio::time::timeout(Duration::from_millis(500), node.shares_came()).await;
+        let _ = tokio::time::timeout(Duration::from_millis(500), node.wait_for_join_input()).await;
     }
 }
 
 async fn join_at(node: &Node, address: &str) {
     if node.wants_challenge()
-        && let Some(JoinReply::Challenge(challenge)) = ask(node, address, Kind::JoinChallenge, Bytes::new()).await
+        && let Some(JoinReply::Challenge(challenge)) =
+            ask(node, address, MessageKind::JoinChallenge, Bytes::new()).await
     {
-        node.take_challenge(*challenge, address);
+        node.store_challenge(*challenge, address);
     }
     let Some(Ok(answer)) = node.join_answer() else { return };
-    let granted = match ask(node, address, Kind::JoinAnswer, join::encode(&answer)).await {
+    let granted = match ask(node, address, MessageKind::JoinAnswer, join::encode(&answer)).await {
         Some(JoinReply::Granted(granted)) => node.accept_grant(&granted).await.is_ok(),
         _ => false,
     };
@@ -119,7 +120,7 @@ async fn join_at(node: &Node, address: &str) {
 }
 
 /// Sends a message to `address`, and a second time to the address that the reply names.
-async fn ask(node: &Node, address: &str, kind: Kind, message: Bytes) -> Option<JoinReply> {
+async fn ask(node: &Node, address: &str, kind: MessageKind, message: Bytes) -> Option<JoinReply> {
     let mut address = address.to_string();
     for _ in 0..2 {
         let bytes = node.join_call(&address, kind, message.clone(), Duration::from_secs(3)).await.ok()?;

@@ -101,7 +101,7 @@ impl World {
             checkpoint_log_bytes: 1 << (13 + sizes.below(6)),
         };
         let raft_seed = self.draw(&format!("raft {} {start}", node.name)).bits();
-        match raft_rt::scope(raft_seed, node::start(spec, self.runtime(node, start))).await {
+        match raft_rt::with_seed(raft_seed, node::start(spec, self.runtime(node, start))).await {
             Ok(core) => *node.core.lock().unwrap_or_else(PoisonError::into_inner) = Some(core),
             Err(error) => trace.event(&node.name, "node", format_args!("exit {error}")),
         }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use holdfast::raft::settings::Timing;
-use holdfast::runtime::delay::{DelaySource, Wait};
+use holdfast::runtime::delay::{DelayPoint, DelaySource};
 
 use super::gate::Gate;
 use super::holds::Holds;
@@ -41,7 +41,7 @@ struct Inner {
 #[derive(Default)]
 struct State {
     may_stall: bool,
-    habits: BTreeMap<Wait, Habit>,
+    habits: BTreeMap<DelayPoint, Habit>,
     /// The time for which each delay so far has held the cluster up. For a stall it includes an election.
     past: Vec<Range<Duration>>,
     /// The times in which any stall has held the cluster up, in order and without overlaps.
@@ -102,7 +102,7 @@ impl Delays {
             Level::Delays | Level::Stalls => [0, 4, 32][draw.index(3)],
             Level::Races => 8,
         };
-        let stall = timing.without_leader()..3 * timing.without_leader();
+        let stall = timing.max_leaderless_time()..3 * timing.max_leaderless_time();
         let (state, holds) = Default::default();
         Delays(Arc::new(Inner { seed, level, stall, gates, trace, draw, misses, state, holds }))
     }
@@ -159,7 +159,7 @@ impl Delays {
     }
 
     /// Draws the time of one wait.
-    fn draw(&self, wait: Wait) -> Option<Duration> {
+    fn draw(&self, wait: DelayPoint) -> Option<Duration> {
         let Inner { draw, trace, stall, .. } = &*self.0;
         let State { may_stall, habits, .. } = &mut *self.state();
         let habit = habits.entry(wait).or_insert_with(|| self.habit(wait));
@@ -180,16 +180,16 @@ impl Delays {
         })
     }
 
-    fn habit(&self, wait: Wait) -> Habit {
+    fn habit(&self, wait: DelayPoint) -> Habit {
         let Inner { seed, level, .. } = *self.0;
         let draw = Draw::new(seed, &format!("habit {wait:?}"));
         // A request passes the frequent waits many times, and the cluster must still keep up with its clients.
         let often = match wait {
-            Wait::View => 1,
-            Wait::Lock | Wait::Outside => 2,
-            Wait::Proposal | Wait::ReadIndex | Wait::Audit => 4,
-            Wait::Read | Wait::Apply | Wait::Pool => 16,
-            Wait::Disk => 64,
+            DelayPoint::View => 1,
+            DelayPoint::Lock | DelayPoint::Outside => 2,
+            DelayPoint::Proposal | DelayPoint::ReadIndex | DelayPoint::Audit => 4,
+            DelayPoint::Read | DelayPoint::Apply | DelayPoint::Pool => 16,
+            DelayPoint::Disk => 64,
         };
         let (is_delayed, stalls) = match level {
             Level::None => (false, false),
@@ -210,7 +210,7 @@ impl Delays {
 }
 
 impl DelaySource for Delays {
-    fn delay(&self, wait: Wait) -> Option<BoxFuture<'static, ()>> {
+    fn delay(&self, wait: DelayPoint) -> Option<BoxFuture<'static, ()>> {
         if self.0.level == Level::None {
             return None;
         }
@@ -264,7 +264,7 @@ mod tests {
     fn longest(delays: &Delays) -> Duration {
         let wait = |ms| {
             delays.0.trace.set_now(Duration::from_millis(ms));
-            [Wait::Read, Wait::Lock, Wait::Disk].map(|wait| delays.draw(wait))
+            [DelayPoint::Read, DelayPoint::Lock, DelayPoint::Disk].map(|wait| delays.draw(wait))
         };
         (0..6000).flat_map(|tick| wait(10 * tick)).flatten().max().unwrap_or_default()
     }
@@ -283,7 +283,7 @@ mod tests {
 
     #[test]
     fn only_a_stall_outlasts_an_election() {
-        let election = Timing::new(1).without_leader();
+        let election = Timing::new(1).max_leaderless_time();
         let stalling = |seed, level| {
             let delays = delays(seed, level);
             delays.begin_stalls();

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use holdfast::runtime::delay::{Wait, delay};
+use holdfast::runtime::delay::{DelayPoint, delay};
 use holdfast::runtime::offload::{Job, OffloadSource, Pool};
 
 use super::gate::Gate;
@@ -25,10 +25,10 @@ impl OffloadSource for SimOffload {
     fn run(&self, pool: Pool, job: Job) -> BoxFuture<'static, ()> {
         let (draw, gate) = (self.draw.clone(), self.gate.clone());
         Box::pin(async move {
-            delay(Wait::Pool).await;
+            delay(DelayPoint::Pool).await;
             gate.pass().await;
             job();
-            delay(Wait::Pool).await;
+            delay(DelayPoint::Pool).await;
             match cost(&draw, pool) {
                 Some(cost) => tokio::time::sleep(cost).await,
                 // A real thread never answers in the same poll. The number of other tasks that run before its answer is

@@ -8,10 +8,12 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use holdfast::backend::endpoint::{Endpoint, Serve};
 use holdfast::backend::token_params::TokenParams;
-use holdfast::backend::{Alias, Backend, Call, Done, Effect, Intent, Login, NewLease, Outside, Write};
-use holdfast::catalog::Brought;
+use holdfast::backend::{
+    Alias, Backend, Call, Effect, ExternalContext, ExternalIntent, ExternalResult, Login, NewLease, RecordWrite,
+};
+use holdfast::catalog::ExtraBackend;
 use holdfast::logical::endpoint::{read, update};
-use holdfast::logical::route::{Field, Kind};
+use holdfast::logical::route::{Field, FieldKind};
 use holdfast::logical::{Error, Result};
 use holdfast::outbound::{Http, HttpOptions, Request};
 use holdfast::runtime::{Runtime, UnixTime};
@@ -25,9 +27,9 @@ use super::accounts::{Accounts, Fate};
 pub const ADDRESS: [u8; 4] = [10, 0, 0, 204];
 
 /// The backends, for the server's catalog.
-pub static BACKENDS: &[Brought] = &[
-    Brought { kind: "sample", is_auth: false, backend: &Engine },
-    Brought { kind: "sample-login", is_auth: true, backend: &Method },
+pub static BACKENDS: &[ExtraBackend] = &[
+    ExtraBackend { kind: "sample", is_auth: false, backend: &Engine },
+    ExtraBackend { kind: "sample-login", is_auth: true, backend: &Method },
 ];
 
 /// Serves until the simulation ends. Fails if the port is in use.
@@ -104,7 +106,7 @@ static ENGINE_ENDPOINTS: &[Endpoint] = &[Endpoint {
 
 fn make_account(call: Call<'_>) -> BoxFuture<'_, Result<Effect>> {
     let names = json!({ "name": format!("s-{}", call.entropy.base62(12)), "password": call.entropy.base62(12) });
-    Box::pin(std::future::ready(Ok(Effect::Act(Intent(names)))))
+    Box::pin(std::future::ready(Ok(Effect::Act(ExternalIntent(names)))))
 }
 
 impl Backend for Engine {
@@ -116,25 +118,25 @@ impl Backend for Engine {
         ENGINE_ENDPOINTS
     }
 
-    fn act<'a>(&'a self, intent: &'a Value, outside: Outside<'a>) -> BoxFuture<'a, Result<Done>> {
+    fn act<'a>(&'a self, intent: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<ExternalResult>> {
         Box::pin(async move {
             ask(outside.runtime, "make", intent).await?;
             let data = json!({ "username": intent["name"], "password": intent["password"] }).as_object().cloned();
             let secret = json!({ "name": intent["name"] });
             let lease = NewLease { secret, ttl: Duration::ZERO, max_ttl: Duration::ZERO, renewable: true };
-            Ok(Done { data, lease: Some(lease), ..Done::default() })
+            Ok(ExternalResult { data, lease: Some(lease), ..ExternalResult::default() })
         })
     }
 
-    fn undo<'a>(&'a self, intent: &'a Value, outside: Outside<'a>) -> BoxFuture<'a, Result<Vec<Write>>> {
+    fn undo<'a>(&'a self, intent: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Vec<RecordWrite>>> {
         Box::pin(async move { ask(outside.runtime, "remove", intent).await.map(|_| Vec::new()) })
     }
 
-    fn renew<'a>(&'a self, secret: &'a Value, _: UnixTime, outside: Outside<'a>) -> BoxFuture<'a, Result<()>> {
+    fn renew<'a>(&'a self, secret: &'a Value, _: UnixTime, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move { ask(outside.runtime, "renew", secret).await.map(drop) })
     }
 
-    fn revoke<'a>(&'a self, secret: &'a Value, outside: Outside<'a>) -> BoxFuture<'a, Result<()>> {
+    fn revoke<'a>(&'a self, secret: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<()>> {
         Box::pin(async move { ask(outside.runtime, "remove", secret).await.map(drop) })
     }
 }
@@ -146,8 +148,8 @@ static METHOD_ENDPOINTS: &[Endpoint] = &[Endpoint {
     path: "login",
     about: "Logs in with an account of the service.",
     fields: &[
-        Field::new("name", Kind::Text, "Name of the account."),
-        Field::new("password", Kind::Text, "Its password."),
+        Field::new("name", FieldKind::Text, "Name of the account."),
+        Field::new("password", FieldKind::Text, "Its password."),
     ],
     verbs: &[update("Returns a token.", Serve { run: log_in, exists: None }).open()],
 }];
@@ -180,7 +182,7 @@ impl Backend for Method {
         METHOD_ENDPOINTS
     }
 
-    fn ask<'a>(&'a self, question: &'a Value, outside: Outside<'a>) -> BoxFuture<'a, Result<Value>> {
+    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
         Box::pin(async move { Ok(Value::Bool(ask(outside.runtime, "login", question).await? < 300)) })
     }
 }

@@ -185,7 +185,7 @@ impl World {
         let inner = Inner { nodes, names, trace, tls, kms, accounts, delays, orders, faults, wire, images, settings };
         let hands = Simulated(Arc::new(inner));
         let mut world = World { sim, hosts: Vec::new(), hands: hands.clone() };
-        holdfast::catalog::bring(service::BACKENDS);
+        holdfast::catalog::register_backends(service::BACKENDS);
         for node in hands.nodes() {
             let (hands, own) = (hands.clone(), Arc::clone(node));
             let software = move || process(hands.clone(), Arc::clone(&own));
@@ -602,7 +602,7 @@ async fn process(hands: Simulated, node: Arc<Node>) {
         knows: if hands.0.settings.old_release && !node.is_upgraded() { hands.0.settings.old_version } else { KNOWN },
     };
     let raft_seed = Draw::new(seed, &format!("raft {} {start}", node.name)).bits();
-    let said = match raft_rt::scope(raft_seed, host::run(spec, runtime)).await {
+    let said = match raft_rt::with_seed(raft_seed, host::run(spec, runtime)).await {
         Ok(()) => "stopped".to_string(),
         Err(error) => error,
     };

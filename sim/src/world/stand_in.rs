@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast::runtime::disk::Open;
+use holdfast::runtime::disk::FileOptions;
 use holdfast::runtime::failpoint::mutant;
 use holdfast::runtime::{File, Runtime, TaskLock};
 use http_body_util::{BodyExt, Full};
@@ -118,7 +118,7 @@ impl Server {
 impl Log {
     async fn open(runtime: &Runtime) -> io::Result<Log> {
         runtime.disk.create_dir_all(Path::new("/data")).await?;
-        let file = runtime.disk.open(Path::new("/data/log"), Open::WRITE).await?;
+        let file = runtime.disk.open(Path::new("/data/log"), FileOptions::WRITE).await?;
         runtime.disk.sync_dir(Path::new("/data")).await?;
         runtime.disk.sync_dir(Path::new("/")).await?;
         let bytes = file.read_at(0, file.size().await? as usize).await?;

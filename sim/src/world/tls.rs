@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use holdfast::http::{SelfSigned, self_signed};
+use holdfast::http::{SelfSignedCerts, self_signed};
 use holdfast::runtime::{Clock, Entropy};
 use rustls::client::Resumption;
 use rustls::pki_types::CertificateDer;
@@ -15,7 +15,7 @@ use crate::draw::stream_seed;
 /// Certificates of the cluster, and the configuration of its clients.
 pub struct Tls {
     /// Certificate of the nodes.
-    pub signed: SelfSigned,
+    pub signed: SelfSignedCerts,
     /// Configuration with which clients verify the certificate.
     pub client: Arc<ClientConfig>,
 }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
-use super::Shared;
+use super::AgentContext;
 use crate::barrier::cipher::Key;
 use crate::config::agent::Encryption;
 use crate::runtime::Entropy;
@@ -23,7 +23,7 @@ use crate::secret::Secret;
 pub(super) type PublicKey = [u8; 32];
 
 #[derive(Serialize, Deserialize)]
-struct Public {
+struct PublicKeyFile {
     curve25519_public_key: String,
 }
 
@@ -38,16 +38,16 @@ struct Envelope {
 ///
 /// # Errors
 /// The error names the file.
-pub(super) async fn reader(shared: &Shared, options: &Encryption) -> Result<PublicKey, String> {
+pub(super) async fn read_public_key(shared: &AgentContext, options: &Encryption) -> Result<PublicKey, String> {
     let path = options.dh_path.display();
     let text = shared.runtime.disk.read(&options.dh_path).await.map_err(|error| format!("{path}: {error}"))?;
-    let key = serde_json::from_slice::<Public>(&text).ok();
+    let key = serde_json::from_slice::<PublicKeyFile>(&text).ok();
     let key = key.and_then(|key| STANDARD.decode(key.curve25519_public_key).ok()).and_then(|key| key.try_into().ok());
     key.ok_or_else(|| format!("{path} is not {{\"curve25519_public_key\": BASE64}} with a key of 32 bytes"))
 }
 
 /// Returns `text` as the encrypted content of a sink's file.
-pub(super) fn encrypted(
+pub(super) fn encrypt_token(
     text: &Secret,
     reader: &PublicKey,
     derive: bool,
@@ -99,7 +99,7 @@ mod tests {
     ];
 
     /// Decrypts an envelope like a reader.
-    fn read(envelope: &[u8], derive: bool) -> Vec<u8> {
+    fn decrypt(envelope: &[u8], derive: bool) -> Vec<u8> {
         let envelope: Envelope = serde_json::from_slice(envelope).unwrap();
         let bytes = |text: &str| STANDARD.decode(text).unwrap();
         let private = PrivateKey::from_private_key(&X25519, &bytes(PRIVATE)).unwrap();
@@ -121,9 +121,9 @@ mod tests {
         let private = PrivateKey::from_private_key(&X25519, &STANDARD.decode(PRIVATE).unwrap()).unwrap();
         let reader: PublicKey = private.compute_public_key().unwrap().as_ref().try_into().unwrap();
         for (derive, written) in BY_THE_PEER {
-            assert_eq!(read(written.as_bytes(), derive), b"root");
-            let ours = encrypted(&"s.token".into(), &reader, derive, b"more", &Runtime::real().entropy).unwrap();
-            assert_eq!(read(ours.danger_expose(), derive), b"s.token");
+            assert_eq!(decrypt(written.as_bytes(), derive), b"root");
+            let ours = encrypt_token(&"s.token".into(), &reader, derive, b"more", &Runtime::real().entropy).unwrap();
+            assert_eq!(decrypt(ours.danger_expose(), derive), b"s.token");
         }
     }
 }

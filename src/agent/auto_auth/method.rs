@@ -4,7 +4,7 @@ use std::path::Path;
 
 use serde_json::{Map, Value, json};
 
-use super::{Shared, is_final, told};
+use super::{AgentContext, format_error, is_final};
 use crate::client::login::aws::{self, AwsLogin};
 use crate::client::secret::ApiAuth;
 use crate::client::{ApiRequest, ApiSecret, Client, ClientError};
@@ -12,7 +12,7 @@ use crate::config::agent::{Method, MethodKind};
 use crate::secret::Secret;
 
 /// The result of a login.
-pub(super) enum Granted {
+pub(super) enum LoginResult {
     Token(ApiAuth),
     /// The wrapping information that a sink writes, because the token is wrapped.
     Wrapped(Secret),
@@ -30,10 +30,10 @@ pub(super) struct Credentials {
 impl Credentials {
     /// # Errors
     /// The error names the file, or contains the server's message.
-    pub(super) async fn log_in(&mut self, shared: &Shared, method: &Method) -> Result<Granted, String> {
+    pub(super) async fn log_in(&mut self, shared: &AgentContext, method: &Method) -> Result<LoginResult, String> {
         let client = shared.client.with(|config| {
             config.max_retries = 0;
-            config.wrap_ttl = method.wrap_ttl.map(crate::duration::go_text);
+            config.wrap_ttl = method.wrap_ttl.map(crate::duration::format_like_go);
             if let MethodKind::Cert { ca_cert, client, .. } = &method.kind {
                 if ca_cert.is_some() {
                     config.tls.ca_cert_bytes = None;
@@ -46,30 +46,30 @@ impl Credentials {
             }
         });
         let body = match &method.kind {
-            MethodKind::TokenFile { path } => return existing(shared, &client, path).await,
+            MethodKind::TokenFile { path } => return load_token_file(shared, &client, path).await,
             MethodKind::AppRole { role_id_file, secret_id_file, remove_secret_id_file, secret_id_wrapping_path } => {
                 self.read_role_id(shared, role_id_file).await?;
                 if let Some(file) = secret_id_file {
                     let wrapped = secret_id_wrapping_path.as_deref();
                     self.read_secret_id(shared, file, *remove_secret_id_file, wrapped).await?;
                 }
-                let mut body = json!({ "role_id": text(self.role_id.as_ref()) });
+                let mut body = json!({ "role_id": text_or_empty(self.role_id.as_ref()) });
                 if self.secret_id.is_some() {
-                    body["secret_id"] = text(self.secret_id.as_ref()).into();
+                    body["secret_id"] = text_or_empty(self.secret_id.as_ref()).into();
                 }
                 body
             }
             MethodKind::Kubernetes { role, token_path } => {
-                let token = read(shared, token_path).await?;
+                let token = read_trimmed(shared, token_path).await?;
                 json!({ "role": role, "jwt": token.danger_expose_text() })
             }
             MethodKind::Jwt { path, role, remove, remove_follows_links } => {
-                self.read_proof(shared, path, remove.then_some(*remove_follows_links)).await?;
-                json!({ "role": role, "jwt": text(self.proof.as_ref()) })
+                self.read_jwt_or_password(shared, path, remove.then_some(*remove_follows_links)).await?;
+                json!({ "role": role, "jwt": text_or_empty(self.proof.as_ref()) })
             }
             MethodKind::Ldap { password_file, remove, remove_follows_links, .. } => {
-                self.read_proof(shared, password_file, remove.then_some(*remove_follows_links)).await?;
-                json!({ "password": text(self.proof.as_ref()) })
+                self.read_jwt_or_password(shared, password_file, remove.then_some(*remove_follows_links)).await?;
+                json!({ "password": text_or_empty(self.proof.as_ref()) })
             }
             MethodKind::Cert { name, .. } => match name {
                 Some(name) => json!({ "name": name }),
@@ -90,13 +90,18 @@ impl Credentials {
             _ => format!("{}/login", method.mount_path),
         };
         let request = ApiRequest::put(path, body).anonymous();
-        let answer = client.send(request).await.map_err(|error| told(&error))?;
-        granted(answer.secret().unwrap_or_default())
+        let answer = client.send(request).await.map_err(|error| format_error(&error))?;
+        to_login_result(answer.secret().unwrap_or_default())
     }
 
     /// Reads the signed token or the password. If `remove` is set, removes the file, and also follows a link if it is true.
-    async fn read_proof(&mut self, shared: &Shared, file: &Path, remove: Option<bool>) -> Result<(), String> {
-        match read(shared, file).await {
+    async fn read_jwt_or_password(
+        &mut self,
+        shared: &AgentContext,
+        file: &Path,
+        remove: Option<bool>,
+    ) -> Result<(), String> {
+        match read_trimmed(shared, file).await {
             Ok(proof) => self.proof = Some(proof),
             // The file may have been removed after the last login.
             Err(error) if self.proof.is_none() => return Err(error),
@@ -108,8 +113,8 @@ impl Credentials {
         Ok(())
     }
 
-    async fn read_role_id(&mut self, shared: &Shared, file: &Path) -> Result<(), String> {
-        match read(shared, file).await {
+    async fn read_role_id(&mut self, shared: &AgentContext, file: &Path) -> Result<(), String> {
+        match read_trimmed(shared, file).await {
             Ok(id) => self.role_id = Some(id),
             Err(error) if self.role_id.is_none() => return Err(error),
             Err(_) => {}
@@ -122,53 +127,57 @@ impl Credentials {
     /// from an attacker.
     async fn read_secret_id(
         &mut self,
-        shared: &Shared,
+        shared: &AgentContext,
         file: &Path,
         remove: bool,
         wrapped: Option<&str>,
     ) -> Result<(), String> {
-        let id = match read(shared, file).await {
+        let id = match read_trimmed(shared, file).await {
             Ok(id) => id,
             Err(error) if self.secret_id.is_none() => return Err(error),
             Err(_) => return Ok(()),
         };
         let id = match wrapped {
-            Some(path) => unwrapped(shared, &id, path).await,
+            Some(path) => unwrap_secret_id(shared, &id, path).await,
             None => Ok(id),
         };
         // A wrapping token can be used only once, so it is removed even if it was the wrong one. It stays if the
         // server did not answer, because it is then still unused.
-        if remove && !matches!(id, Err(Refusal::Open(_))) {
+        if remove && !matches!(id, Err(UnwrapError::Retryable(_))) {
             remove_file(shared, file, false).await;
         }
         let told = |refusal| match refusal {
-            Refusal::Open(error) | Refusal::Final(error) => format!("{}: {error}", file.display()),
+            UnwrapError::Retryable(error) | UnwrapError::Final(error) => format!("{}: {error}", file.display()),
         };
         self.secret_id = Some(id.map_err(told)?);
         Ok(())
     }
 }
 
-fn text(secret: Option<&Secret>) -> &str {
+fn text_or_empty(secret: Option<&Secret>) -> &str {
     secret.map_or("", Secret::danger_expose_text)
 }
 
 /// The reason why there is no secret id.
-enum Refusal {
+enum UnwrapError {
     /// The wrapping token may still be valid.
-    Open(String),
+    Retryable(String),
     /// The wrapping token is no longer valid.
     Final(String),
 }
 
-impl From<ClientError> for Refusal {
-    fn from(error: ClientError) -> Refusal {
-        if is_final(&error) { Refusal::Final(told(&error)) } else { Refusal::Open(told(&error)) }
+impl From<ClientError> for UnwrapError {
+    fn from(error: ClientError) -> UnwrapError {
+        if is_final(&error) {
+            UnwrapError::Final(format_error(&error))
+        } else {
+            UnwrapError::Retryable(format_error(&error))
+        }
     }
 }
 
 /// Unwraps the secret id in a wrapping token.
-async fn unwrapped(shared: &Shared, token: &Secret, path: &str) -> Result<Secret, Refusal> {
+async fn unwrap_secret_id(shared: &AgentContext, token: &Secret, path: &str) -> Result<Secret, UnwrapError> {
     let client = shared.client.with(|config| {
         config.token = token.clone();
         config.wrap_ttl = None;
@@ -180,27 +189,28 @@ async fn unwrapped(shared: &Shared, token: &Secret, path: &str) -> Result<Secret
     if made_by.trim_matches('/') != path.trim_matches('/') {
         let text =
             format!("the wrapping token was made by {made_by:?}, not by {path:?}: somebody may have replaced it");
-        return Err(Refusal::Final(text));
+        return Err(UnwrapError::Final(text));
     }
-    let answer = client.send(ApiRequest::put("sys/wrapping/unwrap", json!({})).once()).await?;
+    let answer = client.send(ApiRequest::put("sys/wrapping/unwrap", json!({})).without_retries()).await?;
     let secret = answer.secret().unwrap_or_default();
     let id = secret.get("secret_id").and_then(Value::as_str);
-    id.map(Secret::from).ok_or_else(|| Refusal::Final("there is no secret_id behind the wrapping token".to_string()))
+    id.map(Secret::from)
+        .ok_or_else(|| UnwrapError::Final("there is no secret_id behind the wrapping token".to_string()))
 }
 
 /// Returns an existing token from a file, in the same form as the result of a login.
-async fn existing(shared: &Shared, client: &Client, path: &Path) -> Result<Granted, String> {
-    let token = read(shared, path).await?;
+async fn load_token_file(shared: &AgentContext, client: &Client, path: &Path) -> Result<LoginResult, String> {
+    let token = read_trimmed(shared, path).await?;
     let client = client.with(|config| config.token = token.clone());
     let answer = client.send(ApiRequest::get("auth/token/lookup-self")).await;
-    let secret = answer.map_err(|error| format!("the token of {}: {}", path.display(), told(&error)))?.secret();
+    let secret = answer.map_err(|error| format!("the token of {}: {}", path.display(), format_error(&error)))?.secret();
     let data: Map<String, Value> = secret.and_then(|secret| secret.data).unwrap_or_default();
     let ttl = data.get("ttl").and_then(Value::as_i64).unwrap_or(0);
     // The TTL is also zero for a token that never expires.
     if ttl <= 0 && data.get("expire_time").is_some_and(|end| !end.is_null()) {
         return Err(format!("the token of {} has expired", path.display()));
     }
-    Ok(Granted::Token(ApiAuth {
+    Ok(LoginResult::Token(ApiAuth {
         client_token: token.danger_expose_text().to_string(),
         accessor: data.get("accessor").and_then(Value::as_str).unwrap_or_default().to_string(),
         lease_duration: ttl,
@@ -209,13 +219,13 @@ async fn existing(shared: &Shared, client: &Client, path: &Path) -> Result<Grant
     }))
 }
 
-fn granted(secret: ApiSecret) -> Result<Granted, String> {
+fn to_login_result(secret: ApiSecret) -> Result<LoginResult, String> {
     if let Some(wrap) = secret.wrap_info {
         let text = serde_json::to_vec(&wrap).map_err(|error| error.to_string())?;
-        return Ok(Granted::Wrapped(Secret::new(text)));
+        return Ok(LoginResult::Wrapped(Secret::new(text)));
     }
     match secret.auth {
-        Some(auth) if !auth.client_token.is_empty() => Ok(Granted::Token(auth)),
+        Some(auth) if !auth.client_token.is_empty() => Ok(LoginResult::Token(auth)),
         Some(auth) if auth.mfa_requirement.is_some() => {
             Err("the login asks for a second factor, which an agent does not have".to_string())
         }
@@ -224,7 +234,7 @@ fn granted(secret: ApiSecret) -> Result<Granted, String> {
 }
 
 /// Returns the text of a file without the white space around it.
-async fn read(shared: &Shared, path: &Path) -> Result<Secret, String> {
+async fn read_trimmed(shared: &AgentContext, path: &Path) -> Result<Secret, String> {
     let bytes = shared.runtime.disk.read(path).await.map_err(|error| format!("{}: {error}", path.display()))?;
     let text = crate::text::decode(&bytes).map_err(|error| format!("{}: {error}", path.display()))?;
     match text.trim() {
@@ -234,7 +244,7 @@ async fn read(shared: &Shared, path: &Path) -> Result<Secret, String> {
 }
 
 /// Removes a file so that nobody else can read its secret. If that fails, logs an error, and the login continues.
-async fn remove_file(shared: &Shared, path: &Path, follow_link: bool) {
+async fn remove_file(shared: &AgentContext, path: &Path, follow_link: bool) {
     let disk = &shared.runtime.disk;
     let target = match follow_link {
         true => disk.real_path(path).await.unwrap_or_else(|_| path.to_path_buf()),

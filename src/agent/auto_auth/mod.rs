@@ -13,8 +13,8 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use self::method::Credentials;
-use self::sink::Written;
-use super::{Login, Part, Shared};
+use self::sink::SinkContent;
+use super::{AgentContext, Login, TaskResult};
 use crate::client::secret::ApiAuth;
 use crate::client::{ApiRequest, Client, ClientError};
 use crate::config::agent::{AgentConfig, AutoAuth, Method, MethodKind};
@@ -22,16 +22,16 @@ use crate::runtime::Entropy;
 use crate::secret::Secret;
 
 /// Channels through which the parts of the agent get each new token.
-pub(super) struct Outlets {
+pub(super) struct TokenChannels {
     /// For the proxy and the templates.
     pub tokens: watch::Sender<Option<Login>>,
     /// For the token sinks.
-    pub sinks: watch::Sender<Option<Written>>,
+    pub sinks: watch::Sender<Option<SinkContent>>,
 }
 
 /// The reason why the agent stops keeping a token alive.
 #[derive(Debug, PartialEq, Eq)]
-enum End {
+enum RenewalEnd {
     /// The agent is stopping.
     Stopped,
     /// The token will soon reach the end of its life.
@@ -46,11 +46,11 @@ enum End {
 /// # Errors
 /// If a login fails and `exit_on_err` is set.
 pub(super) async fn run(
-    shared: Shared,
+    shared: AgentContext,
     config: Arc<AgentConfig>,
-    outlets: Arc<Outlets>,
+    outlets: Arc<TokenChannels>,
     mut former: Option<Secret>,
-) -> Part {
+) -> TaskResult {
     let Some(AutoAuth { method, .. }) = &config.auto_auth else { return Ok(()) };
     let mut credentials = Credentials::default();
     // Number of consecutive failed logins, and of consecutive tokens that the server refused soon after the login.
@@ -59,10 +59,10 @@ pub(super) async fn run(
     loop {
         let answer = tokio::select! {
             biased;
-            _ = shared.stop.asked() => return Ok(()),
+            _ = shared.stop.wait() => return Ok(()),
             answer = async {
-                match resume(&shared, method, &mut former).await? {
-                    Some(auth) => Ok(method::Granted::Token(auth)),
+                match resume_saved_token(&shared, method, &mut former).await? {
+                    Some(auth) => Ok(method::LoginResult::Token(auth)),
                     None => credentials.log_in(&shared, method).await,
                 }
             } => answer,
@@ -80,23 +80,26 @@ pub(super) async fn run(
                 if failed == RESUMES {
                     former = None;
                 }
-                if paused(&shared, pause).await { continue } else { return Ok(()) }
+                if sleep_unless_stopped(&shared, pause).await { continue } else { return Ok(()) }
             }
         };
         let auth = match granted {
-            method::Granted::Token(auth) => auth,
-            method::Granted::Wrapped(text) => {
+            method::LoginResult::Token(auth) => auth,
+            method::LoginResult::Wrapped(text) => {
                 tracing::info!(method = method.kind.name(), "the agent has logged in; its token is wrapped");
-                outlets.sinks.send_replace(Some(Written { text, of: None }));
+                outlets.sinks.send_replace(Some(SinkContent { text, login: None }));
                 if !config.exit_after_auth {
                     // The agent cannot renew a wrapped token: only a client that unwraps it can.
-                    shared.stop.asked().await;
+                    shared.stop.wait().await;
                 }
                 return Ok(());
             }
         };
-        let is_new =
-            shared.tokens.borrow().as_ref().is_none_or(|known| !known.token.same(auth.client_token.as_bytes()));
+        let is_new = shared
+            .tokens
+            .borrow()
+            .as_ref()
+            .is_none_or(|known| !known.token.constant_time_eq(auth.client_token.as_bytes()));
         if is_new {
             failed = 0;
             number += 1;
@@ -108,14 +111,14 @@ pub(super) async fn run(
             );
             let token = auth.client_token.as_str().into();
             let login = Login { token, accessor: auth.accessor.clone(), number };
-            outlets.sinks.send_replace(Some(Written { text: login.token.clone(), of: Some(login.clone()) }));
+            outlets.sinks.send_replace(Some(SinkContent { text: login.token.clone(), login: Some(login.clone()) }));
             outlets.tokens.send_replace(Some(login));
         } else {
             // Only a token file can return the same token again.
             let pause = backoff(method, failed, &shared.runtime.entropy);
             tracing::warn!("the token file still contains the old token, reading it again in {pause:?}");
             failed += 1;
-            if paused(&shared, pause).await { continue } else { return Ok(()) }
+            if sleep_unless_stopped(&shared, pause).await { continue } else { return Ok(()) }
         }
         if config.exit_after_auth {
             return Ok(());
@@ -123,18 +126,20 @@ pub(super) async fn run(
         let began = Instant::now();
         let end = tokio::select! {
             biased;
-            _ = shared.stop.asked() => End::Stopped,
-            end = keep(&shared, &auth) => end,
+            _ = shared.stop.wait() => RenewalEnd::Stopped,
+            end = keep_renewing(&shared, &auth) => end,
         };
         match end {
-            End::Stopped => return Ok(()),
-            End::Due => tracing::info!("the agent's token expires soon, logging in again"),
-            End::Refused => {
+            RenewalEnd::Stopped => return Ok(()),
+            RenewalEnd::Due => tracing::info!("the agent's token expires soon, logging in again"),
+            RenewalEnd::Refused => {
                 tracing::warn!(accessor = auth.accessor, "the server refused the agent's token, logging in again");
                 outlets.tokens.send_replace(None);
                 // If the server refuses each new token, the agent pauses between logins.
                 refused = if began.elapsed() < method.max_backoff { refused + 1 } else { 0 };
-                if refused > 1 && !paused(&shared, backoff(method, refused - 2, &shared.runtime.entropy)).await {
+                if refused > 1
+                    && !sleep_unless_stopped(&shared, backoff(method, refused - 2, &shared.runtime.entropy)).await
+                {
                     return Ok(());
                 }
             }
@@ -146,7 +151,11 @@ pub(super) async fn run(
 ///
 /// # Errors
 /// If the server cannot be asked. The caller asks again later, because the agent's leases depend on this token.
-async fn resume(shared: &Shared, method: &Method, former: &mut Option<Secret>) -> Result<Option<ApiAuth>, String> {
+async fn resume_saved_token(
+    shared: &AgentContext,
+    method: &Method,
+    former: &mut Option<Secret>,
+) -> Result<Option<ApiAuth>, String> {
     // A token file may contain another token by now, so it is read again instead.
     let Some(token) = former.clone().filter(|_| !matches!(method.kind, MethodKind::TokenFile { .. })) else {
         return Ok(None);
@@ -161,16 +170,19 @@ async fn resume(shared: &Shared, method: &Method, former: &mut Option<Secret>) -
             Ok(Some(ApiAuth { client_token: token.danger_expose_text().to_string(), ..auth }))
         }
         Err(error) if is_final(&error) => {
-            tracing::info!("could not renew the token of the agent's previous run, logging in again: {}", told(&error));
+            tracing::info!(
+                "could not renew the token of the agent's previous run, logging in again: {}",
+                format_error(&error)
+            );
             *former = None;
             Ok(None)
         }
-        Err(error) => Err(told(&error)),
+        Err(error) => Err(format_error(&error)),
     }
 }
 
 /// Renews a token until it expires soon, the server refuses it, or a renewal makes it valid for a short time only.
-async fn keep(shared: &Shared, auth: &ApiAuth) -> End {
+async fn keep_renewing(shared: &AgentContext, auth: &ApiAuth) -> RenewalEnd {
     let client = shared.client.with(|config| {
         config.token = auth.client_token.as_str().into();
         config.wrap_ttl = None;
@@ -179,57 +191,57 @@ async fn keep(shared: &Shared, auth: &ApiAuth) -> End {
     });
     // The token's policies may not allow it to look itself up. Such a refusal must not later be taken for the token's
     // end.
-    let denied = refusal(&client).await;
-    let is_refused = async || refusal(&client).await.is_some_and(|words| denied.as_ref() != Some(&words));
-    let mut full = seconds(auth);
+    let denied = lookup_errors(&client).await;
+    let is_refused = async || lookup_errors(&client).await.is_some_and(|words| denied.as_ref() != Some(&words));
+    let mut full = token_ttl(auth);
     let (clock, entropy) = (&shared.runtime.clock, &shared.runtime.entropy);
-    let mut life = Life::begin(clock.boot(), full, auth.renewable, entropy);
+    let mut life = RenewalSchedule::new(clock.boot(), full, auth.renewable, entropy);
     loop {
         let due = async {
             // Timers stop while the machine is suspended, but the boot clock does not. So the clock is checked
             // regularly.
-            while let Some(left) = life.left(clock.boot()) {
+            while let Some(left) = life.time_until_due(clock.boot()) {
                 tokio::time::sleep(left.min(LOOK)).await;
             }
         };
         tokio::select! {
             biased;
-            () = shared.doubt.notified() => {
+            () = shared.token_refused.notified() => {
                 if is_refused().await {
-                    return End::Refused;
+                    return RenewalEnd::Refused;
                 }
                 continue;
             }
             () = due => {}
         }
         if !life.is_renewable {
-            return End::Due;
+            return RenewalEnd::Due;
         }
         match renew(&client).await {
             Ok(renewed) => {
-                let ttl = seconds(&renewed);
+                let ttl = token_ttl(&renewed);
                 tracing::debug!(ttl = ttl.as_secs(), "the agent's token has been renewed");
                 // The token's maximum TTL limits the renewal.
                 if ttl * 2 < full {
-                    return End::Due;
+                    return RenewalEnd::Due;
                 }
                 full = full.max(ttl);
-                life = Life::begin(clock.boot(), ttl, renewed.renewable, entropy);
+                life = RenewalSchedule::new(clock.boot(), ttl, renewed.renewable, entropy);
             }
             Err(error) if is_final(&error) => {
                 if is_refused().await {
-                    return End::Refused;
+                    return RenewalEnd::Refused;
                 }
                 tracing::info!(
                     "could not renew the agent's token, logging in again before it expires: {}",
-                    told(&error)
+                    format_error(&error)
                 );
-                life.use_up();
+                life.stop_renewing();
             }
             Err(error) => {
-                tracing::warn!("could not renew the agent's token, will retry: {}", told(&error));
-                if !life.retry(clock.boot()) {
-                    return End::Due;
+                tracing::warn!("could not renew the agent's token, will retry: {}", format_error(&error));
+                if !life.schedule_retry(clock.boot()) {
+                    return RenewalEnd::Due;
                 }
             }
         }
@@ -238,7 +250,7 @@ async fn keep(shared: &Shared, auth: &ApiAuth) -> End {
 
 /// The times at which a token must be renewed and replaced, by the boot clock.
 #[derive(Debug)]
-struct Life {
+struct RenewalSchedule {
     /// Time of the next renewal or replacement; `None` for never.
     next: Option<Duration>,
     /// Time at which the token is replaced, whether it was renewed or not.
@@ -246,19 +258,19 @@ struct Life {
     is_renewable: bool,
 }
 
-impl Life {
+impl RenewalSchedule {
     /// Returns the times for a token that is valid for `ttl` from `now` on; zero means that it never expires. It is
     /// renewed after two thirds of `ttl`, a little earlier by chance, and replaced after nine tenths.
-    fn begin(now: Duration, ttl: Duration, is_renewable: bool, entropy: &Entropy) -> Life {
+    fn new(now: Duration, ttl: Duration, is_renewable: bool, entropy: &Entropy) -> RenewalSchedule {
         let last = now + ttl * 9 / 10;
         let spread = u64::try_from((ttl / 20).as_millis()).unwrap_or(0);
         let early = Duration::from_millis(entropy.below(spread.max(1)));
         let next = if is_renewable { now + ttl * 2 / 3 - early } else { last };
-        Life { next: (!ttl.is_zero()).then_some(next), last, is_renewable }
+        RenewalSchedule { next: (!ttl.is_zero()).then_some(next), last, is_renewable }
     }
 
     /// Returns the time until the next renewal or replacement, or `None` if it is due.
-    fn left(&self, now: Duration) -> Option<Duration> {
+    fn time_until_due(&self, now: Duration) -> Option<Duration> {
         match self.next {
             Some(next) => next.checked_sub(now).filter(|left| !left.is_zero()),
             None => Some(LOOK),
@@ -266,12 +278,12 @@ impl Life {
     }
 
     /// Cancels further renewals, so that the token is only replaced.
-    fn use_up(&mut self) {
+    fn stop_renewing(&mut self) {
         (self.is_renewable, self.next) = (false, Some(self.last));
     }
 
     /// Schedules another renewal after half of the remaining time. Returns false if there is not enough time.
-    fn retry(&mut self, now: Duration) -> bool {
+    fn schedule_retry(&mut self, now: Duration) -> bool {
         let left = self.last.saturating_sub(now);
         self.next = Some(now + left / 2);
         left > Duration::from_secs(1)
@@ -284,7 +296,7 @@ const RESUMES: u32 = 10;
 /// Maximum sleep between two checks of the clock.
 const LOOK: Duration = Duration::from_secs(30);
 
-fn seconds(auth: &ApiAuth) -> Duration {
+fn token_ttl(auth: &ApiAuth) -> Duration {
     Duration::from_secs(u64::try_from(auth.lease_duration).unwrap_or(0))
 }
 
@@ -296,7 +308,7 @@ async fn renew(client: &Client) -> Result<ApiAuth, ClientError> {
 
 /// Returns the server's messages if it refuses to look up the token, and `None` if it does not, or if it does not
 /// answer.
-async fn refusal(client: &Client) -> Option<Vec<String>> {
+async fn lookup_errors(client: &Client) -> Option<Vec<String>> {
     let answer = client.send(ApiRequest::get("auth/token/lookup-self")).await;
     answer.err().filter(|error| error.status() == Some(403)).map(|error| error.messages())
 }
@@ -315,16 +327,16 @@ fn backoff(method: &Method, failures: u32, entropy: &Entropy) -> Duration {
 }
 
 /// Waits for the pause. Returns false if the agent is stopped meanwhile.
-async fn paused(shared: &Shared, pause: Duration) -> bool {
+async fn sleep_unless_stopped(shared: &AgentContext, pause: Duration) -> bool {
     tokio::select! {
         biased;
-        _ = shared.stop.asked() => false,
+        _ = shared.stop.wait() => false,
         () = tokio::time::sleep(pause) => true,
     }
 }
 
 /// Formats an error as one line.
-fn told(error: &ClientError) -> String {
+fn format_error(error: &ClientError) -> String {
     match error {
         ClientError::Api(api) => {
             let messages = error.messages();
@@ -363,18 +375,18 @@ mod tests {
     fn a_token_is_renewed_early_and_replaced_before_its_end() {
         let entropy = Runtime::real().entropy;
         let (now, hour) = (Duration::from_secs(1000), Duration::from_secs(3600));
-        let left = |life: &Life, now| life.left(now).map(|left| left.as_secs());
-        let mut life = Life::begin(now, hour, true, &entropy);
+        let left = |life: &RenewalSchedule, now| life.time_until_due(now).map(|left| left.as_secs());
+        let mut life = RenewalSchedule::new(now, hour, true, &entropy);
         assert!(left(&life, now).is_some_and(|seconds| (2200..=2400).contains(&seconds)), "{life:?}");
         assert_eq!(left(&life, now + hour), None);
-        life.use_up();
+        life.stop_renewing();
         assert_eq!(left(&life, now), Some(3240));
-        assert_eq!(left(&Life::begin(now, hour, false, &entropy), now), Some(3240));
+        assert_eq!(left(&RenewalSchedule::new(now, hour, false, &entropy), now), Some(3240));
         // A token that never expires.
-        assert!(left(&Life::begin(now, Duration::ZERO, false, &entropy), now + hour * 9999).is_some());
-        let mut life = Life::begin(now, hour, true, &entropy);
-        assert!(life.retry(now));
+        assert!(left(&RenewalSchedule::new(now, Duration::ZERO, false, &entropy), now + hour * 9999).is_some());
+        let mut life = RenewalSchedule::new(now, hour, true, &entropy);
+        assert!(life.schedule_retry(now));
         assert_eq!(left(&life, now), Some(1620));
-        assert!(!life.retry(now + hour));
+        assert!(!life.schedule_retry(now + hour));
     }
 }

@@ -7,24 +7,28 @@ use serde_json::json;
 use tokio::sync::watch;
 
 use super::encrypt::{self, PublicKey};
-use super::{Part, Shared, paused, told};
+use super::{AgentContext, TaskResult, format_error, sleep_unless_stopped};
 use crate::agent::Login;
-use crate::agent::files::{self, Access};
+use crate::agent::files::{self, FileAccess};
 use crate::client::ApiRequest;
 use crate::config::agent::{AgentConfig, Sink};
 use crate::secret::Secret;
 
 /// The content for the sinks.
 #[derive(Clone)]
-pub struct Written {
+pub struct SinkContent {
     /// The token, or the wrapping information of a wrapped token.
     pub text: Secret,
     /// The login that returned the token; `None` if the token is already wrapped.
-    pub of: Option<Login>,
+    pub login: Option<Login>,
 }
 
 /// Writes each new token to all sinks, until the agent is stopped; only once with `exit_after_auth`.
-pub async fn run(shared: Shared, config: Arc<AgentConfig>, mut tokens: watch::Receiver<Option<Written>>) -> Part {
+pub async fn run(
+    shared: AgentContext,
+    config: Arc<AgentConfig>,
+    mut tokens: watch::Receiver<Option<SinkContent>>,
+) -> TaskResult {
     let sinks = config.auto_auth.as_ref().map(|auth| auth.sinks.as_slice()).unwrap_or_default();
     // The public key of each sink's reader. It is read only once: a key that replaces it later may belong to another
     // reader.
@@ -32,7 +36,7 @@ pub async fn run(shared: Shared, config: Arc<AgentConfig>, mut tokens: watch::Re
     loop {
         let changed = tokio::select! {
             biased;
-            _ = shared.stop.asked() => return Ok(()),
+            _ = shared.stop.wait() => return Ok(()),
             changed = tokens.changed() => changed,
         };
         if changed.is_err() {
@@ -54,7 +58,7 @@ pub async fn run(shared: Shared, config: Arc<AgentConfig>, mut tokens: watch::Re
                 }
             }
             left = failed;
-            if !left.is_empty() && !paused(&shared, RETRY).await {
+            if !left.is_empty() && !sleep_unless_stopped(&shared, RETRY).await {
                 return Ok(());
             }
         }
@@ -64,40 +68,46 @@ pub async fn run(shared: Shared, config: Arc<AgentConfig>, mut tokens: watch::Re
     }
 }
 
-async fn write(shared: &Shared, sink: &Sink, written: &Written, reader: &mut Option<PublicKey>) -> Result<(), String> {
-    let mut text = match (sink.wrap_ttl, &written.of) {
+async fn write(
+    shared: &AgentContext,
+    sink: &Sink,
+    written: &SinkContent,
+    reader: &mut Option<PublicKey>,
+) -> Result<(), String> {
+    let mut text = match (sink.wrap_ttl, &written.login) {
         (Some(ttl), Some(login)) => tokio::select! {
             biased;
-            _ = shared.stop.asked() => return Err("the agent is stopping".to_string()),
-            wrapped = wrapped(shared, login, ttl) => wrapped?,
+            _ = shared.stop.wait() => return Err("the agent is stopping".to_string()),
+            wrapped = wrap_token(shared, login, ttl) => wrapped?,
         },
         _ => written.text.clone(),
     };
     if let Some(options) = &sink.encryption {
         let key = match *reader {
             Some(key) => key,
-            None => *reader.insert(encrypt::reader(shared, options).await?),
+            None => *reader.insert(encrypt::read_public_key(shared, options).await?),
         };
         let aad = match &options.aad_env_var {
             Some(name) => shared.environment.get(name).ok_or_else(|| format!("the variable {name} is not set"))?,
             None => &options.aad,
         };
-        text = encrypt::encrypted(&text, &key, options.derive_key, aad.as_bytes(), &shared.runtime.entropy)?;
+        text = encrypt::encrypt_token(&text, &key, options.derive_key, aad.as_bytes(), &shared.runtime.entropy)?;
     }
-    let access = Access { mode: sink.mode, default_mode: 0o640, user: sink.owner.clone(), group: sink.group.clone() };
+    let access =
+        FileAccess { mode: sink.mode, default_mode: 0o640, user: sink.owner.clone(), group: sink.group.clone() };
     let bytes = text.danger_expose().to_vec().into();
     files::write(&shared.runtime, &sink.path, bytes, &access).await.map_err(|error| error.to_string())
 }
 
 /// Wraps the token, and returns the wrapping information that its reader needs.
-async fn wrapped(shared: &Shared, login: &Login, ttl: Duration) -> Result<Secret, String> {
+async fn wrap_token(shared: &AgentContext, login: &Login, ttl: Duration) -> Result<Secret, String> {
     let client = shared.client.with(|config| {
         config.token = login.token.clone();
-        config.wrap_ttl = Some(crate::duration::go_text(ttl));
+        config.wrap_ttl = Some(crate::duration::format_like_go(ttl));
         config.max_retries = 0;
     });
     let body = json!({ "token": login.token.danger_expose_text() });
-    let answer = client.send(ApiRequest::put("sys/wrapping/wrap", body)).await.map_err(|error| told(&error))?;
+    let answer = client.send(ApiRequest::put("sys/wrapping/wrap", body)).await.map_err(|error| format_error(&error))?;
     let wrap = answer.secret().and_then(|secret| secret.wrap_info);
     let wrap = wrap.ok_or("the server has not wrapped the token")?;
     serde_json::to_vec(&wrap).map(Secret::new).map_err(|error| error.to_string())

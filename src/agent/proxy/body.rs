@@ -18,7 +18,7 @@ use crate::limits::agent as limits;
 ///
 /// # Errors
 /// If the body ends too early, or if its next part does not arrive in time.
-pub(super) async fn hold<B>(mut body: B) -> io::Result<(Bytes, Option<B>)>
+pub(super) async fn buffer_body<B>(mut body: B) -> io::Result<(Bytes, Option<B>)>
 where
     B: Body<Data = Bytes> + Unpin,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
@@ -27,7 +27,7 @@ where
         return Ok((Bytes::new(), Some(body)));
     }
     let mut held = BytesMut::new();
-    while let Some(part) = next(&mut body).await {
+    while let Some(part) = next_chunk(&mut body).await {
         held.extend_from_slice(&part?);
         if held.len() > limits::BODY_HELD {
             return Ok((held.freeze(), Some(body)));
@@ -37,13 +37,13 @@ where
 }
 
 /// Joins the part of a request's body that was read, and the rest.
-pub(super) fn joined(first: Bytes, rest: Incoming) -> BoxStream<'static, io::Result<Bytes>> {
-    let rest = stream::unfold(rest, |mut rest| async move { Some((next(&mut rest).await?, rest)) });
+pub(super) fn chain_body(first: Bytes, rest: Incoming) -> BoxStream<'static, io::Result<Bytes>> {
+    let rest = stream::unfold(rest, |mut rest| async move { Some((next_chunk(&mut rest).await?, rest)) });
     stream::iter([Ok(first)]).chain(rest).boxed()
 }
 
 /// Returns the next part, or `None` at the end.
-async fn next<B>(body: &mut B) -> Option<io::Result<Bytes>>
+async fn next_chunk<B>(body: &mut B) -> Option<io::Result<Bytes>>
 where
     B: Body<Data = Bytes> + Unpin,
     B::Error: Into<Box<dyn Error + Send + Sync>>,
@@ -69,25 +69,25 @@ where
 
 /// The body of an answer: the part that was read, and then the rest from the server.
 #[derive(Default)]
-pub(super) struct Sent {
+pub(super) struct ProxyBody {
     first: Bytes,
     rest: Option<Rest>,
 }
 
-impl Sent {
+impl ProxyBody {
     /// Makes a body of the part that was read, and the rest, if there is one.
-    pub fn new(first: Bytes, rest: Option<Rest>) -> Sent {
-        Sent { first, rest }
+    pub fn new(first: Bytes, rest: Option<Rest>) -> ProxyBody {
+        ProxyBody { first, rest }
     }
 }
 
-impl From<Bytes> for Sent {
-    fn from(whole: Bytes) -> Sent {
-        Sent::new(whole, None)
+impl From<Bytes> for ProxyBody {
+    fn from(whole: Bytes) -> ProxyBody {
+        ProxyBody::new(whole, None)
     }
 }
 
-impl Body for Sent {
+impl Body for ProxyBody {
     type Data = Bytes;
     type Error = io::Error;
 

@@ -8,118 +8,120 @@ use http::header::{self, HeaderName};
 use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use hyper::body::Incoming;
 
-use super::request::{Asked, Digest, Ends};
-use super::body::{Sent, hold, joined};
-use super::cache::{Entry, Kept};
-use super::renewable::Granted;
-use super::agent_api::{own_name, refusal};
-use super::single_flight::Turn;
-use super::{Proxy, Store};
-use crate::client::forward::{Broken, Passed, PassedAnswer, PassedBody};
+use super::agent_api::{agent_endpoint, error_response};
+use super::body::{ProxyBody, buffer_body, chain_body};
+use super::cache::{CachedResponse, Entry};
+use super::renewable::Renewable;
+use super::request::{Digest, ProxyRequest, RevocationTarget};
+use super::single_flight::FlightGuard;
+use super::{Proxy, SharedCache};
+use crate::client::forward::{Passed, PassedAnswer, PassedBody, TransportError};
 use crate::config::agent::{AgentListener, UseToken};
-use crate::config::listener::Serves;
+use crate::config::listener::ServedPaths;
 use crate::limits::agent as limits;
 use crate::secret::Secret;
 
 impl Proxy {
     /// Answers a request from a listener, or, without `options`, from the agent itself.
-    pub(super) async fn answer(
+    pub(super) async fn handle_request(
         self: &Arc<Self>,
         options: Option<&AgentListener>,
         request: http::Request<Incoming>,
-    ) -> Response<Sent> {
-        let Some(options) = options else { return self.pass_on(request, true).await };
+    ) -> Response<ProxyBody> {
+        let Some(options) = options else { return self.forward_request(request, true).await };
         let path = request.uri().path();
-        let only_metrics = options.listener.serves == Serves::OnlyMetrics;
-        if only_metrics && own_name(path) != Some("metrics") {
-            return refusal(StatusCode::NOT_FOUND, "this listener only serves /agent/v1/metrics");
+        let only_metrics = options.listener.serves == ServedPaths::OnlyMetrics;
+        if only_metrics && agent_endpoint(path) != Some("metrics") {
+            return error_response(StatusCode::NOT_FOUND, "this listener only serves /agent/v1/metrics");
         }
         let marked = request.headers().get(REQUEST).is_some_and(|value| value == "true");
         if options.require_request_header && !only_metrics && !marked {
-            return refusal(StatusCode::PRECONDITION_FAILED, "missing \"X-Vault-Request\" header");
+            return error_response(StatusCode::PRECONDITION_FAILED, "missing \"X-Vault-Request\" header");
         }
-        if own_name(path).is_some() {
-            return self.own(options, request).await;
+        if agent_endpoint(path).is_some() {
+            return self.serve_agent_api(options, request).await;
         }
-        let answer = self.pass_on(request, false).await;
+        let answer = self.forward_request(request, false).await;
         let counter = match answer.status().as_u16() {
-            502 if answer.extensions().get::<Unreached>().is_some() => &self.figures.error,
-            400.. => &self.figures.client_error,
-            _ => &self.figures.success,
+            502 if answer.extensions().get::<ServerUnreachable>().is_some() => &self.metrics.error,
+            400.. => &self.metrics.client_error,
+            _ => &self.metrics.success,
         };
-        counter.add();
+        counter.increment();
         answer
     }
 
-    async fn pass_on(self: &Arc<Self>, request: http::Request<Incoming>, is_own: bool) -> Response<Sent> {
+    async fn forward_request(self: &Arc<Self>, request: http::Request<Incoming>, is_own: bool) -> Response<ProxyBody> {
         let (head, body) = request.into_parts();
         let target = head.uri.path_and_query().map_or("/", |target| target.as_str()).to_string();
         let mut headers = head.headers;
-        keep_end_to_end(&mut headers);
+        remove_hop_headers(&mut headers);
         if !is_own {
-            self.put_namespace(&mut headers);
+            self.prepend_namespace(&mut headers);
         }
-        let lacks_token = !is_own && !self.put_token(&mut headers, &target).await;
-        let token = token_of(&headers);
-        let login =
-            self.login().filter(|login| token.as_ref().is_some_and(|token| token.same(login.token.danger_expose())));
-        let answer = match hold(body).await {
-            Err(error) => return refusal(StatusCode::BAD_REQUEST, &format!("failed to read the body: {error}")),
+        let lacks_token = !is_own && !self.add_agent_token(&mut headers, &target).await;
+        let token = token_from_headers(&headers);
+        let login = self
+            .current_login()
+            .filter(|login| token.as_ref().is_some_and(|token| token.constant_time_eq(login.token.danger_expose())));
+        let answer = match buffer_body(body).await {
+            Err(error) => return error_response(StatusCode::BAD_REQUEST, &format!("failed to read the body: {error}")),
             Ok((first, Some(rest))) => {
-                let body = PassedBody::Parts(joined(first, rest));
+                let body = PassedBody::Parts(chain_body(first, rest));
                 let request = Passed { method: head.method, path: target, headers, body };
-                self.shared.client.pass(request).await.map(sent)
+                self.shared.client.pass(request).await.map(to_client_response)
             }
             Ok((body, None)) => {
                 // The body is sent as a whole, so the client library sets the length.
                 headers.remove(header::CONTENT_LENGTH);
-                let asked = Asked { method: head.method, target, headers, token, body };
+                let asked = ProxyRequest { method: head.method, target, headers, token, body };
                 match &self.cache {
                     Some(store) => {
                         let asked = Arc::new(asked);
-                        let answer = self.through_cache(store, &asked, login.is_some()).await;
+                        let answer = self.serve_with_cache(store, &asked, login.is_some()).await;
                         if let Ok(answer) = &answer {
-                            self.doubt(store, &asked, answer.status()).await;
+                            self.recheck_after_refusal(store, &asked, answer.status()).await;
                         }
                         answer
                     }
-                    None => self.shared.client.pass(passed(&asked)).await.map(sent),
+                    None => self.shared.client.pass(to_proxied_request(&asked)).await.map(to_client_response),
                 }
             }
         };
-        let refused = |answer: &Response<Sent>| matches!(answer.status().as_u16(), 400 | 401 | 403);
+        let refused = |answer: &Response<ProxyBody>| matches!(answer.status().as_u16(), 400 | 401 | 403);
         match answer {
-            Ok(answer) if lacks_token && refused(&answer) => {
-                refusal(StatusCode::SERVICE_UNAVAILABLE, "the agent has no token yet: see its log for the reason")
-            }
+            Ok(answer) if lacks_token && refused(&answer) => error_response(
+                StatusCode::SERVICE_UNAVAILABLE,
+                "the agent has no token yet: see its log for the reason",
+            ),
             Ok(answer) => {
                 if login.is_some() && answer.status() == StatusCode::FORBIDDEN {
-                    self.shared.doubt_token();
+                    self.shared.report_token_refused();
                 }
                 answer
             }
-            Err(broken) => self.unreached(&broken),
+            Err(broken) => self.bad_gateway_response(&broken),
         }
     }
 
-    fn unreached(&self, broken: &Broken) -> Response<Sent> {
+    fn bad_gateway_response(&self, broken: &TransportError) -> Response<ProxyBody> {
         let server = &self.shared.client.config().address;
         if self.throttle.allows(&self.shared.runtime.clock, "unreached") {
             tracing::warn!(%server, error = %broken, "could not reach the server, clients get an error");
         }
         let outcome = if broken.sent { "; it may have been carried out" } else { "" };
         let message = format!("the agent got no answer from {server}: {broken}{outcome}");
-        let mut answer = refusal(StatusCode::BAD_GATEWAY, &message);
-        answer.extensions_mut().insert(Unreached);
+        let mut answer = error_response(StatusCode::BAD_GATEWAY, &message);
+        answer.extensions_mut().insert(ServerUnreachable);
         answer
     }
 
     /// Adds the agent's token to the request, or replaces the request's token, as the configuration says. Returns
     /// false if the agent should add its token but has none.
-    async fn put_token(&self, headers: &mut HeaderMap, target: &str) -> bool {
+    async fn add_agent_token(&self, headers: &mut HeaderMap, target: &str) -> bool {
         let puts = match self.config.api_proxy.use_auto_auth_token {
             UseToken::Never => false,
-            UseToken::IfNone => token_of(headers).is_none(),
+            UseToken::IfNone => token_from_headers(headers).is_none(),
             UseToken::Always => true,
         };
         if !puts {
@@ -127,13 +129,13 @@ impl Proxy {
         }
         headers.remove(TOKEN);
         headers.remove(header::AUTHORIZATION);
-        let login = match self.login() {
+        let login = match self.current_login() {
             None if target.starts_with("/v1/auth/") && target.contains("/login") => return true,
             // Health checks and similar requests must not wait for a login.
             None if target.starts_with("/v1/sys/") => None,
             None => {
                 let login = tokio::time::timeout(limits::LOGIN_WAIT, self.shared.token()).await;
-                login.ok().flatten().and_then(|_| self.login())
+                login.ok().flatten().and_then(|_| self.current_login())
             }
             login => login,
         };
@@ -145,7 +147,7 @@ impl Proxy {
     }
 
     /// Puts the agent's own namespace in front of the request's, if the configuration says so.
-    fn put_namespace(&self, headers: &mut HeaderMap) {
+    fn prepend_namespace(&self, headers: &mut HeaderMap) {
         let own = self.shared.client.config().namespace.as_deref().unwrap_or_default().trim_matches('/');
         if !self.config.api_proxy.prepend_configured_namespace || own.is_empty() {
             return;
@@ -158,14 +160,14 @@ impl Proxy {
 
     /// Answers a request from the cache, or forwards it and updates the cache. `is_own`: whether the request uses the
     /// agent's own token.
-    async fn through_cache(
+    async fn serve_with_cache(
         self: &Arc<Self>,
-        store: &Store,
-        asked: &Arc<Asked>,
+        store: &SharedCache,
+        asked: &Arc<ProxyRequest>,
         is_own: bool,
-    ) -> Result<Response<Sent>, Broken> {
-        if let Some(ends) = asked.ends() {
-            let answer = self.shared.client.pass(passed(asked)).await;
+    ) -> Result<Response<ProxyBody>, TransportError> {
+        if let Some(ends) = asked.revoked_target() {
+            let answer = self.shared.client.pass(to_proxied_request(asked)).await;
             // After some errors the outcome is unknown. The entry is removed then too, so that the next client gets a
             // new token or lease.
             let has_ended = match &answer {
@@ -173,102 +175,113 @@ impl Proxy {
                 Err(broken) => broken.sent,
             };
             if has_ended {
-                store.lock().end(&ends);
+                store.lock().evict(&ends);
                 // The request may have revoked the agent's own token.
-                if !matches!(ends, Ends::Lease(_)) {
-                    self.shared.doubt_token();
+                if !matches!(ends, RevocationTarget::Lease(_)) {
+                    self.shared.report_token_refused();
                 }
             }
-            return answer.map(sent).map(missed);
+            return answer.map(to_client_response).map(mark_cache_miss);
         }
         let path = asked.path().into_owned();
-        let is_managed = is_own || asked.token.as_ref().is_some_and(|token| store.lock().manages(token));
-        let may_be_kept = asked.may_be_kept() && (is_managed || path.starts_with("auth/"));
-        if !may_be_kept && !asked.renews() {
-            return self.shared.client.pass(passed(asked)).await.map(sent).map(missed);
+        let is_managed = is_own || asked.token.as_ref().is_some_and(|token| store.lock().manages_token(token));
+        let may_be_kept = asked.is_cacheable() && (is_managed || path.starts_with("auth/"));
+        if !may_be_kept && !asked.is_renewal() {
+            return self
+                .shared
+                .client
+                .pass(to_proxied_request(asked))
+                .await
+                .map(to_client_response)
+                .map(mark_cache_miss);
         }
-        let key = asked.key();
+        let key = asked.cache_key();
         let mut turn = None;
         if may_be_kept {
-            if let Some(hit) = self.hit(store, &key) {
+            if let Some(hit) = self.cached_response(store, &key) {
                 return Ok(hit);
             }
-            if !store.turns.is_plain(&path) {
-                match store.turns.take(key) {
+            if !store.single_flight.is_uncacheable(&path) {
+                match store.single_flight.try_acquire(key) {
                     Ok(mine) => turn = Some(mine),
                     Err(mut other) => {
                         let _ = other.changed().await;
-                        if let Some(hit) = self.hit(store, &key) {
+                        if let Some(hit) = self.cached_response(store, &key) {
                             return Ok(hit);
                         }
                     }
                 }
             }
         }
-        self.figures.miss.add();
+        self.metrics.miss.increment();
         // This runs as a separate task: the new token or lease is cached even if the client disconnects.
         let (proxy, asked) = (Arc::clone(self), Arc::clone(asked));
-        let fetched = tokio::spawn(async move { proxy.fetch(asked, path, may_be_kept, turn).await }).await;
-        fetched.unwrap_or_else(|error| Err(Broken { reason: error.to_string(), sent: true })).map(missed)
+        let fetched = tokio::spawn(async move { proxy.fetch_and_cache(asked, path, may_be_kept, turn).await }).await;
+        fetched
+            .unwrap_or_else(|error| Err(TransportError { reason: error.to_string(), sent: true }))
+            .map(mark_cache_miss)
     }
 
-    fn hit(&self, store: &Store, key: &Digest) -> Option<Response<Sent>> {
+    fn cached_response(&self, store: &SharedCache, key: &Digest) -> Option<Response<ProxyBody>> {
         let (kept, age) = store.lock().find(key, self.shared.runtime.clock.boot())?;
-        self.figures.hit.add();
-        let mut answer = kept.response(age);
+        self.metrics.hit.increment();
+        let mut answer = kept.to_response(age);
         answer.headers_mut().insert(header::AGE, HeaderValue::from(age.as_secs()));
         answer.headers_mut().insert(CACHE, HeaderValue::from_static("HIT"));
         Some(answer)
     }
 
     /// Forwards a request. If the answer contains a token or a lease, stores it in the cache.
-    async fn fetch(
+    async fn fetch_and_cache(
         &self,
-        asked: Arc<Asked>,
+        asked: Arc<ProxyRequest>,
         path: String,
         may_be_kept: bool,
-        turn: Option<Turn>,
-    ) -> Result<Response<Sent>, Broken> {
-        let Some(store) = &self.cache else { return self.shared.client.pass(passed(&asked)).await.map(sent) };
-        let upheavals = store.lock().upheavals();
-        let answer = self.shared.client.pass(passed(&asked)).await?;
+        turn: Option<FlightGuard>,
+    ) -> Result<Response<ProxyBody>, TransportError> {
+        let Some(store) = &self.cache else {
+            return self.shared.client.pass(to_proxied_request(&asked)).await.map(to_client_response);
+        };
+        let upheavals = store.lock().invalidation_count();
+        let answer = self.shared.client.pass(to_proxied_request(&asked)).await?;
         if answer.status != StatusCode::OK || !is_json(&answer.headers) {
-            return Ok(sent(answer));
+            return Ok(to_client_response(answer));
         }
-        let (body, rest) = hold(answer.body).await.map_err(|error| Broken { reason: error.to_string(), sent: true })?;
-        let granted = Some(&body).filter(|_| rest.is_none()).and_then(|body| Granted::read(body));
+        let (body, rest) =
+            buffer_body(answer.body).await.map_err(|error| TransportError { reason: error.to_string(), sent: true })?;
+        let granted = Some(&body).filter(|_| rest.is_none()).and_then(|body| Renewable::from_response(body));
         let mut headers = answer.headers;
-        keep_end_to_end(&mut headers);
+        remove_hop_headers(&mut headers);
         let now = self.shared.runtime.clock.boot();
         match granted {
             Some(granted) if !may_be_kept => {
-                store.lock().renewed_by_others(&granted, asked.asks_for_all(), now);
+                store.lock().record_client_renewal(&granted, asked.requests_max_ttl(), now);
                 store.changed.notify_one();
             }
             Some(granted) => {
-                store.turns.tell(&path, false);
+                store.single_flight.set_uncacheable(&path, false);
                 let owner = asked.token.clone().map(Arc::new);
-                let (namespace, path) = asked.place(&granted.kind);
+                let (namespace, path) = asked.namespace_and_path(&granted.kind);
                 let entry = Entry {
-                    key: asked.key(),
+                    key: asked.cache_key(),
                     path: path.into(),
                     namespace: namespace.into(),
-                    kept: Kept::new(answer.status, &headers, &body),
+                    response: CachedResponse::new(answer.status, &headers, &body),
                     owner: owner.filter(|_| !granted.is_orphan),
                     kind: granted.kind,
                     ttl: granted.ttl,
-                    ends: now + granted.ttl,
+                    expires_at: now + granted.ttl,
                     is_last: false,
                 };
-                let is_kept = store.lock().keep(entry, upheavals);
+                let is_kept = store.lock().insert(entry, upheavals);
                 tracing::debug!(is_kept, "the agent received a token or lease for a client");
                 store.changed.notify_one();
             }
-            None if may_be_kept => store.turns.tell(&path, true),
+            None if may_be_kept => store.single_flight.set_uncacheable(&path, true),
             None => {}
         }
         drop(turn);
-        let mut response = Response::new(Sent::new(body, rest));
+        let mut response = Response::new(ProxyBody::new(body, rest));
         *response.status_mut() = answer.status;
         *response.headers_mut() = headers;
         Ok(response)
@@ -277,10 +290,10 @@ impl Proxy {
 
 /// Marks an answer that the agent gives because the server could not be reached.
 #[derive(Clone)]
-struct Unreached;
+struct ServerUnreachable;
 
-impl Kept {
-    fn new(status: StatusCode, headers: &HeaderMap, body: &Bytes) -> Kept {
+impl CachedResponse {
+    fn new(status: StatusCode, headers: &HeaderMap, body: &Bytes) -> CachedResponse {
         let mut head = Vec::new();
         for (name, value) in headers.iter().filter(|(name, _)| *name != header::CONTENT_LENGTH) {
             head.extend_from_slice(name.as_str().as_bytes());
@@ -288,12 +301,13 @@ impl Kept {
             head.extend_from_slice(value.as_bytes());
             head.push(b'\n');
         }
-        Kept { status: status.as_u16(), head: head.into(), body: Secret::new(body.to_vec()) }
+        CachedResponse { status: status.as_u16(), head: head.into(), body: Secret::new(body.to_vec()) }
     }
 
     /// Returns the answer for a client that asks `age` later, with the remaining TTL.
-    fn response(&self, age: Duration) -> Response<Sent> {
-        let mut response = Response::new(Sent::from(aged(self.body.danger_expose(), age.as_secs())));
+    fn to_response(&self, age: Duration) -> Response<ProxyBody> {
+        let mut response =
+            Response::new(ProxyBody::from(reduce_lease_durations(self.body.danger_expose(), age.as_secs())));
         *response.status_mut() = StatusCode::from_u16(self.status).unwrap_or_default();
         for line in self.head.split(|byte| *byte == b'\n') {
             let colon = line.windows(2).position(|two| two == b": ").unwrap_or(0);
@@ -307,7 +321,7 @@ impl Kept {
 }
 
 /// Returns the body with all values of `lease_duration` reduced by `seconds`.
-fn aged(body: &[u8], seconds: u64) -> Bytes {
+fn reduce_lease_durations(body: &[u8], seconds: u64) -> Bytes {
     let mut aged = Vec::with_capacity(body.len());
     let mut is_time = false;
     for part in body.split_inclusive(|byte| *byte == b':') {
@@ -325,7 +339,7 @@ fn aged(body: &[u8], seconds: u64) -> Bytes {
     aged.into()
 }
 
-fn passed(asked: &Asked) -> Passed {
+fn to_proxied_request(asked: &ProxyRequest) -> Passed {
     Passed {
         method: asked.method.clone(),
         path: asked.target.clone(),
@@ -334,16 +348,16 @@ fn passed(asked: &Asked) -> Passed {
     }
 }
 
-fn sent(answer: PassedAnswer) -> Response<Sent> {
-    let mut response = Response::new(Sent::new(Bytes::new(), Some(answer.body)));
+fn to_client_response(answer: PassedAnswer) -> Response<ProxyBody> {
+    let mut response = Response::new(ProxyBody::new(Bytes::new(), Some(answer.body)));
     *response.status_mut() = answer.status;
     *response.headers_mut() = answer.headers;
-    keep_end_to_end(response.headers_mut());
+    remove_hop_headers(response.headers_mut());
     response
 }
 
 /// Marks an answer as not from the cache. Errors get no mark.
-fn missed(mut answer: Response<Sent>) -> Response<Sent> {
+fn mark_cache_miss(mut answer: Response<ProxyBody>) -> Response<ProxyBody> {
     if answer.status().as_u16() < 400 {
         answer.headers_mut().insert(CACHE, HeaderValue::from_static("MISS"));
     }
@@ -352,7 +366,7 @@ fn missed(mut answer: Response<Sent>) -> Response<Sent> {
 
 /// Removes the headers that are only for one connection (RFC 9110, section 7.6.1), and those that the next connection
 /// sets itself.
-fn keep_end_to_end(headers: &mut HeaderMap) {
+fn remove_hop_headers(headers: &mut HeaderMap) {
     let named = headers.get_all(header::CONNECTION).iter().filter_map(|value| value.to_str().ok());
     let named = Vec::from_iter(named.flat_map(|names| names.split(',')).map(|name| name.trim().to_ascii_lowercase()));
     for name in named {
@@ -369,7 +383,7 @@ fn is_json(headers: &HeaderMap) -> bool {
 }
 
 /// Returns the token of a request, from either of the two headers that servers accept.
-fn token_of(headers: &HeaderMap) -> Option<Secret> {
+fn token_from_headers(headers: &HeaderMap) -> Option<Secret> {
     let own = headers.get(TOKEN).map(HeaderValue::as_bytes);
     let bearer = || headers.get(header::AUTHORIZATION)?.as_bytes().strip_prefix(b"Bearer ");
     own.filter(|token| !token.is_empty()).or_else(bearer).map(|token| Secret::new(token.trim_ascii().to_vec()))
@@ -404,12 +418,13 @@ mod tests {
             br#"{"lease_id":"a:1","lease_duration":3600,"data":{"x":"lease_duration: 7"},"auth":{"lease_duration":5}}"#;
         let expected =
             r#"{"lease_id":"a:1","lease_duration":3590,"data":{"x":"lease_duration: 7"},"auth":{"lease_duration":0}}"#;
-        assert_eq!(aged(body, 10), expected.as_bytes());
+        assert_eq!(reduce_lease_durations(body, 10), expected.as_bytes());
         let mut headers = HeaderMap::new();
         headers.insert(header::CONTENT_LENGTH, HeaderValue::from_static("7"));
         headers.append("x-a", HeaderValue::from_static("1: 2"));
         headers.append("x-a", HeaderValue::from_static(""));
-        let kept = Kept::new(StatusCode::OK, &headers, &Bytes::from_static(b"{}")).response(Duration::ZERO);
+        let kept =
+            CachedResponse::new(StatusCode::OK, &headers, &Bytes::from_static(b"{}")).to_response(Duration::ZERO);
         let values = Vec::from_iter(kept.headers().get_all("x-a").iter().map(HeaderValue::as_bytes));
         assert_eq!((kept.status(), values, kept.headers().len()), (StatusCode::OK, vec![&b"1: 2"[..], b""], 2));
     }
@@ -420,7 +435,7 @@ mod tests {
         for (name, value) in [("connection", "close, X-Own"), ("x-own", "1"), ("te", "trailers"), ("accept", "*/*")] {
             headers.insert(name, HeaderValue::from_static(value));
         }
-        keep_end_to_end(&mut headers);
+        remove_hop_headers(&mut headers);
         assert_eq!(Vec::from_iter(headers.keys()), ["accept"]);
     }
 }

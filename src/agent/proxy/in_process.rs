@@ -21,7 +21,7 @@ impl Proxy {
         let client = &self.shared.client;
         let address = Address::parse(&client.config().address).ok().filter(|_| self.cache.is_some());
         let Some(address) = address else { return client.clone() };
-        let runtime = Runtime { net: Network::new(Inside(Arc::clone(self))), ..client.runtime().clone() };
+        let runtime = Runtime { net: Network::new(InProcessNetwork(Arc::clone(self))), ..client.runtime().clone() };
         let mut config = client.config().clone();
         // Error messages contain this address of the server. The proxy itself knows how to reach it.
         config.address = format!("http://{}", address.authority());
@@ -31,15 +31,15 @@ impl Proxy {
 }
 
 /// A network on which each address leads to the proxy.
-struct Inside(Arc<Proxy>);
+struct InProcessNetwork(Arc<Proxy>);
 
 /// Size of the buffer between client and proxy, in bytes.
 const PIPE: usize = 64 * 1024;
 
-impl NetworkSource for Inside {
+impl NetworkSource for InProcessNetwork {
     fn connect(&self, _: String) -> BoxFuture<'static, io::Result<Stream>> {
         let (near, far) = tokio::io::duplex(PIPE);
-        tokio::spawn(Connection::inside(Arc::clone(&self.0)).serve(far, false));
+        tokio::spawn(Connection::in_process(Arc::clone(&self.0)).serve(far, false));
         Box::pin(ready(Ok(Box::new(near) as Stream)))
     }
 

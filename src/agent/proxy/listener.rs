@@ -13,9 +13,9 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_rustls::TlsAcceptor;
 
 use super::Proxy;
-use crate::agent::Stop;
+use crate::agent::StopSignal;
 use crate::config::agent::AgentListener;
-use crate::config::listener::Bind;
+use crate::config::listener::BindAddress;
 use crate::http::tls::{ALPN_HTTP2, Tls};
 use crate::http::{ListenError, proxy_protocol};
 use crate::limits::http as limits;
@@ -24,7 +24,7 @@ use crate::runtime::net::Peer;
 use crate::runtime::{Listener, Runtime, Stream};
 
 /// A bound listener that does not accept connections yet.
-pub(super) struct Bound {
+pub(super) struct BoundListener {
     /// Address of the listener, for log lines.
     pub address: String,
     listener: Listener,
@@ -36,10 +36,10 @@ pub(super) struct Bound {
 ///
 /// # Errors
 /// The error contains the address and the reason.
-pub(super) async fn bind(runtime: &Runtime, options: &AgentListener) -> Result<Bound, String> {
+pub(super) async fn bind(runtime: &Runtime, options: &AgentListener) -> Result<BoundListener, String> {
     let address = match &options.listener.bind {
-        Bind::Tcp { address, .. } => address.to_string(),
-        Bind::Unix(file) => format!("unix:{}", file.path.display()),
+        BindAddress::Tcp { address, .. } => address.to_string(),
+        BindAddress::Unix(file) => format!("unix:{}", file.path.display()),
     };
     let tls = match &options.listener.tls {
         None => None,
@@ -51,17 +51,17 @@ pub(super) async fn bind(runtime: &Runtime, options: &AgentListener) -> Result<B
         }
     };
     let listener = match &options.listener.bind {
-        Bind::Tcp { address, .. } => runtime.net.listen(&address.to_string()).await,
-        Bind::Unix(file) => runtime.net.listen_unix(file),
+        BindAddress::Tcp { address, .. } => runtime.net.listen(&address.to_string()).await,
+        BindAddress::Unix(file) => runtime.net.listen_unix(file),
     };
     let listener = listener.map_err(|error| ListenError::Bind { address: address.clone(), error }.to_string())?;
-    Ok(Bound { address, listener, tls, options: Arc::new(options.clone()) })
+    Ok(BoundListener { address, listener, tls, options: Arc::new(options.clone()) })
 }
 
 /// Accepts connections until the agent is stopped. Each connection takes one of the `free` places until it ends.
 /// SIGHUP reloads the certificates.
-pub(super) async fn serve(proxy: Arc<Proxy>, bound: Bound, free: Arc<Semaphore>) {
-    let Bound { address, listener, tls, options } = bound;
+pub(super) async fn serve(proxy: Arc<Proxy>, bound: BoundListener, free: Arc<Semaphore>) {
+    let BoundListener { address, listener, tls, options } = bound;
     let (stop, mut reloads) = (proxy.shared.stop.clone(), proxy.shared.reloads.clone());
     loop {
         let accepted = async {
@@ -71,9 +71,9 @@ pub(super) async fn serve(proxy: Arc<Proxy>, bound: Bound, free: Arc<Semaphore>)
         };
         let accepted = tokio::select! {
             biased;
-            _ = stop.asked() => return,
+            _ = stop.wait() => return,
             Ok(()) = reloads.changed() => {
-                reload(&address, tls.as_ref()).await;
+                reload_tls(&address, tls.as_ref()).await;
                 continue;
             }
             accepted = accepted => accepted,
@@ -82,7 +82,7 @@ pub(super) async fn serve(proxy: Arc<Proxy>, bound: Bound, free: Arc<Semaphore>)
             Ok((place, stream, peer)) => {
                 let acceptor = tls.as_ref().map(|tls| TlsAcceptor::from(tls.current()));
                 let options = Arc::clone(&options);
-                let connection = Connection { proxy: Arc::clone(&proxy), options: Some(options), _place: Some(place) };
+                let connection = Connection { proxy: Arc::clone(&proxy), options: Some(options), _permit: Some(place) };
                 tokio::spawn(connection.run(stream, peer, acceptor));
             }
             Err(error) => {
@@ -93,10 +93,10 @@ pub(super) async fn serve(proxy: Arc<Proxy>, bound: Bound, free: Arc<Semaphore>)
     }
 }
 
-async fn reload(address: &str, tls: Option<&Tls>) {
+async fn reload_tls(address: &str, tls: Option<&Tls>) {
     let Some(tls) = tls else { return };
     match tls.stage().await {
-        Ok(staged) => tls.take(staged),
+        Ok(staged) => tls.activate(staged),
         Err(error) => {
             tracing::error!(listener = %address, %error, "could not reload the TLS certificates, keeping the old ones")
         }
@@ -107,13 +107,13 @@ pub(super) struct Connection {
     proxy: Arc<Proxy>,
     /// Settings of the listener; `None` for the agent's connections to itself.
     options: Option<Arc<AgentListener>>,
-    _place: Option<OwnedSemaphorePermit>,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Connection {
     /// Returns the settings for a connection of the agent to itself.
-    pub fn inside(proxy: Arc<Proxy>) -> Connection {
-        Connection { proxy, options: None, _place: None }
+    pub fn in_process(proxy: Arc<Proxy>) -> Connection {
+        Connection { proxy, options: None, _permit: None }
     }
 
     async fn run(self, stream: Stream, peer: Peer, tls: Option<TlsAcceptor>) {
@@ -141,9 +141,9 @@ impl Connection {
 
     /// Answers requests until the client disconnects or the agent is stopped.
     pub async fn serve(self, stream: impl Io, http2: bool) {
-        let Connection { proxy, options, _place } = self;
+        let Connection { proxy, options, _permit } = self;
         let idle = options.as_ref().map_or(limits::IDLE_TIME, |options| options.listener.http_idle_timeout);
-        let stop: Stop = proxy.shared.stop.clone();
+        let stop: StopSignal = proxy.shared.stop.clone();
         let mut builder = auto::Builder::new(TokioExecutor::new());
         builder
             .http1()
@@ -160,13 +160,13 @@ impl Connection {
         let builder = if http2 { builder.http2_only() } else { builder.http1_only() };
         let answer = service_fn(|request: http::Request<Incoming>| {
             let (proxy, options) = (Arc::clone(&proxy), options.clone());
-            async move { Ok::<_, Infallible>(proxy.answer(options.as_deref(), request).await) }
+            async move { Ok::<_, Infallible>(proxy.handle_request(options.as_deref(), request).await) }
         });
         let mut connection = pin!(builder.serve_connection(TokioIo::new(stream), answer));
         tokio::select! {
             biased;
             _ = connection.as_mut() => {}
-            _ = stop.asked() => {
+            _ = stop.wait() => {
                 connection.as_mut().graceful_shutdown();
                 let _ = connection.await;
             }

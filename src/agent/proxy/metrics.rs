@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use crate::runtime::UnixTime;
 
 #[derive(Default)]
-pub(super) struct Figures {
+pub(super) struct ProxyMetrics {
     /// Requests that the server carried out.
     pub success: Counter,
     /// Requests that the server refused.
@@ -25,7 +25,7 @@ pub(super) struct Figures {
 pub(super) struct Counter(AtomicU64);
 
 impl Counter {
-    pub fn add(&self) {
+    pub fn increment(&self) {
         self.0.fetch_add(1, Ordering::Relaxed);
     }
 
@@ -34,7 +34,7 @@ impl Counter {
     }
 }
 
-impl Figures {
+impl ProxyMetrics {
     fn counters(&self) -> [(&'static str, u64); 5] {
         [
             ("vault.agent.cache.hit", self.hit.get()),
@@ -46,7 +46,7 @@ impl Figures {
     }
 
     /// Returns the metrics in the format of `sys/metrics`. `kept`: number and size in bytes of the cached entries.
-    pub fn json(&self, now: UnixTime, kept: (usize, usize)) -> Value {
+    pub fn to_json(&self, now: UnixTime, kept: (usize, usize)) -> Value {
         let gauge = |(name, value): (&str, usize)| json!({ "Name": name, "Value": value, "Labels": {} });
         let counter = |(name, count): (&str, u64)| json!({ "Name": name, "Count": count, "Sum": count, "Labels": {} });
         json!({
@@ -59,7 +59,7 @@ impl Figures {
     }
 
     /// Returns the metrics in the text format of Prometheus.
-    pub fn text(&self, kept: (usize, usize)) -> String {
+    pub fn to_prometheus(&self, kept: (usize, usize)) -> String {
         let line = |kind: &str, name: &str, value: &dyn std::fmt::Display| {
             let name = name.replace('.', "_");
             format!("# TYPE {name} {kind}\n{name} {value}\n")

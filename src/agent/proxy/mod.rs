@@ -6,17 +6,17 @@
 //! stores them, [`renew`] keeps them alive, and [`persist`] saves them over a restart. Data without a lease, such as
 //! that of KV, is never cached.
 
-mod request;
+mod agent_api;
 mod body;
 mod cache;
-mod metrics;
 mod forward;
-mod renewable;
 mod in_process;
 mod listener;
-mod agent_api;
+mod metrics;
 mod persist;
 mod renew;
+mod renewable;
+mod request;
 mod single_flight;
 
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -26,55 +26,55 @@ use tokio::sync::{Notify, Semaphore, watch};
 use tokio::task::JoinSet;
 
 use self::cache::Cache;
-use self::metrics::Figures;
-pub use self::persist::Former;
+use self::metrics::ProxyMetrics;
+pub use self::persist::SavedToken;
 use self::persist::Writer;
-use self::single_flight::Turns;
-use super::{Login, Part, Shared};
+use self::single_flight::SingleFlight;
+use super::{AgentContext, Login, TaskResult};
 use crate::config::agent::AgentConfig;
 use crate::limits::agent as limits;
 use crate::telemetry::LogThrottle;
 
 /// The proxy behind all listeners of the agent.
 pub struct Proxy {
-    shared: Shared,
+    shared: AgentContext,
     config: Arc<AgentConfig>,
     /// `None` without a `cache` stanza.
-    cache: Option<Store>,
-    figures: Figures,
+    cache: Option<SharedCache>,
+    metrics: ProxyMetrics,
     throttle: LogThrottle,
     /// Whether all listeners are bound.
-    listens: watch::Sender<bool>,
+    listening: watch::Sender<bool>,
 }
 
 /// The cache, and the requests that wait for it.
-struct Store {
+struct SharedCache {
     cache: Mutex<Cache>,
     /// Number of the last login that was passed to the cache.
     login: AtomicU64,
-    turns: Arc<Turns>,
+    single_flight: Arc<SingleFlight>,
     /// This signal shows that the time of the next action may have changed.
     changed: Notify,
 }
 
 impl Proxy {
     /// Creates a proxy without listeners.
-    pub fn new(shared: Shared, config: Arc<AgentConfig>) -> Arc<Proxy> {
-        let cache = config.cache.as_ref().map(|_| Store {
+    pub fn new(shared: AgentContext, config: Arc<AgentConfig>) -> Arc<Proxy> {
+        let cache = config.cache.as_ref().map(|_| SharedCache {
             cache: Mutex::default(),
             login: AtomicU64::new(0),
-            turns: Arc::default(),
+            single_flight: Arc::default(),
             changed: Notify::new(),
         });
-        let (figures, throttle, listens) = (Figures::default(), LogThrottle::default(), watch::Sender::new(false));
-        Arc::new(Proxy { shared, config, cache, figures, throttle, listens })
+        let (figures, throttle, listens) = (ProxyMetrics::default(), LogThrottle::default(), watch::Sender::new(false));
+        Arc::new(Proxy { shared, config, cache, metrics: figures, throttle, listening: listens })
     }
 
     /// Serves all listeners and renews the cached entries, until the agent is stopped.
     ///
     /// # Errors
     /// If an address cannot be bound, or a certificate cannot be read.
-    pub async fn run(self: Arc<Self>) -> Part {
+    pub async fn run(self: Arc<Self>) -> TaskResult {
         let mut tasks = JoinSet::new();
         let mut places = Vec::new();
         for options in &self.config.listeners {
@@ -84,13 +84,13 @@ impl Proxy {
             places.push(Arc::clone(&free));
             tasks.spawn(listener::serve(Arc::clone(&self), bound, free));
         }
-        self.listens.send_replace(true);
+        self.listening.send_replace(true);
         if self.cache.is_some() {
-            tasks.spawn(renew::keep_alive(Arc::clone(&self)));
+            tasks.spawn(renew::run_renewals(Arc::clone(&self)));
         }
-        tasks.spawn(follow(Arc::clone(&self)));
-        let writer = Writer::new(&self).map(|writer| tokio::spawn(writer.until_stopped()));
-        self.shared.stop.asked().await;
+        tasks.spawn(watch_agent_token(Arc::clone(&self)));
+        let writer = Writer::new(&self).map(|writer| tokio::spawn(writer.run_until_stopped()));
+        self.shared.stop.wait().await;
         let all = async {
             for free in places {
                 let _ = free.acquire_many(u32::try_from(limits::CONNECTIONS).unwrap_or(u32::MAX)).await;
@@ -106,12 +106,12 @@ impl Proxy {
     }
 
     /// Waits until all listeners are bound.
-    pub async fn listens(&self) {
-        let _ = self.listens.subscribe().wait_for(|listens| *listens).await;
+    pub async fn wait_until_listening(&self) {
+        let _ = self.listening.subscribe().wait_for(|listens| *listens).await;
     }
 
     /// Returns the agent's own token. If the token has changed, updates the cache first.
-    fn login(&self) -> Option<Login> {
+    fn current_login(&self) -> Option<Login> {
         let login = self.shared.tokens.borrow().clone();
         let number = |login: Option<&Login>| login.map_or(0, |login| login.number);
         let store = self.cache.as_ref().filter(|store| store.login.load(Ordering::Acquire) != number(login.as_ref()));
@@ -124,8 +124,8 @@ impl Proxy {
         match (store.login.swap(now, Ordering::AcqRel), now) {
             (before, _) if before == now => {}
             // The agent is without a token for a time only if the server has refused the former one.
-            (0, _) | (_, 0) => cache.set_own_anew(token),
-            _ => cache.set_own(token),
+            (0, _) | (_, 0) => cache.reset_agent_token(token),
+            _ => cache.set_agent_token(token),
         }
         drop(cache);
         login
@@ -133,14 +133,14 @@ impl Proxy {
 }
 
 /// Updates the cache after each change of the agent's own token, even if there are no requests.
-async fn follow(proxy: Arc<Proxy>) {
+async fn watch_agent_token(proxy: Arc<Proxy>) {
     let mut tokens = proxy.shared.tokens.clone();
     while tokens.changed().await.is_ok() {
-        proxy.login();
+        proxy.current_login();
     }
 }
 
-impl Store {
+impl SharedCache {
     fn lock(&self) -> MutexGuard<'_, Cache> {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }

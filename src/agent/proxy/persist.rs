@@ -14,10 +14,10 @@ use serde::{Deserialize, Serialize};
 use sha2::Sha256;
 use zeroize::Zeroizing;
 
-use super::request::{Digest, digest};
-use super::cache::{Cache, Entry, Kept};
-use super::renewable::Kind;
-use super::{Proxy, Store};
+use super::cache::{Cache, CachedResponse, Entry};
+use super::renewable::RenewableKind;
+use super::request::{Digest, hash_token};
+use super::{Proxy, SharedCache};
 use crate::barrier::cipher::Key;
 use crate::config::agent::Persist;
 use crate::runtime::{Pool, Runtime, UnixTime};
@@ -25,7 +25,7 @@ use crate::secret::Secret;
 
 /// The plain text of the file.
 #[derive(Serialize, Deserialize)]
-struct Saved<'a> {
+struct SavedCache<'a> {
     #[serde(borrow)]
     login: Option<(&'a [u8], &'a str)>,
     #[serde(borrow)]
@@ -51,33 +51,33 @@ struct SavedEntry<'a> {
 }
 
 /// The encryption key for a file, and the mark that shows which key the file needs.
-struct Lock {
+struct FileKey {
     key: Key,
     /// Shows whether a file was written with the same service account token, without revealing anything about that
     /// token.
-    mark: [u8; MARK],
+    key_check: [u8; MARK],
 }
 
 const MAGIC: &[u8] = b"HFAGENT1";
 const SALT: usize = 32;
 const MARK: usize = 16;
 
-impl Lock {
-    fn new(salt: &[u8], token: &Secret) -> Lock {
+impl FileKey {
+    fn new(salt: &[u8], token: &Secret) -> FileKey {
         let mut derived = Zeroizing::new([0; 32 + MARK]);
         let expanded = Hkdf::<Sha256>::new(Some(salt), token.danger_expose()).expand(MAGIC, &mut *derived);
         expanded.expect("this is shorter than what HKDF gives");
         let (key, mark) = derived.split_at(32);
-        Lock {
+        FileKey {
             key: Key::from_slice(key).expect("a key has 32 bytes"),
-            mark: mark.try_into().expect("the rest is the mark"),
+            key_check: mark.try_into().expect("the rest is the mark"),
         }
     }
 }
 
 /// The reason why a file cannot be read.
 #[derive(Debug, PartialEq, Eq)]
-enum Unread {
+enum DecryptError {
     /// The file was written with another service account token: the pod has a new one, or the file belongs to another
     /// pod.
     OtherToken,
@@ -85,22 +85,22 @@ enum Unread {
     Damaged,
 }
 
-fn seal(runtime: &Runtime, token: &Secret, plain: &[u8]) -> Vec<u8> {
+fn encrypt_file(runtime: &Runtime, token: &Secret, plain: &[u8]) -> Vec<u8> {
     let salt: [u8; SALT] = runtime.entropy.bytes();
-    let lock = Lock::new(&salt, token);
+    let lock = FileKey::new(&salt, token);
     let sealed = lock.key.encrypt(&runtime.entropy, MAGIC, plain);
-    [MAGIC, &salt, &lock.mark, &sealed].concat()
+    [MAGIC, &salt, &lock.key_check, &sealed].concat()
 }
 
-fn open(token: &Secret, file: &[u8]) -> Result<Zeroizing<Vec<u8>>, Unread> {
-    let rest = file.strip_prefix(MAGIC).ok_or(Unread::Damaged)?;
-    let (salt, rest) = rest.split_at_checked(SALT).ok_or(Unread::Damaged)?;
-    let (mark, sealed) = rest.split_at_checked(MARK).ok_or(Unread::Damaged)?;
-    let lock = Lock::new(salt, token);
-    if lock.mark != mark {
-        return Err(Unread::OtherToken);
+fn decrypt_file(token: &Secret, file: &[u8]) -> Result<Zeroizing<Vec<u8>>, DecryptError> {
+    let rest = file.strip_prefix(MAGIC).ok_or(DecryptError::Damaged)?;
+    let (salt, rest) = rest.split_at_checked(SALT).ok_or(DecryptError::Damaged)?;
+    let (mark, sealed) = rest.split_at_checked(MARK).ok_or(DecryptError::Damaged)?;
+    let lock = FileKey::new(salt, token);
+    if lock.key_check != mark {
+        return Err(DecryptError::OtherToken);
     }
-    lock.key.decrypt(MAGIC, sealed).ok_or(Unread::Damaged)
+    lock.key.decrypt(MAGIC, sealed).ok_or(DecryptError::Damaged)
 }
 
 fn encode(cache: &Cache, login: Option<(&Secret, &str)>, now: (UnixTime, Duration)) -> Zeroizing<Vec<u8>> {
@@ -108,58 +108,59 @@ fn encode(cache: &Cache, login: Option<(&Secret, &str)>, now: (UnixTime, Duratio
         key: entry.key,
         path: &entry.path,
         namespace: &entry.namespace,
-        status: entry.kept.status,
-        head: &entry.kept.head,
-        body: entry.kept.body.danger_expose(),
+        status: entry.response.status,
+        head: &entry.response.head,
+        body: entry.response.body.danger_expose(),
         owner: entry.owner.as_ref().map(|owner| owner.danger_expose()),
         token: match &entry.kind {
-            Kind::Token { token, .. } => Some(token.danger_expose()),
-            Kind::Lease { .. } => None,
+            RenewableKind::Token { token, .. } => Some(token.danger_expose()),
+            RenewableKind::Lease { .. } => None,
         },
         name: match &entry.kind {
-            Kind::Token { accessor, .. } => accessor,
-            Kind::Lease { id } => id,
+            RenewableKind::Token { accessor, .. } => accessor,
+            RenewableKind::Lease { id } => id,
         },
         ttl: entry.ttl,
-        ends: now.0.plus(entry.ends.saturating_sub(now.1)),
+        ends: now.0.plus(entry.expires_at.saturating_sub(now.1)),
         is_last: entry.is_last,
     });
     let login = login.map(|(token, accessor)| (token.danger_expose(), accessor));
-    let saved = Saved { login, entries: entries.collect() };
+    let saved = SavedCache { login, entries: entries.collect() };
     Zeroizing::new(postcard::to_allocvec(&saved).expect("plain values always encode"))
 }
 
 /// Puts all entries that have not expired into the cache. Returns the agent's own token.
-fn decode(plain: &[u8], cache: &mut Cache, now: (UnixTime, Duration)) -> Option<Option<Former>> {
-    let saved: Saved<'_> = postcard::from_bytes(plain).ok()?;
+fn decode(plain: &[u8], cache: &mut Cache, now: (UnixTime, Duration)) -> Option<Option<SavedToken>> {
+    let saved: SavedCache<'_> = postcard::from_bytes(plain).ok()?;
     let login = saved.login.map(|(token, accessor)| (Secret::new(token.to_vec()), accessor.to_string()));
-    cache.set_own(login.as_ref().map(|(token, _)| token));
+    cache.set_agent_token(login.as_ref().map(|(token, _)| token));
     for entry in saved.entries.into_iter().filter(|entry| entry.ends > now.0) {
         let secret = |bytes: &[u8]| Arc::new(Secret::new(bytes.to_vec()));
         let kind = match entry.token {
-            Some(token) => Kind::Token { token: secret(token), accessor: entry.name.into() },
-            None => Kind::Lease { id: entry.name.into() },
+            Some(token) => RenewableKind::Token { token: secret(token), accessor: entry.name.into() },
+            None => RenewableKind::Lease { id: entry.name.into() },
         };
-        let kept = Kept { status: entry.status, head: entry.head.into(), body: Secret::new(entry.body.to_vec()) };
+        let kept =
+            CachedResponse { status: entry.status, head: entry.head.into(), body: Secret::new(entry.body.to_vec()) };
         let entry = Entry {
             key: entry.key,
             path: entry.path.into(),
             namespace: entry.namespace.into(),
-            kept,
+            response: kept,
             owner: entry.owner.map(secret),
             kind,
             ttl: entry.ttl,
-            ends: now.1 + entry.ends.since(now.0),
+            expires_at: now.1 + entry.ends.since(now.0),
             is_last: entry.is_last,
         };
-        cache.keep(entry, cache.upheavals());
+        cache.insert(entry, cache.invalidation_count());
     }
-    Some(login.map(|(token, accessor)| Former { token, accessor }))
+    Some(login.map(|(token, accessor)| SavedToken { token, accessor }))
 }
 
 /// The agent's own token from its previous run.
 #[derive(Clone, Debug)]
-pub struct Former {
+pub struct SavedToken {
     pub token: Secret,
     /// Accessor of the token; empty if it is unknown.
     pub accessor: String,
@@ -172,10 +173,10 @@ impl Proxy {
     ///
     /// # Errors
     /// If the file cannot be read and `exit_on_err` is set.
-    pub async fn restore(&self) -> Result<Option<Former>, String> {
+    pub async fn restore(&self) -> Result<Option<SavedToken>, String> {
         let persist = self.config.cache.as_ref().and_then(|cache| cache.persist.as_ref());
         let Some((persist, store)) = persist.zip(self.cache.as_ref()) else { return Ok(None) };
-        match self.read(persist, store).await {
+        match self.read_cache_file(persist, store).await {
             Ok(former) => Ok(former),
             Err(error) if persist.exit_on_err => Err(error),
             Err(error) => {
@@ -185,18 +186,18 @@ impl Proxy {
         }
     }
 
-    async fn read(&self, persist: &Persist, store: &Store) -> Result<Option<Former>, String> {
-        let (runtime, path) = (&self.shared.runtime, file(persist));
+    async fn read_cache_file(&self, persist: &Persist, store: &SharedCache) -> Result<Option<SavedToken>, String> {
+        let (runtime, path) = (&self.shared.runtime, cache_file_path(persist));
         let shown = path.display();
-        let token = account(runtime, persist).await?;
+        let token = read_account_token(runtime, persist).await?;
         let read = runtime.disk.read_if_exists(&path).await;
         let Some(bytes) = read.map_err(|error| format!("the agent's cache {shown}: {error}"))? else { return Ok(None) };
-        let opened = open(&token, &bytes);
+        let opened = decrypt_file(&token, &bytes);
         let now = (runtime.clock.now(), runtime.clock.boot());
         let former = match opened {
             Ok(plain) => decode(&plain, &mut store.lock(), now),
-            Err(Unread::Damaged) => None,
-            Err(Unread::OtherToken) => {
+            Err(DecryptError::Damaged) => None,
+            Err(DecryptError::OtherToken) => {
                 tracing::warn!(
                     "the agent's cache {shown} was encrypted with another service account token: ignoring it"
                 );
@@ -232,11 +233,11 @@ impl Writer {
     }
 
     /// Writes until the agent is stopped. The caller must then write once more, after the last requests.
-    pub async fn until_stopped(mut self) -> Writer {
+    pub async fn run_until_stopped(mut self) -> Writer {
         loop {
             tokio::select! {
                 biased;
-                _ = self.proxy.shared.stop.asked() => return self,
+                _ = self.proxy.shared.stop.wait() => return self,
                 () = tokio::time::sleep(self.pause) => {}
             }
             // This is not cancelled when the agent stops: the disk would still finish the write, which could conflict
@@ -255,15 +256,15 @@ impl Writer {
     }
 
     async fn try_write(&mut self) -> Result<(), String> {
-        let login = self.proxy.login();
+        let login = self.proxy.current_login();
         let (Some(store), true) = (&self.proxy.cache, login.is_some() || self.proxy.config.auto_auth.is_none()) else {
             // The agent's leases are useless without its token.
             return Ok(());
         };
         let runtime = self.proxy.shared.runtime.clone();
-        let account = account(&runtime, &self.persist).await?;
+        let account = read_account_token(&runtime, &self.persist).await?;
         let number = login.as_ref().map_or(0, |login| login.number);
-        let state = (store.lock().changes(), number, digest(&account));
+        let state = (store.lock().change_count(), number, hash_token(&account));
         if self.written == Some(state) {
             return Ok(());
         }
@@ -274,9 +275,9 @@ impl Writer {
             let login = login.as_ref().map(|login| (&login.token, login.accessor.as_str()));
             let now = (runtime.clock.now(), runtime.clock.boot());
             let plain = proxy.cache.as_ref().map(|store| encode(&store.lock(), login, now));
-            seal(runtime, &account, &plain.unwrap_or_default())
+            encrypt_file(runtime, &account, &plain.unwrap_or_default())
         });
-        let (path, sealed) = (file(&self.persist), Bytes::from(sealed.await));
+        let (path, sealed) = (cache_file_path(&self.persist), Bytes::from(sealed.await));
         let replaced = async {
             runtime.disk.create_dir_all(&self.persist.path).await?;
             runtime.disk.replace(&path, sealed).await
@@ -292,11 +293,11 @@ impl Writer {
 /// Pause between two checks for changes.
 const PAUSE: Duration = Duration::from_secs(1);
 
-fn file(persist: &Persist) -> PathBuf {
+fn cache_file_path(persist: &Persist) -> PathBuf {
     persist.path.join("holdfast-agent-cache")
 }
 
-async fn account(runtime: &Runtime, persist: &Persist) -> Result<Secret, String> {
+async fn read_account_token(runtime: &Runtime, persist: &Persist) -> Result<Secret, String> {
     let path = &persist.service_account_token_file;
     let failed = |error: String| format!("the cache is bound to the service account token {}: {error}", path.display());
     let token = runtime.disk.read(path).await.map_err(|error| failed(error.to_string()))?;
@@ -313,46 +314,46 @@ mod tests {
     #[test]
     fn only_the_same_service_account_token_decrypts_a_file() {
         let runtime = Runtime::real();
-        let sealed = seal(&runtime, &Secret::from("a"), b"plain");
-        assert_eq!(open(&Secret::from("a"), &sealed).unwrap().as_slice(), b"plain");
-        assert_eq!(open(&Secret::from("b"), &sealed), Err(Unread::OtherToken));
+        let sealed = encrypt_file(&runtime, &Secret::from("a"), b"plain");
+        assert_eq!(decrypt_file(&Secret::from("a"), &sealed).unwrap().as_slice(), b"plain");
+        assert_eq!(decrypt_file(&Secret::from("b"), &sealed), Err(DecryptError::OtherToken));
         assert!(sealed.windows(5).all(|part| part != b"plain"));
         for length in 0..sealed.len() {
-            assert!(open(&Secret::from("a"), &sealed[..length]).is_err());
+            assert!(decrypt_file(&Secret::from("a"), &sealed[..length]).is_err());
         }
     }
 
     #[test]
     fn entries_that_have_not_expired_return_with_their_remaining_ttl() {
         let (second, own) = (Duration::from_secs(1), Secret::from("own"));
-        let entry = |key: u8, kind: Kind, owner: &str, ttl: u32| Entry {
+        let entry = |key: u8, kind: RenewableKind, owner: &str, ttl: u32| Entry {
             key: [key; 32],
             path: "database/creds/a".into(),
             namespace: "team".into(),
-            kept: Kept { status: 200, head: b"a: b\n".as_slice().into(), body: Secret::from("body") },
+            response: CachedResponse { status: 200, head: b"a: b\n".as_slice().into(), body: Secret::from("body") },
             owner: Some(Arc::new(Secret::from(owner))),
             kind,
             ttl: second * ttl,
-            ends: second * (1000 + ttl),
+            expires_at: second * (1000 + ttl),
             is_last: false,
         };
         let mut cache = Cache::default();
-        cache.set_own(Some(&own));
-        let child = Kind::Token { token: Arc::new(Secret::from("child")), accessor: "accessor".into() };
-        assert!(cache.keep(entry(1, child, "own", 600), 0));
-        assert!(cache.keep(entry(2, Kind::Lease { id: "database/creds/a/1".into() }, "child", 600), 0));
-        assert!(cache.keep(entry(3, Kind::Lease { id: "database/creds/a/2".into() }, "own", 60), 0));
+        cache.set_agent_token(Some(&own));
+        let child = RenewableKind::Token { token: Arc::new(Secret::from("child")), accessor: "accessor".into() };
+        assert!(cache.insert(entry(1, child, "own", 600), 0));
+        assert!(cache.insert(entry(2, RenewableKind::Lease { id: "database/creds/a/1".into() }, "child", 600), 0));
+        assert!(cache.insert(entry(3, RenewableKind::Lease { id: "database/creds/a/2".into() }, "own", 60), 0));
         let written = UnixTime(0).plus(second * 5000);
         let plain = encode(&cache, Some((&own, "accessor")), (written, second * 1000));
 
         // The machine has been restarted, 100 seconds later.
         let mut restored = Cache::default();
         let former = decode(&plain, &mut restored, (written.plus(second * 100), second * 7)).unwrap().unwrap();
-        assert!(former.token.same(b"own") && former.accessor == "accessor");
+        assert!(former.token.constant_time_eq(b"own") && former.accessor == "accessor");
         assert_eq!(restored.size().0, 2);
         let (kept, age) = restored.find(&[2; 32], second * 7).unwrap();
-        assert!(kept.body.same(b"body") && &*kept.head == b"a: b\n" && age == second * 100);
-        assert!(restored.manages(&Secret::from("child")));
+        assert!(kept.body.constant_time_eq(b"body") && &*kept.head == b"a: b\n" && age == second * 100);
+        assert!(restored.manages_token(&Secret::from("child")));
         assert!(decode(b"damaged", &mut restored, (written, second)).is_none());
     }
 }

@@ -10,8 +10,8 @@ use crate::secret::Secret;
 
 /// A token or a lease that can be renewed.
 #[derive(Clone, Debug)]
-pub(super) struct Granted {
-    pub kind: Kind,
+pub(super) struct Renewable {
+    pub kind: RenewableKind,
     /// The TTL in the answer.
     pub ttl: Duration,
     /// Whether it continues to exist after the token that was used to create it has ended.
@@ -19,7 +19,7 @@ pub(super) struct Granted {
 }
 
 #[derive(Clone, Debug)]
-pub(super) enum Kind {
+pub(super) enum RenewableKind {
     Token { token: Arc<Secret>, accessor: Box<str> },
     Lease { id: Box<str> },
 }
@@ -52,24 +52,24 @@ struct Auth<'a> {
     num_uses: u64,
 }
 
-impl Granted {
+impl Renewable {
     /// Reads an answer. Returns `None` for data without a lease, for tokens and leases that cannot be renewed, and
     /// for tokens with a limited number of uses: a renewal would consume a use, and the next client could get a token
     /// without any left.
-    pub fn read(body: &[u8]) -> Option<Granted> {
+    pub fn from_response(body: &[u8]) -> Option<Renewable> {
         let envelope: Envelope<'_> = serde_json::from_slice(body).ok()?;
         if let Some(auth) = envelope.auth {
             let token = auth.client_token.filter(|token| !token.is_empty())?;
             let lives = auth.renewable && auth.lease_duration > 0 && auth.num_uses == 0;
             let accessor = Box::from(&*auth.accessor.unwrap_or_default());
-            let kind = Kind::Token { token: Arc::new(Secret::from(&*token)), accessor };
+            let kind = RenewableKind::Token { token: Arc::new(Secret::from(&*token)), accessor };
             let ttl = Duration::from_secs(auth.lease_duration);
-            return lives.then_some(Granted { kind, ttl, is_orphan: auth.orphan });
+            return lives.then_some(Renewable { kind, ttl, is_orphan: auth.orphan });
         }
         let id = Box::from(&*envelope.lease_id.filter(|id| !id.is_empty())?);
         let ttl = Duration::from_secs(envelope.lease_duration);
         let lives = envelope.renewable && !ttl.is_zero();
-        lives.then_some(Granted { kind: Kind::Lease { id }, ttl, is_orphan: false })
+        lives.then_some(Renewable { kind: RenewableKind::Lease { id }, ttl, is_orphan: false })
     }
 }
 
@@ -79,8 +79,9 @@ mod tests {
 
     #[test]
     fn only_renewable_tokens_and_leases_are_found() {
-        let read =
-            |text: &str| Granted::read(text.as_bytes()).map(|granted| (granted.ttl.as_secs(), granted.is_orphan));
+        let read = |text: &str| {
+            Renewable::from_response(text.as_bytes()).map(|granted| (granted.ttl.as_secs(), granted.is_orphan))
+        };
         let lease =
             r#"{"lease_id":"database/creds/a/1","renewable":true,"lease_duration":60,"auth":null,"data":{"a":1}}"#;
         assert_eq!(read(lease), Some((60, false)));

@@ -8,19 +8,19 @@ use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-use super::renewable::Kind;
+use super::renewable::RenewableKind;
 use crate::secret::Secret;
 
 /// A hash that is compared instead of a secret or a whole request.
 pub(super) type Digest = [u8; 32];
 
-pub(super) fn digest(token: &Secret) -> Digest {
+pub(super) fn hash_token(token: &Secret) -> Digest {
     Sha256::digest(token.danger_expose()).into()
 }
 
 /// A request with its complete body.
 #[derive(Clone)]
-pub(super) struct Asked {
+pub(super) struct ProxyRequest {
     pub method: Method,
     /// Path and query as the client sent them.
     pub target: String,
@@ -33,7 +33,7 @@ pub(super) struct Asked {
 
 /// The cached tokens and leases that a request refers to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Ends {
+pub(super) enum RevocationTarget {
     /// A token, and everything that was obtained with it.
     Token(Digest),
     /// A token, and everything that was obtained with it except child tokens.
@@ -46,17 +46,17 @@ pub(super) enum Ends {
     Prefix(String),
 }
 
-impl Asked {
+impl ProxyRequest {
     /// Returns the decoded path below `/v1/`, without a slash at its end, and without a namespace before `sys` or
     /// `auth`.
     pub fn path(&self) -> Cow<'_, str> {
-        match self.whole_path() {
-            Cow::Borrowed(path) => Cow::Borrowed(split(path).1),
-            Cow::Owned(path) => Cow::Owned(split(&path).1.to_string()),
+        match self.full_path() {
+            Cow::Borrowed(path) => Cow::Borrowed(split_namespace(path).1),
+            Cow::Owned(path) => Cow::Owned(split_namespace(&path).1.to_string()),
         }
     }
 
-    fn whole_path(&self) -> Cow<'_, str> {
+    fn full_path(&self) -> Cow<'_, str> {
         let path = self.target.split('?').next().unwrap_or_default();
         let path = path.strip_prefix("/v1/").unwrap_or(path).trim_end_matches('/');
         percent_decode_str(path).decode_utf8_lossy()
@@ -66,26 +66,26 @@ impl Asked {
     pub fn namespace(&self) -> String {
         let name = self.headers.get("x-vault-namespace").and_then(|value| value.to_str().ok());
         let name = name.unwrap_or_default().trim_matches('/');
-        joined(name, split(&self.whole_path()).0).trim_end_matches('/').to_string()
+        join_namespace(name, split_namespace(&self.full_path()).0).trim_end_matches('/').to_string()
     }
 
     /// Returns namespace and path of the token or lease that this request created. The path may begin with a
     /// namespace. The id of a lease reveals where that ends, because it begins with the path within the namespace.
-    pub fn place(&self, made: &Kind) -> (String, String) {
+    pub fn namespace_and_path(&self, made: &RenewableKind) -> (String, String) {
         let (namespace, path) = (self.namespace(), self.path());
         let begin = match made {
-            Kind::Lease { id } => id.rsplit_once('/').map_or("", |(begin, _)| begin),
-            Kind::Token { .. } => "",
+            RenewableKind::Lease { id } => id.rsplit_once('/').map_or("", |(begin, _)| begin),
+            RenewableKind::Token { .. } => "",
         };
         let before = path.strip_suffix(begin).and_then(|before| before.strip_suffix('/'));
         match before.filter(|_| !begin.is_empty()) {
-            Some(before) => (joined(&namespace, before), begin.to_string()),
+            Some(before) => (join_namespace(&namespace, before), begin.to_string()),
             None => (namespace, path.into_owned()),
         }
     }
 
     /// Returns a hash that is equal for requests with the same meaning to the server.
-    pub fn key(&self) -> Digest {
+    pub fn cache_key(&self) -> Digest {
         let mut hash = Sha256::new();
         let mut add = |part: &[u8]| {
             hash.update((part.len() as u64).to_le_bytes());
@@ -107,98 +107,104 @@ impl Asked {
 
     /// Returns whether the answer may contain a token or a lease that can be returned again for an equal request.
     /// Answers below `/sys/` are never kept: a second unwrapping must fail, and a renewal counts only once.
-    pub fn may_be_kept(&self) -> bool {
+    pub fn is_cacheable(&self) -> bool {
         let path = self.path();
         let asks = [Method::GET, Method::POST, Method::PUT].contains(&self.method);
         asks && self.target.starts_with("/v1/") && !path.starts_with("sys/") && !path.starts_with("auth/token/renew")
     }
 
     /// Returns whether the request renews a token or a lease, so that its answer contains the new TTL.
-    pub fn renews(&self) -> bool {
+    pub fn is_renewal(&self) -> bool {
         let path = self.path();
         let is_renewal = ["auth/token/renew", "sys/leases/renew", "sys/renew"].iter().any(|all| path.starts_with(all));
-        is_renewal && self.writes()
+        is_renewal && self.is_write()
     }
 
     /// Returns whether a renewal asks for the longest possible time.
-    pub fn asks_for_all(&self) -> bool {
+    pub fn requests_max_ttl(&self) -> bool {
         let body: Value = serde_json::from_slice(&self.body).unwrap_or_default();
         body.get("increment").is_none_or(|increment| [Value::Null, 0.into(), "".into(), "0".into()].contains(increment))
     }
 
     /// Returns the token or lease that the request renews, looks up or revokes. If the server refuses the request,
     /// that may have ended already.
-    pub fn about(&self) -> Option<Ends> {
+    pub fn referenced_target(&self) -> Option<RevocationTarget> {
         let path = self.path();
         match &*path {
-            "auth/token/renew" | "auth/token/lookup" => return self.named_token().map(Ends::Token),
-            "auth/token/renew-self" | "auth/token/lookup-self" => return self.own_token().map(Ends::Token),
+            "auth/token/renew" | "auth/token/lookup" => return self.body_token_hash().map(RevocationTarget::Token),
+            "auth/token/renew-self" | "auth/token/lookup-self" => {
+                return self.header_token_hash().map(RevocationTarget::Token);
+            }
             "auth/token/renew-accessor" | "auth/token/lookup-accessor" => {
-                return self.field("accessor").map(Ends::Accessor);
+                return self.body_field("accessor").map(RevocationTarget::Accessor);
             }
             _ => {}
         }
         let lease = path.strip_prefix("sys/leases/").or_else(|| path.strip_prefix("sys/"));
         match lease.map(|lease| lease.split_once('/').unwrap_or((lease, ""))) {
-            Some(("renew" | "lookup", "")) => self.field("lease_id").map(Ends::Lease),
-            Some(("renew", id)) => Some(Ends::Lease(id.to_string())),
-            _ => self.ends(),
+            Some(("renew" | "lookup", "")) => self.body_field("lease_id").map(RevocationTarget::Lease),
+            Some(("renew", id)) => Some(RevocationTarget::Lease(id.to_string())),
+            _ => self.revoked_target(),
         }
     }
 
     /// Returns the tokens and leases that have ended once the server has carried out the request.
-    pub fn ends(&self) -> Option<Ends> {
+    pub fn revoked_target(&self) -> Option<RevocationTarget> {
         let path = self.path();
         if self.method == Method::DELETE {
             let mount = path.strip_prefix("sys/mounts/").map(str::to_string);
             let mount = mount.or_else(|| Some(format!("auth/{}", path.strip_prefix("sys/auth/")?)));
-            let all = || Some(joined(&self.namespace(), path.strip_prefix("sys/namespaces/")?));
-            return mount.or_else(all).map(Ends::Prefix);
+            let all = || Some(join_namespace(&self.namespace(), path.strip_prefix("sys/namespaces/")?));
+            return mount.or_else(all).map(RevocationTarget::Prefix);
         }
-        if !self.writes() {
+        if !self.is_write() {
             return None;
         }
         match &*path {
-            "auth/token/revoke" => return self.named_token().map(Ends::Token),
-            "auth/token/revoke-orphan" => return self.named_token().map(Ends::TokenAlone),
-            "auth/token/revoke-self" => return self.own_token().map(Ends::Token),
-            "auth/token/revoke-accessor" => return self.field("accessor").map(Ends::Accessor),
-            "sys/remount" => return self.field("from").map(|from| Ends::Prefix(from.trim_matches('/').to_string())),
+            "auth/token/revoke" => return self.body_token_hash().map(RevocationTarget::Token),
+            "auth/token/revoke-orphan" => return self.body_token_hash().map(RevocationTarget::TokenAlone),
+            "auth/token/revoke-self" => return self.header_token_hash().map(RevocationTarget::Token),
+            "auth/token/revoke-accessor" => return self.body_field("accessor").map(RevocationTarget::Accessor),
+            "sys/remount" => {
+                return self
+                    .body_field("from")
+                    .map(|from| RevocationTarget::Prefix(from.trim_matches('/').to_string()));
+            }
             _ => {}
         }
         let lease = path.strip_prefix("sys/leases/").or_else(|| path.strip_prefix("sys/"))?;
         match lease.split_once('/').unwrap_or((lease, "")) {
-            ("revoke", "") => self.field("lease_id").map(Ends::Lease),
-            ("revoke", id) => Some(Ends::Lease(id.to_string())),
-            ("revoke-prefix" | "revoke-force", prefix) => Some(Ends::Prefix(prefix.to_string())),
+            ("revoke", "") => self.body_field("lease_id").map(RevocationTarget::Lease),
+            ("revoke", id) => Some(RevocationTarget::Lease(id.to_string())),
+            ("revoke-prefix" | "revoke-force", prefix) => Some(RevocationTarget::Prefix(prefix.to_string())),
             _ => None,
         }
     }
 
-    fn writes(&self) -> bool {
+    fn is_write(&self) -> bool {
         self.method == Method::POST || self.method == Method::PUT
     }
 
     /// Returns a string field of the body.
-    fn field(&self, name: &str) -> Option<String> {
+    fn body_field(&self, name: &str) -> Option<String> {
         let body: Value = serde_json::from_slice(&self.body).ok()?;
         body.get(name)?.as_str().map(str::to_string)
     }
 
     /// Returns the hash of the token in the body.
-    fn named_token(&self) -> Option<Digest> {
-        self.field("token").map(|token| digest(&Secret::from(token.as_str())))
+    fn body_token_hash(&self) -> Option<Digest> {
+        self.body_field("token").map(|token| hash_token(&Secret::from(token.as_str())))
     }
 
     /// Returns the hash of the token in the headers.
-    fn own_token(&self) -> Option<Digest> {
-        self.token.as_ref().map(digest)
+    fn header_token_hash(&self) -> Option<Digest> {
+        self.token.as_ref().map(hash_token)
     }
 }
 
 /// Splits a path into namespace and rest: `team/sys/mounts` is `sys/mounts` in `team`. In a path without `sys` and
 /// `auth` only the server knows where a namespace ends.
-fn split(path: &str) -> (&str, &str) {
+fn split_namespace(path: &str) -> (&str, &str) {
     let mut begin = 0;
     for part in path.split('/') {
         if part == "sys" || part == "auth" {
@@ -210,7 +216,7 @@ fn split(path: &str) -> (&str, &str) {
 }
 
 /// Joins a namespace and a path.
-pub(super) fn joined(namespace: &str, path: &str) -> String {
+pub(super) fn join_namespace(namespace: &str, path: &str) -> String {
     format!("{namespace}/{path}").trim_start_matches('/').to_string()
 }
 
@@ -218,8 +224,8 @@ pub(super) fn joined(namespace: &str, path: &str) -> String {
 mod tests {
     use super::*;
 
-    fn asked(method: Method, target: &str, body: &str) -> Asked {
-        Asked {
+    fn make_request(method: Method, target: &str, body: &str) -> ProxyRequest {
+        ProxyRequest {
             method,
             target: target.to_string(),
             headers: HeaderMap::new(),
@@ -230,36 +236,41 @@ mod tests {
 
     #[test]
     fn requests_with_different_meanings_have_different_keys() {
-        let first = asked(Method::POST, "/v1/auth/token/create", "{}");
+        let first = make_request(Method::POST, "/v1/auth/token/create", "{}");
         let mut same = first.clone();
         same.headers.insert("user-agent", "another".parse().unwrap());
-        assert_eq!(first.key(), same.key());
+        assert_eq!(first.cache_key(), same.cache_key());
         let mut others = vec![
-            asked(Method::PUT, "/v1/auth/token/create", "{}"),
-            asked(Method::POST, "/v1/auth/token/create?a", "{}"),
-            asked(Method::POST, "/v1/auth/token/create", "{ }"),
-            Asked { token: None, ..first.clone() },
-            Asked { token: Some(Secret::from("other")), ..first.clone() },
+            make_request(Method::PUT, "/v1/auth/token/create", "{}"),
+            make_request(Method::POST, "/v1/auth/token/create?a", "{}"),
+            make_request(Method::POST, "/v1/auth/token/create", "{ }"),
+            ProxyRequest { token: None, ..first.clone() },
+            ProxyRequest { token: Some(Secret::from("other")), ..first.clone() },
         ];
         for name in ["x-vault-namespace", "x-vault-wrap-ttl", "x-vault-mfa"] {
             let mut other = first.clone();
             other.headers.insert(name, "1".parse().unwrap());
             others.push(other);
         }
-        let keys = std::collections::BTreeSet::from_iter(others.iter().chain([&first]).map(Asked::key));
+        let keys = std::collections::BTreeSet::from_iter(others.iter().chain([&first]).map(ProxyRequest::cache_key));
         assert_eq!(keys.len(), others.len() + 1);
     }
 
     #[test]
     fn requests_that_end_tokens_and_leases_are_recognised() {
-        let token = |text: &str| digest(&Secret::from(text));
-        let prefix = |text: &str| Some(Ends::Prefix(text.to_string()));
-        let lease = Some(Ends::Lease("database/creds/a/1".to_string()));
+        let token = |text: &str| hash_token(&Secret::from(text));
+        let prefix = |text: &str| Some(RevocationTarget::Prefix(text.to_string()));
+        let lease = Some(RevocationTarget::Lease("database/creds/a/1".to_string()));
         for (method, path, body, expected) in [
-            ("POST", "auth/token/revoke", r#"{"token":"t"}"#, Some(Ends::Token(token("t")))),
-            ("POST", "auth/token/revoke-self", "", Some(Ends::Token(token("own")))),
-            ("PUT", "auth/token/revoke-orphan", r#"{"token":"t"}"#, Some(Ends::TokenAlone(token("t")))),
-            ("POST", "auth/token/revoke-accessor", r#"{"accessor":"a"}"#, Some(Ends::Accessor("a".to_string()))),
+            ("POST", "auth/token/revoke", r#"{"token":"t"}"#, Some(RevocationTarget::Token(token("t")))),
+            ("POST", "auth/token/revoke-self", "", Some(RevocationTarget::Token(token("own")))),
+            ("PUT", "auth/token/revoke-orphan", r#"{"token":"t"}"#, Some(RevocationTarget::TokenAlone(token("t")))),
+            (
+                "POST",
+                "auth/token/revoke-accessor",
+                r#"{"accessor":"a"}"#,
+                Some(RevocationTarget::Accessor("a".to_string())),
+            ),
             ("PUT", "sys/leases/revoke", r#"{"lease_id":"database/creds/a/1"}"#, lease.clone()),
             ("PUT", "sys/revoke", r#"{"lease_id":"database/creds/a/1"}"#, lease.clone()),
             ("PUT", "sys/leases/revoke/database/creds/a/1", "", lease.clone()),
@@ -274,36 +285,36 @@ mod tests {
             ("GET", "sys/leases/lookup", "", None),
             ("DELETE", "secret/data/a", "", None),
         ] {
-            let asked = asked(method.parse().unwrap(), &format!("/v1/{path}"), body);
-            assert_eq!(asked.ends(), expected, "{method} {path}");
+            let asked = make_request(method.parse().unwrap(), &format!("/v1/{path}"), body);
+            assert_eq!(asked.revoked_target(), expected, "{method} {path}");
         }
     }
 
     #[test]
     fn the_path_may_contain_a_namespace() {
         let team = |method: Method, target: &str, body: &str| {
-            let mut asked = asked(method, target, body);
+            let mut asked = make_request(method, target, body);
             asked.headers.insert("x-vault-namespace", "a/".parse().unwrap());
             asked
         };
-        let token = |text: &str| Some(Ends::Token(digest(&Secret::from(text))));
-        assert_eq!(team(Method::POST, "/v1/team/auth/token/revoke-self", "").ends(), token("own"));
-        assert_eq!(team(Method::POST, "/v1/b/team/auth/token/revoke", r#"{"token":"t"}"#).ends(), token("t"));
-        let lease = Some(Ends::Lease("database/creds/a/1.x".to_string()));
-        assert_eq!(team(Method::PUT, "/v1/team/sys/leases/revoke/database/creds/a/1.x", "").ends(), lease);
-        let all = Some(Ends::Prefix("a/team/b".to_string()));
-        assert_eq!(team(Method::DELETE, "/v1/team/sys/namespaces/b", "").ends(), all);
+        let token = |text: &str| Some(RevocationTarget::Token(hash_token(&Secret::from(text))));
+        assert_eq!(team(Method::POST, "/v1/team/auth/token/revoke-self", "").revoked_target(), token("own"));
+        assert_eq!(team(Method::POST, "/v1/b/team/auth/token/revoke", r#"{"token":"t"}"#).revoked_target(), token("t"));
+        let lease = Some(RevocationTarget::Lease("database/creds/a/1.x".to_string()));
+        assert_eq!(team(Method::PUT, "/v1/team/sys/leases/revoke/database/creds/a/1.x", "").revoked_target(), lease);
+        let all = Some(RevocationTarget::Prefix("a/team/b".to_string()));
+        assert_eq!(team(Method::DELETE, "/v1/team/sys/namespaces/b", "").revoked_target(), all);
         for path in
             ["team/sys/wrapping/unwrap", "/sys/wrapping/unwrap", "a/b/%73ys/tools/random", "team/auth/token/renew"]
         {
-            assert!(!team(Method::POST, &format!("/v1/{path}"), "").may_be_kept(), "{path}");
+            assert!(!team(Method::POST, &format!("/v1/{path}"), "").is_cacheable(), "{path}");
         }
-        assert!(team(Method::PUT, "/v1/team/sys/leases/renew", "").renews());
+        assert!(team(Method::PUT, "/v1/team/sys/leases/renew", "").is_renewal());
 
-        let place = |target: &str, kind: Kind| team(Method::GET, target, "").place(&kind);
+        let place = |target: &str, kind: RenewableKind| team(Method::GET, target, "").namespace_and_path(&kind);
         let made = |namespace: &str, path: &str| (namespace.to_string(), path.to_string());
-        let token = Kind::Token { token: std::sync::Arc::new(Secret::from("t")), accessor: "".into() };
-        let lease = || Kind::Lease { id: "database/creds/a/1.x".into() };
+        let token = RenewableKind::Token { token: std::sync::Arc::new(Secret::from("t")), accessor: "".into() };
+        let lease = || RenewableKind::Lease { id: "database/creds/a/1.x".into() };
         assert_eq!(place("/v1/b/auth/approle/login", token.clone()), made("a/b", "auth/approle/login"));
         assert_eq!(place("/v1/auth/approle/login", token), made("a", "auth/approle/login"));
         assert_eq!(place("/v1/b/c/database/creds/a", lease()), made("a/b/c", "database/creds/a"));
@@ -312,13 +323,13 @@ mod tests {
 
     #[test]
     fn the_subject_of_a_refused_request_is_recognised() {
-        let token = |text: &str| Some(Ends::Token(digest(&Secret::from(text))));
-        let lease = Some(Ends::Lease("a/1".to_string()));
+        let token = |text: &str| Some(RevocationTarget::Token(hash_token(&Secret::from(text))));
+        let lease = Some(RevocationTarget::Lease("a/1".to_string()));
         for (path, body, expected) in [
             ("auth/token/renew", r#"{"token":"t"}"#, token("t")),
             ("auth/token/lookup", r#"{"token":"t"}"#, token("t")),
             ("auth/token/renew-self", "", token("own")),
-            ("auth/token/renew-accessor", r#"{"accessor":"a"}"#, Some(Ends::Accessor("a".to_string()))),
+            ("auth/token/renew-accessor", r#"{"accessor":"a"}"#, Some(RevocationTarget::Accessor("a".to_string()))),
             ("auth/token/revoke", r#"{"token":"t"}"#, token("t")),
             ("sys/leases/renew", r#"{"lease_id":"a/1"}"#, lease.clone()),
             ("sys/leases/lookup", r#"{"lease_id":"a/1"}"#, lease.clone()),
@@ -328,18 +339,22 @@ mod tests {
             ("sys/leases/renew", "not JSON", None),
             ("secret/data/a", "", None),
         ] {
-            assert_eq!(asked(Method::POST, &format!("/v1/{path}"), body).about(), expected, "{path}");
+            assert_eq!(
+                make_request(Method::POST, &format!("/v1/{path}"), body).referenced_target(),
+                expected,
+                "{path}"
+            );
         }
     }
 
     #[test]
     fn only_answers_with_new_tokens_or_leases_may_be_kept() {
-        let may = |method: Method, path: &str| asked(method, path, "").may_be_kept();
+        let may = |method: Method, path: &str| make_request(method, path, "").is_cacheable();
         assert!(may(Method::POST, "/v1/auth/approle/login") && may(Method::GET, "/v1/database/creds/a"));
         assert!(!may(Method::POST, "/v1/sys/wrapping/unwrap") && !may(Method::POST, "/v1/auth/token/renew-self"));
         assert!(!may(Method::DELETE, "/v1/database/roles/a") && !may(Method::GET, "/ui/"));
-        assert!(asked(Method::PUT, "/v1/sys/leases/renew", "").renews());
-        let all = |body: &str| asked(Method::PUT, "/v1/sys/leases/renew", body).asks_for_all();
+        assert!(make_request(Method::PUT, "/v1/sys/leases/renew", "").is_renewal());
+        let all = |body: &str| make_request(Method::PUT, "/v1/sys/leases/renew", body).requests_max_ttl();
         assert!(all("") && all(r#"{"increment":0}"#) && !all(r#"{"increment":60}"#) && !all(r#"{"increment":"1m"}"#));
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use pem::Pem;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::response::{SHORTEST, record};
+use super::response::{SHORTEST, make_record};
 use crate::runtime::UnixTime;
 use crate::template::Value;
 
@@ -20,11 +20,11 @@ pub struct Certificate {
 
 /// Finds certificate and key among the PEM blocks of a text. Returns `None` if one of them is missing, if the
 /// certificate has expired or is about to, or if it is for another name.
-pub fn find(text: &str, name: Option<&str>, now: UnixTime) -> Option<Certificate> {
+pub fn find_certificate(text: &str, name: Option<&str>, now: UnixTime) -> Option<Certificate> {
     let [mut certificate, mut key] = [const { None }; 2];
     let mut chain: Vec<String> = Vec::new();
     let mut good_for = Duration::ZERO;
-    for block in blocks(text) {
+    for block in find_pem_blocks(text) {
         let shown = pem::encode_config(&block, pem::EncodeConfig::new().set_line_ending(pem::LineEnding::LF));
         if block.tag().ends_with("PRIVATE KEY") {
             key = Some(shown);
@@ -42,10 +42,10 @@ pub fn find(text: &str, name: Option<&str>, now: UnixTime) -> Option<Certificate
             return None;
         }
         let (begin, end) = (parsed.validity().not_before.timestamp(), parsed.validity().not_after.timestamp());
-        good_for = left(begin, end, now)?;
+        good_for = time_until_reissue(begin, end, now)?;
         certificate = Some(shown);
     }
-    let value = record(
+    let value = make_record(
         "a certificate",
         vec![
             ("Cert", certificate?.into()),
@@ -58,7 +58,7 @@ pub fn find(text: &str, name: Option<&str>, now: UnixTime) -> Option<Certificate
 }
 
 /// Returns nine tenths of the certificate's remaining time, or `None` if little of its lifetime is left.
-fn left(begin: i64, end: i64, now: UnixTime) -> Option<Duration> {
+fn time_until_reissue(begin: i64, end: i64, now: UnixTime) -> Option<Duration> {
     let seconds = |number: i64| Duration::from_secs(u64::try_from(number).unwrap_or(0));
     let (whole, left) = (seconds(end - begin), seconds(end - now.seconds()));
     let good_for = left.mul_f64(0.9);
@@ -66,7 +66,7 @@ fn left(begin: i64, end: i64, now: UnixTime) -> Option<Duration> {
 }
 
 /// Returns all PEM blocks, including those within a line of other text.
-fn blocks(text: &str) -> Vec<Pem> {
+fn find_pem_blocks(text: &str) -> Vec<Pem> {
     let mut found = Vec::new();
     let mut rest = text;
     while let Some(begin) = rest.find("-----BEGIN ") {
@@ -95,7 +95,7 @@ mod tests {
         let certificate = params.self_signed(&key).unwrap();
         let text = format!("key: {}\ncert:\n{}", key.serialize_pem(), certificate.pem());
         let at = |day: i64| UnixTime((1_767_225_600 + day * 86400) * 1_000_000_000);
-        let found = find(&text, Some("a.example"), at(0)).unwrap();
+        let found = find_certificate(&text, Some("a.example"), at(0)).unwrap();
         assert_eq!(found.good_for, Duration::from_secs(9 * 86400));
         let Value::Record(record) = &found.value else { panic!("{:?}", found.value) };
         let shown: Vec<String> = record.fields.iter().map(|(_, value)| value.to_json().to_string()).collect();
@@ -103,13 +103,15 @@ mod tests {
         let mut params = rcgen::CertificateParams::new(Vec::new()).unwrap();
         params.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
         let [one, other] = [(); 2].map(|()| params.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem());
-        let Value::Record(record) = find(&[&*text, &one, &one, &other].concat(), None, at(0)).unwrap().value else {
+        let Value::Record(record) =
+            find_certificate(&[&*text, &one, &one, &other].concat(), None, at(0)).unwrap().value
+        else {
             panic!("no record");
         };
         let shown: Vec<_> = record.fields.iter().map(|(name, value)| (*name, value.to_json())).collect();
         assert_eq!(shown[2..], [("CA", one.clone().into()), ("CAChain", vec![one, other].into())]);
-        assert!(find(&text, Some("b.example"), at(0)).is_none(), "another name");
-        assert!(find(&text, None, at(9)).is_none(), "about to end");
-        assert!(find(&certificate.pem(), None, at(0)).is_none(), "no key");
+        assert!(find_certificate(&text, Some("b.example"), at(0)).is_none(), "another name");
+        assert!(find_certificate(&text, None, at(9)).is_none(), "about to end");
+        assert!(find_certificate(&certificate.pem(), None, at(0)).is_none(), "no key");
     }
 }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use serde_json::{Value as Json, json};
 
-use super::response::{self, Next, Times};
 use super::certificate;
+use super::response::{self, RefreshAction, RefreshSettings};
 use crate::client::{ApiRequest, ApiSecret, Client, ClientError};
 use crate::runtime::Runtime;
 use crate::template::{Query, SOURCE_MAX, Value};
@@ -16,19 +16,19 @@ use crate::template::{Query, SOURCE_MAX, Value};
 const FILE_LOOK: Duration = Duration::from_secs(2);
 
 /// An answer, and the next action for it.
-pub struct Fetched {
+pub struct FetchedData {
     /// The value for the template.
     pub value: Value,
     /// The part of the answer that is compared with the next answer, to find out whether anything has changed.
     pub mark: Json,
-    pub next: Next,
+    pub next: RefreshAction,
     /// Time until the next action.
     pub after: Duration,
 }
 
 /// The reason why there is no answer. The text is for the log and contains no secret.
 #[derive(Debug)]
-pub struct Trouble {
+pub struct FetchError {
     pub reason: String,
     /// The server refused the token or the access to the path.
     pub is_refused: bool,
@@ -36,71 +36,76 @@ pub struct Trouble {
     pub is_final: bool,
 }
 
-impl From<String> for Trouble {
-    fn from(reason: String) -> Trouble {
-        Trouble { reason, is_refused: false, is_final: false }
+impl From<String> for FetchError {
+    fn from(reason: String) -> FetchError {
+        FetchError { reason, is_refused: false, is_final: false }
     }
 }
 
-impl From<ClientError> for Trouble {
-    fn from(error: ClientError) -> Trouble {
+impl From<ClientError> for FetchError {
+    fn from(error: ClientError) -> FetchError {
         let status = error.status();
         let reason = match status {
             Some(status) => format!("the server returned {status}: {}", error.messages().join("; ")),
             None => error.to_string(),
         };
         let is_final = status.is_some_and(|status| (400..500).contains(&status) && status != 412 && status != 429);
-        Trouble { reason, is_refused: status == Some(403), is_final }
+        FetchError { reason, is_refused: status == Some(403), is_final }
     }
 }
 
 /// Sends the request of a template function. For [`Query::Certificate`], `files` may already contain the certificate.
-pub async fn fetch(client: &Client, query: &Query, files: &[PathBuf], times: Times) -> Result<Fetched, Trouble> {
+pub async fn fetch(
+    client: &Client,
+    query: &Query,
+    files: &[PathBuf],
+    times: RefreshSettings,
+) -> Result<FetchedData, FetchError> {
     let runtime = client.runtime();
     let secret = match query {
-        Query::Read(path) => read(client, path).await?,
+        Query::Read(path) => read_secret(client, path).await?,
         Query::Write(path, arguments) => {
             // KV version 2 expects the pairs in a field of their own.
             let (to, body) = match kv2_mount(client, path).await? {
-                Some(mount) => (within(&mount, path, "data"), json!({ "data": arguments })),
+                Some(mount) => (insert_after_mount(&mount, path, "data"), json!({ "data": arguments })),
                 None => (path.to_string(), json!(arguments)),
             };
             let sent = client.send(ApiRequest::put(to, body)).await?;
             sent.secret().ok_or_else(|| format!("the server returned no data for {path:?}"))?
         }
         Query::List(path) => {
-            let listed = list(client, path).await?;
-            let value = response::of_list(listed.as_ref());
-            return Ok(Fetched { mark: value.to_json(), value, next: Next::Fetch, after: times.every });
+            let listed = list_secrets(client, path).await?;
+            let value = response::list_to_value(listed.as_ref());
+            return Ok(FetchedData { mark: value.to_json(), value, next: RefreshAction::Fetch, after: times.every });
         }
-        Query::Certificate(path, arguments) => return issue(client, path, arguments, files).await,
+        Query::Certificate(path, arguments) => return issue_certificate(client, path, arguments, files).await,
         Query::File(path) => {
             let bytes = runtime.disk.read(Path::new(path)).await.map_err(|error| error.to_string())?;
             if bytes.len() > SOURCE_MAX {
                 return Err(format!("the file is longer than {} MiB", SOURCE_MAX >> 20).into());
             }
             let (mark, value) = (json!(hex::encode(&bytes)), Value::of_bytes(bytes.to_vec()));
-            return Ok(Fetched { value, mark, next: Next::Fetch, after: FILE_LOOK });
+            return Ok(FetchedData { value, mark, next: RefreshAction::Fetch, after: FILE_LOOK });
         }
     };
     for warning in secret.warnings() {
         tracing::warn!("{query}: {warning}");
     }
-    let (next, after) = response::next(&secret, runtime.clock.now(), times);
+    let (next, after) = response::plan_refresh(&secret, runtime.clock.now(), times);
     let mark = json!([secret.lease_id, secret.data, secret.auth.as_ref().map(|auth| &auth.accessor)]);
-    Ok(Fetched { value: response::of_secret(&secret), mark, next, after })
+    Ok(FetchedData { value: response::secret_to_value(&secret), mark, next, after })
 }
 
 /// Renews a lease. Returns its new duration.
-pub async fn renew(client: &Client, lease: &str) -> Result<Duration, Trouble> {
+pub async fn renew_lease(client: &Client, lease: &str) -> Result<Duration, FetchError> {
     let renewed = client.send(ApiRequest::put("sys/leases/renew", json!({ "lease_id": lease }))).await?;
     let seconds = renewed.secret().map_or(0, |secret| secret.lease_duration);
     Ok(Duration::from_secs(u64::try_from(seconds).unwrap_or(0)))
 }
 
-async fn read(client: &Client, path: &str) -> Result<ApiSecret, Trouble> {
+async fn read_secret(client: &Client, path: &str) -> Result<ApiSecret, FetchError> {
     let (path, query) = path.split_once('?').unwrap_or((path, ""));
-    let mut request = ApiRequest::get(versioned(client, path, "data").await?);
+    let mut request = ApiRequest::get(resolve_kv_path(client, path, "data").await?);
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (key, value) = pair.split_once('=').unwrap_or((pair, ""));
         request = request.query(key, value);
@@ -112,19 +117,19 @@ async fn read(client: &Client, path: &str) -> Result<ApiSecret, Trouble> {
     }
 }
 
-async fn list(client: &Client, path: &str) -> Result<Option<ApiSecret>, Trouble> {
-    let path = versioned(client, path, "metadata").await?;
+async fn list_secrets(client: &Client, path: &str) -> Result<Option<ApiSecret>, FetchError> {
+    let path = resolve_kv_path(client, path, "metadata").await?;
     Ok(client.logical(ApiRequest::list(path)).await?)
 }
 
 /// Returns the API path for a path in a template: KV version 2 has `data` or `metadata` after the mount.
-async fn versioned(client: &Client, path: &str, part: &str) -> Result<String, Trouble> {
+async fn resolve_kv_path(client: &Client, path: &str, part: &str) -> Result<String, FetchError> {
     let mount = kv2_mount(client, path).await?;
-    Ok(mount.map_or_else(|| path.to_string(), |mount| within(&mount, path, part)))
+    Ok(mount.map_or_else(|| path.to_string(), |mount| insert_after_mount(&mount, path, part)))
 }
 
 /// Returns the mount of a path, if it is KV version 2.
-async fn kv2_mount(client: &Client, path: &str) -> Result<Option<String>, Trouble> {
+async fn kv2_mount(client: &Client, path: &str) -> Result<Option<String>, FetchError> {
     let mount = match client.logical(ApiRequest::get(format!("sys/internal/ui/mounts/{path}"))).await {
         Ok(Some(mount)) => mount,
         // If the token may not read the mount's version, the path is used as it is.
@@ -138,7 +143,7 @@ async fn kv2_mount(client: &Client, path: &str) -> Result<Option<String>, Troubl
 }
 
 /// Adds `part` after the mount, unless the path has it.
-fn within(mount: &str, path: &str, part: &str) -> String {
+fn insert_after_mount(mount: &str, path: &str, part: &str) -> String {
     let inner = path.strip_prefix(mount.trim_end_matches('/')).unwrap_or(path).trim_start_matches('/');
     let is_written = ["data", "metadata"]
         .iter()
@@ -146,23 +151,23 @@ fn within(mount: &str, path: &str, part: &str) -> String {
     if is_written { path.to_string() } else { format!("{}/{part}/{inner}", mount.trim_end_matches('/')) }
 }
 
-async fn issue(
+async fn issue_certificate(
     client: &Client,
     path: &str,
     arguments: &BTreeMap<String, String>,
     files: &[PathBuf],
-) -> Result<Fetched, Trouble> {
+) -> Result<FetchedData, FetchError> {
     let Runtime { disk, clock, .. } = client.runtime();
     let name = arguments.get("common_name").map(String::as_str);
-    let held = |found: certificate::Certificate| Fetched {
+    let held = |found: certificate::Certificate| FetchedData {
         mark: found.value.to_json(),
         value: found.value,
-        next: Next::Fetch,
+        next: RefreshAction::Fetch,
         after: found.good_for,
     };
     for file in files {
         let text = disk.read_if_exists(file).await.ok().flatten().unwrap_or_default();
-        if let Some(found) = certificate::find(&String::from_utf8_lossy(&text), name, clock.now()) {
+        if let Some(found) = certificate::find_certificate(&String::from_utf8_lossy(&text), name, clock.now()) {
             return Ok(held(found));
         }
     }
@@ -172,23 +177,28 @@ async fn issue(
     let chain = data.get("ca_chain").and_then(Json::as_array).map(Vec::as_slice).unwrap_or_default();
     let own = [text("certificate"), text("private_key"), text("issuing_ca")];
     let all: Vec<&str> = own.into_iter().chain(chain.iter().filter_map(Json::as_str)).collect();
-    let found = certificate::find(&all.join("\n"), None, clock.now());
+    let found = certificate::find_certificate(&all.join("\n"), None, clock.now());
     found.map(held).ok_or_else(|| format!("{path:?} returned no certificate with its key").into())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::tests::{Answer, Fake};
+    use crate::client::tests::{FakeServer, Reaction};
 
     #[tokio::test]
     async fn pairs_are_written_to_kv_version_2() {
-        let fake = Fake::default();
+        let fake = FakeServer::default();
         let mount = r#"{"data":{"path":"secret/","type":"kv","options":{"version":"2"}}}"#;
-        fake.answer(&[Answer::Send("200 OK", "", mount), Answer::Send("200 OK", "", r#"{"data":{"version":1}}"#)]);
+        fake.queue_reactions(&[
+            Reaction::Send("200 OK", "", mount),
+            Reaction::Send("200 OK", "", r#"{"data":{"version":1}}"#),
+        ]);
         let query = Query::Write("secret/app".into(), BTreeMap::from([("a".to_string(), "b".to_string())]));
-        fetch(&fake.client(|_| {}), &query, &[], Times { every: Duration::from_secs(300), part: 0.9 }).await.unwrap();
-        let written = fake.seen.lock().unwrap()[1].clone();
+        fetch(&fake.client(|_| {}), &query, &[], RefreshSettings { every: Duration::from_secs(300), part: 0.9 })
+            .await
+            .unwrap();
+        let written = fake.requests.lock().unwrap()[1].clone();
         assert!(written.starts_with("put /v1/secret/data/app "), "{written}");
         assert!(written.ends_with(r#"{"data":{"a":"b"}}"#), "{written}");
     }

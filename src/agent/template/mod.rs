@@ -4,10 +4,10 @@
 //! belong together. One loop ([`Renderer::run`]) renders changed templates, requests missing data, and sleeps until
 //! the next answer is due.
 
-mod response;
 mod certificate;
 mod fetch;
 mod output;
+mod response;
 #[cfg(test)]
 mod tests;
 
@@ -23,12 +23,12 @@ use futures_util::{FutureExt, StreamExt};
 use serde_json::Value as Json;
 use tokio::sync::watch;
 
-use self::response::{Next, SHORTEST, Times};
-use self::fetch::{Fetched, Trouble};
-use super::{Part, Shared};
+use self::fetch::{FetchError, FetchedData};
+use self::response::{RefreshAction, RefreshSettings, SHORTEST};
+use super::{AgentContext, TaskResult};
 use crate::client::Client;
-use crate::config::agent::{self as config, AgentConfig, Command, TemplateText, Text};
-use crate::template::{Functions, Query, Rendered, Stop, Syntax, Template, Value, World};
+use crate::config::agent::{self as config, AgentConfig, Command, TemplateSource, TemplateText};
+use crate::template::{Functions, Query, RenderContext, RenderError, RenderOutput, Syntax, Template, Value};
 
 /// All variables for the program; `None` until each has been rendered once.
 pub type Variables = Option<Arc<BTreeMap<String, String>>>;
@@ -37,29 +37,33 @@ pub type Variables = Option<Arc<BTreeMap<String, String>>>;
 const BACKOFF: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(60)];
 
 /// Renders the files of the `template` stanzas, and renders them again when their secrets change.
-pub async fn run(shared: Shared, config: Arc<AgentConfig>) -> Part {
+pub async fn run(shared: AgentContext, config: Arc<AgentConfig>) -> TaskResult {
     let mut jobs = Vec::new();
     for template in &config.templates {
-        jobs.push(Job::read(&shared, &template.text, Target::File(Box::new(template.clone()))).await?);
+        jobs.push(RenderJob::load(&shared, &template.text, Target::File(Box::new(template.clone()))).await?);
     }
     let (variables, _) = watch::channel(None);
     Renderer::new(shared, &config, jobs, variables).run().await
 }
 
 /// Renders the variables of the `env_template` stanzas, and sends them after each change.
-pub async fn run_variables(shared: Shared, config: Arc<AgentConfig>, variables: watch::Sender<Variables>) -> Part {
+pub async fn run_variables(
+    shared: AgentContext,
+    config: Arc<AgentConfig>,
+    variables: watch::Sender<Variables>,
+) -> TaskResult {
     let mut jobs = Vec::new();
     for template in &config.env_templates {
-        jobs.push(Job::read(&shared, &template.text, Target::Variable(template.name.clone())).await?);
+        jobs.push(RenderJob::load(&shared, &template.text, Target::Variable(template.name.clone())).await?);
     }
     Renderer::new(shared, &config, jobs, variables).run().await
 }
 
 /// Parses all templates, so that their errors are reported before a login uses up its credentials.
-pub async fn check(shared: &Shared, config: &AgentConfig) -> Part {
+pub async fn check(shared: &AgentContext, config: &AgentConfig) -> TaskResult {
     let files = config.templates.iter().map(|template| &template.text);
     for text in files.chain(config.env_templates.iter().map(|template| &template.text)) {
-        Job::read(shared, text, Target::Variable(String::new())).await?;
+        RenderJob::load(shared, text, Target::Variable(String::new())).await?;
     }
     Ok(())
 }
@@ -71,7 +75,7 @@ enum Target {
 }
 
 /// A template, and its state.
-struct Job {
+struct RenderJob {
     template: Template,
     strict: bool,
     target: Target,
@@ -88,11 +92,11 @@ struct Job {
     is_done: bool,
 }
 
-impl Job {
-    async fn read(shared: &Shared, text: &TemplateText, target: Target) -> Result<Job, String> {
+impl RenderJob {
+    async fn load(shared: &AgentContext, text: &TemplateText, target: Target) -> Result<RenderJob, String> {
         let (name, source) = match &text.text {
-            Text::Inline(source) => (format!("{} (contents)", text.origin), source.clone()),
-            Text::File(path) => {
+            TemplateSource::Inline(source) => (format!("{} (contents)", text.origin), source.clone()),
+            TemplateSource::File(path) => {
                 let name = path.display().to_string();
                 let bytes = shared.runtime.disk.read(path).await.map_err(|error| format!("{name}: {error}"))?;
                 let source = crate::text::decode(&bytes).map_err(|error| format!("{name}: {error}"))?;
@@ -103,7 +107,7 @@ impl Job {
         let denied = text.function_denylist.clone();
         let syntax = Syntax { name, left, right, denied, functions: Functions::ConsulTemplate };
         let template = Template::parse(&source, syntax).map_err(|error| error.to_string())?;
-        Ok(Job {
+        Ok(RenderJob {
             template,
             strict: text.error_on_missing_key,
             target,
@@ -125,7 +129,7 @@ impl Job {
 
     /// Schedules a rendering because used data has changed. The setting `wait` determines how long further changes
     /// are collected.
-    fn changed(&mut self, now: Duration) {
+    fn schedule_render(&mut self, now: Duration) {
         let wait = match &self.target {
             Target::File(template) if self.is_done => template.wait,
             _ => None,
@@ -137,29 +141,29 @@ impl Job {
 }
 
 /// Data that templates have requested.
-struct Entry {
+struct QueryState {
     /// The latest answer.
     value: Option<Value>,
-    mark: Json,
-    next: Next,
+    fingerprint: Json,
+    next: RefreshAction,
     /// Time of the next action (by the boot clock).
     due: Duration,
     failures: u32,
 }
 
 struct Renderer {
-    shared: Shared,
-    jobs: Vec<Job>,
-    entries: BTreeMap<Query, Entry>,
+    shared: AgentContext,
+    jobs: Vec<RenderJob>,
+    entries: BTreeMap<Query, QueryState>,
     /// Requests in progress.
-    steps: FuturesUnordered<BoxFuture<'static, (Query, Result<Step, Trouble>)>>,
+    in_flight: FuturesUnordered<BoxFuture<'static, (Query, Result<RefreshResult, FetchError>)>>,
     /// Commands that wait for the end of the current one.
     commands: VecDeque<Command>,
     command: Option<BoxFuture<'static, Result<(), String>>>,
     variables: watch::Sender<Variables>,
     /// The variables that have been rendered so far.
-    made: BTreeMap<String, String>,
-    times: Times,
+    rendered_variables: BTreeMap<String, String>,
+    times: RefreshSettings,
     /// Maximum number of requests at the same time.
     requests: usize,
     retries: u32,
@@ -168,18 +172,23 @@ struct Renderer {
 }
 
 impl Renderer {
-    fn new(shared: Shared, config: &AgentConfig, jobs: Vec<Job>, variables: watch::Sender<Variables>) -> Renderer {
+    fn new(
+        shared: AgentContext,
+        config: &AgentConfig,
+        jobs: Vec<RenderJob>,
+        variables: watch::Sender<Variables>,
+    ) -> Renderer {
         let all = &config.template_config;
         Renderer {
             shared,
             jobs,
             entries: BTreeMap::new(),
-            steps: FuturesUnordered::new(),
+            in_flight: FuturesUnordered::new(),
             commands: VecDeque::new(),
             command: None,
             variables,
-            made: BTreeMap::new(),
-            times: Times { every: all.static_secret_render_interval, part: all.lease_renewal_threshold },
+            rendered_variables: BTreeMap::new(),
+            times: RefreshSettings { every: all.static_secret_render_interval, part: all.lease_renewal_threshold },
             requests: usize::try_from(all.max_connections_per_host).unwrap_or(usize::MAX).max(1),
             retries: config.vault.retries,
             exits_on_failure: all.exit_on_retry_failure,
@@ -191,11 +200,11 @@ impl Renderer {
         self.shared.runtime.clock.boot()
     }
 
-    async fn run(mut self) -> Part {
+    async fn run(mut self) -> TaskResult {
         let (mut number, mut client) = (0, self.shared.client.clone());
         while let Some(login) = self.shared.token().await {
             if login.number != number {
-                self.forget();
+                self.refetch_all();
                 number = login.number;
                 client = self.shared.client.with(|config| {
                     config.token = login.token.clone();
@@ -207,30 +216,30 @@ impl Renderer {
             if self.command.is_none()
                 && let Some(command) = self.commands.pop_front()
             {
-                self.command = Some(Box::pin(output::run(command, self.shared.stop.clone())));
+                self.command = Some(Box::pin(output::run_command(command, self.shared.stop.clone())));
             }
             if self.exits_when_done && self.command.is_none() && self.jobs.iter().all(|job| job.is_done) {
                 return Ok(());
             }
-            self.begin_steps(&client);
-            let pause = self.pause();
+            self.start_due_requests(&client);
+            let pause = self.time_until_due();
             let mut tokens = self.shared.tokens.clone();
             let another = tokens.wait_for(|login| login.as_ref().is_none_or(|login| login.number != number));
             tokio::select! {
                 biased;
-                _ = self.shared.stop.asked() => break,
+                _ = self.shared.stop.wait() => break,
                 _ = another => {}
-                Some((query, step)) = self.steps.next() => {
-                    self.take(&query, step)?;
+                Some((query, step)) = self.in_flight.next() => {
+                    self.apply_refresh(&query, step)?;
                     // Collects all answers that have already arrived, so that each template is rendered only once.
-                    while let Some(Some((query, step))) = self.steps.next().now_or_never() {
-                        self.take(&query, step)?;
+                    while let Some(Some((query, step))) = self.in_flight.next().now_or_never() {
+                        self.apply_refresh(&query, step)?;
                     }
                 }
-                result = ended(&mut self.command) => {
+                result = wait_for_command(&mut self.command) => {
                     self.command = None;
                     if let Err(reason) = result {
-                        self.failed(&reason)?;
+                        self.handle_failure(&reason)?;
                     }
                 }
                 () = tokio::time::sleep(pause) => {}
@@ -244,7 +253,7 @@ impl Renderer {
     }
 
     /// Returns the time until the next action.
-    fn pause(&self) -> Duration {
+    fn time_until_due(&self) -> Duration {
         let now = self.now();
         // Requests that are overdue wait for the end of another request, not for a time.
         let steps = self.entries.values().map(|entry| entry.due).filter(|due| *due > now);
@@ -253,9 +262,9 @@ impl Renderer {
     }
 
     /// Requests all data again, because the agent has a new token. Certificates and files are kept.
-    fn forget(&mut self) {
+    fn refetch_all(&mut self) {
         let now = self.now();
-        self.steps = FuturesUnordered::new();
+        self.in_flight = FuturesUnordered::new();
         self.entries.retain(|query, _| matches!(query, Query::Certificate(..) | Query::File(_)));
         for entry in self.entries.values_mut().filter(|entry| entry.due == Duration::MAX) {
             entry.due = now;
@@ -267,7 +276,7 @@ impl Renderer {
     }
 
     /// Renders all templates that are due, and records which data they lack.
-    async fn render_all(&mut self) -> Part {
+    async fn render_all(&mut self) -> TaskResult {
         let now = self.now();
         for at in 0..self.jobs.len() {
             let job = &self.jobs[at];
@@ -276,13 +285,13 @@ impl Renderer {
             }
             match self.render(at).await {
                 Ok(None) => continue,
-                Ok(Some(rendered)) => match self.put(at, rendered).await {
+                Ok(Some(rendered)) => match self.write_output(at, rendered).await {
                     Ok(()) => {
                         let job = &mut self.jobs[at];
                         (job.due, job.failures, job.is_done) = (None, 0, true);
                     }
                     Err(reason) => {
-                        self.failed(&reason)?;
+                        self.handle_failure(&reason)?;
                         let job = &mut self.jobs[at];
                         job.due = Some((now, now + backoff(&self.shared, job.failures)));
                         job.failures += 1;
@@ -291,11 +300,11 @@ impl Renderer {
                 // The template is rendered again when its data changes.
                 Err(reason) => {
                     self.jobs[at].due = None;
-                    self.failed(&reason)?;
+                    self.handle_failure(&reason)?;
                 }
             }
         }
-        self.tell();
+        self.publish_variables();
         if self.jobs.iter().all(|job| job.waits.is_none()) {
             let jobs = &self.jobs;
             self.entries.retain(|query, _| jobs.iter().any(|job| job.used.contains(query)));
@@ -303,7 +312,7 @@ impl Renderer {
         Ok(())
     }
 
-    fn failed(&self, reason: &str) -> Part {
+    fn handle_failure(&self, reason: &str) -> TaskResult {
         if self.exits_on_failure {
             return Err(reason.to_string());
         }
@@ -312,13 +321,13 @@ impl Renderer {
     }
 
     /// Renders a template with the available data.
-    fn attempt(&self, job: &Job) -> (BTreeSet<Query>, Result<Rendered, Stop>) {
+    fn try_render(&self, job: &RenderJob) -> (BTreeSet<Query>, Result<RenderOutput, RenderError>) {
         let known = |query: &Query| {
             let is_open = !matches!(query, Query::File(_)) || job.sandbox().is_none() || job.allowed.contains(query);
             self.entries.get(query).filter(|_| is_open)?.value.clone()
         };
         let environment = &self.shared.environment;
-        job.template.render(&World {
+        job.template.render(&RenderContext {
             known: &known,
             variable: &|name| environment.get(name).cloned(),
             now: self.shared.runtime.clock.now(),
@@ -327,34 +336,40 @@ impl Renderer {
     }
 
     /// Renders a template. Returns `None` if data is missing; the template then waits for that data.
-    async fn render(&mut self, at: usize) -> Result<Option<Rendered>, String> {
+    async fn render(&mut self, at: usize) -> Result<Option<RenderOutput>, String> {
         loop {
-            let (used, result) = self.attempt(&self.jobs[at]);
+            let (used, result) = self.try_render(&self.jobs[at]);
             let job = &mut self.jobs[at];
             job.used = used;
             let missing = match result {
                 Ok(rendered) => return Ok(Some(rendered)),
-                Err(Stop::Failed(error)) => return Err(error.to_string()),
-                Err(Stop::Missing(query)) => query,
+                Err(RenderError::Failed(error)) => return Err(error.to_string()),
+                Err(RenderError::Missing(query)) => query,
             };
             if let (Query::File(path), Some(sandbox)) = (&missing, job.sandbox())
                 && !job.allowed.contains(&missing)
             {
-                output::in_sandbox(&self.shared.runtime, sandbox, path).await?;
+                output::check_sandbox(&self.shared.runtime, sandbox, path).await?;
                 job.allowed.insert(missing);
                 continue;
             }
             let now = self.now();
-            let new = || Entry { value: None, mark: Json::Null, next: Next::Fetch, due: now, failures: 0 };
+            let new = || QueryState {
+                value: None,
+                fingerprint: Json::Null,
+                next: RefreshAction::Fetch,
+                due: now,
+                failures: 0,
+            };
             self.entries.entry(missing.clone()).or_insert_with(new);
             self.jobs[at].waits = Some(missing);
             return Ok(None);
         }
     }
 
-    async fn put(&mut self, at: usize, rendered: Rendered) -> Part {
+    async fn write_output(&mut self, at: usize, rendered: RenderOutput) -> TaskResult {
         let runtime = &self.shared.runtime;
-        let mut has_changed = output::write_aside(runtime, rendered.written).await?;
+        let mut has_changed = output::write_extra_files(runtime, rendered.written).await?;
         match &self.jobs[at].target {
             Target::File(template) => {
                 if output::write(runtime, template, Bytes::from(rendered.output)).await? {
@@ -374,7 +389,7 @@ impl Renderer {
                 let text = text.ok_or_else(|| {
                     format!("env_template {name:?}: environment variables cannot contain binary data")
                 })?;
-                self.made.insert(name.clone(), text);
+                self.rendered_variables.insert(name.clone(), text);
             }
         }
         Ok(())
@@ -382,36 +397,41 @@ impl Renderer {
 
     /// Sends the variables when all are rendered, and again after changes. Variables that change together are sent
     /// together.
-    fn tell(&self) {
+    fn publish_variables(&self) {
         let is_ready = self.jobs.iter().all(|job| job.is_done && job.waits.is_none() && job.due.is_none());
-        if self.made.is_empty() || !is_ready || (!self.steps.is_empty() && self.variables.borrow().is_some()) {
+        if self.rendered_variables.is_empty()
+            || !is_ready
+            || (!self.in_flight.is_empty() && self.variables.borrow().is_some())
+        {
             return;
         }
         self.variables.send_if_modified(|known| {
-            let has_changed = known.as_deref() != Some(&self.made);
+            let has_changed = known.as_deref() != Some(&self.rendered_variables);
             if has_changed {
-                *known = Some(Arc::new(self.made.clone()));
+                *known = Some(Arc::new(self.rendered_variables.clone()));
             }
             has_changed
         });
     }
 
     /// Starts the next action for all data that is due.
-    fn begin_steps(&mut self, client: &Client) {
+    fn start_due_requests(&mut self, client: &Client) {
         let (now, times) = (self.now(), self.times);
-        let room = self.requests.saturating_sub(self.steps.len());
+        let room = self.requests.saturating_sub(self.in_flight.len());
         let due = self.entries.iter().filter(|(_, entry)| entry.due <= now).map(|(query, _)| query.clone());
         for query in due.take(room).collect::<Vec<Query>>() {
-            let files = self.files_for(&query);
+            let files = self.certificate_files(&query);
             let Some(entry) = self.entries.get_mut(&query) else { continue };
             entry.due = Duration::MAX;
             let (client, next) = (client.clone(), entry.next.clone());
             // Existing files are only used for the first answer after the agent's start.
             let files = if entry.value.is_none() { files } else { Vec::new() };
-            self.steps.push(Box::pin(async move {
+            self.in_flight.push(Box::pin(async move {
                 let step = match &next {
-                    Next::Renew(lease, length) => renew(&client, lease, *length, times).await,
-                    Next::Fetch => fetch::fetch(&client, &query, &files, times).await.map(Step::Fetched),
+                    RefreshAction::Renew(lease, length) => renew(&client, lease, *length, times).await,
+                    RefreshAction::Fetch => {
+                        fetch::fetch(&client, &query, &files, times).await.map(RefreshResult::Fetched)
+                    }
                 };
                 (query, step)
             }));
@@ -419,7 +439,7 @@ impl Renderer {
     }
 
     /// Returns the files that are rendered from this certificate.
-    fn files_for(&self, query: &Query) -> Vec<PathBuf> {
+    fn certificate_files(&self, query: &Query) -> Vec<PathBuf> {
         let jobs = self.jobs.iter().filter(|job| matches!(query, Query::Certificate(..)) && job.used.contains(query));
         let files = jobs.filter_map(|job| match &job.target {
             Target::File(template) => Some(template.destination.clone()),
@@ -428,36 +448,36 @@ impl Renderer {
         files.collect()
     }
 
-    fn take(&mut self, query: &Query, step: Result<Step, Trouble>) -> Part {
+    fn apply_refresh(&mut self, query: &Query, step: Result<RefreshResult, FetchError>) -> TaskResult {
         let now = self.now();
         // A random part of the time makes many agents that were started together spread their requests.
         let early = 1.0 - self.shared.runtime.entropy.below(50) as f64 / 1000.0;
         let Some(entry) = self.entries.get_mut(query) else { return Ok(()) };
         match step {
-            Ok(Step::Renewed(next, after)) => {
+            Ok(RefreshResult::Renewed(next, after)) => {
                 (entry.next, entry.due, entry.failures) = (next, now + after.mul_f64(early).max(SHORTEST), 0);
             }
-            Ok(Step::Fetched(fetched)) => {
-                let Fetched { value, mark, next, after } = fetched;
+            Ok(RefreshResult::Fetched(fetched)) => {
+                let FetchedData { value, mark, next, after } = fetched;
                 let after = if after > self.times.every { after.mul_f64(early) } else { after };
                 (entry.next, entry.due, entry.failures) = (next, now + after.max(SHORTEST), 0);
-                if entry.value.is_some() && entry.mark == mark {
+                if entry.value.is_some() && entry.fingerprint == mark {
                     return Ok(());
                 }
-                (entry.value, entry.mark) = (Some(value), mark);
+                (entry.value, entry.fingerprint) = (Some(value), mark);
                 for job in self.jobs.iter_mut().filter(|job| job.used.contains(query)) {
                     job.waits = job.waits.take().filter(|waited| waited != query);
-                    job.changed(now);
+                    job.schedule_render(now);
                 }
             }
             Err(trouble) => {
                 if trouble.is_refused {
-                    self.shared.doubt_token();
+                    self.shared.report_token_refused();
                 }
                 // If the server refuses to renew a lease, the lease has ended or will end soon. So the secret is read
                 // again.
-                if trouble.is_final && matches!(entry.next, Next::Renew(..)) {
-                    (entry.next, entry.due) = (Next::Fetch, now);
+                if trouble.is_final && matches!(entry.next, RefreshAction::Renew(..)) {
+                    (entry.next, entry.due) = (RefreshAction::Fetch, now);
                     return Ok(());
                 }
                 let reason = format!("{query}: {}", trouble.reason);
@@ -474,29 +494,34 @@ impl Renderer {
 }
 
 /// The result of an action.
-enum Step {
-    Fetched(Fetched),
-    Renewed(Next, Duration),
+enum RefreshResult {
+    Fetched(FetchedData),
+    Renewed(RefreshAction, Duration),
 }
 
-async fn renew(client: &Client, lease: &str, length: Duration, times: Times) -> Result<Step, Trouble> {
-    let renewed = fetch::renew(client, lease).await?;
+async fn renew(
+    client: &Client,
+    lease: &str,
+    length: Duration,
+    times: RefreshSettings,
+) -> Result<RefreshResult, FetchError> {
+    let renewed = fetch::renew_lease(client, lease).await?;
     // If a renewal grants much less time, the lease is close to its maximum TTL.
     Ok(match renewed < length / 2 {
-        true => Step::Renewed(Next::Fetch, renewed.mul_f64(times.part)),
-        false => Step::Renewed(Next::Renew(lease.to_string(), length), renewed.mul_f64(2.0 / 3.0)),
+        true => RefreshResult::Renewed(RefreshAction::Fetch, renewed.mul_f64(times.part)),
+        false => RefreshResult::Renewed(RefreshAction::Renew(lease.to_string(), length), renewed.mul_f64(2.0 / 3.0)),
     })
 }
 
 /// Returns the pause after this number of failures. It is up to a quarter shorter by chance, so that agents that
 /// failed in the same outage do not retry at the same time.
-fn backoff(shared: &Shared, failures: u32) -> Duration {
+fn backoff(shared: &AgentContext, failures: u32) -> Duration {
     let pause = BACKOFF[0].saturating_mul(2_u32.saturating_pow(failures)).min(BACKOFF[1]);
     pause.mul_f64(1.0 - shared.runtime.entropy.below(250) as f64 / 1000.0)
 }
 
 /// Waits for the end of the current command. Never returns if there is none.
-async fn ended(command: &mut Option<BoxFuture<'static, Result<(), String>>>) -> Result<(), String> {
+async fn wait_for_command(command: &mut Option<BoxFuture<'static, Result<(), String>>>) -> Result<(), String> {
     match command {
         Some(command) => command.await,
         None => std::future::pending().await,

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::agent::Stop;
-use crate::agent::files::{self, Access};
+use crate::agent::StopSignal;
+use crate::agent::files::{self, FileAccess};
 use crate::config::agent::{Command, Template};
 use crate::runtime::child::Child;
-use crate::runtime::disk::Open;
+use crate::runtime::disk::FileOptions;
 use crate::runtime::{Pool, Runtime, real};
-use crate::template::Written;
+use crate::template::ExtraFile;
 
 /// Writes `text` to the template's file. Returns whether the file has changed.
 ///
@@ -28,11 +28,11 @@ pub async fn write(runtime: &Runtime, template: &Template, text: Bytes) -> Resul
     if template.create_dest_dirs {
         make_directories(runtime, path).await.map_err(shown)?;
     }
-    let mut access = Access { mode: template.perms, default_mode: 0o644, user: None, group: None };
+    let mut access = FileAccess { mode: template.perms, default_mode: 0o644, user: None, group: None };
     if let Some(old) = old {
         // Users who could read the old file can also read the new one.
         let from = path.clone();
-        let look = move || Ok((real::mode(&from)?, real::owner_to_keep(&from)?));
+        let look = move || Ok((real::file_mode(&from)?, real::owner_to_keep(&from)?));
         let (mode, owner) = runtime.offload.run(Pool::Disk, look).await.map_err(shown)?;
         if let Some([user, group]) = owner {
             (access.user, access.group) = (Some(user), Some(group));
@@ -40,7 +40,7 @@ pub async fn write(runtime: &Runtime, template: &Template, text: Bytes) -> Resul
         if template.backup {
             let mut backup = path.as_os_str().to_os_string();
             backup.push(".bak");
-            let access = Access { mode: Some(mode), ..access.clone() };
+            let access = FileAccess { mode: Some(mode), ..access.clone() };
             files::write(runtime, Path::new(&backup), old, &access).await.map_err(shown)?;
         }
     }
@@ -55,10 +55,10 @@ pub async fn write(runtime: &Runtime, template: &Template, text: Bytes) -> Resul
 ///
 /// # Errors
 /// The error names the file.
-pub async fn write_aside(runtime: &Runtime, all: Vec<Written>) -> Result<bool, String> {
-    let mut files: BTreeMap<String, (Vec<u8>, Access)> = BTreeMap::new();
+pub async fn write_extra_files(runtime: &Runtime, all: Vec<ExtraFile>) -> Result<bool, String> {
+    let mut files: BTreeMap<String, (Vec<u8>, FileAccess)> = BTreeMap::new();
     let mut has_changed = false;
-    for Written { path, user, group, mode, appends, content } in all {
+    for ExtraFile { path, user, group, mode, appends, content } in all {
         let mut text = match (appends, files.remove(&path)) {
             (false, _) => Vec::new(),
             (true, Some((text, _))) => text,
@@ -69,7 +69,7 @@ pub async fn write_aside(runtime: &Runtime, all: Vec<Written>) -> Result<bool, S
         };
         text.extend_from_slice(&content);
         let named = |name: String| Some(name).filter(|name| !name.is_empty());
-        let access = Access { mode: Some(mode), default_mode: mode, user: named(user), group: named(group) };
+        let access = FileAccess { mode: Some(mode), default_mode: mode, user: named(user), group: named(group) };
         files.insert(path, (text, access));
     }
     for (name, (text, access)) in files {
@@ -98,7 +98,8 @@ async fn make_directories(runtime: &Runtime, file: &Path) -> std::io::Result<()>
     }
     let Some(last) = missing.first() else { return Ok(()) };
     runtime.disk.create_dir_all(last).await?;
-    let open_all = move || missing.iter().try_for_each(|directory| real::give(directory, None, None, Some(0o755)));
+    let open_all =
+        move || missing.iter().try_for_each(|directory| real::set_owner_and_mode(directory, None, None, Some(0o755)));
     runtime.offload.run(Pool::Disk, open_all).await
 }
 
@@ -108,7 +109,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 /// # Errors
 /// If the command cannot be started, returns an exit code other than 0, takes too long, or is still running when the
 /// agent ends.
-pub async fn run(command: Command, stop: Stop) -> Result<(), String> {
+pub async fn run_command(command: Command, stop: StopSignal) -> Result<(), String> {
     let words = match command.words.as_slice() {
         // A single text is a command line for the shell.
         [line] => ["/bin/sh", "-c", line].map(str::to_string).to_vec(),
@@ -118,33 +119,33 @@ pub async fn run(command: Command, stop: Stop) -> Result<(), String> {
     let mut child = Child::start(&words, &BTreeMap::new(), true).map_err(|error| format!("{shown:?}: {error}"))?;
     let reason = tokio::select! {
         biased;
-        ended = child.ended() => return match ended {
+        ended = child.wait() => return match ended {
             Ok(0) => Ok(()),
             Ok(code) => Err(format!("{shown:?} ended with code {code}")),
             Err(error) => Err(format!("{shown:?}: {error}")),
         },
-        _ = stop.asked() => "was stopped together with the agent".to_string(),
+        _ = stop.wait() => "was stopped together with the agent".to_string(),
         () = tokio::time::sleep(command.timeout) => {
-            format!("took longer than {}", crate::duration::go_text(command.timeout))
+            format!("took longer than {}", crate::duration::format_like_go(command.timeout))
         }
     };
     let _ = child.signal("SIGTERM");
-    if tokio::time::timeout(PATIENCE, child.ended()).await.is_err() {
+    if tokio::time::timeout(PATIENCE, child.wait()).await.is_err() {
         let _ = child.signal("SIGKILL");
-        let _ = child.ended().await;
+        let _ = child.wait().await;
     }
     Err(format!("{shown:?} {reason}"))
 }
 
 /// Checks that a template may read a file. With a sandbox the file must be in that directory, after all links are
 /// resolved.
-pub async fn in_sandbox(runtime: &Runtime, sandbox: &Path, path: &str) -> Result<(), String> {
+pub async fn check_sandbox(runtime: &Runtime, sandbox: &Path, path: &str) -> Result<(), String> {
     let shown = |error: std::io::Error| format!("{path}: {error}");
     let real = runtime.disk.real_path(Path::new(path)).await.map_err(shown)?;
     let sandbox = runtime.disk.real_path(sandbox).await.map_err(shown)?;
     // The path of a missing file is not resolved completely, so it may still contain `..`.
     let is_plain = !real.components().any(|part| part == std::path::Component::ParentDir);
-    match is_plain && real.starts_with(&sandbox) && runtime.disk.open(&real, Open::READ).await.is_ok() {
+    match is_plain && real.starts_with(&sandbox) && runtime.disk.open(&real, FileOptions::READ).await.is_ok() {
         true => Ok(()),
         false => Err(format!("{path:?} is not in the sandbox {}", sandbox.display())),
     }

@@ -7,7 +7,7 @@ use serde::Deserialize;
 use super::response;
 use crate::client::ApiSecret;
 use crate::runtime::UnixTime;
-use crate::template::{Query, Stop, Syntax, Template, Value, World};
+use crate::template::{Query, RenderContext, RenderError, Syntax, Template, Value};
 
 /// `tests/pairs.json`: templates, and the output of `bao agent` 2.7 for each of them with these answers.
 #[derive(Deserialize)]
@@ -22,23 +22,24 @@ fn fixture() -> Fixture {
 
 /// Returns the complete output or the error.
 fn render_with(fixture: &Fixture, text: &str) -> Result<String, String> {
-    let template = Template::parse(text, Syntax::usual("t")).map_err(|error| error.to_string())?;
+    let template = Template::parse(text, Syntax::consul_template("t")).map_err(|error| error.to_string())?;
     let known = |query: &Query| match query {
         Query::Read(path) => {
             // Templates may use the path of a KV version 2 secret without `data`.
             let path = path.replace("secret/app", "secret/data/app");
-            fixture.answers.get(&path).map(response::of_secret)
+            fixture.answers.get(&path).map(response::secret_to_value)
         }
         Query::List(_) => Some(["app", "dir/", "other"].into_iter().map(Value::from).collect()),
         Query::File(path) if path == "/etc/greeting" => Some("from a file\n".into()),
         _ => None,
     };
     let variable = |name: &str| (name == "AGENT_TEST").then(|| "here".to_string());
-    let world = World { known: &known, variable: &variable, now: UnixTime(1_700_000_000_123_456_789), strict: false };
+    let world =
+        RenderContext { known: &known, variable: &variable, now: UnixTime(1_700_000_000_123_456_789), strict: false };
     match template.render(&world).1 {
         Ok(rendered) => Ok(String::from_utf8(rendered.output).unwrap()),
-        Err(Stop::Failed(error)) => Err(error.to_string()),
-        Err(Stop::Missing(query)) => Err(format!("missing {query}")),
+        Err(RenderError::Failed(error)) => Err(error.to_string()),
+        Err(RenderError::Missing(query)) => Err(format!("missing {query}")),
     }
 }
 

@@ -4,9 +4,9 @@ use serde_json::{Map, json};
 
 use crate::api::endpoint::EndpointContext;
 use crate::api::identity::entities::all_records;
-use crate::api::identity::{mount_of_accessor, optional_text, read_one_alias, shown_alias};
+use crate::api::identity::{alias_response, alias_to_json, mount_of_accessor, optional_text};
 use crate::core::Core;
-use crate::identity::resolve::new_name;
+use crate::identity::resolve::unique_entity_name;
 use crate::identity::{Alias, Entity, check_metadata, store};
 use crate::logical::{Error, Response, Result};
 use crate::records::schema::Kind;
@@ -62,7 +62,7 @@ pub(super) async fn write_alias(core: &Core, context: &mut EndpointContext<'_>) 
         (None, Some(before)) => before.clone(),
         (None, None) => {
             let id = core.runtime.entropy.uuid();
-            let name = new_name(context.txn, &id).await?;
+            let name = unique_entity_name(context.txn, &id).await?;
             Entity { name, id, created: context.now, updated: context.now, ..Entity::default() }
         }
     };
@@ -86,7 +86,7 @@ pub(super) async fn write_alias(core: &Core, context: &mut EndpointContext<'_>) 
 pub(super) async fn read_alias(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let entity = store::entity_by_alias_id(context.txn, context.param()).await?.ok_or(Error::Absent)?;
     let alias = entity.aliases.iter().find(|alias| alias.id == context.param()).ok_or(Error::Absent)?;
-    read_one_alias(core, context, alias, &entity.id).await
+    alias_response(core, context, alias, &entity.id).await
 }
 
 pub(super) async fn delete_alias(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -104,7 +104,7 @@ pub(super) async fn list_aliases(core: &Core, context: &mut EndpointContext<'_>)
     let mut info = Map::new();
     for entity in &entities {
         for alias in &entity.aliases {
-            info.insert(alias.id.clone(), shown_alias(core, context, alias, &entity.id).await?);
+            info.insert(alias.id.clone(), alias_to_json(core, context, alias, &entity.id).await?);
         }
     }
     match info.is_empty() {

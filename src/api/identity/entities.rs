@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use serde_json::{Map, Value, json};
 
 use crate::api::endpoint::EndpointContext;
-use crate::api::identity::{By, checked_policies, optional_text, required_text, shown_alias};
+use crate::api::identity::{LookupBy, alias_to_json, normalize_policies, optional_text, required_text};
 use crate::core::Core;
-use crate::identity::resolve::new_name;
+use crate::identity::resolve::unique_entity_name;
 use crate::identity::{Entity, check_metadata, store};
 use crate::limits;
 use crate::logical::{Error, Response, Result};
@@ -15,11 +15,11 @@ use crate::records::codec;
 use crate::records::schema::Kind;
 
 /// Returns the entity that the request names.
-async fn entity_at(context: &mut EndpointContext<'_>, by: By) -> Result<Option<Entity>> {
+async fn requested_entity(context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Option<Entity>> {
     Ok(match by {
-        By::Id => store::entity(context.txn, context.param()).await?,
-        By::Name => store::entity_by_name(context.txn, context.param()).await?,
-        By::Body => match optional_text(context, "id")? {
+        LookupBy::Id => store::entity(context.txn, context.param()).await?,
+        LookupBy::Name => store::entity_by_name(context.txn, context.param()).await?,
+        LookupBy::Body => match optional_text(context, "id")? {
             Some(id) => {
                 let found = store::entity(context.txn, &id).await?;
                 Some(found.ok_or_else(|| Error::invalid("entity not found from id"))?)
@@ -32,9 +32,9 @@ async fn entity_at(context: &mut EndpointContext<'_>, by: By) -> Result<Option<E
     })
 }
 
-pub(super) async fn write_entity(core: &Core, context: &mut EndpointContext<'_>, by: By) -> Result<Response> {
-    let old = entity_at(context, by).await?;
-    if old.is_none() && by == By::Id {
+pub(super) async fn write_entity(core: &Core, context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Response> {
+    let old = requested_entity(context, by).await?;
+    if old.is_none() && by == LookupBy::Id {
         return Err(Error::invalid("entity not found from id"));
     }
     let mut entity = old.clone().unwrap_or_else(|| {
@@ -42,9 +42,9 @@ pub(super) async fn write_entity(core: &Core, context: &mut EndpointContext<'_>,
         Entity { id, created: context.now, ..Entity::default() }
     });
     if old.is_none() {
-        entity.name = new_name(context.txn, &entity.id).await?;
+        entity.name = unique_entity_name(context.txn, &entity.id).await?;
     }
-    let name = if by == By::Name { Some(context.param().to_string()) } else { optional_text(context, "name")? };
+    let name = if by == LookupBy::Name { Some(context.param().to_string()) } else { optional_text(context, "name")? };
     if let Some(name) = name {
         let other = store::entity_by_name(context.txn, &name).await?;
         if other.is_some_and(|other| other.id != entity.id) {
@@ -57,7 +57,7 @@ pub(super) async fn write_entity(core: &Core, context: &mut EndpointContext<'_>,
         entity.metadata = metadata;
     }
     if let Some(policies) = context.request.list("policies")? {
-        entity.policies = checked_policies(&policies)?;
+        entity.policies = normalize_policies(&policies)?;
     }
     if let Some(disabled) = context.request.flag("disabled")? {
         entity.disabled = disabled;
@@ -70,17 +70,17 @@ pub(super) async fn write_entity(core: &Core, context: &mut EndpointContext<'_>,
     })
 }
 
-pub(super) async fn read_entity(core: &Core, context: &mut EndpointContext<'_>, by: By) -> Result<Response> {
-    let entity = entity_at(context, by).await?.ok_or(Error::Absent)?;
-    shown_entity(core, context, &entity).await
+pub(super) async fn read_entity(core: &Core, context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Response> {
+    let entity = requested_entity(context, by).await?.ok_or(Error::Absent)?;
+    entity_response(core, context, &entity).await
 }
 
-async fn shown_entity(core: &Core, context: &mut EndpointContext<'_>, entity: &Entity) -> Result<Response> {
+async fn entity_response(core: &Core, context: &mut EndpointContext<'_>, entity: &Entity) -> Result<Response> {
     let mut aliases = Vec::new();
     for alias in &entity.aliases {
-        aliases.push(shown_alias(core, context, alias, &entity.id).await?);
+        aliases.push(alias_to_json(core, context, alias, &entity.id).await?);
     }
-    let inherited = groups_above(context, &entity.groups).await?;
+    let inherited = ancestors_of_groups(context, &entity.groups).await?;
     let all: Vec<&String> = entity.groups.iter().chain(&inherited).collect();
     Ok(Response::data(json!({
         "aliases": aliases,
@@ -100,7 +100,7 @@ async fn shown_entity(core: &Core, context: &mut EndpointContext<'_>, entity: &E
 }
 
 /// Returns all direct and indirect parents of these groups.
-async fn groups_above(context: &mut EndpointContext<'_>, groups: &[String]) -> Result<Vec<String>> {
+async fn ancestors_of_groups(context: &mut EndpointContext<'_>, groups: &[String]) -> Result<Vec<String>> {
     let (mut seen, mut next) = (BTreeSet::new(), groups.to_vec());
     while let Some(id) = next.pop() {
         let Some(group) = store::group(context.txn, &id).await? else { continue };
@@ -114,8 +114,8 @@ async fn groups_above(context: &mut EndpointContext<'_>, groups: &[String]) -> R
     Ok(seen.into_iter().collect())
 }
 
-pub(super) async fn delete_entity(_: &Core, context: &mut EndpointContext<'_>, by: By) -> Result<Response> {
-    if let Some(entity) = entity_at(context, by).await? {
+pub(super) async fn delete_entity(_: &Core, context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Response> {
+    if let Some(entity) = requested_entity(context, by).await? {
         store::change_entity(context.txn, Some(&entity), None);
     }
     Ok(Response::empty())
@@ -137,7 +137,7 @@ pub(super) async fn delete_entities(_: &Core, context: &mut EndpointContext<'_>)
 
 /// Merges entities into another one, which gets their aliases, tokens and groups, and so the policies of these
 /// groups. The entities' own policies are not kept.
-pub(super) async fn merge(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+pub(super) async fn merge_entities(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let to = required_text(context, "to_entity_id")?;
     let from = context.request.list("from_entity_ids")?.filter(|ids| !ids.is_empty());
     let from = from.ok_or_else(|| Error::invalid("missing entity ids to merge from"))?;
@@ -188,7 +188,7 @@ pub(super) async fn list_entities(core: &Core, context: &mut EndpointContext<'_>
     for entity in &entities {
         let mut aliases = Vec::new();
         for alias in &entity.aliases {
-            let shown = shown_alias(core, context, alias, &entity.id).await?;
+            let shown = alias_to_json(core, context, alias, &entity.id).await?;
             let few = ["id", "mount_accessor", "mount_path", "mount_type", "name"];
             aliases.push(Value::from(Map::from_iter(few.map(|key| (key.to_string(), shown[key].clone())))));
         }
@@ -237,7 +237,7 @@ pub(super) async fn look_up_entity(core: &Core, context: &mut EndpointContext<'_
         _ => return Err(Error::invalid("query parameter not supplied")),
     };
     match found {
-        Some(entity) => shown_entity(core, context, &entity).await,
+        Some(entity) => entity_response(core, context, &entity).await,
         None => Ok(Response::empty()),
     }
 }

@@ -7,21 +7,21 @@ use serde_json::{Map, Value, json};
 use crate::api::endpoint::EndpointContext;
 use crate::api::identity::entities::all_records;
 use crate::api::identity::{
-    By, checked_policies, mount_of_accessor, optional_text, read_one_alias, required_text, shown_alias,
+    LookupBy, alias_response, alias_to_json, mount_of_accessor, normalize_policies, optional_text, required_text,
 };
 use crate::core::Core;
-use crate::core::jobs::usage::count_below;
+use crate::core::jobs::usage::count_prefix;
 use crate::identity::{Alias, Entity, Group, check_metadata, store};
 use crate::limits;
 use crate::logical::{Error, Response, Result};
 use crate::records::schema::Kind;
 
 /// Returns the group that the request names.
-async fn group_at(context: &mut EndpointContext<'_>, by: By) -> Result<Option<Group>> {
+async fn requested_group(context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Option<Group>> {
     Ok(match by {
-        By::Id => store::group(context.txn, context.param()).await?,
-        By::Name => store::group_by_name(context.txn, context.param()).await?,
-        By::Body => match (optional_text(context, "id")?, optional_text(context, "name")?) {
+        LookupBy::Id => store::group(context.txn, context.param()).await?,
+        LookupBy::Name => store::group_by_name(context.txn, context.param()).await?,
+        LookupBy::Body => match (optional_text(context, "id")?, optional_text(context, "name")?) {
             (Some(id), _) => {
                 Some(store::group(context.txn, &id).await?.ok_or_else(|| Error::invalid("invalid group ID"))?)
             }
@@ -37,9 +37,9 @@ fn new_group(core: &Core, context: &EndpointContext<'_>) -> Group {
     Group { name: format!("group_{}", &id[..8]), id, created: context.now, updated: context.now, ..Group::default() }
 }
 
-pub(super) async fn write_group(core: &Core, context: &mut EndpointContext<'_>, by: By) -> Result<Response> {
-    let old = group_at(context, by).await?;
-    if old.is_none() && by == By::Id {
+pub(super) async fn write_group(core: &Core, context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Response> {
+    let old = requested_group(context, by).await?;
+    if old.is_none() && by == LookupBy::Id {
         return Err(Error::invalid("invalid group ID"));
     }
     let mut group = old.clone().unwrap_or_else(|| new_group(core, context));
@@ -50,7 +50,7 @@ pub(super) async fn write_group(core: &Core, context: &mut EndpointContext<'_>, 
         (Some(_), Some(_)) => return Err(Error::invalid("group type cannot be changed")),
         (Some(kind), None) => return Err(Error::invalid(format!("invalid group type {kind:?}"))),
     }
-    let name = if by == By::Name { Some(context.param().to_string()) } else { optional_text(context, "name")? };
+    let name = if by == LookupBy::Name { Some(context.param().to_string()) } else { optional_text(context, "name")? };
     if let Some(name) = name {
         if store::group_by_name(context.txn, &name).await?.is_some_and(|other| other.id != group.id) {
             return Err(Error::invalid("group name is already in use"));
@@ -62,7 +62,7 @@ pub(super) async fn write_group(core: &Core, context: &mut EndpointContext<'_>, 
         group.metadata = metadata;
     }
     if let Some(policies) = context.request.list("policies")? {
-        group.policies = checked_policies(&policies)?;
+        group.policies = normalize_policies(&policies)?;
     }
     if let Some(members) = context.request.list("member_group_ids")? {
         set_member_groups(context, &mut group, members).await?;
@@ -164,14 +164,14 @@ async fn group_members(core: &Core, group: &str) -> Result<Vec<String>> {
     Ok(keys.iter().map(|key| String::from_utf8_lossy(&key[prefix.len()..]).into_owned()).collect())
 }
 
-pub(super) async fn read_group(core: &Core, context: &mut EndpointContext<'_>, by: By) -> Result<Response> {
-    let group = group_at(context, by).await?.ok_or(Error::Absent)?;
-    shown_group(core, context, &group).await
+pub(super) async fn read_group(core: &Core, context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Response> {
+    let group = requested_group(context, by).await?.ok_or(Error::Absent)?;
+    group_response(core, context, &group).await
 }
 
-async fn shown_group(core: &Core, context: &mut EndpointContext<'_>, group: &Group) -> Result<Response> {
+async fn group_response(core: &Core, context: &mut EndpointContext<'_>, group: &Group) -> Result<Response> {
     let alias = match &group.alias {
-        Some(alias) => shown_alias(core, context, alias, &group.id).await?,
+        Some(alias) => alias_to_json(core, context, alias, &group.id).await?,
         None => json!({}),
     };
     let or_null = |list: &[String]| if list.is_empty() { Value::Null } else { json!(list) };
@@ -193,8 +193,8 @@ async fn shown_group(core: &Core, context: &mut EndpointContext<'_>, group: &Gro
 }
 
 /// Deletes a group. Entities keep its id until their next change, but a deleted group gives them no policies.
-pub(super) async fn delete_group(_: &Core, context: &mut EndpointContext<'_>, by: By) -> Result<Response> {
-    let Some(mut group) = group_at(context, by).await? else { return Ok(Response::empty()) };
+pub(super) async fn delete_group(_: &Core, context: &mut EndpointContext<'_>, by: LookupBy) -> Result<Response> {
+    let Some(mut group) = requested_group(context, by).await? else { return Ok(Response::empty()) };
     let old = group.clone();
     set_member_groups(context, &mut group, Vec::new()).await?;
     for id in &old.parents {
@@ -220,11 +220,11 @@ pub(super) async fn list_groups(core: &Core, context: &mut EndpointContext<'_>, 
     }
     let mut info = Map::new();
     for group in &groups {
-        let count = count_below(core, store::members_prefix(&group.id).to_vec()).await?;
+        let count = count_prefix(core, store::members_prefix(&group.id).to_vec()).await?;
         let parents = group.parents.len();
         let mut shown = json!({ "name": group.name, "num_member_entities": count, "num_parent_groups": parents });
         if let Some(alias) = &group.alias {
-            let alias = shown_alias(core, context, alias, &group.id).await?;
+            let alias = alias_to_json(core, context, alias, &group.id).await?;
             for field in ["id", "mount_accessor", "mount_path", "mount_type", "name"] {
                 shown["alias"][field] = alias[field].clone();
             }
@@ -288,7 +288,7 @@ pub(super) async fn write_group_alias(core: &Core, context: &mut EndpointContext
 pub(super) async fn read_group_alias(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let group = store::group_by_alias_id(context.txn, context.param()).await?.ok_or(Error::Absent)?;
     let alias = group.alias.as_ref().ok_or(Error::Absent)?;
-    read_one_alias(core, context, alias, &group.id).await
+    alias_response(core, context, alias, &group.id).await
 }
 
 pub(super) async fn delete_group_alias(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -304,7 +304,7 @@ pub(super) async fn list_group_aliases(core: &Core, context: &mut EndpointContex
     let mut info = Map::new();
     for group in &groups {
         if let Some(alias) = &group.alias {
-            info.insert(alias.id.clone(), shown_alias(core, context, alias, &group.id).await?);
+            info.insert(alias.id.clone(), alias_to_json(core, context, alias, &group.id).await?);
         }
     }
     match info.is_empty() {
@@ -330,7 +330,7 @@ pub(super) async fn look_up_group(core: &Core, context: &mut EndpointContext<'_>
         _ => return Err(Error::invalid("query parameter not supplied")),
     };
     match found {
-        Some(group) => shown_group(core, context, &group).await,
+        Some(group) => group_response(core, context, &group).await,
         None => Ok(Response::empty()),
     }
 }

@@ -14,13 +14,13 @@ use serde_json::{Value, json};
 use crate::api::endpoint::{Endpoint, EndpointContext};
 use crate::core::Core;
 use crate::identity::Alias;
-use crate::logical::endpoint::Row;
+use crate::logical::endpoint::EndpointInfo;
 use crate::logical::{Error, Response, Result};
 use crate::mounts::table::Mount;
 
 /// The part of a request that names its entity or group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum By {
+enum LookupBy {
     /// In the body, where name or id are optional.
     Body,
     /// In the path, by id.
@@ -32,12 +32,12 @@ enum By {
 static TABLES: &[&[Endpoint]] = &[routes::ENDPOINTS, oidc::ENDPOINTS, oidc::PROVIDER_ENDPOINTS, mfa::ENDPOINTS];
 
 /// Returns all endpoints of the identity mount, without their functions.
-pub(crate) fn rows() -> impl Iterator<Item = Row> {
+pub(crate) fn endpoint_rows() -> impl Iterator<Item = EndpointInfo> {
     TABLES.iter().copied().flatten().map(Endpoint::row)
 }
 
 /// Finds the endpoint for a path within the identity mount.
-pub(crate) fn find(path: &str) -> Option<&'static Endpoint> {
+pub(crate) fn find_endpoint(path: &str) -> Option<&'static Endpoint> {
     Endpoint::find(TABLES.iter().copied().flatten(), path).map(|(endpoint, _)| endpoint)
 }
 
@@ -53,13 +53,13 @@ fn optional_text(context: &EndpointContext<'_>, field: &str) -> Result<Option<St
 
 /// Returns the mount with this accessor.
 async fn mount_of_accessor(core: &Core, context: &EndpointContext<'_>, accessor: &str) -> Result<Arc<Mount>> {
-    let mount = core.mounts.mount_of_accessor(context.unsealed, accessor).await?;
+    let mount = core.mounts.mount_by_accessor(context.unsealed, accessor).await?;
     mount.ok_or_else(|| Error::invalid(format!("invalid mount accessor {accessor:?}")))
 }
 
 /// Returns an alias as JSON.
-async fn shown_alias(core: &Core, context: &EndpointContext<'_>, alias: &Alias, canonical_id: &str) -> Result<Value> {
-    let mount = core.mounts.mount_of_accessor(context.unsealed, &alias.mount_accessor).await?;
+async fn alias_to_json(core: &Core, context: &EndpointContext<'_>, alias: &Alias, canonical_id: &str) -> Result<Value> {
+    let mount = core.mounts.mount_by_accessor(context.unsealed, &alias.mount_accessor).await?;
     let or_null = |map: &std::collections::BTreeMap<String, String>| match map.is_empty() {
         true => Value::Null,
         false => json!(map),
@@ -81,20 +81,20 @@ async fn shown_alias(core: &Core, context: &EndpointContext<'_>, alias: &Alias, 
 }
 
 /// Returns the answer to a read of one alias.
-async fn read_one_alias(
+async fn alias_response(
     core: &Core,
     context: &EndpointContext<'_>,
     alias: &Alias,
     canonical_id: &str,
 ) -> Result<Response> {
-    let mut shown = shown_alias(core, context, alias, canonical_id).await?;
+    let mut shown = alias_to_json(core, context, alias, canonical_id).await?;
     shown["namespace_id"] = "root".into();
     Ok(Response::data(shown))
 }
 
 /// Returns the normalized names of policies for an entity or group. Refuses `root`.
-fn checked_policies(policies: &[String]) -> Result<Vec<String>> {
-    let policies = crate::policy::name::fold_all(policies);
+fn normalize_policies(policies: &[String]) -> Result<Vec<String>> {
+    let policies = crate::policy::name::normalize_for_token(policies);
     match policies.iter().any(|policy| policy == crate::policy::name::ROOT) {
         true => Err(Error::invalid("policies cannot contain root")),
         false => Ok(policies),

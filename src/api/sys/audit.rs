@@ -10,17 +10,17 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 
 use crate::api::endpoint::{Endpoint, EndpointContext, delete, read, serve, update};
-use crate::audit::broker::{OTHERS_HANG, Wanted};
-use crate::audit::{Choice, Confines, Definition, Options, Origin};
+use crate::audit::broker::{DeviceSpec, OTHERS_HANG};
+use crate::audit::{Definition, DefinitionSource, DeviceLimits, EntryFilter, Options};
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::limits;
-use crate::logical::route::{Audit, Field, Kind};
+use crate::logical::route::{AuditMode, Field, FieldKind};
 use crate::logical::{Error, Response, Result};
 use crate::request::audit::{DEVICES, HEADERS, StoredDevices, StoredHeaders, device_salt};
 use crate::state::settings;
 
-const HMAC: Field = Field::new("hmac", Kind::Flag, "Whether audit entries contain hashes of the header's values.");
+const HMAC: Field = Field::new("hmac", FieldKind::Flag, "Whether audit entries contain hashes of the header's values.");
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -31,40 +31,40 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             "Returns all audit devices by path, with the error of each device that does not accept entries.",
             serve!(list_audit),
         )
-        .answers(&[Field::new("*", Kind::Any, "An audit device.")])
+        .answers(&[Field::new("*", FieldKind::Any, "An audit device.")])
         .flat()],
     },
     Endpoint {
         path: "audit/{path...}",
         about: "One audit device.",
         fields: &[
-            Field::new("path", Kind::Text, "Path of the audit device."),
-            Field::new("type", Kind::Text, "Type of the device: `file`, `syslog` or `socket`.")
+            Field::new("path", FieldKind::Text, "Path of the audit device."),
+            Field::new("type", FieldKind::Text, "Type of the device: `file`, `syslog` or `socket`.")
                 .one_of(&["file", "syslog", "socket"])
                 .required(),
-            Field::new("description", Kind::Text, "Description of the device."),
+            Field::new("description", FieldKind::Text, "Description of the device."),
             Field::new(
                 "options",
-                Kind::Map,
+                FieldKind::Map,
                 "Options of the device, such as file_path, and the format of its entries.",
             ),
-            Field::new("local", Kind::Flag, "Stored and returned, but has no effect: there is only one cluster."),
+            Field::new("local", FieldKind::Flag, "Stored and returned, but has no effect: there is only one cluster."),
         ],
         verbs: &[
             update("Enables the audit device after it has accepted a test entry.", serve!(enable_audit))
-                .audited(Audit::Devices),
-            delete("Disables the audit device and keeps its log.", serve!(disable_audit)).audited(Audit::Devices),
+                .audited(AuditMode::Devices),
+            delete("Disables the audit device and keeps its log.", serve!(disable_audit)).audited(AuditMode::Devices),
         ],
     },
     Endpoint {
         path: "audit-hash/{path...}",
         about: "Hash of a text, as an audit device writes it.",
         fields: &[
-            Field::new("path", Kind::Text, "Path of the audit device."),
-            Field::new("input", Kind::Text, "The text to hash.").user_data().required(),
+            Field::new("path", FieldKind::Text, "Path of the audit device."),
+            Field::new("input", FieldKind::Text, "The text to hash.").user_data().required(),
         ],
         verbs: &[update("Returns the hash of the text.", serve!(audit_hash))
-            .answers(&[Field::new("hash", Kind::Text, "The hash as it is in the audit log.")])
+            .answers(&[Field::new("hash", FieldKind::Text, "The hash as it is in the audit log.")])
             .flat()],
     },
     Endpoint {
@@ -72,16 +72,16 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Request headers that audit entries contain.",
         fields: &[],
         verbs: &[read("Returns the headers in audit entries by name.", serve!(list_headers))
-            .answers(&[Field::new("headers", Kind::Any, "For each header, whether its values are hashed.")])
+            .answers(&[Field::new("headers", FieldKind::Any, "For each header, whether its values are hashed.")])
             .flat()],
     },
     Endpoint {
         path: "config/auditing/request-headers/{header}",
         about: "One request header that audit entries contain.",
-        fields: &[Field::new("header", Kind::Text, "Name of the header.").ignores_case(), HMAC],
+        fields: &[Field::new("header", FieldKind::Text, "Name of the header.").ignores_case(), HMAC],
         verbs: &[
             read("Returns whether the header's values are hashed.", serve!(read_header))
-                .answers(&[Field::new("*", Kind::Any, "The header under its requested name.")])
+                .answers(&[Field::new("*", FieldKind::Any, "The header under its requested name.")])
                 .flat(),
             update("Adds the header to audit entries.", serve!(write_header)),
             delete("Removes the header from audit entries.", serve!(delete_header)),
@@ -115,8 +115,8 @@ async fn list_audit(core: &Core, context: &mut EndpointContext<'_>) -> Result<Re
         }
         (device.path, shown)
     };
-    let (own, enabled) = (core.auditing.own_devices(), devices(context).await?);
-    let is_unused = core.auditing.has_stand_in();
+    let (own, enabled) = (core.auditing.local_devices(), load_devices(context).await?);
+    let is_unused = core.auditing.has_emergency_device();
     let enabled = enabled.into_iter().filter(|device| own.iter().all(|own| own.path != device.path));
     let mut all: BTreeMap<String, Value> = enabled.map(shown).collect();
     if is_unused {
@@ -127,7 +127,7 @@ async fn list_audit(core: &Core, context: &mut EndpointContext<'_>) -> Result<Re
 }
 
 async fn enable_audit(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let path = path_of(context)?;
+    let path = requested_device_path(context)?;
     let request = context.request;
     let definition = Definition {
         kind: request.text("type")?.unwrap_or_default(),
@@ -137,16 +137,18 @@ async fn enable_audit(core: &Core, context: &mut EndpointContext<'_>) -> Result<
         salt_id: core.runtime.entropy.bytes(),
         path,
     };
-    let confines = core.auditing.confines();
-    let parse = |confines: &Confines| Options::parse(&definition.kind, &definition.options, Origin::Api(confines));
+    let confines = core.auditing.device_limits();
+    let parse = |confines: &DeviceLimits| {
+        Options::parse(&definition.kind, &definition.options, DefinitionSource::Api(confines))
+    };
     let options = parse(&confines).map_err(Error::invalid)?;
     if let Some(file) = options.file() {
         // Checks the file again after symbolic links in its path are resolved.
-        let (real, confines) = where_really(core, file, confines, options.write_timeout).await?;
+        let (real, confines) = resolve_symlinks(core, file, confines, options.write_timeout).await?;
         confines.check(&real).map_err(Error::invalid)?;
     }
-    let mut devices = devices(context).await?;
-    let own = core.auditing.own_devices();
+    let mut devices = load_devices(context).await?;
+    let own = core.auditing.local_devices();
     let is_in_the_way =
         |other: &Definition| other.path.starts_with(&definition.path) || definition.path.starts_with(&other.path);
     if devices.iter().chain(&own).any(is_in_the_way) {
@@ -161,10 +163,10 @@ async fn enable_audit(core: &Core, context: &mut EndpointContext<'_>) -> Result<
     // A device does not count if the configuration replaces it.
     let others = || devices.iter().filter(|device| own.iter().all(|own| own.path != device.path)).chain(&own);
     match &options.choice {
-        Choice::Rest if others().any(|device| choice(device) == Some(Choice::Rest)) => {
+        EntryFilter::Rest if others().any(|device| device_filter(device) == Some(EntryFilter::Rest)) => {
             return Err(Error::invalid("fallback: there is already a fallback device"));
         }
-        Choice::Those(_) if !has_whole(others()) => {
+        EntryFilter::Those(_) if !has_unfiltered_device(others()) => {
             let text = "filter: no device would log the other entries: first enable a device without a filter, or with \
                         fallback=true";
             return Err(Error::invalid(text));
@@ -173,13 +175,16 @@ async fn enable_audit(core: &Core, context: &mut EndpointContext<'_>) -> Result<
     }
     let unknown = options.unknown.join(", ");
     let salt = device_salt(&context.unsealed.secrets.salt, &definition);
-    let tried =
-        core.auditing.broker.try_out(Wanted { definition: definition.clone(), options, salt, signs: true }).await;
+    let tried = core
+        .auditing
+        .broker
+        .test_device(DeviceSpec { definition: definition.clone(), options, salt, signs: true })
+        .await;
     tried.map_err(|refused| Error::invalid(format!("audit backend failed test message: {refused}")))?;
     devices.push(definition);
     settings::put(context.txn, DEVICES, &StoredDevices(devices));
     let mut response = Response::empty();
-    if core.auditing.has_stand_in() {
+    if core.auditing.has_emergency_device() {
         response = response.warn(UNUSED);
     }
     if !unknown.is_empty() {
@@ -189,14 +194,14 @@ async fn enable_audit(core: &Core, context: &mut EndpointContext<'_>) -> Result<
 }
 
 /// Returns the file and the confines with all symbolic links resolved.
-async fn where_really(
+async fn resolve_symlinks(
     core: &Core,
     file: &Path,
-    mut confines: Confines,
+    mut confines: DeviceLimits,
     deadline: Duration,
-) -> Result<(PathBuf, Confines)> {
+) -> Result<(PathBuf, DeviceLimits)> {
     let wrong = |error: &dyn Display| Error::invalid(format!("file_path {}: {error}", file.display()));
-    let trial = core.auditing.broker.trial().ok_or_else(|| wrong(&OTHERS_HANG))?;
+    let trial = core.auditing.broker.acquire_test_permit().ok_or_else(|| wrong(&OTHERS_HANG))?;
     let (disk, path) = (core.runtime.disk.for_logs(), file.to_path_buf());
     // The task outlives this request if the disk hangs.
     let looking = tokio::spawn(async move {
@@ -216,16 +221,16 @@ async fn where_really(
 }
 
 async fn disable_audit(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let path = path_of(context)?;
-    if core.auditing.own_devices().iter().any(|device| device.path == path) {
+    let path = requested_device_path(context)?;
+    if core.auditing.local_devices().iter().any(|device| device.path == path) {
         return Err(Error::invalid("cannot disable configuration-managed audit device"));
     }
-    let mut devices = devices(context).await?;
+    let mut devices = load_devices(context).await?;
     let before = devices.len();
     devices.retain(|device| device.path != path);
-    let own = core.auditing.own_devices();
+    let own = core.auditing.local_devices();
     let left = || devices.iter().chain(&own);
-    if left().next().is_some() && !has_whole(left()) {
+    if left().next().is_some() && !has_unfiltered_device(left()) {
         let text = "no device would log the entries that the other devices filter out: disable them first";
         return Err(Error::invalid(text));
     }
@@ -236,7 +241,7 @@ async fn disable_audit(core: &Core, context: &mut EndpointContext<'_>) -> Result
 }
 
 async fn audit_hash(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let path = path_of(context)?;
+    let path = requested_device_path(context)?;
     let input = context.request.text("input")?.unwrap_or_default();
     if input.is_empty() {
         return Err(Error::invalid("the \"input\" parameter is empty"));
@@ -249,24 +254,24 @@ async fn audit_hash(core: &Core, context: &mut EndpointContext<'_>) -> Result<Re
 const UNUSED: &str = "not used on this node: `operator audit-override` has replaced it with another device";
 
 /// Returns which entries a device gets; `None` if its options are no longer valid.
-fn choice(device: &Definition) -> Option<Choice> {
-    Options::parse(&device.kind, &device.options, Origin::Config).ok().map(|options| options.choice)
+fn device_filter(device: &Definition) -> Option<EntryFilter> {
+    Options::parse(&device.kind, &device.options, DefinitionSource::Config).ok().map(|options| options.choice)
 }
 
 /// Returns whether some device logs every entry.
-fn has_whole<'a>(mut devices: impl Iterator<Item = &'a Definition>) -> bool {
-    devices.any(|device| choice(device).is_some_and(|choice| choice.is_whole()))
+fn has_unfiltered_device<'a>(mut devices: impl Iterator<Item = &'a Definition>) -> bool {
+    devices.any(|device| device_filter(device).is_some_and(|choice| choice.covers_all_entries()))
 }
 
 /// Returns the path of the device in the request, with a slash at the end.
-fn path_of(context: &EndpointContext<'_>) -> Result<String> {
+fn requested_device_path(context: &EndpointContext<'_>) -> Result<String> {
     match context.param().trim_matches('/') {
         "" => Err(Error::Unsupported),
         path => Ok(format!("{path}/")),
     }
 }
 
-async fn devices(context: &mut EndpointContext<'_>) -> Result<Vec<Definition>> {
+async fn load_devices(context: &mut EndpointContext<'_>) -> Result<Vec<Definition>> {
     let StoredDevices(devices) = settings::get(context.txn, DEVICES).await?.unwrap_or_default();
     Ok(devices)
 }
@@ -276,13 +281,13 @@ async fn stored_headers(txn: &mut BarrierTxn) -> Result<BTreeMap<String, bool>> 
     Ok(all)
 }
 
-fn shown(hashed: bool) -> Value {
+fn header_to_json(hashed: bool) -> Value {
     json!({ "hmac": hashed })
 }
 
 async fn list_headers(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let all = stored_headers(context.txn).await?;
-    let all: Map<_, _> = all.into_iter().map(|(name, hashed)| (name, shown(hashed))).collect();
+    let all: Map<_, _> = all.into_iter().map(|(name, hashed)| (name, header_to_json(hashed))).collect();
     Ok(Response::data(json!({ "headers": all })).flat())
 }
 
@@ -291,7 +296,7 @@ async fn read_header(_: &Core, context: &mut EndpointContext<'_>) -> Result<Resp
     let all = stored_headers(context.txn).await?;
     let hashed = all.get(&asked.to_ascii_lowercase());
     let hashed = hashed.ok_or_else(|| Error::invalid("Could not find header in config"))?;
-    Ok(Response::data(Value::Object(Map::from_iter([(asked, shown(*hashed))]))).flat())
+    Ok(Response::data(Value::Object(Map::from_iter([(asked, header_to_json(*hashed))]))).flat())
 }
 
 async fn delete_header(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {

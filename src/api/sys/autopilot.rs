@@ -6,38 +6,46 @@ use std::time::Duration;
 use serde_json::{Map, Value, json};
 
 use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
-use crate::api::sys::cluster::or_own_view;
+use crate::api::sys::cluster::mark_if_no_quorum;
 use crate::core::Core;
-use crate::duration::go_text;
-use crate::logical::route::{Field, Kind};
+use crate::duration::format_like_go;
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Request, Response, Result};
-use crate::node::autopilot::{Config, NAME, Server, failure_tolerance, look_at_members};
+use crate::node::autopilot::{Config, MemberHealth, NAME, check_members, failure_tolerance};
 use crate::raft::types::Incarnation;
 use crate::request::operation_token;
 use crate::state::settings;
 
 const FIELDS: &[Field] = &[
-    Field::new("cleanup_dead_servers", Kind::Flag, "Whether autopilot removes dead members."),
+    Field::new("cleanup_dead_servers", FieldKind::Flag, "Whether autopilot removes dead members."),
     Field::new(
         "dead_server_last_contact_threshold",
-        Kind::Duration,
+        FieldKind::Duration,
         "A member is dead after this time without contact.",
     ),
-    Field::new("last_contact_threshold", Kind::Duration, "A member is unhealthy after this time without contact."),
-    Field::new("max_trailing_logs", Kind::Integer, "Number of log entries that a healthy member may lag behind."),
-    Field::new("min_quorum", Kind::Integer, "Number of voters that autopilot always keeps."),
-    Field::new("server_stabilization_time", Kind::Duration, "How long a new node must be healthy before it votes."),
+    Field::new("last_contact_threshold", FieldKind::Duration, "A member is unhealthy after this time without contact."),
+    Field::new("max_trailing_logs", FieldKind::Integer, "Number of log entries that a healthy member may lag behind."),
+    Field::new("min_quorum", FieldKind::Integer, "Number of voters that autopilot always keeps."),
+    Field::new(
+        "server_stabilization_time",
+        FieldKind::Duration,
+        "How long a new node must be healthy before it votes.",
+    ),
     operation_token::FIELD,
 ];
 
 /// Fields of the configuration in answers, where durations are texts in Go's format.
 const SHOWN: &[Field] = &[
     FIELDS[0],
-    Field::new("dead_server_last_contact_threshold", Kind::Text, "A member is dead after this time without contact."),
-    Field::new("last_contact_threshold", Kind::Text, "A member is unhealthy after this time without contact."),
+    Field::new(
+        "dead_server_last_contact_threshold",
+        FieldKind::Text,
+        "A member is dead after this time without contact.",
+    ),
+    Field::new("last_contact_threshold", FieldKind::Text, "A member is unhealthy after this time without contact."),
     FIELDS[3],
     FIELDS[4],
-    Field::new("server_stabilization_time", Kind::Text, "How long a new node must be healthy before it votes."),
+    Field::new("server_stabilization_time", FieldKind::Text, "How long a new node must be healthy before it votes."),
 ];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
@@ -58,15 +66,15 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             .answers(&[
                 Field::new(
                     "failure_tolerance",
-                    Kind::Integer,
+                    FieldKind::Integer,
                     "Number of healthy voters beyond a majority. Sealed nodes are not healthy.",
                 ),
-                Field::new("healthy", Kind::Flag, "Whether all members are healthy."),
-                Field::new("leader", Kind::Text, "Node id of the active node."),
-                Field::new("servers", Kind::Any, "Members by node id."),
-                Field::new("voters", Kind::List, "Node ids of the voters."),
+                Field::new("healthy", FieldKind::Flag, "Whether all members are healthy."),
+                Field::new("leader", FieldKind::Text, "Node id of the active node."),
+                Field::new("servers", FieldKind::Any, "Members by node id."),
+                Field::new("voters", FieldKind::List, "Node ids of the voters."),
             ])
-            .alone_too()
+            .without_quorum()
             .for_dr_operators()],
     },
 ];
@@ -79,26 +87,26 @@ const QUORUM_MIN: u64 = 3;
 
 async fn read_config(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let config = settings::get::<Config>(context.txn, NAME).await?.unwrap_or_default();
-    Ok(Response { data: Some(shown(&config)), ..Response::default() })
+    Ok(Response { data: Some(config_to_json(&config)), ..Response::default() })
 }
 
 async fn write_config(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let config = settings::get::<Config>(context.txn, NAME).await?.unwrap_or_default();
-    settings::put(context.txn, NAME, &changed(config, context.request)?);
+    settings::put(context.txn, NAME, &update_config(config, context.request)?);
     Ok(Response::empty())
 }
 
 async fn read_state(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let config = settings::get::<Config>(context.txn, NAME).await?.unwrap_or_default();
-    let versions = core.node.versions().await;
-    let mut servers = look_at_members(&core.node, &config, core.node.active_in());
+    let versions = core.node.fetch_versions().await;
+    let mut servers = check_members(&core.node, &config, core.node.active_term());
     let has_leader = core.raft.has_leader();
     servers.iter_mut().for_each(|server| server.member.leader &= has_leader);
-    let response = Response { data: Some(state(&servers, &versions, core)), ..Response::default() };
-    Ok(or_own_view(core, response))
+    let response = Response { data: Some(state_to_json(&servers, &versions, core)), ..Response::default() };
+    Ok(mark_if_no_quorum(core, response))
 }
 
-fn changed(before: Config, request: &Request) -> Result<Config> {
+fn update_config(before: Config, request: &Request) -> Result<Config> {
     let count = |name: &str| match request.integer(name)? {
         Some(count) => u64::try_from(count).map(Some).map_err(|_| Error::field(name, "must not be negative")),
         None => Ok(None),
@@ -131,19 +139,23 @@ fn changed(before: Config, request: &Request) -> Result<Config> {
     Ok(config)
 }
 
-fn shown(config: &Config) -> Map<String, Value> {
+fn config_to_json(config: &Config) -> Map<String, Value> {
     let shown = json!({
         "cleanup_dead_servers": config.cleanup_dead_servers,
-        "dead_server_last_contact_threshold": go_text(config.dead_server_last_contact_threshold),
-        "last_contact_threshold": go_text(config.last_contact_threshold),
+        "dead_server_last_contact_threshold": format_like_go(config.dead_server_last_contact_threshold),
+        "last_contact_threshold": format_like_go(config.last_contact_threshold),
         "max_trailing_logs": config.max_trailing_logs,
         "min_quorum": config.min_quorum,
-        "server_stabilization_time": go_text(config.server_stabilization_time),
+        "server_stabilization_time": format_like_go(config.server_stabilization_time),
     });
-    object(shown)
+    into_json_object(shown)
 }
 
-fn state(servers: &[Server], versions: &BTreeMap<Incarnation, String>, core: &Core) -> Map<String, Value> {
+fn state_to_json(
+    servers: &[MemberHealth],
+    versions: &BTreeMap<Incarnation, String>,
+    core: &Core,
+) -> Map<String, Value> {
     let (term, last, _) = core.raft.progress();
     let shown = servers.iter().map(|server| {
         let member = &server.member;
@@ -162,7 +174,7 @@ fn state(servers: &[Server], versions: &BTreeMap<Incarnation, String>, core: &Co
             "name": member.label,
             "address": member.address,
             "node_status": node_status,
-            "last_contact": in_milliseconds(server.silence),
+            "last_contact": format_duration(server.silence),
             "last_term": server.lag.map_or(0, |_| term),
             "last_index": server.lag.map_or(0, |lag| last.saturating_sub(lag)),
             "healthy": server.healthy,
@@ -185,7 +197,7 @@ fn state(servers: &[Server], versions: &BTreeMap<Incarnation, String>, core: &Co
         named.map(|server| server.member.label.clone()).collect::<Vec<_>>()
     };
     let leader = servers.iter().find(|server| server.member.leader).map(|server| server.member.label.clone());
-    let mut state = object(json!({
+    let mut state = into_json_object(json!({
         "failure_tolerance": failure_tolerance(servers),
         "healthy": servers.iter().all(|server| server.healthy),
         "leader": leader.unwrap_or_default(),
@@ -200,14 +212,14 @@ fn state(servers: &[Server], versions: &BTreeMap<Incarnation, String>, core: &Co
 }
 
 /// Formats a duration so that Go can parse it, without fractions of milliseconds.
-fn in_milliseconds(duration: Duration) -> String {
+fn format_duration(duration: Duration) -> String {
     match duration.as_millis() {
         0 => "0s".into(),
         milliseconds => format!("{:?}", Duration::from_millis(milliseconds as u64)),
     }
 }
 
-fn object(value: Value) -> Map<String, Value> {
+fn into_json_object(value: Value) -> Map<String, Value> {
     match value {
         Value::Object(object) => object,
         _ => Map::new(),

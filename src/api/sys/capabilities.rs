@@ -7,10 +7,10 @@ use serde_json::{Map, json};
 use crate::api::endpoint::{Endpoint, EndpointContext, Serve, serve, update};
 use crate::api::path_case;
 use crate::core::Core;
-use crate::logical::endpoint::Served;
-use crate::logical::route::{Field, Kind};
+use crate::logical::endpoint::OperationHandler;
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Request, Response, Result};
-use crate::request::authorize::together;
+use crate::request::authorize::merge_names;
 use crate::token::Entry;
 use crate::token_store;
 
@@ -18,65 +18,67 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "capabilities",
         about: "Capabilities of a token on the given paths.",
-        fields: &[PATHS, PATH, Field::new("token", Kind::Text, "The token.").required().secret()],
-        verbs: &verbs(serve!(of_token)),
+        fields: &[PATHS, PATH, Field::new("token", FieldKind::Text, "The token.").required().secret()],
+        verbs: &capability_operations(serve!(read_for_token)),
     },
     Endpoint {
         path: "capabilities-accessor",
         about: "Capabilities of the token with this accessor on the given paths.",
-        fields: &[PATHS, PATH, Field::new("accessor", Kind::Text, "Accessor of the token.").required()],
-        verbs: &verbs(serve!(by_accessor)),
+        fields: &[PATHS, PATH, Field::new("accessor", FieldKind::Text, "Accessor of the token.").required()],
+        verbs: &capability_operations(serve!(read_for_accessor)),
     },
     Endpoint {
         path: "capabilities-self",
         about: "Capabilities of the caller's token on the given paths.",
-        fields: &[PATHS, PATH, Field::new("token", Kind::Text, "Ignored: the caller's token is always used.")],
-        verbs: &verbs(serve!(of_caller)),
+        fields: &[PATHS, PATH, Field::new("token", FieldKind::Text, "Ignored: the caller's token is always used.")],
+        verbs: &capability_operations(serve!(read_for_caller)),
     },
 ];
 
-const fn verbs(serve: Serve) -> [Served<Serve>; 1] {
+const fn capability_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
     [update("Returns the capabilities on each path; if there is only one path, also under \"capabilities\".", serve)
         .answers(CAPABILITIES)
         .flat()]
 }
 
 const CAPABILITIES: &[Field] = &[
-    Field::new("capabilities", Kind::List, "Capabilities as in policies, or only root, or only deny."),
-    Field::new("*", Kind::Any, "The capabilities on this path."),
+    Field::new("capabilities", FieldKind::List, "Capabilities as in policies, or only root, or only deny."),
+    Field::new("*", FieldKind::Any, "The capabilities on this path."),
 ];
 
-const PATHS: Field = Field::new("paths", Kind::List, "The paths, without /v1/.");
-const PATH: Field = Field::new("path", Kind::List, "Older name of \"paths\".");
+const PATHS: Field = Field::new("paths", FieldKind::List, "The paths, without /v1/.");
+const PATH: Field = Field::new("path", FieldKind::List, "Older name of \"paths\".");
 
-async fn of_caller(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let paths = paths(context.request)?;
+async fn read_for_caller(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let paths = requested_paths(context.request)?;
     let entry = Arc::clone(&context.authorized.caller()?.entry);
-    capabilities(core, context, &paths, &entry).await
+    build_response(core, context, &paths, &entry).await
 }
 
-async fn by_accessor(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn read_for_accessor(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let accessor = context.request.text("accessor")?.filter(|accessor| !accessor.is_empty());
     let accessor = accessor.ok_or_else(|| Error::invalid("missing accessor"))?;
-    let paths = paths(context.request)?;
-    let found = token_store::by_accessor(context.txn, &context.unsealed.secrets.salt, &accessor).await?;
+    let paths = requested_paths(context.request)?;
+    let found = token_store::find_by_accessor(context.txn, &context.unsealed.secrets.salt, &accessor).await?;
     let (hash, _) = found.ok_or_else(|| Error::invalid("1 error occurred:\n\t* invalid accessor\n\n"))?;
-    let entry = core.access.live_token(context.unsealed, context.txn, &hash).await?.ok_or_else(invalid)?;
-    capabilities(core, context, &paths, &entry).await
+    let entry =
+        core.access.valid_token_by_hash(context.unsealed, context.txn, &hash).await?.ok_or_else(invalid_token)?;
+    build_response(core, context, &paths, &entry).await
 }
 
-async fn of_token(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let paths = paths(context.request)?;
+async fn read_for_token(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let paths = requested_paths(context.request)?;
     let id = context.request.text("token")?.unwrap_or_default();
-    let entry = core.access.live_token_of(context.unsealed, context.txn, &id).await?.ok_or_else(invalid)?.entry;
-    capabilities(core, context, &paths, &entry).await
+    let entry =
+        core.access.valid_token_by_id(context.unsealed, context.txn, &id).await?.ok_or_else(invalid_token)?.entry;
+    build_response(core, context, &paths, &entry).await
 }
 
-fn invalid() -> Error {
+fn invalid_token() -> Error {
     Error::invalid("1 error occurred:\n\t* invalid token\n\n")
 }
 
-fn paths(request: &Request) -> Result<Vec<String>> {
+fn requested_paths(request: &Request) -> Result<Vec<String>> {
     let paths = match (request.list("paths")?, request.list("path")?) {
         (Some(paths), _) | (None, Some(paths)) if !paths.is_empty() => paths,
         _ => return Err(Error::invalid("paths must be supplied")),
@@ -87,15 +89,15 @@ fn paths(request: &Request) -> Result<Vec<String>> {
     }
 }
 
-async fn capabilities(
+async fn build_response(
     core: &Core,
     context: &mut EndpointContext<'_>,
     paths: &[String],
     entry: &Entry,
 ) -> Result<Response> {
     let EndpointContext { unsealed, ref mut txn, .. } = *context;
-    let identity = core.access.identity_of(unsealed, txn, entry).await?.ok_or_else(invalid)?;
-    let acl = core.access.acl(unsealed, &together(&entry.policies, &identity.policies), &identity).await?;
+    let identity = core.access.token_identity(unsealed, txn, entry).await?.ok_or_else(invalid_token)?;
+    let acl = core.access.acl(unsealed, &merge_names(&entry.policies, &identity.policies), &identity).await?;
     let router = core.mounts.table(unsealed).await?;
     let mut data = Map::new();
     for given in paths {
@@ -103,7 +105,7 @@ async fn capabilities(
         let path = given.trim_start_matches('/');
         let caseless = match router.route(path) {
             Some((found, rest)) => {
-                let contract = path_case::contract_of(&core.mounts, path, &found.record, rest);
+                let contract = path_case::find_contract(&core.mounts, path, &found.record, rest);
                 path_case::caseless_segments(&core.mounts, txn, contract, &found.record, rest).await?
             }
             None => Vec::new(),

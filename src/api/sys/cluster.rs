@@ -5,18 +5,18 @@ use serde_json::{Value, json};
 
 use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
 use crate::core::Core;
-use crate::logical::route::{Audit, Field, Kind};
+use crate::logical::route::{AuditMode, Field, FieldKind};
 use crate::logical::{Error, Response, Result};
-use crate::node::non_voters::set_suffrage;
+use crate::node::non_voters::set_voter_status;
 use crate::node::seal::seal_cluster;
 use crate::raft::MemberStatus;
 use crate::request::operation_token;
 use crate::telemetry::Metric;
 
 const CONFIGURATION: &[Field] =
-    &[Field::new("config", Kind::Any, "`servers`, and the log `index` of the last change of members.")];
+    &[Field::new("config", FieldKind::Any, "`servers`, and the log `index` of the last change of members.")];
 const MEMBER: &[Field] =
-    &[Field::new("server_id", Kind::Text, "Node id of the member.").required(), operation_token::FIELD];
+    &[Field::new("server_id", FieldKind::Text, "Node id of the member.").required(), operation_token::FIELD];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -24,13 +24,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Seals the cluster or one node: the keys are removed from memory until the next unseal.",
         fields: &[Field::new(
             "scope",
-            Kind::Text,
+            FieldKind::Text,
             "`node` seals only the node that gets the request; by default all nodes are sealed.",
         )
         .one_of(&["cluster", "node"])],
         verbs: &[update("Seals the cluster, or only this node.", serve!(seal))
             .this_node()
-            .audited(Audit::Later)
+            .audited(AuditMode::Later)
             .timed(&[Metric::SealWithRequest])
             .for_dr_operators()],
     },
@@ -47,7 +47,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Members of the cluster, as the active node sees them.",
         fields: &[],
         verbs: &[read("Returns the members of the cluster.", serve!(ha_status))
-            .answers(&[Field::new("nodes", Kind::Any, "One object for each member.")])
+            .answers(&[Field::new("nodes", FieldKind::Any, "One object for each member.")])
             .flat()
             .for_dr_operators()],
     },
@@ -56,11 +56,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Voters and non-voters of the cluster.",
         fields: &[operation_token::FIELD],
         verbs: &[
-            read("Returns the voters and non-voters with their addresses.", serve!(configuration))
+            read("Returns the voters and non-voters with their addresses.", serve!(read_raft_configuration))
                 .answers(CONFIGURATION)
-                .alone_too()
+                .without_quorum()
                 .for_dr_operators(),
-            update("Does the same, with a DR operation token in the body.", serve!(configuration))
+            update("Does the same, with a DR operation token in the body.", serve!(read_raft_configuration))
                 .answers(CONFIGURATION)
                 .for_dr_operators(),
         ],
@@ -100,14 +100,14 @@ async fn step_down(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response>
 }
 
 async fn promote(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    set_suffrage(&core.node, context.unsealed, context.request, true).await
+    set_voter_status(&core.node, context.unsealed, context.request, true).await
 }
 
 async fn demote(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    set_suffrage(&core.node, context.unsealed, context.request, false).await
+    set_voter_status(&core.node, context.unsealed, context.request, false).await
 }
 
-async fn configuration(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
+async fn read_raft_configuration(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     // A script may stop an old node as soon as this list shows the new one as a voter.
     let members = core.raft.settled_members().await;
     let has_leader = core.raft.has_leader();
@@ -121,15 +121,15 @@ async fn configuration(core: &Core, _: &mut EndpointContext<'_>) -> Result<Respo
                 "protocol_version": "3",
                 "voter": member.voter,
             });
-            marked_if_sealed(core, &member, shown)
+            mark_if_sealed(core, &member, shown)
         })
         .collect();
     let config = json!({ "index": core.raft.membership_index(), "servers": servers });
-    Ok(or_own_view(core, Response::data(json!({ "config": config }))))
+    Ok(mark_if_no_quorum(core, Response::data(json!({ "config": config }))))
 }
 
 /// Adds `sealed` to the description of a sealed member. Other members have only the fields that Vault has.
-fn marked_if_sealed(core: &Core, member: &MemberStatus, mut shown: Value) -> Value {
+fn mark_if_sealed(core: &Core, member: &MemberStatus, mut shown: Value) -> Value {
     if core.raft.transport().peer(member.incarnation).is_some_and(|peer| peer.is_sealed()) {
         shown["sealed"] = true.into();
     }
@@ -137,11 +137,11 @@ fn marked_if_sealed(core: &Core, member: &MemberStatus, mut shown: Value) -> Val
 }
 
 /// Marks the answer of a node that has no quorum.
-pub(super) fn or_own_view(core: &Core, response: Response) -> Response {
+pub(super) fn mark_if_no_quorum(core: &Core, response: Response) -> Response {
     if core.node.is_active() {
         return response;
     }
-    let (name, why) = (core.raft.identity().label(), core.node.no_quorum());
+    let (name, why) = (core.raft.identity().label(), core.node.quorum_loss_reason());
     let why = why.unwrap_or_else(|| "there is no active node".into());
     response.warn(format!("{why}. This is only what node {name} knows; it may be outdated"))
 }
@@ -149,7 +149,7 @@ pub(super) fn or_own_view(core: &Core, response: Response) -> Response {
 async fn ha_status(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     // Asks all members in parallel, since a dead one answers only with a timeout.
     let nodes = join_all(core.raft.members().into_iter().map(async |member| {
-        let told = core.node.ask_node_info(member.incarnation).await.unwrap_or_default();
+        let told = core.node.fetch_node_info(member.incarnation).await.unwrap_or_default();
         let shown = json!({
             "hostname": if told.host.is_empty() { &member.label } else { &told.host },
             "api_address": told.api_address,
@@ -158,7 +158,7 @@ async fn ha_status(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response>
             "last_echo": member.last_heard.map(|at| at.rfc3339()),
             "version": told.version,
         });
-        marked_if_sealed(core, &member, shown)
+        mark_if_sealed(core, &member, shown)
     }));
     Ok(Response::data(json!({ "nodes": nodes.await })).flat())
 }

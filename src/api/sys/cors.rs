@@ -5,18 +5,24 @@ use serde_json::json;
 
 use crate::api::endpoint::{Endpoint, EndpointContext, delete, read, serve, update};
 use crate::core::Core;
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Request, Response, Result};
 use crate::request::cors::{Cors, NAME};
 use crate::state::settings;
 
-const ORIGINS: Field =
-    Field::new("allowed_origins", Kind::List, "Origins from which browsers may call the API; `*` alone allows all.");
-const HEADERS: Field =
-    Field::new("allowed_headers", Kind::List, "Request headers that browsers may send in addition to the API's own.");
+const ORIGINS: Field = Field::new(
+    "allowed_origins",
+    FieldKind::List,
+    "Origins from which browsers may call the API; `*` alone allows all.",
+);
+const HEADERS: Field = Field::new(
+    "allowed_headers",
+    FieldKind::List,
+    "Request headers that browsers may send in addition to the API's own.",
+);
 const CREDENTIALS: Field = Field::new(
     "allow_credentials",
-    Kind::Flag,
+    FieldKind::Flag,
     "Whether browsers may send their client certificate; not allowed with `*`.",
 );
 
@@ -24,40 +30,40 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[Endpoint {
     path: "config/cors",
     about: "Cross-origin requests of browsers (CORS). If this is set, requests from all other origins are refused.",
     fields: &[
-        Field::new("enable", Kind::Flag, "Ignored: stored settings are always enabled."),
+        Field::new("enable", FieldKind::Flag, "Ignored: stored settings are always enabled."),
         ORIGINS.required(),
         HEADERS,
         CREDENTIALS,
     ],
     verbs: &[
-        read("Returns the CORS settings.", serve!(show))
+        read("Returns the CORS settings.", serve!(read_cors))
             .answers(&[
-                Field::new("enabled", Kind::Flag, "Whether there are CORS settings."),
+                Field::new("enabled", FieldKind::Flag, "Whether there are CORS settings."),
                 ORIGINS,
                 HEADERS,
                 CREDENTIALS,
             ])
             .flat(),
-        update("Replaces the CORS settings, on all nodes at once.", serve!(set)).flat(),
-        delete("Deletes the CORS settings.", serve!(forget)).flat(),
+        update("Replaces the CORS settings, on all nodes at once.", serve!(write_cors)).flat(),
+        delete("Deletes the CORS settings.", serve!(delete_cors)).flat(),
     ],
 }];
 
-async fn show(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    Ok(shown(settings::get(context.txn, NAME).await?))
+async fn read_cors(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    Ok(build_response(settings::get(context.txn, NAME).await?))
 }
 
-async fn set(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn write_cors(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     settings::put(context.txn, NAME, &parse(context.request)?);
     Ok(Response::empty())
 }
 
-async fn forget(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn delete_cors(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     settings::delete(context.txn, NAME);
     Ok(Response::empty())
 }
 
-fn shown(cors: Option<Cors>) -> Response {
+fn build_response(cors: Option<Cors>) -> Response {
     let Some(cors) = cors else { return Response::data(json!({ "enabled": false })).flat() };
     Response::data(json!({
         "enabled": true,

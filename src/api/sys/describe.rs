@@ -1,21 +1,21 @@
 //! Endpoints and descriptions of mounts, for help and the OpenAPI document.
 
-use crate::logical::endpoint::Row;
+use crate::logical::endpoint::EndpointInfo;
 use crate::mounts::Mounts;
 use crate::mounts::table::Mount;
 
 /// Returns all endpoints of a mount.
-pub(super) fn rows_of(mounts: &Mounts, mount: &Mount) -> Vec<Row> {
+pub(super) fn endpoint_rows(mounts: &Mounts, mount: &Mount) -> Vec<EndpointInfo> {
     match mount.kind.as_str() {
-        "system" => crate::api::sys::rows().collect(),
-        "token" => crate::api::token::rows().collect(),
-        "identity" => crate::api::identity::rows().collect(),
+        "system" => crate::api::sys::endpoint_rows().collect(),
+        "token" => crate::api::token::endpoint_rows().collect(),
+        "identity" => crate::api::identity::endpoint_rows().collect(),
         _ => mounts.backend(mount).map_or_else(Vec::new, |backend| backend.rows()),
     }
 }
 
 /// Returns a sentence about the purpose of a mount.
-pub(super) fn about(mounts: &Mounts, mount: &Mount) -> &'static str {
+pub(super) fn mount_description(mounts: &Mounts, mount: &Mount) -> &'static str {
     match mount.kind.as_str() {
         "system" => "The server's own endpoints: mounts, policies, seal, cluster, and the state of the server.",
         "token" => "Creates, looks up, renews and revokes tokens.",
@@ -25,7 +25,7 @@ pub(super) fn about(mounts: &Mounts, mount: &Mount) -> &'static str {
 }
 
 /// Returns the pattern of a path as a regular expression, for help.
-pub(super) fn expression(pattern: &str) -> String {
+pub(super) fn pattern_to_regex(pattern: &str) -> String {
     let mut shown = String::from("^");
     for (number, part) in pattern.split('/').enumerate() {
         if number > 0 {

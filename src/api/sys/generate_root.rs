@@ -7,64 +7,72 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use crate::api::endpoint::{Endpoint, EndpointContext, Serve, delete, open_and_bare, read, serve, update};
+use crate::api::endpoint::{Endpoint, EndpointContext, Serve, delete, make_open_and_bare, read, serve, update};
 use crate::core::Core;
-use crate::logical::endpoint::Served;
-use crate::logical::route::{Field, Kind};
+use crate::logical::endpoint::OperationHandler;
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Request, Response, Result};
-use crate::node::seal::attempts::root_token::Cover;
-use crate::node::seal::attempts::{self, Family, Slot, begin_attempt, with_attempt};
-use crate::node::seal::bare;
-use crate::node::seal::init::{pgp_recipient, root_entry};
+use crate::node::seal::attempts::root_token::TokenEncoding;
+use crate::node::seal::attempts::{self, AttemptAuth, AttemptSlot, begin_attempt, with_attempt};
+use crate::node::seal::bare_response;
+use crate::node::seal::init::{pgp_recipient, root_token_entry};
 use crate::records::plain::SealConfig;
 use crate::request::operation_token;
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 use crate::token;
 use crate::token_store;
 
 const STATUS: &[Field] = &[
-    Field::new("started", Kind::Flag, "Whether an attempt is in progress."),
-    Field::new("nonce", Kind::Text, "Id of the attempt."),
-    Field::new("progress", Kind::Integer, "Number of shares received so far."),
-    Field::new("required", Kind::Integer, "Number of required shares."),
-    Field::new("complete", Kind::Flag, "Whether the root token was created."),
+    Field::new("started", FieldKind::Flag, "Whether an attempt is in progress."),
+    Field::new("nonce", FieldKind::Text, "Id of the attempt."),
+    Field::new("progress", FieldKind::Integer, "Number of shares received so far."),
+    Field::new("required", FieldKind::Integer, "Number of required shares."),
+    Field::new("complete", FieldKind::Flag, "Whether the root token was created."),
     Field::new(
         "encoded_token",
-        Kind::Text,
+        FieldKind::Text,
         "The token in base64, XORed with the one-time password or encrypted with PGP.",
     ),
-    Field::new("encoded_root_token", Kind::Text, "Older name of `encoded_token`."),
-    Field::new("otp", Kind::Text, "The one-time password, if the server generated it for this request."),
-    Field::new("otp_length", Kind::Integer, "Length of the one-time password."),
-    Field::new("pgp_fingerprint", Kind::Text, "Fingerprint of the PGP key that encrypts the token, if there is one."),
+    Field::new("encoded_root_token", FieldKind::Text, "Older name of `encoded_token`."),
+    Field::new("otp", FieldKind::Text, "The one-time password, if the server generated it for this request."),
+    Field::new("otp_length", FieldKind::Integer, "Length of the one-time password."),
+    Field::new(
+        "pgp_fingerprint",
+        FieldKind::Text,
+        "Fingerprint of the PGP key that encrypts the token, if there is one.",
+    ),
 ];
-const fn attempt(show: Serve, begin: Serve, end: Serve) -> [Served<Serve>; 3] {
+const fn attempt_operations(show: Serve, begin: Serve, end: Serve) -> [OperationHandler<Serve>; 3] {
     [
         read("Returns the state of the attempt.", show).answers(STATUS),
-        update("Starts an attempt to create a root token.", begin).takes_keys().answers(STATUS),
+        update("Starts an attempt to create a root token.", begin).allows_large_body().answers(STATUS),
         delete("Cancels the attempt.", end),
     ]
 }
-const fn share(give: Serve) -> [Served<Serve>; 1] {
+const fn share_operations(give: Serve) -> [OperationHandler<Serve>; 1] {
     [update("Adds an unseal share; the last required share returns the token.", give).answers(STATUS)]
 }
-const OPEN_ATTEMPT: &[Served<Serve>] = &open_and_bare(attempt(
-    serve!(openly show_openly, Purpose::Root),
-    serve!(openly begin_openly, Purpose::Root),
-    serve!(end_of_others; unsure end_own),
+const OPEN_ATTEMPT: &[OperationHandler<Serve>] = &make_open_and_bare(attempt_operations(
+    serve!(openly read_without_token, TokenPurpose::Root),
+    serve!(openly begin_without_token, TokenPurpose::Root),
+    serve!(cancel_anonymous_attempt; unsure cancel_own_attempt),
 ));
 const ATTEMPT_FIELDS: &[Field] = &[
     Field::new(
         "otp",
-        Kind::Text,
+        FieldKind::Text,
         "A one-time password of 95 or, as for Vault, 28 characters. Without it the server generates one.",
     )
     .secret(),
-    Field::new("pgp_key", Kind::Text, "A PGP key in base64, which encrypts the token instead of a one-time password."),
+    Field::new(
+        "pgp_key",
+        FieldKind::Text,
+        "A PGP key in base64, which encrypts the token instead of a one-time password.",
+    ),
 ];
 const UPDATE_FIELDS: &[Field] = &[
-    Field::new("key", Kind::Text, "An unseal share, in hex or base64.").required().secret(),
-    Field::new("nonce", Kind::Text, "Id of the attempt."),
+    Field::new("key", FieldKind::Text, "An unseal share, in hex or base64.").required().secret(),
+    Field::new("nonce", FieldKind::Text, "Id of the attempt."),
 ];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
@@ -84,60 +92,65 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "generate-root/update",
         about: "Unseal shares for the attempt to create a root token.",
         fields: UPDATE_FIELDS,
-        verbs: &open_and_bare(share(serve!(openly give_openly, Purpose::Root))),
+        verbs: &make_open_and_bare(share_operations(serve!(openly submit_without_token, TokenPurpose::Root))),
     },
     Endpoint {
         path: "generate-root-token/attempt",
         about: "A separate attempt for callers with a token. Callers without a token cannot see or cancel it.",
         fields: ATTEMPT_FIELDS,
-        verbs: &attempt(serve!(show), serve!(begin), serve!(end)),
+        verbs: &attempt_operations(serve!(read_attempt), serve!(start_attempt), serve!(cancel_attempt)),
     },
     Endpoint {
         path: "generate-root-token/update",
         about: "Unseal shares for the attempt of callers with a token.",
         fields: UPDATE_FIELDS,
-        verbs: &share(serve!(give)),
+        verbs: &share_operations(serve!(submit_share)),
     },
     Endpoint {
         path: "replication/dr/secondary/generate-operation-token/attempt",
         about: "An attempt to create a DR operation token from the shares of the primary.",
         fields: ATTEMPT_FIELDS,
-        verbs: &open_and_bare([
-            read("Returns the state of the attempt.", serve!(openly show_openly, Purpose::Operation))
+        verbs: &make_open_and_bare([
+            read("Returns the state of the attempt.", serve!(openly read_without_token, TokenPurpose::Operation))
                 .answers(STATUS)
                 .on_secondary(),
-            update("Starts an attempt to create the token.", serve!(openly begin_openly, Purpose::Operation))
-                .takes_keys()
-                .answers(STATUS)
-                .on_secondary(),
-            delete("Cancels the attempt.", serve!(openly end_operation)).on_secondary(),
+            update(
+                "Starts an attempt to create the token.",
+                serve!(openly begin_without_token, TokenPurpose::Operation),
+            )
+            .allows_large_body()
+            .answers(STATUS)
+            .on_secondary(),
+            delete("Cancels the attempt.", serve!(openly cancel_dr_attempt)).on_secondary(),
         ]),
     },
     Endpoint {
         path: "replication/dr/secondary/generate-operation-token/update",
         about: "Shares of the primary for the attempt to create a DR operation token.",
         fields: UPDATE_FIELDS,
-        verbs: &open_and_bare([share(serve!(openly give_openly, Purpose::Operation))[0].on_secondary()]),
+        verbs: &make_open_and_bare([
+            share_operations(serve!(openly submit_without_token, TokenPurpose::Operation))[0].on_secondary()
+        ]),
     },
     Endpoint {
         path: "decode-token",
         about: "Decoding of an encoded root token.",
         fields: &[
-            Field::new("encoded_token", Kind::Text, "The encoded token.").required(),
-            Field::new("otp", Kind::Text, "The one-time password that encoded the token.").required().secret(),
+            Field::new("encoded_token", FieldKind::Text, "The encoded token.").required(),
+            Field::new("otp", FieldKind::Text, "The one-time password that encoded the token.").required().secret(),
         ],
         verbs: &[update("Decodes a token with its one-time password.", serve!(openly decode_token))
             .this_node()
-            .answers(&[Field::new("token", Kind::Text, "The token.")])
+            .answers(&[Field::new("token", FieldKind::Text, "The token.")])
             .open()],
     },
 ];
 
-type Attempt = attempts::Attempt<Cover>;
+type Attempt = attempts::Attempt<TokenEncoding>;
 
 /// The token that an attempt creates, and the proof that its callers give.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Purpose {
+enum TokenPurpose {
     /// A root token, for callers without a token.
     Root,
     RootWithToken,
@@ -145,97 +158,97 @@ enum Purpose {
     Operation,
 }
 
-impl Purpose {
-    fn is_open(self) -> bool {
-        self != Purpose::RootWithToken
+impl TokenPurpose {
+    fn needs_no_token(self) -> bool {
+        self != TokenPurpose::RootWithToken
     }
 
-    fn slot(self, core: &Core) -> Result<&Slot<Cover>> {
+    fn attempt_slot(self, core: &Core) -> Result<&AttemptSlot<TokenEncoding>> {
         let attempts = &core.node.attempts;
         match self {
-            Purpose::Root => Ok(attempts.root.of(Family::Open)),
-            Purpose::RootWithToken => Ok(attempts.root.of(Family::Token)),
-            Purpose::Operation if core.replication.is_secondary() => Ok(&attempts.operation),
-            Purpose::Operation => Err(operation_token::not_a_secondary()),
+            TokenPurpose::Root => Ok(attempts.root.slot(AttemptAuth::Open)),
+            TokenPurpose::RootWithToken => Ok(attempts.root.slot(AttemptAuth::Token)),
+            TokenPurpose::Operation if core.replication.is_secondary() => Ok(&attempts.operation),
+            TokenPurpose::Operation => Err(operation_token::not_secondary_error()),
         }
     }
 
     /// Returns the token's name for the log.
-    fn token(self) -> &'static str {
-        if self == Purpose::Operation { "DR operation token" } else { "root token" }
+    fn token_name(self) -> &'static str {
+        if self == TokenPurpose::Operation { "DR operation token" } else { "root token" }
     }
 }
 
-async fn show(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
-    root_status(core, Purpose::RootWithToken).await.map(Response::data)
+async fn read_attempt(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
+    attempt_status(core, TokenPurpose::RootWithToken).await.map(Response::data)
 }
 
-async fn begin(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    begin_root(core, Purpose::RootWithToken, context.request).await.map(Response::data)
+async fn start_attempt(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    start_generation(core, TokenPurpose::RootWithToken, context.request).await.map(Response::data)
 }
 
-async fn give(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    give_root_share(core, Purpose::RootWithToken, context.unsealed, context.request).await.map(Response::data)
+async fn submit_share(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    add_share(core, TokenPurpose::RootWithToken, context.unsealed, context.request).await.map(Response::data)
 }
 
-async fn end(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
-    with_root_attempt(core, Purpose::RootWithToken, |attempt| *attempt = None)?;
+async fn cancel_attempt(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
+    with_root_attempt(core, TokenPurpose::RootWithToken, |attempt| *attempt = None)?;
     Ok(Response::empty())
 }
 
 /// Cancels the attempt of another caller without a token, which needs sudo.
-async fn end_of_others(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn cancel_anonymous_attempt(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     if !context.authorized.sudo {
         return Err(Error::denied());
     }
-    with_root_attempt(core, Purpose::Root, |attempt| *attempt = None)?;
+    with_root_attempt(core, TokenPurpose::Root, |attempt| *attempt = None)?;
     Ok(Response::empty())
 }
 
-async fn show_openly(core: &Core, _: &Request, purpose: Purpose) -> Result<Response> {
-    core.node.unsealed_and_active().await?;
-    root_status(core, purpose).await.map(bare)
+async fn read_without_token(core: &Core, _: &Request, purpose: TokenPurpose) -> Result<Response> {
+    core.node.require_unsealed_active().await?;
+    attempt_status(core, purpose).await.map(bare_response)
 }
 
-async fn begin_openly(core: &Core, request: &Request, purpose: Purpose) -> Result<Response> {
-    core.node.unsealed_and_active().await?;
-    begin_root(core, purpose, request).await.map(bare)
+async fn begin_without_token(core: &Core, request: &Request, purpose: TokenPurpose) -> Result<Response> {
+    core.node.require_unsealed_active().await?;
+    start_generation(core, purpose, request).await.map(bare_response)
 }
 
-async fn give_openly(core: &Core, request: &Request, purpose: Purpose) -> Result<Response> {
-    let unsealed = core.node.unsealed_and_active().await?;
-    give_root_share(core, purpose, &unsealed, request).await.map(bare)
+async fn submit_without_token(core: &Core, request: &Request, purpose: TokenPurpose) -> Result<Response> {
+    let unsealed = core.node.require_unsealed_active().await?;
+    add_share(core, purpose, &unsealed, request).await.map(bare_response)
 }
 
 /// Cancels the attempt if the request has its one-time password; `None` if this needs a token.
-async fn end_own(core: &Core, request: &Request) -> Result<Option<Response>> {
-    core.node.unsealed_and_active().await?;
-    Ok(give_root_up(core, request)?.then(Response::empty))
+async fn cancel_own_attempt(core: &Core, request: &Request) -> Result<Option<Response>> {
+    core.node.require_unsealed_active().await?;
+    Ok(cancel_with_otp(core, request)?.then(Response::empty))
 }
 
 /// Cancels the attempt without any proof: in a disaster, nobody must have to wait until a forgotten attempt expires.
-async fn end_operation(core: &Core, _: &Request) -> Result<Response> {
-    core.node.unsealed_and_active().await?;
-    with_root_attempt(core, Purpose::Operation, |attempt| *attempt = None)?;
+async fn cancel_dr_attempt(core: &Core, _: &Request) -> Result<Response> {
+    core.node.require_unsealed_active().await?;
+    with_root_attempt(core, TokenPurpose::Operation, |attempt| *attempt = None)?;
     Ok(Response::empty())
 }
 
 pub(super) async fn decode_token(core: &Core, request: &Request) -> Result<Response> {
-    core.node.unsealed().await?;
-    decode(request)
+    core.node.require_unsealed().await?;
+    decode_with_otp(request)
 }
 
-fn with_root_attempt<T>(core: &Core, purpose: Purpose, work: impl FnOnce(&mut Option<Attempt>) -> T) -> Result<T> {
-    with_attempt(&core.node, purpose.slot(core)?, work)
+fn with_root_attempt<T>(core: &Core, purpose: TokenPurpose, work: impl FnOnce(&mut Option<Attempt>) -> T) -> Result<T> {
+    with_attempt(&core.node, purpose.attempt_slot(core)?, work)
 }
 
-async fn root_status(core: &Core, purpose: Purpose) -> Result<Value> {
-    let config = present_seal(core).await?;
-    with_root_attempt(core, purpose, |attempt| shown(purpose, attempt.as_ref(), &config))
+async fn attempt_status(core: &Core, purpose: TokenPurpose) -> Result<Value> {
+    let config = current_seal_config(core).await?;
+    with_root_attempt(core, purpose, |attempt| attempt_to_json(purpose, attempt.as_ref(), &config))
 }
 
-async fn begin_root(core: &Core, purpose: Purpose, request: &Request) -> Result<Value> {
-    let config = present_seal(core).await?;
+async fn start_generation(core: &Core, purpose: TokenPurpose, request: &Request) -> Result<Value> {
+    let config = current_seal_config(core).await?;
     let given = request.text("otp")?.filter(|otp| !otp.is_empty());
     // Scripts and libraries for Vault make passwords that are as long as its tokens.
     let lengths = [token::id::SERVICE_LENGTH, token::id::ROOT_LENGTH_OF_VAULT];
@@ -252,28 +265,28 @@ async fn begin_root(core: &Core, purpose: Purpose, request: &Request) -> Result<
     let holder = holder.map_err(|error| Error::invalid(format!("error parsing PGP key: {error}")))?;
     let mut made = String::new();
     let cover = match (given, holder) {
-        (Some(otp), _) => Cover::Password(Zeroizing::new(otp)),
-        (None, Some(holder)) => Cover::Pgp(Box::new(holder)),
+        (Some(otp), _) => TokenEncoding::Password(Zeroizing::new(otp)),
+        (None, Some(holder)) => TokenEncoding::Pgp(Box::new(holder)),
         (None, None) => {
             made = core.runtime.entropy.base62(token::id::SERVICE_LENGTH);
-            Cover::Password(Zeroizing::new(made.clone()))
+            TokenEncoding::Password(Zeroizing::new(made.clone()))
         }
     };
-    begin_attempt(&core.node, purpose.slot(core)?, cover, request, UNDER_WAY, |attempt| {
-        let mut answer = shown(purpose, Some(attempt), &config);
+    begin_attempt(&core.node, purpose.attempt_slot(core)?, cover, request, UNDER_WAY, |attempt| {
+        let mut answer = attempt_to_json(purpose, Some(attempt), &config);
         answer["otp"] = json!(made);
-        tracing::warn!(nonce = answer["nonce"].as_str(), "an attempt to create a {} was started", purpose.token());
+        tracing::warn!(nonce = answer["nonce"].as_str(), "an attempt to create a {} was started", purpose.token_name());
         answer
     })
 }
 
-async fn give_root_share(core: &Core, purpose: Purpose, unsealed: &Unsealed, request: &Request) -> Result<Value> {
-    let config = present_seal(core).await?;
+async fn add_share(core: &Core, purpose: TokenPurpose, unsealed: &UnsealedKeys, request: &Request) -> Result<Value> {
+    let config = current_seal_config(core).await?;
     let (share, nonce) = (request.text("key")?.unwrap_or_default(), request.text("nonce")?.unwrap_or_default());
-    if !purpose.is_open() && nonce.is_empty() {
+    if !purpose.needs_no_token() && nonce.is_empty() {
         return Err(Error::invalid("nonce is required"));
     }
-    if purpose.is_open() && share.is_empty() {
+    if purpose.needs_no_token() && share.is_empty() {
         return Err(Error::invalid("'key' must be specified in request body as JSON"));
     }
     let (now, entropy) = (core.runtime.clock.boot(), &core.runtime.entropy);
@@ -284,53 +297,53 @@ async fn give_root_share(core: &Core, purpose: Purpose, unsealed: &Unsealed, req
                 format!("incorrect nonce supplied; nonce for this root generation operation is {:?}", held.nonce);
             return Err(Error::invalid(text));
         }
-        held.give(&share, "generation operation", now, entropy)?;
-        match held.shares.resolve(&config)? {
-            None => Ok(Err(shown(purpose, attempt.as_ref(), &config))),
+        held.add_share(&share, "generation operation", now, entropy)?;
+        match held.shares.combine(&config)? {
+            None => Ok(Err(attempt_to_json(purpose, attempt.as_ref(), &config))),
             // The attempt ends here, even if the commit fails.
             Some(_right) => Ok(attempt.take().ok_or(json!({}))),
         }
     })??;
     match done {
         Err(answer) => Ok(answer),
-        Ok(attempt) => make_root(core, purpose, unsealed, &attempt, &config).await,
+        Ok(attempt) => create_token(core, purpose, unsealed, &attempt, &config).await,
     }
 }
 
 /// Creates the token in a separate commit.
-async fn make_root(
+async fn create_token(
     core: &Core,
-    purpose: Purpose,
-    unsealed: &Unsealed,
+    purpose: TokenPurpose,
+    unsealed: &UnsealedKeys,
     attempt: &Attempt,
     config: &SealConfig,
 ) -> Result<Value> {
     let entropy = &core.runtime.entropy;
-    let mut txn = core.state.begin_in(unsealed, attempt.term);
-    let id = Zeroizing::new(token::id::service_of_length(entropy, attempt.of.token_length()));
-    let entry = root_entry(token::id::accessor(entropy), core.runtime.clock.now());
-    let encoded = attempt.of.over(&id, entropy)?;
+    let mut txn = core.state.begin_in_term(unsealed, attempt.term);
+    let id = Zeroizing::new(token::id::new_service_id_of_length(entropy, attempt.purpose.token_length()));
+    let entry = root_token_entry(token::id::new_accessor(entropy), core.runtime.clock.now());
+    let encoded = attempt.purpose.encode_token(&id, entropy)?;
     let salt = &unsealed.secrets.salt;
     let hash = salt.hash(&id);
     match purpose {
-        Purpose::Operation => operation_token::create(&mut txn, &hash, &entry),
-        Purpose::Root | Purpose::RootWithToken => token_store::create(&mut txn, salt, &hash, &entry),
+        TokenPurpose::Operation => operation_token::create(&mut txn, &hash, &entry),
+        TokenPurpose::Root | TokenPurpose::RootWithToken => token_store::create(&mut txn, salt, &hash, &entry),
     }
     core.state.commit(txn).await.map_err(|error| match error {
         Error::Conflict => Error::Unavailable("the active node changed: start again".into()),
         error => error,
     })?;
     // A promotion before the commit has not deleted this token, so nobody may learn its id.
-    if purpose == Purpose::Operation && !core.replication.is_secondary() {
-        return Err(operation_token::not_a_secondary());
+    if purpose == TokenPurpose::Operation && !core.replication.is_secondary() {
+        return Err(operation_token::not_secondary_error());
     }
     tracing::warn!(
         nonce = attempt.nonce,
         accessor = entry.accessor,
         "a {} was created from unseal shares",
-        purpose.token()
+        purpose.token_name()
     );
-    let mut answer = shown(purpose, Some(attempt), config);
+    let mut answer = attempt_to_json(purpose, Some(attempt), config);
     answer["progress"] = json!(config.threshold);
     answer["complete"] = json!(true);
     answer["encoded_token"] = json!(encoded);
@@ -339,11 +352,11 @@ async fn make_root(
 }
 
 /// Cancels the attempt if the request has its one-time password. Returns whether no attempt is left.
-fn give_root_up(core: &Core, request: &Request) -> Result<bool> {
+fn cancel_with_otp(core: &Core, request: &Request) -> Result<bool> {
     let otp = request.text("otp")?.unwrap_or_default();
-    with_root_attempt(core, Purpose::Root, |attempt| match attempt {
+    with_root_attempt(core, TokenPurpose::Root, |attempt| match attempt {
         None => true,
-        Some(held) if !otp.is_empty() && held.of.is_password(&otp) => {
+        Some(held) if !otp.is_empty() && held.purpose.is_password(&otp) => {
             *attempt = None;
             true
         }
@@ -351,27 +364,27 @@ fn give_root_up(core: &Core, request: &Request) -> Result<bool> {
     })
 }
 
-pub(super) async fn present_seal(core: &Core) -> Result<SealConfig> {
+pub(super) async fn current_seal_config(core: &Core) -> Result<SealConfig> {
     core.node.seal_config().await?.ok_or_else(|| Error::Internal("there is no seal configuration".into()))
 }
 
 const UNDER_WAY: &str = "root generation already in progress";
 
 /// Returns the state of an attempt in the format that its clients expect.
-fn shown(purpose: Purpose, attempt: Option<&Attempt>, config: &SealConfig) -> Value {
+fn attempt_to_json(purpose: TokenPurpose, attempt: Option<&Attempt>, config: &SealConfig) -> Value {
     let mut answer = json!({
         "started": attempt.is_some(),
         "progress": attempt.map_or(0, |attempt| attempt.shares.count()),
         "required": config.threshold,
         "complete": false,
         "otp": "",
-        "otp_length": attempt.map_or(token::id::SERVICE_LENGTH, |attempt| attempt.of.token_length()),
+        "otp_length": attempt.map_or(token::id::SERVICE_LENGTH, |attempt| attempt.purpose.token_length()),
     });
-    if purpose.is_open() || attempt.is_some() {
+    if purpose.needs_no_token() || attempt.is_some() {
         answer["nonce"] = json!(attempt.map_or("", |attempt| attempt.nonce.as_str()));
-        answer["pgp_fingerprint"] = json!(attempt.map_or("", |attempt| attempt.of.fingerprint()));
+        answer["pgp_fingerprint"] = json!(attempt.map_or("", |attempt| attempt.purpose.fingerprint()));
     }
-    if purpose.is_open() {
+    if purpose.needs_no_token() {
         answer["encoded_token"] = json!("");
         answer["encoded_root_token"] = json!("");
     }
@@ -379,7 +392,7 @@ fn shown(purpose: Purpose, attempt: Option<&Attempt>, config: &SealConfig) -> Va
 }
 
 /// Decodes a token. The caller needs no token of its own, since it must know the one-time password.
-fn decode(request: &Request) -> Result<Response> {
+fn decode_with_otp(request: &Request) -> Result<Response> {
     let (encoded, otp) = (request.text("encoded_token")?.unwrap_or_default(), request.text("otp")?.unwrap_or_default());
     if encoded.is_empty() || otp.is_empty() {
         return Err(Error::invalid("provided 'encoded_token' or 'otp' is empty"));
@@ -406,15 +419,15 @@ fn decode(request: &Request) -> Result<Response> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::node::seal::attempts::root_token::encode;
+    use crate::node::seal::attempts::root_token::xor_with_otp;
     use crate::runtime::Entropy;
 
     #[test]
     fn a_token_is_as_long_as_its_password() {
         let entropy = Entropy::seeded_u64(3);
-        let (id, otp) = (token::id::service(&entropy), entropy.base62(token::id::SERVICE_LENGTH));
+        let (id, otp) = (token::id::new_service_id(&entropy), entropy.base62(token::id::SERVICE_LENGTH));
         assert_eq!(id.len(), otp.len());
-        let mixed = STANDARD_NO_PAD.decode(encode(&id, &otp)).expect("base64");
+        let mixed = STANDARD_NO_PAD.decode(xor_with_otp(&id, &otp)).expect("base64");
         let back: Vec<u8> = mixed.iter().zip(otp.bytes()).map(|(a, b)| a ^ b).collect();
         assert_eq!(back, id.into_bytes());
     }

@@ -5,43 +5,48 @@ use serde_json::{Value, json};
 use crate::api::sys::describe;
 use crate::api::sys::openapi;
 use crate::api::sys::unsupported_path;
-use crate::logical::endpoint::Row;
-use crate::logical::route::{Field, Kind};
+use crate::logical::endpoint::EndpointInfo;
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Operation, Response, Result};
 use crate::mounts::Mounts;
 use crate::mounts::table::Mount;
-use crate::node::seal::bare;
-use crate::request::authorize::Authorized;
+use crate::node::seal::bare_response;
+use crate::request::authorize::AuthorizedRequest;
 
 /// Returns help on a path, or on the whole mount if the request has only the mount's path.
-pub(crate) fn help(mounts: &Mounts, authorized: &Authorized) -> Result<Response> {
+pub(crate) fn help(mounts: &Mounts, authorized: &AuthorizedRequest) -> Result<Response> {
     let (mount, path) = (&authorized.mount, authorized.rest.as_str());
-    let rows = describe::rows_of(mounts, mount);
+    let rows = describe::endpoint_rows(mounts, mount);
     if path.is_empty() {
-        return Ok(answer(of_mount(mounts, mount, &rows), openapi::of_rows(mount, &rows)));
+        return Ok(build_response(format_mount_help(mounts, mount, &rows), openapi::describe_endpoints(mount, &rows)));
     }
     match rows.iter().find(|row| row.fits(path)) {
-        Some(row) => Ok(answer(of_row(row, path), openapi::of_rows(mount, std::slice::from_ref(row)))),
+        Some(row) => Ok(build_response(
+            format_endpoint_help(row, path),
+            openapi::describe_endpoints(mount, std::slice::from_ref(row)),
+        )),
         // For an unknown path, KV version 2 returns the help of the mount.
-        None if mount.is_versioned_kv() => Ok(answer(of_mount(mounts, mount, &rows), openapi::of_rows(mount, &[]))),
+        None if mount.is_versioned_kv() => {
+            Ok(build_response(format_mount_help(mounts, mount, &rows), openapi::describe_endpoints(mount, &[])))
+        }
         None => Err(unsupported_path()),
     }
 }
 
-fn answer(help: String, openapi: Value) -> Response {
-    bare(json!({ "help": help.trim_end(), "see_also": null, "openapi": openapi }))
+fn build_response(help: String, openapi: Value) -> Response {
+    bare_response(json!({ "help": help.trim_end(), "see_also": null, "openapi": openapi }))
 }
 
-fn of_mount(mounts: &Mounts, mount: &Mount, rows: &[Row]) -> String {
-    let mut text = format!("## DESCRIPTION\n\n{}\n\n## PATHS\n\n{PATHS}\n", describe::about(mounts, mount));
+fn format_mount_help(mounts: &Mounts, mount: &Mount, rows: &[EndpointInfo]) -> String {
+    let mut text = format!("## DESCRIPTION\n\n{}\n\n## PATHS\n\n{PATHS}\n", describe::mount_description(mounts, mount));
     for row in rows {
-        text.push_str(&format!("\n    {}\n        {}\n", describe::expression(row.path), row.about));
+        text.push_str(&format!("\n    {}\n        {}\n", describe::pattern_to_regex(row.path), row.about));
     }
     text
 }
 
-fn of_row(row: &Row, path: &str) -> String {
-    let expression = describe::expression(row.path);
+fn format_endpoint_help(row: &EndpointInfo, path: &str) -> String {
+    let expression = describe::pattern_to_regex(row.path);
     let mut text = format!("Request:        {path}\nMatching Route: {expression}\n\n{}\n", row.about);
     let mut fields: Vec<&Field> =
         row.fields.iter().filter(|field| field.name != "*" && field.unsupported.is_none()).collect();
@@ -59,24 +64,24 @@ fn of_row(row: &Row, path: &str) -> String {
     }
     text.push_str("\n## DESCRIPTION\n");
     for verb in &row.verbs {
-        text.push_str(&format!("\n    {}\n        {}\n", method(verb.operation), verb.about));
+        text.push_str(&format!("\n    {}\n        {}\n", http_method(verb.operation), verb.about));
     }
     text
 }
 
-fn type_name(kind: Kind) -> &'static str {
+fn type_name(kind: FieldKind) -> &'static str {
     match kind {
-        Kind::Text | Kind::Moment => "string",
-        Kind::Integer => "int",
-        Kind::Flag => "bool",
-        Kind::Duration => "duration",
-        Kind::List => "slice",
-        Kind::Map => "keypair",
-        Kind::Any => "map",
+        FieldKind::Text | FieldKind::Moment => "string",
+        FieldKind::Integer => "int",
+        FieldKind::Flag => "bool",
+        FieldKind::Duration => "duration",
+        FieldKind::List => "slice",
+        FieldKind::Map => "keypair",
+        FieldKind::Any => "map",
     }
 }
 
-fn method(operation: Operation) -> &'static str {
+fn http_method(operation: Operation) -> &'static str {
     match operation {
         Operation::Read | Operation::Help => "GET",
         Operation::List => "LIST",
@@ -94,8 +99,8 @@ mod tests {
 
     #[test]
     fn help_shows_the_route() {
-        let row = crate::api::sys::rows().find(|row| row.path == "capabilities-self");
-        let text = of_row(&row.expect("a row"), "x");
+        let row = crate::api::sys::endpoint_rows().find(|row| row.path == "capabilities-self");
+        let text = format_endpoint_help(&row.expect("a row"), "x");
         assert!(text.starts_with("Request:        x\nMatching Route: ^"), "{text}");
         assert!(text.contains("## DESCRIPTION"), "{text}");
     }

@@ -7,32 +7,32 @@ use serde_json::{Map, Value, json};
 use crate::api::endpoint::EndpointContext;
 use crate::core::Core;
 use crate::logical::{Response, Result};
-use crate::runtime::real::{HostTexts, host};
+use crate::runtime::real::{RawHostInfo, read_host_info};
 use crate::runtime::{Pool, UnixTime};
 
 /// Returns facts about the machine; empty ones in a simulation.
 pub(super) async fn host_info(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     let directory = core.raft.data_dir().to_path_buf();
     let texts = match core.runtime.trace.is_on() {
-        true => HostTexts::default(),
-        false => core.runtime.offload.run(Pool::Disk, move || host(&directory)).await,
+        true => RawHostInfo::default(),
+        false => core.runtime.offload.run(Pool::Disk, move || read_host_info(&directory)).await,
     };
-    Ok(Response::data(shown(&texts, core.runtime.clock.now())))
+    Ok(Response::data(host_info_to_json(&texts, core.runtime.clock.now())))
 }
 
-fn shown(texts: &HostTexts, now: UnixTime) -> Value {
+fn host_info_to_json(texts: &RawHostInfo, now: UnixTime) -> Value {
     json!({
-        "cpu": processors(&texts.processors),
-        "cpu_times": times(&texts.times),
-        "disk": disk(texts.space),
-        "host": machine(texts, now),
-        "memory": memory(&texts.memory),
+        "cpu": parse_cpu_info(&texts.processors),
+        "cpu_times": parse_cpu_times(&texts.times),
+        "disk": disk_to_json(texts.space),
+        "host": machine_to_json(texts, now),
+        "memory": parse_meminfo(&texts.memory),
         "timestamp": now.rfc3339(),
     })
 }
 
 /// Returns one object for each processor, from blocks of `name : value` lines.
-fn processors(text: &str) -> Vec<Value> {
+fn parse_cpu_info(text: &str) -> Vec<Value> {
     let mut all = Vec::new();
     for block in text.split("\n\n").filter(|block| !block.trim().is_empty()) {
         let fields: BTreeMap<&str, &str> = block
@@ -63,7 +63,7 @@ fn processors(text: &str) -> Vec<Value> {
 
 /// Returns the seconds that each processor has spent in each state, from lines `cpu0 user nice system idle iowait irq
 /// softirq steal guest ...`.
-fn times(text: &str) -> Vec<Value> {
+fn parse_cpu_times(text: &str) -> Vec<Value> {
     const NAMES: [&str; 10] =
         ["user", "nice", "system", "idle", "iowait", "irq", "softirq", "steal", "guest", "guestNice"];
     let mut all = Vec::new();
@@ -81,7 +81,7 @@ fn times(text: &str) -> Vec<Value> {
 /// Ticks per second of the kernel's counters, which is the same on all current machines.
 const TICKS: f64 = 100.0;
 
-fn disk([total, free, inodes, inodes_free]: [u64; 4]) -> Vec<Value> {
+fn disk_to_json([total, free, inodes, inodes_free]: [u64; 4]) -> Vec<Value> {
     let percent = |used: u64, all: u64| if all == 0 { 0.0 } else { used as f64 * 100.0 / all as f64 };
     let (used, inodes_used) = (total.saturating_sub(free), inodes.saturating_sub(inodes_free));
     vec![json!({
@@ -98,7 +98,7 @@ fn disk([total, free, inodes, inodes_free]: [u64; 4]) -> Vec<Value> {
     })]
 }
 
-fn machine(texts: &HostTexts, now: UnixTime) -> Value {
+fn machine_to_json(texts: &RawHostInfo, now: UnixTime) -> Value {
     let release = |name: &str| {
         let line = texts.release.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
         line.unwrap_or_default().trim_matches('"').to_string()
@@ -160,7 +160,7 @@ const MEMORY: &[(&str, &str)] = &[
 ];
 
 /// Parses lines such as `MemTotal: 123 kB` (a size) and `HugePages_Total: 0` (a count).
-fn memory(text: &str) -> Value {
+fn parse_meminfo(text: &str) -> Value {
     let figure = |wanted: &str| {
         let mut words = text.lines().find_map(|line| line.strip_prefix(wanted)?.strip_prefix(':'))?.split_whitespace();
         let number: u64 = words.next()?.parse().ok()?;
@@ -181,7 +181,7 @@ mod tests {
 
     #[test]
     fn reads_what_linux_writes() {
-        let texts = HostTexts {
+        let texts = RawHostInfo {
             processors:
                 "processor\t: 0\nvendor_id\t: X\ncpu MHz\t\t: 2596.098\ncache size\t: 1024 KB\nflags\t\t: a b\n\n"
                     .into(),
@@ -193,7 +193,7 @@ mod tests {
             space: [1000, 250, 10, 5],
             processes: 3,
         };
-        let shown = shown(&texts, UnixTime(1_000_000_000_000));
+        let shown = host_info_to_json(&texts, UnixTime(1_000_000_000_000));
         assert_eq!(shown["cpu"][0]["mhz"], 2596.098);
         assert_eq!(shown["cpu"][0]["cacheSize"], 1024);
         assert_eq!(shown["cpu"][0]["flags"], json!(["a", "b"]));
@@ -204,6 +204,6 @@ mod tests {
         assert_eq!(shown["disk"][0]["usedPercent"], 75.0);
         assert_eq!(shown["host"]["platformVersion"], "12");
         assert_eq!(shown["host"]["bootTime"], 900);
-        assert_eq!(super::shown(&HostTexts::default(), UnixTime(0))["cpu"], json!([]));
+        assert_eq!(super::host_info_to_json(&RawHostInfo::default(), UnixTime(0))["cpu"], json!([]));
     }
 }

@@ -4,37 +4,42 @@ use serde_json::json;
 
 use crate::api::endpoint::{Endpoint, EndpointContext, Serve, read, serve, update};
 use crate::core::Core;
-use crate::core::jobs::key_rotation::{self, sealed_with};
-use crate::logical::endpoint::Served;
-use crate::logical::route::{Field, Kind};
+use crate::core::jobs::key_rotation::{self, encryption_count};
+use crate::logical::endpoint::OperationHandler;
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Response, Result};
 use crate::request::batch_key;
 use crate::state::settings;
 
-pub(crate) use crate::core::jobs::key_rotation::{SETTING, schedule};
+pub(crate) use crate::core::jobs::key_rotation::{SETTING, load_schedule};
 
 const ENABLED: Field = Field::new(
     "enabled",
-    Kind::Flag,
+    FieldKind::Flag,
     "Whether keys are replaced on schedule. A key at its safe limit of use is always replaced.",
 );
 const MAX_OPERATIONS: Field =
-    Field::new("max_operations", Kind::Integer, "A key is replaced after it has encrypted this number of values.");
+    Field::new("max_operations", FieldKind::Integer, "A key is replaced after it has encrypted this number of values.");
 const SCHEDULE: &[Field] = &[
     ENABLED,
-    Field::new("interval", Kind::Duration, "A key is replaced at this age: 0 for never, otherwise at least 24h."),
+    Field::new("interval", FieldKind::Duration, "A key is replaced at this age: 0 for never, otherwise at least 24h."),
     MAX_OPERATIONS,
 ];
 const SCHEDULE_SHOWN: &[Field] = &[
     ENABLED,
-    Field::new("interval", Kind::Any, "Age at which a key is replaced, such as 48h0m0s; the number 0 means never."),
+    Field::new(
+        "interval",
+        FieldKind::Any,
+        "Age at which a key is replaced, such as 48h0m0s; the number 0 means never.",
+    ),
     MAX_OPERATIONS,
 ];
-const SCHEDULE_VERBS: &[Served<Serve>] = &[
+const SCHEDULE_VERBS: &[OperationHandler<Serve>] = &[
     read("Returns the schedule of key rotation.", serve!(read_schedule)).answers(SCHEDULE_SHOWN),
     update("Changes the given settings of the schedule.", serve!(write_schedule)),
 ];
-const ROTATE: &[Served<Serve>] = &[update("Adds an encryption key, which encrypts all new writes.", serve!(rotate))];
+const ROTATE: &[OperationHandler<Serve>] =
+    &[update("Adds an encryption key, which encrypts all new writes.", serve!(rotate))];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -43,9 +48,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[],
         verbs: &[read("Returns the number, age and use of the encryption key.", serve!(key_status))
             .answers(&[
-                Field::new("term", Kind::Integer, "Number of the key; each new key has the next number."),
-                Field::new("install_time", Kind::Text, "When the key was installed (RFC 3339)."),
-                Field::new("encryptions", Kind::Integer, "Number of values that the key has encrypted."),
+                Field::new("term", FieldKind::Integer, "Number of the key; each new key has the next number."),
+                Field::new("install_time", FieldKind::Text, "When the key was installed (RFC 3339)."),
+                Field::new("encryptions", FieldKind::Integer, "Number of values that the key has encrypted."),
             ])
             .flat()],
     },
@@ -72,18 +77,18 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
 ];
 
 async fn read_schedule(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let schedule = schedule(context.txn).await?;
+    let schedule = load_schedule(context.txn).await?;
     let interval = match schedule.interval.is_zero() {
         true => json!(0),
-        false => json!(crate::duration::go_text(schedule.interval)),
+        false => json!(crate::duration::format_like_go(schedule.interval)),
     };
     let shown = json!({ "enabled": schedule.enabled, "interval": interval, "max_operations": schedule.max_operations });
     Ok(Response::data(shown))
 }
 
 async fn write_schedule(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let mut schedule = schedule(context.txn).await?;
-    schedule.change(context.request)?;
+    let mut schedule = load_schedule(context.txn).await?;
+    schedule.apply_fields(context.request)?;
     settings::put(context.txn, SETTING, &schedule);
     Ok(Response::empty())
 }
@@ -104,7 +109,7 @@ async fn key_status(core: &Core, context: &mut EndpointContext<'_>) -> Result<Re
     Ok(Response::data(json!({
         "term": info.term,
         "install_time": info.installed.rfc3339(),
-        "encryptions": sealed_with(core, info.term).await?,
+        "encryptions": encryption_count(core, info.term).await?,
     }))
     .flat())
 }

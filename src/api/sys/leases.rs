@@ -10,37 +10,40 @@ use serde_json::{Value, json};
 use crate::api::endpoint::{Endpoint, EndpointContext, Serve, list, read, serve, update};
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
-use crate::core::jobs::leases::{MARKS, Mark, all_until_now, lease_of, revoke_page};
-use crate::lease::keys::Due;
+use crate::core::jobs::leases::{MARKS, PrefixRevocation, revocation_cutoff, revoke_prefix_page, token_lease_id};
+use crate::lease::keys::DueTime;
 use crate::lease::{self, Lease};
 use crate::limits;
-use crate::logical::endpoint::Served;
-use crate::logical::route::{Field, Kind};
+use crate::logical::endpoint::OperationHandler;
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Request, Response, Result};
 use crate::records::{codec, schema};
 use crate::runtime::UnixTime;
-use crate::runtime::failpoint::marked;
-use crate::state::Unsealed;
+use crate::runtime::failpoint::mark_if;
+use crate::state::UnsealedKeys;
 use crate::state::settings;
 use crate::telemetry::Metric;
 use crate::token::{Entry, Hash};
 use crate::token_store;
 
-const LEASE_ID: Field = Field::new("lease_id", Kind::Text, "Id of the lease.");
-const URL_LEASE_ID: Field = Field::new("url_lease_id", Kind::Text, "Id of the lease.");
-const INCREMENT: Field = Field::new("increment", Kind::Duration, "Requested time until the lease expires.");
-const SYNC: Field =
-    Field::new("sync", Kind::Flag, "Whether the answer waits for the end of the revocation, which is the default.");
-const PREFIX: Field = Field::new("prefix", Kind::Text, "Prefix of the lease ids.");
-const TYPE: Field = Field::new("type", Kind::Text, "Must be `irrevocable`.").one_of(&["irrevocable"]);
-const RENEW: &[Served<Serve>] =
+const LEASE_ID: Field = Field::new("lease_id", FieldKind::Text, "Id of the lease.");
+const URL_LEASE_ID: Field = Field::new("url_lease_id", FieldKind::Text, "Id of the lease.");
+const INCREMENT: Field = Field::new("increment", FieldKind::Duration, "Requested time until the lease expires.");
+const SYNC: Field = Field::new(
+    "sync",
+    FieldKind::Flag,
+    "Whether the answer waits for the end of the revocation, which is the default.",
+);
+const PREFIX: Field = Field::new("prefix", FieldKind::Text, "Prefix of the lease ids.");
+const TYPE: Field = Field::new("type", FieldKind::Text, "Must be `irrevocable`.").one_of(&["irrevocable"]);
+const RENEW: &[OperationHandler<Serve>] =
     &[update("Renews the lease.", serve!(renew_lease)).renews().timed(&[Metric::LeaseRenew])];
-const REVOKE: &[Served<Serve>] =
+const REVOKE: &[OperationHandler<Serve>] =
     &[update("Revokes the lease.", serve!(revoke_lease)).frees_space().timed(&[Metric::LeaseRevoke])];
-const LIST: Served<Serve> = list("Lists the names directly below the prefix.", serve!(list_leases))
-    .answers(&[Field::new("keys", Kind::List, "Names of leases and folders; names of folders end with a slash.")]);
+const LIST: OperationHandler<Serve> = list("Lists the names directly below the prefix.", serve!(list_leases))
+    .answers(&[Field::new("keys", FieldKind::List, "Names of leases and folders; names of folders end with a slash.")]);
 
-const fn renew(path: &'static str, fields: &'static [Field]) -> Endpoint {
+const fn renew_endpoint(path: &'static str, fields: &'static [Field]) -> Endpoint {
     Endpoint {
         path,
         about: "Renewal of a lease. The lease of a token is refused: renew it with `auth/token/renew`.",
@@ -49,20 +52,21 @@ const fn renew(path: &'static str, fields: &'static [Field]) -> Endpoint {
     }
 }
 
-const fn revoke(path: &'static str, fields: &'static [Field]) -> Endpoint {
+const fn revoke_endpoint(path: &'static str, fields: &'static [Field]) -> Endpoint {
     Endpoint { path, about: "Revocation of a lease and its secret.", fields, verbs: REVOKE }
 }
 
-const fn revoke_all(path: &'static str, verbs: &'static [Served<Serve>]) -> Endpoint {
+const fn revoke_prefix_endpoint(path: &'static str, verbs: &'static [OperationHandler<Serve>]) -> Endpoint {
     Endpoint { path, about: "Revocation of all leases below a path.", fields: &[PREFIX, SYNC], verbs }
 }
 
-const REVOKE_PREFIX: &[Served<Serve>] = &[update("Revokes all leases below the path.", serve!(revoke_below, false))
-    .frees_space()
-    .timed(&[Metric::LeaseRevokePrefix])];
-const REVOKE_FORCE: &[Served<Serve>] = &[update(
+const REVOKE_PREFIX: &[OperationHandler<Serve>] =
+    &[update("Revokes all leases below the path.", serve!(revoke_prefix, false))
+        .frees_space()
+        .timed(&[Metric::LeaseRevokePrefix])];
+const REVOKE_FORCE: &[OperationHandler<Serve>] = &[update(
     "Revokes all leases below the path, even if the engine cannot delete the secrets.",
-    serve!(revoke_below, true),
+    serve!(revoke_prefix, true),
 )
 .frees_space()
 .timed(&[Metric::LeaseRevokeForce])];
@@ -73,21 +77,28 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Leases that could not be revoked: their secrets may still work. The server retries until it succeeds.",
         fields: &[
             TYPE,
-            Field::new("limit", Kind::Text, "Maximum number of leases to return, or `none` for all; default 10000."),
-            Field::new("include_child_namespaces", Kind::Flag, "Ignored: there is only one namespace."),
+            Field::new(
+                "limit",
+                FieldKind::Text,
+                "Maximum number of leases to return, or `none` for all; default 10000.",
+            ),
+            Field::new("include_child_namespaces", FieldKind::Flag, "Ignored: there is only one namespace."),
         ],
-        verbs: &[read("Returns the leases that could not be revoked.", serve!(irrevocable_leases)).answers(&[
-            Field::new("lease_count", Kind::Integer, "Number of leases that could not be revoked."),
-            Field::new("leases", Kind::Any, "Id and last error of each lease."),
+        verbs: &[read("Returns the leases that could not be revoked.", serve!(list_irrevocable)).answers(&[
+            Field::new("lease_count", FieldKind::Integer, "Number of leases that could not be revoked."),
+            Field::new("leases", FieldKind::Any, "Id and last error of each lease."),
         ])],
     },
     Endpoint {
         path: "leases/count",
         about: "Number of leases that could not be revoked.",
-        fields: &[TYPE, Field::new("include_child_namespaces", Kind::Flag, "Ignored: there is only one namespace.")],
+        fields: &[
+            TYPE,
+            Field::new("include_child_namespaces", FieldKind::Flag, "Ignored: there is only one namespace."),
+        ],
         verbs: &[read("Counts the leases that could not be revoked, by mount.", serve!(count_irrevocable)).answers(&[
-            Field::new("lease_count", Kind::Integer, "Number of leases that could not be revoked."),
-            Field::new("counts", Kind::Any, "Number of these leases by mount."),
+            Field::new("lease_count", FieldKind::Integer, "Number of leases that could not be revoked."),
+            Field::new("counts", FieldKind::Any, "Number of these leases by mount."),
         ])],
     },
     Endpoint {
@@ -98,13 +109,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             update("Returns the times of the lease and whether it can be renewed.", serve!(look_up_lease))
                 .timed(&[Metric::LeaseFetch])
                 .answers(&[
-                    Field::new("id", Kind::Text, "Id of the lease."),
-                    Field::new("issue_time", Kind::Text, "When the lease was created."),
-                    Field::new("expire_time", Kind::Moment, "When the lease expires; null for never."),
-                    Field::new("last_renewal", Kind::Moment, "When the lease was last renewed; null for never."),
-                    Field::new("path", Kind::Text, "Path of the request that created the lease."),
-                    Field::new("renewable", Kind::Flag, "Whether the lease can be renewed."),
-                    Field::new("ttl", Kind::Integer, "Seconds until the lease expires."),
+                    Field::new("id", FieldKind::Text, "Id of the lease."),
+                    Field::new("issue_time", FieldKind::Text, "When the lease was created."),
+                    Field::new("expire_time", FieldKind::Moment, "When the lease expires; null for never."),
+                    Field::new("last_renewal", FieldKind::Moment, "When the lease was last renewed; null for never."),
+                    Field::new("path", FieldKind::Text, "Path of the request that created the lease."),
+                    Field::new("renewable", FieldKind::Flag, "Whether the lease can be renewed."),
+                    Field::new("ttl", FieldKind::Integer, "Seconds until the lease expires."),
                 ]),
             LIST,
         ],
@@ -115,23 +126,25 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[PREFIX],
         verbs: &[LIST],
     },
-    renew("leases/renew", &[LEASE_ID.required(), INCREMENT]),
-    renew("leases/renew/{url_lease_id...}", &[URL_LEASE_ID, LEASE_ID, INCREMENT]),
-    renew("renew", &[LEASE_ID.required(), INCREMENT]),
-    renew("renew/{url_lease_id...}", &[URL_LEASE_ID, LEASE_ID, INCREMENT]),
-    revoke("leases/revoke", &[LEASE_ID.required(), SYNC]),
-    revoke("leases/revoke/{url_lease_id...}", &[URL_LEASE_ID, LEASE_ID, SYNC]),
-    revoke("revoke", &[LEASE_ID.required(), SYNC]),
-    revoke("revoke/{url_lease_id...}", &[URL_LEASE_ID, LEASE_ID, SYNC]),
-    revoke_all("leases/revoke-prefix/{prefix...}", REVOKE_PREFIX),
-    revoke_all("leases/revoke-force/{prefix...}", REVOKE_FORCE),
-    revoke_all("revoke-prefix/{prefix...}", REVOKE_PREFIX),
-    revoke_all("revoke-force/{prefix...}", REVOKE_FORCE),
+    renew_endpoint("leases/renew", &[LEASE_ID.required(), INCREMENT]),
+    renew_endpoint("leases/renew/{url_lease_id...}", &[URL_LEASE_ID, LEASE_ID, INCREMENT]),
+    renew_endpoint("renew", &[LEASE_ID.required(), INCREMENT]),
+    renew_endpoint("renew/{url_lease_id...}", &[URL_LEASE_ID, LEASE_ID, INCREMENT]),
+    revoke_endpoint("leases/revoke", &[LEASE_ID.required(), SYNC]),
+    revoke_endpoint("leases/revoke/{url_lease_id...}", &[URL_LEASE_ID, LEASE_ID, SYNC]),
+    revoke_endpoint("revoke", &[LEASE_ID.required(), SYNC]),
+    revoke_endpoint("revoke/{url_lease_id...}", &[URL_LEASE_ID, LEASE_ID, SYNC]),
+    revoke_prefix_endpoint("leases/revoke-prefix/{prefix...}", REVOKE_PREFIX),
+    revoke_prefix_endpoint("leases/revoke-force/{prefix...}", REVOKE_FORCE),
+    revoke_prefix_endpoint("revoke-prefix/{prefix...}", REVOKE_PREFIX),
+    revoke_prefix_endpoint("revoke-force/{prefix...}", REVOKE_FORCE),
     Endpoint {
         path: "leases/tidy",
         about: "Cleanup of orphaned leases. There are never any, so this does nothing.",
         fields: &[],
-        verbs: &[update("Does nothing: there are never orphaned leases.", serve!(tidy)).frees_space().begins()],
+        verbs: &[update("Does nothing: there are never orphaned leases.", serve!(tidy))
+            .frees_space()
+            .runs_in_background()],
     },
 ];
 
@@ -152,8 +165,9 @@ async fn look_up_lease(core: &Core, context: &mut EndpointContext<'_>) -> Result
             "ttl": lease.ttl_left(core.lease_time()).as_secs(),
         })));
     }
-    let (entry, _) =
-        leased_token(core, context.unsealed, context.txn, &id).await?.ok_or_else(|| Error::invalid("invalid lease"))?;
+    let (entry, _) = find_token_by_lease(core, context.unsealed, context.txn, &id)
+        .await?
+        .ok_or_else(|| Error::invalid("invalid lease"))?;
     Ok(Response::data(json!({
         "id": id,
         "path": entry.path,
@@ -167,7 +181,7 @@ async fn look_up_lease(core: &Core, context: &mut EndpointContext<'_>) -> Result
 
 async fn renew_lease(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let id = lease_id(context)?;
-    if leased_token(core, context.unsealed, context.txn, &id).await?.is_some() {
+    if find_token_by_lease(core, context.unsealed, context.txn, &id).await?.is_some() {
         return Err(Error::invalid("tokens cannot be renewed through this endpoint"));
     }
     let increment = context.request.duration("increment")?.unwrap_or_default();
@@ -175,27 +189,27 @@ async fn renew_lease(core: &Core, context: &mut EndpointContext<'_>) -> Result<R
 }
 
 async fn revoke_lease(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let (id, is_waited_for) = (lease_id(context)?, is_waited_for(context.request)?);
-    if let Some((entry, hash)) = leased_token(core, context.unsealed, context.txn, &id).await? {
+    let (id, is_waited_for) = (lease_id(context)?, is_sync_revocation(context.request)?);
+    if let Some((entry, hash)) = find_token_by_lease(core, context.unsealed, context.txn, &id).await? {
         token_store::revoke(context.txn, &context.unsealed.secrets.salt, &hash, &entry);
     } else if let Some(lease) = lease::store::get(context.txn, &id).await? {
         if is_waited_for {
             return revoke_now(core, context.unsealed, &id, &lease).await;
         }
-        lease::store::end(context.txn, &lease.mount, &id, Due::Now);
+        lease::store::request_revocation(context.txn, &lease.mount, &id, DueTime::Now);
     }
     Ok(Response { accepted: !is_waited_for, ..Response::empty() })
 }
 
 /// Revokes a lease and waits until it is revoked.
-async fn revoke_now(core: &Core, unsealed: &Unsealed, id: &str, lease: &Lease) -> Result<Response> {
-    let mut txn = core.state.begin_in(unsealed, core.node.active_in().ok_or(Error::Standby)?);
-    lease::store::end(&mut txn, &lease.mount, id, Due::Now);
+async fn revoke_now(core: &Core, unsealed: &UnsealedKeys, id: &str, lease: &Lease) -> Result<Response> {
+    let mut txn = core.state.begin_in_term(unsealed, core.node.active_term().ok_or(Error::Standby)?);
+    lease::store::request_revocation(&mut txn, &lease.mount, id, DueTime::Now);
     core.state.commit(txn).await?;
     // The revocation is committed, so the request must not be retried after this point.
     let ended = async {
         loop {
-            let mut txn = core.state.begin(&core.node.unsealed().await?);
+            let mut txn = core.state.begin(&core.node.require_unsealed().await?);
             let found = lease::store::get(&mut txn, id).await?;
             match found {
                 None => return Ok(Response::empty()),
@@ -207,11 +221,11 @@ async fn revoke_now(core: &Core, unsealed: &Unsealed, id: &str, lease: &Lease) -
             }
         }
     };
-    await_end(ended).await
+    await_revocation(ended).await
 }
 
 /// Waits for the end of a revocation that is committed. If the wait is too long or fails, the background job goes on.
-async fn await_end(ended: impl Future<Output = Result<Response>>) -> Result<Response> {
+async fn await_revocation(ended: impl Future<Output = Result<Response>>) -> Result<Response> {
     match tokio::time::timeout(limits::OUTSIDE, ended).await {
         Ok(done @ (Ok(_) | Err(Error::Invalid(_) | Error::Internal(_)))) => done,
         Ok(Err(_)) | Err(_) => Ok(Response { accepted: true, ..Response::empty() }.warn(GOES_ON)),
@@ -219,14 +233,14 @@ async fn await_end(ended: impl Future<Output = Result<Response>>) -> Result<Resp
 }
 
 /// Returns the token that has the lease `id`.
-async fn leased_token(
+async fn find_token_by_lease(
     core: &Core,
-    unsealed: &Unsealed,
+    unsealed: &UnsealedKeys,
     txn: &mut BarrierTxn,
     id: &str,
 ) -> Result<Option<(Arc<Entry>, Hash)>> {
-    let Some((path, hash)) = parse(id) else { return Ok(None) };
-    let entry = core.access.live_token(unsealed, txn, &hash).await?;
+    let Some((path, hash)) = parse_lease_id(id) else { return Ok(None) };
+    let entry = core.access.valid_token_by_hash(unsealed, txn, &hash).await?;
     Ok(entry.filter(|entry| entry.path == path).map(|entry| (entry, hash)))
 }
 
@@ -242,29 +256,29 @@ async fn list_leases(core: &Core, context: &mut EndpointContext<'_>) -> Result<R
             if entry.orphaning {
                 continue;
             }
-            let id = lease_of(&entry.path, &key[1..]);
+            let id = token_lease_id(&entry.path, &key[1..]);
             if let Some(rest) = id.strip_prefix(&prefix) {
                 names.insert(rest.split_inclusive('/').next().unwrap_or_default().to_string());
             }
         }
     }
-    let leases = core.state.begin(unsealed).list(&lease::keys::record(&prefix), "", usize::MAX).await?;
+    let leases = core.state.begin(unsealed).list(&lease::keys::record_key(&prefix), "", usize::MAX).await?;
     names.extend(leases);
     if names.is_empty() { Err(Error::Absent) } else { Ok(Response::keys(names.into_iter().collect())) }
 }
 
 /// Stores a mark for the revocation. This request or, if `sync` is false, a background job then revokes the leases page
 /// by page.
-async fn revoke_below(core: &Core, context: &mut EndpointContext<'_>, force: bool) -> Result<Response> {
+async fn revoke_prefix(core: &Core, context: &mut EndpointContext<'_>, force: bool) -> Result<Response> {
     let prefix = format!("{}/", context.param().trim_end_matches('/'));
-    let mark = Mark { prefix, until: all_until_now(core), behind: Vec::new(), force };
+    let mark = PrefixRevocation { prefix, until: revocation_cutoff(core), behind: Vec::new(), force };
     let name = format!("{MARKS}{}", core.runtime.entropy.uuid());
-    if !is_waited_for(context.request)? {
+    if !is_sync_revocation(context.request)? {
         settings::put(context.txn, &name, &mark);
         return Ok(Response { accepted: true, ..Response::empty() });
     }
-    let term = core.node.active_in().ok_or(Error::Standby)?;
-    let mut txn = core.state.begin_in(context.unsealed, term);
+    let term = core.node.active_term().ok_or(Error::Standby)?;
+    let mut txn = core.state.begin_in_term(context.unsealed, term);
     settings::put(&mut txn, &name, &mark);
     core.state.commit(txn).await?;
     // The mark is committed, so the request must not be retried after this point.
@@ -272,11 +286,11 @@ async fn revoke_below(core: &Core, context: &mut EndpointContext<'_>, force: boo
         |why: &dyn std::fmt::Display| Error::Unknown(format!("the revocation has started and continues: {why}"));
     while core.node.is_active_in(term) {
         // With the keys from before a rotation, each page that has a newer record would conflict forever.
-        let unsealed = core.node.unsealed().await.map_err(|error| goes_on(&error))?;
-        match revoke_page(core, &unsealed, term, core.runtime.limits.revoke_page, &name).await {
+        let unsealed = core.node.require_unsealed().await.map_err(|error| goes_on(&error))?;
+        match revoke_prefix_page(core, &unsealed, term, core.runtime.limits.revoke_page, &name).await {
             Ok(true) => {}
             Err(Error::Conflict) => crate::runtime::failpoint::mark("prefix-revoked-by-job-too"),
-            Ok(false) => return until_ended(core, &mark).await,
+            Ok(false) => return await_prefix_revocation(core, &mark).await,
             Err(error) => return Err(goes_on(&error)),
         }
     }
@@ -284,18 +298,18 @@ async fn revoke_below(core: &Core, context: &mut EndpointContext<'_>, force: boo
 }
 
 /// Waits until all leases of a revocation by prefix are revoked.
-async fn until_ended(core: &Core, mark: &Mark) -> Result<Response> {
+async fn await_prefix_revocation(core: &Core, mark: &PrefixRevocation) -> Result<Response> {
     let ended = async {
-        let all = lease::keys::record(&mark.prefix);
+        let all = lease::keys::record_key(&mark.prefix);
         let mut from = all.to_vec();
         // Skips leases that were created after the revocation started.
         while let Some((key, stored)) = core.raft.state().scan(&from, &schema::prefix_end(&all), 1).await?.pop() {
-            let unsealed = core.node.unsealed().await?;
+            let unsealed = core.node.require_unsealed().await?;
             let lease: Lease = codec::decode(&key, &unsealed.keyring.open(&key, &stored.value)?)?;
-            if marked("lease-newer-than-revocation", lease.issued > mark.until) {
-                from = schema::after(&key);
+            if mark_if("lease-newer-than-revocation", lease.issued > mark.until) {
+                from = schema::key_after(&key);
             } else if lease.failures > 0 {
-                let (id, error) = (lease::keys::id_of(&key).unwrap_or_default(), &lease.error);
+                let (id, error) = (lease::keys::parse_id(&key).unwrap_or_default(), &lease.error);
                 return Err(Error::invalid(format!("failed to revoke {id:?}, will retry: {error}")));
             } else {
                 tokio::time::sleep(limits::ACTIVE_POLL).await;
@@ -303,13 +317,13 @@ async fn until_ended(core: &Core, mark: &Mark) -> Result<Response> {
         }
         Ok(Response::empty())
     };
-    await_end(ended).await
+    await_revocation(ended).await
 }
 
 /// Returns the leases that repeatedly could not be revoked.
-async fn irrevocable_leases(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn list_irrevocable(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let request = context.request;
-    let all = irrevocable(core, context).await?;
+    let all = load_irrevocable(core, context).await?;
     let limit = match request.text("limit")?.as_deref() {
         None | Some("") => IRREVOCABLE_SHOWN,
         Some("none") => usize::MAX,
@@ -320,7 +334,7 @@ async fn irrevocable_leases(core: &Core, context: &mut EndpointContext<'_>) -> R
 }
 
 async fn count_irrevocable(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let all = irrevocable(core, context).await?;
+    let all = load_irrevocable(core, context).await?;
     let mut counts = BTreeMap::new();
     for (_, _, mount) in &all {
         *counts.entry(mount).or_insert(0) += 1;
@@ -330,15 +344,15 @@ async fn count_irrevocable(core: &Core, context: &mut EndpointContext<'_>) -> Re
 
 /// Returns the leases that repeatedly could not be revoked, each with its id and the path of its mount. No other type
 /// of leases can be listed.
-async fn irrevocable(core: &Core, context: &mut EndpointContext<'_>) -> Result<Vec<(String, Lease, String)>> {
+async fn load_irrevocable(core: &Core, context: &mut EndpointContext<'_>) -> Result<Vec<(String, Lease, String)>> {
     if context.request.text("type")?.as_deref() != Some("irrevocable") {
         return Err(Error::Absent);
     }
     let mut all = Vec::new();
     for place in core.raft.state().all_keys(&[schema::Kind::LeaseRetry as u8]).await? {
-        let Some((mount, _, id)) = lease::keys::parse_timed(&place) else { continue };
+        let Some((mount, _, id)) = lease::keys::parse_schedule_key(&place) else { continue };
         let Some(lease) = lease::store::get(context.txn, id).await?.filter(Lease::is_irrevocable) else { continue };
-        let mount = core.mounts.mount_of(context.unsealed, &mount).await?;
+        let mount = core.mounts.mount_by_uuid(context.unsealed, &mount).await?;
         all.push((id.to_string(), lease, mount.map_or_else(String::new, |mount| mount.path.clone())));
     }
     Ok(all)
@@ -353,8 +367,8 @@ const TIDYING: &str = "Tidy operation successfully started. Any information from
                        Holdfast's server logs.";
 
 /// Revokes all leases and tokens that the mount at `path` has created until `now`. `id` identifies the revocation.
-pub(super) fn end_all_below(txn: &mut BarrierTxn, id: &str, path: &str, now: UnixTime) {
-    let mark = Mark { prefix: path.to_string(), until: now, behind: Vec::new(), force: false };
+pub(super) fn revoke_mount_leases(txn: &mut BarrierTxn, id: &str, path: &str, now: UnixTime) {
+    let mark = PrefixRevocation { prefix: path.to_string(), until: now, behind: Vec::new(), force: false };
     settings::put(txn, &format!("{MARKS}{id}"), &mark);
 }
 
@@ -372,14 +386,14 @@ fn lease_id(context: &EndpointContext<'_>) -> Result<String> {
     }
 }
 
-/// Returns the path and the HMAC in an id that [`lease_of`] made.
-fn parse(id: &str) -> Option<(&str, Hash)> {
+/// Returns the path and the HMAC in an id that [`token_lease_id`] made.
+fn parse_lease_id(id: &str) -> Option<(&str, Hash)> {
     let (path, hash) = id.rsplit_once('/')?;
     Some((path, hex::decode(hash.strip_prefix('h')?).ok()?.try_into().ok()?))
 }
 
 /// Returns whether the answer waits for the end of the revocation: it does unless `sync` is false.
-fn is_waited_for(request: &Request) -> Result<bool> {
+fn is_sync_revocation(request: &Request) -> Result<bool> {
     match request.data.get("sync") {
         None => Ok(true),
         Some(_) => Ok(request.flag("sync")?.unwrap_or(false)),
@@ -393,18 +407,18 @@ mod tests {
     #[test]
     fn a_lease_names_its_token() {
         let hash = [7; 32];
-        let id = lease_of("auth/token/create", &hash);
-        assert_eq!(parse(&id), Some(("auth/token/create", hash)));
+        let id = token_lease_id("auth/token/create", &hash);
+        assert_eq!(parse_lease_id(&id), Some(("auth/token/create", hash)));
         for bad in ["", "x", "a/b", "a/h12", "a/hzz", &id[1..id.len() - 1]] {
-            assert_eq!(parse(bad), None, "{bad}");
+            assert_eq!(parse_lease_id(bad), None, "{bad}");
         }
     }
 
     #[test]
     fn golden_bytes() {
         let until = UnixTime(1_700_000_000_000_000_000);
-        let first = Mark { prefix: "a/".into(), until, behind: vec![0x43, 7], force: false };
+        let first = PrefixRevocation { prefix: "a/".into(), until, behind: vec![0x43, 7], force: false };
         codec::assert_stored_as(&first, "0102612f8080d0e2c6bfce972f024307");
-        codec::assert_stored_as(&Mark { force: true, ..first }, "0202612f8080d0e2c6bfce972f02430701");
+        codec::assert_stored_as(&PrefixRevocation { force: true, ..first }, "0202612f8080d0e2c6bfce972f02430701");
     }
 }

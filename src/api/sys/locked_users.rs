@@ -6,12 +6,12 @@ use serde_json::{Value, json};
 
 use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
 use crate::core::Core;
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Response, Result};
 
 const ACCESSOR: Field = Field::new(
     "mount_accessor",
-    Kind::Text,
+    FieldKind::Text,
     "Accessor of an auth mount; without it, the users of all auth mounts are returned.",
 );
 
@@ -21,8 +21,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Users who are locked for a while after too many failed logins.",
         fields: &[ACCESSOR],
         verbs: &[read("Returns the locked users by mount.", serve!(list_locked)).answers(&[
-            Field::new("by_namespace", Kind::Any, "Locked users by namespace and mount."),
-            Field::new("total", Kind::Integer, "Number of locked users."),
+            Field::new("by_namespace", FieldKind::Any, "Locked users by namespace and mount."),
+            Field::new("total", FieldKind::Integer, "Number of locked users."),
         ])],
     },
     Endpoint {
@@ -43,7 +43,7 @@ async fn unlock(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respon
 async fn list_locked(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let only = context.request.text("mount_accessor")?.filter(|accessor| !accessor.is_empty());
     let mut by_mount: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for (accessor, name) in core.limits.locked_out() {
+    for (accessor, name) in core.limits.locked_users() {
         if only.as_ref().is_none_or(|only| *only == accessor) {
             by_mount.entry(accessor).or_default().push(name);
         }

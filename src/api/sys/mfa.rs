@@ -2,16 +2,18 @@
 
 use crate::api::endpoint::{Endpoint, EndpointContext, serve, update};
 use crate::core::Core;
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Response, Result};
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[Endpoint {
     path: "mfa/validate",
     about: "Second step of a login that needs a second factor.",
     fields: &[
-        Field::new("mfa_request_id", Kind::Text, "Id of the MFA request, from the answer to the first step.")
+        Field::new("mfa_request_id", FieldKind::Text, "Id of the MFA request, from the answer to the first step.")
             .required(),
-        Field::new("mfa_payload", Kind::Any, "Passcodes by the id or name of their MFA method.").secret().required(),
+        Field::new("mfa_payload", FieldKind::Any, "Passcodes by the id or name of their MFA method.")
+            .secret()
+            .required(),
     ],
     verbs: &[update("Checks the second factor and returns the token.", serve!(validate)).open()],
 }];

@@ -3,10 +3,8 @@
 
 mod audit;
 mod autopilot;
-mod share_backup;
 mod capabilities;
 mod cluster;
-mod ui_headers;
 mod cors;
 mod describe;
 mod generate_root;
@@ -29,15 +27,17 @@ pub(crate) mod raft_snapshot;
 mod rekey;
 mod remount;
 mod replication;
+mod share_backup;
 pub(crate) mod snapshot_auto;
 mod tools;
 mod tune;
 mod ui;
+mod ui_headers;
 mod wrapping;
 
 use crate::api::endpoint::Endpoint;
-use crate::logical::endpoint::Row;
-use crate::logical::route::Verb;
+use crate::logical::endpoint::EndpointInfo;
+use crate::logical::route::OperationSpec;
 use crate::logical::{Error, Operation};
 
 /// Tables of endpoints, one for each area.
@@ -77,17 +77,17 @@ static TABLES: &[&[Endpoint]] = &[
 ];
 
 /// Returns all endpoints of the system mount, without their functions.
-pub(crate) fn rows() -> impl Iterator<Item = Row> {
+pub(crate) fn endpoint_rows() -> impl Iterator<Item = EndpointInfo> {
     TABLES.iter().copied().flatten().map(Endpoint::row)
 }
 
 /// Returns the properties of an operation on a path of the system mount (with `sys/`).
-pub(crate) fn verb_of(path: &str, operation: Operation) -> Option<&'static Verb> {
-    Some(&find(path.strip_prefix("sys/")?)?.verb(operation)?.verb)
+pub(crate) fn find_operation_spec(path: &str, operation: Operation) -> Option<&'static OperationSpec> {
+    Some(&find_endpoint(path.strip_prefix("sys/")?)?.verb(operation)?.verb)
 }
 
 /// Finds the endpoint for a path within the system mount (without `sys/`).
-pub(crate) fn find(path: &str) -> Option<&'static Endpoint> {
+pub(crate) fn find_endpoint(path: &str) -> Option<&'static Endpoint> {
     let (endpoint, params) = Endpoint::find(TABLES.iter().copied().flatten(), path)?;
     // The path `mounts/` names no mount. It is not the endpoint `mounts` either: a policy that denies `mounts` does not
     // deny `mounts/`.
@@ -103,7 +103,7 @@ pub(crate) fn unsupported_path() -> Error {
 mod tests {
     use super::*;
     use crate::logical::Request;
-    use crate::logical::route::Audit;
+    use crate::logical::route::AuditMode;
 
     pub(super) fn request(path: &str) -> Request {
         Request::internal(path)
@@ -112,18 +112,18 @@ mod tests {
     /// A withheld response with the only copy of new shares would lock the cluster forever.
     #[test]
     fn responses_with_new_shares_are_never_withheld() {
-        let verbs = rows().filter_map(|row| row.verb(Operation::Update));
+        let verbs = endpoint_rows().filter_map(|row| row.verb(Operation::Update));
         let shares: Vec<_> = verbs.filter(|verb| verb.answer.iter().any(|field| field.name == "keys_base64")).collect();
         assert_eq!(shares.len(), 5);
-        assert!(shares.iter().all(|verb| verb.audit == Audit::AnswerLater), "{shares:?}");
+        assert!(shares.iter().all(|verb| verb.audit == AuditMode::AnswerLater), "{shares:?}");
     }
 
     #[test]
     fn no_route_hides_another() {
-        let all: Vec<Row> = rows().collect();
+        let all: Vec<EndpointInfo> = endpoint_rows().collect();
         for row in &all {
             let path = row.path.replace("...}", "}").replace(['{', '}'], "");
-            assert_eq!(find(&path).map(|found| found.path), Some(row.path), "{path}");
+            assert_eq!(find_endpoint(&path).map(|found| found.path), Some(row.path), "{path}");
             assert_eq!(all.iter().filter(|other| other.path == row.path).count(), 1, "{}", row.path);
         }
     }

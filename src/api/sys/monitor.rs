@@ -8,18 +8,22 @@ use tokio::sync::mpsc;
 use crate::api::endpoint::{Endpoint, EndpointContext, read, serve};
 use crate::config::logging::{Level, LogFormat};
 use crate::core::Core;
-use crate::logical::route::{Field, Kind};
-use crate::logical::{Error, Raw, Request, Response, Result};
+use crate::logical::route::{Field, FieldKind};
+use crate::logical::{Error, RawBody, Request, Response, Result};
 use crate::request::authorize::Caller;
-use crate::telemetry::{Follower, LogHandle};
+use crate::telemetry::{LogHandle, LogSubscription};
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[Endpoint {
     path: "monitor",
     about: "Live log of the node that gets the request.",
     fields: &[
-        Field::new("log_level", Kind::Text, "Lowest level to send: trace, debug, info (the default), warn or error.")
-            .one_of(&["trace", "debug", "info", "warn", "error"]),
-        Field::new("log_format", Kind::Text, "Format of the lines: `standard` (the default) or `json`.")
+        Field::new(
+            "log_level",
+            FieldKind::Text,
+            "Lowest level to send: trace, debug, info (the default), warn or error.",
+        )
+        .one_of(&["trace", "debug", "info", "warn", "error"]),
+        Field::new("log_format", FieldKind::Text, "Format of the lines: `standard` (the default) or `json`.")
             .one_of(&["standard", "json"]),
     ],
     verbs: &[
@@ -31,22 +35,22 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[Endpoint {
 const LOOK: Duration = Duration::from_secs(1);
 
 async fn follow_log(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let (level, format) = wanted(context.request)?;
-    let log = LogHandle::of_process().ok_or_else(|| Error::Unavailable("this process has no log".into()))?;
+    let (level, format) = parse_log_options(context.request)?;
+    let log = LogHandle::global().ok_or_else(|| Error::Unavailable("this process has no log".into()))?;
     let lines = log.follow(level, format);
     let lines = lines.ok_or_else(|| Error::Unavailable("too many clients already follow the log".into()))?;
     let (parts, rest) = mpsc::channel(1);
     tokio::spawn(send_log(core.clone(), lines, parts, context.authorized.caller()?.clone()));
     let content_type = if format == LogFormat::Json { "application/x-ndjson" } else { "text/plain; charset=utf-8" };
-    let raw = Raw { content_type, body: Bytes::new(), status: 200 };
+    let raw = RawBody { content_type, body: Bytes::new(), status: 200 };
     Ok(Response { raw: Some(raw), rest: Some(rest), ..Response::default() })
 }
 
 /// Sends lines until the client disconnects, its token ends or the node is sealed.
-async fn send_log(core: Core, mut lines: Follower, parts: mpsc::Sender<Bytes>, caller: Caller) {
+async fn send_log(core: Core, mut lines: LogSubscription, parts: mpsc::Sender<Bytes>, caller: Caller) {
     let send = async { while parts.send(lines.next().await).await.is_ok() {} };
     let over = async {
-        while core.still_lives(&caller).await {
+        while core.is_still_valid(&caller).await {
             tokio::time::sleep(LOOK).await;
         }
     };
@@ -58,7 +62,7 @@ async fn send_log(core: Core, mut lines: Follower, parts: mpsc::Sender<Bytes>, c
     }
 }
 
-fn wanted(request: &Request) -> Result<(Level, LogFormat)> {
+fn parse_log_options(request: &Request) -> Result<(Level, LogFormat)> {
     let text = |name| Ok::<_, Error>(request.text(name)?.unwrap_or_default());
     let level = match text("log_level")?.as_str() {
         "" => Level::Info,

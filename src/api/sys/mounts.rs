@@ -3,55 +3,59 @@
 use std::collections::BTreeMap;
 
 use crate::api::endpoint::{Endpoint, EndpointContext, delete, read, serve, update};
-use crate::api::sys::leases::end_all_below;
-use crate::api::sys::tune::tune_new;
+use crate::api::sys::leases::revoke_mount_leases;
+use crate::api::sys::tune::tune_new_mount;
 use crate::backend::catalog::{self, Catalog};
 use crate::core::Core;
-use crate::core::jobs::leases::all_until_now;
+use crate::core::jobs::leases::revocation_cutoff;
 use crate::limits;
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Request, Response, Result};
-use crate::mounts::table::{Class, Mount};
+use crate::mounts::table::{Mount, MountClass};
 use crate::records::schema;
 
 /// Fields of the mount that serves a path: its path, followed by the fields of [`SHOWN`].
 pub(super) const PLACED: &[Field] = &[
-    Field::new("path", Kind::Text, "Path of the mount that serves the requested path."),
-    Field::new("accessor", Kind::Text, "Identifies the mount in policies and audit entries."),
-    Field::new("config", Kind::Any, "Settings of the mount; a TTL of 0 means the server's default."),
-    Field::new("deprecation_status", Kind::Text, "`supported`; missing for the server's own mounts."),
-    Field::new("description", Kind::Text, "Description of the mount."),
-    Field::new("external_entropy_access", Kind::Flag, "Value that was set when the mount was enabled."),
-    Field::new("local", Kind::Flag, "Value that was set when the mount was enabled."),
-    Field::new("options", Kind::Map, "Options of the engine, such as its version."),
-    Field::new("plugin_version", Kind::Text, "Always empty: all engines are built in."),
-    Field::new("running_plugin_version", Kind::Text, "Version of the server."),
-    Field::new("running_sha256", Kind::Text, "Always empty: all engines are built in."),
-    Field::new("seal_wrap", Kind::Flag, "Value that was set when the mount was enabled."),
-    Field::new("type", Kind::Text, "Type of the secret engine or auth method."),
-    Field::new("uuid", Kind::Text, "Id of the mount's data, which stays the same when the mount is moved."),
+    Field::new("path", FieldKind::Text, "Path of the mount that serves the requested path."),
+    Field::new("accessor", FieldKind::Text, "Identifies the mount in policies and audit entries."),
+    Field::new("config", FieldKind::Any, "Settings of the mount; a TTL of 0 means the server's default."),
+    Field::new("deprecation_status", FieldKind::Text, "`supported`; missing for the server's own mounts."),
+    Field::new("description", FieldKind::Text, "Description of the mount."),
+    Field::new("external_entropy_access", FieldKind::Flag, "Value that was set when the mount was enabled."),
+    Field::new("local", FieldKind::Flag, "Value that was set when the mount was enabled."),
+    Field::new("options", FieldKind::Map, "Options of the engine, such as its version."),
+    Field::new("plugin_version", FieldKind::Text, "Always empty: all engines are built in."),
+    Field::new("running_plugin_version", FieldKind::Text, "Version of the server."),
+    Field::new("running_sha256", FieldKind::Text, "Always empty: all engines are built in."),
+    Field::new("seal_wrap", FieldKind::Flag, "Value that was set when the mount was enabled."),
+    Field::new("type", FieldKind::Text, "Type of the secret engine or auth method."),
+    Field::new("uuid", FieldKind::Text, "Id of the mount's data, which stays the same when the mount is moved."),
 ];
 
 /// Fields of a mount.
 const SHOWN: &[Field] = PLACED.split_at(1).1;
 
-const BY_PATH: &[Field] = &[Field::new("*", Kind::Any, "The mount at this path.")];
+const BY_PATH: &[Field] = &[Field::new("*", FieldKind::Any, "The mount at this path.")];
 
 const ENABLE: &[Field] = &[
-    Field::new("path", Kind::Text, "Path of the mount."),
-    Field::new("type", Kind::Text, "Type of the secret engine or auth method, such as kv.").required(),
-    Field::new("description", Kind::Text, "Description of the mount."),
-    Field::new("config", Kind::Any, "Settings of the mount, with the same fields as `tune`."),
-    Field::new("options", Kind::Map, "Options of the engine, such as version for kv."),
-    Field::new("local", Kind::Flag, "Stored and returned, but has no effect: there is only one cluster."),
-    Field::new("seal_wrap", Kind::Flag, "Stored and returned, but has no effect: all data is encrypted the same way."),
+    Field::new("path", FieldKind::Text, "Path of the mount."),
+    Field::new("type", FieldKind::Text, "Type of the secret engine or auth method, such as kv.").required(),
+    Field::new("description", FieldKind::Text, "Description of the mount."),
+    Field::new("config", FieldKind::Any, "Settings of the mount, with the same fields as `tune`."),
+    Field::new("options", FieldKind::Map, "Options of the engine, such as version for kv."),
+    Field::new("local", FieldKind::Flag, "Stored and returned, but has no effect: there is only one cluster."),
+    Field::new(
+        "seal_wrap",
+        FieldKind::Flag,
+        "Stored and returned, but has no effect: all data is encrypted the same way.",
+    ),
     Field::new(
         "external_entropy_access",
-        Kind::Flag,
+        FieldKind::Flag,
         "Stored and returned, but has no effect: entropy always comes from the operating system.",
     ),
-    Field::new("plugin_name", Kind::Text, "Name of the engine if the type is `plugin`, as older clients send it."),
-    Field::new("plugin_version", Kind::Text, "Must be empty: all engines are built in."),
+    Field::new("plugin_name", FieldKind::Text, "Name of the engine if the type is `plugin`, as older clients send it."),
+    Field::new("plugin_version", FieldKind::Text, "Must be empty: all engines are built in."),
 ];
 
 /// Endpoints of `sys/mounts`.
@@ -60,7 +64,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "mounts",
         about: "All mounts of secret engines.",
         fields: &[],
-        verbs: &[read("Returns all mounts of secret engines by path.", serve!(list_mounts, Class::Secret))
+        verbs: &[read("Returns all mounts of secret engines by path.", serve!(list_mounts, MountClass::Secret))
             .answers(BY_PATH)
             .flat()],
     },
@@ -69,9 +73,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "One mount of a secret engine.",
         fields: ENABLE,
         verbs: &[
-            read("Returns the mount at the path.", serve!(read_mount, Class::Secret)).answers(SHOWN).flat(),
-            update("Enables a secret engine at the path.", serve!(enable, Class::Secret)).flat(),
-            delete("Disables the mount at the path and deletes its data.", serve!(disable, Class::Secret)).flat(),
+            read("Returns the mount at the path.", serve!(read_mount, MountClass::Secret)).answers(SHOWN).flat(),
+            update("Enables a secret engine at the path.", serve!(enable, MountClass::Secret)).flat(),
+            delete("Disables the mount at the path and deletes its data.", serve!(disable, MountClass::Secret)).flat(),
         ],
     },
 ];
@@ -82,7 +86,7 @@ pub(super) static AUTH_ENDPOINTS: &[Endpoint] = &[
         path: "auth",
         about: "All mounts of auth methods.",
         fields: &[],
-        verbs: &[read("Returns all mounts of auth methods by path.", serve!(list_mounts, Class::Auth))
+        verbs: &[read("Returns all mounts of auth methods by path.", serve!(list_mounts, MountClass::Auth))
             .answers(BY_PATH)
             .flat()],
     },
@@ -91,32 +95,32 @@ pub(super) static AUTH_ENDPOINTS: &[Endpoint] = &[
         about: "One mount of an auth method.",
         fields: ENABLE,
         verbs: &[
-            read("Returns the mount at the path.", serve!(read_mount, Class::Auth)).answers(SHOWN).flat(),
-            update("Enables an auth method at the path.", serve!(enable, Class::Auth)).flat(),
-            delete("Disables the mount at the path and deletes its data.", serve!(disable, Class::Auth)).flat(),
+            read("Returns the mount at the path.", serve!(read_mount, MountClass::Auth)).answers(SHOWN).flat(),
+            update("Enables an auth method at the path.", serve!(enable, MountClass::Auth)).flat(),
+            delete("Disables the mount at the path and deletes its data.", serve!(disable, MountClass::Auth)).flat(),
         ],
     },
 ];
 
 /// Creates a mount. This writes only the mount's record: the engine later stores its data under the mount's UUID.
-async fn enable(core: &Core, context: &mut EndpointContext<'_>, class: Class) -> Result<Response> {
+async fn enable(core: &Core, context: &mut EndpointContext<'_>, class: MountClass) -> Result<Response> {
     let mut mount = new_mount(core, context.request, class, full_path(class, context.param()))?;
     if let Some(config) = context.request.map("config")? {
-        tune_new(core, &mut mount, &config)?;
+        tune_new_mount(core, &mut mount, &config)?;
     }
-    let (router, mounts) = core.mounts.table_in(context.txn).await?;
+    let (router, mounts) = core.mounts.table_in_txn(context.txn).await?;
     router.check_free(&mount.path)?;
     if mounts >= limits::MOUNTS_MAX as usize {
         return Err(Error::invalid(format!("there are already {} mounts, which is the maximum", limits::MOUNTS_MAX)));
     }
     // Release 9ed32c6 has no engine but `kv`, and a node of that release may be active.
-    context.txn.below().need_version(if mount.kind == "kv" { 1 } else { 2 });
+    context.txn.raw_txn().need_version(if mount.kind == "kv" { 1 } else { 2 });
     context.txn.put(mount.key(), &mount.encode());
     Ok(Response::empty())
 }
 
 /// Returns the record for a new mount, without the `config` of the request.
-fn new_mount(core: &Core, request: &Request, class: Class, path: String) -> Result<Mount> {
+fn new_mount(core: &Core, request: &Request, class: MountClass, path: String) -> Result<Mount> {
     let kind = match request.text("type")?.unwrap_or_default() {
         // Old clients send this type and name the engine in `plugin_name`.
         kind if kind == "plugin" => plugin_name(request)?,
@@ -125,12 +129,13 @@ fn new_mount(core: &Core, request: &Request, class: Class, path: String) -> Resu
     if kind.is_empty() {
         return Err(Error::invalid("backend type must be specified as a string"));
     }
-    if class == Class::Secret && is_reserved(&path) {
+    if class == MountClass::Secret && is_reserved(&path) {
         return Err(Error::invalid(format!("cannot mount \"{path}\"")));
     }
-    let (kind, options) = engine(core.mounts.catalog, class, kind, request.text_map("options")?.unwrap_or_default())?;
+    let (kind, options) =
+        resolve_engine_type(core.mounts.catalog, class, kind, request.text_map("options")?.unwrap_or_default())?;
     let entropy = &core.runtime.entropy;
-    let class_prefix = if class == Class::Auth { "auth_" } else { "" };
+    let class_prefix = if class == MountClass::Auth { "auth_" } else { "" };
     Ok(Mount {
         uuid: match crate::runtime::failpoint::mutant("mount-keeps-its-data") {
             true => std::array::from_fn(|at| blake3::hash(path.as_bytes()).as_bytes()[at]),
@@ -163,9 +168,9 @@ pub(super) fn is_reserved(path: &str) -> bool {
 }
 
 /// Returns the engine and its options for a `type`, which may be an alias such as `kv-v2`.
-fn engine(
+fn resolve_engine_type(
     catalog: &Catalog,
-    class: Class,
+    class: MountClass,
     kind: String,
     mut options: BTreeMap<String, String>,
 ) -> Result<(String, BTreeMap<String, String>)> {
@@ -176,12 +181,12 @@ fn engine(
         _ => (kind, None),
     };
     match (class, kind.as_str()) {
-        (Class::Auth, "token") => return Err(Error::invalid("token credential backend cannot be instantiated")),
-        (Class::Secret, "system" | "identity" | "cubbyhole") => {
+        (MountClass::Auth, "token") => return Err(Error::invalid("token credential backend cannot be instantiated")),
+        (MountClass::Secret, "system" | "identity" | "cubbyhole") => {
             return Err(Error::invalid(format!("mount type of \"{kind}\" is not mountable")));
         }
-        (Class::Secret, kind) if (catalog.has)(kind, false) => {}
-        (Class::Auth, kind) if (catalog.has)(kind, true) => {}
+        (MountClass::Secret, kind) if (catalog.has)(kind, false) => {}
+        (MountClass::Auth, kind) if (catalog.has)(kind, true) => {}
         _ => return Err(Error::invalid(format!("plugin not found in the catalog: {kind}"))),
     }
     if let Some(version) = version {
@@ -191,48 +196,48 @@ fn engine(
     Ok((kind, options))
 }
 
-async fn list_mounts(core: &Core, context: &mut EndpointContext<'_>, class: Class) -> Result<Response> {
+async fn list_mounts(core: &Core, context: &mut EndpointContext<'_>, class: MountClass) -> Result<Response> {
     let router = core.mounts.table(context.unsealed).await?;
-    let shown = router.all(class).map(|found| (found.record.shown_path().to_string(), found.record.shown()));
+    let shown = router.all(class).map(|found| (found.record.api_path().to_string(), found.record.to_json()));
     Ok(Response { data: Some(shown.collect()), ..Response::default() }.flat())
 }
 
-async fn read_mount(core: &Core, context: &mut EndpointContext<'_>, class: Class) -> Result<Response> {
+async fn read_mount(core: &Core, context: &mut EndpointContext<'_>, class: MountClass) -> Result<Response> {
     let path = full_path(class, context.param());
-    match core.mounts.table(context.unsealed).await?.at(&path) {
-        Some(found) => Ok(Response::data(found.record.shown()).flat()),
+    match core.mounts.table(context.unsealed).await?.by_path(&path) {
+        Some(found) => Ok(Response::data(found.record.to_json()).flat()),
         None => Err(Error::invalid(match class {
-            Class::Secret => format!("No secret engine mount at {path}"),
-            Class::Auth => format!("No auth engine at {}", path.trim_start_matches("auth/")),
+            MountClass::Secret => format!("No secret engine mount at {path}"),
+            MountClass::Auth => format!("No auth engine at {}", path.trim_start_matches("auth/")),
         })),
     }
 }
 
 /// Removes the mount from the table, which frees its path immediately. A background job then deletes its data in small
 /// steps, and revokes the tokens of an auth method.
-async fn disable(core: &Core, context: &mut EndpointContext<'_>, class: Class) -> Result<Response> {
+async fn disable(core: &Core, context: &mut EndpointContext<'_>, class: MountClass) -> Result<Response> {
     let (router, path) = (core.mounts.table(context.unsealed).await?, full_path(class, context.param()));
-    let Some(found) = router.at(&path) else { return Ok(Response::empty()) };
+    let Some(found) = router.by_path(&path) else { return Ok(Response::empty()) };
     if found.record.is_built_in() || found.record.class != class {
         return Err(Error::invalid(match class {
-            Class::Secret => format!("cannot unmount \"{path}\""),
-            Class::Auth => "token credential backend cannot be disabled".into(),
+            MountClass::Secret => format!("cannot unmount \"{path}\""),
+            MountClass::Auth => "token credential backend cannot be disabled".into(),
         }));
     }
     let disabled = Mount { disabling: true, ..Mount::clone(&found.record) };
-    context.txn.below().expect(&disabled.key(), found.revision);
+    context.txn.raw_txn().expect_revision(&disabled.key(), found.revision);
     context.txn.put(disabled.key(), &disabled.encode());
-    if class == Class::Auth && !crate::runtime::failpoint::mutant("logins-outlive-their-mount") {
-        end_all_below(context.txn, &core.runtime.entropy.uuid(), &path, all_until_now(core));
+    if class == MountClass::Auth && !crate::runtime::failpoint::mutant("logins-outlive-their-mount") {
+        revoke_mount_leases(context.txn, &core.runtime.entropy.uuid(), &path, revocation_cutoff(core));
     }
     Ok(Response::empty())
 }
 
 /// Returns the canonical path of a mount, as in its record.
-pub(super) fn full_path(class: Class, path: &str) -> String {
+pub(super) fn full_path(class: MountClass, path: &str) -> String {
     let path = path.trim_end_matches('/');
     match class {
-        Class::Secret => format!("{path}/"),
-        Class::Auth => format!("auth/{path}/"),
+        MountClass::Secret => format!("{path}/"),
+        MountClass::Auth => format!("auth/{path}/"),
     }
 }

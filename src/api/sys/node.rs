@@ -8,26 +8,26 @@ use crate::api::endpoint::{Endpoint, EndpointContext, Serve, delete, list, read,
 use crate::api::sys::host;
 use crate::config::logging::Level;
 use crate::core::Core;
-use crate::core::jobs::usage::count;
-use crate::core::jobs::versions::{VERSIONS, Versions};
-use crate::logical::endpoint::Served;
-use crate::logical::route::{Audit, Field, Kind};
-use crate::logical::{Error, Raw, Request, Response, Result};
-use crate::node::seal::bare;
+use crate::core::jobs::usage::count_keys;
+use crate::core::jobs::versions::{StoredVersions, VERSIONS};
+use crate::logical::endpoint::OperationHandler;
+use crate::logical::route::{AuditMode, Field, FieldKind};
+use crate::logical::{Error, RawBody, Request, Response, Result};
+use crate::node::seal::bare_response;
 use crate::records::schema;
 use crate::state::settings;
 use crate::telemetry::LogHandle;
 
-const LEVEL: Field = Field::new("level", Kind::Text, "Log level: trace, debug, info, warn or error.")
+const LEVEL: Field = Field::new("level", FieldKind::Text, "Log level: trace, debug, info, warn or error.")
     .one_of(&["trace", "debug", "info", "warn", "error"])
     .required();
-const LOGGER_VERBS: &[Served<Serve>] = &[
+const LOGGER_VERBS: &[OperationHandler<Serve>] = &[
     read("Returns the log levels by logger.", serve!(read_loggers)),
     update("Sets the log level until the server restarts.", serve!(set_loggers)),
     delete("Resets the log level to the configured one.", serve!(reset_loggers)),
 ];
 
-const COUNTERS: &[Field] = &[Field::new("counters", Kind::Any, "The `total` for each type of object.")];
+const COUNTERS: &[Field] = &[Field::new("counters", FieldKind::Any, "The `total` for each type of object.")];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -36,12 +36,12 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[],
         verbs: &[read("Returns facts about processors, memory, disk and operating system.", serve!(host::host_info))
             .answers(&[
-                Field::new("cpu", Kind::Any, "One object for each processor."),
-                Field::new("cpu_times", Kind::Any, "Seconds that each processor has spent in each state."),
-                Field::new("disk", Kind::Any, "Use of the file system that holds the server's data."),
-                Field::new("host", Kind::Any, "Host name, operating system and uptime."),
-                Field::new("memory", Kind::Any, "Use of memory, in bytes."),
-                Field::new("timestamp", Kind::Text, "When the facts were collected."),
+                Field::new("cpu", FieldKind::Any, "One object for each processor."),
+                Field::new("cpu_times", FieldKind::Any, "Seconds that each processor has spent in each state."),
+                Field::new("disk", FieldKind::Any, "Use of the file system that holds the server's data."),
+                Field::new("host", FieldKind::Any, "Host name, operating system and uptime."),
+                Field::new("memory", FieldKind::Any, "Use of memory, in bytes."),
+                Field::new("timestamp", FieldKind::Text, "When the facts were collected."),
             ])
             .this_node()],
     },
@@ -49,22 +49,25 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "config/state/sanitized",
         about: "Configuration of the node that gets the request, without secrets.",
         fields: &[],
-        verbs: &[read("Returns the configuration.", serve!(sanitized)).this_node()],
+        verbs: &[read("Returns the configuration.", serve!(read_sanitized_config)).this_node()],
     },
     Endpoint {
         path: "in-flight-req",
         about: "Requests in progress on the active node.",
         fields: &[],
-        verbs: &[read("Returns the requests in progress by id.", serve!(in_flight; InFlight in_flight_openly))
-            .audited(Audit::Silent)
-            .answers(&[Field::new("*", Kind::Any, "A request in progress.")])
-            .bare()],
+        verbs: &[read(
+            "Returns the requests in progress by id.",
+            serve!(list_in_flight; InFlight list_in_flight_anonymously),
+        )
+        .audited(AuditMode::Silent)
+        .answers(&[Field::new("*", FieldKind::Any, "A request in progress.")])
+        .bare()],
     },
     Endpoint { path: "loggers", about: "Log levels of the active node.", fields: &[LEVEL], verbs: LOGGER_VERBS },
     Endpoint {
         path: "loggers/{name}",
         about: "Log level of one logger of the active node.",
-        fields: &[Field::new("name", Kind::Text, "Name of the logger."), LEVEL],
+        fields: &[Field::new("name", FieldKind::Text, "Name of the logger."), LEVEL],
         verbs: LOGGER_VERBS,
     },
     Endpoint {
@@ -72,16 +75,20 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Server versions that have been active in the cluster.",
         fields: &[],
         verbs: &[list("Lists the versions, the oldest first.", serve!(version_history)).answers(&[
-            Field::new("keys", Kind::List, "The versions."),
-            Field::new("key_info", Kind::Any, "For each version, when it was first active and the version before it."),
+            Field::new("keys", FieldKind::List, "The versions."),
+            Field::new(
+                "key_info",
+                FieldKind::Any,
+                "For each version, when it was first active and the version before it.",
+            ),
         ])],
     },
     Endpoint {
         path: "pprof/{profile...}",
         about: "CPU profile of the node that gets the request, for `go tool pprof` and viewers of flame graphs.",
         fields: &[
-            Field::new("profile", Kind::Text, "Must be `profile`."),
-            Field::new("seconds", Kind::Duration, "Duration of the profile: 30 s by default, at most 60 s."),
+            Field::new("profile", FieldKind::Text, "Must be `profile`."),
+            Field::new("seconds", FieldKind::Duration, "Duration of the profile: 30 s by default, at most 60 s."),
         ],
         verbs: &[read("Records a CPU profile and returns it.", serve!(profile)).this_node()],
     },
@@ -89,16 +96,16 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "namespaces",
         about: "Namespaces below the root namespace. There are none.",
         fields: &[],
-        verbs: &[list("Returns 404, since there are no namespaces.", serve!(namespaces)).answers(&[Field::new(
+        verbs: &[list("Returns 404, since there are no namespaces.", serve!(list_namespaces)).answers(&[Field::new(
             "keys",
-            Kind::List,
+            FieldKind::List,
             "Names of the namespaces.",
         )])],
     },
     Endpoint {
         path: "config/reload/{subsystem}",
         about: "Reload of a part of the configuration. Not supported: send a SIGHUP to the server instead.",
-        fields: &[Field::new("subsystem", Kind::Text, "Part of the configuration.")],
+        fields: &[Field::new("subsystem", FieldKind::Text, "Part of the configuration.")],
         verbs: &[update("Returns an error: only a SIGHUP reloads the configuration.", serve!(reload))],
     },
     Endpoint {
@@ -127,19 +134,19 @@ const PROFILE: Duration = Duration::from_secs(30);
 /// Maximum duration of a profile.
 const PROFILE_MAX: Duration = Duration::from_secs(60);
 
-async fn sanitized(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
+async fn read_sanitized_config(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     Ok(Response { data: Some(core.settings.sanitized.clone()), ..Response::default() })
 }
 
-async fn in_flight(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
-    Ok(bare(Value::Object(core.traffic.in_flight.shown())))
+async fn list_in_flight(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
+    Ok(bare_response(Value::Object(core.traffic.in_flight.to_json())))
 }
 
-async fn in_flight_openly(core: &Core, _: &Request) -> Result<Response> {
-    Ok(bare(Value::Object(core.traffic.in_flight.shown())))
+async fn list_in_flight_anonymously(core: &Core, _: &Request) -> Result<Response> {
+    Ok(bare_response(Value::Object(core.traffic.in_flight.to_json())))
 }
 
-async fn namespaces(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
+async fn list_namespaces(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     Err(Error::Absent)
 }
 
@@ -148,12 +155,12 @@ async fn reload(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
 }
 
 async fn count_tokens(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
-    let tokens = count(core, schema::Kind::Accessor).await?;
+    let tokens = count_keys(core, schema::Kind::Accessor).await?;
     Ok(Response::data(json!({ "counters": { "service_tokens": { "total": tokens } } })))
 }
 
 async fn count_entities(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
-    let entities = count(core, schema::Kind::Entity).await?;
+    let entities = count_keys(core, schema::Kind::Entity).await?;
     Ok(Response::data(json!({ "counters": { "entities": { "total": entities } } })))
 }
 
@@ -174,15 +181,16 @@ async fn profile(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respo
     // In a simulation, several nodes share one process.
     #[cfg(not(madsim))]
     if !core.runtime.trace.is_on() {
-        let profile = crate::telemetry::profile::take(duration, &core.runtime).await.map_err(Error::Unavailable)?;
-        let raw = Raw { content_type: "application/octet-stream", body: profile.into(), status: 200 };
+        let profile =
+            crate::telemetry::profile::capture_profile(duration, &core.runtime).await.map_err(Error::Unavailable)?;
+        let raw = RawBody { content_type: "application/octet-stream", body: profile.into(), status: 200 };
         return Ok(Response { raw: Some(raw), ..Response::default() });
     }
     Err(Error::Unavailable("a simulation has no CPU profile".into()))
 }
 
 async fn version_history(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let Versions(versions) = settings::get(context.txn, VERSIONS).await?.unwrap_or_default();
+    let StoredVersions(versions) = settings::get(context.txn, VERSIONS).await?.unwrap_or_default();
     let mut info = Map::new();
     let mut previous = Value::Null;
     for known in &versions {
@@ -200,14 +208,14 @@ async fn version_history(_: &Core, context: &mut EndpointContext<'_>) -> Result<
 }
 
 async fn read_loggers(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let levels = LogHandle::of_process().map(|log| log.levels()).unwrap_or_default();
-    let wanted = levels.iter().filter(|(known, _)| logger(context).is_none_or(|name| name == *known));
+    let levels = LogHandle::global().map(|log| log.levels()).unwrap_or_default();
+    let wanted = levels.iter().filter(|(known, _)| requested_logger(context).is_none_or(|name| name == *known));
     let shown = wanted.map(|(name, level)| (name.to_string(), level.name().into())).collect();
     Ok(Response { data: Some(shown), ..Response::default() })
 }
 
 async fn set_loggers(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    override_level(context, Some(wanted_level(context)?))
+    override_level(context, Some(requested_level(context)?))
 }
 
 async fn reset_loggers(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -215,24 +223,24 @@ async fn reset_loggers(_: &Core, context: &mut EndpointContext<'_>) -> Result<Re
 }
 
 /// Returns the logger in the path; `None` for all loggers.
-fn logger<'a>(context: &'a EndpointContext<'_>) -> Option<&'a str> {
+fn requested_logger<'a>(context: &'a EndpointContext<'_>) -> Option<&'a str> {
     context.params.first().copied()
 }
 
 /// Sets the level of a logger, or resets it. In a simulation, the process has no log and therefore no loggers.
 fn override_level(context: &EndpointContext<'_>, level: Option<Level>) -> Result<Response> {
-    let log = LogHandle::of_process();
+    let log = LogHandle::global();
     let levels = log.as_ref().map(LogHandle::levels).unwrap_or_default();
-    if let Some(name) = logger(context).filter(|name| levels.iter().all(|(known, _)| known != name)) {
+    if let Some(name) = requested_logger(context).filter(|name| levels.iter().all(|(known, _)| known != name)) {
         return Err(Error::invalid(format!("logger \"{name}\" not found")));
     }
     if let Some(log) = log {
-        log.override_level(logger(context), level);
+        log.override_level(requested_logger(context), level);
     }
     Ok(Response::empty())
 }
 
-fn wanted_level(context: &EndpointContext<'_>) -> Result<Level> {
+fn requested_level(context: &EndpointContext<'_>) -> Result<Level> {
     let text = context.request.text("level")?.unwrap_or_default();
     if text.is_empty() {
         return Err(Error::invalid("level is required"));
@@ -244,13 +252,13 @@ fn wanted_level(context: &EndpointContext<'_>) -> Result<Level> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::jobs::versions::FirstActive;
+    use crate::core::jobs::versions::VersionEntry;
     use crate::runtime::UnixTime;
 
     #[test]
     fn golden_bytes() {
         let at = UnixTime(1_700_000_000_000_000_000);
-        let versions = Versions(vec![FirstActive { version: "1.0".into(), at }]);
+        let versions = StoredVersions(vec![VersionEntry { version: "1.0".into(), at }]);
         crate::records::codec::assert_stored_as(&versions, "010103312e308080d0e2c6bfce972f");
     }
 }

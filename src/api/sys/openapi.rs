@@ -12,123 +12,129 @@ use crate::api::sys::describe;
 use crate::api::sys::ui;
 use crate::core::Core;
 use crate::limits;
-use crate::logical::endpoint::Row;
+use crate::logical::endpoint::EndpointInfo;
 use crate::logical::envelope::write_json;
 use crate::logical::pattern;
-use crate::logical::route::{Access, Field, Kind, Shape, Verb};
-use crate::logical::{Error, Operation, Raw, Request, Response, Result};
-use crate::mounts::table::{Class, Mount, Router};
+use crate::logical::route::{AccessRule, Field, FieldKind, OperationSpec, ResponseFormat};
+use crate::logical::{Error, Operation, RawBody, Request, Response, Result};
+use crate::mounts::table::{Mount, MountClass, Router};
 use crate::policy::sudo_required;
-use crate::request::authorize::Authorized;
+use crate::request::authorize::AuthorizedRequest;
 use crate::runtime::Pool;
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[Endpoint {
     path: "internal/specs/openapi",
     about: "OpenAPI 3.0 document of the server's API, including all mounts.",
     fields: &[
-        Field::new("generic_mount_paths", Kind::Flag, "Whether the paths of mounts are replaced by parameters."),
-        Field::new("context", Kind::Text, "Ignored: the document is always the same."),
+        Field::new("generic_mount_paths", FieldKind::Flag, "Whether the paths of mounts are replaced by parameters."),
+        Field::new("context", FieldKind::Text, "Ignored: the document is always the same."),
     ],
     verbs: &[
-        read("Returns the OpenAPI document.", serve!(document; WithoutToken document_for_all)).open(),
-        update("Returns the OpenAPI document.", serve!(document; WithoutToken document_for_all)).open(),
+        read("Returns the OpenAPI document.", serve!(read_document; WithoutToken read_public_document)).open(),
+        update("Returns the OpenAPI document.", serve!(read_document; WithoutToken read_public_document)).open(),
     ],
 }];
 
 /// Fields of the `auth` object in answers.
 const AUTH: &[Field] = &[
-    Field::new("client_token", Kind::Text, "The token."),
+    Field::new("client_token", FieldKind::Text, "The token."),
     Field::new(
         "accessor",
-        Kind::Text,
+        FieldKind::Text,
         "Id that refers to the token but cannot be used as a token; empty for a batch token.",
     ),
-    Field::new("policies", Kind::List, "All policies, including those of the caller's identity."),
-    Field::new("token_policies", Kind::List, "The token's own policies."),
-    Field::new("metadata", Kind::Map, "Metadata that was set when the token was created."),
-    Field::new("lease_duration", Kind::Integer, "Seconds until the token expires; 0 for never."),
-    Field::new("renewable", Kind::Flag, "Whether the token can be renewed."),
-    Field::new("entity_id", Kind::Text, "Entity id of the caller; empty if there is none."),
-    Field::new("token_type", Kind::Text, "Type of the token: `service` or `batch`."),
-    Field::new("orphan", Kind::Flag, "Whether the token stays valid after the end of the token that created it."),
-    Field::new("num_uses", Kind::Integer, "Number of requests that the token allows; 0 for no limit."),
-    Field::new("mfa_requirement", Kind::Any, "Second factors that the login still needs; null if none."),
+    Field::new("policies", FieldKind::List, "All policies, including those of the caller's identity."),
+    Field::new("token_policies", FieldKind::List, "The token's own policies."),
+    Field::new("metadata", FieldKind::Map, "Metadata that was set when the token was created."),
+    Field::new("lease_duration", FieldKind::Integer, "Seconds until the token expires; 0 for never."),
+    Field::new("renewable", FieldKind::Flag, "Whether the token can be renewed."),
+    Field::new("entity_id", FieldKind::Text, "Entity id of the caller; empty if there is none."),
+    Field::new("token_type", FieldKind::Text, "Type of the token: `service` or `batch`."),
+    Field::new("orphan", FieldKind::Flag, "Whether the token stays valid after the end of the token that created it."),
+    Field::new("num_uses", FieldKind::Integer, "Number of requests that the token allows; 0 for no limit."),
+    Field::new("mfa_requirement", FieldKind::Any, "Second factors that the login still needs; null if none."),
 ];
 
 /// Fields of the `wrap_info` object in answers.
 const WRAP_INFO: &[Field] = &[
-    Field::new("token", Kind::Text, "Wrapping token, which returns the wrapped answer once."),
-    Field::new("accessor", Kind::Text, "Accessor of the wrapping token."),
-    Field::new("ttl", Kind::Integer, "Seconds until the wrapping token expires."),
-    Field::new("creation_time", Kind::Text, "When the answer was wrapped."),
-    Field::new("creation_path", Kind::Text, "Path of the request whose answer is wrapped."),
-    Field::new("wrapped_accessor", Kind::Text, "Accessor of the token in the wrapped answer, if there is one."),
+    Field::new("token", FieldKind::Text, "Wrapping token, which returns the wrapped answer once."),
+    Field::new("accessor", FieldKind::Text, "Accessor of the wrapping token."),
+    Field::new("ttl", FieldKind::Integer, "Seconds until the wrapping token expires."),
+    Field::new("creation_time", FieldKind::Text, "When the answer was wrapped."),
+    Field::new("creation_path", FieldKind::Text, "Path of the request whose answer is wrapped."),
+    Field::new("wrapped_accessor", FieldKind::Text, "Accessor of the token in the wrapped answer, if there is one."),
 ];
 
-async fn document(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn read_document(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let router = core.mounts.table(context.unsealed).await?;
-    let mut share = core.traffic.documents.share().await?;
-    let text = describe_all(core, &router, Some(context.authorized), context.request).await?;
+    let mut share = core.traffic.documents.acquire_permit().await?;
+    let text = build_document(core, &router, Some(context.authorized), context.request).await?;
     drop(share.split(limits::OPENAPI_BYTES.saturating_sub(text.len())));
-    Ok(response(Bytes::from_owner(Sent { text, _share: share })))
+    Ok(build_response(Bytes::from_owner(DocumentBody { text, _permit: share })))
 }
 
 /// Returns the document for callers without a token. Anybody may request it and building it is slow, so the router
 /// caches it.
-async fn document_for_all(core: &Core, request: &Request) -> Result<Response> {
-    let unsealed = core.node.unsealed_and_active().await?;
+async fn read_public_document(core: &Core, request: &Request) -> Result<Response> {
+    let unsealed = core.node.require_unsealed_active().await?;
     let router = core.mounts.table(&unsealed).await?;
     let at = usize::from(is_generic(request)?);
     let cached = || router.documents.lock().unwrap_or_else(PoisonError::into_inner)[at].clone();
     if let Some(body) = cached() {
-        return Ok(response(body));
+        return Ok(build_response(body));
     }
-    let _share = core.traffic.documents.share().await?;
+    let _share = core.traffic.documents.acquire_permit().await?;
     // Another request may have built it during the wait.
     let body = match cached() {
         Some(body) => body,
-        None => describe_all(core, &router, None, request).await?.into(),
+        None => build_document(core, &router, None, request).await?.into(),
     };
     router.documents.lock().unwrap_or_else(PoisonError::into_inner)[at] = Some(body.clone());
-    Ok(response(body))
+    Ok(build_response(body))
 }
 
 fn is_generic(request: &Request) -> Result<bool> {
     Ok(request.flag("generic_mount_paths")?.unwrap_or(false))
 }
 
-fn response(body: Bytes) -> Response {
-    Response { raw: Some(Raw { content_type: "application/json", body, status: 200 }), ..Response::default() }
+fn build_response(body: Bytes) -> Response {
+    Response { raw: Some(RawBody { content_type: "application/json", body, status: 200 }), ..Response::default() }
 }
 
 /// A document that keeps its share of the memory until the client has read it.
-struct Sent {
+struct DocumentBody {
     text: Vec<u8>,
-    _share: OwnedSemaphorePermit,
+    _permit: OwnedSemaphorePermit,
 }
 
-impl AsRef<[u8]> for Sent {
+impl AsRef<[u8]> for DocumentBody {
     fn as_ref(&self) -> &[u8] {
         &self.text
     }
 }
 
 /// Returns the document of the mounts that the caller may see. Every caller may see the server's own mounts.
-async fn describe_all(core: &Core, router: &Router, who: Option<&Authorized>, request: &Request) -> Result<Vec<u8>> {
+async fn build_document(
+    core: &Core,
+    router: &Router,
+    who: Option<&AuthorizedRequest>,
+    request: &Request,
+) -> Result<Vec<u8>> {
     let generic = is_generic(request)?;
     let offload = core.runtime.offload.for_client(&request.client.address);
-    let all = router.all(Class::Auth).chain(router.all(Class::Secret)).map(|found| Arc::clone(&found.record));
+    let all = router.all(MountClass::Auth).chain(router.all(MountClass::Secret)).map(|found| Arc::clone(&found.record));
     let visible: Vec<_> = all.filter(|mount| mount.is_built_in() || ui::is_visible(mount, who)).collect();
     let mut document = Document::default();
     for mount in visible {
         let mounts = Arc::clone(&core.mounts);
         let add = move || {
-            let place = if generic { Place::generic(&mount) } else { Place::at(&mount) };
-            describe::rows_of(&mounts, &mount).iter().for_each(|row| document.add(&place, row));
+            let place =
+                if generic { MountLocation::with_generic_path(&mount) } else { MountLocation::from_mount(&mount) };
+            describe::endpoint_rows(&mounts, &mount).iter().for_each(|row| document.add_endpoint(&place, row));
             document
         };
         document = offload.run(Pool::Compute, add).await;
-        if document.bytes() > limits::OPENAPI_BYTES {
+        if document.size_in_bytes() > limits::OPENAPI_BYTES {
             return Err(Error::invalid(format!(
                 "the document of all mounts is longer than {} bytes: set generic_mount_paths=true",
                 limits::OPENAPI_BYTES
@@ -141,15 +147,15 @@ async fn describe_all(core: &Core, router: &Router, who: Option<&Authorized>, re
 }
 
 /// Returns the document of some endpoints of a mount, for help. Its paths are relative to the mount.
-pub(super) fn of_rows(mount: &Mount, rows: &[Row]) -> Value {
+pub(super) fn describe_endpoints(mount: &Mount, rows: &[EndpointInfo]) -> Value {
     let mut document = Document::default();
-    let place = Place { prefix: "/".into(), parameter: None, ..Place::at(mount) };
-    rows.iter().for_each(|row| document.add(&place, row));
+    let place = MountLocation { prefix: "/".into(), parameter: None, ..MountLocation::from_mount(mount) };
+    rows.iter().for_each(|row| document.add_endpoint(&place, row));
     document.finish(crate::VERSION)
 }
 
 /// Location of a mount in the document.
-struct Place {
+struct MountLocation {
     /// Prefix of the mount's paths, such as `/secret/`.
     prefix: String,
     /// Name of the parameter in the prefix, if there is one.
@@ -162,52 +168,57 @@ struct Place {
     path: String,
 }
 
-impl Place {
-    fn at(mount: &Mount) -> Place {
-        Place {
+impl MountLocation {
+    fn from_mount(mount: &Mount) -> MountLocation {
+        MountLocation {
             prefix: format!("/{}", mount.path),
             parameter: None,
-            name: slug(&mount.path),
+            name: to_kebab_case(&mount.path),
             tag: match (mount.kind.as_str(), mount.class) {
                 ("system", _) => "system",
                 ("identity", _) => "identity",
-                (_, Class::Auth) => "auth",
-                (_, Class::Secret) => "secrets",
+                (_, MountClass::Auth) => "auth",
+                (_, MountClass::Secret) => "secrets",
             },
             is_system: mount.kind == "system",
             path: mount.path.clone(),
         }
     }
 
-    fn generic(mount: &Mount) -> Place {
-        let here = Place::at(mount);
+    fn with_generic_path(mount: &Mount) -> MountLocation {
+        let here = MountLocation::from_mount(mount);
         if mount.is_built_in() {
             return here;
         }
         let version = mount.options.get("version").map(|version| format!("_v{version}")).unwrap_or_default();
         let kind = format!("{}{version}", mount.kind.replace('-', "_"));
         let parameter = format!("{kind}_mount_path");
-        let prefix = if mount.class == Class::Auth { "/auth/" } else { "/" };
-        Place { prefix: format!("{prefix}{{{parameter}}}/"), parameter: Some(parameter), name: slug(&kind), ..here }
+        let prefix = if mount.class == MountClass::Auth { "/auth/" } else { "/" };
+        MountLocation {
+            prefix: format!("{prefix}{{{parameter}}}/"),
+            parameter: Some(parameter),
+            name: to_kebab_case(&kind),
+            ..here
+        }
     }
 }
 
 /// An OpenAPI document under construction.
 #[derive(Default)]
 struct Document {
-    paths: Members,
-    schemas: Members,
+    paths: JsonMembers,
+    schemas: JsonMembers,
     ids: BTreeSet<String>,
 }
 
 /// The members of a JSON object as text, which takes a twentieth of the memory of their values.
 #[derive(Default)]
-struct Members {
+struct JsonMembers {
     texts: BTreeMap<String, Box<str>>,
     bytes: usize,
 }
 
-impl Members {
+impl JsonMembers {
     fn contains_key(&self, name: &str) -> bool {
         self.texts.contains_key(name)
     }
@@ -234,17 +245,17 @@ impl Members {
 }
 
 impl Document {
-    fn bytes(&self) -> usize {
+    fn size_in_bytes(&self) -> usize {
         self.paths.bytes + self.schemas.bytes
     }
 
-    fn add(&mut self, place: &Place, row: &Row) {
+    fn add_endpoint(&mut self, place: &MountLocation, row: &EndpointInfo) {
         let path = format!("{}{}", place.prefix, row.path.replace("...}", "}"));
         if self.paths.contains_key(&path) {
             return;
         }
-        let names: Vec<&str> = pattern::names(row.path).collect();
-        let mut item = self.head(place, row, &names);
+        let names: Vec<&str> = pattern::param_names(row.path).collect();
+        let mut item = self.build_path_item(place, row, &names);
         let find = |operation| row.verbs.iter().copied().find(|verb| verb.operation == operation);
         let (read, list) = (find(Operation::Read), find(Operation::List));
         for (method, verb) in [
@@ -255,7 +266,7 @@ impl Document {
         ] {
             let Some(verb) = verb else { continue };
             let both = verb.operation == Operation::Read && list.is_some();
-            item.insert(method.into(), self.operation(place, row, verb, list.filter(|_| both)));
+            item.insert(method.into(), self.build_operation(place, row, verb, list.filter(|_| both)));
         }
         self.paths.insert(path, item.into());
         // To list a whole mount or folder, a request leaves out the last parameter: that is another path in the
@@ -267,15 +278,15 @@ impl Document {
             let bare_path = path.trim_end_matches('/').to_string();
             if !self.paths.contains_key(&path) && !self.paths.contains_key(&bare_path) {
                 let above = &names[..names.len() - 1];
-                let mut item = self.head(place, row, above);
-                item.insert("get".into(), self.operation(place, row, list, None));
+                let mut item = self.build_path_item(place, row, above);
+                item.insert("get".into(), self.build_operation(place, row, list, None));
                 self.paths.insert(path, item.into());
             }
         }
     }
 
     /// Returns the properties that all operations of a path share.
-    fn head(&self, place: &Place, row: &Row, names: &[&str]) -> Map<String, Value> {
+    fn build_path_item(&self, place: &MountLocation, row: &EndpointInfo, names: &[&str]) -> Map<String, Value> {
         let mut item = Map::new();
         item.insert("description".into(), row.about.into());
         let about = |name: &str| row.fields.iter().find(|field| field.name == name).map_or("", |field| field.about);
@@ -286,44 +297,50 @@ impl Document {
             item.insert("parameters".into(), all.into());
         }
         let path = format!("{}{}", place.path, row.path);
-        if sudo_required(&path) || row.verbs.iter().any(|verb| verb.access == Access::Sudo) {
+        if sudo_required(&path) || row.verbs.iter().any(|verb| verb.access == AccessRule::Sudo) {
             item.insert("x-vault-sudo".into(), true.into());
         }
-        if is_open(row) {
+        if needs_no_token(row) {
             item.insert("x-vault-unauthenticated".into(), true.into());
         }
         item
     }
 
     /// Returns an operation. `list` is the list operation that has the same HTTP method, if there is one.
-    fn operation(&mut self, place: &Place, row: &Row, verb: &Verb, list: Option<&Verb>) -> Value {
-        let id = self.id(place, row, verb.operation);
+    fn build_operation(
+        &mut self,
+        place: &MountLocation,
+        row: &EndpointInfo,
+        verb: &OperationSpec,
+        list: Option<&OperationSpec>,
+    ) -> Value {
+        let id = self.unique_operation_id(place, row, verb.operation);
         let mut operation = Map::new();
         operation.insert("summary".into(), verb.about.into());
         operation.insert("operationId".into(), id.clone().into());
         operation.insert("tags".into(), json!([place.tag]));
-        if is_open(row) {
+        if needs_no_token(row) {
             operation.insert("security".into(), json!([]));
         }
         match verb.operation {
             Operation::Update | Operation::Patch => {
-                if let Some(body) = self.body(row, verb.operation, &id) {
+                if let Some(body) = self.build_request_body(row, verb.operation, &id) {
                     operation.insert("requestBody".into(), body);
                 }
             }
             _ => {
-                let query = query(row, verb, list.is_some());
+                let query = query_parameters(row, verb, list.is_some());
                 if !query.is_empty() {
                     operation.insert("parameters".into(), query.into());
                 }
             }
         }
-        operation.insert("responses".into(), self.responses(place, row, verb, list, &id));
+        operation.insert("responses".into(), self.build_responses(place, row, verb, list, &id));
         operation.into()
     }
 
     /// Returns a unique id for an operation.
-    fn id(&mut self, place: &Place, row: &Row, operation: Operation) -> String {
+    fn unique_operation_id(&mut self, place: &MountLocation, row: &EndpointInfo, operation: Operation) -> String {
         let verb = match operation {
             Operation::Read | Operation::Help => "read",
             Operation::List => "list",
@@ -331,7 +348,7 @@ impl Document {
             Operation::Patch => "patch",
             Operation::Delete => "delete",
         };
-        let pattern = slug(row.path);
+        let pattern = to_kebab_case(row.path);
         let dash = if pattern.is_empty() { "" } else { "-" };
         let wish = format!("{}-{verb}{dash}{pattern}", place.name);
         let mut id = wish.clone();
@@ -343,14 +360,14 @@ impl Document {
         id
     }
 
-    fn body(&mut self, row: &Row, operation: Operation, id: &str) -> Option<Value> {
-        let in_path: Vec<&str> = pattern::names(row.path).collect();
+    fn build_request_body(&mut self, row: &EndpointInfo, operation: Operation, id: &str) -> Option<Value> {
+        let in_path: Vec<&str> = pattern::param_names(row.path).collect();
         let in_body: Vec<&Field> = row.fields.iter().filter(|field| !in_path.contains(&field.name)).collect();
         if in_body.is_empty() {
             return None;
         }
-        let name = format!("{}Request", camel(id));
-        let mut schema = object(in_body.iter().copied(), false);
+        let name = format!("{}Request", to_camel_case(id));
+        let mut schema = object_schema(in_body.iter().copied(), false);
         let required: Vec<&str> = in_body.iter().filter(|field| field.required).map(|field| field.name).collect();
         if operation == Operation::Update && !required.is_empty() {
             schema["required"] = json!(required);
@@ -361,20 +378,27 @@ impl Document {
         Some(json!({ "content": { media: { "schema": schema } } }))
     }
 
-    fn responses(&mut self, place: &Place, row: &Row, verb: &Verb, list: Option<&Verb>, id: &str) -> Value {
+    fn build_responses(
+        &mut self,
+        place: &MountLocation,
+        row: &EndpointInfo,
+        verb: &OperationSpec,
+        list: Option<&OperationSpec>,
+        id: &str,
+    ) -> Value {
         let with_body = !verb.answer.is_empty() || matches!(verb.operation, Operation::Read | Operation::List);
         let mut responses = Map::new();
         let schema = match (with_body, verb.answer.is_empty()) {
             (_, true) => "Answer".to_string(),
             _ => {
-                let name = format!("{}Response", camel(id));
+                let name = format!("{}Response", to_camel_case(id));
                 let is_new = |field: &&Field| verb.answer.iter().all(|known| known.name != field.name);
                 let more = list.iter().flat_map(|list| list.answer).filter(is_new);
-                let data = object(verb.answer.iter().chain(more), true);
+                let data = object_schema(verb.answer.iter().chain(more), true);
                 let schema = match verb.shape {
-                    Shape::Bare | Shape::File(_) => data,
-                    Shape::Flat => flat(data),
-                    Shape::Envelope => envelope(data),
+                    ResponseFormat::Bare | ResponseFormat::File(_) => data,
+                    ResponseFormat::Flat => flat_envelope_schema(data),
+                    ResponseFormat::Envelope => envelope_schema(data),
                 };
                 self.schemas.insert(name.clone(), schema);
                 name
@@ -389,7 +413,7 @@ impl Document {
         if place.is_system && row.path.starts_with("pprof/") {
             content = json!({ "application/octet-stream": { "schema": { "type": "string", "format": "binary" } } });
         }
-        if let Shape::File(media) = verb.shape {
+        if let ResponseFormat::File(media) = verb.shape {
             content = json!({ media: { "schema": { "type": "string", "format": "binary" } } });
         }
         if verb.begins {
@@ -417,9 +441,10 @@ impl Document {
     }
 
     fn into_text(mut self, version: &str) -> Vec<u8> {
-        self.schemas.insert("Answer".into(), envelope(json!({ "type": "object", "additionalProperties": true })));
+        self.schemas
+            .insert("Answer".into(), envelope_schema(json!({ "type": "object", "additionalProperties": true })));
         for (name, fields) in [("Auth", AUTH), ("WrapInfo", WRAP_INFO)] {
-            self.schemas.insert(name.into(), object(fields.iter(), true));
+            self.schemas.insert(name.into(), object_schema(fields.iter(), true));
         }
         self.schemas.insert(
             "Errors".into(),
@@ -449,7 +474,7 @@ impl Document {
             },
         });
         let (frame, components) = (frame.to_string(), components.to_string());
-        let mut out = Vec::with_capacity(frame.len() + components.len() + self.bytes() + 64);
+        let mut out = Vec::with_capacity(frame.len() + components.len() + self.size_in_bytes() + 64);
         // Leaves both objects open for their large members.
         out.extend_from_slice(&frame.as_bytes()[..frame.len() - 1]);
         out.extend_from_slice(b",\"paths\":");
@@ -464,12 +489,12 @@ impl Document {
 }
 
 /// Returns whether all operations of the endpoint work without a token.
-fn is_open(row: &Row) -> bool {
-    row.verbs.iter().all(|verb| verb.access == Access::Open)
+fn needs_no_token(row: &EndpointInfo) -> bool {
+    row.verbs.iter().all(|verb| verb.access == AccessRule::Open)
 }
 
 /// Returns the query parameters of a request without a body. A field that is also in the answer belongs to writes only.
-fn query(row: &Row, verb: &Verb, both: bool) -> Vec<Value> {
+fn query_parameters(row: &EndpointInfo, verb: &OperationSpec, both: bool) -> Vec<Value> {
     let mut all = Vec::new();
     if verb.operation == Operation::List || both {
         let required = verb.operation == Operation::List;
@@ -484,12 +509,12 @@ fn query(row: &Row, verb: &Verb, both: bool) -> Vec<Value> {
         let is_shown = reads.flat_map(|verb| verb.answer).any(|shown| shown.name == field.name);
         writes && (is_shown || verb.operation == Operation::Delete)
     };
-    let in_path: Vec<&str> = pattern::names(row.path).collect();
+    let in_path: Vec<&str> = pattern::param_names(row.path).collect();
     for field in row.fields {
-        let is_simple = !matches!(field.kind, Kind::Map | Kind::Any);
+        let is_simple = !matches!(field.kind, FieldKind::Map | FieldKind::Any);
         if field.name != "*" && !in_path.contains(&field.name) && is_simple && !written(field) {
             all.push(json!({
-                "name": field.name, "in": "query", "description": field.about, "schema": of_field(field, false),
+                "name": field.name, "in": "query", "description": field.about, "schema": field_schema(field, false),
             }));
         }
     }
@@ -497,7 +522,7 @@ fn query(row: &Row, verb: &Verb, both: bool) -> Vec<Value> {
 }
 
 /// Returns the schema of an object with these fields. A field named `*` allows any other name.
-fn object<'a>(fields: impl Iterator<Item = &'a Field>, answer: bool) -> Value {
+fn object_schema<'a>(fields: impl Iterator<Item = &'a Field>, answer: bool) -> Value {
     let mut properties = Map::new();
     let mut any = false;
     for field in fields.filter(|field| field.unsupported.is_none()) {
@@ -505,7 +530,7 @@ fn object<'a>(fields: impl Iterator<Item = &'a Field>, answer: bool) -> Value {
             any = true;
             continue;
         }
-        let mut schema = of_field(field, answer);
+        let mut schema = field_schema(field, answer);
         schema["description"] = field.about.into();
         properties.insert(field.name.into(), schema);
     }
@@ -517,38 +542,38 @@ fn object<'a>(fields: impl Iterator<Item = &'a Field>, answer: bool) -> Value {
 }
 
 /// Returns the schema of a field. Only schemas of requests list the allowed values, because answers may have others.
-fn of_field(field: &Field, answer: bool) -> Value {
-    let mut schema = schema(field.kind, answer);
+fn field_schema(field: &Field, answer: bool) -> Value {
+    let mut schema = type_schema(field.kind, answer);
     match field.kind {
         _ if answer => {}
-        Kind::Text if !field.values.is_empty() => schema["enum"] = json!(field.values),
-        Kind::List if !field.values.is_empty() => schema["items"]["enum"] = json!(field.values),
-        Kind::Text if field.secret => schema["format"] = "password".into(),
+        FieldKind::Text if !field.values.is_empty() => schema["enum"] = json!(field.values),
+        FieldKind::List if !field.values.is_empty() => schema["items"]["enum"] = json!(field.values),
+        FieldKind::Text if field.secret => schema["format"] = "password".into(),
         _ => {}
     }
     schema
 }
 
-fn schema(kind: Kind, answer: bool) -> Value {
+fn type_schema(kind: FieldKind, answer: bool) -> Value {
     match kind {
-        Kind::Text => json!({ "type": "string" }),
-        Kind::Integer => json!({ "type": "integer", "format": "int64" }),
-        Kind::Flag => json!({ "type": "boolean" }),
-        Kind::Duration if answer => json!({ "type": "integer", "format": "int64" }),
-        Kind::Duration => json!({ "type": "string", "format": "duration" }),
-        Kind::List if answer => json!({ "type": "array", "nullable": true, "items": { "type": "string" } }),
-        Kind::List => json!({ "type": "array", "items": { "type": "string" } }),
-        Kind::Map if answer => {
+        FieldKind::Text => json!({ "type": "string" }),
+        FieldKind::Integer => json!({ "type": "integer", "format": "int64" }),
+        FieldKind::Flag => json!({ "type": "boolean" }),
+        FieldKind::Duration if answer => json!({ "type": "integer", "format": "int64" }),
+        FieldKind::Duration => json!({ "type": "string", "format": "duration" }),
+        FieldKind::List if answer => json!({ "type": "array", "nullable": true, "items": { "type": "string" } }),
+        FieldKind::List => json!({ "type": "array", "items": { "type": "string" } }),
+        FieldKind::Map if answer => {
             json!({ "type": "object", "nullable": true, "additionalProperties": { "type": "string" } })
         }
-        Kind::Map => json!({ "type": "object", "additionalProperties": { "type": "string" } }),
-        Kind::Moment => json!({ "type": "string", "nullable": true }),
-        Kind::Any => json!({}),
+        FieldKind::Map => json!({ "type": "object", "additionalProperties": { "type": "string" } }),
+        FieldKind::Moment => json!({ "type": "string", "nullable": true }),
+        FieldKind::Any => json!({}),
     }
 }
 
 /// Returns the schema of an answer with this `data`.
-fn envelope(data: Value) -> Value {
+fn envelope_schema(data: Value) -> Value {
     let text = json!({ "type": "string" });
     let named = |name: &str| json!({ "nullable": true, "allOf": [{ "$ref": format!("#/components/schemas/{name}") }] });
     let mut data = data;
@@ -570,8 +595,8 @@ fn envelope(data: Value) -> Value {
 }
 
 /// Returns the schema of an answer whose `data` fields are also at the top level, unless the envelope uses their names.
-fn flat(data: Value) -> Value {
-    let mut schema = envelope(data.clone());
+fn flat_envelope_schema(data: Value) -> Value {
+    let mut schema = envelope_schema(data.clone());
     for (name, field) in data["properties"].as_object().into_iter().flatten() {
         if schema["properties"][name].is_null() {
             schema["properties"][name] = field.clone();
@@ -584,14 +609,14 @@ fn flat(data: Value) -> Value {
 }
 
 /// Joins words with dashes: `auth/{path...}/tune` becomes `auth-path-tune`.
-fn slug(text: &str) -> String {
+fn to_kebab_case(text: &str) -> String {
     let plain = text.replace("...", "");
     let words = plain.split(|c: char| !c.is_ascii_alphanumeric());
     words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-")
 }
 
 /// Joins words in camel case: `sys-read-mounts` becomes `SysReadMounts`.
-fn camel(id: &str) -> String {
+fn to_camel_case(id: &str) -> String {
     let mut camel = String::new();
     for word in id.split('-') {
         let mut letters = word.chars();

@@ -2,9 +2,9 @@ use std::collections::BTreeSet;
 
 use super::*;
 
-fn system() -> Value {
+fn system_document() -> Value {
     let mut document = Document::default();
-    let place = Place {
+    let place = MountLocation {
         prefix: "/sys/".into(),
         parameter: None,
         name: "sys".into(),
@@ -12,7 +12,7 @@ fn system() -> Value {
         is_system: true,
         path: "sys/".into(),
     };
-    crate::api::sys::rows().for_each(|row| document.add(&place, &row));
+    crate::api::sys::endpoint_rows().for_each(|row| document.add_endpoint(&place, &row));
     document.finish(crate::VERSION)
 }
 
@@ -31,8 +31,8 @@ fn operations(document: &Value) -> Vec<(String, String, Value)> {
 
 #[test]
 fn all_operations_are_described() {
-    let document = system();
-    for row in crate::api::sys::rows() {
+    let document = system_document();
+    for row in crate::api::sys::endpoint_rows() {
         assert!(row.about.ends_with('.'), "{}: {:?}", row.path, row.about);
         assert!(!row.verbs.is_empty(), "{}", row.path);
         let path = format!("/sys/{}", row.path.replace("...}", "}"));
@@ -60,7 +60,7 @@ fn all_operations_are_described() {
 
 #[test]
 fn ids_are_unique_and_references_resolve() {
-    let document = system();
+    let document = system_document();
     let mut ids = BTreeSet::new();
     for (path, method, operation) in operations(&document) {
         let id = operation["operationId"].as_str().expect("an id").to_string();
@@ -80,7 +80,7 @@ fn ids_are_unique_and_references_resolve() {
 
 #[test]
 fn parameters_of_a_path_are_those_of_its_template() {
-    for (path, item) in system()["paths"].as_object().expect("paths") {
+    for (path, item) in system_document()["paths"].as_object().expect("paths") {
         let named: BTreeSet<String> =
             path.split('/').filter_map(|part| Some(part.strip_prefix('{')?.strip_suffix('}')?.to_string())).collect();
         let given: BTreeSet<String> = (item["parameters"].as_array().into_iter().flatten())
@@ -92,14 +92,14 @@ fn parameters_of_a_path_are_those_of_its_template() {
 
 #[test]
 fn names_are_made_of_words() {
-    assert_eq!(slug("auth/{path...}/tune"), "auth-path-tune");
-    assert_eq!(camel("sys-read-mounts"), "SysReadMounts");
-    assert_eq!(describe::expression("mounts/{path...}/tune"), "^mounts/(?P<path>.*)/tune$");
+    assert_eq!(to_kebab_case("auth/{path...}/tune"), "auth-path-tune");
+    assert_eq!(to_camel_case("sys-read-mounts"), "SysReadMounts");
+    assert_eq!(describe::pattern_to_regex("mounts/{path...}/tune"), "^mounts/(?P<path>.*)/tune$");
 }
 
 #[test]
 fn operations_without_token_and_with_sudo_are_marked() {
-    let document = system();
+    let document = system_document();
     assert_eq!(document["paths"]["/sys/seal-status"]["x-vault-unauthenticated"], true);
     assert_eq!(document["paths"]["/sys/seal-status"]["get"]["security"], json!([]));
     assert_eq!(document["paths"]["/sys/auth/{path}"]["x-vault-sudo"], true);

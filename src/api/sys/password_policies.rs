@@ -7,21 +7,21 @@ use serde_json::json;
 use crate::api::endpoint::{Endpoint, EndpointContext, delete, list, read, serve, update};
 use crate::api::sys::policies::decode_base64;
 use crate::backend::fields;
-use crate::backend::passwords::{Stored, key};
+use crate::backend::passwords::{StoredPolicy, policy_key};
 use crate::core::Core;
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Response, Result};
 use crate::policy::password::PasswordPolicy;
 use crate::records::codec::{self, Record};
 use crate::records::schema;
 
-const NAME: Field = Field::new("name", Kind::Text, "Name of the policy.");
+const NAME: Field = Field::new("name", FieldKind::Text, "Name of the policy.");
 const POLICY: Field =
-    Field::new("policy", Kind::Text, "Length and rules in HCL or JSON, optionally encoded in base64.");
+    Field::new("policy", FieldKind::Text, "Length and rules in HCL or JSON, optionally encoded in base64.");
 
 const SOURCE: Field = Field::new(
     "entropy_source",
-    Kind::Text,
+    FieldKind::Text,
     "Source of randomness: `platform`, which is the operating system's. There is no other.",
 )
 .one_of(&["", "platform"]);
@@ -52,7 +52,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[NAME],
         verbs: &[read("Returns a new password, which is not stored.", serve!(generate)).answers(&[Field::new(
             "password",
-            Kind::Text,
+            FieldKind::Text,
             "The password.",
         )])],
     },
@@ -60,9 +60,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
 
 /// The source of randomness that a policy names.
 #[derive(Serialize, Deserialize)]
-struct Source(String);
+struct EntropySource(String);
 
-impl Record for Source {
+impl Record for EntropySource {
     const NAME: &'static str = "source of randomness";
 }
 
@@ -71,7 +71,7 @@ fn source_key(name: &str) -> Bytes {
 }
 
 async fn list_names(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    match context.txn.list(&key(""), "", usize::MAX).await? {
+    match context.txn.list(&policy_key(""), "", usize::MAX).await? {
         names if names.is_empty() => Err(Error::Absent),
         names => Ok(Response::keys(names)),
     }
@@ -79,9 +79,9 @@ async fn list_names(_: &Core, context: &mut EndpointContext<'_>) -> Result<Respo
 
 async fn read_policy(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let key = source_key(context.param());
-    let source = context.txn.get(&key).await?.map(|found| codec::decode::<Source>(&key, &found)).transpose()?;
-    let mut shown = json!({ "policy": stored(context).await?.text });
-    if let Some(Source(source)) = source {
+    let source = context.txn.get(&key).await?.map(|found| codec::decode::<EntropySource>(&key, &found)).transpose()?;
+    let mut shown = json!({ "policy": load_policy(context).await?.text });
+    if let Some(EntropySource(source)) = source {
         shown["entropy_source"] = source.into();
     }
     Ok(Response::data(shown))
@@ -90,40 +90,40 @@ async fn read_policy(_: &Core, context: &mut EndpointContext<'_>) -> Result<Resp
 async fn write_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let text = context.request.text("policy")?.filter(|text| !text.is_empty());
     let text = decode_base64(text.ok_or_else(|| Error::invalid("missing policy"))?);
-    PasswordPolicy::parse(&text).and_then(|it| it.check(&core.runtime.entropy)).map_err(unfit)?;
+    PasswordPolicy::parse(&text).and_then(|it| it.check(&core.runtime.entropy)).map_err(invalid_policy)?;
     let source = context.request.text("entropy_source")?.unwrap_or_default();
-    let (key, source_key) = (key(context.param()), source_key(context.param()));
-    context.txn.put_record(key, &Stored { text });
+    let (key, source_key) = (policy_key(context.param()), source_key(context.param()));
+    context.txn.put_record(key, &StoredPolicy { text });
     match source.as_str() {
         "" => context.txn.delete(source_key),
-        "platform" => context.txn.put_record(source_key, &Source(source)),
+        "platform" => context.txn.put_record(source_key, &EntropySource(source)),
         _ => return Err(Error::field("entropy_source", "expected 'platform', which is the only source")),
     }
     Ok(Response::empty())
 }
 
 async fn delete_policy(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let (key, source_key) = (key(context.param()), source_key(context.param()));
+    let (key, source_key) = (policy_key(context.param()), source_key(context.param()));
     context.txn.delete(key);
     context.txn.delete(source_key);
     Ok(Response::empty())
 }
 
 async fn generate(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let policy = PasswordPolicy::parse(&stored(context).await?.text).map_err(unfit)?;
+    let policy = PasswordPolicy::parse(&load_policy(context).await?.text).map_err(invalid_policy)?;
     let password = policy.generate(&core.runtime.entropy);
-    let password = password.ok_or_else(|| unfit("its rules cannot be met".into()))?;
+    let password = password.ok_or_else(|| invalid_policy("its rules cannot be met".into()))?;
     Ok(Response::data(json!({ "password": password })))
 }
 
-async fn stored(context: &mut EndpointContext<'_>) -> Result<Stored> {
-    let key = key(context.param());
+async fn load_policy(context: &mut EndpointContext<'_>) -> Result<StoredPolicy> {
+    let key = policy_key(context.param());
     let found = context.txn.get(&key).await?;
     let found = found.ok_or_else(|| Error::NoRoute("1 error occurred:\n\t* policy does not exist\n\n".into()))?;
     Ok(codec::decode(&key, &found)?)
 }
 
-fn unfit(error: String) -> Error {
+fn invalid_policy(error: String) -> Error {
     Error::invalid(format!("invalid password policy: {error}"))
 }
 
@@ -133,6 +133,6 @@ mod tests {
 
     #[test]
     fn golden_bytes() {
-        codec::assert_stored_as(&Source("platform".into()), "0108706c6174666f726d");
+        codec::assert_stored_as(&EntropySource("platform".into()), "0108706c6174666f726d");
     }
 }

@@ -5,12 +5,13 @@ use serde_json::{Value, json};
 
 use crate::api::endpoint::{Endpoint, EndpointContext, delete, list, read, serve, update};
 use crate::core::Core;
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Response, Result};
 
-const NAME: Field = Field::new("name", Kind::Text, "Name of the engine or auth method.");
-const TYPE: Field = Field::new("type", Kind::Text, "Type of the plugin: `secret`, `auth` or `database`.").one_of(TYPES);
-const KEYS: &[Field] = &[Field::new("keys", Kind::List, "Names of the engines or auth methods.")];
+const NAME: Field = Field::new("name", FieldKind::Text, "Name of the engine or auth method.");
+const TYPE: Field =
+    Field::new("type", FieldKind::Text, "Type of the plugin: `secret`, `auth` or `database`.").one_of(TYPES);
+const KEYS: &[Field] = &[Field::new("keys", FieldKind::List, "Names of the engines or auth methods.")];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -18,10 +19,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "All engines and auth methods that can be mounted.",
         fields: &[],
         verbs: &[read("Returns all engines and auth methods by type.", serve!(list_all)).answers(&[
-            Field::new("auth", Kind::List, "Auth methods."),
-            Field::new("database", Kind::List, "Always empty: databases have no plugins of their own."),
-            Field::new("secret", Kind::List, "Secret engines."),
-            Field::new("detailed", Kind::Any, "Details of each engine and auth method."),
+            Field::new("auth", FieldKind::List, "Auth methods."),
+            Field::new("database", FieldKind::List, "Always empty: databases have no plugins of their own."),
+            Field::new("secret", FieldKind::List, "Secret engines."),
+            Field::new("detailed", FieldKind::Any, "Details of each engine and auth method."),
         ])],
     },
     Endpoint {
@@ -36,34 +37,34 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[
             TYPE,
             NAME,
-            Field::new("version", Kind::Text, "Ignored: there is only one version."),
-            Field::new("sha256", Kind::Text, "Not supported: external plugins cannot be added."),
-            Field::new("command", Kind::Text, "Not supported: external plugins cannot be added."),
-            Field::new("args", Kind::List, "Not supported: external plugins cannot be added."),
-            Field::new("env", Kind::List, "Not supported: external plugins cannot be added."),
+            Field::new("version", FieldKind::Text, "Ignored: there is only one version."),
+            Field::new("sha256", FieldKind::Text, "Not supported: external plugins cannot be added."),
+            Field::new("command", FieldKind::Text, "Not supported: external plugins cannot be added."),
+            Field::new("args", FieldKind::List, "Not supported: external plugins cannot be added."),
+            Field::new("env", FieldKind::List, "Not supported: external plugins cannot be added."),
         ],
         verbs: &[
             read("Returns the engine or auth method.", serve!(read_plugin)).answers(&[
                 NAME,
-                Field::new("builtin", Kind::Flag, "Always true."),
-                Field::new("version", Kind::Text, "Version of the server."),
-                Field::new("deprecation_status", Kind::Text, "Always `supported`."),
+                Field::new("builtin", FieldKind::Flag, "Always true."),
+                Field::new("version", FieldKind::Text, "Version of the server."),
+                Field::new("deprecation_status", FieldKind::Text, "Always `supported`."),
             ]),
-            update("Returns an error: external plugins are not supported.", serve!(refuse)),
-            delete("Does nothing: there are no external plugins to remove.", serve!(remove)),
+            update("Returns an error: external plugins are not supported.", serve!(refuse_registration)),
+            delete("Does nothing: there are no external plugins to remove.", serve!(delete_plugin)),
         ],
     },
     Endpoint {
         path: "plugins/reload/backend",
         about: "Reload of plugins, which has no effect: all engines are built in.",
         fields: &[
-            Field::new("plugin", Kind::Text, "Name of the plugin."),
-            Field::new("mounts", Kind::List, "Mounts of the plugin."),
-            Field::new("scope", Kind::Text, "Scope of the reload: `global` or empty."),
+            Field::new("plugin", FieldKind::Text, "Name of the plugin."),
+            Field::new("mounts", FieldKind::List, "Mounts of the plugin."),
+            Field::new("scope", FieldKind::Text, "Scope of the reload: `global` or empty."),
         ],
         verbs: &[update("Does nothing: there are no plugins to load.", serve!(reload)).answers(&[Field::new(
             "reload_id",
-            Kind::Text,
+            FieldKind::Text,
             "Id of the request.",
         )])],
     },
@@ -72,7 +73,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
 const TYPES: &[&str] = &["auth", "database", "secret"];
 
 /// Returns the sorted names of one type.
-fn names(core: &Core, kind: &str) -> &'static [&'static str] {
+fn plugin_names(core: &Core, kind: &str) -> &'static [&'static str] {
     match kind {
         "secret" => core.mounts.catalog.engine_kinds,
         "auth" => core.mounts.catalog.auth_kinds,
@@ -81,22 +82,22 @@ fn names(core: &Core, kind: &str) -> &'static [&'static str] {
 }
 
 /// Returns the version of all built-in engines and auth methods.
-pub(crate) fn version() -> String {
+pub(crate) fn builtin_version() -> String {
     format!("v{}+builtin.holdfast", env!("CARGO_PKG_VERSION"))
 }
 
 async fn list_type(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     match TYPES.contains(&context.param()) {
-        true => Ok(Response::keys(names(core, context.param()).iter().map(ToString::to_string).collect())),
+        true => Ok(Response::keys(plugin_names(core, context.param()).iter().map(ToString::to_string).collect())),
         false => Err(Error::Unsupported),
     }
 }
 
-async fn refuse(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
+async fn refuse_registration(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     Err(Error::invalid("external plugins are not supported: all engines are built in"))
 }
 
-async fn remove(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
+async fn delete_plugin(_: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     Ok(Response::empty())
 }
 
@@ -107,25 +108,25 @@ async fn reload(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response>
 async fn list_all(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     let detailed: Vec<Value> = TYPES
         .iter()
-        .flat_map(|kind| names(core, kind).iter().map(move |name| (kind, name)))
+        .flat_map(|kind| plugin_names(core, kind).iter().map(move |name| (kind, name)))
         .map(|(kind, name)| {
             json!({
-                "builtin": true, "deprecation_status": "supported", "name": name, "type": kind, "version": version(),
+                "builtin": true, "deprecation_status": "supported", "name": name, "type": kind, "version": builtin_version(),
             })
         })
         .collect();
     Ok(Response::data(json!({
-        "auth": names(core, "auth"), "database": names(core, "database"), "secret": names(core, "secret"), "detailed": detailed,
+        "auth": plugin_names(core, "auth"), "database": plugin_names(core, "database"), "secret": plugin_names(core, "secret"), "detailed": detailed,
     })))
 }
 
 async fn read_plugin(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let (kind, name) = (context.param(), context.params.get(1).copied().unwrap_or_default());
-    if !names(core, kind).contains(&name) {
+    if !plugin_names(core, kind).contains(&name) {
         return Err(Error::Absent);
     }
     Ok(Response::data(json!({
         "args": null, "builtin": true, "command": "", "declarative": false, "deprecation_status": "supported",
-        "name": name, "oci": false, "sha256": "", "version": version(),
+        "name": name, "oci": false, "sha256": "", "version": builtin_version(),
     })))
 }

@@ -8,12 +8,12 @@ use crate::api::endpoint::{Endpoint, EndpointContext, delete, list, patch, read,
 use crate::backend::fields;
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Request, Response, Result};
 use crate::policy::{self, Policy};
 use crate::runtime::UnixTime;
-use crate::state::policies::{PolicyRecord, Stored, expiry_key, key};
-use crate::state::views::Found;
+use crate::state::policies::{PolicyRecord, StoredPolicy, expiry_key, key};
+use crate::state::views::VersionedRecord;
 use crate::telemetry::Metric;
 
 /// Names of policies may contain slashes.
@@ -37,7 +37,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
             patch("Changes the given fields of the policy.", serve!(patch_policy)),
             delete("Deletes the policy. Tokens lose the capabilities that it granted.", serve!(delete_policy))
                 .timed(&[Metric::PolicyDelete]),
-            list("Lists the policies whose names begin with this name and a slash.", serve!(list_below))
+            list("Lists the policies whose names begin with this name and a slash.", serve!(list_by_prefix))
                 .timed(&[Metric::PolicyList])
                 .answers(&[fields::KEYS]),
         ],
@@ -47,15 +47,15 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         about: "All policies with their details.",
         fields: &[],
         verbs: &[list("Lists all policies with their details.", serve!(list_detailed))
-            .answers(&[fields::KEYS, Field::new("key_info", Kind::Any, "Each policy by its name.")])],
+            .answers(&[fields::KEYS, Field::new("key_info", FieldKind::Any, "Each policy by its name.")])],
     },
     Endpoint {
         path: "policy",
         about: "Older form of `policies/acl`.",
         fields: &[],
         verbs: &[
-            read("Lists the names of the policies.", serve!(list_old)).answers(&[fields::KEYS, NAMES]).flat(),
-            list("Lists the names of the policies.", serve!(list_old)).answers(&[fields::KEYS, NAMES]).flat(),
+            read("Lists the names of the policies.", serve!(list_legacy)).answers(&[fields::KEYS, NAMES]).flat(),
+            list("Lists the names of the policies.", serve!(list_legacy)).answers(&[fields::KEYS, NAMES]).flat(),
         ],
     },
     Endpoint {
@@ -67,7 +67,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
                 .timed(&[Metric::PolicyGet])
                 .answers(OLD_SHOWN)
                 .flat(),
-            update("Writes the policy. It applies to all requests after the answer.", serve!(write_old))
+            update("Writes the policy. It applies to all requests after the answer.", serve!(write_legacy))
                 .timed(&[Metric::PolicySet]),
             delete("Deletes the policy. Tokens lose the capabilities that it granted.", serve!(delete_policy))
                 .timed(&[Metric::PolicyDelete]),
@@ -79,52 +79,56 @@ const READS: &str = "Returns the policy: only its name and text if it never expi
 
 const SHOWN: &[Field] = &[NAME, TEXT, COUNT, MODIFIED, CAS_REQUIRED, EXPIRATION, SLASHES, WILDCARDS];
 const OLD_SHOWN: &[Field] = &[NAME, RULES, COUNT, MODIFIED, CAS_REQUIRED, EXPIRATION, SLASHES, WILDCARDS];
-pub(crate) const NAME: Field = Field::new("name", Kind::Text, "Name of the policy, in lower case.").ignores_case();
-const COUNT: Field = Field::new("version", Kind::Integer, "Version of the policy, which each write increases by one.");
-const MODIFIED: Field = Field::new("modified", Kind::Text, "When the policy was last written (RFC 3339).");
-const NAMES: Field = Field::new("policies", Kind::List, "The same names as in `keys`.");
+pub(crate) const NAME: Field = Field::new("name", FieldKind::Text, "Name of the policy, in lower case.").ignores_case();
+const COUNT: Field =
+    Field::new("version", FieldKind::Integer, "Version of the policy, which each write increases by one.");
+const MODIFIED: Field = Field::new("modified", FieldKind::Text, "When the policy was last written (RFC 3339).");
+const NAMES: Field = Field::new("policies", FieldKind::List, "The same names as in `keys`.");
 const TEXT: Field =
-    Field::new("policy", Kind::Text, "The policy in HCL or JSON, optionally encoded in base64.").user_data();
-const RULES: Field = Field::new("rules", Kind::Text, "Older name of \"policy\".").user_data();
-const CAS: Field =
-    Field::new("cas", Kind::Integer, "Version that the policy must have before the write; -1 if it must not exist.");
-const CAS_REQUIRED: Field = Field::new("cas_required", Kind::Flag, "Whether each write needs \"cas\".");
+    Field::new("policy", FieldKind::Text, "The policy in HCL or JSON, optionally encoded in base64.").user_data();
+const RULES: Field = Field::new("rules", FieldKind::Text, "Older name of \"policy\".").user_data();
+const CAS: Field = Field::new(
+    "cas",
+    FieldKind::Integer,
+    "Version that the policy must have before the write; -1 if it must not exist.",
+);
+const CAS_REQUIRED: Field = Field::new("cas_required", FieldKind::Flag, "Whether each write needs \"cas\".");
 const TTL: Field = Field::new(
     "ttl",
-    Kind::Duration,
+    FieldKind::Duration,
     "Time until the policy expires. Without `ttl` and `expiration` it never expires.",
 );
 const EXPIRATION: Field =
-    Field::new("expiration", Kind::Text, "When the policy expires (RFC 3339, or seconds since 1970).");
+    Field::new("expiration", FieldKind::Text, "When the policy expires (RFC 3339, or seconds since 1970).");
 const SLASHES: Field = Field::new(
     "allow_slashes_in_identity_templates",
-    Kind::Flag,
+    FieldKind::Flag,
     "Whether values in place of templates may contain slashes.",
 );
 const WILDCARDS: Field = Field::new(
     "allow_wildcards_in_identity_templates",
-    Kind::Flag,
+    FieldKind::Flag,
     "Whether values in place of templates may contain `*` and `+`.",
 );
 
 /// Returns the policy's name from the path. A slash at the end is not removed: rules on the path without the slash
 /// would not apply to this path.
-fn name_of(context: &EndpointContext<'_>) -> String {
-    policy::name::fold(context.param())
+fn requested_name(context: &EndpointContext<'_>) -> String {
+    policy::name::normalize(context.param())
 }
 
 async fn list_names(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     policy_names(core, "").await.map(Response::keys)
 }
 
-async fn list_below(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    match policy_names(core, &name_of(context)).await? {
+async fn list_by_prefix(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    match policy_names(core, &requested_name(context)).await? {
         names if names.is_empty() => Err(Error::Absent),
         names => Ok(Response::keys(names)),
     }
 }
 
-async fn list_old(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
+async fn list_legacy(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     let names = policy_names(core, "").await?;
     Ok(Response::data(json!({ "keys": names, "policies": names })).flat())
 }
@@ -143,7 +147,7 @@ async fn list_detailed(core: &Core, context: &mut EndpointContext<'_>) -> Result
     let mut info = Map::new();
     for name in policy_names(core, "").await? {
         if let Some(found) = core.access.policy(context.unsealed, &name).await? {
-            info.insert(name, detailed(&found.record.stored, "policy").into());
+            info.insert(name, policy_details_to_json(&found.record.stored, "policy").into());
         }
     }
     let names: Vec<&String> = info.keys().collect();
@@ -153,9 +157,9 @@ async fn list_detailed(core: &Core, context: &mut EndpointContext<'_>) -> Result
 /// Returns the policy with its text under the name `text`. In answers of the older endpoint, the data is also at the
 /// top level.
 async fn read_policy(core: &Core, context: &mut EndpointContext<'_>, text: &'static str) -> Result<Response> {
-    let found = core.access.policy(context.unsealed, &name_of(context)).await?.ok_or(Error::Absent)?;
+    let found = core.access.policy(context.unsealed, &requested_name(context)).await?.ok_or(Error::Absent)?;
     let stored = &found.record.stored;
-    let data = if stored.is_plain() { plain(stored, text) } else { detailed(stored, text) };
+    let data = if stored.is_plain() { policy_to_json(stored, text) } else { policy_details_to_json(stored, text) };
     let response = Response { data: Some(data), ..Response::default() };
     Ok(if text == RULES.name { response.flat() } else { response })
 }
@@ -164,30 +168,30 @@ async fn write_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<
     write_text(core, context, None).await
 }
 
-async fn write_old(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn write_legacy(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let rules = context.request.text("rules")?;
     write_text(core, context, rules).await
 }
 
 /// Writes a policy. `rules` is its text if the request uses the older name.
 async fn write_text(core: &Core, context: &mut EndpointContext<'_>, rules: Option<String>) -> Result<Response> {
-    let name = policy::name::writable(context.param()).map_err(|error| Error::invalid(error.to_string()))?;
+    let name = policy::name::check_writable(context.param()).map_err(|error| Error::invalid(error.to_string()))?;
     let EndpointContext { unsealed, ref mut txn, request, .. } = *context;
     let is_old = request.text("policy")?.is_none_or(|text| text.is_empty()) && rules.is_some();
     let text = match request.text("policy")?.filter(|text| !text.is_empty()).or(rules) {
         Some(text) if !text.is_empty() => decode_base64(text),
         _ => return Err(Error::invalid(NO_TEXT)),
     };
-    let new = Stored::new(&name, &text, core.runtime.clock.now());
+    let new = StoredPolicy::new(&name, &text, core.runtime.clock.now());
     let found = core.access.policy_record(unsealed, &name).await?;
-    let present = holding(found.as_ref(), new.modified);
+    let present = unexpired_policy(found.as_ref(), new.modified);
     let cas = request.integer("cas")?;
     let asked = request.flag(CAS_REQUIRED.name)?.unwrap_or(false);
     if cas.is_none() && (asked || present.is_some_and(|present| present.cas_required)) {
         return Err(Error::invalid("check-and-set parameter required for this call"));
     }
     check_cas(cas, present)?;
-    store(txn, request, new, found.as_ref())?;
+    store_policy(txn, request, new, found.as_ref())?;
     Ok(match is_old {
         true => Response::empty().warn("'rules' is deprecated, please use 'policy' instead"),
         false => Response::empty(),
@@ -195,43 +199,44 @@ async fn write_text(core: &Core, context: &mut EndpointContext<'_>, rules: Optio
 }
 
 async fn patch_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let name = policy::name::writable(&name_of(context)).map_err(|error| Error::invalid(error.to_string()))?;
+    let name =
+        policy::name::check_writable(&requested_name(context)).map_err(|error| Error::invalid(error.to_string()))?;
     let EndpointContext { unsealed, ref mut txn, request, .. } = *context;
     let now = core.runtime.clock.now();
     let found = core.access.policy_record(unsealed, &name).await?;
-    let present = holding(found.as_ref(), now).ok_or_else(|| Error::invalid("policy not found"))?;
-    let mut patched = Stored { modified: now, ..present.clone() };
+    let present = unexpired_policy(found.as_ref(), now).ok_or_else(|| Error::invalid("policy not found"))?;
+    let mut patched = StoredPolicy { modified: now, ..present.clone() };
     check_cas(request.integer("cas")?, Some(present))?;
     match request.text("policy")? {
         Some(text) if text.is_empty() => return Err(Error::invalid(NO_TEXT)),
         Some(text) => patched.text = decode_base64(text),
         None => {}
     }
-    store(txn, request, patched, found.as_ref())?;
+    store_policy(txn, request, patched, found.as_ref())?;
     Ok(Response::empty())
 }
 
 async fn delete_policy(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let name = name_of(context);
+    let name = requested_name(context);
     let EndpointContext { unsealed, ref mut txn, .. } = *context;
     if name.is_empty() {
         return Err(Error::Unsupported);
     }
-    let name = policy::name::deletable(&name).map_err(|error| Error::invalid(error.to_string()))?;
+    let name = policy::name::check_deletable(&name).map_err(|error| Error::invalid(error.to_string()))?;
     if let Some(found) = core.access.policy_record(unsealed, &name).await? {
-        txn.below().expect(&key(&name), found.revision);
-        move_end(txn, &name, found.record.stored.expires, None);
+        txn.raw_txn().expect_revision(&key(&name), found.revision);
+        update_expiry_index(txn, &name, found.record.stored.expires, None);
         txn.delete(key(&name));
     }
     Ok(Response::empty())
 }
 
-fn plain(stored: &Stored, text: &str) -> Map<String, Value> {
+fn policy_to_json(stored: &StoredPolicy, text: &str) -> Map<String, Value> {
     Map::from_iter([("name".to_string(), json!(stored.name)), (text.to_string(), json!(stored.text))])
 }
 
-fn detailed(stored: &Stored, text: &str) -> Map<String, Value> {
-    let mut data = plain(stored, text);
+fn policy_details_to_json(stored: &StoredPolicy, text: &str) -> Map<String, Value> {
+    let mut data = policy_to_json(stored, text);
     data.extend([
         (COUNT.name.to_string(), json!(stored.version)),
         (CAS_REQUIRED.name.to_string(), json!(stored.cas_required)),
@@ -248,17 +253,17 @@ fn detailed(stored: &Stored, text: &str) -> Map<String, Value> {
 }
 
 /// Returns the policy unless it has expired at `now`.
-fn holding(found: Option<&Found<PolicyRecord>>, now: UnixTime) -> Option<&Stored> {
+fn unexpired_policy(found: Option<&VersionedRecord<PolicyRecord>>, now: UnixTime) -> Option<&StoredPolicy> {
     found.map(|found| &found.record.stored).filter(|stored| !stored.is_expired(now))
 }
 
 /// Applies the request to `policy` and writes the result as the next version. The commit fails if the stored record is
 /// no longer `found`, which the request was checked against.
-fn store(
+fn store_policy(
     txn: &mut BarrierTxn,
     request: &Request,
-    mut policy: Stored,
-    found: Option<&Found<PolicyRecord>>,
+    mut policy: StoredPolicy,
+    found: Option<&VersionedRecord<PolicyRecord>>,
 ) -> Result<()> {
     Policy::parse(&policy.name, &policy.text).map_err(|error| Error::invalid(error.to_string()))?;
     policy.checked = request.integer(CAS.name)?.is_some();
@@ -271,22 +276,22 @@ fn store(
     if let Some(allow) = request.flag(WILDCARDS.name)? {
         policy.wildcards_in_templates = allow;
     }
-    if let Some(end) = end(request, policy.modified)? {
+    if let Some(end) = requested_expiry(request, policy.modified)? {
         if end <= policy.modified {
             return Err(Error::invalid("refusing to update policy as expiration time has already elapsed"));
         }
         policy.expires = Some(end);
     }
-    policy.version = holding(found, policy.modified).map_or(0, |present| present.version) + 1;
-    move_end(txn, &policy.name, found.and_then(|found| found.record.stored.expires), policy.expires);
+    policy.version = unexpired_policy(found, policy.modified).map_or(0, |present| present.version) + 1;
+    update_expiry_index(txn, &policy.name, found.and_then(|found| found.record.stored.expires), policy.expires);
     let key = key(&policy.name);
-    txn.below().expect(&key, found.map_or(0, |found| found.revision));
+    txn.raw_txn().expect_revision(&key, found.map_or(0, |found| found.revision));
     txn.put(key, &policy.encode());
     Ok(())
 }
 
 /// Moves a policy in the index of expirations.
-fn move_end(txn: &mut BarrierTxn, name: &str, old: Option<UnixTime>, new: Option<UnixTime>) {
+fn update_expiry_index(txn: &mut BarrierTxn, name: &str, old: Option<UnixTime>, new: Option<UnixTime>) {
     if old == new {
         return;
     }
@@ -299,10 +304,10 @@ fn move_end(txn: &mut BarrierTxn, name: &str, old: Option<UnixTime>, new: Option
 }
 
 /// Returns the expiration that the request sets by `ttl` or `expiration`.
-fn end(request: &Request, now: UnixTime) -> Result<Option<UnixTime>> {
+fn requested_expiry(request: &Request, now: UnixTime) -> Result<Option<UnixTime>> {
     let wrong =
         |why: String| Error::invalid(format!("Field validation failed: error converting input for field {why}"));
-    let ttl = match fields::signed_seconds(request, TTL.name)? {
+    let ttl = match fields::parse_signed_seconds(request, TTL.name)? {
         Some(seconds) => Some(
             u64::try_from(seconds).map_err(|_| wrong(format!("\"ttl\": cannot provide negative value '{seconds}'")))?,
         ),
@@ -329,7 +334,7 @@ fn parse_time(text: &str) -> Option<UnixTime> {
 }
 
 /// Checks that the policy has the version that the request expects.
-fn check_cas(cas: Option<i64>, present: Option<&Stored>) -> Result<()> {
+fn check_cas(cas: Option<i64>, present: Option<&StoredPolicy>) -> Result<()> {
     let version = present.map_or(0, |present| present.version);
     match cas {
         Some(-1) if present.is_some() => Err(Error::invalid("check-and-set parameter set to -1 on existing entry")),

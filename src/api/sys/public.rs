@@ -4,17 +4,17 @@ use serde_json::json;
 
 use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
 use crate::core::Core;
-use crate::core::jobs::gauges::gauge;
-use crate::logical::route::{Audit, Field, Kind};
-use crate::logical::{Error, Raw, Request, Response, Result};
-use crate::node::admit::{bootstrap_answer, bootstrap_challenge};
-use crate::node::seal::{self, bare, init, unseal};
+use crate::core::jobs::gauges::update_gauges;
+use crate::logical::route::{AuditMode, Field, FieldKind};
+use crate::logical::{Error, RawBody, Request, Response, Result};
+use crate::node::admit::{serve_bootstrap_answer, serve_bootstrap_challenge};
+use crate::node::seal::{self, bare_response, init, unseal};
 use crate::telemetry::Metric;
-use crate::telemetry::render::{OPENMETRICS_TYPE, PROMETHEUS_TYPE, preferred};
+use crate::telemetry::render::{OPENMETRICS_TYPE, PROMETHEUS_TYPE, preferred_format};
 
 const PROBED: &[Field] = &[
-    Field::new("ok", Kind::Flag, "Result of the check; the HTTP status is 200 if it is true, else 503."),
-    Field::new("reason", Kind::Text, "Why the check failed."),
+    Field::new("ok", FieldKind::Flag, "Result of the check; the HTTP status is 200 if it is true, else 503."),
+    Field::new("reason", FieldKind::Text, "Why the check failed."),
 ];
 
 /// All endpoints but `metrics` work without a token.
@@ -23,36 +23,44 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "health",
         about: "State of the node for load balancers and probes, as an HTTP status.",
         fields: &[
-            Field::new("standbyok", Kind::Flag, "Whether a standby returns the status of an active node."),
+            Field::new("standbyok", FieldKind::Flag, "Whether a standby returns the status of an active node."),
             Field::new(
                 "perfstandbyok",
-                Kind::Flag,
+                FieldKind::Flag,
                 "Whether a performance standby returns the status of an active node.",
             ),
-            Field::new("activecode", Kind::Integer, "HTTP status of an active node; default 200."),
-            Field::new("standbycode", Kind::Integer, "HTTP status of a standby; default 429."),
-            Field::new("sealedcode", Kind::Integer, "HTTP status of a sealed node; default 503."),
-            Field::new("uninitcode", Kind::Integer, "HTTP status of a node that is not initialized; default 501."),
+            Field::new("activecode", FieldKind::Integer, "HTTP status of an active node; default 200."),
+            Field::new("standbycode", FieldKind::Integer, "HTTP status of a standby; default 429."),
+            Field::new("sealedcode", FieldKind::Integer, "HTTP status of a sealed node; default 503."),
+            Field::new("uninitcode", FieldKind::Integer, "HTTP status of a node that is not initialized; default 501."),
             Field::new(
                 "removedcode",
-                Kind::Integer,
+                FieldKind::Integer,
                 "HTTP status of a node that was removed from the cluster; default 530.",
             ),
             Field::new(
                 "haunhealthycode",
-                Kind::Integer,
+                FieldKind::Integer,
                 "HTTP status of a standby that has no connection to an active node; default 474.",
             ),
-            Field::new("performancestandbycode", Kind::Integer, "HTTP status of a performance standby; default 473."),
-            Field::new("drsecondarycode", Kind::Integer, "HTTP status of a disaster recovery secondary; default 472."),
+            Field::new(
+                "performancestandbycode",
+                FieldKind::Integer,
+                "HTTP status of a performance standby; default 473.",
+            ),
+            Field::new(
+                "drsecondarycode",
+                FieldKind::Integer,
+                "HTTP status of a disaster recovery secondary; default 472.",
+            ),
         ],
-        verbs: &[read("Returns the node's state.", serve!(openly by_listener)).answers(HEALTH).open().bare()],
+        verbs: &[read("Returns the node's state.", serve!(openly health_placeholder)).answers(HEALTH).open().bare()],
     },
     Endpoint {
         path: "health/live",
         about: "Whether the server process works. If not, restart it.",
         fields: &[],
-        verbs: &[read("Returns whether the server process works.", serve!(openly by_listener))
+        verbs: &[read("Returns whether the server process works.", serve!(openly health_placeholder))
             .answers(PROBED)
             .open()
             .bare()],
@@ -61,7 +69,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "health/ready",
         about: "Whether the node serves requests, itself or through the active node.",
         fields: &[],
-        verbs: &[read("Returns whether the node serves requests.", serve!(openly by_listener))
+        verbs: &[read("Returns whether the node serves requests.", serve!(openly health_placeholder))
             .answers(PROBED)
             .open()
             .bare()],
@@ -70,7 +78,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "health/write",
         about: "Whether the node accepts writes. It does not if the active node's disk is nearly full.",
         fields: &[],
-        verbs: &[read("Returns whether the node accepts writes.", serve!(openly by_listener))
+        verbs: &[read("Returns whether the node accepts writes.", serve!(openly health_placeholder))
             .answers(PROBED)
             .open()
             .bare()],
@@ -81,7 +89,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[],
         verbs: &[read("Returns the state of the seal.", serve!(openly seal_status))
             .on_secondary()
-            .audited(Audit::Silent)
+            .audited(AuditMode::Silent)
             .answers(SEAL_STATUS)
             .open()
             .bare()],
@@ -90,35 +98,39 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "init",
         about: "Initialization of a new cluster.",
         fields: &[
-            Field::new("secret_shares", Kind::Integer, "Number of shares of the seal key."),
-            Field::new("secret_threshold", Kind::Integer, "Number of shares that unseal a node."),
-            Field::new("pgp_keys", Kind::List, "A PGP key in base64 for each share, which encrypts the share."),
+            Field::new("secret_shares", FieldKind::Integer, "Number of shares of the seal key."),
+            Field::new("secret_threshold", FieldKind::Integer, "Number of shares that unseal a node."),
+            Field::new("pgp_keys", FieldKind::List, "A PGP key in base64 for each share, which encrypts the share."),
             Field::new(
                 "recovery_shares",
-                Kind::Integer,
+                FieldKind::Integer,
                 "Number of shares of the recovery key, if a KMS unseals the cluster; 0 for no recovery key.",
             ),
-            Field::new("recovery_threshold", Kind::Integer, "Number of recovery shares that are required together."),
+            Field::new(
+                "recovery_threshold",
+                FieldKind::Integer,
+                "Number of recovery shares that are required together.",
+            ),
             Field::new(
                 "recovery_pgp_keys",
-                Kind::List,
+                FieldKind::List,
                 "A PGP key in base64 for each recovery share, which encrypts the share.",
             ),
-            Field::new("root_token_pgp_key", Kind::Text, "A PGP key in base64, which encrypts the root token."),
+            Field::new("root_token_pgp_key", FieldKind::Text, "A PGP key in base64, which encrypts the root token."),
         ],
         verbs: &[
             read("Returns whether the node belongs to an initialized cluster.", serve!(openly init_status))
                 .on_secondary()
-                .audited(Audit::Silent)
+                .audited(AuditMode::Silent)
                 .answers(HAS_CLUSTER)
                 .open()
                 .bare(),
             update("Initializes a cluster with this node. Only this answer contains the shares.", serve!(openly init))
                 .on_secondary()
-                .audited(Audit::AnswerLater)
+                .audited(AuditMode::AnswerLater)
                 .this_node()
                 .answers(NEW_CLUSTER)
-                .takes_keys()
+                .allows_large_body()
                 .open()
                 .bare(),
         ],
@@ -127,13 +139,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "unseal",
         about: "Unseal of a node with shares of the seal key, or of the recovery key if a KMS unseals the cluster.",
         fields: &[
-            Field::new("key", Kind::Text, "An unseal share, in hex or base64.").secret(),
-            Field::new("reset", Kind::Flag, "Whether to discard the shares received so far."),
-            Field::new("migrate", Kind::Flag, "Whether to migrate to the seal in this node's configuration."),
+            Field::new("key", FieldKind::Text, "An unseal share, in hex or base64.").secret(),
+            Field::new("reset", FieldKind::Flag, "Whether to discard the shares received so far."),
+            Field::new("migrate", FieldKind::Flag, "Whether to migrate to the seal in this node's configuration."),
         ],
         verbs: &[update("Adds the share and returns the progress of the unseal.", serve!(openly unseal))
             .on_secondary()
-            .audited(Audit::Later)
+            .audited(AuditMode::Later)
             .this_node()
             .answers(SEAL_STATUS)
             .open()
@@ -143,9 +155,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "leader",
         about: "The active node.",
         fields: &[],
-        verbs: &[read("Returns the addresses of the active node.", serve!(openly leader))
+        verbs: &[read("Returns the addresses of the active node.", serve!(openly read_leader))
             .on_secondary()
-            .audited(Audit::Silent)
+            .audited(AuditMode::Silent)
             .answers(LEADER)
             .open()
             .bare()],
@@ -154,9 +166,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "seal-backend-status",
         about: "Seals in this node's configuration, and whether each can unseal the cluster.",
         fields: &[],
-        verbs: &[read("Returns the state of each seal.", serve!(openly seal_backends))
+        verbs: &[read("Returns the state of each seal.", serve!(openly seal_backend_status))
             .on_secondary()
-            .audited(Audit::Silent)
+            .audited(AuditMode::Silent)
             .answers(SEAL_BACKENDS)
             .open()
             .bare()
@@ -168,19 +180,19 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[
             Field::new(
                 "format",
-                Kind::Text,
+                FieldKind::Text,
                 "`prometheus`, `openmetrics` or `json`; by default the format in the header `Accept`, else JSON.",
             )
             .one_of(&["prometheus", "openmetrics", "json"]),
             Field::new(
                 "sealedok",
-                Kind::Flag,
+                FieldKind::Flag,
                 "Whether a sealed node tells Prometheus that it is sealed and not active, instead of answering 503.",
             ),
         ],
-        verbs: &[read("Returns the metrics.", serve!(metrics; unsure metrics_without_token))
+        verbs: &[read("Returns the metrics.", serve!(read_metrics; unsure metrics_without_token))
             .on_secondary()
-            .audited(Audit::Silent)
+            .audited(AuditMode::Silent)
             .answers(FIGURES)
             .flat()
             .this_node()],
@@ -189,24 +201,24 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "storage/raft/join",
         about: "Join of a new node to a cluster.",
         fields: &[
-            Field::new("leader_api_addr", Kind::Text, "API address of a member of the cluster."),
-            Field::new("leader_ca_cert", Kind::Text, "CA certificate for the member's API, in PEM.").user_data(),
-            Field::new("leader_client_cert", Kind::Text, "Client certificate for the member's API, in PEM."),
-            Field::new("leader_client_key", Kind::Text, "Private key of the client certificate, in PEM.").secret(),
-            Field::new("retry", Kind::Flag, "Whether to retry until the node has joined."),
+            Field::new("leader_api_addr", FieldKind::Text, "API address of a member of the cluster."),
+            Field::new("leader_ca_cert", FieldKind::Text, "CA certificate for the member's API, in PEM.").user_data(),
+            Field::new("leader_client_cert", FieldKind::Text, "Client certificate for the member's API, in PEM."),
+            Field::new("leader_client_key", FieldKind::Text, "Private key of the client certificate, in PEM.").secret(),
+            Field::new("retry", FieldKind::Flag, "Whether to retry until the node has joined."),
             Field::new(
                 "leader_tls_servername",
-                Kind::Text,
+                FieldKind::Text,
                 "Expected name in the member's certificate; by default its host.",
             ),
-            Field::new("non_voter", Kind::Flag, "Whether the node joins without a vote."),
-            Field::new("auto_join", Kind::Text, "Refused: name the nodes by leader_api_addr."),
+            Field::new("non_voter", FieldKind::Flag, "Whether the node joins without a vote."),
+            Field::new("auto_join", FieldKind::Text, "Refused: name the nodes by leader_api_addr."),
         ],
         verbs: &[update("Joins the cluster of the given member.", serve!(openly join))
             .on_secondary()
             .this_node()
             .answers(JOINED)
-            .takes_keys()
+            .allows_large_body()
             .open()
             .bare()],
     },
@@ -214,130 +226,133 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "storage/raft/bootstrap/challenge",
         about: "Used between nodes: challenge for a node that joins.",
         fields: &[],
-        verbs: &[update("Returns a challenge.", serve!(openly challenge)).on_secondary().audited(Audit::Silent).open()],
+        verbs: &[update("Returns a challenge.", serve!(openly serve_join_challenge))
+            .on_secondary()
+            .audited(AuditMode::Silent)
+            .open()],
     },
     Endpoint {
         path: "storage/raft/bootstrap/answer",
         about: "Used between nodes: proof of a node that joins.",
-        fields: &[Field::new("*", Kind::Any, "The proof that the node knows the key.")],
-        verbs: &[update("Checks the proof and lets the node join.", serve!(openly answer))
+        fields: &[Field::new("*", FieldKind::Any, "The proof that the node knows the key.")],
+        verbs: &[update("Checks the proof and lets the node join.", serve!(openly serve_join_answer))
             .on_secondary()
-            .audited(Audit::Silent)
+            .audited(AuditMode::Silent)
             .open()],
     },
 ];
 
 const HAS_CLUSTER: &[Field] =
-    &[Field::new("initialized", Kind::Flag, "Whether the node belongs to an initialized cluster.")];
+    &[Field::new("initialized", FieldKind::Flag, "Whether the node belongs to an initialized cluster.")];
 
 const NEW_CLUSTER: &[Field] = &[
-    Field::new("keys", Kind::List, "Shares of the seal key in hex, encrypted if PGP keys were given."),
-    Field::new("keys_base64", Kind::List, "Shares of the seal key in base64, encrypted if PGP keys were given."),
+    Field::new("keys", FieldKind::List, "Shares of the seal key in hex, encrypted if PGP keys were given."),
+    Field::new("keys_base64", FieldKind::List, "Shares of the seal key in base64, encrypted if PGP keys were given."),
     Field::new(
         "recovery_keys",
-        Kind::List,
+        FieldKind::List,
         "Shares of the recovery key in hex, if a KMS unseals the cluster; encrypted if PGP keys were given.",
     ),
-    Field::new("recovery_keys_base64", Kind::List, "Shares of the recovery key in base64."),
-    Field::new("root_token", Kind::Text, "The root token, which may do everything; in base64 if it is encrypted."),
+    Field::new("recovery_keys_base64", FieldKind::List, "Shares of the recovery key in base64."),
+    Field::new("root_token", FieldKind::Text, "The root token, which may do everything; in base64 if it is encrypted."),
 ];
 
 const LEADER: &[Field] = &[
-    Field::new("ha_enabled", Kind::Flag, "Whether the cluster can have several nodes."),
-    Field::new("is_self", Kind::Flag, "Whether this node is the active one."),
-    Field::new("active_time", Kind::Text, "When this node became active."),
-    Field::new("leader_address", Kind::Text, "API address of the active node."),
-    Field::new("leader_cluster_address", Kind::Text, "Cluster address of the active node."),
-    Field::new("performance_standby", Kind::Flag, "Always false."),
-    Field::new("performance_standby_last_remote_wal", Kind::Integer, "Always 0."),
-    Field::new("raft_committed_index", Kind::Integer, "Index of the last log entry."),
-    Field::new("raft_applied_index", Kind::Integer, "Index of the last applied log entry."),
+    Field::new("ha_enabled", FieldKind::Flag, "Whether the cluster can have several nodes."),
+    Field::new("is_self", FieldKind::Flag, "Whether this node is the active one."),
+    Field::new("active_time", FieldKind::Text, "When this node became active."),
+    Field::new("leader_address", FieldKind::Text, "API address of the active node."),
+    Field::new("leader_cluster_address", FieldKind::Text, "Cluster address of the active node."),
+    Field::new("performance_standby", FieldKind::Flag, "Always false."),
+    Field::new("performance_standby_last_remote_wal", FieldKind::Integer, "Always 0."),
+    Field::new("raft_committed_index", FieldKind::Integer, "Index of the last log entry."),
+    Field::new("raft_applied_index", FieldKind::Integer, "Index of the last applied log entry."),
 ];
 
 const JOINED: &[Field] = &[Field::new(
     "joined",
-    Kind::Flag,
+    FieldKind::Flag,
     "Whether the node has the cluster's challenge, so that it can be unsealed now.",
 )];
 
 const FIGURES: &[Field] = &[
-    Field::new("Timestamp", Kind::Text, "When the metrics were collected."),
-    Field::new("Counters", Kind::Any, "Counters, which only increase."),
-    Field::new("Gauges", Kind::Any, "Gauges, which rise and fall."),
-    Field::new("Points", Kind::Any, "Always empty."),
-    Field::new("Samples", Kind::Any, "Samples, such as the durations of requests."),
-    Field::new("Summaries", Kind::Any, "Always empty."),
+    Field::new("Timestamp", FieldKind::Text, "When the metrics were collected."),
+    Field::new("Counters", FieldKind::Any, "Counters, which only increase."),
+    Field::new("Gauges", FieldKind::Any, "Gauges, which rise and fall."),
+    Field::new("Points", FieldKind::Any, "Always empty."),
+    Field::new("Samples", FieldKind::Any, "Samples, such as the durations of requests."),
+    Field::new("Summaries", FieldKind::Any, "Always empty."),
 ];
 
 const HEALTH: &[Field] = &[
-    Field::new("initialized", Kind::Flag, "Whether the node belongs to an initialized cluster."),
-    Field::new("sealed", Kind::Flag, "Whether the node is sealed."),
-    Field::new("standby", Kind::Flag, "Whether the node is a standby."),
-    Field::new("performance_standby", Kind::Flag, "Whether the node is a standby that serves reads."),
+    Field::new("initialized", FieldKind::Flag, "Whether the node belongs to an initialized cluster."),
+    Field::new("sealed", FieldKind::Flag, "Whether the node is sealed."),
+    Field::new("standby", FieldKind::Flag, "Whether the node is a standby."),
+    Field::new("performance_standby", FieldKind::Flag, "Whether the node is a standby that serves reads."),
     Field::new(
         "replication_dr_mode",
-        Kind::Text,
+        FieldKind::Text,
         "Mode of disaster recovery replication: `disabled`, `primary`, `secondary`, or `unknown` if the node is sealed.",
     ),
-    Field::new("last_wal", Kind::Integer, "Position of a DR primary."),
+    Field::new("last_wal", FieldKind::Integer, "Position of a DR primary."),
     Field::new(
         "replication_performance_mode",
-        Kind::Text,
+        FieldKind::Text,
         "Mode of performance replication: `disabled`, or `unknown` if the node is sealed.",
     ),
-    Field::new("server_time_utc", Kind::Integer, "Time of the node, in seconds since 1970."),
-    Field::new("version", Kind::Text, "Version of the server."),
-    Field::new("cluster_name", Kind::Text, "Name of the cluster."),
-    Field::new("cluster_id", Kind::Text, "Id of the cluster."),
-    Field::new("enterprise", Kind::Flag, "Always false."),
-    Field::new("clock_skew_ms", Kind::Integer, "Always 0."),
-    Field::new("echo_duration_ms", Kind::Integer, "Always 0."),
-    Field::new("replication_primary_canary_age_ms", Kind::Integer, "Always 0."),
+    Field::new("server_time_utc", FieldKind::Integer, "Time of the node, in seconds since 1970."),
+    Field::new("version", FieldKind::Text, "Version of the server."),
+    Field::new("cluster_name", FieldKind::Text, "Name of the cluster."),
+    Field::new("cluster_id", FieldKind::Text, "Id of the cluster."),
+    Field::new("enterprise", FieldKind::Flag, "Always false."),
+    Field::new("clock_skew_ms", FieldKind::Integer, "Always 0."),
+    Field::new("echo_duration_ms", FieldKind::Integer, "Always 0."),
+    Field::new("replication_primary_canary_age_ms", FieldKind::Integer, "Always 0."),
 ];
 
 const SEAL_BACKENDS: &[Field] = &[
-    Field::new("healthy", Kind::Flag, "Whether all seals work."),
-    Field::new("unhealthy_since", Kind::Moment, "When the first seal failed; missing if all seals work."),
+    Field::new("healthy", FieldKind::Flag, "Whether all seals work."),
+    Field::new("unhealthy_since", FieldKind::Moment, "When the first seal failed; missing if all seals work."),
     Field::new(
         "fully_wrapped",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether all seals in use have wrapped the seal key, so that each of them can unseal the cluster.",
     ),
     Field::new(
         "backends",
-        Kind::Any,
+        FieldKind::Any,
         "One object for each seal with name, type, configured, disabled, healthy, wrapped and key_id.",
     ),
 ];
 
 const SEAL_STATUS: &[Field] = &[
-    Field::new("type", Kind::Text, "Type of the seal, such as `shamir`."),
-    Field::new("initialized", Kind::Flag, "Whether the node belongs to an initialized cluster."),
-    Field::new("sealed", Kind::Flag, "Whether the node is sealed."),
-    Field::new("t", Kind::Integer, "Number of shares that unseal the node."),
-    Field::new("n", Kind::Integer, "Number of all shares."),
-    Field::new("progress", Kind::Integer, "Number of shares received so far."),
-    Field::new("nonce", Kind::Text, "Id of the current unseal attempt."),
-    Field::new("version", Kind::Text, "Version of the server."),
-    Field::new("build_date", Kind::Text, "When the server was built (RFC 3339)."),
-    Field::new("commit_date", Kind::Text, "When the server's source code was committed (RFC 3339)."),
-    Field::new("migration", Kind::Flag, "Whether a migration to another seal is in progress."),
-    Field::new("recovery_seal", Kind::Flag, "Whether the cluster has a recovery key, as with a KMS."),
-    Field::new("recovery_seal_type", Kind::Text, "Type of the recovery key's shares."),
-    Field::new("unseal_error", Kind::Text, "Why the KMS could not unseal this node."),
+    Field::new("type", FieldKind::Text, "Type of the seal, such as `shamir`."),
+    Field::new("initialized", FieldKind::Flag, "Whether the node belongs to an initialized cluster."),
+    Field::new("sealed", FieldKind::Flag, "Whether the node is sealed."),
+    Field::new("t", FieldKind::Integer, "Number of shares that unseal the node."),
+    Field::new("n", FieldKind::Integer, "Number of all shares."),
+    Field::new("progress", FieldKind::Integer, "Number of shares received so far."),
+    Field::new("nonce", FieldKind::Text, "Id of the current unseal attempt."),
+    Field::new("version", FieldKind::Text, "Version of the server."),
+    Field::new("build_date", FieldKind::Text, "When the server was built (RFC 3339)."),
+    Field::new("commit_date", FieldKind::Text, "When the server's source code was committed (RFC 3339)."),
+    Field::new("migration", FieldKind::Flag, "Whether a migration to another seal is in progress."),
+    Field::new("recovery_seal", FieldKind::Flag, "Whether the cluster has a recovery key, as with a KMS."),
+    Field::new("recovery_seal_type", FieldKind::Text, "Type of the recovery key's shares."),
+    Field::new("unseal_error", FieldKind::Text, "Why the KMS could not unseal this node."),
     Field::new(
         "unseal_remedy",
-        Kind::Text,
+        FieldKind::Text,
         "How to fix it: `passing` (wait), `person` (change a permission or the state of a key), `configuration`.",
     ),
-    Field::new("unseal_next_try", Kind::Moment, "When the node retries with the KMS."),
-    Field::new("storage_type", Kind::Text, "Type of the storage."),
-    Field::new("cluster_name", Kind::Text, "Name of the cluster."),
-    Field::new("cluster_id", Kind::Text, "Id of the cluster."),
+    Field::new("unseal_next_try", FieldKind::Moment, "When the node retries with the KMS."),
+    Field::new("storage_type", FieldKind::Text, "Type of the storage."),
+    Field::new("cluster_name", FieldKind::Text, "Name of the cluster."),
+    Field::new("cluster_id", FieldKind::Text, "Id of the cluster."),
 ];
 
 /// Listeners answer health probes themselves, so that probes work even if the core hangs.
-async fn by_listener(_: &Core, _: &Request) -> Result<Response> {
+async fn health_placeholder(_: &Core, _: &Request) -> Result<Response> {
     Err(Error::Unsupported)
 }
 
@@ -353,49 +368,49 @@ async fn unseal(core: &Core, request: &Request) -> Result<Response> {
     unseal::unseal(&core.node, request).await
 }
 
-async fn seal_backends(core: &Core, _: &Request) -> Result<Response> {
+async fn seal_backend_status(core: &Core, _: &Request) -> Result<Response> {
     core.node.seal_backend_status().await
 }
 
 async fn join(core: &Core, request: &Request) -> Result<Response> {
-    core.node.join_request(request).await
+    core.node.serve_join_request(request).await
 }
 
-async fn challenge(core: &Core, _: &Request) -> Result<Response> {
-    bootstrap_challenge(&core.node).await
+async fn serve_join_challenge(core: &Core, _: &Request) -> Result<Response> {
+    serve_bootstrap_challenge(&core.node).await
 }
 
-async fn answer(core: &Core, request: &Request) -> Result<Response> {
-    bootstrap_answer(&core.node, request).await
+async fn serve_join_answer(core: &Core, request: &Request) -> Result<Response> {
+    serve_bootstrap_answer(&core.node, request).await
 }
 
-async fn metrics(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    all_metrics(core, context.request)
+async fn read_metrics(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    render_metrics(core, context.request)
 }
 
 /// Returns all metrics if the listener needs no token for them. A sealed node cannot check a token, so it reports only
 /// what `sys/health` tells everybody.
 async fn metrics_without_token(core: &Core, request: &Request) -> Result<Option<Response>> {
     if request.client.access.metrics {
-        return all_metrics(core, request).map(Some);
+        return render_metrics(core, request).map(Some);
     }
-    let is_sealed = core.node.secrets_now().is_none();
+    let is_sealed = core.node.cached_secrets().is_none();
     if !is_sealed || !core.settings.serves_scrapers || request.flag("sealedok")? != Some(true) {
         return Ok(None);
     }
-    gauge(core);
+    update_gauges(core);
     let body = core.metrics.render_unlabelled(&[Metric::Unsealed, Metric::Active]);
-    let raw = Raw { content_type: PROMETHEUS_TYPE, body: body.into(), status: 200 };
+    let raw = RawBody { content_type: PROMETHEUS_TYPE, body: body.into(), status: 200 };
     Ok(Some(Response { raw: Some(raw), ..Response::default() }))
 }
 
 async fn init_status(core: &Core, _: &Request) -> Result<Response> {
-    Ok(bare(json!({ "initialized": core.node.seal_config().await?.is_some() })))
+    Ok(bare_response(json!({ "initialized": core.node.seal_config().await?.is_some() })))
 }
 
-async fn leader(core: &Core, _: &Request) -> Result<Response> {
+async fn read_leader(core: &Core, _: &Request) -> Result<Response> {
     if core.settings.node.storage_type != "raft" {
-        return Ok(bare(json!({
+        return Ok(bare_response(json!({
             "ha_enabled": false,
             "is_self": false,
             "active_time": "0001-01-01T00:00:00Z",
@@ -408,7 +423,7 @@ async fn leader(core: &Core, _: &Request) -> Result<Response> {
     let is_self = core.node.is_active();
     let (_, last, applied) = core.raft.progress();
     let (api, cluster) = core.node.leader_addresses();
-    Ok(bare(json!({
+    Ok(bare_response(json!({
         "ha_enabled": true,
         "is_self": is_self,
         "active_time": core.node.active_since().map_or_else(|| "0001-01-01T00:00:00Z".into(), |at| at.rfc3339()),
@@ -422,12 +437,12 @@ async fn leader(core: &Core, _: &Request) -> Result<Response> {
 }
 
 /// Returns the metrics as text for scrapers or as JSON.
-fn all_metrics(core: &Core, request: &Request) -> Result<Response> {
-    gauge(core);
+fn render_metrics(core: &Core, request: &Request) -> Result<Response> {
+    update_gauges(core);
     // Scrapers send an `Accept` header, and many are configured without a format.
     let accept = request.headers.get("accept").map_or("", String::as_str);
     let format = request.text("format")?.filter(|format| !format.is_empty());
-    let (content_type, body) = match format.as_deref().or_else(|| preferred(accept)) {
+    let (content_type, body) = match format.as_deref().or_else(|| preferred_format(accept)) {
         Some("prometheus" | "openmetrics") if !core.settings.serves_scrapers => {
             return Err(Error::invalid(
                 "prometheus is not enabled: the configuration has prometheus_retention_time = 0",
@@ -444,6 +459,6 @@ fn all_metrics(core: &Core, request: &Request) -> Result<Response> {
             return Err(Error::field("format", &message));
         }
     };
-    let raw = Raw { content_type, body: body.into(), status: 200 };
+    let raw = RawBody { content_type, body: body.into(), status: 200 };
     Ok(Response { raw: Some(raw), ..Response::default() })
 }

@@ -9,35 +9,35 @@ use crate::api::endpoint::{Endpoint, EndpointContext, delete, list, read, serve,
 use crate::backend::fields;
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Request, Response, Result};
 use crate::records::schema;
-use crate::request::lease_counts::{self, LeaseCount};
-use crate::request::rate_limits::{COMMON, Common, RULES, RateLimit, rule_key};
+use crate::request::lease_counts::{self, LeaseCountQuota};
+use crate::request::rate_limits::{COMMON, QuotaConfig, RULES, RateLimit, rule_key};
 use crate::state::settings;
 
-const NAME: Field = Field::new("name", Kind::Text, "Name of the rule.");
+const NAME: Field = Field::new("name", FieldKind::Text, "Name of the rule.");
 const PATH: Field = Field::new(
     "path",
-    Kind::Text,
+    FieldKind::Text,
     "A mount, a path in a mount, or a prefix of such paths with a `*`; without it the rule applies to all requests.",
 );
-const RATE: Field = Field::new("rate", Kind::Any, "Number of requests that each client may send in an interval.");
-const INTERVAL: Field = Field::new("interval", Kind::Duration, "Length of the interval; one second by default.");
+const RATE: Field = Field::new("rate", FieldKind::Any, "Number of requests that each client may send in an interval.");
+const INTERVAL: Field = Field::new("interval", FieldKind::Duration, "Length of the interval; one second by default.");
 const BLOCK: Field = Field::new(
     "block_interval",
-    Kind::Duration,
+    FieldKind::Duration,
     "Time for which a client is refused after it exceeds the rate; by default until the interval ends.",
 );
 const ROLE: Field =
-    Field::new("role", Kind::Text, "Role at the mount of `path`: the rule applies only to logins with this role.");
+    Field::new("role", FieldKind::Text, "Role at the mount of `path`: the rule applies only to logins with this role.");
 const INHERITABLE: Field = Field::new(
     "inheritable",
-    Kind::Flag,
+    FieldKind::Flag,
     "Stored and returned, but has no effect: no namespaces can inherit the rule.",
 );
-const GROUP: Field = Field::new("group_by", Kind::Text, "Always `ip`: the requests of each address are counted.");
-const SECOND: Field = Field::new("secondary_rate", Kind::Any, "Always 0.");
+const GROUP: Field = Field::new("group_by", FieldKind::Text, "Always `ip`: the requests of each address are counted.");
+const SECOND: Field = Field::new("secondary_rate", FieldKind::Any, "Always 0.");
 const RULE: &[Field] = &[NAME, PATH, RATE, INTERVAL, BLOCK, ROLE, INHERITABLE, GROUP, SECOND];
 const SHOWN: &[Field] = &[
     NAME,
@@ -49,9 +49,9 @@ const SHOWN: &[Field] = &[
     INHERITABLE,
     GROUP,
     SECOND,
-    Field::new("type", Kind::Text, "Always `rate-limit`."),
+    Field::new("type", FieldKind::Text, "Always `rate-limit`."),
 ];
-const MOST: Field = Field::new("max_leases", Kind::Integer, "Maximum number of leases and tokens.");
+const MOST: Field = Field::new("max_leases", FieldKind::Integer, "Maximum number of leases and tokens.");
 const LEASE_COUNT: &[Field] = &[NAME, PATH, MOST, ROLE, INHERITABLE];
 const LEASE_COUNT_SHOWN: &[Field] = &[
     NAME,
@@ -59,22 +59,26 @@ const LEASE_COUNT_SHOWN: &[Field] = &[
     MOST,
     ROLE,
     INHERITABLE,
-    Field::new("counter", Kind::Integer, "Current number of leases and tokens."),
-    Field::new("type", Kind::Text, "Always `lease-count`."),
+    Field::new("counter", FieldKind::Integer, "Current number of leases and tokens."),
+    Field::new("type", FieldKind::Text, "Always `lease-count`."),
 ];
 const CONFIG: &[Field] = &[
-    Field::new("rate_limit_exempt_paths", Kind::List, "Paths whose requests are not counted."),
+    Field::new("rate_limit_exempt_paths", FieldKind::List, "Paths whose requests are not counted."),
     Field::new(
         "absolute_rate_limit_exempt_paths",
-        Kind::List,
+        FieldKind::List,
         "More such paths. With namespaces, they would start at the root namespace.",
     ),
     Field::new(
         "enable_rate_limit_response_headers",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether answers have headers with the number of requests that are left.",
     ),
-    Field::new("enable_rate_limit_audit_logging", Kind::Flag, "Whether refused requests are written to the audit log."),
+    Field::new(
+        "enable_rate_limit_audit_logging",
+        FieldKind::Flag,
+        "Whether refused requests are written to the audit log.",
+    ),
 ];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
@@ -131,8 +135,8 @@ const RULES_MAX: u32 = 1000;
 const WITH_ROLES: [&str; 6] = ["approle", "aws", "cert", "jwt", "kubernetes", "oidc"];
 
 async fn read_config(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let common: Common = settings::get(context.txn, COMMON).await?.unwrap_or_default();
-    let (absolute, relative) = exempt(&common);
+    let common: QuotaConfig = settings::get(context.txn, COMMON).await?.unwrap_or_default();
+    let (absolute, relative) = split_exempt_paths(&common);
     Ok(Response::data(json!({
         "absolute_rate_limit_exempt_paths": absolute,
         "enable_rate_limit_audit_logging": common.audited,
@@ -142,10 +146,13 @@ async fn read_config(_: &Core, context: &mut EndpointContext<'_>) -> Result<Resp
 }
 
 async fn write_config(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let mut common: Common = settings::get(context.txn, COMMON).await?.unwrap_or_default();
-    let (mut absolute, mut relative) = exempt(&common);
-    let read =
-        |field| Ok::<_, Error>(context.request.list(field)?.map(|paths| paths.iter().map(|path| bare(path)).collect()));
+    let mut common: QuotaConfig = settings::get(context.txn, COMMON).await?.unwrap_or_default();
+    let (mut absolute, mut relative) = split_exempt_paths(&common);
+    let read = |field| {
+        Ok::<_, Error>(
+            context.request.list(field)?.map(|paths| paths.iter().map(|path| strip_leading_slash(path)).collect()),
+        )
+    };
     relative = read("rate_limit_exempt_paths")?.unwrap_or(relative);
     absolute = read("absolute_rate_limit_exempt_paths")?.unwrap_or(absolute);
     common.exempt_paths = relative.into_iter().chain(absolute.iter().map(|path| format!("/{path}"))).collect();
@@ -160,19 +167,19 @@ async fn write_config(_: &Core, context: &mut EndpointContext<'_>) -> Result<Res
 }
 
 /// Returns the exempt paths: those that were given as absolute, and the others.
-fn exempt(common: &Common) -> (Vec<String>, Vec<String>) {
+fn split_exempt_paths(common: &QuotaConfig) -> (Vec<String>, Vec<String>) {
     let (absolute, relative): (Vec<_>, Vec<_>) = common.exempt_paths.iter().partition(|path| path.starts_with('/'));
-    let read = |paths: Vec<&String>| paths.into_iter().map(|path| bare(path)).collect();
+    let read = |paths: Vec<&String>| paths.into_iter().map(|path| strip_leading_slash(path)).collect();
     (read(absolute), read(relative))
 }
 
 /// Returns a path without its first slash.
-fn bare(path: &str) -> String {
+fn strip_leading_slash(path: &str) -> String {
     path.trim_start_matches('/').to_string()
 }
 
 async fn list_rules(_: &Core, context: &mut EndpointContext<'_>, folder: &'static str) -> Result<Response> {
-    let keys = rules(context.txn, folder).await?;
+    let keys = load_rule_names(context.txn, folder).await?;
     if keys.is_empty() { Err(Error::Absent) } else { Ok(Response::keys(keys)) }
 }
 
@@ -183,7 +190,7 @@ async fn delete_rule(_: &Core, context: &mut EndpointContext<'_>, folder: &'stat
 }
 
 async fn read_rate_limit(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let rule: Option<RateLimit> = settings::get(context.txn, &name(context)).await?;
+    let rule: Option<RateLimit> = settings::get(context.txn, &requested_name(context)).await?;
     let rule = rule.ok_or(Error::Absent)?;
     Ok(Response::data(json!({
         "block_interval": rule.block_interval.as_secs(),
@@ -200,25 +207,25 @@ async fn read_rate_limit(_: &Core, context: &mut EndpointContext<'_>) -> Result<
 }
 
 async fn write_rate_limit(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let found: Option<RateLimit> = settings::get(context.txn, &name(context)).await?;
-    if found.is_none() && rules(context.txn, RULES).await?.len() >= RULES_MAX as usize {
+    let found: Option<RateLimit> = settings::get(context.txn, &requested_name(context)).await?;
+    if found.is_none() && load_rule_names(context.txn, RULES).await?.len() >= RULES_MAX as usize {
         return Err(Error::invalid(format!("there are already {RULES_MAX} rate limits, which is the maximum")));
     }
     let is_new = found.is_none();
     let fresh =
         || RateLimit { name: context.param().to_string(), interval: Duration::from_secs(1), ..RateLimit::default() };
     let mut rule = found.unwrap_or_else(fresh);
-    take(&mut rule, context.request)?;
+    update_rate_limit(&mut rule, context.request)?;
     if is_new && context.request.flag("inheritable")?.is_none() {
         rule.inheritable = rule.path.is_empty();
     }
-    check_place(core, context, &rule.path, &rule.role).await?;
+    check_path_and_role(core, context, &rule.path, &rule.role).await?;
     context.txn.put_record(rule_key(&rule.name), &rule);
     Ok(Response::empty())
 }
 
 /// Checks that requests to the path and logins with the role are possible.
-async fn check_place(core: &Core, context: &EndpointContext<'_>, path: &str, role: &str) -> Result<()> {
+async fn check_path_and_role(core: &Core, context: &EndpointContext<'_>, path: &str, role: &str) -> Result<()> {
     let router = core.mounts.table(context.unsealed).await?;
     let mount = router.route(path).map(|(found, rest)| (&found.record, rest));
     if !path.is_empty() && mount.is_none() {
@@ -233,7 +240,7 @@ async fn check_place(core: &Core, context: &EndpointContext<'_>, path: &str, rol
 
 async fn read_lease_count(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let key = format!("{}{}", lease_counts::RULES, context.param());
-    let rule: LeaseCount = settings::get(context.txn, &key).await?.ok_or(Error::Absent)?;
+    let rule: LeaseCountQuota = settings::get(context.txn, &key).await?.ok_or(Error::Absent)?;
     Ok(Response::data(json!({
         "counter": core.limits.count_leases(context.unsealed, &rule, u64::MAX).await?,
         "inheritable": rule.inheritable,
@@ -247,12 +254,13 @@ async fn read_lease_count(core: &Core, context: &mut EndpointContext<'_>) -> Res
 
 async fn write_lease_count(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let key = format!("{}{}", lease_counts::RULES, context.param());
-    let found: Option<LeaseCount> = settings::get(context.txn, &key).await?;
-    if found.is_none() && rules(context.txn, lease_counts::RULES).await?.len() >= RULES_MAX as usize {
+    let found: Option<LeaseCountQuota> = settings::get(context.txn, &key).await?;
+    if found.is_none() && load_rule_names(context.txn, lease_counts::RULES).await?.len() >= RULES_MAX as usize {
         return Err(Error::invalid(format!("there are already {RULES_MAX} lease counts, which is the maximum")));
     }
     let (request, is_new) = (context.request, found.is_none());
-    let mut rule = found.unwrap_or_else(|| LeaseCount { name: context.param().to_string(), ..LeaseCount::default() });
+    let mut rule =
+        found.unwrap_or_else(|| LeaseCountQuota { name: context.param().to_string(), ..LeaseCountQuota::default() });
     if let Some(path) = request.text("path")? {
         rule.path = path.trim_start_matches('/').to_string();
     }
@@ -268,23 +276,23 @@ async fn write_lease_count(core: &Core, context: &mut EndpointContext<'_>) -> Re
     if rule.max_leases == 0 {
         return Err(Error::invalid("'max_leases' is invalid: it has to be greater than zero"));
     }
-    check_place(core, context, &rule.path, &rule.role).await?;
+    check_path_and_role(core, context, &rule.path, &rule.role).await?;
     settings::put(context.txn, &key, &rule);
     Ok(Response::empty())
 }
 
-fn name(context: &EndpointContext<'_>) -> String {
+fn requested_name(context: &EndpointContext<'_>) -> String {
     format!("{RULES}{}", context.param())
 }
 
 /// Returns the names of all rules, and adds them to the transaction's read set.
-async fn rules(txn: &mut BarrierTxn, folder: &str) -> Result<Vec<String>> {
+async fn load_rule_names(txn: &mut BarrierTxn, folder: &str) -> Result<Vec<String>> {
     let from = settings::key(folder);
     let keys = txn.scan_keys(&from, &schema::prefix_end(&from), RULES_MAX).await?;
     Ok(keys.iter().map(|key| String::from_utf8_lossy(&key[from.len()..]).into_owned()).collect())
 }
 
-fn take(rule: &mut RateLimit, request: &Request) -> Result<()> {
+fn update_rate_limit(rule: &mut RateLimit, request: &Request) -> Result<()> {
     if request.text("group_by")?.is_some_and(|group| !["", "ip"].contains(&group.as_str())) {
         return Err(Error::field("group_by", "the requests of each address are counted: expected 'ip'"));
     }

@@ -2,25 +2,25 @@
 
 use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
 use crate::core::Core;
-use crate::core::snapshots::changes::changes_by;
+use crate::core::snapshots::changes::count_changes;
 use crate::core::snapshots::restore::{receive_archive, restore_archive};
 use crate::core::snapshots::save::save_archive;
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Response, Result};
 
 const DRY_RUN: &[Field] =
-    &[Field::new("dry_run", Kind::Flag, "In the query: whether to return only what a restore would change.")];
+    &[Field::new("dry_run", FieldKind::Flag, "In the query: whether to return only what a restore would change.")];
 
 const CHANGES: &[Field] = &[
-    Field::new("id", Kind::Text, "Name of the archive."),
-    Field::new("index", Kind::Integer, "Log index at which the archive was taken."),
-    Field::new("cluster_id", Kind::Text, "Id of the cluster that the archive is from."),
+    Field::new("id", FieldKind::Text, "Name of the archive."),
+    Field::new("index", FieldKind::Integer, "Log index at which the archive was taken."),
+    Field::new("cluster_id", FieldKind::Text, "Id of the cluster that the archive is from."),
     Field::new(
         "seals",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether a restore would seal all nodes, since the archive needs other unseal keys.",
     ),
-    Field::new("changes", Kind::Any, "For each kind of data, how many keys would be added, changed and removed."),
+    Field::new("changes", FieldKind::Any, "For each kind of data, how many keys would be added, changed and removed."),
 ];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
@@ -62,8 +62,8 @@ async fn restore(core: &Core, context: &mut EndpointContext<'_>, force: bool) ->
     let upload = context.request.upload.as_ref().and_then(|upload| upload.take());
     let upload = upload.ok_or_else(|| Error::invalid("the body must be an archive"))?;
     let received = receive_archive(core, upload).await?;
-    received.expect_version(core).await?;
-    let is_own = received.is_of(context.unsealed);
+    received.check_version(core).await?;
+    let is_own = received.is_from_this_cluster(context.unsealed);
     if !is_own && !force {
         core.raft.discard(&received.file).await;
         return Err(Error::invalid(
@@ -72,9 +72,9 @@ async fn restore(core: &Core, context: &mut EndpointContext<'_>, force: bool) ->
         ));
     }
     if context.request.flag("dry_run")?.unwrap_or(false) {
-        let changes = changes_by(core, context.unsealed, &received.file, !is_own).await;
+        let changes = count_changes(core, context.unsealed, &received.file, !is_own).await;
         core.raft.discard(&received.file).await;
-        return Ok(Response::data(received.told(!is_own, changes?)));
+        return Ok(Response::data(received.to_json(!is_own, changes?)));
     }
     restore_archive(core, received.file, !is_own).await?;
     Ok(Response::empty())

@@ -9,107 +9,107 @@
 
 use serde_json::{Value, json};
 
-use crate::api::endpoint::{Endpoint, EndpointContext, Serve, delete, open_and_bare, read, serve, update};
-use crate::api::sys::generate_root::present_seal;
+use crate::api::endpoint::{Endpoint, EndpointContext, Serve, delete, make_open_and_bare, read, serve, update};
+use crate::api::sys::generate_root::current_seal_config;
 use crate::core::Core;
-use crate::logical::endpoint::Served;
-use crate::logical::route::{Audit, Field, Kind};
+use crate::logical::endpoint::OperationHandler;
+use crate::logical::route::{AuditMode, Field, FieldKind};
 use crate::logical::{Error, Request, Response, Result};
-use crate::node::seal::attempts::new_shares::{Backup, Made, New, NewShares};
-use crate::node::seal::attempts::{Attempt, Family, begin_attempt, with_attempt};
-use crate::node::seal::auto_unseal::key_copies::renew_seal_key;
-use crate::node::seal::bare;
+use crate::node::seal::attempts::new_shares::{RekeyParams, SealReplacement, SharesBackup, UnverifiedSeal};
+use crate::node::seal::attempts::{Attempt, AttemptAuth, begin_attempt, with_attempt};
+use crate::node::seal::auto_unseal::key_copies::rotate_seal_key;
+use crate::node::seal::bare_response;
 use crate::node::seal::init::pgp_recipients;
 use crate::records::plain::SealConfig;
 use crate::records::{codec, schema};
 use crate::seal::pgp::{PgpError, Recipients};
-use crate::seal::{self, Params, UnsealProgress};
-use crate::state::Unsealed;
+use crate::seal::{self, ShareParams, UnsealProgress};
+use crate::state::UnsealedKeys;
 
 const FINGERPRINTS: Field = Field::new(
     "pgp_fingerprints",
-    Kind::Any,
+    FieldKind::Any,
     "Fingerprint of the PGP key for each share; null if the shares are not encrypted.",
 );
-const KEPT: Field = Field::new("backup", Kind::Flag, "Whether the server keeps a backup of the encrypted shares.");
+const KEPT: Field = Field::new("backup", FieldKind::Flag, "Whether the server keeps a backup of the encrypted shares.");
 const STATUS: &[Field] = &[
-    Field::new("started", Kind::Flag, "Whether an attempt is in progress."),
-    Field::new("nonce", Kind::Text, "Id of the attempt."),
-    Field::new("n", Kind::Integer, "Number of new shares."),
-    Field::new("t", Kind::Integer, "Number of new shares that will be required together."),
-    Field::new("progress", Kind::Integer, "Number of old shares received so far."),
-    Field::new("required", Kind::Integer, "Number of required old shares."),
+    Field::new("started", FieldKind::Flag, "Whether an attempt is in progress."),
+    Field::new("nonce", FieldKind::Text, "Id of the attempt."),
+    Field::new("n", FieldKind::Integer, "Number of new shares."),
+    Field::new("t", FieldKind::Integer, "Number of new shares that will be required together."),
+    Field::new("progress", FieldKind::Integer, "Number of old shares received so far."),
+    Field::new("required", FieldKind::Integer, "Number of required old shares."),
     FINGERPRINTS,
     KEPT,
     Field::new(
         "verification_required",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether the old shares stay valid until the new ones are verified.",
     ),
-    Field::new("verification_nonce", Kind::Text, "Id of the verification, once it has started."),
+    Field::new("verification_nonce", FieldKind::Text, "Id of the verification, once it has started."),
 ];
 const DONE: &[Field] = &[
-    Field::new("complete", Kind::Flag, "Whether the new shares were created."),
-    Field::new("nonce", Kind::Text, "Id of the attempt."),
+    Field::new("complete", FieldKind::Flag, "Whether the new shares were created."),
+    Field::new("nonce", FieldKind::Text, "Id of the attempt."),
     Field::new(
         "keys",
-        Kind::List,
+        FieldKind::List,
         "The new shares in hex, encrypted if PGP keys were given. They are never returned again.",
     ),
-    Field::new("keys_base64", Kind::List, "The new shares in base64, encrypted if PGP keys were given."),
+    Field::new("keys_base64", FieldKind::List, "The new shares in base64, encrypted if PGP keys were given."),
     FINGERPRINTS,
     KEPT,
     Field::new(
         "verification_required",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether the old shares stay valid until the new ones are verified.",
     ),
-    Field::new("verification_nonce", Kind::Text, "Id of the verification."),
+    Field::new("verification_nonce", FieldKind::Text, "Id of the verification."),
 ];
 const VERIFICATION: &[Field] = &[
-    Field::new("started", Kind::Flag, "Whether there are new shares to verify."),
-    Field::new("nonce", Kind::Text, "Id of the verification."),
-    Field::new("n", Kind::Integer, "Number of new shares."),
-    Field::new("t", Kind::Integer, "Number of new shares that are required together."),
-    Field::new("progress", Kind::Integer, "Number of new shares received so far."),
-    Field::new("complete", Kind::Flag, "Whether the new shares are verified and valid now."),
+    Field::new("started", FieldKind::Flag, "Whether there are new shares to verify."),
+    Field::new("nonce", FieldKind::Text, "Id of the verification."),
+    Field::new("n", FieldKind::Integer, "Number of new shares."),
+    Field::new("t", FieldKind::Integer, "Number of new shares that are required together."),
+    Field::new("progress", FieldKind::Integer, "Number of new shares received so far."),
+    Field::new("complete", FieldKind::Flag, "Whether the new shares are verified and valid now."),
 ];
 const INIT_FIELDS: &[Field] = &[
-    Field::new("secret_shares", Kind::Integer, "Number of new shares."),
-    Field::new("secret_threshold", Kind::Integer, "Number of new shares that will be required together."),
+    Field::new("secret_shares", FieldKind::Integer, "Number of new shares."),
+    Field::new("secret_threshold", FieldKind::Integer, "Number of new shares that will be required together."),
     Field::new(
         "require_verification",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether the old shares stay valid until the new ones are verified.",
     ),
-    Field::new("pgp_keys", Kind::List, "A PGP key in base64 for each new share, which encrypts the share."),
-    Field::new("backup", Kind::Flag, "Whether to keep a backup of the encrypted shares until it is deleted."),
+    Field::new("pgp_keys", FieldKind::List, "A PGP key in base64 for each new share, which encrypts the share."),
+    Field::new("backup", FieldKind::Flag, "Whether to keep a backup of the encrypted shares until it is deleted."),
 ];
 const SHARE_FIELDS: &[Field] = &[
-    Field::new("key", Kind::Text, "A share, in hex or base64.").required().secret(),
-    Field::new("nonce", Kind::Text, "Id of the attempt or of the verification."),
+    Field::new("key", FieldKind::Text, "A share, in hex or base64.").required().secret(),
+    Field::new("nonce", FieldKind::Text, "Id of the attempt or of the verification."),
 ];
 
-const fn init(show: Serve, begin: Serve, end: Serve) -> [Served<Serve>; 3] {
+const fn init_operations(show: Serve, begin: Serve, end: Serve) -> [OperationHandler<Serve>; 3] {
     [
         read("Returns the state of the attempt.", show).answers(STATUS),
-        update("Starts an attempt to replace the shares.", begin).takes_keys().answers(STATUS),
+        update("Starts an attempt to replace the shares.", begin).allows_large_body().answers(STATUS),
         delete("Cancels the attempt.", end),
     ]
 }
 
 /// If there are no recovery shares yet, the request that starts an attempt returns the first ones.
-const fn or_first([show, begin, end]: [Served<Serve>; 3]) -> [Served<Serve>; 3] {
-    [show, begin.audited(Audit::AnswerLater), end]
+const fn defer_response_audit([show, begin, end]: [OperationHandler<Serve>; 3]) -> [OperationHandler<Serve>; 3] {
+    [show, begin.audited(AuditMode::AnswerLater), end]
 }
 
-const fn old_shares(give: Serve) -> [Served<Serve>; 1] {
+const fn old_share_operations(give: Serve) -> [OperationHandler<Serve>; 1] {
     [update("Adds an old share; the last required share returns the new shares.", give)
         .answers(DONE)
-        .audited(Audit::AnswerLater)]
+        .audited(AuditMode::AnswerLater)]
 }
 
-const fn verify(show: Serve, give: Serve, restart: Serve) -> [Served<Serve>; 3] {
+const fn verify_operations(show: Serve, give: Serve, restart: Serve) -> [OperationHandler<Serve>; 3] {
     [
         read("Returns the state of the verification.", show).answers(VERIFICATION),
         update("Adds a new share; the last required share makes the new shares valid.", give).answers(VERIFICATION),
@@ -119,7 +119,7 @@ const fn verify(show: Serve, give: Serve, restart: Serve) -> [Served<Serve>; 3] 
 
 /// The type of shares that an attempt replaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Keys {
+enum ShareKind {
     /// Shares of the seal key. If a KMS unseals the cluster, there is a seal key but no shares.
     Unseal,
     /// Shares of the recovery key, if a KMS unseals the cluster.
@@ -128,13 +128,13 @@ enum Keys {
 
 /// A step of an attempt to replace shares.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
-    Show,
+enum RekeyStep {
+    ReadStatus,
     Begin,
-    End,
-    GiveOld,
-    ShowVerification,
-    GiveNew,
+    Cancel,
+    SubmitOldShare,
+    ReadVerification,
+    SubmitNewShare,
     RestartVerification,
 }
 
@@ -143,104 +143,108 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "rekey/init",
         about: "An attempt to replace the unseal shares. Only a token with sudo can cancel it; otherwise it expires.",
         fields: INIT_FIELDS,
-        verbs: &open_and_bare(init(
-            serve!(openly openly, Keys::Unseal, Step::Show),
-            serve!(openly openly, Keys::Unseal, Step::Begin),
-            serve!(end_of_others, Keys::Unseal, Step::End; unsure end_nothing),
+        verbs: &make_open_and_bare(init_operations(
+            serve!(openly serve_without_token, ShareKind::Unseal, RekeyStep::ReadStatus),
+            serve!(openly serve_without_token, ShareKind::Unseal, RekeyStep::Begin),
+            serve!(cancel_anonymous_attempt, ShareKind::Unseal, RekeyStep::Cancel; unsure cancel_if_no_attempt),
         )),
     },
     Endpoint {
         path: "rekey/update",
         about: "Old unseal shares for the attempt to replace them.",
         fields: SHARE_FIELDS,
-        verbs: &open_and_bare(old_shares(serve!(openly openly, Keys::Unseal, Step::GiveOld))),
+        verbs: &make_open_and_bare(old_share_operations(
+            serve!(openly serve_without_token, ShareKind::Unseal, RekeyStep::SubmitOldShare),
+        )),
     },
     Endpoint {
         path: "rekey/verify",
         about: "Verification of the new unseal shares.",
         fields: SHARE_FIELDS,
-        verbs: &open_and_bare(verify(
-            serve!(openly openly, Keys::Unseal, Step::ShowVerification),
-            serve!(openly openly, Keys::Unseal, Step::GiveNew),
-            serve!(end_of_others, Keys::Unseal, Step::RestartVerification; unsure end_nothing),
+        verbs: &make_open_and_bare(verify_operations(
+            serve!(openly serve_without_token, ShareKind::Unseal, RekeyStep::ReadVerification),
+            serve!(openly serve_without_token, ShareKind::Unseal, RekeyStep::SubmitNewShare),
+            serve!(cancel_anonymous_attempt, ShareKind::Unseal, RekeyStep::RestartVerification; unsure cancel_if_no_attempt),
         )),
     },
     Endpoint {
         path: "rotate/root/init",
         about: "An attempt to replace the unseal shares. Callers without a token cannot see or cancel it.",
         fields: INIT_FIELDS,
-        verbs: &init(
-            serve!(with_token, Keys::Unseal, Step::Show),
-            serve!(with_token, Keys::Unseal, Step::Begin),
-            serve!(with_token, Keys::Unseal, Step::End),
+        verbs: &init_operations(
+            serve!(serve_with_token, ShareKind::Unseal, RekeyStep::ReadStatus),
+            serve!(serve_with_token, ShareKind::Unseal, RekeyStep::Begin),
+            serve!(serve_with_token, ShareKind::Unseal, RekeyStep::Cancel),
         ),
     },
     Endpoint {
         path: "rotate/root/update",
         about: "Old unseal shares for the attempt to replace them.",
         fields: SHARE_FIELDS,
-        verbs: &old_shares(serve!(with_token, Keys::Unseal, Step::GiveOld)),
+        verbs: &old_share_operations(serve!(serve_with_token, ShareKind::Unseal, RekeyStep::SubmitOldShare)),
     },
     Endpoint {
         path: "rotate/root/verify",
         about: "Verification of the new unseal shares.",
         fields: SHARE_FIELDS,
-        verbs: &verify(
-            serve!(with_token, Keys::Unseal, Step::ShowVerification),
-            serve!(with_token, Keys::Unseal, Step::GiveNew),
-            serve!(with_token, Keys::Unseal, Step::RestartVerification),
+        verbs: &verify_operations(
+            serve!(serve_with_token, ShareKind::Unseal, RekeyStep::ReadVerification),
+            serve!(serve_with_token, ShareKind::Unseal, RekeyStep::SubmitNewShare),
+            serve!(serve_with_token, ShareKind::Unseal, RekeyStep::RestartVerification),
         ),
     },
     Endpoint {
         path: "rekey-recovery-key/init",
         about: "An attempt to replace the recovery shares. Only a token with sudo can cancel it; otherwise it expires.",
         fields: INIT_FIELDS,
-        verbs: &open_and_bare(init(
-            serve!(openly openly, Keys::Recovery, Step::Show),
-            serve!(openly openly, Keys::Recovery, Step::Begin),
-            serve!(end_of_others, Keys::Recovery, Step::End; unsure end_nothing),
+        verbs: &make_open_and_bare(init_operations(
+            serve!(openly serve_without_token, ShareKind::Recovery, RekeyStep::ReadStatus),
+            serve!(openly serve_without_token, ShareKind::Recovery, RekeyStep::Begin),
+            serve!(cancel_anonymous_attempt, ShareKind::Recovery, RekeyStep::Cancel; unsure cancel_if_no_attempt),
         )),
     },
     Endpoint {
         path: "rekey-recovery-key/update",
         about: "Old recovery shares for the attempt to replace them.",
         fields: SHARE_FIELDS,
-        verbs: &open_and_bare(old_shares(serve!(openly openly, Keys::Recovery, Step::GiveOld))),
+        verbs: &make_open_and_bare(old_share_operations(
+            serve!(openly serve_without_token, ShareKind::Recovery, RekeyStep::SubmitOldShare),
+        )),
     },
     Endpoint {
         path: "rekey-recovery-key/verify",
         about: "Verification of the new recovery shares.",
         fields: SHARE_FIELDS,
-        verbs: &open_and_bare(verify(
-            serve!(openly openly, Keys::Recovery, Step::ShowVerification),
-            serve!(openly openly, Keys::Recovery, Step::GiveNew),
-            serve!(end_of_others, Keys::Recovery, Step::RestartVerification; unsure end_nothing),
+        verbs: &make_open_and_bare(verify_operations(
+            serve!(openly serve_without_token, ShareKind::Recovery, RekeyStep::ReadVerification),
+            serve!(openly serve_without_token, ShareKind::Recovery, RekeyStep::SubmitNewShare),
+            serve!(cancel_anonymous_attempt, ShareKind::Recovery, RekeyStep::RestartVerification; unsure cancel_if_no_attempt),
         )),
     },
     Endpoint {
         path: "rotate/recovery/init",
         about: "An attempt to replace the recovery shares. They exist only if a KMS unseals the cluster.",
         fields: INIT_FIELDS,
-        verbs: &or_first(init(
-            serve!(with_token, Keys::Recovery, Step::Show),
-            serve!(with_token, Keys::Recovery, Step::Begin),
-            serve!(with_token, Keys::Recovery, Step::End),
+        verbs: &defer_response_audit(init_operations(
+            serve!(serve_with_token, ShareKind::Recovery, RekeyStep::ReadStatus),
+            serve!(serve_with_token, ShareKind::Recovery, RekeyStep::Begin),
+            serve!(serve_with_token, ShareKind::Recovery, RekeyStep::Cancel),
         )),
     },
     Endpoint {
         path: "rotate/recovery/update",
         about: "Old recovery shares for the attempt to replace them.",
         fields: SHARE_FIELDS,
-        verbs: &old_shares(serve!(with_token, Keys::Recovery, Step::GiveOld)),
+        verbs: &old_share_operations(serve!(serve_with_token, ShareKind::Recovery, RekeyStep::SubmitOldShare)),
     },
     Endpoint {
         path: "rotate/recovery/verify",
         about: "Verification of the new recovery shares.",
         fields: SHARE_FIELDS,
-        verbs: &verify(
-            serve!(with_token, Keys::Recovery, Step::ShowVerification),
-            serve!(with_token, Keys::Recovery, Step::GiveNew),
-            serve!(with_token, Keys::Recovery, Step::RestartVerification),
+        verbs: &verify_operations(
+            serve!(serve_with_token, ShareKind::Recovery, RekeyStep::ReadVerification),
+            serve!(serve_with_token, ShareKind::Recovery, RekeyStep::SubmitNewShare),
+            serve!(serve_with_token, ShareKind::Recovery, RekeyStep::RestartVerification),
         ),
     },
     Endpoint {
@@ -251,70 +255,70 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     },
 ];
 
-type Rekey = Attempt<NewShares>;
+type RekeyAttempt = Attempt<RekeyParams>;
 
 /// Texts for the clients of a family. Some clients match on them.
-struct Words {
+struct Messages {
     busy: &'static str,
     none: &'static str,
     /// Name of the operation in errors about its nonce.
-    this: &'static str,
+    name_in_nonce_error: &'static str,
     finished: &'static str,
     /// Name of the operation in errors about a share that was already received.
-    again: &'static str,
+    name_in_duplicate_error: &'static str,
     no_attempt: &'static str,
     nothing_to_verify: &'static str,
     nothing_there: &'static str,
     kind: &'static str,
 }
 
-const OPEN: Words = Words {
+const OPEN: Messages = Messages {
     busy: "rekey already in progress",
     none: "no barrier rekey in progress",
-    this: "this rekey operation",
+    name_in_nonce_error: "this rekey operation",
     finished: "rekey operation already finished",
-    again: "generation operation",
+    name_in_duplicate_error: "generation operation",
     no_attempt: "no rekey in progress",
     nothing_to_verify: "no rekey verification in progress",
     nothing_there: "no rekey configuration found",
     kind: "rekey",
 };
 
-const TOKEN: Words = Words {
+const TOKEN: Messages = Messages {
     busy: "rotation already in progress",
     none: "no rotation in progress",
-    this: "rotation",
+    name_in_nonce_error: "rotation",
     finished: "rotation already finished",
-    again: "rotation",
+    name_in_duplicate_error: "rotation",
     no_attempt: "no rotation in progress",
     nothing_to_verify: "no rotation verification in progress",
     nothing_there: "no rotation configuration found",
     kind: "rotate",
 };
 
-fn words_of(family: Family) -> &'static Words {
+fn words_of(family: AttemptAuth) -> &'static Messages {
     match family {
-        Family::Open => &OPEN,
-        Family::Token => &TOKEN,
+        AttemptAuth::Open => &OPEN,
+        AttemptAuth::Token => &TOKEN,
     }
 }
 
 /// A share, and the nonce of the attempt that it is for.
-struct Given {
+struct SubmittedShare {
     share: String,
     nonce: String,
 }
 
-impl Given {
-    fn read(family: Family, request: &Request) -> Result<Given> {
+impl SubmittedShare {
+    fn from_request(family: AttemptAuth, request: &Request) -> Result<SubmittedShare> {
         let text = |name| Ok::<_, Error>(request.text(name)?.filter(|text| !text.is_empty()));
         let (share, nonce) = (text("key")?, text("nonce")?);
         Ok(match family {
-            Family::Open => Given {
+            AttemptAuth::Open => SubmittedShare {
                 share: share.ok_or_else(|| Error::invalid("'key' must be specified in request body as JSON"))?,
                 nonce: nonce.unwrap_or_default(),
             },
-            Family::Token => Given {
+            AttemptAuth::Token => SubmittedShare {
                 share: share.ok_or_else(|| Error::invalid("missing required field 'key'"))?,
                 nonce: nonce.ok_or_else(|| Error::invalid("missing required field 'nonce'"))?,
             },
@@ -323,54 +327,70 @@ impl Given {
 }
 
 /// Takes a step for a caller without a token. Answers have no envelope.
-async fn openly(core: &Core, request: &Request, keys: Keys, step: Step) -> Result<Response> {
-    let unsealed = core.node.unsealed_and_active().await?;
-    rekey_bare(core, &unsealed, request, keys, step).await
+async fn serve_without_token(core: &Core, request: &Request, keys: ShareKind, step: RekeyStep) -> Result<Response> {
+    let unsealed = core.node.require_unsealed_active().await?;
+    run_step_without_envelope(core, &unsealed, request, keys, step).await
 }
 
 /// Cancels the attempt of another caller without a token, which needs sudo.
-async fn end_of_others(core: &Core, context: &mut EndpointContext<'_>, keys: Keys, step: Step) -> Result<Response> {
+async fn cancel_anonymous_attempt(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    keys: ShareKind,
+    step: RekeyStep,
+) -> Result<Response> {
     match context.authorized.sudo {
-        true => rekey_bare(core, context.unsealed, context.request, keys, step).await,
+        true => run_step_without_envelope(core, context.unsealed, context.request, keys, step).await,
         false => Err(Error::denied()),
     }
 }
 
 /// Succeeds if there is no attempt to cancel. If there is one, returns `None`, because the request then needs a token.
-async fn end_nothing(core: &Core, request: &Request, keys: Keys, step: Step) -> Result<Option<Response>> {
-    let unsealed = core.node.unsealed_and_active().await?;
+async fn cancel_if_no_attempt(
+    core: &Core,
+    request: &Request,
+    keys: ShareKind,
+    step: RekeyStep,
+) -> Result<Option<Response>> {
+    let unsealed = core.node.require_unsealed_active().await?;
     if has_rekey(core)? {
         return Ok(None);
     }
-    rekey_bare(core, &unsealed, request, keys, step).await.map(Some)
+    run_step_without_envelope(core, &unsealed, request, keys, step).await.map(Some)
 }
 
 /// Takes a step for a caller with a token. Answers have the usual envelope.
-async fn with_token(core: &Core, context: &mut EndpointContext<'_>, keys: Keys, step: Step) -> Result<Response> {
+async fn serve_with_token(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    keys: ShareKind,
+    step: RekeyStep,
+) -> Result<Response> {
     // If the wrapping failed after the shares were replaced, nobody would have valid shares.
-    if step == Step::GiveOld && context.request.wraps_for().is_some() && !waits_for_proof(core)? {
+    if step == RekeyStep::SubmitOldShare && context.request.requested_wrap_ttl().is_some() && !needs_verification(core)?
+    {
         return Err(Error::invalid(
             "new shares can be wrapped only with require_verification, which keeps the old ones valid until then",
         ));
     }
-    if keys == Keys::Recovery {
+    if keys == ShareKind::Recovery {
         if !core.node.has_auto_seal().await? {
-            return recovery(step, context.request);
+            return serve_without_recovery_keys(step, context.request);
         }
-        if step == Step::Begin && present_seal(core).await?.threshold == 0 {
+        if step == RekeyStep::Begin && current_seal_config(core).await?.threshold == 0 {
             return begin_recovery(core, context).await;
         }
     }
-    let answer = rekey(core, Family::Token, keys, step, context.unsealed, context.request).await?;
+    let answer = run_step(core, AttemptAuth::Token, keys, step, context.unsealed, context.request).await?;
     Ok(answer.map_or_else(Response::empty, Response::data))
 }
 
 async fn begin_recovery(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     match context.authorized.sudo {
-        true if context.request.wraps_for().is_some() => Err(Error::invalid(
+        true if context.request.requested_wrap_ttl().is_some() => Err(Error::invalid(
             "the first recovery keys cannot be wrapped: they are valid at once, and lost if the wrapping fails",
         )),
-        true => first_recovery_keys(core, context.unsealed, context.request).await.map(Response::data),
+        true => create_first_recovery_keys(core, context.unsealed, context.request).await.map(Response::data),
         false => Err(Error::denied()),
     }
 }
@@ -382,44 +402,52 @@ async fn rotate_root(core: &Core, _: &mut EndpointContext<'_>) -> Result<Respons
              (sys/rotate/root/init), or rotate the encryption key (sys/rotate/keyring)",
         ));
     }
-    let term = core.node.active_in().ok_or(Error::Standby)?;
-    renew_seal_key(&core.node, term).await?;
+    let term = core.node.active_term().ok_or(Error::Standby)?;
+    rotate_seal_key(&core.node, term).await?;
     Ok(Response::empty())
 }
 
-async fn rekey_bare(core: &Core, unsealed: &Unsealed, request: &Request, keys: Keys, step: Step) -> Result<Response> {
-    if keys == Keys::Recovery && !core.node.has_auto_seal().await? {
-        return recovery(step, request);
+async fn run_step_without_envelope(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    request: &Request,
+    keys: ShareKind,
+    step: RekeyStep,
+) -> Result<Response> {
+    if keys == ShareKind::Recovery && !core.node.has_auto_seal().await? {
+        return serve_without_recovery_keys(step, request);
     }
-    let answer = rekey(core, Family::Open, keys, step, unsealed, request).await?;
-    Ok(answer.map_or_else(Response::empty, bare))
+    let answer = run_step(core, AttemptAuth::Open, keys, step, unsealed, request).await?;
+    Ok(answer.map_or_else(Response::empty, bare_response))
 }
 
-async fn rekey(
+async fn run_step(
     core: &Core,
-    family: Family,
-    keys: Keys,
-    step: Step,
-    unsealed: &Unsealed,
+    family: AttemptAuth,
+    keys: ShareKind,
+    step: RekeyStep,
+    unsealed: &UnsealedKeys,
     request: &Request,
 ) -> Result<Option<Value>> {
     match step {
-        Step::Show => {
-            let config = present_seal(core).await?;
-            with_rekey(core, family, |attempt| shown(family, attempt.as_ref(), &config)).map(Some)
+        RekeyStep::ReadStatus => {
+            let config = current_seal_config(core).await?;
+            with_rekey(core, family, |attempt| attempt_to_json(family, attempt.as_ref(), &config)).map(Some)
         }
-        Step::Begin => begin_rekey(core, family, keys, request).await.map(Some),
-        Step::End => with_rekey(core, family, |attempt| *attempt = None).map(|()| None),
-        Step::GiveOld => give_old_share(core, family, unsealed, request).await.map(Some),
-        Step::ShowVerification => with_rekey(core, family, |attempt| verification(family, attempt))?.map(Some),
-        Step::GiveNew => give_new_share(core, family, unsealed, request).await.map(Some),
-        Step::RestartVerification => {
+        RekeyStep::Begin => begin_rekey(core, family, keys, request).await.map(Some),
+        RekeyStep::Cancel => with_rekey(core, family, |attempt| *attempt = None).map(|()| None),
+        RekeyStep::SubmitOldShare => submit_old_share(core, family, unsealed, request).await.map(Some),
+        RekeyStep::ReadVerification => {
+            with_rekey(core, family, |attempt| verification_to_json(family, attempt))?.map(Some)
+        }
+        RekeyStep::SubmitNewShare => submit_new_share(core, family, unsealed, request).await.map(Some),
+        RekeyStep::RestartVerification => {
             let fresh = core.runtime.entropy.uuid();
             with_rekey(core, family, |attempt| {
                 if let Some(held) = attempt.as_mut() {
                     restart_verification(held, fresh);
                 }
-                verification(family, attempt)
+                verification_to_json(family, attempt)
             })?
             .map(Some)
         }
@@ -427,23 +455,23 @@ async fn rekey(
 }
 
 /// Returns whether the attempt of callers with a token keeps the old shares until the new ones are verified.
-fn waits_for_proof(core: &Core) -> Result<bool> {
-    with_rekey(core, Family::Token, |attempt| attempt.as_ref().is_none_or(|held| held.of.verify))
+fn needs_verification(core: &Core) -> Result<bool> {
+    with_rekey(core, AttemptAuth::Token, |attempt| attempt.as_ref().is_none_or(|held| held.purpose.verify))
 }
 
 fn has_rekey(core: &Core) -> Result<bool> {
-    with_rekey(core, Family::Open, |attempt| attempt.is_some())
+    with_rekey(core, AttemptAuth::Open, |attempt| attempt.is_some())
 }
 
-fn with_rekey<T>(core: &Core, family: Family, work: impl FnOnce(&mut Option<Rekey>) -> T) -> Result<T> {
-    with_attempt(&core.node, core.node.attempts.shares.of(family), work)
+fn with_rekey<T>(core: &Core, family: AttemptAuth, work: impl FnOnce(&mut Option<RekeyAttempt>) -> T) -> Result<T> {
+    with_attempt(&core.node, core.node.attempts.shares.slot(family), work)
 }
 
 /// Calls `work` with the backup of each set of new shares that waits for verification.
-pub(super) fn with_unverified_backups(core: &Core, mut work: impl FnMut(&mut Option<Backup>)) -> Result<()> {
-    for family in [Family::Open, Family::Token] {
+pub(super) fn with_unverified_backups(core: &Core, mut work: impl FnMut(&mut Option<SharesBackup>)) -> Result<()> {
+    for family in [AttemptAuth::Open, AttemptAuth::Token] {
         with_rekey(core, family, |attempt| {
-            if let Some(made) = attempt.as_mut().and_then(|held| held.of.made.as_mut()) {
+            if let Some(made) = attempt.as_mut().and_then(|held| held.purpose.unverified.as_mut()) {
                 work(&mut made.new.backup);
             }
         })?;
@@ -451,8 +479,8 @@ pub(super) fn with_unverified_backups(core: &Core, mut work: impl FnMut(&mut Opt
     Ok(())
 }
 
-async fn begin_rekey(core: &Core, family: Family, keys: Keys, request: &Request) -> Result<Value> {
-    let config = present_seal(core).await?;
+async fn begin_rekey(core: &Core, family: AttemptAuth, keys: ShareKind, request: &Request) -> Result<Value> {
+    let config = current_seal_config(core).await?;
     if config.threshold == 0 {
         return Err(Error::invalid(
             "this cluster has no recovery keys yet: create them with a token that has sudo \
@@ -463,24 +491,24 @@ async fn begin_rekey(core: &Core, family: Family, keys: Keys, request: &Request)
     if with_rekey(core, family, |attempt| attempt.is_some())? {
         return Err(Error::invalid(words_of(family).busy));
     }
-    let of = match core.node.has_auto_seal().await? && keys == Keys::Unseal {
+    let of = match core.node.has_auto_seal().await? && keys == ShareKind::Unseal {
         true => only_new_key(),
-        false => new_shares(core, family, request).await?,
+        false => parse_new_shares(core, family, request).await?,
     };
-    begin_attempt(&core.node, core.node.attempts.shares.of(family), of, request, words_of(family).busy, |attempt| {
+    begin_attempt(&core.node, core.node.attempts.shares.slot(family), of, request, words_of(family).busy, |attempt| {
         tracing::warn!(nonce = attempt.nonce, "an attempt to replace the unseal shares was started");
-        shown(family, Some(attempt), &config)
+        attempt_to_json(family, Some(attempt), &config)
     })
 }
 
 /// Creates the first recovery keys. There are no old ones to ask for, so this needs sudo.
-async fn first_recovery_keys(core: &Core, unsealed: &Unsealed, request: &Request) -> Result<Value> {
-    let (config, term) = (present_seal(core).await?, core.node.active_in().ok_or(Error::Standby)?);
-    let NewShares { params, holders, backup, .. } = new_shares(core, Family::Token, request).await?;
-    let made = seal::rekey::first_recovery(&config, params, &core.runtime.entropy)?;
-    let shares = holders.hand_out(&made.shares, &core.runtime.entropy)?;
-    let (nonce, (keys, base64)) = (core.runtime.entropy.uuid(), seal::init::share_texts(&shares));
-    let kept = backup.then(|| Backup::new(&nonce, &holders, &shares));
+async fn create_first_recovery_keys(core: &Core, unsealed: &UnsealedKeys, request: &Request) -> Result<Value> {
+    let (config, term) = (current_seal_config(core).await?, core.node.active_term().ok_or(Error::Standby)?);
+    let RekeyParams { params, holders, backup, .. } = parse_new_shares(core, AttemptAuth::Token, request).await?;
+    let made = seal::rekey::create_recovery_shares(&config, params, &core.runtime.entropy)?;
+    let shares = holders.encrypt_shares(&made.shares, &core.runtime.entropy)?;
+    let (nonce, (keys, base64)) = (core.runtime.entropy.uuid(), seal::init::encode_shares(&shares));
+    let kept = backup.then(|| SharesBackup::new(&nonce, &holders, &shares));
     let fingerprints = (!holders.is_empty()).then(|| holders.fingerprints());
     let mut answer = json!({
         "nonce": nonce,
@@ -494,63 +522,75 @@ async fn first_recovery_keys(core: &Core, unsealed: &Unsealed, request: &Request
         "verification_required": false,
         "verification_nonce": "",
     });
-    match replace_seal(core, unsealed, term, &New { seal: made.seal, replaces: config.check_key, backup: kept }).await {
+    match replace_seal(
+        core,
+        unsealed,
+        term,
+        &SealReplacement { seal: made.seal, replaces: config.check_key, backup: kept },
+    )
+    .await
+    {
         Err(Error::Unknown(_)) => answer["warnings"] = json!([UNKNOWN]),
         done => done?,
     }
     Ok(answer)
 }
 
-async fn give_old_share(core: &Core, family: Family, unsealed: &Unsealed, request: &Request) -> Result<Value> {
-    let Given { share, nonce } = Given::read(family, request)?;
-    let (words, config) = (words_of(family), present_seal(core).await?);
+async fn submit_old_share(
+    core: &Core,
+    family: AttemptAuth,
+    unsealed: &UnsealedKeys,
+    request: &Request,
+) -> Result<Value> {
+    let SubmittedShare { share, nonce } = SubmittedShare::from_request(family, request)?;
+    let (words, config) = (words_of(family), current_seal_config(core).await?);
     let (now, entropy) = (core.runtime.clock.boot(), &core.runtime.entropy);
     let mut renewed_in = None;
     let done = with_rekey(core, family, |attempt| {
         let Some(held) = attempt.as_mut() else { return Err(Error::invalid(words.none)) };
-        if let Some(made) = &held.of.made {
+        if let Some(made) = &held.purpose.unverified {
             return Err(Error::invalid(format!(
                 "{}; verification must be performed; nonce for the verification operation is {:?}",
                 words.finished, made.nonce
             )));
         }
         if held.nonce != nonce {
-            let text = format!("incorrect nonce supplied; nonce for {} is {:?}", words.this, held.nonce);
+            let text = format!("incorrect nonce supplied; nonce for {} is {:?}", words.name_in_nonce_error, held.nonce);
             return Err(Error::invalid(text));
         }
-        held.give(&share, words.again, now, entropy)?;
-        let Some(key) = held.shares.resolve(&config)? else {
-            return Ok(Err(shown(family, attempt.as_ref(), &config)));
+        held.add_share(&share, words.name_in_duplicate_error, now, entropy)?;
+        let Some(key) = held.shares.combine(&config)? else {
+            return Ok(Err(attempt_to_json(family, attempt.as_ref(), &config)));
         };
-        if held.of.only_key {
+        if held.purpose.only_key {
             let none: [&str; 0] = [];
             let answer = json!({ "nonce": held.nonce, "complete": true, "keys": none, "keys_base64": none });
             renewed_in = attempt.take().map(|held| held.term);
             return Ok(Ok((answer, None)));
         }
-        let made = seal::rekey(&key, &config, held.of.params, entropy)?;
-        let NewShares { holders, backup, .. } = &held.of;
-        let shares = holders.hand_out(&made.shares, entropy)?;
-        let (keys, base64) = seal::init::share_texts(&shares);
-        let backup = backup.then(|| Backup::new(&held.nonce, holders, &shares));
-        let new = New { seal: made.seal, replaces: config.check_key, backup };
+        let made = seal::rekey(&key, &config, held.purpose.params, entropy)?;
+        let RekeyParams { holders, backup, .. } = &held.purpose;
+        let shares = holders.encrypt_shares(&made.shares, entropy)?;
+        let (keys, base64) = seal::init::encode_shares(&shares);
+        let backup = backup.then(|| SharesBackup::new(&held.nonce, holders, &shares));
+        let new = SealReplacement { seal: made.seal, replaces: config.check_key, backup };
         let mut answer = json!({
             "nonce": held.nonce,
             "complete": true,
             "keys": keys,
             "keys_base64": base64,
-            "pgp_fingerprints": pgp_fingerprints(&held.of),
-            "backup": held.of.backup,
-            "verification_required": held.of.verify,
+            "pgp_fingerprints": pgp_fingerprints(&held.purpose),
+            "backup": held.purpose.backup,
+            "verification_required": held.purpose.verify,
         });
-        if held.of.verify {
-            held.prove(now);
+        if held.purpose.verify {
+            held.mark_proven(now);
             let nonce = entropy.uuid();
             answer["verification_nonce"] = json!(nonce);
-            held.of.made = Some(Made { nonce, new });
+            held.purpose.unverified = Some(UnverifiedSeal { nonce, new });
             return Ok(Ok((answer, None)));
         }
-        if family == Family::Token {
+        if family == AttemptAuth::Token {
             answer["verification_nonce"] = json!("");
         }
         // The attempt ends here, even if the commit fails.
@@ -560,7 +600,7 @@ async fn give_old_share(core: &Core, family: Family, unsealed: &Unsealed, reques
         Err(status) => Ok(status),
         Ok((answer, None)) => {
             if let Some(term) = renewed_in {
-                renew_seal_key(&core.node, term).await?;
+                rotate_seal_key(&core.node, term).await?;
             }
             Ok(answer)
         }
@@ -580,21 +620,26 @@ async fn give_old_share(core: &Core, family: Family, unsealed: &Unsealed, reques
     }
 }
 
-async fn give_new_share(core: &Core, family: Family, unsealed: &Unsealed, request: &Request) -> Result<Value> {
-    let Given { share, nonce } = Given::read(family, request)?;
+async fn submit_new_share(
+    core: &Core,
+    family: AttemptAuth,
+    unsealed: &UnsealedKeys,
+    request: &Request,
+) -> Result<Value> {
+    let SubmittedShare { share, nonce } = SubmittedShare::from_request(family, request)?;
     let words = words_of(family);
     let (now, entropy) = (core.runtime.clock.boot(), &core.runtime.entropy);
     let done = with_rekey(core, family, |attempt| {
         let Some(held) = attempt.as_mut() else { return Err(Error::invalid(words.no_attempt)) };
-        let Some(made) = &held.of.made else { return Err(Error::invalid(words.nothing_to_verify)) };
+        let Some(made) = &held.purpose.unverified else { return Err(Error::invalid(words.nothing_to_verify)) };
         if made.nonce != nonce {
             let text = format!("incorrect nonce supplied; nonce for this verify operation is {:?}", made.nonce);
             return Err(Error::invalid(text));
         }
         let config = made.new.seal.config.clone();
-        held.give(&share, "verify operation", now, entropy)?;
-        match held.shares.resolve(&config) {
-            Ok(None) => Ok(Err(verification(family, attempt)?)),
+        held.add_share(&share, "verify operation", now, entropy)?;
+        match held.shares.combine(&config) {
+            Ok(None) => Ok(Err(verification_to_json(family, attempt)?)),
             Ok(Some(_right)) => Ok(attempt.take().ok_or(json!({}))),
             Err(wrong) => {
                 restart_verification(held, entropy.uuid());
@@ -604,7 +649,7 @@ async fn give_new_share(core: &Core, family: Family, unsealed: &Unsealed, reques
     })??;
     match done {
         Err(status) => Ok(status),
-        Ok(Attempt { of: NewShares { made: Some(Made { nonce, new }), .. }, term, .. }) => {
+        Ok(Attempt { purpose: RekeyParams { unverified: Some(UnverifiedSeal { nonce, new }), .. }, term, .. }) => {
             replace_seal(core, unsealed, term, &new).await?;
             Ok(with_site_warning(core, json!({ "nonce": nonce, "complete": true })))
         }
@@ -625,10 +670,10 @@ fn with_site_warning(core: &Core, mut answer: Value) -> Value {
 
 /// Replaces the seal that the old shares belong to, in one commit. This also makes the cookies of joining nodes
 /// invalid, since their challenges were made for the old seal: nobody can join with the old shares.
-async fn replace_seal(core: &Core, unsealed: &Unsealed, term: u64, new: &New) -> Result<()> {
-    let mut txn = core.state.begin_in(unsealed, term);
+async fn replace_seal(core: &Core, unsealed: &UnsealedKeys, term: u64, new: &SealReplacement) -> Result<()> {
+    let mut txn = core.state.begin_in_term(unsealed, term);
     let key = schema::key(schema::Kind::SealConfig, b"");
-    let present = txn.below().get(&key).await?;
+    let present = txn.raw_txn().get(&key).await?;
     let present = present.map(|present| codec::decode::<SealConfig>(&key, &present.value)).transpose()?;
     let present = present.filter(|present| present.check_key == new.replaces);
     let config = present.map(|present| new.seal.config_after(&present)).transpose()?.flatten();
@@ -636,7 +681,7 @@ async fn replace_seal(core: &Core, unsealed: &Unsealed, term: u64, new: &New) ->
         return Err(Error::invalid("the unseal shares were replaced in the meantime: start again"));
     };
     if !crate::runtime::failpoint::mutant("old-shares-stay") {
-        txn.below().put_plain(key, codec::encode(&config));
+        txn.raw_txn().put_plain(key, codec::encode(&config));
     }
     let secret = |name: &[u8]| schema::key(schema::Kind::ClusterSecret, name);
     if let Some(challenge_key) = &new.seal.challenge_key {
@@ -645,7 +690,7 @@ async fn replace_seal(core: &Core, unsealed: &Unsealed, term: u64, new: &New) ->
     }
     txn.put(secret(schema::SHARES_KEY), &new.seal.shares_key.encode());
     if let Some(backup) = &new.backup {
-        backup.keep(&mut txn);
+        backup.store(&mut txn);
     }
     core.state.commit(txn).await.map_err(|error| match error {
         Error::Conflict => Error::Unavailable("the active node or the shares changed: start again".into()),
@@ -662,16 +707,18 @@ const UNKNOWN: &str = "it is unknown whether these shares or the old ones are va
                        by unsealing a node before you delete any";
 
 /// Parses a request for new shares. All errors in it are found here, before anybody enters a share.
-async fn new_shares(core: &Core, family: Family, request: &Request) -> Result<NewShares> {
+async fn parse_new_shares(core: &Core, family: AttemptAuth, request: &Request) -> Result<RekeyParams> {
     let words = words_of(family);
-    let params =
-        Params::new(request.integer("secret_shares")?.unwrap_or(0), request.integer("secret_threshold")?.unwrap_or(0));
+    let params = ShareParams::new(
+        request.integer("secret_shares")?.unwrap_or(0),
+        request.integer("secret_threshold")?.unwrap_or(0),
+    );
     let params = params.map_err(|error| {
         let text = error.to_string();
         Error::invalid(format!("invalid {} {}", words.kind, text.strip_prefix("invalid ").unwrap_or(&text)))
     })?;
     let holders = pgp_recipients(&core.node, request.list("pgp_keys")?, params).await.map_err(|error| match error {
-        PgpError::Count if family == Family::Open => Error::invalid("incorrect number of PGP keys for rekey"),
+        PgpError::Count if family == AttemptAuth::Open => Error::invalid("incorrect number of PGP keys for rekey"),
         error => Error::invalid(format!("invalid {} seal configuration: {error}", words.kind)),
     })?;
     let backup = request.flag("backup")?.unwrap_or(false);
@@ -680,78 +727,86 @@ async fn new_shares(core: &Core, family: Family, request: &Request) -> Result<Ne
         return Err(Error::invalid(text));
     }
     let verify = request.flag("require_verification")?.unwrap_or(false);
-    Ok(NewShares { params, holders, backup, only_key: false, verify, made: None })
+    Ok(RekeyParams { params, holders, backup, only_key: false, verify, unverified: None })
 }
 
 /// Returns an attempt that replaces the seal key and makes no shares.
-fn only_new_key() -> NewShares {
-    let params = Params { shares: 0, threshold: 0 };
-    NewShares { params, holders: Recipients::default(), backup: false, only_key: true, verify: false, made: None }
+fn only_new_key() -> RekeyParams {
+    let params = ShareParams { shares: 0, threshold: 0 };
+    RekeyParams {
+        params,
+        holders: Recipients::default(),
+        backup: false,
+        only_key: true,
+        verify: false,
+        unverified: None,
+    }
 }
 
 /// Returns the fingerprints of the PGP keys for the shares, if there are any.
-fn pgp_fingerprints(shares: &NewShares) -> Option<Vec<&str>> {
+fn pgp_fingerprints(shares: &RekeyParams) -> Option<Vec<&str>> {
     (!shares.holders.is_empty()).then(|| shares.holders.fingerprints())
 }
 
 /// Restarts the verification: discards the new shares received so far and changes its nonce.
-fn restart_verification(attempt: &mut Rekey, nonce: String) {
-    if let Some(made) = &mut attempt.of.made {
+fn restart_verification(attempt: &mut RekeyAttempt, nonce: String) {
+    if let Some(made) = &mut attempt.purpose.unverified {
         made.nonce = nonce;
         attempt.shares = UnsealProgress::new();
     }
 }
 
 /// Returns the state of an attempt in the format for the family's clients.
-fn shown(family: Family, attempt: Option<&Rekey>, config: &SealConfig) -> Value {
-    let (shares, threshold) = attempt.map_or((0, 0), |held| (held.of.params.shares, held.of.params.threshold));
-    let verification = attempt.and_then(|held| held.of.made.as_ref()).map(|made| made.nonce.as_str());
+fn attempt_to_json(family: AttemptAuth, attempt: Option<&RekeyAttempt>, config: &SealConfig) -> Value {
+    let (shares, threshold) =
+        attempt.map_or((0, 0), |held| (held.purpose.params.shares, held.purpose.params.threshold));
+    let verification = attempt.and_then(|held| held.purpose.unverified.as_ref()).map(|made| made.nonce.as_str());
     let mut status = json!({ "started": attempt.is_some(), "n": shares, "t": threshold, "required": config.threshold });
-    let fingerprints = attempt.and_then(|held| pgp_fingerprints(&held.of));
-    if family == Family::Open || fingerprints.is_some() {
+    let fingerprints = attempt.and_then(|held| pgp_fingerprints(&held.purpose));
+    if family == AttemptAuth::Open || fingerprints.is_some() {
         status["pgp_fingerprints"] = json!(fingerprints);
-        status["backup"] = json!(attempt.is_some_and(|held| held.of.backup));
+        status["backup"] = json!(attempt.is_some_and(|held| held.purpose.backup));
     }
-    if family == Family::Open || attempt.is_some() {
+    if family == AttemptAuth::Open || attempt.is_some() {
         // During the verification, `held.shares` counts new shares instead of old ones.
-        let given = attempt.filter(|held| held.of.made.is_none()).map_or(0, |held| held.shares.count());
+        let given = attempt.filter(|held| held.purpose.unverified.is_none()).map_or(0, |held| held.shares.count());
         status["nonce"] = json!(attempt.map_or("", |held| held.nonce.as_str()));
         status["progress"] = json!(given);
-        status["verification_required"] = json!(attempt.is_some_and(|held| held.of.verify));
+        status["verification_required"] = json!(attempt.is_some_and(|held| held.purpose.verify));
     }
-    if verification.is_some() || family == Family::Token && attempt.is_some() {
+    if verification.is_some() || family == AttemptAuth::Token && attempt.is_some() {
         status["verification_nonce"] = json!(verification.unwrap_or_default());
     }
     status
 }
 
 /// Returns the state of a verification.
-fn verification(family: Family, attempt: &Option<Rekey>) -> Result<Value> {
+fn verification_to_json(family: AttemptAuth, attempt: &Option<RekeyAttempt>) -> Result<Value> {
     let held = attempt.as_ref().ok_or_else(|| Error::invalid(words_of(family).nothing_there))?;
-    let made = held.of.made.as_ref();
+    let made = held.purpose.unverified.as_ref();
     Ok(json!({
         "nonce": made.map_or("", |made| made.nonce.as_str()),
         "started": made.is_some(),
-        "n": held.of.params.shares,
-        "t": held.of.params.threshold,
+        "n": held.purpose.params.shares,
+        "t": held.purpose.params.threshold,
         "progress": made.map_or(0, |_| held.shares.count()),
     }))
 }
 
-fn recovery(step: Step, request: &Request) -> Result<Response> {
+fn serve_without_recovery_keys(step: RekeyStep, request: &Request) -> Result<Response> {
     let text = match step {
-        Step::End => return Ok(Response::empty()),
-        Step::Show => "unable to look up config: recovery not supported",
-        Step::Begin => "recovery keys not supported",
-        Step::GiveOld => {
-            Given::read(Family::Token, request)?;
+        RekeyStep::Cancel => return Ok(Response::empty()),
+        RekeyStep::ReadStatus => "unable to look up config: recovery not supported",
+        RekeyStep::Begin => "recovery keys not supported",
+        RekeyStep::SubmitOldShare => {
+            SubmittedShare::from_request(AttemptAuth::Token, request)?;
             "failed to fetch existing config: recovery not supported"
         }
-        Step::GiveNew => {
-            Given::read(Family::Token, request)?;
+        RekeyStep::SubmitNewShare => {
+            SubmittedShare::from_request(AttemptAuth::Token, request)?;
             TOKEN.no_attempt
         }
-        Step::ShowVerification | Step::RestartVerification => TOKEN.nothing_there,
+        RekeyStep::ReadVerification | RekeyStep::RestartVerification => TOKEN.nothing_there,
     };
     Err(Error::invalid(text))
 }

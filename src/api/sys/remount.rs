@@ -6,32 +6,33 @@ use serde_json::json;
 use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
 use crate::api::sys::mounts::is_reserved;
 use crate::core::Core;
-use crate::core::jobs::leases::all_until_now;
-use crate::logical::route::{Field, Kind};
+use crate::core::jobs::leases::revocation_cutoff;
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Response, Result};
-use crate::mounts::table::{Class, Mount, Moved};
-use crate::policy::path::canonical;
+use crate::mounts::table::{Mount, MountClass, MountMove};
+use crate::policy::path::canonicalize;
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "remount",
         about: "Move of a mount to another path. Its data is kept, but its leases are revoked.",
         fields: &[
-            Field::new("from", Kind::Text, "Current path of the mount; that of an auth method begins with auth/.")
+            Field::new("from", FieldKind::Text, "Current path of the mount; that of an auth method begins with auth/.")
                 .required(),
-            Field::new("to", Kind::Text, "New path of the mount; that of an auth method begins with auth/.").required(),
+            Field::new("to", FieldKind::Text, "New path of the mount; that of an auth method begins with auth/.")
+                .required(),
         ],
         verbs: &[update("Moves the mount. The move is complete when the answer arrives.", serve!(remount))
-            .answers(&[Field::new("migration_id", Kind::Text, "Id of the move.")])
+            .answers(&[Field::new("migration_id", FieldKind::Text, "Id of the move.")])
             .flat()],
     },
     Endpoint {
         path: "remount/status/{migration_id}",
         about: "Status of a move. Only the last move of each mount is stored.",
-        fields: &[Field::new("migration_id", Kind::Text, "Id from the answer to the move.")],
+        fields: &[Field::new("migration_id", FieldKind::Text, "Id from the answer to the move.")],
         verbs: &[read("Returns the status of the move.", serve!(status)).answers(&[
-            Field::new("migration_id", Kind::Text, "Id of the move."),
-            Field::new("migration_info", Kind::Any, "Object with source_mount, target_mount and status."),
+            Field::new("migration_id", FieldKind::Text, "Id of the move."),
+            Field::new("migration_info", FieldKind::Any, "Object with source_mount, target_mount and status."),
         ])],
     },
 ];
@@ -52,19 +53,19 @@ async fn remount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respo
         }
     }
     let (from, to) = (mount_path("source", &from)?, mount_path("destination", &to)?);
-    check(&from, &to)?;
-    let (router, _) = core.mounts.table_in(context.txn).await?;
-    let found = router.at(&from).ok_or_else(|| Error::invalid(format!("no matching mount at \"{from}\"")))?;
-    if let Some(taken) = router.conflict(&to) {
+    check_move(&from, &to)?;
+    let (router, _) = core.mounts.table_in_txn(context.txn).await?;
+    let found = router.by_path(&from).ok_or_else(|| Error::invalid(format!("no matching mount at \"{from}\"")))?;
+    if let Some(taken) = router.conflicting_path(&to) {
         return Err(Error::invalid(format!("path already in use at \"{taken}\"")));
     }
     let id = core.runtime.entropy.uuid();
-    let moved = Some(Moved { id: id.clone(), from: from.clone(), to: to.clone() });
+    let moved = Some(MountMove { id: id.clone(), from: from.clone(), to: to.clone() });
     let mount = Mount { path: to.clone(), moved, ..Mount::clone(&found.record) };
-    context.txn.below().expect(&mount.key(), found.revision);
+    context.txn.raw_txn().expect_revision(&mount.key(), found.revision);
     context.txn.put(mount.key(), &mount.encode());
     // The leases must end now: a later revocation by prefix would search for them at the new path.
-    crate::api::sys::leases::end_all_below(context.txn, &id, &from, all_until_now(core));
+    crate::api::sys::leases::revoke_mount_leases(context.txn, &id, &from, revocation_cutoff(core));
     tracing::info!(migration_id = id, from, to, "a mount was moved");
     Ok(Response::data(json!({ "migration_id": id })).flat().warn(QUEUED))
 }
@@ -72,14 +73,14 @@ async fn remount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respo
 /// Returns the canonical path of a mount.
 fn mount_path(what: &str, path: &str) -> Result<String> {
     let path = format!("{}/", path.trim_matches('/'));
-    match canonical(&path) {
+    match canonicalize(&path) {
         Ok(clean) if clean == path => Ok(path),
         _ => Err(Error::invalid(format!("invalid {what} mount: path '{path}' is not canonical"))),
     }
 }
 
 /// Checks that a mount may move from `from` to `to`.
-fn check(from: &str, to: &str) -> Result<()> {
+fn check_move(from: &str, to: &str) -> Result<()> {
     let is_auth = |path: &str| path.starts_with("auth/");
     if from == "auth/token/" || !is_auth(from) && is_reserved(from) {
         return Err(Error::invalid(format!("cannot remount \"{from}\"")));
@@ -96,8 +97,10 @@ fn check(from: &str, to: &str) -> Result<()> {
 
 async fn status(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let (router, id) = (core.mounts.table(context.unsealed).await?, context.param());
-    let mut moves =
-        router.all(Class::Secret).chain(router.all(Class::Auth)).filter_map(|found| found.record.moved.as_ref());
+    let mut moves = router
+        .all(MountClass::Secret)
+        .chain(router.all(MountClass::Auth))
+        .filter_map(|found| found.record.moved.as_ref());
     let moved = moves.find(|moved| moved.id == id).ok_or(Error::Absent)?;
     Ok(Response::data(json!({
         "migration_id": moved.id,
@@ -111,7 +114,7 @@ mod tests {
 
     #[test]
     fn reserved_paths_cannot_be_moved() {
-        let said = |from: &str, to: &str| check(from, to).err().map_or(String::new(), |error| error.to_string());
+        let said = |from: &str, to: &str| check_move(from, to).err().map_or(String::new(), |error| error.to_string());
         for (from, to, expected) in [
             ("kv/", "a/b/", ""),
             ("auth/up/", "auth/x/y/", ""),

@@ -7,75 +7,75 @@ use serde_json::{Map, Value, json};
 use crate::api::endpoint::{Endpoint, EndpointContext, delete, list, read, serve, update};
 use crate::core::Core;
 use crate::core::snapshots::records::{
-    self, CONFIGS, LOCAL, SCHEDULES_MAX, SECRETS, STATUSES, Schedule, Status, schedule_names, schedules,
+    self, CONFIGS, LOCAL, SCHEDULES_MAX, SECRETS, STATUSES, Schedule, Status, load_schedules, schedule_names,
 };
 use crate::core::snapshots::schedule::check_directory;
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::UnixTime;
 use crate::state::settings;
 
 pub(crate) const FIELDS: &[Field] = &[
-    Field::new("name", Kind::Text, "Name of the schedule."),
-    Field::new("interval", Kind::Duration, "Time from one snapshot to the next."),
+    Field::new("name", FieldKind::Text, "Name of the schedule."),
+    Field::new("interval", FieldKind::Duration, "Time from one snapshot to the next."),
     Field::new(
         "retain",
-        Kind::Integer,
+        FieldKind::Integer,
         "Number of snapshots to keep; the default is 1, or no limit (0) with `retain_days`.",
     ),
-    Field::new("retain_days", Kind::Integer, "Days after which a snapshot is deleted, unless it is the last one."),
-    Field::new("path_prefix", Kind::Text, "Directory on the active node, or folder in the object store."),
-    Field::new("file_prefix", Kind::Text, "Prefix of the file names; `vault-snapshot` by default."),
+    Field::new("retain_days", FieldKind::Integer, "Days after which a snapshot is deleted, unless it is the last one."),
+    Field::new("path_prefix", FieldKind::Text, "Directory on the active node, or folder in the object store."),
+    Field::new("file_prefix", FieldKind::Text, "Prefix of the file names; `vault-snapshot` by default."),
     Field::new(
         "verify",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether each snapshot is tested by a trial restore before it counts as successful.",
     ),
     Field::new(
         "latest",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether to store the newest snapshot also as `latest.snap`; only in object stores.",
     ),
-    Field::new("storage_type", Kind::Text, "Type of the storage: `local`, `aws-s3`, `google-gcs` or `azure-blob`.")
+    Field::new("storage_type", FieldKind::Text, "Type of the storage: `local`, `aws-s3`, `google-gcs` or `azure-blob`.")
         .one_of(&["local", "aws-s3", "google-gcs", "azure-blob"]),
-    Field::new("local_max_space", Kind::Integer, "Maximum size of all snapshots together, in bytes; 0 for no limit."),
-    Field::new("aws_s3_bucket", Kind::Text, "Name of the bucket."),
-    Field::new("aws_s3_region", Kind::Text, "Region of the bucket."),
+    Field::new("local_max_space", FieldKind::Integer, "Maximum size of all snapshots together, in bytes; 0 for no limit."),
+    Field::new("aws_s3_bucket", FieldKind::Text, "Name of the bucket."),
+    Field::new("aws_s3_region", FieldKind::Text, "Region of the bucket."),
     Field::new(
         "aws_access_key_id",
-        Kind::Text,
+        FieldKind::Text,
         "Access key id; by default the server searches for credentials like AWS's tools.",
     ),
-    Field::new("aws_secret_access_key", Kind::Text, "Secret access key. It is never returned.").secret(),
-    Field::new("aws_session_token", Kind::Text, "Session token of temporary credentials. It is never returned.")
+    Field::new("aws_secret_access_key", FieldKind::Text, "Secret access key. It is never returned.").secret(),
+    Field::new("aws_session_token", FieldKind::Text, "Session token of temporary credentials. It is never returned.")
         .secret(),
-    Field::new("aws_s3_endpoint", Kind::Text, "Address to use instead of Amazon's host."),
-    Field::new("aws_s3_disable_tls", Kind::Flag, "Whether to use HTTP if the endpoint has no scheme."),
-    Field::new("aws_s3_force_path_style", Kind::Flag, "Whether the bucket is always in the URL's path, never in the host name."),
-    Field::new("aws_s3_enable_kms", Kind::Flag, "Whether KMS encrypts the objects."),
-    Field::new("aws_s3_kms_key", Kind::Text, "KMS key for the encryption; by default the account's own key for S3."),
-    Field::new("aws_s3_server_side_encryption", Kind::Flag, "Whether S3 encrypts the objects with its own key."),
-    Field::new("google_gcs_bucket", Kind::Text, "Name of the bucket."),
+    Field::new("aws_s3_endpoint", FieldKind::Text, "Address to use instead of Amazon's host."),
+    Field::new("aws_s3_disable_tls", FieldKind::Flag, "Whether to use HTTP if the endpoint has no scheme."),
+    Field::new("aws_s3_force_path_style", FieldKind::Flag, "Whether the bucket is always in the URL's path, never in the host name."),
+    Field::new("aws_s3_enable_kms", FieldKind::Flag, "Whether KMS encrypts the objects."),
+    Field::new("aws_s3_kms_key", FieldKind::Text, "KMS key for the encryption; by default the account's own key for S3."),
+    Field::new("aws_s3_server_side_encryption", FieldKind::Flag, "Whether S3 encrypts the objects with its own key."),
+    Field::new("google_gcs_bucket", FieldKind::Text, "Name of the bucket."),
     Field::new(
         "google_service_account_key",
-        Kind::Text,
+        FieldKind::Text,
         "Key of the service account (JSON); by default the credentials of the environment or the machine. It is never returned.",
     )
     .secret(),
-    Field::new("google_endpoint", Kind::Text, "Address to use instead of Google's host."),
-    Field::new("google_disable_tls", Kind::Flag, "Whether to use HTTP if the endpoint has no scheme."),
-    Field::new("azure_container_name", Kind::Text, "Name of the container."),
-    Field::new("azure_account_name", Kind::Text, "Name of the storage account."),
-    Field::new("azure_account_key", Kind::Text, "Key of the storage account. It is never returned.").secret(),
+    Field::new("google_endpoint", FieldKind::Text, "Address to use instead of Google's host."),
+    Field::new("google_disable_tls", FieldKind::Flag, "Whether to use HTTP if the endpoint has no scheme."),
+    Field::new("azure_container_name", FieldKind::Text, "Name of the container."),
+    Field::new("azure_account_name", FieldKind::Text, "Name of the storage account."),
+    Field::new("azure_account_key", FieldKind::Text, "Key of the storage account. It is never returned.").secret(),
     Field::new(
         "azure_auth_mode",
-        Kind::Text,
+        FieldKind::Text,
         "Source of the credentials: `shared` (the default if there is an account key), `managed` or `environment`.",
     )
     .one_of(&["shared", "managed", "environment"]),
-    Field::new("azure_client_id", Kind::Text, "Managed identity for `managed`, if the machine has several."),
-    Field::new("azure_blob_environment", Kind::Text, "Name of the Azure cloud; `AZUREPUBLICCLOUD` by default."),
-    Field::new("azure_endpoint", Kind::Text, "Address to use instead of Azure's host."),
+    Field::new("azure_client_id", FieldKind::Text, "Managed identity for `managed`, if the machine has several."),
+    Field::new("azure_blob_environment", FieldKind::Text, "Name of the Azure cloud; `AZUREPUBLICCLOUD` by default."),
+    Field::new("azure_endpoint", FieldKind::Text, "Address to use instead of Azure's host."),
 ];
 
 /// Types of object stores, and the prefixes of their settings' names.
@@ -88,7 +88,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[],
         verbs: &[list("Lists the names of the schedules.", serve!(list_schedules)).answers(&[Field::new(
             "keys",
-            Kind::List,
+            FieldKind::List,
             "Names of the schedules.",
         )])],
     },
@@ -105,19 +105,23 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "storage/raft/snapshot-auto/status/{name}",
         about: "Status of a schedule's snapshots.",
-        fields: &[Field::new("name", Kind::Text, "Name of the schedule.")],
+        fields: &[Field::new("name", FieldKind::Text, "Name of the schedule.")],
         verbs: &[read("Returns the status of the last snapshot and the time of the next one.", serve!(read_status))
             .answers(&[
-                Field::new("last_snapshot_start", Kind::Moment, "When the last snapshot started."),
-                Field::new("last_snapshot_end", Kind::Moment, "When the last snapshot was stored and checked."),
-                Field::new("last_snapshot_error", Kind::Text, "Why the last snapshot failed; empty if it succeeded."),
-                Field::new("last_snapshot_url", Kind::Text, "URL of the last successful snapshot."),
+                Field::new("last_snapshot_start", FieldKind::Moment, "When the last snapshot started."),
+                Field::new("last_snapshot_end", FieldKind::Moment, "When the last snapshot was stored and checked."),
+                Field::new(
+                    "last_snapshot_error",
+                    FieldKind::Text,
+                    "Why the last snapshot failed; empty if it succeeded.",
+                ),
+                Field::new("last_snapshot_url", FieldKind::Text, "URL of the last successful snapshot."),
                 Field::new(
                     "last_snapshot_warning",
-                    Kind::Text,
+                    FieldKind::Text,
                     "What failed after the snapshot was stored; empty if nothing did.",
                 ),
-                Field::new("next_snapshot_start", Kind::Moment, "When the next snapshot is due."),
+                Field::new("next_snapshot_start", FieldKind::Moment, "When the next snapshot is due."),
             ])],
     },
 ];
@@ -133,14 +137,14 @@ async fn list_schedules(core: &Core, _: &mut EndpointContext<'_>) -> Result<Resp
 async fn read_schedule(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let name = context.param().to_string();
     let schedule = records::read::<Schedule>(context.txn, CONFIGS, &name).await?.ok_or(Error::Absent)?;
-    Ok(Response::data(schedule.shown()))
+    Ok(Response::data(schedule.to_json()))
 }
 
 async fn read_status(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let name = context.param().to_string();
     let schedule = records::read::<Schedule>(context.txn, CONFIGS, &name).await?.ok_or(Error::Absent)?;
     let status = records::read::<Status>(context.txn, STATUSES, &name).await?;
-    Ok(Response { data: Some(status_shown(&schedule, status)), ..Response::default() })
+    Ok(Response { data: Some(status_to_json(&schedule, status)), ..Response::default() })
 }
 
 async fn delete_schedule(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -156,12 +160,12 @@ async fn write_schedule(core: &Core, context: &mut EndpointContext<'_>) -> Resul
     if before.is_none() && schedule_names(core).await?.len() >= SCHEDULES_MAX {
         return Err(Error::invalid(format!("there are already {SCHEDULES_MAX} schedules, which is the maximum")));
     }
-    let schedule = changed(before, context.request)?;
-    if schedule.kind() == LOCAL {
+    let schedule = update_schedule(before, context.request)?;
+    if schedule.storage_kind() == LOCAL {
         check_directory(core, &schedule.path_prefix).await?;
     }
-    let others = schedules(core, context.unsealed).await?;
-    let twin = others.iter().find(|(other, found, _)| *other != name && found.place() == schedule.place());
+    let others = load_schedules(core, context.unsealed).await?;
+    let twin = others.iter().find(|(other, found, _)| *other != name && found.destination() == schedule.destination());
     records::put_schedule(context.txn, &name, &schedule).await?;
     let mut response = Response::empty();
     if let Some((other, ..)) = twin {
@@ -189,7 +193,7 @@ fn is_same_key(one: &str, other: &str) -> bool {
     short(one) == short(other)
 }
 
-fn changed(before: Option<Schedule>, request: &Request) -> Result<Schedule> {
+fn update_schedule(before: Option<Schedule>, request: &Request) -> Result<Schedule> {
     let text = |name: &str| Ok::<_, Error>(request.text(name)?.filter(|text| !text.is_empty()));
     let count = |name: &str| match request.integer(name)? {
         Some(count) => u64::try_from(count).map(Some).map_err(|_| Error::field(name, "must not be negative")),
@@ -197,7 +201,7 @@ fn changed(before: Option<Schedule>, request: &Request) -> Result<Schedule> {
     };
     let needed = |name: &'static str| Error::field(name, "is required");
     let was = before.as_ref();
-    let storage_type = text("storage_type")?.or_else(|| was.map(|was| was.kind().to_string()));
+    let storage_type = text("storage_type")?.or_else(|| was.map(|was| was.storage_kind().to_string()));
     let storage_type = storage_type.ok_or_else(|| needed("storage_type"))?;
     let begin = STORES.iter().find(|(kind, _)| *kind == storage_type).map(|(_, begin)| *begin);
     if begin.is_none() && storage_type != LOCAL {
@@ -205,11 +209,11 @@ fn changed(before: Option<Schedule>, request: &Request) -> Result<Schedule> {
         return Err(Error::field("storage_type", &format!("{storage_type:?} must be one of {LOCAL}, {kinds}")));
     }
     // Settings for another type of store do not apply to this one.
-    let same = was.filter(|was| was.kind() == storage_type);
+    let same = was.filter(|was| was.storage_kind() == storage_type);
     let mut settings = same.map(|was| was.settings.clone()).unwrap_or_default();
     for field in FIELDS.iter().filter(|field| begin.is_some_and(|begin| field.name.starts_with(begin))) {
         let given = match field.kind {
-            Kind::Flag => request.flag(field.name)?.map(|flag| flag.to_string()),
+            FieldKind::Flag => request.flag(field.name)?.map(|flag| flag.to_string()),
             _ => request.text(field.name)?,
         };
         match given {
@@ -260,11 +264,11 @@ fn changed(before: Option<Schedule>, request: &Request) -> Result<Schedule> {
     if schedule.file_prefix.contains('/') {
         return Err(Error::field("file_prefix", "must not contain a slash"));
     }
-    schedule.store()?;
+    schedule.object_store_options()?;
     Ok(schedule)
 }
 
-fn status_shown(schedule: &Schedule, status: Option<Status>) -> Map<String, Value> {
+fn status_to_json(schedule: &Schedule, status: Option<Status>) -> Map<String, Value> {
     let shown = match status {
         None => {
             json!({ "last_snapshot_start": null, "last_snapshot_end": null, "last_snapshot_error": "", "last_snapshot_url": "" })
@@ -275,14 +279,14 @@ fn status_shown(schedule: &Schedule, status: Option<Status>) -> Map<String, Valu
             "last_snapshot_error": status.error,
             "last_snapshot_url": status.url,
             "last_snapshot_warning": status.warning,
-            "next_snapshot_start": status.start.plus(status.pause(schedule.interval)).rfc3339(),
+            "next_snapshot_start": status.start.plus(status.delay_until_next(schedule.interval)).rfc3339(),
         }),
     };
     shown.as_object().cloned().unwrap_or_default()
 }
 
 impl Schedule {
-    pub(crate) fn shown(&self) -> Value {
+    pub(crate) fn to_json(&self) -> Value {
         let mut shown = json!({
             "interval": self.interval.as_secs(),
             "retain": self.retain,
@@ -290,14 +294,14 @@ impl Schedule {
             "path_prefix": self.path_prefix,
             "file_prefix": self.file_prefix,
             "verify": self.verify,
-            "storage_type": self.kind(),
+            "storage_type": self.storage_kind(),
         });
-        match self.kind() {
+        match self.storage_kind() {
             LOCAL => shown["local_max_space"] = json!(self.local_max_space),
             _ => shown["latest"] = json!(self.latest),
         }
         for (name, text) in self.settings.iter().filter(|(name, _)| !SECRETS.contains(&name.as_str())) {
-            let is_flag = FIELDS.iter().any(|field| field.name == name && field.kind == Kind::Flag);
+            let is_flag = FIELDS.iter().any(|field| field.name == name && field.kind == FieldKind::Flag);
             shown[name] = if is_flag { json!(text == "true") } else { json!(text) };
         }
         shown

@@ -3,12 +3,12 @@
 use crate::api::endpoint::{Endpoint, EndpointContext, Serve, serve, update};
 use crate::backend::tools::{self, ALGORITHM, BYTES, COUNT, FORMAT, HASHED, RANDOM, SOURCE, SUM};
 use crate::core::Core;
-use crate::logical::endpoint::Served;
+use crate::logical::endpoint::OperationHandler;
 use crate::logical::route::Field;
 use crate::logical::{Response, Result};
 
-const HASH: &[Served<Serve>] = &[update("Returns the hash of the input.", serve!(hash)).answers(SUM)];
-const DRAW: &[Served<Serve>] = &[update("Returns random bytes.", serve!(random)).answers(RANDOM)];
+const HASH: &[OperationHandler<Serve>] = &[update("Returns the hash of the input.", serve!(hash)).answers(SUM)];
+const DRAW: &[OperationHandler<Serve>] = &[update("Returns random bytes.", serve!(random)).answers(RANDOM)];
 
 const ALGORITHM_IN_PATH: Field = Field { name: "urlalgorithm", ..ALGORITHM };
 

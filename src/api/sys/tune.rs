@@ -8,48 +8,52 @@ use serde_json::{Map, Value};
 use crate::api::endpoint::{Endpoint, EndpointContext, Serve, read, serve, update};
 use crate::api::sys::mounts::full_path;
 use crate::core::Core;
-use crate::logical::endpoint::Served;
-use crate::logical::route::{Field, Kind};
+use crate::logical::endpoint::OperationHandler;
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Operation, Request, Response, Result};
-use crate::mounts::table::{Class, Mount, Tuned};
+use crate::mounts::table::{Mount, MountClass, TuneValue};
 
 const CONFIG: &[Field] = &[
-    Field::new("default_lease_ttl", Kind::Duration, "Default TTL of leases; 0 or `system` for the server's default."),
-    Field::new("max_lease_ttl", Kind::Duration, "Maximum TTL of leases; 0 or `system` for the server's maximum."),
-    Field::new("description", Kind::Text, "Description of the mount."),
-    Field::new("options", Kind::Map, "Options of the engine, which are merged with the present ones."),
+    Field::new(
+        "default_lease_ttl",
+        FieldKind::Duration,
+        "Default TTL of leases; 0 or `system` for the server's default.",
+    ),
+    Field::new("max_lease_ttl", FieldKind::Duration, "Maximum TTL of leases; 0 or `system` for the server's maximum."),
+    Field::new("description", FieldKind::Text, "Description of the mount."),
+    Field::new("options", FieldKind::Map, "Options of the engine, which are merged with the present ones."),
     Field::new(
         "listing_visibility",
-        Kind::Text,
+        FieldKind::Text,
         "`unauth` makes the mount visible to callers without a token; `hidden` or an empty text hides it.",
     )
     .one_of(&["unauth", "hidden"]),
-    Field::new("passthrough_request_headers", Kind::List, "Request headers that are passed to the engine."),
-    Field::new("allowed_response_headers", Kind::List, "Response headers that the engine may set."),
+    Field::new("passthrough_request_headers", FieldKind::List, "Request headers that are passed to the engine."),
+    Field::new("allowed_response_headers", FieldKind::List, "Response headers that the engine may set."),
     Field::new(
         "audit_non_hmac_request_keys",
-        Kind::List,
+        FieldKind::List,
         "Fields of requests that audit devices write without hashing.",
     ),
     Field::new(
         "audit_non_hmac_response_keys",
-        Kind::List,
+        FieldKind::List,
         "Fields of answers that audit devices write without hashing.",
     ),
-    Field::new("allowed_managed_keys", Kind::List, "Ignored: there are no managed keys."),
+    Field::new("allowed_managed_keys", FieldKind::List, "Ignored: there are no managed keys."),
     Field::new(
         "token_type",
-        Kind::Text,
+        FieldKind::Text,
         "Type of the tokens that an auth method creates: default-service, default-batch, service or batch.",
     )
     .one_of(&["default-service", "default-batch", "service", "batch"]),
     Field::new(
         "user_lockout_config",
-        Kind::Any,
+        FieldKind::Any,
         "Object with lockout_threshold, lockout_duration, lockout_counter_reset_duration and lockout_disable.",
     ),
-    Field::new("plugin_version", Kind::Text, "Must be empty: all engines are built in."),
-    Field::new("force_no_cache", Kind::Flag, "Value that was set when the mount was enabled."),
+    Field::new("plugin_version", FieldKind::Text, "Must be empty: all engines are built in."),
+    Field::new("force_no_cache", FieldKind::Flag, "Value that was set when the mount was enabled."),
 ];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
@@ -57,17 +61,17 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "mounts/{path...}/tune",
         about: "Settings of a mount of a secret engine.",
         fields: CONFIG,
-        verbs: &verbs(serve!(read_tune, Class::Secret), serve!(write_tune, Class::Secret)),
+        verbs: &tune_operations(serve!(read_tune, MountClass::Secret), serve!(write_tune, MountClass::Secret)),
     },
     Endpoint {
         path: "auth/{path...}/tune",
         about: "Settings of a mount of an auth method.",
         fields: CONFIG,
-        verbs: &verbs(serve!(read_tune, Class::Auth), serve!(write_tune, Class::Auth)),
+        verbs: &tune_operations(serve!(read_tune, MountClass::Auth), serve!(write_tune, MountClass::Auth)),
     },
 ];
 
-const fn verbs(show: Serve, change: Serve) -> [Served<Serve>; 2] {
+const fn tune_operations(show: Serve, change: Serve) -> [OperationHandler<Serve>; 2] {
     [
         read("Returns the settings. A TTL that is not set has the server's value.", show).answers(CONFIG).flat(),
         update("Changes the given settings of the mount.", change).flat(),
@@ -77,10 +81,10 @@ const fn verbs(show: Serve, change: Serve) -> [Served<Serve>; 2] {
 /// Auth methods that lock users after failed logins.
 const LOCKOUT_KINDS: [&str; 3] = ["userpass", "approle", "ldap"];
 
-async fn read_tune(core: &Core, context: &mut EndpointContext<'_>, class: Class) -> Result<Response> {
+async fn read_tune(core: &Core, context: &mut EndpointContext<'_>, class: MountClass) -> Result<Response> {
     let path = full_path(class, context.param());
     let router = core.mounts.table(context.unsealed).await?;
-    let found = router.at(&path);
+    let found = router.by_path(&path);
     let mount = &found.ok_or_else(|| Error::invalid(format!("cannot fetch sysview for path \"{path}\"")))?.record;
     let mut data = mount.config(core.settings.default_lease_ttl, core.settings.max_lease_ttl);
     data.insert("description".into(), mount.description.clone().into());
@@ -93,15 +97,15 @@ async fn read_tune(core: &Core, context: &mut EndpointContext<'_>, class: Class)
     Ok(Response { data: Some(data), ..Response::default() }.flat())
 }
 
-async fn write_tune(core: &Core, context: &mut EndpointContext<'_>, class: Class) -> Result<Response> {
+async fn write_tune(core: &Core, context: &mut EndpointContext<'_>, class: MountClass) -> Result<Response> {
     let path = full_path(class, context.param());
     let router = core.mounts.table(context.unsealed).await?;
     let missing = || Error::invalid(format!("tune of path \"{path}\" failed: no mount entry found"));
-    let found = router.at(&path).ok_or_else(missing)?;
+    let found = router.by_path(&path).ok_or_else(missing)?;
     let request = context.request;
     let mut mount = Mount::clone(&found.record);
     let mut response = Response::empty();
-    if is_fixed(&mount) {
+    if is_untunable(&mount) {
         let known = |name: &&String| CONFIG.iter().any(|field| field.name == name.as_str());
         if let Some(name) = request.data.keys().find(known) {
             return Err(Error::invalid(format!("cannot tune parameter {name} of {path}")));
@@ -125,19 +129,20 @@ async fn write_tune(core: &Core, context: &mut EndpointContext<'_>, class: Class
             response = Response { upgrades: true, ..response.warn(UPGRADING) };
         }
     }
-    context.txn.below().expect(&mount.key(), found.revision);
+    context.txn.raw_txn().expect_revision(&mount.key(), found.revision);
     context.txn.put(mount.key(), &mount.encode());
     Ok(response)
 }
 
 /// Applies the `config` of a request to a new mount.
-pub(super) fn tune_new(core: &Core, mount: &mut Mount, config: &Map<String, Value>) -> Result<()> {
-    let fields = fields_of(config);
+pub(super) fn tune_new_mount(core: &Core, mount: &mut Mount, config: &Map<String, Value>) -> Result<()> {
+    let fields = wrap_in_request(config);
     let ttl = |name: &str| {
         let unit = if name == "max_lease_ttl" { "max" } else { "default" };
         let given = fields.text(name)?.unwrap_or_default();
-        system_or_duration(&fields, name)
-            .map_err(|_| Error::invalid(format!("unable to parse {unit} TTL of {given}: {}", no_duration(&given))))
+        parse_ttl(&fields, name).map_err(|_| {
+            Error::invalid(format!("unable to parse {unit} TTL of {given}: {}", invalid_duration_message(&given)))
+        })
     };
     mount.default_lease_ttl = ttl("default_lease_ttl")?.unwrap_or_default();
     mount.max_lease_ttl = ttl("max_lease_ttl")?.unwrap_or_default();
@@ -150,10 +155,10 @@ pub(super) fn tune_new(core: &Core, mount: &mut Mount, config: &Map<String, Valu
         return Err(Error::invalid(text));
     }
     if let Some(flag) = fields.flag("force_no_cache")? {
-        mount.tune.insert("force_no_cache".into(), Tuned::Flag(flag));
+        mount.tune.insert("force_no_cache".into(), TuneValue::Flag(flag));
     }
     let mut config = config.clone();
-    if mount.class == Class::Secret {
+    if mount.class == MountClass::Secret {
         config.remove("token_type");
     }
     tune(mount, &config)
@@ -162,7 +167,7 @@ pub(super) fn tune_new(core: &Core, mount: &mut Mount, config: &Map<String, Valu
 const UPGRADING: &str = "Upgrading mount from version 1 to version 2. This mount will be unavailable for a brief period and will resume service shortly.";
 
 /// Returns whether the mount cannot be tuned.
-fn is_fixed(mount: &Mount) -> bool {
+fn is_untunable(mount: &Mount) -> bool {
     matches!(mount.kind.as_str(), "system" | "identity" | "cubbyhole")
 }
 
@@ -176,9 +181,9 @@ fn check_version(before: &str, wanted: Option<&String>) -> Result<()> {
 
 /// Applies changed TTLs. The maximum must not be less than the default.
 fn tune_ttls(mount: &mut Mount, config: &Map<String, Value>) -> Result<()> {
-    let fields = fields_of(config);
-    let default = system_or_duration(&fields, "default_lease_ttl")?;
-    let max = system_or_duration(&fields, "max_lease_ttl")?;
+    let fields = wrap_in_request(config);
+    let default = parse_ttl(&fields, "default_lease_ttl")?;
+    let max = parse_ttl(&fields, "max_lease_ttl")?;
     if default.is_none() && max.is_none() {
         return Ok(());
     }
@@ -197,16 +202,20 @@ fn tune_ttls(mount: &mut Mount, config: &Map<String, Value>) -> Result<()> {
 
 /// Applies the settings that depend only on the mount's record.
 fn tune(mount: &mut Mount, config: &Map<String, Value>) -> Result<()> {
-    let fields = fields_of(config);
+    let fields = wrap_in_request(config);
     for name in LISTS {
         if let Some(list) = fields.list(name)? {
-            set(mount, name, Some(Tuned::List(list)).filter(|list| *list != Tuned::List(Vec::new())));
+            set_tuned_value(
+                mount,
+                name,
+                Some(TuneValue::List(list)).filter(|list| *list != TuneValue::List(Vec::new())),
+            );
         }
     }
     if let Some(visibility) = fields.text("listing_visibility")? {
         match visibility.as_str() {
-            "" => set(mount, "listing_visibility", None),
-            "unauth" | "hidden" => set(mount, "listing_visibility", Some(Tuned::Text(visibility))),
+            "" => set_tuned_value(mount, "listing_visibility", None),
+            "unauth" | "hidden" => set_tuned_value(mount, "listing_visibility", Some(TuneValue::Text(visibility))),
             other => return Err(Error::invalid(format!("invalid listing_visibility {other}"))),
         }
     }
@@ -224,15 +233,17 @@ fn tune(mount: &mut Mount, config: &Map<String, Value>) -> Result<()> {
 }
 
 fn tune_token_type(mount: &mut Mount, token_type: String) -> Result<()> {
-    if mount.class == Class::Secret {
+    if mount.class == MountClass::Secret {
         return Err(Error::invalid("'token_type' can only be modified on auth mounts"));
     }
     if mount.kind == "token" {
         return Err(Error::invalid("'token_type' cannot be set for 'token' or 'ns_token' auth mounts"));
     }
     match token_type.as_str() {
-        "" | "default-service" => set(mount, "token_type", None),
-        "default-batch" | "service" | "batch" => set(mount, "token_type", Some(Tuned::Text(token_type))),
+        "" | "default-service" => set_tuned_value(mount, "token_type", None),
+        "default-batch" | "service" | "batch" => {
+            set_tuned_value(mount, "token_type", Some(TuneValue::Text(token_type)))
+        }
         _ => return Err(Error::invalid("invalid value for 'token_type'")),
     }
     Ok(())
@@ -243,19 +254,19 @@ fn tune_lockout(mount: &mut Mount, lockout: &Map<String, Value>) -> Result<()> {
         let text = format!("tuning of user lockout configuration for auth type \"{}\" not allowed", mount.kind);
         return Err(Error::invalid(text));
     }
-    let fields = fields_of(lockout);
-    let seconds = |name: &str| -> Result<Option<Tuned>> {
+    let fields = wrap_in_request(lockout);
+    let seconds = |name: &str| -> Result<Option<TuneValue>> {
         let given = fields.duration(name)?;
-        Ok(given.map(|duration| Tuned::Number(i64::try_from(duration.as_secs()).unwrap_or(i64::MAX))))
+        Ok(given.map(|duration| TuneValue::Number(i64::try_from(duration.as_secs()).unwrap_or(i64::MAX))))
     };
     let given = [
-        ("user_lockout_threshold", fields.integer("lockout_threshold")?.map(Tuned::Number)),
+        ("user_lockout_threshold", fields.integer("lockout_threshold")?.map(TuneValue::Number)),
         ("user_lockout_duration", seconds("lockout_duration")?),
         ("user_lockout_counter_reset_duration", seconds("lockout_counter_reset_duration")?),
-        ("user_lockout_disable", fields.flag("lockout_disable")?.map(Tuned::Flag)),
+        ("user_lockout_disable", fields.flag("lockout_disable")?.map(TuneValue::Flag)),
     ];
     for (name, value) in given {
-        let zero = if name.ends_with("disable") { Tuned::Flag(false) } else { Tuned::Number(0) };
+        let zero = if name.ends_with("disable") { TuneValue::Flag(false) } else { TuneValue::Number(0) };
         let value = value.or_else(|| mount.tune.get(name).cloned()).unwrap_or(zero);
         mount.tune.insert(name.into(), value);
     }
@@ -269,7 +280,7 @@ const LISTS: [&str; 4] = [
     "allowed_response_headers",
 ];
 
-fn set(mount: &mut Mount, name: &str, value: Option<Tuned>) {
+fn set_tuned_value(mount: &mut Mount, name: &str, value: Option<TuneValue>) {
     match value {
         Some(value) => drop(mount.tune.insert(name.into(), value)),
         None => drop(mount.tune.remove(name)),
@@ -277,23 +288,23 @@ fn set(mount: &mut Mount, name: &str, value: Option<Tuned>) {
 }
 
 /// Returns a duration: zero, for the server's value, if the text is `system`; `None` if it is empty or missing.
-fn system_or_duration(fields: &Request, name: &str) -> Result<Option<Duration>> {
+fn parse_ttl(fields: &Request, name: &str) -> Result<Option<Duration>> {
     match fields.text(name)?.as_deref() {
         Some("system") => Ok(Some(Duration::ZERO)),
         Some("") | None => Ok(None),
         Some(text) => match crate::duration::parse(text) {
             Some(duration) => Ok(Some(duration)),
-            None => Err(Error::invalid(no_duration(text))),
+            None => Err(Error::invalid(invalid_duration_message(text))),
         },
     }
 }
 
-fn no_duration(text: &str) -> String {
+fn invalid_duration_message(text: &str) -> String {
     format!("time: invalid duration {text:?}")
 }
 
 /// Wraps an object in a request, whose accessors convert types as leniently as for request fields.
-fn fields_of(data: &Map<String, Value>) -> Request {
+fn wrap_in_request(data: &Map<String, Value>) -> Request {
     Request {
         id: String::new(),
         operation: Operation::Update,

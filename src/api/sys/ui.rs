@@ -5,15 +5,15 @@ use serde_json::{Map, Value, json};
 use crate::api::endpoint::{Endpoint, EndpointContext, read, serve};
 use crate::api::sys::mounts::PLACED;
 use crate::core::Core;
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Request, Response, Result};
-use crate::mounts::table::{Class, Mount, Router, Tuned, uuid_text};
+use crate::mounts::table::{Mount, MountClass, Router, TuneValue, uuid_text};
 use crate::records::schema;
-use crate::request::authorize::Authorized;
+use crate::request::authorize::AuthorizedRequest;
 
 const TABLES: &[Field] = &[
-    Field::new("auth", Kind::Any, "Mounts of auth methods by path."),
-    Field::new("secret", Kind::Any, "Mounts of secret engines by path."),
+    Field::new("auth", FieldKind::Any, "Mounts of auth methods by path."),
+    Field::new("secret", FieldKind::Any, "Mounts of secret engines by path."),
 ];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
@@ -21,14 +21,14 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "internal/ui/mounts",
         about: "Mounts that the caller may use, and mounts that are visible to everybody.",
         fields: &[],
-        verbs: &[read("Returns the mounts.", serve!(list_mounts; WithoutToken list_mounts_for_all))
+        verbs: &[read("Returns the mounts.", serve!(list_mounts; WithoutToken list_public_mounts))
             .answers(TABLES)
             .open()],
     },
     Endpoint {
         path: "internal/ui/mounts/{path...}",
         about: "The mount that serves a path, if the caller may use it.",
-        fields: &[Field::new("path", Kind::Text, "Any path that the mount serves.")],
+        fields: &[Field::new("path", FieldKind::Text, "Any path that the mount serves.")],
         verbs: &[read("Returns the mount.", serve!(read_mount)).answers(PLACED).any_token()],
     },
     Endpoint {
@@ -48,18 +48,18 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "All mounts and the location of their data, to find errors.",
         fields: &[Field::new(
             "tag",
-            Kind::Text,
+            FieldKind::Text,
             "`root` or `storage`; `uuid` and `accessor` omit the location of the data.",
         )
         .one_of(&["root", "storage", "uuid", "accessor"])],
-        verbs: &[read("Returns the list of mounts in a field with the name of the tag.", serve!(inspect))],
+        verbs: &[read("Returns the list of mounts in a field with the name of the tag.", serve!(inspect_router))],
     },
 ];
 
 const ACL: &[Field] = &[
-    Field::new("root", Kind::Flag, "Whether everything is allowed."),
-    Field::new("exact_paths", Kind::Any, "Capabilities on exact paths."),
-    Field::new("glob_paths", Kind::Any, "Capabilities on all paths with a prefix."),
+    Field::new("root", FieldKind::Flag, "Whether everything is allowed."),
+    Field::new("exact_paths", FieldKind::Any, "Capabilities on exact paths."),
+    Field::new("glob_paths", FieldKind::Any, "Capabilities on all paths with a prefix."),
 ];
 
 async fn resultant_acl(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -75,26 +75,26 @@ async fn list_mounts(core: &Core, context: &mut EndpointContext<'_>) -> Result<R
     Ok(visible_mounts(&router, Some(context.authorized)))
 }
 
-async fn list_mounts_for_all(core: &Core, _: &Request) -> Result<Response> {
-    let unsealed = core.node.unsealed_and_active().await?;
+async fn list_public_mounts(core: &Core, _: &Request) -> Result<Response> {
+    let unsealed = core.node.require_unsealed_active().await?;
     let router = core.mounts.table(&unsealed).await?;
     Ok(visible_mounts(&router, None))
 }
 
 /// Returns the mounts that the caller may use, and those with `listing_visibility` set to `unauth`.
-fn visible_mounts(router: &Router, authorized: Option<&Authorized>) -> Response {
+fn visible_mounts(router: &Router, authorized: Option<&AuthorizedRequest>) -> Response {
     let table = |class| -> Map<String, Value> {
         let mounts = router.all(class).filter(|found| is_visible(&found.record, authorized));
         let shown = |mount: &Mount| match authorized {
-            Some(_) => mount.shown(),
-            None => mount.shown_to_anybody(),
+            Some(_) => mount.to_json(),
+            None => mount.to_public_json(),
         };
-        mounts.map(|found| (found.record.shown_path().to_string(), shown(&found.record))).collect()
+        mounts.map(|found| (found.record.api_path().to_string(), shown(&found.record))).collect()
     };
-    Response::data(json!({ "auth": table(Class::Auth), "secret": table(Class::Secret) }))
+    Response::data(json!({ "auth": table(MountClass::Auth), "secret": table(MountClass::Secret) }))
 }
 
-async fn inspect(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn inspect_router(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let (router, tag) = (core.mounts.table(context.unsealed).await?, context.param());
     let with_data = match tag {
         "root" | "storage" => true,
@@ -105,7 +105,7 @@ async fn inspect(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respo
         let mut shown = json!({
             "accessor": mount.accessor,
             "mount_namespace": "",
-            "mount_path": mount.shown_path(),
+            "mount_path": mount.api_path(),
             "mount_type": mount.kind,
             "uuid": uuid_text(&mount.uuid),
         });
@@ -115,14 +115,14 @@ async fn inspect(core: &Core, context: &mut EndpointContext<'_>) -> Result<Respo
         }
         shown
     };
-    let mounts = [Class::Secret, Class::Auth].into_iter().flat_map(|class| router.all(class));
+    let mounts = [MountClass::Secret, MountClass::Auth].into_iter().flat_map(|class| router.all(class));
     Ok(Response::data(json!({ tag: mounts.map(|found| shown(&found.record)).collect::<Vec<_>>() })))
 }
 
 /// Returns whether the caller may see the mount.
-pub(super) fn is_visible(mount: &Mount, authorized: Option<&Authorized>) -> bool {
-    mount.tune.get("listing_visibility") == Some(&Tuned::Text("unauth".into()))
-        || authorized.is_some_and(|authorized| authorized.acl.reaches(&mount.path))
+pub(super) fn is_visible(mount: &Mount, authorized: Option<&AuthorizedRequest>) -> bool {
+    mount.tune.get("listing_visibility") == Some(&TuneValue::Text("unauth".into()))
+        || authorized.is_some_and(|authorized| authorized.acl.allows_any_below(&mount.path))
 }
 
 async fn read_mount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -134,12 +134,12 @@ async fn read_mount(core: &Core, context: &mut EndpointContext<'_>) -> Result<Re
         Error::Forbidden(format!("{text} \"{path}\""))
     };
     let (found, _) = router.route(path).ok_or_else(denied)?;
-    if !authorized.acl.reaches(&found.record.path) {
+    if !authorized.acl.allows_any_below(&found.record.path) {
         return Err(denied());
     }
-    let (mut shown, bounds) = (found.record.shown(), core.mounts.lease_bounds(&found.record));
+    let (mut shown, bounds) = (found.record.to_json(), core.mounts.lease_bounds(&found.record));
     shown["config"]["default_lease_ttl"] = bounds.default.as_secs().into();
     shown["config"]["max_lease_ttl"] = bounds.max.as_secs().into();
-    shown["path"] = found.record.shown_path().into();
+    shown["path"] = found.record.api_path().into();
     Ok(Response::data(shown))
 }

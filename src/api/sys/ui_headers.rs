@@ -9,7 +9,7 @@ use serde_json::json;
 use crate::api::endpoint::{Endpoint, EndpointContext, delete, list, read, serve, update};
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Response, Result};
 use crate::records::codec::Record;
 use crate::state::settings;
@@ -19,9 +19,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "config/ui/headers",
         about: "HTTP headers for the user interface. They are stored and returned, but have no effect.",
         fields: &[],
-        verbs: &[list("Lists the names of the headers.", serve!(names)).answers(&[Field::new(
+        verbs: &[list("Lists the names of the headers.", serve!(list_headers)).answers(&[Field::new(
             "keys",
-            Kind::List,
+            FieldKind::List,
             "Names of the headers.",
         )])],
     },
@@ -29,17 +29,17 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "config/ui/headers/{header}",
         about: "One HTTP header for the user interface.",
         fields: &[
-            Field::new("header", Kind::Text, "Name of the header.").ignores_case(),
-            Field::new("values", Kind::List, "Values of the header.").required(),
-            Field::new("multivalue", Kind::Flag, "Whether to return all values."),
+            Field::new("header", FieldKind::Text, "Name of the header.").ignores_case(),
+            Field::new("values", FieldKind::List, "Values of the header.").required(),
+            Field::new("multivalue", FieldKind::Flag, "Whether to return all values."),
         ],
         verbs: &[
-            read("Returns the first value of the header, or all values.", serve!(show)).answers(&[
-                Field::new("value", Kind::Text, "The first value."),
-                Field::new("values", Kind::List, "All values, if `multivalue` is set."),
+            read("Returns the first value of the header, or all values.", serve!(read_header)).answers(&[
+                Field::new("value", FieldKind::Text, "The first value."),
+                Field::new("values", FieldKind::List, "All values, if `multivalue` is set."),
             ]),
-            update("Stores the header.", serve!(set)),
-            delete("Deletes the header.", serve!(forget)),
+            update("Stores the header.", serve!(write_header)),
+            delete("Deletes the header.", serve!(delete_header)),
         ],
     },
 ];
@@ -57,16 +57,16 @@ impl Record for UiHeaders {
     const NAME: &'static str = "setting";
 }
 
-async fn names(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let UiHeaders(all) = stored(context.txn).await?;
+async fn list_headers(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let UiHeaders(all) = load_headers(context.txn).await?;
     match all.is_empty() {
         true => Err(Error::Absent),
         false => Ok(Response::keys(all.into_values().map(|(name, _)| name).collect())),
     }
 }
 
-async fn show(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let UiHeaders(mut all) = stored(context.txn).await?;
+async fn read_header(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let UiHeaders(mut all) = load_headers(context.txn).await?;
     let (_, values) = all.remove(&context.param().to_ascii_lowercase()).ok_or(Error::Absent)?;
     Ok(Response::data(match context.request.flag("multivalue")?.unwrap_or(false) {
         true => json!({ "values": values }),
@@ -74,16 +74,16 @@ async fn show(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     }))
 }
 
-async fn forget(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let UiHeaders(mut all) = stored(context.txn).await?;
+async fn delete_header(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let UiHeaders(mut all) = load_headers(context.txn).await?;
     if all.remove(&context.param().to_ascii_lowercase()).is_some() {
         settings::put(context.txn, UI_HEADERS, &UiHeaders(all));
     }
     Ok(Response::empty())
 }
 
-async fn set(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let UiHeaders(mut all) = stored(context.txn).await?;
+async fn write_header(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+    let UiHeaders(mut all) = load_headers(context.txn).await?;
     let name = context.param().to_string();
     let key = name.to_ascii_lowercase();
     if key.starts_with("x-vault-") {
@@ -105,7 +105,7 @@ async fn set(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     })
 }
 
-async fn stored(txn: &mut BarrierTxn) -> Result<UiHeaders> {
+async fn load_headers(txn: &mut BarrierTxn) -> Result<UiHeaders> {
     Ok(settings::get(txn, UI_HEADERS).await?.unwrap_or_default())
 }
 

@@ -5,7 +5,7 @@ use serde_json::json;
 use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
 use crate::backend::fields;
 use crate::core::Core;
-use crate::logical::route::{Field, Kind, Wrapping};
+use crate::logical::route::{Field, FieldKind, WrappingUse};
 use crate::logical::{Error, Request, Response, Result};
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
@@ -38,22 +38,23 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "wrapping/unwrap",
         about: "Unwrapping of an answer, which is possible only once: it ends the wrapping token.",
         fields: &[TOKEN],
-        verbs: &[update("Returns the wrapped answer.", serve!(unwrap)).ends_wrapping(Wrapping::Unwraps)],
+        verbs: &[update("Returns the wrapped answer.", serve!(unwrap)).ends_wrapping(WrappingUse::Unwraps)],
     },
     Endpoint {
         path: "wrapping/rewrap",
         about: "Move of a wrapped answer to a new wrapping token with the same TTL.",
         fields: &[TOKEN],
         verbs: &[update("Returns the new wrapping token; the old one ends.", serve!(rewrap))
-            .ends_wrapping(Wrapping::Rewraps)],
+            .ends_wrapping(WrappingUse::Rewraps)],
     },
 ];
 
-const TOKEN: Field = Field::new("token", Kind::Text, "The wrapping token; by default the caller's token.").secret();
+const TOKEN: Field =
+    Field::new("token", FieldKind::Text, "The wrapping token; by default the caller's token.").secret();
 const LOOKED_UP: &[Field] = &[
-    Field::new("creation_path", Kind::Text, "The path of the request whose answer is wrapped."),
-    Field::new("creation_time", Kind::Text, "When the answer was wrapped (RFC 3339)."),
-    Field::new("creation_ttl", Kind::Integer, "TTL of the wrapping token from then on, in seconds."),
+    Field::new("creation_path", FieldKind::Text, "The path of the request whose answer is wrapped."),
+    Field::new("creation_time", FieldKind::Text, "When the answer was wrapped (RFC 3339)."),
+    Field::new("creation_ttl", FieldKind::Integer, "TTL of the wrapping token from then on, in seconds."),
 ];
 
 async fn wrap(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -64,7 +65,7 @@ async fn wrap(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
 }
 
 async fn look_up(core: &Core, request: &Request) -> Result<Response> {
-    let unsealed = core.node.unsealed_and_active().await?;
+    let unsealed = core.node.require_unsealed_active().await?;
     let mut txn = core.state.begin(&unsealed);
     let (_, entry) = core.wrapping_token(&unsealed, &mut txn, request).await?;
     Ok(Response::data(json!({

@@ -9,8 +9,8 @@ use super::*;
 use crate::api::token::roles::find_role;
 use crate::backend::Alias;
 use crate::records::schema;
-use crate::request::lease_counts::Given;
-use crate::request::login::auth;
+use crate::request::lease_counts::LeaseRequest;
+use crate::request::login::build_auth;
 use crate::token::role::TokenType;
 use crate::token::{Role, grant, ttl};
 use crate::token_store;
@@ -28,16 +28,16 @@ pub(super) async fn create(core: &Core, context: &mut EndpointContext<'_>, orpha
         }
     };
     check_caller(context)?;
-    let mut wish = Wish::read(context.request, context.authorized.sudo)?;
-    let alias = alias(context.request, role.as_ref())?;
+    let mut wish = CreateTokenParams::from_request(context.request, context.authorized.sudo)?;
+    let alias = requested_entity_alias(context.request, role.as_ref())?;
     let mut entry = new_entry(core, context, &wish, role_name, role.as_ref(), orphan)?;
     let mut warnings = Vec::new();
     if let Some(role) = &role {
-        wish.limit_by(role, entry.batch, &mut warnings);
+        wish.apply_role_limits(role, entry.batch, &mut warnings);
     }
     let root = entry.is_root();
-    let asked = ttl::Asked { ttl: wish.ttl, period: wish.period, explicit_max: wish.explicit_max_ttl, root };
-    let (life, warning) = ttl_bounds(core, context).give(&asked);
+    let asked = ttl::TtlRequest { ttl: wish.ttl, period: wish.period, explicit_max: wish.explicit_max_ttl, root };
+    let (life, warning) = ttl_bounds(core, context).grant(&asked);
     warnings.extend(warning);
     if life.is_zero() && context.authorized.caller()?.entry.expires.is_some() {
         return Err(Error::invalid("expiring root tokens cannot create non-expiring root tokens"));
@@ -57,25 +57,25 @@ pub(super) async fn create(core: &Core, context: &mut EndpointContext<'_>, orpha
     }
     if !context.authorized.caller()?.entry.is_root() {
         let (path, mount) = (&context.request.path, &context.authorized.mount);
-        let given = Given { path, mount, role: None, counts: !entry.batch };
-        core.limits.keep_to_lease_counts(context.unsealed, given).await?;
+        let given = LeaseRequest { path, mount, role: None, counts: !entry.batch };
+        core.limits.enforce_lease_counts(context.unsealed, given).await?;
     }
     match alias {
         Some(name) => {
             let alias = Alias { name, ..Alias::default() };
             let (entities, mount) = (&core.access.entities, &context.authorized.mount);
             let entity = entities.entity_of_login(context.txn, mount, &alias, &BTreeMap::new(), &[]).await?;
-            entry.identity_policies = core.access.entities.policies_of_new(context.txn, &entity).await?;
+            entry.identity_policies = core.access.entities.policies_in_txn(context.txn, &entity).await?;
             entry.entity_id = entity.id;
         }
         None if entry.entity_id.is_empty() => {}
         None => entry.identity_policies.clone_from(&context.authorized.caller()?.identity.policies),
     }
     let id = match entry.batch {
-        true => seal_batch(core, context, &entry).await?,
+        true => encrypt_batch_token(core, context, &entry).await?,
         false => store_token(core, context, &mut entry, wish.id).await?,
     };
-    let auth = auth(&entry, id, life);
+    let auth = build_auth(&entry, id, life);
     Ok(Response { auth: Some(auth), warnings, ..Response::default() })
 }
 
@@ -101,7 +101,7 @@ fn check_caller(context: &EndpointContext<'_>) -> Result<()> {
 fn new_entry(
     core: &Core,
     context: &EndpointContext<'_>,
-    wish: &Wish,
+    wish: &CreateTokenParams,
     role_name: Option<&str>,
     role: Option<&Role>,
     orphan: bool,
@@ -117,20 +117,20 @@ fn new_entry(
     };
     // The policies of the caller's entity are not copied: the new token has them through the entity, as long as
     // that has them.
-    let asked = grant::Asked {
-        policies: wish.policies.as_ref().map(crate::policy::name::fold_all),
+    let asked = grant::PolicyRequest {
+        policies: wish.policies.as_ref().map(crate::policy::name::normalize_for_token),
         no_default_policy: wish.no_default_policy,
         makers: &caller.entry.policies,
         sudo,
     };
-    let policies = grant::policies(asked, role).map_err(|error| Error::invalid(error.to_string()))?;
+    let policies = grant::grant_policies(asked, role).map_err(|error| Error::invalid(error.to_string()))?;
     if batch && policies.iter().any(|policy| policy == crate::policy::name::ROOT) {
         return Err(Error::invalid("batch tokens cannot be root tokens"));
     }
     let suffix = role.map(|role| role.path_suffix.as_str()).filter(|suffix| !suffix.is_empty());
-    let num_uses = lesser(wish.num_uses, role.map_or(0, |role| role.num_uses));
+    let num_uses = min_nonzero(wish.num_uses, role.map_or(0, |role| role.num_uses));
     if batch && num_uses > 0 {
-        return Err(not_for_batch("num_uses"));
+        return Err(batch_option_error("num_uses"));
     }
     Ok(Entry {
         parent: (!orphan).then_some(caller.hash),
@@ -142,8 +142,9 @@ fn new_entry(
         entity_id: if orphan { String::new() } else { caller.entry.entity_id.clone() },
         metadata: wish.metadata.clone(),
         created: core.runtime.clock.now(),
-        explicit_max_ttl: role.map_or(wish.explicit_max_ttl, |role| own(wish.explicit_max_ttl, role.explicit_max_ttl)),
-        period: role.map_or(wish.period, |role| own(wish.period, role.period)),
+        explicit_max_ttl: role
+            .map_or(wish.explicit_max_ttl, |role| limit_to_store(wish.explicit_max_ttl, role.explicit_max_ttl)),
+        period: role.map_or(wish.period, |role| limit_to_store(wish.period, role.period)),
         num_uses,
         renewable: !batch && wish.renewable && role.is_none_or(|role| role.renewable),
         namespace: schema::NAMESPACE_ROOT,
@@ -158,31 +159,31 @@ fn new_entry(
 }
 
 /// Returns whether to create a batch token. Refuses options that a batch token cannot have.
-fn makes_batch(context: &EndpointContext<'_>, wish: &Wish, role: Option<&Role>) -> Result<bool> {
+fn makes_batch(context: &EndpointContext<'_>, wish: &CreateTokenParams, role: Option<&Role>) -> Result<bool> {
     let of_the_mount = match context.authorized.mount.tune.get("token_type") {
-        Some(crate::mounts::table::Tuned::Text(name)) => TokenType::parse(name).unwrap_or_default(),
+        Some(crate::mounts::table::TuneValue::Text(name)) => TokenType::parse(name).unwrap_or_default(),
         _ => TokenType::default(),
     };
     let batch = role.map_or(of_the_mount, |role| role.token_type).makes_batch(wish.batch);
     if batch && !wish.explicit_max_ttl.is_zero() {
-        return Err(not_for_batch("explicit_max_ttl"));
+        return Err(batch_option_error("explicit_max_ttl"));
     }
     if batch && wish.num_uses > 0 {
-        return Err(not_for_batch("num_uses"));
+        return Err(batch_option_error("num_uses"));
     }
     if batch && !wish.period.is_zero() {
-        return Err(not_for_batch("period"));
+        return Err(batch_option_error("period"));
     }
     Ok(batch)
 }
 
-async fn seal_batch(core: &Core, context: &mut EndpointContext<'_>, entry: &Entry) -> Result<String> {
+async fn encrypt_batch_token(core: &Core, context: &mut EndpointContext<'_>, entry: &Entry) -> Result<String> {
     // A batch token must not be older than its parent, even if the clocks of nodes differ: its parent is recognized
     // by that.
     let created = entry.created.max(context.authorized.caller()?.entry.created);
     let entry = Entry { created, ..entry.clone() };
     let key = core.access.batch_key(context.unsealed).await?;
-    let id = batch::seal(&key, &core.runtime.entropy, &entry);
+    let id = batch::encrypt(&key, &core.runtime.entropy, &entry);
     match id.len() <= limits::TOKEN_BYTES_MAX {
         true => Ok(id),
         false => Err(Error::invalid("the batch token would be too long to be used; give it less metadata")),
@@ -197,16 +198,16 @@ async fn store_token(
     custom_id: Option<String>,
 ) -> Result<String> {
     let (salt, entropy) = (&context.unsealed.secrets.salt, &core.runtime.entropy);
-    entry.accessor = token::id::accessor(entropy);
+    entry.accessor = token::id::new_accessor(entropy);
     // A random id is always unique.
     let id = match custom_id {
-        None => token::id::service(entropy),
-        Some(id) if token_store::record(context.txn, &salt.hash(&id)).await?.is_some() => {
+        None => token::id::new_service_id(entropy),
+        Some(id) if token_store::get_including_revoked(context.txn, &salt.hash(&id)).await?.is_some() => {
             return Err(Error::invalid("cannot create a token with a duplicate ID"));
         }
         // The last token with this id is not completely removed yet: the new one must not get its cubbyhole or its
         // children.
-        Some(id) if context.txn.get(&keys::revoking(&salt.hash(&id))).await?.is_some() => {
+        Some(id) if context.txn.get(&keys::revocation_marker(&salt.hash(&id))).await?.is_some() => {
             return Err(Error::invalid("cannot create a token with a duplicate ID"));
         }
         Some(id) => id,
@@ -216,7 +217,7 @@ async fn store_token(
 }
 
 /// Parameters of a request to create a token.
-struct Wish {
+struct CreateTokenParams {
     id: Option<String>,
     /// `None` if the request has no policies.
     policies: Option<Vec<String>>,
@@ -233,28 +234,28 @@ struct Wish {
     batch: Option<bool>,
 }
 
-impl Wish {
-    fn read(request: &Request, sudo: bool) -> Result<Wish> {
+impl CreateTokenParams {
+    fn from_request(request: &Request, sudo: bool) -> Result<CreateTokenParams> {
         let id = request.text("id")?.filter(|id| !id.is_empty());
         if let Some(id) = &id {
             check_custom_id(id, sudo)?;
         }
-        let ttl = match duration(request, "ttl")? {
+        let ttl = match parse_duration(request, "ttl")? {
             Some(ttl) => ttl,
-            None => duration(request, "lease")?.unwrap_or_default(),
+            None => parse_duration(request, "lease")?.unwrap_or_default(),
         };
-        let explicit_max_ttl = duration(request, "explicit_max_ttl")?.unwrap_or_default();
-        let period = duration(request, "period")?.unwrap_or_default();
+        let explicit_max_ttl = parse_duration(request, "explicit_max_ttl")?.unwrap_or_default();
+        let period = parse_duration(request, "period")?.unwrap_or_default();
         if !period.is_zero() && !sudo {
             return Err(Error::invalid("root or sudo privileges required to create periodic token"));
         }
-        Ok(Wish {
+        Ok(CreateTokenParams {
             id,
-            policies: policies(request)?,
+            policies: parse_policies(request)?,
             no_default_policy: request.flag("no_default_policy")?.unwrap_or(false),
             no_parent: request.flag("no_parent")?.unwrap_or(false),
-            display_name: display_name(&request.text("display_name")?.unwrap_or_default()),
-            metadata: metadata(request)?,
+            display_name: sanitize_display_name(&request.text("display_name")?.unwrap_or_default()),
+            metadata: parse_metadata(request)?,
             ttl,
             explicit_max_ttl,
             period,
@@ -272,10 +273,10 @@ impl Wish {
 
     /// Limits the TTLs to those of the role, with a warning if both the request and the role set one. A batch token
     /// gets no period from the role, since it cannot be renewed: the period would only be a TTL that nobody asked for.
-    fn limit_by(&mut self, role: &Role, batch: bool, warnings: &mut Vec<String>) {
+    fn apply_role_limits(&mut self, role: &Role, batch: bool, warnings: &mut Vec<String>) {
         let mut limit = |what: &str, own: &mut Duration, roles: Duration| {
             let both = !own.is_zero() && !roles.is_zero();
-            *own = ttl::lesser(*own, roles);
+            *own = ttl::min_nonzero(*own, roles);
             if both {
                 let seconds = own.as_secs();
                 warnings.push(format!(
@@ -292,11 +293,11 @@ impl Wish {
 
 /// Returns the limit to store in the token: zero if the request has none. The role's limit is not stored, because each
 /// renewal reads it from the role.
-fn own(asked: Duration, roles: Duration) -> Duration {
-    if asked.is_zero() { asked } else { ttl::lesser(asked, roles) }
+fn limit_to_store(asked: Duration, roles: Duration) -> Duration {
+    if asked.is_zero() { asked } else { ttl::min_nonzero(asked, roles) }
 }
 
-fn lesser(one: u64, other: u64) -> u64 {
+fn min_nonzero(one: u64, other: u64) -> u64 {
     match (one, other) {
         (0, _) => other,
         (_, 0) => one,
@@ -304,7 +305,7 @@ fn lesser(one: u64, other: u64) -> u64 {
     }
 }
 
-fn not_for_batch(what: &str) -> Error {
+fn batch_option_error(what: &str) -> Error {
     Error::invalid(format!("batch tokens cannot have {what:?} set"))
 }
 
@@ -328,7 +329,7 @@ fn check_custom_id(id: &str, sudo: bool) -> Result<()> {
 
 /// Returns the alias at this mount whose entity the token gets instead of the creator's. Aliases are case-insensitive
 /// here.
-fn alias(request: &Request, role: Option<&Role>) -> Result<Option<String>> {
+fn requested_entity_alias(request: &Request, role: Option<&Role>) -> Result<Option<String>> {
     let Some(alias) = request.text("entity_alias")?.filter(|alias| !alias.is_empty()) else { return Ok(None) };
     match role {
         None => Err(Error::invalid("'entity_alias' is only allowed in combination with token role")),
@@ -338,7 +339,7 @@ fn alias(request: &Request, role: Option<&Role>) -> Result<Option<String>> {
 }
 
 /// Returns the policies. Unlike in other lists, a text is one name here, even if it contains commas.
-fn policies(request: &Request) -> Result<Option<Vec<String>>> {
+fn parse_policies(request: &Request) -> Result<Option<Vec<String>>> {
     match request.data.get("policies") {
         Some(Value::String(name)) => Ok(Some(vec![name.clone()]).filter(|_| !name.is_empty())),
         _ => Ok(request.list("policies")?.filter(|policies| !policies.is_empty())),
@@ -346,7 +347,7 @@ fn policies(request: &Request) -> Result<Option<Vec<String>>> {
 }
 
 /// Parses metadata: an object, or texts of the form `key=value`.
-fn metadata(request: &Request) -> Result<BTreeMap<String, String>> {
+fn parse_metadata(request: &Request) -> Result<BTreeMap<String, String>> {
     let pairs: Vec<&str> = match request.data.get("meta") {
         Some(Value::String(pair)) if pair.is_empty() => return Ok(BTreeMap::new()),
         Some(Value::String(pair)) => vec![pair],
@@ -364,7 +365,7 @@ fn metadata(request: &Request) -> Result<BTreeMap<String, String>> {
 }
 
 /// Parses a duration, with the error texts of this endpoint.
-fn duration(request: &Request, field: &str) -> Result<Option<Duration>> {
+fn parse_duration(request: &Request, field: &str) -> Result<Option<Duration>> {
     let Some(text) = request.text(field)?.filter(|text| !text.is_empty()) else { return Ok(None) };
     if let Some(rest) = text.trim().strip_prefix('-')
         && crate::duration::parse(rest).is_some_and(|duration| !duration.is_zero())
@@ -373,12 +374,12 @@ fn duration(request: &Request, field: &str) -> Result<Option<Duration>> {
     }
     match crate::duration::parse(&text) {
         Some(duration) => Ok(Some(duration)),
-        None => Err(Error::invalid(malformed_duration(&text))),
+        None => Err(Error::invalid(invalid_duration_message(&text))),
     }
 }
 
 /// Returns Go's error for an invalid duration.
-pub(super) fn malformed_duration(text: &str) -> String {
+pub(super) fn invalid_duration_message(text: &str) -> String {
     let is_number = |c: char| c.is_ascii_digit() || c == '.';
     let mut rest = text.strip_prefix(['-', '+']).unwrap_or(text);
     while rest.starts_with(is_number) {
@@ -395,7 +396,7 @@ pub(super) fn malformed_duration(text: &str) -> String {
 
 /// Returns `token`, or `token-` and the given name. A dash replaces each character that is not a letter, digit or dash,
 /// and one dash at the end is removed.
-fn display_name(given: &str) -> String {
+fn sanitize_display_name(given: &str) -> String {
     if given.is_empty() {
         return "token".into();
     }
@@ -420,7 +421,7 @@ mod tests {
             ("h", "time: invalid duration \"h\""),
             ("", "time: invalid duration \"\""),
         ] {
-            assert_eq!(malformed_duration(text), told);
+            assert_eq!(invalid_duration_message(text), told);
         }
     }
 
@@ -433,7 +434,7 @@ mod tests {
             ("-", "token-"),
             ("Foo bär/! x", "token-Foo-b-r---x"),
         ] {
-            assert_eq!(display_name(given), shown, "{given:?}");
+            assert_eq!(sanitize_display_name(given), shown, "{given:?}");
         }
     }
 }

@@ -6,7 +6,7 @@ use super::*;
 use crate::barrier::Keyring;
 use crate::raft::state::Pair;
 use crate::records::schema;
-use crate::request::login::type_of;
+use crate::request::login::token_type_name;
 use crate::runtime::UnixTime;
 use crate::token::ttl;
 
@@ -15,7 +15,7 @@ pub(super) async fn lookup(core: &Core, context: &mut EndpointContext<'_>) -> Re
     let (named, warning) = token_in_request(context)?;
     let Some(id) = named else { return lookup_self(core, context).await };
     match live_token(core, context, &id).await? {
-        Some(found) => Ok(warned(show_other(core, context, &found.entry, &id).await?, warning)),
+        Some(found) => Ok(with_warning(other_token_response(core, context, &found.entry, &id).await?, warning)),
         None => Err(Error::Forbidden("bad token".into())),
     }
 }
@@ -23,14 +23,14 @@ pub(super) async fn lookup(core: &Core, context: &mut EndpointContext<'_>) -> Re
 /// Serves `lookup-self`.
 pub(super) async fn lookup_self(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let caller = context.authorized.caller()?;
-    Ok(show(core, &caller.entry, caller.id.danger_expose_text(), &caller.identity.policies))
+    Ok(lookup_response(core, &caller.entry, caller.id.danger_expose_text(), &caller.identity.policies))
 }
 
 /// Serves `lookup-accessor`, whose answer does not contain the token's id.
 pub(super) async fn lookup_accessor(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let (accessor, warning) = accessor_in_request(core, context).await?;
     let (_, entry) = token_by_accessor(core, context, &accessor).await?;
-    Ok(warned(show_other(core, context, &entry, "").await?, warning))
+    Ok(with_warning(other_token_response(core, context, &entry, "").await?, warning))
 }
 
 /// Serves `accessors`: the accessors of all tokens that have not expired. An accessor is only in its token's
@@ -40,7 +40,7 @@ pub(super) async fn list_accessors(core: &Core, context: &EndpointContext<'_>) -
     let mut accessors = Vec::new();
     let mut pages = core.raft.state().pages(&[schema::Kind::Token as u8]);
     while let Some(page) = pages.records().await? {
-        accessors.extend(accessors_in(core, context, page).await?);
+        accessors.extend(accessors_in_page(core, context, page).await?);
     }
     match accessors.is_empty() {
         true => Err(Error::Absent),
@@ -54,7 +54,7 @@ pub(super) async fn accessor_of_hash(core: &Core, context: &EndpointContext<'_>,
     let is_it = |accessor: &String| redactors.iter().any(|(_, redactor)| redactor.hash(accessor.as_bytes()) == hash);
     let mut pages = core.raft.state().pages(&[schema::Kind::Token as u8]);
     while let Some(page) = pages.records().await? {
-        if let Some(found) = accessors_in(core, context, page).await?.into_iter().find(is_it) {
+        if let Some(found) = accessors_in_page(core, context, page).await?.into_iter().find(is_it) {
             return Ok(Some(found));
         }
     }
@@ -62,23 +62,28 @@ pub(super) async fn accessor_of_hash(core: &Core, context: &EndpointContext<'_>,
 }
 
 /// Returns the accessors of a page of token records.
-async fn accessors_in(core: &Core, context: &EndpointContext<'_>, page: Vec<Pair>) -> Result<Vec<String>> {
+async fn accessors_in_page(core: &Core, context: &EndpointContext<'_>, page: Vec<Pair>) -> Result<Vec<String>> {
     let now = core.runtime.clock.now();
     let (bytes, keyring) = (page.iter().map(|(_, stored)| stored.value.len()).sum(), context.unsealed.keyring.clone());
-    core.runtime.offload.compute(bytes, move || accessors_of(&page, &keyring, now)).await
+    core.runtime.offload.compute(bytes, move || decrypt_accessors(&page, &keyring, now)).await
 }
 
 /// Returns the answer to a lookup of another token than the caller's.
-async fn show_other(core: &Core, context: &mut EndpointContext<'_>, entry: &Entry, id: &str) -> Result<Response> {
+async fn other_token_response(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    entry: &Entry,
+    id: &str,
+) -> Result<Response> {
     let identity = match entry.entity_id.as_str() {
         "" => None,
-        entity => core.access.entities.identity_now(context.unsealed, context.txn, entity).await?,
+        entity => core.access.entities.load_identity(context.unsealed, context.txn, entity).await?,
     };
-    Ok(show(core, entry, id, &identity.unwrap_or_default().policies))
+    Ok(lookup_response(core, entry, id, &identity.unwrap_or_default().policies))
 }
 
 /// Returns the answer to a lookup. `inherited` are the policies that the token has through its entity.
-fn show(core: &Core, entry: &Entry, id: &str, inherited: &[String]) -> Response {
+fn lookup_response(core: &Core, entry: &Entry, id: &str, inherited: &[String]) -> Response {
     let now = core.runtime.clock.now();
     let mut data = json!({
         "accessor": entry.accessor,
@@ -91,13 +96,13 @@ fn show(core: &Core, entry: &Entry, id: &str, inherited: &[String]) -> Response 
         "id": id,
         "issue_time": entry.created.rfc3339(),
         "meta": if entry.metadata.is_empty() { Value::Null } else { json!(entry.metadata) },
-        "num_uses": entry.shown_uses(),
+        "num_uses": entry.remaining_uses(),
         "orphan": entry.parent.is_none(),
         "path": entry.path,
         "policies": entry.policies,
         "renewable": entry.renewable,
-        "ttl": ttl::rounded(entry.ttl(now)).as_secs(),
-        "type": type_of(entry),
+        "ttl": ttl::round_to_seconds(entry.ttl(now)).as_secs(),
+        "type": token_type_name(entry),
     });
     if !inherited.is_empty() {
         data["identity_policies"] = json!(inherited);
@@ -119,7 +124,7 @@ fn show(core: &Core, entry: &Entry, id: &str, inherited: &[String]) -> Response 
 }
 
 /// Returns the accessors of all valid tokens in a page of records.
-fn accessors_of(page: &[Pair], keyring: &Keyring, now: UnixTime) -> Result<Vec<String>> {
+fn decrypt_accessors(page: &[Pair], keyring: &Keyring, now: UnixTime) -> Result<Vec<String>> {
     let mut accessors = Vec::new();
     for (key, stored) in page {
         let entry = Entry::decode(key, &keyring.open(key, &stored.value)?)?;

@@ -16,25 +16,25 @@ use crate::audit::redact::HASH_PREFIX;
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::limits;
-use crate::logical::endpoint::Row;
+use crate::logical::endpoint::EndpointInfo;
 use crate::logical::{Error, Operation, Request, Response, Result};
 use crate::mounts::table::Mount;
-use crate::request::authorize::Live;
+use crate::request::authorize::ValidToken;
 use crate::token::Role;
-use crate::token::ttl::Bounds;
+use crate::token::ttl::TtlBounds;
 use crate::token::{self, Entry, Hash, keys, role};
 use crate::token_store::{self, batch};
 
 /// Returns all endpoints of the token mount, without their functions.
-pub(crate) fn rows() -> impl Iterator<Item = Row> {
+pub(crate) fn endpoint_rows() -> impl Iterator<Item = EndpointInfo> {
     routes::ENDPOINTS.iter().map(Endpoint::row)
 }
 
 /// Finds the endpoint for a path within the token mount.
-pub(crate) fn find(path: &str) -> Option<&'static Endpoint> {
+pub(crate) fn find_endpoint(path: &str) -> Option<&'static Endpoint> {
     let (endpoint, params) = Endpoint::find(routes::ENDPOINTS.iter(), path)?;
     let is_folder = endpoint.verb(Operation::List).is_some();
-    let is_named = !endpoint.path.contains("{role_name}") || params.first().copied().is_some_and(role::is_name);
+    let is_named = !endpoint.path.contains("{role_name}") || params.first().copied().is_some_and(role::is_valid_name);
     // Only the path of a list may end with a slash.
     (is_named && (is_folder || !path.ends_with('/'))).then_some(endpoint)
 }
@@ -46,7 +46,7 @@ pub(crate) async fn role_exists(endpoint: &'static Endpoint, txn: &mut BarrierTx
 }
 
 /// Returns the limits for TTLs: those of the mount, or else of the server.
-fn ttl_bounds(core: &Core, context: &EndpointContext<'_>) -> Bounds {
+fn ttl_bounds(core: &Core, context: &EndpointContext<'_>) -> TtlBounds {
     core.mounts.lease_bounds(&context.authorized.mount)
 }
 
@@ -87,8 +87,8 @@ async fn accessor_in_request(core: &Core, context: &EndpointContext<'_>) -> Resu
     }
 }
 
-async fn live_token(core: &Core, context: &mut EndpointContext<'_>, id: &str) -> Result<Option<Live>> {
-    core.access.live_token_of(context.unsealed, context.txn, id).await
+async fn live_token(core: &Core, context: &mut EndpointContext<'_>, id: &str) -> Result<Option<ValidToken>> {
+    core.access.valid_token_by_id(context.unsealed, context.txn, id).await
 }
 
 /// Returns the valid token with this accessor.
@@ -98,13 +98,13 @@ async fn token_by_accessor(
     accessor: &str,
 ) -> Result<(Hash, Arc<Entry>)> {
     let invalid = || Error::invalid("1 error occurred:\n\t* invalid accessor\n\n");
-    let found = token_store::by_accessor(context.txn, &context.unsealed.secrets.salt, accessor).await?;
+    let found = token_store::find_by_accessor(context.txn, &context.unsealed.secrets.salt, accessor).await?;
     let (hash, _) = found.ok_or_else(invalid)?;
-    let entry = core.access.live_token(context.unsealed, context.txn, &hash).await?.ok_or_else(invalid)?;
+    let entry = core.access.valid_token_by_hash(context.unsealed, context.txn, &hash).await?.ok_or_else(invalid)?;
     Ok((hash, entry))
 }
 
-fn warned(response: Response, warning: Option<&'static str>) -> Response {
+fn with_warning(response: Response, warning: Option<&'static str>) -> Response {
     match warning {
         Some(warning) => response.warn(warning),
         None => response,
@@ -132,7 +132,7 @@ mod tests {
     #[test]
     fn audit_hashes_tokens_in_paths() {
         let mut found = 0;
-        for row in rows() {
+        for row in endpoint_rows() {
             if let Some((begin, _)) = row.path.split_once("{token}").or(row.path.split_once("{accessor}")) {
                 let path = format!("auth/token/{begin}");
                 assert!(IN_PATH.contains(&path.as_str()), "telemetry::log::IN_PATH lacks {path}");

@@ -6,8 +6,8 @@ use super::*;
 use crate::api::token::roles::find_role;
 use crate::backend::{Call, Login};
 use crate::mounts::view::MountView;
-use crate::request::login::auth;
-use crate::request::login::given_policies;
+use crate::request::login::build_auth;
+use crate::request::login::login_policies;
 use crate::runtime::failpoint::mutant;
 use crate::token::{Role, ttl};
 use crate::token_store;
@@ -15,15 +15,15 @@ use crate::token_store;
 /// Serves `renew`.
 pub(super) async fn renew(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let (id, warning) = required_token(context)?;
-    let found = live_token(core, context, &id).await?.ok_or_else(not_found)?;
-    Ok(warned(extend(core, context, &found.hash, &found.entry, &id).await?, warning))
+    let found = live_token(core, context, &id).await?.ok_or_else(token_not_found_error)?;
+    Ok(with_warning(renew_token(core, context, &found.hash, &found.entry, &id).await?, warning))
 }
 
 /// Serves `renew-self`.
 pub(super) async fn renew_self(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let id = context.authorized.caller()?.id.danger_expose_text().to_string();
-    let found = live_token(core, context, &id).await?.ok_or_else(not_found)?;
-    extend(core, context, &found.hash, &found.entry, &id).await
+    let found = live_token(core, context, &id).await?.ok_or_else(token_not_found_error)?;
+    renew_token(core, context, &found.hash, &found.entry, &id).await
 }
 
 /// Serves `renew-accessor`, whose answer does not contain the token's id.
@@ -33,17 +33,18 @@ pub(super) async fn renew_accessor(core: &Core, context: &mut EndpointContext<'_
     if !can_be_renewed(&entry) {
         return Err(Error::invalid("1 error occurred:\n\t* invalid request\n\n"));
     }
-    Ok(warned(extend(core, context, &hash, &entry, "").await?, warning))
+    Ok(with_warning(renew_token(core, context, &hash, &entry, "").await?, warning))
 }
 
-async fn extend(
+async fn renew_token(
     core: &Core,
     context: &mut EndpointContext<'_>,
     hash: &Hash,
     old: &Entry,
     id: &str,
 ) -> Result<Response> {
-    let increment = roles::seconds(context.request, "increment", "Field validation failed: ")?.unwrap_or_default();
+    let increment =
+        roles::parse_seconds(context.request, "increment", "Field validation failed: ")?.unwrap_or_default();
     if old.batch {
         return Err(Error::invalid("batch tokens cannot be renewed"));
     }
@@ -52,7 +53,7 @@ async fn extend(
     }
     let role = match &old.role {
         None => None,
-        Some(name) => Some(find_role(context, name).await?.ok_or_else(|| lost_role(name))?),
+        Some(name) => Some(find_role(context, name).await?.ok_or_else(|| missing_role_error(name))?),
     };
     match &old.login {
         Some(login) => renew_login(core, context, hash, old, login, increment, id).await,
@@ -71,13 +72,15 @@ async fn renew_login(
     id: &str,
 ) -> Result<Response> {
     let gone = || Error::invalid("the auth method of this token is no longer mounted");
-    let mount = core.mounts.mount_of(context.unsealed, &login.mount).await?.ok_or_else(gone)?;
+    let mount = core.mounts.mount_by_uuid(context.unsealed, &login.mount).await?.ok_or_else(gone)?;
     let backend = core.mounts.backend(&mount).ok_or_else(gone)?;
     let renewal = {
-        let kept = core.mounts.kept(&mount);
+        let kept = core.mounts.mount_cache(&mount);
         let mut view = MountView::new(context.txn, mount.namespace, &mount.uuid);
-        let call =
-            Call { told: context.external_answer, ..core.mounts.call(context.request, &mount, "", &mut view, &kept) };
+        let call = Call {
+            told: context.external_answer,
+            ..core.mounts.call_context(context.request, &mount, "", &mut view, &kept)
+        };
         backend.renew_login(call, &login.data).await?
     };
     if let Some(question) = renewal.question {
@@ -85,28 +88,28 @@ async fn renew_login(
         return Ok(Response::empty());
     }
     if let Some(login) = renewal.login {
-        Box::pin(expect_same(core, context, &mount, old, *login)).await?;
+        Box::pin(check_same_policies(core, context, &mount, old, *login)).await?;
     }
     let bounds = core.mounts.lease_bounds(&mount);
-    let bounds = Bounds { max: ttl::lesser(renewal.max_ttl, bounds.max), ..bounds };
+    let bounds = TtlBounds { max: ttl::min_nonzero(renewal.max_ttl, bounds.max), ..bounds };
     // The period comes from the present settings of the auth method, and so does the TTL if the request has no
     // increment.
     let as_now = Entry { period: renewal.period, ..old.clone() };
     let increment = if increment.is_zero() { renewal.ttl } else { increment };
     let (life, warning) = bounds.renew(&as_now, None, core.runtime.clock.now(), increment);
-    store_renewed(core, context, hash, old, life, warning, id)
+    store_renewal(core, context, hash, old, life, warning, id)
 }
 
 /// Checks that a login now would give the token the same policies, and updates the groups that the auth method
 /// reports.
-async fn expect_same(
+async fn check_same_policies(
     core: &Core,
     context: &mut EndpointContext<'_>,
     mount: &Mount,
     old: &Entry,
     now: Login,
 ) -> Result<()> {
-    if given_policies(now.policies, &now.token)? != old.policies {
+    if login_policies(now.policies, &now.token)? != old.policies {
         return Err(Error::invalid(
             "the policies of this login have changed since the token was created: log in again",
         ));
@@ -130,10 +133,10 @@ fn renew_by_role(
     let now = core.runtime.clock.now();
     let (life, warning) = ttl_bounds(core, context).renew(old, role, now, increment);
     let life = if mutant("renewed-beyond-maximum") { old.last_ttl() } else { life };
-    store_renewed(core, context, hash, old, life, warning, id)
+    store_renewal(core, context, hash, old, life, warning, id)
 }
 
-fn store_renewed(
+fn store_renewal(
     core: &Core,
     context: &mut EndpointContext<'_>,
     hash: &Hash,
@@ -148,7 +151,7 @@ fn store_renewed(
     let warnings = Vec::from_iter(warning);
     // The TTL is rounded, because a limit may have shortened it by some milliseconds. The client expects the exact
     // number of seconds.
-    let auth = auth(&new, id.to_string(), ttl::rounded(life));
+    let auth = build_auth(&new, id.to_string(), ttl::round_to_seconds(life));
     Ok(Response { auth: Some(auth), warnings, ..Response::default() })
 }
 
@@ -156,11 +159,11 @@ fn can_be_renewed(entry: &Entry) -> bool {
     entry.renewable && entry.expires.is_some()
 }
 
-fn not_found() -> Error {
+fn token_not_found_error() -> Error {
     Error::invalid("token not found")
 }
 
-fn lost_role(name: &str) -> Error {
+fn missing_role_error(name: &str) -> Error {
     let text = format!("failed to renew entry: original token role {name:?} could not be found, not renewing");
     Error::invalid(format!("1 error occurred:\n\t* {text}\n\n"))
 }

@@ -3,31 +3,31 @@
 
 use super::*;
 use crate::records::schema;
-use crate::runtime::failpoint::marked;
+use crate::runtime::failpoint::mark_if;
 use crate::token_store;
 
 /// Serves `revoke`.
 pub(super) async fn revoke(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let (id, warning) = required_token(context)?;
-    let hash = revocable(context, &id)?;
-    Ok(warned(revoke_by_hash(context, &hash).await?, warning))
+    let hash = revocable_token_hash(context, &id)?;
+    Ok(with_warning(revoke_by_hash(context, &hash).await?, warning))
 }
 
 /// Serves `revoke-self`.
 pub(super) async fn revoke_self(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let id = context.authorized.caller()?.id.danger_expose_text().to_string();
-    let hash = revocable(context, &id)?;
+    let hash = revocable_token_hash(context, &id)?;
     revoke_by_hash(context, &hash).await
 }
 
 /// Serves `revoke-accessor`.
 pub(super) async fn revoke_accessor(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let (accessor, warning) = accessor_in_request(core, context).await?;
-    let response = match token_store::by_accessor(context.txn, &context.unsealed.secrets.salt, &accessor).await? {
+    let response = match token_store::find_by_accessor(context.txn, &context.unsealed.secrets.salt, &accessor).await? {
         None => Response::empty().warn("No token found with this accessor"),
         Some((hash, _)) => revoke_by_hash(context, &hash).await?,
     };
-    Ok(warned(response, warning))
+    Ok(with_warning(response, warning))
 }
 
 /// Serves `revoke-orphan`: revokes the token, but not its children, which become orphans.
@@ -36,27 +36,27 @@ pub(super) async fn revoke_orphan(core: &Core, context: &mut EndpointContext<'_>
     if !context.authorized.sudo {
         return Err(Error::invalid("root or sudo privileges required to revoke and orphan"));
     }
-    let hash = revocable(context, &id)?;
+    let hash = revocable_token_hash(context, &id)?;
     // A revoked token may still have its record until its descendants are removed. Those are revoked too, and would
     // be valid again if they became orphans.
-    let Some(entry) = core.access.live_token(context.unsealed, context.txn, &hash).await? else {
+    let Some(entry) = core.access.valid_token_by_hash(context.unsealed, context.txn, &hash).await? else {
         return Err(Error::invalid("token to revoke not found"));
     };
     let salt = &context.unsealed.secrets.salt;
-    let from = keys::children(&hash);
+    let from = keys::children_prefix(&hash);
     let most = core.runtime.limits.orphans;
     let children = context.txn.scan_keys(&from, &schema::prefix_end(&from), most + 1).await?;
-    if marked("orphans-second-page", children.len() > most as usize) {
+    if mark_if("orphans-second-page", children.len() > most as usize) {
         token_store::revoke_before_orphaning(context.txn, salt, &hash, &entry);
     } else {
         token_store::make_orphans(context.txn, &children).await?;
         token_store::revoke(context.txn, salt, &hash, &entry);
     }
-    Ok(warned(Response::empty(), warning))
+    Ok(with_warning(Response::empty(), warning))
 }
 
 /// Returns the hash of a token that may be revoked.
-fn revocable(context: &EndpointContext<'_>, id: &str) -> Result<Hash> {
+fn revocable_token_hash(context: &EndpointContext<'_>, id: &str) -> Result<Hash> {
     match batch::is_batch(id) {
         true => Err(Error::invalid("batch tokens cannot be revoked")),
         false => Ok(context.unsealed.secrets.salt.hash(id)),

@@ -5,11 +5,11 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::api::token::create::malformed_duration;
-use crate::policy::name::{fold_all, fold_each};
+use crate::api::token::create::invalid_duration_message;
+use crate::policy::name::{normalize_for_token, normalize_list};
 use crate::token::Role;
 use crate::token::cidr::Cidr;
-use crate::token::role::{OlderNames, TokenType, is_path_suffix};
+use crate::token::role::{LegacyFieldNames, TokenType, is_path_suffix};
 
 /// Returns a role by name, and adds it to the transaction's read set.
 pub(super) async fn find_role(context: &mut EndpointContext<'_>, name: &str) -> Result<Option<Role>> {
@@ -19,7 +19,7 @@ pub(super) async fn find_role(context: &mut EndpointContext<'_>, name: &str) -> 
 }
 
 pub(super) async fn list_roles(core: &Core, _: &EndpointContext<'_>) -> Result<Response> {
-    let keys = core.raft.state().all_keys(&Role::all()).await?;
+    let keys = core.raft.state().all_keys(&Role::key_prefix()).await?;
     let names: Vec<String> = keys.iter().filter_map(|key| Role::name_of(key)).collect();
     match names.is_empty() {
         true => Err(Error::Absent),
@@ -30,7 +30,7 @@ pub(super) async fn list_roles(core: &Core, _: &EndpointContext<'_>) -> Result<R
 pub(super) async fn read_role(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let name = context.param().to_string();
     match find_role(context, &name).await? {
-        Some(role) => Ok(Response::data(shown(&name, &role))),
+        Some(role) => Ok(Response::data(role_to_json(&name, &role))),
         None => Err(Error::Absent),
     }
 }
@@ -45,8 +45,8 @@ pub(super) async fn delete_role(_: &Core, context: &mut EndpointContext<'_>) -> 
 pub(super) async fn write_role(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let name = context.param().to_string();
     let mut role = find_role(context, &name).await?.unwrap_or_default();
-    let mut warnings = take_fields(&mut role, context.request)?;
-    check_batch(&role)?;
+    let mut warnings = apply_fields(&mut role, context.request)?;
+    check_batch_role(&role)?;
     let (asked, max) = (role.explicit_max_ttl.as_secs(), ttl_bounds(core, context).max.as_secs());
     if asked > max {
         warnings.push(format!(
@@ -59,10 +59,10 @@ pub(super) async fn write_role(core: &Core, context: &mut EndpointContext<'_>) -
 }
 
 /// Applies the fields of a request to a role, and returns warnings about them.
-fn take_fields(role: &mut Role, request: &Request) -> Result<Vec<String>> {
+fn apply_fields(role: &mut Role, request: &Request) -> Result<Vec<String>> {
     let mut warnings = Vec::new();
     if let Some(given) = request.list("allowed_policies")? {
-        role.allowed_policies = fold_all(&given);
+        role.allowed_policies = normalize_for_token(&given);
     }
     for (field, list) in [
         ("disallowed_policies", &mut role.disallowed_policies),
@@ -70,11 +70,11 @@ fn take_fields(role: &mut Role, request: &Request) -> Result<Vec<String>> {
         ("disallowed_policies_glob", &mut role.disallowed_policies_glob),
     ] {
         if let Some(given) = request.list(field)? {
-            *list = fold_each(&given);
+            *list = normalize_list(&given);
         }
     }
     if let Some(aliases) = request.list("allowed_entity_aliases")? {
-        role.allowed_entity_aliases = Some(fold_each(&aliases));
+        role.allowed_entity_aliases = Some(normalize_list(&aliases));
     }
     for (field, flag) in [
         ("orphan", &mut role.orphan),
@@ -101,27 +101,27 @@ fn take_fields(role: &mut Role, request: &Request) -> Result<Vec<String>> {
         let negative = |_| Error::invalid("error parsing role fields: 'token_num_uses' cannot be negative");
         role.num_uses = u64::try_from(uses).map_err(negative)?;
     }
-    take_older(role, request, &mut warnings)?;
+    apply_legacy_fields(role, request, &mut warnings)?;
     // Like OpenBao, this checks the fields only if the request does not contain the type.
     if !request.data.contains_key("token_type") && matches!(role.token_type, TokenType::Batch | TokenType::DefaultBatch)
     {
-        check_no_batch(role)?;
+        check_default_batch_role(role)?;
     }
     Ok(warnings)
 }
 
 /// Applies the fields that also have an older name.
-fn take_older(role: &mut Role, request: &Request, warnings: &mut Vec<String>) -> Result<()> {
-    let OlderNames { period, explicit_max_ttl, bound_cidrs } = &mut role.older_names;
-    if let Some(given) = by_either_name("bound_cidrs", bound_cidrs, warnings, |field| request.list(field))? {
+fn apply_legacy_fields(role: &mut Role, request: &Request, warnings: &mut Vec<String>) -> Result<()> {
+    let LegacyFieldNames { period, explicit_max_ttl, bound_cidrs } = &mut role.older_names;
+    if let Some(given) = read_new_or_legacy_field("bound_cidrs", bound_cidrs, warnings, |field| request.list(field))? {
         let parsed = given.iter().map(|text| Cidr::parse(text)).collect::<Result<_, _>>();
         role.bound_cidrs = parsed.map_err(|error| Error::invalid(format!("error parsing role fields: {error}")))?;
     }
-    let read = |field: &str| seconds(request, field, "");
-    if let Some(given) = by_either_name("explicit_max_ttl", explicit_max_ttl, warnings, read)? {
+    let read = |field: &str| parse_seconds(request, field, "");
+    if let Some(given) = read_new_or_legacy_field("explicit_max_ttl", explicit_max_ttl, warnings, read)? {
         role.explicit_max_ttl = given;
     }
-    if let Some(given) = by_either_name("period", period, warnings, read)? {
+    if let Some(given) = read_new_or_legacy_field("period", period, warnings, read)? {
         role.period = given;
     }
     Ok(())
@@ -129,7 +129,7 @@ fn take_older(role: &mut Role, request: &Request, warnings: &mut Vec<String>) ->
 
 /// Returns the value of `token_` and the name, or else of the older name. `older` stores whether the request used the
 /// older name.
-fn by_either_name<T>(
+fn read_new_or_legacy_field<T>(
     name: &str,
     older: &mut bool,
     warnings: &mut Vec<String>,
@@ -148,7 +148,7 @@ fn by_either_name<T>(
 }
 
 /// Checks that a role for batch tokens has no options that need a parent or a renewal, which batch tokens do not have.
-fn check_batch(role: &Role) -> Result<()> {
+fn check_batch_role(role: &Role) -> Result<()> {
     let reason = match role.token_type {
         TokenType::Batch if !role.orphan => "non-orphan tokens",
         TokenType::Batch if !role.period.is_zero() => "periodic tokens",
@@ -160,7 +160,7 @@ fn check_batch(role: &Role) -> Result<()> {
 }
 
 /// Checks that a role which creates batch tokens by default has no options that only service tokens can have.
-fn check_no_batch(role: &Role) -> Result<()> {
+fn check_default_batch_role(role: &Role) -> Result<()> {
     let reason = match (role.period.is_zero(), role.num_uses) {
         (false, _) => "periodic tokens",
         (_, 1..) => "tokens with limited use count",
@@ -172,7 +172,7 @@ fn check_no_batch(role: &Role) -> Result<()> {
 }
 
 /// Parses a duration in whole seconds, with the error texts of the API.
-pub(super) fn seconds(request: &Request, field: &str, prefix: &str) -> Result<Option<Duration>> {
+pub(super) fn parse_seconds(request: &Request, field: &str, prefix: &str) -> Result<Option<Duration>> {
     let Some(text) = request.text(field)?.filter(|text| !text.is_empty()) else { return Ok(None) };
     let failed = |why: String| Error::invalid(format!("{prefix}error converting input for field {field:?}: {why}"));
     let text = text.trim();
@@ -181,12 +181,12 @@ pub(super) fn seconds(request: &Request, field: &str, prefix: &str) -> Result<Op
     {
         return Err(failed(format!("cannot provide negative value '-{seconds}'")));
     }
-    let parsed = crate::duration::parse(text).ok_or_else(|| failed(malformed_duration(text)))?;
+    let parsed = crate::duration::parse(text).ok_or_else(|| failed(invalid_duration_message(text)))?;
     Ok(Some(Duration::from_secs(parsed.as_secs())))
 }
 
 /// Returns a role as JSON.
-fn shown(name: &str, role: &Role) -> Value {
+fn role_to_json(name: &str, role: &Role) -> Value {
     let older = role.older_names;
     let if_older = |is_older: bool, duration: Duration| if is_older { duration.as_secs() } else { 0 };
     let cidrs: Vec<String> = role.bound_cidrs.iter().map(ToString::to_string).collect();

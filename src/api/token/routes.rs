@@ -2,165 +2,181 @@
 
 use crate::api::endpoint::{Endpoint, delete, list, read, serve, update};
 use crate::api::token::{create, lookup, renew, revoke, roles, tidy};
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, FieldKind};
 use crate::telemetry::Metric;
 
-const TOKEN: Field = Field::new("token", Kind::Text, "The token.").secret();
+const TOKEN: Field = Field::new("token", FieldKind::Text, "The token.").secret();
 
-const ACCESSOR: Field = Field::new("accessor", Kind::Text, "Accessor of the token.").required();
+const ACCESSOR: Field = Field::new("accessor", FieldKind::Text, "Accessor of the token.").required();
 
 const INCREMENT: Field =
-    Field::new("increment", Kind::Duration, "Requested TTL from now on; by default the same as the last time.");
+    Field::new("increment", FieldKind::Duration, "Requested TTL from now on; by default the same as the last time.");
 
 const CREATE: &[Field] = &[
-    Field::new("policies", Kind::List, "Policies of the new token; by default those of the caller's token."),
-    Field::new("no_default_policy", Kind::Flag, "Whether to omit the policy `default`."),
-    Field::new("ttl", Kind::Duration, "TTL of the token until its first renewal; by default that of the mount."),
-    Field::new("lease", Kind::Duration, "Older name of `ttl`."),
-    Field::new("explicit_max_ttl", Kind::Duration, "Maximum TTL of the token, including all renewals."),
+    Field::new("policies", FieldKind::List, "Policies of the new token; by default those of the caller's token."),
+    Field::new("no_default_policy", FieldKind::Flag, "Whether to omit the policy `default`."),
+    Field::new("ttl", FieldKind::Duration, "TTL of the token until its first renewal; by default that of the mount."),
+    Field::new("lease", FieldKind::Duration, "Older name of `ttl`."),
+    Field::new("explicit_max_ttl", FieldKind::Duration, "Maximum TTL of the token, including all renewals."),
     Field::new(
         "period",
-        Kind::Duration,
+        FieldKind::Duration,
         "TTL after each renewal. A token with a period can be renewed forever. Needs sudo.",
     ),
-    Field::new("renewable", Kind::Flag, "Whether the token can be renewed; true by default."),
-    Field::new("num_uses", Kind::Integer, "Number of requests that the token allows; 0, the default, for no limit."),
-    Field::new("type", Kind::Text, "Type of the token: service or batch.").one_of(&["service", "batch"]),
-    Field::new("display_name", Kind::Text, "Name of the token for display."),
-    Field::new("meta", Kind::Map, "Metadata of the token, which is also in the audit log."),
+    Field::new("renewable", FieldKind::Flag, "Whether the token can be renewed; true by default."),
+    Field::new(
+        "num_uses",
+        FieldKind::Integer,
+        "Number of requests that the token allows; 0, the default, for no limit.",
+    ),
+    Field::new("type", FieldKind::Text, "Type of the token: service or batch.").one_of(&["service", "batch"]),
+    Field::new("display_name", FieldKind::Text, "Name of the token for display."),
+    Field::new("meta", FieldKind::Map, "Metadata of the token, which is also in the audit log."),
     Field::new(
         "no_parent",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether the token stays valid after the end of the caller's token. Needs sudo.",
     ),
-    Field::new("id", Kind::Text, "The token itself, instead of a random one. Needs sudo.").secret(),
-    Field::new("entity_alias", Kind::Text, "Alias of the entity that the token gets; only with a role that allows it."),
+    Field::new("id", FieldKind::Text, "The token itself, instead of a random one. Needs sudo.").secret(),
+    Field::new(
+        "entity_alias",
+        FieldKind::Text,
+        "Alias of the entity that the token gets; only with a role that allows it.",
+    ),
 ];
 
 const SHOWN: &[Field] = &[
-    Field::new("accessor", Kind::Text, "Accessor of the token; empty for a batch token."),
+    Field::new("accessor", FieldKind::Text, "Accessor of the token; empty for a batch token."),
     Field::new(
         "bound_cidrs",
-        Kind::List,
+        FieldKind::List,
         "Address blocks from which the token can be used; missing if there is no limit.",
     ),
-    Field::new("creation_time", Kind::Integer, "When the token was created, in seconds since 1970."),
-    Field::new("creation_ttl", Kind::Integer, "TTL of the token when it was created, in seconds; 0 for no end."),
-    Field::new("display_name", Kind::Text, "Name of the token for display."),
-    Field::new("entity_id", Kind::Text, "Id of the token's entity."),
-    Field::new("expire_time", Kind::Moment, "When the token expires (RFC 3339); null for never."),
+    Field::new("creation_time", FieldKind::Integer, "When the token was created, in seconds since 1970."),
+    Field::new("creation_ttl", FieldKind::Integer, "TTL of the token when it was created, in seconds; 0 for no end."),
+    Field::new("display_name", FieldKind::Text, "Name of the token for display."),
+    Field::new("entity_id", FieldKind::Text, "Id of the token's entity."),
+    Field::new("expire_time", FieldKind::Moment, "When the token expires (RFC 3339); null for never."),
     Field::new(
         "explicit_max_ttl",
-        Kind::Integer,
+        FieldKind::Integer,
         "Maximum TTL of the token in seconds; 0 if it has no maximum of its own.",
     ),
-    Field::new("id", Kind::Text, "The token; empty in a lookup by accessor."),
+    Field::new("id", FieldKind::Text, "The token; empty in a lookup by accessor."),
     Field::new(
         "identity_policies",
-        Kind::List,
+        FieldKind::List,
         "Policies that the token has through its entity and groups; missing if there are none.",
     ),
-    Field::new("issue_time", Kind::Text, "When the token was created (RFC 3339)."),
-    Field::new("last_renewal", Kind::Text, "When the token was last renewed (RFC 3339); missing if it never was."),
-    Field::new("last_renewal_time", Kind::Integer, "When the token was last renewed, in seconds since 1970."),
-    Field::new("meta", Kind::Map, "Metadata of the token; null if there is none."),
-    Field::new("num_uses", Kind::Integer, "Number of requests left; 0 for no limit, -1 during the last one."),
-    Field::new("orphan", Kind::Flag, "Whether the token has no parent."),
-    Field::new("path", Kind::Text, "Path of the request that created the token."),
-    Field::new("period", Kind::Integer, "Period of the token in seconds; missing if it has none of its own."),
-    Field::new("policies", Kind::List, "Policies of the token."),
-    Field::new("renewable", Kind::Flag, "Whether the token can be renewed."),
-    Field::new("role", Kind::Text, "Role that created the token; missing if there was none."),
-    Field::new("ttl", Kind::Integer, "Seconds until the token expires; 0 for never."),
-    Field::new("type", Kind::Text, "Type of the token: service or batch."),
+    Field::new("issue_time", FieldKind::Text, "When the token was created (RFC 3339)."),
+    Field::new("last_renewal", FieldKind::Text, "When the token was last renewed (RFC 3339); missing if it never was."),
+    Field::new("last_renewal_time", FieldKind::Integer, "When the token was last renewed, in seconds since 1970."),
+    Field::new("meta", FieldKind::Map, "Metadata of the token; null if there is none."),
+    Field::new("num_uses", FieldKind::Integer, "Number of requests left; 0 for no limit, -1 during the last one."),
+    Field::new("orphan", FieldKind::Flag, "Whether the token has no parent."),
+    Field::new("path", FieldKind::Text, "Path of the request that created the token."),
+    Field::new("period", FieldKind::Integer, "Period of the token in seconds; missing if it has none of its own."),
+    Field::new("policies", FieldKind::List, "Policies of the token."),
+    Field::new("renewable", FieldKind::Flag, "Whether the token can be renewed."),
+    Field::new("role", FieldKind::Text, "Role that created the token; missing if there was none."),
+    Field::new("ttl", FieldKind::Integer, "Seconds until the token expires; 0 for never."),
+    Field::new("type", FieldKind::Text, "Type of the token: service or batch."),
 ];
 
 const ROLE: &[Field] = &[
-    Field::new("allowed_policies", Kind::List, "Policies that tokens may have, instead of those of the caller."),
-    Field::new("allowed_policies_glob", Kind::List, "Patterns of policies that tokens may have; `*` matches any text."),
-    Field::new("disallowed_policies", Kind::List, "Policies that tokens must not have."),
+    Field::new("allowed_policies", FieldKind::List, "Policies that tokens may have, instead of those of the caller."),
+    Field::new(
+        "allowed_policies_glob",
+        FieldKind::List,
+        "Patterns of policies that tokens may have; `*` matches any text.",
+    ),
+    Field::new("disallowed_policies", FieldKind::List, "Policies that tokens must not have."),
     Field::new(
         "disallowed_policies_glob",
-        Kind::List,
+        FieldKind::List,
         "Patterns of policies that tokens must not have; `*` matches any text.",
     ),
-    Field::new("orphan", Kind::Flag, "Whether tokens have no parent; false by default."),
-    Field::new("renewable", Kind::Flag, "Whether tokens can be renewed; true by default."),
-    Field::new("path_suffix", Kind::Text, "Suffix for the `path` of tokens."),
-    Field::new("allowed_entity_aliases", Kind::List, "Patterns of entity aliases that tokens can be created for."),
-    Field::new("token_bound_cidrs", Kind::List, "Address blocks from which tokens can be used; empty for no limit."),
+    Field::new("orphan", FieldKind::Flag, "Whether tokens have no parent; false by default."),
+    Field::new("renewable", FieldKind::Flag, "Whether tokens can be renewed; true by default."),
+    Field::new("path_suffix", FieldKind::Text, "Suffix for the `path` of tokens."),
+    Field::new("allowed_entity_aliases", FieldKind::List, "Patterns of entity aliases that tokens can be created for."),
+    Field::new(
+        "token_bound_cidrs",
+        FieldKind::List,
+        "Address blocks from which tokens can be used; empty for no limit.",
+    ),
     Field::new(
         "token_explicit_max_ttl",
-        Kind::Duration,
+        FieldKind::Duration,
         "Maximum TTL of tokens, including all renewals; 0 for no maximum.",
     ),
     Field::new(
         "token_period",
-        Kind::Duration,
+        FieldKind::Duration,
         "TTL after each renewal. Tokens with a period can be renewed forever. 0 for no period.",
     ),
-    Field::new("token_num_uses", Kind::Integer, "Number of requests that each token allows; 0 for no limit."),
+    Field::new("token_num_uses", FieldKind::Integer, "Number of requests that each token allows; 0 for no limit."),
     Field::new(
         "token_no_default_policy",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether tokens get the policy `default` only if a request names it.",
     ),
-    Field::new("token_type", Kind::Text, "Type of the tokens: service, batch, default-service or default-batch.")
+    Field::new("token_type", FieldKind::Text, "Type of the tokens: service, batch, default-service or default-batch.")
         .one_of(&["service", "batch", "default-service", "default-batch"]),
-    Field::new("bound_cidrs", Kind::List, "Older name of `token_bound_cidrs`."),
-    Field::new("explicit_max_ttl", Kind::Duration, "Older name of `token_explicit_max_ttl`."),
-    Field::new("period", Kind::Duration, "Older name of `token_period`."),
+    Field::new("bound_cidrs", FieldKind::List, "Older name of `token_bound_cidrs`."),
+    Field::new("explicit_max_ttl", FieldKind::Duration, "Older name of `token_explicit_max_ttl`."),
+    Field::new("period", FieldKind::Duration, "Older name of `token_period`."),
 ];
 
 const ROLE_SHOWN: &[Field] = &[
-    Field::new("name", Kind::Text, "Name of the role."),
-    Field::new("allowed_policies", Kind::List, "Policies that tokens may have."),
-    Field::new("allowed_policies_glob", Kind::List, "Patterns of policies that tokens may have."),
-    Field::new("disallowed_policies", Kind::List, "Policies that tokens must not have."),
-    Field::new("disallowed_policies_glob", Kind::List, "Patterns of policies that tokens must not have."),
-    Field::new("orphan", Kind::Flag, "Whether tokens have no parent."),
-    Field::new("renewable", Kind::Flag, "Whether tokens can be renewed."),
-    Field::new("path_suffix", Kind::Text, "Suffix for the `path` of tokens."),
+    Field::new("name", FieldKind::Text, "Name of the role."),
+    Field::new("allowed_policies", FieldKind::List, "Policies that tokens may have."),
+    Field::new("allowed_policies_glob", FieldKind::List, "Patterns of policies that tokens may have."),
+    Field::new("disallowed_policies", FieldKind::List, "Policies that tokens must not have."),
+    Field::new("disallowed_policies_glob", FieldKind::List, "Patterns of policies that tokens must not have."),
+    Field::new("orphan", FieldKind::Flag, "Whether tokens have no parent."),
+    Field::new("renewable", FieldKind::Flag, "Whether tokens can be renewed."),
+    Field::new("path_suffix", FieldKind::Text, "Suffix for the `path` of tokens."),
     Field::new(
         "allowed_entity_aliases",
-        Kind::Any,
+        FieldKind::Any,
         "Patterns of entity aliases that tokens can be created for; null if never set.",
     ),
     Field::new(
         "token_bound_cidrs",
-        Kind::List,
+        FieldKind::List,
         "Address blocks from which tokens can be used; missing if there is no limit.",
     ),
-    Field::new("token_explicit_max_ttl", Kind::Integer, "Maximum TTL of tokens in seconds."),
-    Field::new("token_period", Kind::Integer, "Period of tokens in seconds."),
+    Field::new("token_explicit_max_ttl", FieldKind::Integer, "Maximum TTL of tokens in seconds."),
+    Field::new("token_period", FieldKind::Integer, "Period of tokens in seconds."),
     Field::new(
         "token_num_uses",
-        Kind::Integer,
+        FieldKind::Integer,
         "Number of requests that each token allows; missing if there is no limit.",
     ),
     Field::new(
         "token_no_default_policy",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether tokens get the policy `default` only if a request names it.",
     ),
-    Field::new("token_type", Kind::Text, "Type of the tokens."),
+    Field::new("token_type", FieldKind::Text, "Type of the tokens."),
     Field::new(
         "bound_cidrs",
-        Kind::List,
+        FieldKind::List,
         "Same as `token_bound_cidrs` if it was set by this older name; otherwise missing.",
     ),
     Field::new(
         "explicit_max_ttl",
-        Kind::Integer,
+        FieldKind::Integer,
         "Same as `token_explicit_max_ttl` if it was set by this older name, else 0.",
     ),
-    Field::new("period", Kind::Integer, "Same as `token_period` if it was set by this older name, else 0."),
+    Field::new("period", FieldKind::Integer, "Same as `token_period` if it was set by this older name, else 0."),
 ];
 
 const LOOKUP: &[Metric] = &[Metric::TokenLookup, Metric::LeaseFetchByToken];
 const REVOKE: &[Metric] = &[Metric::TokenRevokeTree, Metric::LeaseRevokeByToken];
 const REVOKE_ORPHAN: &[Metric] = &[Metric::TokenRevoke, Metric::LeaseRevokeByToken];
-const KEYS: &[Field] = &[Field::new("keys", Kind::List, "The names or accessors.")];
+const KEYS: &[Field] = &[Field::new("keys", FieldKind::List, "The names or accessors.")];
 
 /// Requests that create or renew a token return `auth` instead of `data`.
 pub(super) static ENDPOINTS: &[Endpoint] = &[
@@ -244,7 +260,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "renew-self",
         about: "Renewal of the caller's token.",
-        fields: &[Field::new("token", Kind::Text, "Ignored."), INCREMENT],
+        fields: &[Field::new("token", FieldKind::Text, "Ignored."), INCREMENT],
         verbs: &[update("Renews the caller's token.", serve!(renew::renew_self))
             .renews()
             .timed(&[Metric::LeaseRenewToken])],
@@ -337,6 +353,6 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[],
         verbs: &[update("Starts to remove unused entries from the indexes of tokens.", serve!(tidy::tidy))
             .frees_space()
-            .begins()],
+            .runs_in_background()],
     },
 ];

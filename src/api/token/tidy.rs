@@ -7,10 +7,10 @@ use crate::token::keys;
 
 /// Serves `tidy`: makes a background job search the indexes for entries whose token is gone.
 pub(crate) async fn tidy(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    if context.txn.get(&keys::tidying()).await?.is_some() {
+    if context.txn.get(&keys::tidy_marker()).await?.is_some() {
         return Ok(Response::empty().warn("Tidy operation already in progress."));
     }
-    context.txn.put(keys::tidying(), b"");
+    context.txn.put(keys::tidy_marker(), b"");
     let text = "Tidy operation successfully started. Any information from the operation will be printed to \
                 Holdfast's server logs.";
     Ok(Response { accepted: true, ..Response::empty() }.warn(text))

@@ -4,56 +4,56 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use bytes::Bytes;
 
-use crate::audit::chain::{self, Link, Signs};
+use crate::audit::chain::{self, ChainHash, CheckpointSigner};
 use crate::audit::entry;
 use crate::runtime::UnixTime;
 
 /// Signer of a device's checkpoints; empty while the node is sealed.
 #[derive(Clone, Default)]
-pub(super) struct Signer(Arc<RwLock<Option<Signs>>>);
+pub(super) struct SignerSlot(Arc<RwLock<Option<CheckpointSigner>>>);
 
-impl Signer {
+impl SignerSlot {
     /// Replaces the signing key by one derived from `salt`.
     pub(super) fn set(&self, salt: Option<&[u8; 32]>) {
-        *self.0.write().unwrap_or_else(PoisonError::into_inner) = salt.map(Signs::new);
+        *self.0.write().unwrap_or_else(PoisonError::into_inner) = salt.map(CheckpointSigner::new);
     }
 
     /// Returns the public key that verifies the checkpoints.
-    pub(super) fn key(&self) -> Option<String> {
-        self.0.read().unwrap_or_else(PoisonError::into_inner).as_ref().map(Signs::key)
+    pub(super) fn public_key(&self) -> Option<String> {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).as_ref().map(CheckpointSigner::public_key)
     }
 }
 
 /// State of a hash chain after the last written line.
 #[derive(Clone)]
-pub(super) struct Chained {
-    link: Link,
+pub(super) struct ChainState {
+    link: ChainHash,
     /// Lines since the last checkpoint.
     unsigned: usize,
-    signer: Signer,
+    signer: SignerSlot,
     /// Prefix of each line.
     prefix: String,
 }
 
-impl Chained {
-    pub(super) fn new(signer: Signer, prefix: &str) -> Chained {
-        Chained { link: chain::START, unsigned: 0, signer, prefix: prefix.into() }
+impl ChainState {
+    pub(super) fn new(signer: SignerSlot, prefix: &str) -> ChainState {
+        ChainState { link: chain::START, unsigned: 0, signer, prefix: prefix.into() }
     }
 
     /// Continues the chain after the last line of `text`, from an earlier process. Starts a new chain if the
     /// line has no link.
-    pub(super) fn go_on(&mut self, text: &[u8]) {
-        self.link = chain::split(text).map_or(chain::START, |(_, link)| link);
+    pub(super) fn resume_after(&mut self, text: &[u8]) {
+        self.link = chain::split_hash(text).map_or(chain::START, |(_, link)| link);
     }
 
     /// Returns whether lines without a checkpoint exist.
-    pub(super) fn is_unsigned(&self) -> bool {
-        self.unsigned > 0 && self.signer.key().is_some()
+    pub(super) fn has_unsigned_lines(&self) -> bool {
+        self.unsigned > 0 && self.signer.public_key().is_some()
     }
 
     /// Returns the lines with their links, and the chain after them. Adds a checkpoint if enough lines were written
     /// since the last one, or if `lines` is empty.
-    pub(super) fn add(&self, lines: &[Bytes], now: UnixTime) -> (Bytes, Chained) {
+    pub(super) fn link_lines(&self, lines: &[Bytes], now: UnixTime) -> (Bytes, ChainState) {
         let mut next = self.clone();
         let mut out = Vec::with_capacity(lines.iter().map(|line| line.len() + chain::TAIL_BYTES).sum());
         for line in lines {
@@ -63,10 +63,10 @@ impl Chained {
         if next.unsigned >= CHECKPOINT_LINES || lines.is_empty() {
             let checkpoint = {
                 let signer = self.signer.0.read().unwrap_or_else(PoisonError::into_inner);
-                signer.as_ref().map(|signs| signs.checkpoint(&next.link))
+                signer.as_ref().map(|signs| signs.sign_checkpoint(&next.link))
             };
             if let Some(checkpoint) = checkpoint {
-                let entry = entry::notice(now, "checkpoint", "sys/audit", Some(&checkpoint));
+                let entry = entry::notice_line(now, "checkpoint", "sys/audit", Some(&checkpoint));
                 let line = [self.prefix.as_bytes(), &entry, b"\n"].concat();
                 next.link = chain::append(&mut out, &next.link, &line);
                 next.unsigned = 0;

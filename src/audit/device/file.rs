@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::chain_state::Chained;
-use super::joined;
+use super::chain_state::ChainState;
+use super::concat_lines;
 use crate::audit::chain;
 use crate::audit::options::FileTarget;
 use crate::limits;
-use crate::runtime::disk::{AppendError, OpenLog};
+use crate::runtime::disk::{AppendError, LogFileOptions};
 use crate::runtime::{Disk, File, UnixTime};
 
 pub(super) struct LogFile {
@@ -23,33 +23,33 @@ pub(super) struct LogFile {
     /// Size of the file, unless another process has cut it.
     len: u64,
     /// Time of the first entry.
-    begun: Option<UnixTime>,
+    first_entry_time: Option<UnixTime>,
     /// Path to which the log was last rotated.
     archive: PathBuf,
     /// Hash chain of the log, if enabled.
-    chained: Option<Chained>,
+    chain_state: Option<ChainState>,
     /// Whether the end of an earlier process's log was checked.
-    is_known: bool,
+    is_tail_checked: bool,
     /// Free bytes of the disk at the last check.
     free: Option<u64>,
     /// Free bytes of the disk at the last warning.
-    told_free: Option<u64>,
+    free_at_warning: Option<u64>,
 }
 
 impl LogFile {
-    pub(super) fn new(disk: Disk, target: &FileTarget, chained: Option<Chained>) -> LogFile {
+    pub(super) fn new(disk: Disk, target: &FileTarget, chained: Option<ChainState>) -> LogFile {
         LogFile {
             disk,
             target: target.clone(),
             file: None,
             cut_to: None,
             len: 0,
-            begun: None,
+            first_entry_time: None,
             archive: PathBuf::new(),
-            chained,
-            is_known: false,
+            chain_state: chained,
+            is_tail_checked: false,
             free: None,
-            told_free: None,
+            free_at_warning: None,
         }
     }
 
@@ -59,7 +59,7 @@ impl LogFile {
     }
 
     /// Returns the free bytes of the disk at the last check.
-    pub(super) fn free(&self) -> Option<u64> {
+    pub(super) fn free_bytes(&self) -> Option<u64> {
         self.free
     }
 
@@ -73,7 +73,7 @@ impl LogFile {
             return Ok(file.clone());
         }
         // Do not change an existing file before it is known to be an audit log.
-        let look = OpenLog { mode: None, follow_link: !self.target.careful };
+        let look = LogFileOptions { mode: None, follow_link: !self.target.careful };
         let mut file = match self.disk.open_log(&self.target.path, look).await {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {
                 self.disk.create_dir_all(self.directory()).await?;
@@ -84,12 +84,12 @@ impl LogFile {
             }
             opened => opened?,
         };
-        let head = first_line(&file).await?;
+        let head = read_first_line(&file).await?;
         if self.target.careful && !is_log(&head) {
             return Err(io::Error::other("the file exists and is not an audit log"));
         }
         if self.target.mode.is_some() {
-            let open = OpenLog { mode: self.target.mode, ..look };
+            let open = LogFileOptions { mode: self.target.mode, ..look };
             file = self.disk.open_log(&self.target.path, open).await?;
         }
         if self.target.sync {
@@ -97,10 +97,10 @@ impl LogFile {
             self.disk.sync_dir(self.directory()).await?;
         }
         self.len = file.size().await?;
-        self.begun = time_of(&head);
-        if !self.is_known {
-            self.look_at_end(&file, is_log(&head)).await?;
-            self.is_known = true;
+        self.first_entry_time = first_entry_time(&head);
+        if !self.is_tail_checked {
+            self.check_tail(&file, is_log(&head)).await?;
+            self.is_tail_checked = true;
         }
         self.file = Some(file.clone());
         Ok(file)
@@ -108,7 +108,7 @@ impl LogFile {
 
     /// Finds an incomplete entry that a crash left at the end of the file, so that the next write removes it. The hash
     /// chain continues after the last complete entry.
-    async fn look_at_end(&mut self, file: &File, is_log: bool) -> io::Result<()> {
+    async fn check_tail(&mut self, file: &File, is_log: bool) -> io::Result<()> {
         let mut end = end_of_entries(file, self.len).await?;
         while end < self.len {
             // The previous device at this path may still be writing, so wait until the file stops growing.
@@ -123,7 +123,7 @@ impl LogFile {
             tracing::warn!("the audit log {} ends with an incomplete entry: removing it", self.target.path.display());
             self.cut_to = Some(end);
         }
-        if is_log && let Some((from, whole)) = behind_hole(file, end).await? {
+        if is_log && let Some((from, whole)) = entries_after_hole(file, end).await? {
             tracing::warn!(
                 "the audit log {} has a gap of zeros near its end: removing the gap",
                 self.target.path.display()
@@ -132,8 +132,8 @@ impl LogFile {
             end = from + whole.len() as u64;
             (self.len, self.cut_to) = (end, None);
         }
-        if let Some(chained) = &mut self.chained {
-            chained.go_on(&before(file, end, chain::TAIL_BYTES).await?);
+        if let Some(chained) = &mut self.chain_state {
+            chained.resume_after(&read_before(file, end, chain::TAIL_BYTES).await?);
         }
         Ok(())
     }
@@ -143,7 +143,7 @@ impl LogFile {
         self.open().await?;
         self.rotate_if_due(0, now).await;
         self.open().await?;
-        if self.chained.as_ref().is_some_and(Chained::is_unsigned) {
+        if self.chain_state.as_ref().is_some_and(ChainState::has_unsigned_lines) {
             self.write(&[], now).await?;
         }
         let free = self.disk.free_space(self.directory()).await?;
@@ -151,11 +151,11 @@ impl LogFile {
         if free == 0 {
             return Err(io::ErrorKind::StorageFull.into());
         }
-        self.told_free = self.told_free.filter(|_| free < self.target.low_space);
-        if is_to_tell(free, self.target.low_space, self.told_free) {
+        self.free_at_warning = self.free_at_warning.filter(|_| free < self.target.low_space);
+        if should_warn_of_space(free, self.target.low_space, self.free_at_warning) {
             let (path, mib) = (self.target.path.display(), free >> 20);
             tracing::warn!("the disk of the audit log {path} is nearly full: {mib} MiB free");
-            self.told_free = Some(free);
+            self.free_at_warning = Some(free);
         }
         Ok(())
     }
@@ -163,10 +163,10 @@ impl LogFile {
     /// Appends all lines or none. Creates the file if it was deleted.
     pub(super) async fn write(&mut self, lines: &[Bytes], now: UnixTime) -> io::Result<()> {
         self.open().await?;
-        let (text, chained) = match &self.chained {
-            None => (joined(lines), None),
+        let (text, chained) = match &self.chain_state {
+            None => (concat_lines(lines), None),
             Some(chained) => {
-                let (text, next) = chained.add(lines, now);
+                let (text, next) = chained.link_lines(lines, now);
                 (text, Some(next))
             }
         };
@@ -182,9 +182,9 @@ impl LogFile {
         };
         self.cut_to = appended.as_ref().err().and_then(|failed| failed.cut_to);
         appended.map_err(|failed| failed.error)?;
-        self.chained = chained;
+        self.chain_state = chained;
         self.len += len;
-        self.begun = self.begun.or(Some(now));
+        self.first_entry_time = self.first_entry_time.or(Some(now));
         if self.target.sync {
             self.open().await?.sync().await?;
         }
@@ -196,7 +196,7 @@ impl LogFile {
     async fn rotate_if_due(&mut self, more: u64, now: UnixTime) {
         let rotation = self.target.rotation;
         let is_long = rotation.bytes.is_some_and(|most| self.len > 0 && self.len.saturating_add(more) > most);
-        let is_old = rotation.age.zip(self.begun).is_some_and(|(most, begun)| now.since(begun) >= most);
+        let is_old = rotation.age.zip(self.first_entry_time).is_some_and(|(most, begun)| now.since(begun) >= most);
         // Remove an incomplete entry first.
         if !is_long && !is_old || self.cut_to.is_some() {
             return;
@@ -211,20 +211,20 @@ impl LogFile {
             Ok(()) => {
                 self.archive = archive;
                 self.file = None;
-                if let Err(error) = self.remove_surplus().await {
+                if let Err(error) = self.remove_old_archives().await {
                     tracing::warn!(%error, "could not remove old audit logs of {}", self.target.path.display());
                 }
             }
             Err(error) => {
                 tracing::warn!(%error, "could not rotate the audit log {}, will retry later", self.target.path.display());
                 // Retry only when the next rotation is due.
-                (self.len, self.begun) = (0, Some(now));
+                (self.len, self.first_entry_time) = (0, Some(now));
             }
         }
     }
 
     /// Deletes the oldest rotated logs above the configured number.
-    async fn remove_surplus(&self) -> io::Result<()> {
+    async fn remove_old_archives(&self) -> io::Result<()> {
         let Some(keep) = self.target.rotation.keep else { return Ok(()) };
         let name = self.target.path.file_name().map(|name| name.to_string_lossy().into_owned()).unwrap_or_default();
         let is_ours = |stamp: &str| {
@@ -248,7 +248,7 @@ impl LogFile {
 }
 
 /// Returns whether to warn about low disk space: below `mark`, and again each time the free space has halved.
-fn is_to_tell(free: u64, mark: u64, told: Option<u64>) -> bool {
+fn should_warn_of_space(free: u64, mark: u64, told: Option<u64>) -> bool {
     free < mark && told.is_none_or(|told| free <= told / 2)
 }
 
@@ -256,7 +256,7 @@ fn is_to_tell(free: u64, mark: u64, told: Option<u64>) -> bool {
 async fn end_of_entries(file: &File, len: u64) -> io::Result<u64> {
     let mut end = len;
     while end > 0 {
-        let last = before(file, end, END_BYTES).await?;
+        let last = read_before(file, end, END_BYTES).await?;
         let whole = last.iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
         end -= (last.len() - whole) as u64;
         if whole > 0 {
@@ -268,8 +268,8 @@ async fn end_of_entries(file: &File, len: u64) -> io::Result<u64> {
 
 /// Returns the start of the first entry with a hole, and the complete entries after it. After a power failure, unsynced
 /// data may be missing in the middle of the file and reads as zeros. Entries never contain zeros.
-async fn behind_hole(file: &File, end: u64) -> io::Result<Option<(u64, Bytes)>> {
-    let last = before(file, end, UNSYNCED_BYTES).await?;
+async fn entries_after_hole(file: &File, end: u64) -> io::Result<Option<(u64, Bytes)>> {
+    let last = read_before(file, end, UNSYNCED_BYTES).await?;
     let Some(hole) = last.iter().position(|byte| *byte == 0) else { return Ok(None) };
     let begin = last[..hole].iter().rposition(|byte| *byte == b'\n').map_or(0, |at| at + 1);
     let lines = last[begin..].split_inclusive(|byte| *byte == b'\n');
@@ -278,13 +278,13 @@ async fn behind_hole(file: &File, end: u64) -> io::Result<Option<(u64, Bytes)>> 
 }
 
 /// Reads at most `bytes` bytes before `end`.
-async fn before(file: &File, end: u64, bytes: usize) -> io::Result<Bytes> {
+async fn read_before(file: &File, end: u64, bytes: usize) -> io::Result<Bytes> {
     let begin = end.saturating_sub(bytes as u64);
     file.read_at(begin, usize::try_from(end - begin).unwrap_or(0)).await
 }
 
 /// Reads the first line of a file, or as much of it as is needed to recognize a log.
-async fn first_line(file: &File) -> io::Result<Bytes> {
+async fn read_first_line(file: &File) -> io::Result<Bytes> {
     let len = file.size().await?.min(HEAD_BYTES);
     let head = file.read_at(0, usize::try_from(len).unwrap_or(0)).await?;
     let end = head.iter().position(|byte| *byte == b'\n').map_or(head.len(), |end| end + 1);
@@ -293,16 +293,18 @@ async fn first_line(file: &File) -> io::Result<Bytes> {
 
 /// Returns whether a file with this first line is empty or an audit log. Entries may have a prefix.
 fn is_log(first_line: &[u8]) -> bool {
-    first_line.is_empty() || after(first_line, TIME).is_some() || after(first_line, b"<json:object").is_some()
+    first_line.is_empty()
+        || bytes_after(first_line, TIME).is_some()
+        || bytes_after(first_line, b"<json:object").is_some()
 }
 
 /// Returns the time of the first entry.
-fn time_of(first_line: &[u8]) -> Option<UnixTime> {
-    let time = after(first_line, TIME)?.split(|byte| *byte == b'"').next()?;
+fn first_entry_time(first_line: &[u8]) -> Option<UnixTime> {
+    let time = bytes_after(first_line, TIME)?.split(|byte| *byte == b'"').next()?;
     UnixTime::parse_rfc3339(std::str::from_utf8(time).ok()?)
 }
 
-fn after<'a>(line: &'a [u8], part: &[u8]) -> Option<&'a [u8]> {
+fn bytes_after<'a>(line: &'a [u8], part: &[u8]) -> Option<&'a [u8]> {
     let at = line.windows(part.len()).position(|here| here == part)?;
     line.get(at + part.len()..)
 }
@@ -330,7 +332,7 @@ mod tests {
     use super::*;
     use crate::audit::options::Rotation;
     use crate::runtime::Runtime;
-    use crate::runtime::disk::Open;
+    use crate::runtime::disk::FileOptions;
 
     #[test]
     fn a_disk_that_fills_up_causes_several_warnings() {
@@ -339,7 +341,7 @@ mod tests {
         let seen: Vec<u64> = free
             .into_iter()
             .filter(|free| {
-                let tells = is_to_tell(*free, 100, told);
+                let tells = should_warn_of_space(*free, 100, told);
                 told = if tells { Some(*free) } else { told };
                 tells
             })
@@ -351,7 +353,7 @@ mod tests {
     async fn a_device_never_cuts_off_the_entry_of_another() {
         let (folder, disk) = (tempfile::tempdir().expect("a folder"), Runtime::real().disk.for_logs());
         let path = folder.path().join("audit.log");
-        let open = || disk.open_log(&path, OpenLog { mode: None, follow_link: true });
+        let open = || disk.open_log(&path, LogFileOptions { mode: None, follow_link: true });
         let (one, other) = (open().await.expect("a log"), open().await.expect("the same"));
         let line = |text: &'static str| Bytes::from_static(text.as_bytes());
         one.append_whole(line("1\n"), None).await.expect("written");
@@ -361,7 +363,7 @@ mod tests {
         assert_eq!(disk.read(&path).await.expect("the log")[..], *b"1\n2\n3\n");
 
         // After another process has emptied the file, the old positions are invalid.
-        disk.open(&path, Open { truncate: true, ..Open::WRITE }).await.expect("an empty log");
+        disk.open(&path, FileOptions { truncate: true, ..FileOptions::WRITE }).await.expect("an empty log");
         one.append(line("torn")).await.expect("half an entry");
         one.append_whole(line("4\n"), Some(0)).await.expect("written in its place");
         assert_eq!(disk.read(&path).await.expect("the log")[..], *b"4\n");
@@ -374,7 +376,7 @@ mod tests {
         disk.replace(&path, Bytes::from_static(b"{\"time\":1}\n{\"time\"")).await.expect("a file");
         let rotation = Rotation::default();
         let target = FileTarget { path: path.clone(), mode: None, careful: false, sync: false, rotation, low_space: 0 };
-        let other = disk.open_log(&path, OpenLog { mode: None, follow_link: true }).await.expect("a log");
+        let other = disk.open_log(&path, LogFileOptions { mode: None, follow_link: true }).await.expect("a log");
         let go_on = async {
             tokio::time::sleep(STILL / 5).await;
             other.append_whole(Bytes::from_static(b":2}\n"), None).await
@@ -385,7 +387,7 @@ mod tests {
         assert!(written.is_ok() && gone_on.is_ok());
         assert_eq!(disk.read(&path).await.expect("the log")[..], *b"{\"time\":1}\n{\"time\":2}\n{\"time\":3}\n");
 
-        let crashed = disk.open(&path, Open::APPEND).await.expect("the log");
+        let crashed = disk.open(&path, FileOptions::APPEND).await.expect("the log");
         crashed.append(Bytes::from_static(b"{\"time\"")).await.expect("half an entry");
         LogFile::new(disk.clone(), &target, None).write(&line, UnixTime(0)).await.expect("written");
         let end = b":2}\n{\"time\":3}\n{\"time\":3}\n";

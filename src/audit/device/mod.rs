@@ -14,7 +14,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{Notify, oneshot};
 
-use super::broker::{DeviceHealth, Trial, Wanted};
+use super::broker::{DeviceHealth, DeviceSpec, DeviceTestPermit};
 use super::definition::Definition;
 use super::entry;
 use super::options::{Format, Options, Target};
@@ -22,10 +22,10 @@ use super::redact::Redactor;
 use crate::limits;
 use crate::runtime::{Offload, Pool, Runtime, UnixTime};
 use crate::telemetry::{Metric, Metrics};
-use chain_state::{Chained, Signer};
+use chain_state::{ChainState, SignerSlot};
 use file::LogFile;
 use socket::{Address, Socket};
-use syslog::Frame;
+use syslog::SyslogFormat;
 
 /// A running device. When dropped, it writes its queue if possible, and stops.
 pub(super) struct Device {
@@ -35,33 +35,33 @@ pub(super) struct Device {
     pub options: Options,
     pub redactor: Redactor,
     pub salt: [u8; 32],
-    signer: Signer,
-    shared: Arc<Shared>,
+    signer: SignerSlot,
+    shared: Arc<DeviceState>,
     /// Shared by all devices that use the same task.
-    open: Arc<Open>,
+    open: Arc<CloseGuard>,
 }
 
 /// Stops a device's task after the last reference to the device is dropped.
-struct Open(Arc<Shared>);
+struct CloseGuard(Arc<DeviceState>);
 
 /// Reports to the waiting request that a device has written its entry. If all clones are dropped without a vote, no
 /// device will write it, and the request gets the reasons.
 #[derive(Clone)]
-pub(super) struct Vote(Arc<Ballot>);
+pub(super) struct WriteAck(Arc<AckState>);
 
 #[derive(Default)]
-struct Ballot(Mutex<Undecided>);
+struct AckState(Mutex<PendingAck>);
 
 /// The request that still waits, and the reasons so far.
-type Undecided = (Option<oneshot::Sender<Result<(), Reasons>>>, Reasons);
+type PendingAck = (Option<oneshot::Sender<Result<(), RefusalReasons>>>, RefusalReasons);
 
 /// Paths of devices that work but cannot write this one entry, each with the reason.
-pub(super) type Reasons = Vec<(String, String)>;
+pub(super) type RefusalReasons = Vec<(String, String)>;
 
-impl Vote {
-    pub(super) fn new() -> (Vote, oneshot::Receiver<Result<(), Reasons>>) {
+impl WriteAck {
+    pub(super) fn new() -> (WriteAck, oneshot::Receiver<Result<(), RefusalReasons>>) {
         let (sender, accepted) = oneshot::channel();
-        (Vote(Arc::new(Ballot(Mutex::new((Some(sender), Reasons::new()))))), accepted)
+        (WriteAck(Arc::new(AckState(Mutex::new((Some(sender), RefusalReasons::new()))))), accepted)
     }
 
     fn accept(&self) {
@@ -75,13 +75,13 @@ impl Vote {
     }
 }
 
-impl Ballot {
-    fn lock(&self) -> MutexGuard<'_, Undecided> {
+impl AckState {
+    fn lock(&self) -> MutexGuard<'_, PendingAck> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Drop for Ballot {
+impl Drop for AckState {
     fn drop(&mut self) {
         let (waiting, reasons) = std::mem::take(&mut *self.lock());
         if let Some(waiting) = waiting {
@@ -90,22 +90,22 @@ impl Drop for Ballot {
     }
 }
 
-struct Line {
+struct QueuedLine {
     text: Bytes,
     /// `None` if no request waits for this line.
-    vote: Option<Vote>,
+    ack: Option<WriteAck>,
 }
 
 #[derive(Default)]
 struct Queue {
-    lines: VecDeque<Line>,
+    lines: VecDeque<QueuedLine>,
     bytes: usize,
     /// Entries lost since the last written entry, because the queue was full.
     missed: u64,
     /// All entries that this device has lost.
-    missed_ever: u64,
+    missed_total: u64,
     /// Why the device does not accept entries now.
-    trouble: Option<String>,
+    failure: Option<String>,
     reopen: bool,
     /// Whether to retry soon, because no other device accepts entries and requests are refused.
     needed: bool,
@@ -117,10 +117,10 @@ struct Queue {
     closed: bool,
 }
 
-struct Shared {
+struct DeviceState {
     queue: Mutex<Queue>,
     /// Wakes the device's task.
-    came: Notify,
+    wake: Notify,
     path: String,
     metrics: Metrics,
 }
@@ -129,45 +129,46 @@ impl Device {
     /// Starts a device. Its task opens the target, and opens it again after each failure.
     pub(super) fn start(
         number: u64,
-        wanted: Wanted,
+        wanted: DeviceSpec,
         runtime: &Runtime,
         metrics: &Metrics,
-        trial: Option<Trial>,
+        trial: Option<DeviceTestPermit>,
     ) -> Device {
-        let Wanted { definition, options, salt, signs } = wanted;
+        let DeviceSpec { definition, options, salt, signs } = wanted;
         let redactor = Redactor::new(&salt, &options);
-        let signer = Signer::default();
+        let signer = SignerSlot::default();
         signer.set(Some(&salt).filter(|_| signs));
         let path = definition.path.clone();
-        let shared = Arc::new(Shared { queue: Mutex::default(), came: Notify::new(), path, metrics: metrics.clone() });
+        let shared =
+            Arc::new(DeviceState { queue: Mutex::default(), wake: Notify::new(), path, metrics: metrics.clone() });
         let sink = Sink::new(&options, &signer, runtime);
         let at = sink.address();
         let at = if at.is_empty() { at } else { at + ": " };
         let writer = Writer {
             shared: Arc::clone(&shared),
             sink,
-            late: format!("{at}no answer within {:?}", options.write_timeout),
+            timeout_message: format!("{at}no answer within {:?}", options.write_timeout),
             runtime: runtime.clone(),
             deadline: options.write_timeout,
             options: options.clone(),
             stalls: 0,
             stalled: None,
-            _trial: trial,
+            _test_permit: trial,
         };
         tokio::spawn(writer.run());
-        let open = Arc::new(Open(Arc::clone(&shared)));
+        let open = Arc::new(CloseGuard(Arc::clone(&shared)));
         Device { number, definition, options, redactor, salt, signer, shared, open }
     }
 
     /// Returns whether this device has the wanted definition and options.
-    pub(super) fn is(&self, wanted: &Wanted) -> bool {
+    pub(super) fn matches_spec(&self, wanted: &DeviceSpec) -> bool {
         self.definition == wanted.definition && self.options == wanted.options
     }
 
     /// Returns the same device with another salt. Both share one task, because two tasks must not write
     /// to the same target.
-    pub(super) fn with_salt(&self, number: u64, wanted: Wanted) -> Device {
-        let Wanted { definition, options, salt, signs } = wanted;
+    pub(super) fn with_salt(&self, number: u64, wanted: DeviceSpec) -> Device {
+        let DeviceSpec { definition, options, salt, signs } = wanted;
         let redactor = Redactor::new(&salt, &options);
         let signer = self.signer.clone();
         signer.set(Some(&salt).filter(|_| signs));
@@ -176,28 +177,28 @@ impl Device {
     }
 
     /// Queues an entry for the device. Never waits.
-    pub(super) fn offer(&self, entry: Vec<u8>, vote: Option<&Vote>) {
-        let text = framed(entry, &self.options);
+    pub(super) fn enqueue(&self, entry: Vec<u8>, vote: Option<&WriteAck>) {
+        let text = format_line(entry, &self.options);
         let mut queue = self.shared.lock();
         if queue.bytes + text.len() > limits::AUDIT_QUEUE_BYTES && !queue.lines.is_empty() {
             vote.iter().for_each(|vote| vote.refuse(&self.definition.path, QUEUE_FULL.into()));
-            return self.shared.miss(&mut queue);
+            return self.shared.count_lost_entry(&mut queue);
         }
         // A device in trouble gets the entry too, but no request waits for it.
-        let vote = vote.filter(|_| queue.trouble.is_none()).cloned();
+        let vote = vote.filter(|_| queue.failure.is_none()).cloned();
         queue.bytes += text.len();
-        queue.lines.push_back(Line { text, vote });
+        queue.lines.push_back(QueuedLine { text, ack: vote });
         drop(queue);
-        self.shared.came.notify_one();
+        self.shared.wake.notify_one();
     }
 
     /// Returns whether the device hangs and its queue is nearly full. The caller can then skip building the entry,
     /// which counts as lost.
-    pub(super) fn passes_over(&self) -> bool {
+    pub(super) fn is_backlogged(&self) -> bool {
         let mut queue = self.shared.lock();
-        let is_full = queue.trouble.is_some() && queue.bytes > limits::AUDIT_QUEUE_BYTES - ROOM_BYTES;
+        let is_full = queue.failure.is_some() && queue.bytes > limits::AUDIT_QUEUE_BYTES - ROOM_BYTES;
         if is_full {
-            self.shared.miss(&mut queue);
+            self.shared.count_lost_entry(&mut queue);
         }
         is_full
     }
@@ -205,53 +206,53 @@ impl Device {
     /// Reopens the device's file.
     pub(super) fn reopen(&self) {
         self.shared.lock().reopen = true;
-        self.shared.came.notify_one();
+        self.shared.wake.notify_one();
     }
 
     /// Shortens the pause before the next try of a device in trouble, because no other device accepts entries.
-    pub(super) fn hurry(&self) {
+    pub(super) fn retry_soon(&self) {
         let mut queue = self.shared.lock();
-        if queue.trouble.is_some() {
+        if queue.failure.is_some() {
             queue.needed = true;
-            self.shared.came.notify_one();
+            self.shared.wake.notify_one();
         }
     }
 
     /// Returns whether all entries are written, or the device is in trouble.
     pub(super) fn is_idle(&self) -> bool {
         let queue = self.shared.lock();
-        queue.trouble.is_some() || queue.lines.is_empty() && !queue.writing
+        queue.failure.is_some() || queue.lines.is_empty() && !queue.writing
     }
 
     /// Returns whether the device accepts entries, judged by its last write.
-    pub(super) fn works(&self) -> bool {
-        self.shared.lock().trouble.is_none()
+    pub(super) fn is_healthy(&self) -> bool {
+        self.shared.lock().failure.is_none()
     }
 
     pub(super) fn health(&self) -> DeviceHealth {
         let queue = self.shared.lock();
         DeviceHealth {
             path: self.definition.path.clone(),
-            trouble: queue.trouble.clone(),
-            missed: queue.missed_ever,
+            trouble: queue.failure.clone(),
+            missed: queue.missed_total,
             free: queue.free,
-            chain_key: self.signer.key().filter(|_| self.options.chain),
+            chain_key: self.signer.public_key().filter(|_| self.options.chain),
         }
     }
 }
 
-impl Drop for Open {
+impl Drop for CloseGuard {
     fn drop(&mut self) {
         self.0.lock().closed = true;
-        self.0.came.notify_one();
+        self.0.wake.notify_one();
     }
 }
 
 /// Formats an entry as a line: removes excluded fields, converts it to the device's format, and adds the prefix.
-fn framed(entry: Vec<u8>, options: &Options) -> Bytes {
+fn format_line(entry: Vec<u8>, options: &Options) -> Bytes {
     let mut entry = options.exclusions.apply(entry);
     if options.format == Format::Jsonx {
-        entry = super::jsonx::of(&entry);
+        entry = super::jsonx::from_json(&entry);
     }
     if !options.prefix.is_empty() {
         entry.splice(0..0, options.prefix.bytes());
@@ -260,51 +261,51 @@ fn framed(entry: Vec<u8>, options: &Options) -> Bytes {
     entry.into()
 }
 
-impl Shared {
+impl DeviceState {
     fn lock(&self) -> MutexGuard<'_, Queue> {
         self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Counts a lost entry.
-    fn miss(&self, queue: &mut Queue) {
+    fn count_lost_entry(&self, queue: &mut Queue) {
         queue.missed += 1;
-        queue.missed_ever += 1;
+        queue.missed_total += 1;
         self.metrics.add(Metric::AuditEntriesMissed, 1);
     }
 
     /// Marks the device as not accepting entries, and releases the requests that wait for it.
-    fn begin_trouble(&self, reason: String) {
+    fn mark_failed(&self, reason: String) {
         let mut queue = self.lock();
         for line in &mut queue.lines {
-            line.vote = None;
+            line.ack = None;
         }
-        if queue.trouble.is_none() {
+        if queue.failure.is_none() {
             tracing::error!(device = self.path, "an audit device does not accept entries, retrying: {reason}");
         }
-        queue.trouble = Some(reason);
+        queue.failure = Some(reason);
     }
 
-    fn end_trouble(&self) {
-        if self.lock().trouble.take().is_some() {
+    fn mark_recovered(&self) {
+        if self.lock().failure.take().is_some() {
             tracing::info!(device = self.path, "the audit device accepts entries again");
         }
     }
 }
 
 struct Writer {
-    shared: Arc<Shared>,
+    shared: Arc<DeviceState>,
     sink: Sink,
     runtime: Runtime,
     deadline: Duration,
     /// Error of a write that takes longer.
-    late: String,
+    timeout_message: String,
     options: Options,
     /// Number of recent writes that hung, each soon after the previous one.
     stalls: u32,
     /// Time of the last write that hung (boot time).
     stalled: Option<Duration>,
     /// Permit of a device test. Held until the last write ends, because the write may hang.
-    _trial: Option<Trial>,
+    _test_permit: Option<DeviceTestPermit>,
 }
 
 impl Writer {
@@ -319,7 +320,7 @@ impl Writer {
                 if std::mem::take(&mut self.shared.lock().reopen) {
                     self.sink.reopen();
                 }
-                let batch = self.take();
+                let batch = self.take_batch();
                 if batch.is_empty() {
                     break;
                 }
@@ -328,7 +329,7 @@ impl Writer {
             }
             let (in_trouble, closed) = {
                 let queue = self.shared.lock();
-                (queue.trouble.is_some(), queue.closed)
+                (queue.failure.is_some(), queue.closed)
             };
             if closed {
                 return;
@@ -338,12 +339,12 @@ impl Writer {
                 self.check().await;
                 checked = Some(now);
             }
-            let _ = tokio::time::timeout(CHECK_PAUSE, self.shared.came.notified()).await;
+            let _ = tokio::time::timeout(CHECK_PAUSE, self.shared.wake.notified()).await;
         }
     }
 
     /// Takes the next batch from the queue. Adds a notice if entries were lost before.
-    fn take(&self) -> Vec<Line> {
+    fn take_batch(&self) -> Vec<QueuedLine> {
         let mut queue = self.shared.lock();
         let (mut batch, mut bytes) = (Vec::new(), 0);
         while let Some(next) = queue.lines.front()
@@ -356,27 +357,27 @@ impl Writer {
         queue.writing = !batch.is_empty();
         if queue.lines.is_empty() && queue.missed > 0 {
             let missed = std::mem::take(&mut queue.missed);
-            let notice = entry::notice(self.runtime.clock.now(), "missed", "sys/audit", Some(&missed.into()));
-            batch.push(Line { text: framed(notice, &self.options), vote: None });
+            let notice = entry::notice_line(self.runtime.clock.now(), "missed", "sys/audit", Some(&missed.into()));
+            batch.push(QueuedLine { text: format_line(notice, &self.options), ack: None });
         }
         batch
     }
 
     /// Writes entries, and retries until all of them are written.
-    async fn write(&mut self, mut batch: Vec<Line>) {
+    async fn write(&mut self, mut batch: Vec<QueuedLine>) {
         while !batch.is_empty() {
             let texts: Vec<Bytes> = batch.iter().map(|line| line.text.clone()).collect();
             let now = self.runtime.clock.now();
-            let waits_for_ever = self.sink.cannot_be_left();
+            let waits_for_ever = self.sink.is_uncancellable();
             let (written, result) = {
                 let mut write = std::pin::pin!(self.sink.write(&texts, now));
                 match tokio::time::timeout(self.deadline, &mut write).await {
                     Ok(done) => done,
                     Err(_) => {
                         self.shared.metrics.add(Metric::AuditWriteFailures, 1);
-                        self.shared.begin_trouble(self.late.clone());
+                        self.shared.mark_failed(self.timeout_message.clone());
                         for line in &mut batch {
-                            line.vote = None;
+                            line.ack = None;
                         }
                         match waits_for_ever {
                             true => write.await,
@@ -386,17 +387,17 @@ impl Writer {
                 }
             };
             for line in batch.drain(..written) {
-                if let Some(vote) = line.vote {
+                if let Some(vote) = line.ack {
                     vote.accept();
                 }
             }
             match result {
-                Ok(()) => self.shared.end_trouble(),
+                Ok(()) => self.shared.mark_recovered(),
                 Err(error) if is_too_long(&error) && !batch.is_empty() => {
                     // This line can never be sent, but the others may be.
-                    self.shared.miss(&mut self.shared.lock());
+                    self.shared.count_lost_entry(&mut self.shared.lock());
                     let line = batch.remove(0);
-                    if let Some(vote) = line.vote {
+                    if let Some(vote) = line.ack {
                         let (bytes, at) = (line.text.len(), self.sink.address());
                         vote.refuse(&self.shared.path, format!("{at}: an entry of {bytes} bytes is too long"));
                     }
@@ -405,15 +406,15 @@ impl Writer {
                     self.shared.metrics.add(Metric::AuditWriteFailures, 1);
                     for line in &mut batch {
                         let vote =
-                            line.vote.take().filter(|_| crate::runtime::failpoint::mutant("failed-write-is-accepted"));
-                        vote.iter().for_each(Vote::accept);
+                            line.ack.take().filter(|_| crate::runtime::failpoint::mutant("failed-write-is-accepted"));
+                        vote.iter().for_each(WriteAck::accept);
                     }
-                    self.shared.begin_trouble(error.to_string());
+                    self.shared.mark_failed(error.to_string());
                     if self.shared.lock().closed {
                         return;
                     }
-                    let pause = self.pause_after(&error);
-                    self.pause(pause).await;
+                    let pause = self.backoff_after(&error);
+                    self.wait_before_retry(pause).await;
                 }
             }
         }
@@ -421,7 +422,7 @@ impl Writer {
 
     /// Returns the pause after a failed write. The pauses grow while writes time out: a receiver that accepts
     /// connections but never reads costs some megabytes of lost data and time per try.
-    fn pause_after(&mut self, error: &io::Error) -> Duration {
+    fn backoff_after(&mut self, error: &io::Error) -> Duration {
         if error.kind() != io::ErrorKind::TimedOut {
             return RETRY_PAUSE;
         }
@@ -433,7 +434,7 @@ impl Writer {
     }
 
     /// Waits before the next try. A reload ends the pause; a device that is needed waits only briefly.
-    async fn pause(&mut self, pause: Duration) {
+    async fn wait_before_retry(&mut self, pause: Duration) {
         let soon = tokio::time::Instant::now() + RETRY_PAUSE;
         let pause = tokio::time::sleep(pause);
         let mut pause = std::pin::pin!(pause);
@@ -441,7 +442,7 @@ impl Writer {
             tokio::select! {
                 biased;
                 () = &mut pause => return,
-                () = self.shared.came.notified() => {}
+                () = self.shared.wake.notified() => {}
             }
             let mut queue = self.shared.lock();
             if queue.closed {
@@ -458,26 +459,26 @@ impl Writer {
 
     /// Checks that the device could write.
     async fn check(&mut self) {
-        let waits_for_ever = self.sink.cannot_be_left();
+        let waits_for_ever = self.sink.is_uncancellable();
         let result = {
             let mut check = std::pin::pin!(self.sink.check(self.runtime.clock.now()));
             match tokio::time::timeout(self.deadline, &mut check).await {
                 Ok(result) => result,
                 Err(_) => {
-                    self.shared.begin_trouble(self.late.clone());
+                    self.shared.mark_failed(self.timeout_message.clone());
                     if waits_for_ever { check.await } else { Err(io::ErrorKind::TimedOut.into()) }
                 }
             }
         };
         if let Sink::File(file) = &self.sink {
-            self.shared.lock().free = file.free();
+            self.shared.lock().free = file.free_bytes();
         }
         match result {
-            Ok(()) => self.shared.end_trouble(),
+            Ok(()) => self.shared.mark_recovered(),
             Err(error) => {
-                self.shared.begin_trouble(error.to_string());
-                self.pause(RETRY_PAUSE).await;
-                self.shared.came.notify_one();
+                self.shared.mark_failed(error.to_string());
+                self.wait_before_retry(RETRY_PAUSE).await;
+                self.shared.wake.notify_one();
             }
         }
     }
@@ -488,15 +489,15 @@ enum Sink {
     File(LogFile),
     Standard(Offload, bool),
     Discard,
-    Socket(Socket, Option<Frame>),
+    Socket(Socket, Option<SyslogFormat>),
 }
 
 impl Sink {
-    fn new(options: &Options, signer: &Signer, runtime: &Runtime) -> Sink {
+    fn new(options: &Options, signer: &SignerSlot, runtime: &Runtime) -> Sink {
         let socket = |address| Socket::new(runtime.clone(), address);
         match &options.target {
             Target::File(file) => {
-                let chained = options.chain.then(|| Chained::new(signer.clone(), &options.prefix));
+                let chained = options.chain.then(|| ChainState::new(signer.clone(), &options.prefix));
                 Sink::File(LogFile::new(runtime.disk.for_logs(), file, chained))
             }
             Target::StandardOutput => Sink::Standard(runtime.offload.clone(), false),
@@ -508,14 +509,14 @@ impl Sink {
             Target::Unix(path) => Sink::Socket(socket(Address::Unix(vec![path.clone()])), None),
             Target::Syslog { facility, tag, rfc5424, socket: path } => {
                 let paths = path.clone().map_or_else(|| SYSLOG_SOCKETS.map(PathBuf::from).to_vec(), |path| vec![path]);
-                let frame = Frame { facility: *facility, tag: tag.clone(), rfc5424: *rfc5424 };
+                let frame = SyslogFormat { facility: *facility, tag: tag.clone(), rfc5424: *rfc5424 };
                 Sink::Socket(socket(Address::Unix(paths)), Some(frame))
             }
         }
     }
 
     /// Returns whether a write that times out must still be awaited, because it continues in a thread.
-    fn cannot_be_left(&self) -> bool {
+    fn is_uncancellable(&self) -> bool {
         matches!(self, Sink::File(_) | Sink::Standard(..))
     }
 
@@ -545,7 +546,7 @@ impl Sink {
         match self {
             Sink::File(file) => all(file.write(lines, now).await),
             Sink::Standard(offload, is_error) => {
-                let (text, is_error) = (joined(lines), *is_error);
+                let (text, is_error) = (concat_lines(lines), *is_error);
                 let write = move || match is_error {
                     true => io::stderr().lock().write_all(&text),
                     false => {
@@ -559,14 +560,14 @@ impl Sink {
             Sink::Discard => (lines.len(), Ok(())),
             Sink::Socket(socket, None) => socket.write(lines).await,
             Sink::Socket(socket, Some(frame)) => {
-                let framed: Vec<Bytes> = lines.iter().map(|line| frame.around(line, now)).collect();
+                let framed: Vec<Bytes> = lines.iter().map(|line| frame.format_message(line, now)).collect();
                 socket.write(&framed).await
             }
         }
     }
 }
 
-fn joined(lines: &[Bytes]) -> Bytes {
+fn concat_lines(lines: &[Bytes]) -> Bytes {
     match lines {
         [line] => line.clone(),
         lines => lines.concat().into(),

@@ -9,7 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use crate::audit::options::TlsTarget;
 use crate::outbound::tls::{self, TlsFiles};
-use crate::runtime::net::{Datagrams, Stream};
+use crate::runtime::net::{DatagramSocket, Stream};
 use crate::runtime::{Network, Runtime};
 
 /// Address of a receiver.
@@ -27,7 +27,7 @@ pub(super) enum Address {
 
 enum Connection {
     Stream(Stream),
-    Datagrams(Datagrams),
+    Datagrams(DatagramSocket),
 }
 
 /// A connection that is opened again after it breaks.
@@ -54,7 +54,7 @@ impl Socket {
 
     pub(super) async fn connect(&mut self) -> io::Result<()> {
         if let Some(Connection::Stream(stream)) = &mut self.connection
-            && has_ended(stream)
+            && is_closed_by_peer(stream)
         {
             self.connection = None;
         }
@@ -68,11 +68,11 @@ impl Socket {
         let net = &self.runtime.net;
         let opened = match &self.address {
             Address::Tcp(address) => net.connect(address).await.map(Connection::Stream),
-            Address::Tls(address, target) => with_tls(&self.runtime, address, target).await.map(Connection::Stream),
+            Address::Tls(address, target) => connect_tls(&self.runtime, address, target).await.map(Connection::Stream),
             Address::Udp(address) => net.datagrams(address).await.map(Connection::Datagrams),
-            Address::Unix(paths) => return unix(net, paths).await,
+            Address::Unix(paths) => return connect_unix(net, paths).await,
         };
-        opened.map_err(|error| at(&self.address(), &error))
+        opened.map_err(|error| add_address(&self.address(), &error))
     }
 
     /// Sends lines. Returns how many were sent, and the error of the next one. If a stream breaks, reconnects and sends
@@ -94,7 +94,7 @@ impl Socket {
         self.connect().await?;
         let sending = self.send(lines, sent).await;
         // The caller recognizes a line that is too long by the original error.
-        sending.map_err(|error| if super::is_too_long(&error) { error } else { at(&self.address(), &error) })
+        sending.map_err(|error| if super::is_too_long(&error) { error } else { add_address(&self.address(), &error) })
     }
 
     async fn send(&mut self, lines: &[Bytes], sent: &mut usize) -> io::Result<()> {
@@ -120,12 +120,12 @@ impl Socket {
 }
 
 /// Adds the address to an error.
-fn at(address: &str, error: &io::Error) -> io::Error {
+fn add_address(address: &str, error: &io::Error) -> io::Error {
     io::Error::new(error.kind(), format!("{address}: {error}"))
 }
 
 /// Connects with TLS. Reads the certificate files each time, because they may have been replaced.
-async fn with_tls(runtime: &Runtime, address: &str, target: &TlsTarget) -> io::Result<Stream> {
+async fn connect_tls(runtime: &Runtime, address: &str, target: &TlsTarget) -> io::Result<Stream> {
     let files = TlsFiles {
         ca_cert: target.ca_file.clone(),
         ca_cert_bytes: target.ca_pem.clone().map(String::into_bytes),
@@ -133,14 +133,14 @@ async fn with_tls(runtime: &Runtime, address: &str, target: &TlsTarget) -> io::R
         client_key: target.key_file.clone(),
         ..TlsFiles::default()
     };
-    let config = tls::config(runtime, &files).await.map_err(io::Error::other)?;
+    let config = tls::build_config(runtime, &files).await.map_err(io::Error::other)?;
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host).trim_matches(['[', ']']);
     let name = target.server_name.as_deref().unwrap_or(host);
     tls::connect(config, name, runtime.net.connect(address).await?).await.map_err(io::Error::other)
 }
 
 /// Connects to the first socket that accepts datagrams or a connection. The error has the reason for each path.
-async fn unix(net: &Network, paths: &[PathBuf]) -> io::Result<Connection> {
+async fn connect_unix(net: &Network, paths: &[PathBuf]) -> io::Result<Connection> {
     let (mut kind, mut reasons) = (io::ErrorKind::NotFound, Vec::new());
     for path in paths {
         let mut failed = match net.datagrams_unix(path).await {
@@ -162,7 +162,7 @@ async fn unix(net: &Network, paths: &[PathBuf]) -> io::Result<Connection> {
 }
 
 /// Returns whether the receiver has closed the connection. Ignores data that it sends.
-fn has_ended(stream: &mut Stream) -> bool {
+fn is_closed_by_peer(stream: &mut Stream) -> bool {
     let mut unread = [0; 512];
     loop {
         match stream.read(&mut unread).now_or_never() {

@@ -7,7 +7,7 @@ use crate::runtime::UnixTime;
 
 /// Format of the lines.
 #[derive(Clone, Debug)]
-pub(super) struct Frame {
+pub(super) struct SyslogFormat {
     pub facility: u8,
     pub tag: String,
     pub rfc5424: bool,
@@ -16,9 +16,9 @@ pub(super) struct Frame {
 /// Severity `info`.
 const SEVERITY: u8 = 6;
 
-impl Frame {
+impl SyslogFormat {
     /// Returns the syslog message for a line.
-    pub(super) fn around(&self, line: &[u8], now: UnixTime) -> Bytes {
+    pub(super) fn format_message(&self, line: &[u8], now: UnixTime) -> Bytes {
         let (priority, tag, process) = (self.facility * 8 + SEVERITY, &self.tag, std::process::id());
         let head = match self.rfc5424 {
             true => format!("<{priority}>1 {} - {tag} {process} - - ", now.rfc3339_micros()),

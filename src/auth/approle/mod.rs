@@ -14,7 +14,7 @@ use sha2::Sha256;
 
 use super::roles;
 use crate::backend::endpoint::Endpoint;
-use crate::backend::{Backend, Call, MountTxn, Renewal};
+use crate::backend::{Backend, Call, MountTxn, RenewalLimits};
 use crate::logical::Result;
 use crate::runtime::Entropy;
 use role::Role;
@@ -26,18 +26,18 @@ mod key {
     pub const SALT: &str = "salt";
 
     /// Key of the record that maps a role id to the role's name.
-    pub fn role_id(hash: &str) -> String {
+    pub fn role_id_key(hash: &str) -> String {
         format!("role-id/{hash}")
     }
 
     /// Folder of a role's secret ids. `role` is the UUID of the role's record, so a role that was deleted and created
     /// again does not get the earlier secret ids.
-    pub fn secret_ids(role: &str) -> String {
+    pub fn secret_ids_folder(role: &str) -> String {
         format!("secret-id/{role}/")
     }
 
     /// Folder of the records that map accessors to secret ids. `role` is the UUID of the role's record.
-    pub fn accessors(role: &str) -> String {
+    pub fn accessors_folder(role: &str) -> String {
         format!("accessor/{role}/")
     }
 }
@@ -51,7 +51,7 @@ impl Salt {
         Ok(txn.get(key::SALT).await?.map(|salt| Salt(salt.to_vec())))
     }
 
-    async fn get_or_make(txn: &mut dyn MountTxn, entropy: &Entropy) -> Result<Salt> {
+    async fn get_or_create(txn: &mut dyn MountTxn, entropy: &Entropy) -> Result<Salt> {
         if let Some(salt) = Salt::get(txn).await? {
             return Ok(salt);
         }
@@ -81,7 +81,7 @@ impl Backend for AppRole {
             let (Some(salt), Some(id)) = (Salt::get(call.txn).await?, call.request.text("role_id")?) else {
                 return Ok(None);
             };
-            let name = call.txn.get(&key::role_id(&salt.hash(&id))).await?;
+            let name = call.txn.get(&key::role_id_key(&salt.hash(&id))).await?;
             Ok(name.map(|name| String::from_utf8_lossy(&name).into_owned()))
         })
     }
@@ -90,9 +90,9 @@ impl Backend for AppRole {
         &'a self,
         call: Call<'a>,
         remembered: &'a BTreeMap<String, String>,
-    ) -> BoxFuture<'a, Result<Renewal>> {
+    ) -> BoxFuture<'a, Result<RenewalLimits>> {
         Box::pin(async move {
-            let role: Role = roles::of_renewal(call.txn, remembered, "role_name").await?;
+            let role: Role = roles::load_for_renewal(call.txn, remembered, "role_name").await?;
             Ok(role.token.renewal())
         })
     }

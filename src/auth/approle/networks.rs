@@ -24,14 +24,14 @@ impl Networks {
     ///
     /// # Errors
     /// 400 if the field has anything but addresses and networks.
-    pub(super) fn take(request: &Request, field: &str) -> Result<Option<Networks>> {
+    pub(super) fn from_request(request: &Request, field: &str) -> Result<Option<Networks>> {
         let Some(given) = request.list(field)? else { return Ok(None) };
         let read = |text: String| Cidr::parse(&text).map(|block| Network { block, text });
         let read = given.into_iter().map(read).collect::<Result<_, _>>();
         read.map(|networks| Some(Networks(networks))).map_err(|error| Error::field(field, &error.to_string()))
     }
 
-    pub(super) fn blocks(&self) -> Vec<Cidr> {
+    pub(super) fn to_cidrs(&self) -> Vec<Cidr> {
         self.0.iter().map(|network| network.block).collect()
     }
 
@@ -40,17 +40,17 @@ impl Networks {
     }
 
     /// Whether a client at this address is in one of the networks, or there are none.
-    pub(super) fn allow(&self, client: &str) -> bool {
-        cidr::allows(&self.blocks(), client)
+    pub(super) fn allows_client(&self, client: &str) -> bool {
+        cidr::allows_client(&self.to_cidrs(), client)
     }
 
-    pub(super) fn texts(&self) -> Vec<String> {
-        self.0.iter().map(Network::shown).collect()
+    pub(super) fn to_strings(&self) -> Vec<String> {
+        self.0.iter().map(Network::to_text).collect()
     }
 }
 
 impl Network {
-    fn shown(&self) -> String {
+    fn to_text(&self) -> String {
         let block = self.block.to_string();
         match (self.text.as_str(), block.contains('/'), block.contains(':')) {
             ("", true, _) => block,

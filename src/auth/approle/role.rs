@@ -41,8 +41,8 @@ impl Role {
 impl roles::Role for Role {
     const FOLDER: &'static str = "role/";
 
-    fn show(&mut self, data: &mut Map<String, Value>) {
-        let cidrs = self.secret_id_bound_cidrs.texts();
+    fn add_to_json(&mut self, data: &mut Map<String, Value>) {
+        let cidrs = self.secret_id_bound_cidrs.to_strings();
         data.insert("bind_secret_id".into(), json!(self.bind_secret_id));
         data.insert("local_secret_ids".into(), json!(self.local_secret_ids));
         data.insert("secret_id_bound_cidrs".into(), if cidrs.is_empty() { Value::Null } else { json!(cidrs) });
@@ -50,7 +50,7 @@ impl roles::Role for Role {
         data.insert("secret_id_ttl".into(), json!(self.secret_id_ttl.as_secs()));
     }
 
-    fn token(&self) -> &TokenParams {
+    fn token_params(&self) -> &TokenParams {
         &self.token
     }
 
@@ -63,26 +63,26 @@ impl roles::Role for Role {
     async fn delete(call: Call<'_>, name: &str) -> Result<()> {
         let Some(role) = roles::get::<Role>(call.txn, name).await? else { return Ok(()) };
         if let Some(salt) = Salt::get(call.txn).await? {
-            call.txn.delete(&key::role_id(&salt.hash(&role.role_id)));
+            call.txn.delete(&key::role_id_key(&salt.hash(&role.role_id)));
         }
-        call.txn.delete(&roles::key::<Role>(name));
+        call.txn.delete(&roles::storage_key::<Role>(name));
         secret_id::mark_deleted(call.txn, &role);
         Ok(())
     }
 }
 
-async fn existing(txn: &mut dyn MountTxn, name: &str) -> Result<Role> {
+async fn require_role(txn: &mut dyn MountTxn, name: &str) -> Result<Role> {
     roles::get(txn, name).await?.ok_or(Error::Absent)
 }
 
 pub(super) async fn read_role_id(call: Call<'_>, name: &str) -> Result<Response> {
-    let role = existing(call.txn, &name.to_lowercase()).await?;
+    let role = require_role(call.txn, &name.to_lowercase()).await?;
     Ok(Response::data(json!({ "role_id": role.role_id })))
 }
 
 /// Returns one setting under the name `field`, which may be an older name of the setting.
 pub(super) async fn read_setting(call: Call<'_>, name: &str, field: &str) -> Result<Response> {
-    let all = roles::shown(existing(call.txn, &name.to_lowercase()).await?);
+    let all = roles::role_to_json(require_role(call.txn, &name.to_lowercase()).await?);
     let stored = if field == "bound_cidr_list" { "secret_id_bound_cidrs" } else { field };
     let data = Map::from_iter([(field.to_string(), all.get(stored).cloned().unwrap_or_default())]);
     Ok(Response { data: Some(data), ..Response::default() })
@@ -92,8 +92,8 @@ pub(super) async fn read_setting(call: Call<'_>, name: &str, field: &str) -> Res
 /// policy may allow the path of one setting without the path of the role.
 pub(super) async fn write_setting(call: Call<'_>, name: &str, names: &[&str]) -> Result<Effect> {
     let name = name.to_lowercase();
-    let role = existing(call.txn, &name).await?;
-    let setting = call.request.only(names);
+    let role = require_role(call.txn, &name).await?;
+    let setting = call.request.with_only_fields(names);
     if setting.data.is_empty() {
         return Err(Error::invalid(format!("missing {}", names.join(" or "))));
     }
@@ -109,14 +109,14 @@ async fn write(call: Call<'_>, request: &Request, name: &str, found: Option<Role
         ..Role::default()
     });
     let old_id = role.role_id.clone();
-    take(&mut role, request, is_new)?;
-    let salt = Salt::get_or_make(call.txn, call.entropy).await?;
+    apply_fields(&mut role, request, is_new)?;
+    let salt = Salt::get_or_create(call.txn, call.entropy).await?;
     if is_new || role.role_id != old_id {
-        let place = key::role_id(&salt.hash(&role.role_id));
+        let place = key::role_id_key(&salt.hash(&role.role_id));
         if call.txn.get(&place).await?.is_some() {
             return Err(Error::invalid("role_id already in use"));
         }
-        call.txn.delete(&key::role_id(&salt.hash(&old_id)));
+        call.txn.delete(&key::role_id_key(&salt.hash(&old_id)));
         call.txn.put(&place, name.as_bytes());
     }
     roles::put(call.txn, name, &role);
@@ -132,7 +132,7 @@ async fn write(call: Call<'_>, request: &Request, name: &str, found: Option<Role
 }
 
 /// Changes the fields that the request gives.
-fn take(role: &mut Role, request: &Request, is_new: bool) -> Result<()> {
+fn apply_fields(role: &mut Role, request: &Request, is_new: bool) -> Result<()> {
     if let Some(flag) = request.flag("bind_secret_id")? {
         role.bind_secret_id = flag;
     }
@@ -142,8 +142,8 @@ fn take(role: &mut Role, request: &Request, is_new: bool) -> Result<()> {
         }
         role.local_secret_ids = flag;
     }
-    let older = Networks::take(request, "bound_cidr_list")?;
-    if let Some(given) = Networks::take(request, "secret_id_bound_cidrs")?.or(older) {
+    let older = Networks::from_request(request, "bound_cidr_list")?;
+    if let Some(given) = Networks::from_request(request, "secret_id_bound_cidrs")?.or(older) {
         role.secret_id_bound_cidrs = given;
     }
     if let Some(uses) = request.integer("secret_id_num_uses")? {
@@ -166,7 +166,7 @@ fn take(role: &mut Role, request: &Request, is_new: bool) -> Result<()> {
 /// Resets one setting to its default.
 pub(super) async fn reset_setting(call: Call<'_>, name: &str, field: &str) -> Result<Response> {
     let name = name.to_lowercase();
-    let mut role = existing(call.txn, &name).await?;
+    let mut role = require_role(call.txn, &name).await?;
     match field {
         "bind_secret_id" => role.bind_secret_id = true,
         "secret_id_bound_cidrs" | "bound_cidr_list" => role.secret_id_bound_cidrs = Networks::default(),

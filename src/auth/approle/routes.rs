@@ -2,13 +2,13 @@
 
 use super::login::log_in;
 use super::role::{self, Role};
-use super::secret_id::{self, By};
+use super::secret_id::{self, LookupBy};
 use crate::auth::roles;
 use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::fields::{AFTER, KEYS, LIMIT};
 use crate::backend::token_params::{FIELDS as TOKEN, OLDER_FIELDS, with_token_fields};
 use crate::logical::endpoint::{delete, list, read, update};
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, FieldKind};
 
 /// The endpoint of one setting of a role: the end of its path, the setting's field, and another name of that field.
 macro_rules! setting {
@@ -20,7 +20,7 @@ macro_rules! setting {
             verbs: &[
                 read("Returns the setting.", serve!(role::read_setting, 0, ($field.name))).answers(&[Field::new(
                     "*",
-                    Kind::Any,
+                    FieldKind::Any,
                     "The setting under its name.",
                 )]),
                 update("Changes the setting.", serve!(role::write_setting, 0, (&[$field.name $(, $other.name)?]))),
@@ -31,17 +31,20 @@ macro_rules! setting {
 }
 
 const NAME: Field =
-    Field::new("role_name", Kind::Text, "The role's name; upper and lower case are the same.").ignores_case();
-const ROLE_ID: Field =
-    Field::new("role_id", Kind::Text, "The id that identifies the role in a login; the server makes one by default.");
+    Field::new("role_name", FieldKind::Text, "The role's name; upper and lower case are the same.").ignores_case();
+const ROLE_ID: Field = Field::new(
+    "role_id",
+    FieldKind::Text,
+    "The id that identifies the role in a login; the server makes one by default.",
+);
 const OWN: [Field; 5] = [
-    Field::new("bind_secret_id", Kind::Flag, "Whether a login needs a secret id; true by default."),
-    Field::new("secret_id_bound_cidrs", Kind::List, "Addresses and networks that may log in."),
-    Field::new("secret_id_num_uses", Kind::Integer, "Number of logins with one secret id; 0 is no limit."),
-    Field::new("secret_id_ttl", Kind::Duration, "Lifetime of a secret id; 0 is forever."),
-    Field::new("local_secret_ids", Kind::Flag, "Accepted for a new role, without effect: there are no replicas."),
+    Field::new("bind_secret_id", FieldKind::Flag, "Whether a login needs a secret id; true by default."),
+    Field::new("secret_id_bound_cidrs", FieldKind::List, "Addresses and networks that may log in."),
+    Field::new("secret_id_num_uses", FieldKind::Integer, "Number of logins with one secret id; 0 is no limit."),
+    Field::new("secret_id_ttl", FieldKind::Duration, "Lifetime of a secret id; 0 is forever."),
+    Field::new("local_secret_ids", FieldKind::Flag, "Accepted for a new role, without effect: there are no replicas."),
 ];
-const OLDER_CIDRS: Field = Field::new("bound_cidr_list", Kind::List, "The older name of secret_id_bound_cidrs.");
+const OLDER_CIDRS: Field = Field::new("bound_cidr_list", FieldKind::List, "The older name of secret_id_bound_cidrs.");
 const OLDER_PERIOD: Field = OLDER_FIELDS[3];
 const OLDER_POLICIES: Field = OLDER_FIELDS[4];
 const ROLE_FIELDS: &[Field] = with_token_fields![
@@ -58,34 +61,40 @@ const ROLE_FIELDS: &[Field] = with_token_fields![
 ];
 const ROLE_SHOWN: &[Field] = with_token_fields![OWN[0], OWN[1], OWN[2], OWN[3], OWN[4]];
 
-const METADATA: Field =
-    Field::new("metadata", Kind::Any, "An object of strings, or KEY=VALUE, which tokens and audit entries contain.");
-const CIDRS: Field = Field::new("cidr_list", Kind::List, "Addresses and networks that may log in with this secret id.");
+const METADATA: Field = Field::new(
+    "metadata",
+    FieldKind::Any,
+    "An object of strings, or KEY=VALUE, which tokens and audit entries contain.",
+);
+const CIDRS: Field =
+    Field::new("cidr_list", FieldKind::List, "Addresses and networks that may log in with this secret id.");
 const TOKEN_CIDRS: Field =
-    Field::new("token_bound_cidrs", Kind::List, "Addresses and networks that may use the tokens of these logins.");
+    Field::new("token_bound_cidrs", FieldKind::List, "Addresses and networks that may use the tokens of these logins.");
 const USES: Field = Field::new(
     "num_uses",
-    Kind::Integer,
+    FieldKind::Integer,
     "Number of logins with the secret id; at most the role's secret_id_num_uses.",
 );
-const TTL: Field = Field::new("ttl", Kind::Duration, "Lifetime of the secret id; at most the role's secret_id_ttl.");
-const SECRET: Field = Field::new("secret_id", Kind::Text, "The secret id.").secret();
-const ACCESSOR: Field = Field::new("secret_id_accessor", Kind::Text, "Identifies a secret id without revealing it.");
+const TTL: Field =
+    Field::new("ttl", FieldKind::Duration, "Lifetime of the secret id; at most the role's secret_id_ttl.");
+const SECRET: Field = Field::new("secret_id", FieldKind::Text, "The secret id.").secret();
+const ACCESSOR: Field =
+    Field::new("secret_id_accessor", FieldKind::Text, "Identifies a secret id without revealing it.");
 
 const CREATED: &[Field] = &[
     SECRET,
     ACCESSOR,
-    Field::new("secret_id_ttl", Kind::Integer, "Lifetime in seconds; 0 is forever."),
-    Field::new("secret_id_num_uses", Kind::Integer, "Number of logins; 0 is no limit."),
+    Field::new("secret_id_ttl", FieldKind::Integer, "Lifetime in seconds; 0 is forever."),
+    Field::new("secret_id_num_uses", FieldKind::Integer, "Number of logins; 0 is no limit."),
 ];
 const FOUND: &[Field] = &[
     ACCESSOR,
-    Field::new("secret_id_num_uses", Kind::Integer, "Number of logins that are left; 0 is no limit."),
-    Field::new("secret_id_ttl", Kind::Integer, "Lifetime in seconds from the creation; 0 is forever."),
-    Field::new("creation_time", Kind::Text, "Time of the creation."),
-    Field::new("expiration_time", Kind::Text, "Time of the expiry; in the year 1 if the secret id never expires."),
-    Field::new("last_updated_time", Kind::Text, "Time of the last login that used up one of the logins."),
-    Field::new("metadata", Kind::Map, "The metadata of the secret id."),
+    Field::new("secret_id_num_uses", FieldKind::Integer, "Number of logins that are left; 0 is no limit."),
+    Field::new("secret_id_ttl", FieldKind::Integer, "Lifetime in seconds from the creation; 0 is forever."),
+    Field::new("creation_time", FieldKind::Text, "Time of the creation."),
+    Field::new("expiration_time", FieldKind::Text, "Time of the expiry; in the year 1 if the secret id never expires."),
+    Field::new("last_updated_time", FieldKind::Text, "Time of the last login that used up one of the logins."),
+    Field::new("metadata", FieldKind::Map, "The metadata of the secret id."),
     CIDRS,
     TOKEN_CIDRS,
 ];
@@ -94,15 +103,15 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "login",
         about: "Logs a program in.",
-        fields: &[Field::new("role_id", Kind::Text, "The id of the role.").required(), SECRET],
+        fields: &[Field::new("role_id", FieldKind::Text, "The id of the role.").required(), SECRET],
         verbs: &[update("Returns a token.", serve!(log_in)).open()],
     },
-    roles::list_of::<Role>("role"),
+    roles::list_endpoint::<Role>("role"),
     Endpoint {
         path: "role/{role_name}",
         about: "A role: who may log in, and the settings of the tokens. Deleting a role deletes its secret ids.",
         fields: ROLE_FIELDS,
-        verbs: &roles::verbs::<Role>(ROLE_SHOWN),
+        verbs: &roles::role_operations::<Role>(ROLE_SHOWN),
     },
     Endpoint {
         path: "role/{role_name}/role-id",
@@ -132,34 +141,40 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "role/{role_name}/secret-id/lookup",
         about: "Properties of a secret id.",
         fields: &[NAME, SECRET.required()],
-        verbs: &[update("Returns the properties of the secret id.", serve!(secret_id::look_up, 0, (By::SecretId)))
-            .answers(FOUND)
-            .or_nothing()],
+        verbs: &[update(
+            "Returns the properties of the secret id.",
+            serve!(secret_id::look_up, 0, (LookupBy::SecretId)),
+        )
+        .answers(FOUND)
+        .may_be_empty()],
     },
     Endpoint {
         path: "role/{role_name}/secret-id/destroy",
         about: "Deletes a secret id.",
         fields: &[NAME, SECRET.required()],
         verbs: &[
-            update("Deletes the secret id.", serve!(secret_id::destroy, 0, (By::SecretId))).frees_space(),
-            delete("Deletes the secret id.", serve!(secret_id::destroy, 0, (By::SecretId))),
+            update("Deletes the secret id.", serve!(secret_id::destroy, 0, (LookupBy::SecretId))).frees_space(),
+            delete("Deletes the secret id.", serve!(secret_id::destroy, 0, (LookupBy::SecretId))),
         ],
     },
     Endpoint {
         path: "role/{role_name}/secret-id-accessor/lookup",
         about: "Properties of the secret id of an accessor.",
         fields: &[NAME, ACCESSOR.required()],
-        verbs: &[update("Returns the properties of the secret id.", serve!(secret_id::look_up, 0, (By::Accessor)))
-            .answers(FOUND)
-            .or_nothing()],
+        verbs: &[update(
+            "Returns the properties of the secret id.",
+            serve!(secret_id::look_up, 0, (LookupBy::Accessor)),
+        )
+        .answers(FOUND)
+        .may_be_empty()],
     },
     Endpoint {
         path: "role/{role_name}/secret-id-accessor/destroy",
         about: "Deletes the secret id of an accessor.",
         fields: &[NAME, ACCESSOR.required()],
         verbs: &[
-            update("Deletes the secret id.", serve!(secret_id::destroy, 0, (By::Accessor))).frees_space(),
-            delete("Deletes the secret id.", serve!(secret_id::destroy, 0, (By::Accessor))),
+            update("Deletes the secret id.", serve!(secret_id::destroy, 0, (LookupBy::Accessor))).frees_space(),
+            delete("Deletes the secret id.", serve!(secret_id::destroy, 0, (LookupBy::Accessor))),
         ],
     },
     Endpoint {
@@ -168,7 +183,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[],
         verbs: &[update("Does nothing: expired secret ids are deleted anyway.", serve!(secret_id::tidy))
             .frees_space()
-            .begins()],
+            .runs_in_background()],
     },
     setting!("policies", TOKEN[6], OLDER_POLICIES),
     setting!("local-secret-ids", OWN[4]),

@@ -14,7 +14,7 @@ use crate::backend::{Call, MountTxn, fields, json as record};
 use crate::cidr::Cidr;
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::UnixTime;
-use crate::runtime::failpoint::marked;
+use crate::runtime::failpoint::mark_if;
 
 /// Folder of an index: secret ids in the order in which they expire.
 const ENDS: &str = "ends/";
@@ -43,79 +43,79 @@ pub(super) struct SecretId {
 }
 
 impl SecretId {
-    pub(super) fn is_over(&self, now: UnixTime) -> bool {
+    pub(super) fn is_expired(&self, now: UnixTime) -> bool {
         self.expires.is_some_and(|expires| expires <= now.0)
     }
 }
 
 /// The storage place of a secret id.
-pub(super) struct Place<'a> {
+pub(super) struct SecretIdLocation<'a> {
     /// UUID of the role's record.
     pub role: &'a str,
     /// HMAC of the secret id.
     pub hash: String,
 }
 
-impl Place<'_> {
-    pub(super) fn record(&self) -> String {
-        format!("{}{}", key::secret_ids(self.role), self.hash)
+impl SecretIdLocation<'_> {
+    pub(super) fn record_key(&self) -> String {
+        format!("{}{}", key::secret_ids_folder(self.role), self.hash)
     }
 
-    fn end(&self, expires: i64) -> String {
+    fn expiry_key(&self, expires: i64) -> String {
         // The seconds have leading zeros, so that the keys are in the order of time.
         format!("{ENDS}{:012}.{}.{}", expires / 1_000_000_000, self.role, self.hash)
     }
 
     /// Deletes all records of a secret id.
     pub(super) fn remove(&self, txn: &mut dyn MountTxn, secret: &SecretId) {
-        txn.delete(&self.record());
-        txn.delete(&format!("{}{}", key::accessors(self.role), secret.accessor));
+        txn.delete(&self.record_key());
+        txn.delete(&format!("{}{}", key::accessors_folder(self.role), secret.accessor));
         if let Some(expires) = secret.expires {
-            txn.delete(&self.end(expires));
+            txn.delete(&self.expiry_key(expires));
         }
     }
 }
 
 /// The field of a request that identifies a secret id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum By {
+pub(super) enum LookupBy {
     SecretId,
     Accessor,
 }
 
-async fn role(txn: &mut dyn MountTxn, name: &str) -> Result<Role> {
+async fn require_role(txn: &mut dyn MountTxn, name: &str) -> Result<Role> {
     let name = name.to_lowercase();
     roles::get(txn, &name).await?.ok_or_else(|| Error::NoRoute(format!("role {name:?} does not exist")))
 }
 
 pub(super) async fn list(call: Call<'_>, name: &str) -> Result<Response> {
-    let role = role(call.txn, name).await?;
-    fields::answer_list(call, &key::accessors(&role.uuid), "").await
+    let role = require_role(call.txn, name).await?;
+    fields::serve_list(call, &key::accessors_folder(&role.uuid), "").await
 }
 
 pub(super) async fn create(call: Call<'_>, name: &str) -> Result<Response> {
-    let role = role(call.txn, name).await?;
+    let role = require_role(call.txn, name).await?;
     let id = call.entropy.uuid();
     store(call, &role, id).await
 }
 
 pub(super) async fn create_custom(call: Call<'_>, name: &str) -> Result<Response> {
-    let role = role(call.txn, name).await?;
-    let id = given(call.request, "secret_id")?;
+    let role = require_role(call.txn, name).await?;
+    let id = required_text(call.request, "secret_id")?;
     if id.len() > CUSTOM_BYTES_MAX {
         return Err(Error::field("secret_id", "longer than 4096 bytes"));
     }
     store(call, &role, id).await
 }
 
-pub(super) async fn look_up(call: Call<'_>, name: &str, by: By) -> Result<Response> {
-    let role = role(call.txn, name).await?;
-    let found = find(call.txn, call.request, &role, by).await?.filter(|(_, secret)| !secret.is_over(call.now));
-    Ok(found.map_or_else(Response::empty, |(_, secret)| Response::data(shown(&secret))))
+pub(super) async fn look_up(call: Call<'_>, name: &str, by: LookupBy) -> Result<Response> {
+    let role = require_role(call.txn, name).await?;
+    let found = find(call.txn, call.request, &role, by).await?.filter(|(_, secret)| !secret.is_expired(call.now));
+    Ok(found.map_or_else(Response::empty, |(_, secret)| Response::data(secret_id_to_json(&secret))))
 }
 
-pub(super) async fn destroy(call: Call<'_>, name: &str, by: By) -> Result<Response> {
-    let role = role(call.txn, name).await?;
+pub(super) async fn destroy(call: Call<'_>, name: &str, by: LookupBy) -> Result<Response> {
+    let role = require_role(call.txn, name).await?;
     if let Some((place, secret)) = find(call.txn, call.request, &role, by).await? {
         place.remove(call.txn, &secret);
     }
@@ -123,7 +123,7 @@ pub(super) async fn destroy(call: Call<'_>, name: &str, by: By) -> Result<Respon
 }
 
 /// The text of a field that must not be missing or empty.
-fn given(request: &Request, field: &str) -> Result<String> {
+fn required_text(request: &Request, field: &str) -> Result<String> {
     request.text(field)?.filter(|id| !id.is_empty()).ok_or_else(|| Error::invalid(format!("missing {field}")))
 }
 
@@ -135,33 +135,33 @@ async fn find<'a>(
     txn: &mut dyn MountTxn,
     request: &Request,
     role: &'a Role,
-    by: By,
-) -> Result<Option<(Place<'a>, SecretId)>> {
+    by: LookupBy,
+) -> Result<Option<(SecretIdLocation<'a>, SecretId)>> {
     let hash = match by {
-        By::SecretId => {
-            let id = given(request, "secret_id")?;
+        LookupBy::SecretId => {
+            let id = required_text(request, "secret_id")?;
             Salt::get(txn).await?.map(|salt| salt.hash(&id))
         }
-        By::Accessor => {
-            let accessor = given(request, "secret_id_accessor")?;
+        LookupBy::Accessor => {
+            let accessor = required_text(request, "secret_id_accessor")?;
             // An accessor with a slash would be a key in another folder.
             let hash = match accessor.contains('/') {
                 true => None,
-                false => txn.get(&format!("{}{accessor}", key::accessors(&role.uuid))).await?,
+                false => txn.get(&format!("{}{accessor}", key::accessors_folder(&role.uuid))).await?,
             };
             hash.map(|hash| String::from_utf8_lossy(&hash).into_owned())
         }
     };
     let found = match hash {
         Some(hash) => {
-            let place = Place { role: &role.uuid, hash };
-            let secret: Option<SecretId> = record::get(txn, &place.record()).await?;
+            let place = SecretIdLocation { role: &role.uuid, hash };
+            let secret: Option<SecretId> = record::get(txn, &place.record_key()).await?;
             secret.map(|secret| (place, secret))
         }
         None => None,
     };
     match (found, by) {
-        (None, By::Accessor) => {
+        (None, LookupBy::Accessor) => {
             Err(Error::NoRoute("failed to find accessor entry for the given secret_id_accessor".into()))
         }
         (found, _) => Ok(found),
@@ -174,8 +174,8 @@ async fn store(call: Call<'_>, role: &Role, id: String) -> Result<Response> {
     if !role.bind_secret_id {
         return Err(Error::invalid("bind_secret_id is not set on the role"));
     }
-    let cidrs = within(request, "cidr_list", &role.secret_id_bound_cidrs.blocks())?;
-    let token_cidrs = within(request, "token_bound_cidrs", &role.token.bound_cidrs)?;
+    let cidrs = parse_cidr_subset(request, "cidr_list", &role.secret_id_bound_cidrs.to_cidrs())?;
+    let token_cidrs = parse_cidr_subset(request, "token_bound_cidrs", &role.token.bound_cidrs)?;
     let asked = u64::try_from(request.integer("num_uses")?.unwrap_or(0));
     let asked = asked.map_err(|_| Error::invalid("num_uses cannot be negative"))?;
     let num_uses = match (asked, role.secret_id_num_uses) {
@@ -204,15 +204,15 @@ async fn store(call: Call<'_>, role: &Role, id: String) -> Result<Response> {
         cidrs,
         token_cidrs,
     };
-    let salt = Salt::get_or_make(call.txn, call.entropy).await?;
-    let place = Place { role: &role.uuid, hash: salt.hash(&id) };
-    if call.txn.get(&place.record()).await?.is_some() {
+    let salt = Salt::get_or_create(call.txn, call.entropy).await?;
+    let place = SecretIdLocation { role: &role.uuid, hash: salt.hash(&id) };
+    if call.txn.get(&place.record_key()).await?.is_some() {
         return Err(Error::invalid("SecretID is already registered"));
     }
-    record::put(call.txn, &place.record(), &secret);
-    call.txn.put(&format!("{}{}", key::accessors(&role.uuid), secret.accessor), place.hash.as_bytes());
+    record::put(call.txn, &place.record_key(), &secret);
+    call.txn.put(&format!("{}{}", key::accessors_folder(&role.uuid), secret.accessor), place.hash.as_bytes());
     if let Some(expires) = secret.expires {
-        call.txn.put(&place.end(expires), b"");
+        call.txn.put(&place.expiry_key(expires), b"");
     }
     let answer = Response::data(json!({
         "secret_id": id,
@@ -224,16 +224,16 @@ async fn store(call: Call<'_>, role: &Role, id: String) -> Result<Response> {
 }
 
 /// The networks in a field of the request, which must lie within the networks of the role.
-fn within(request: &Request, field: &str, of_the_role: &[Cidr]) -> Result<Networks> {
-    let given = Networks::take(request, field)?.unwrap_or_default();
+fn parse_cidr_subset(request: &Request, field: &str, of_the_role: &[Cidr]) -> Result<Networks> {
+    let given = Networks::from_request(request, field)?.unwrap_or_default();
     let fits = |one: &Cidr| of_the_role.iter().any(|wide| wide.covers(one));
-    match of_the_role.is_empty() || given.blocks().iter().all(fits) {
+    match of_the_role.is_empty() || given.to_cidrs().iter().all(fits) {
         true => Ok(given),
         false => Err(Error::field(field, "not within the networks of the role")),
     }
 }
 
-fn shown(secret: &SecretId) -> Value {
+fn secret_id_to_json(secret: &SecretId) -> Value {
     let expires = secret.expires.map_or_else(|| "0001-01-01T00:00:00Z".into(), |at| UnixTime(at).rfc3339());
     json!({
         "secret_id_accessor": secret.accessor,
@@ -243,8 +243,8 @@ fn shown(secret: &SecretId) -> Value {
         "expiration_time": expires,
         "last_updated_time": UnixTime(secret.updated).rfc3339(),
         "metadata": secret.metadata,
-        "cidr_list": secret.cidrs.texts(),
-        "token_bound_cidrs": secret.token_cidrs.texts(),
+        "cidr_list": secret.cidrs.to_strings(),
+        "token_bound_cidrs": secret.token_cidrs.to_strings(),
     })
 }
 
@@ -269,18 +269,18 @@ pub(super) async fn delete_expired(call: Call<'_>) -> Result<bool> {
     for end in &over {
         let mut parts = end.splitn(3, '.').skip(1);
         let (Some(role), Some(hash)) = (parts.next(), parts.next()) else { continue };
-        let place = Place { role, hash: hash.to_string() };
-        if let Some(secret) = record::get::<SecretId>(txn, &place.record()).await? {
+        let place = SecretIdLocation { role, hash: hash.to_string() };
+        if let Some(secret) = record::get::<SecretId>(txn, &place.record_key()).await? {
             place.remove(txn, &secret);
         }
         txn.delete(&format!("{ENDS}{end}"));
     }
-    let mut busy = marked("secret-ids-second-page", over.len() == page);
+    let mut busy = mark_if("secret-ids-second-page", over.len() == page);
     if let Some(role) = txn.list(DELETED_ROLES, "", 1).await?.first() {
-        let left = txn.list(&key::secret_ids(role), "", page).await?;
+        let left = txn.list(&key::secret_ids_folder(role), "", page).await?;
         for hash in &left {
-            let place = Place { role, hash: hash.clone() };
-            if let Some(secret) = record::get::<SecretId>(txn, &place.record()).await? {
+            let place = SecretIdLocation { role, hash: hash.clone() };
+            if let Some(secret) = record::get::<SecretId>(txn, &place.record_key()).await? {
                 place.remove(txn, &secret);
             }
         }

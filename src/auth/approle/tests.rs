@@ -3,29 +3,29 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::backend::testing::Mount;
+use crate::backend::testing::TestMount;
 use crate::logical::{Error, Operation, Result};
 
 /// A mount with the role `web` of these settings, and its id.
-fn mount(settings: Value) -> (Mount<AppRole>, String) {
-    let mut mount = Mount::new(AppRole);
+fn mount(settings: Value) -> (TestMount<AppRole>, String) {
+    let mut mount = TestMount::new(AppRole);
     mount.update("role/Web", settings).unwrap();
     let id = mount.read("role/web/role-id", json!({})).unwrap().data.unwrap();
     (mount, id["role_id"].as_str().unwrap().to_string())
 }
 
-fn secret(mount: &mut Mount<AppRole>, asked: Value) -> Value {
+fn create_secret_id(mount: &mut TestMount<AppRole>, asked: Value) -> Value {
     mount.update("role/web/secret-id", asked).unwrap().data.unwrap().into()
 }
 
-fn log_in(mount: &mut Mount<AppRole>, role: &str, secret: &Value) -> Result<crate::backend::Login> {
+fn log_in(mount: &mut TestMount<AppRole>, role: &str, secret: &Value) -> Result<crate::backend::Login> {
     mount.login("login", json!({ "role_id": role, "secret_id": secret }))
 }
 
 #[test]
 fn a_secret_id_is_good_for_its_uses_and_its_time() {
     let (mut mount, role) = mount(json!({"secret_id_num_uses": 2, "secret_id_ttl": "10m", "token_policies": "web"}));
-    let made = secret(&mut mount, json!({"metadata": "{\"tag\": \"a\", \"role_name\": \"admin\"}"}));
+    let made = create_secret_id(&mut mount, json!({"metadata": "{\"tag\": \"a\", \"role_name\": \"admin\"}"}));
     assert_eq!((&made["secret_id_num_uses"], &made["secret_id_ttl"]), (&json!(2), &json!(600)));
     let login = log_in(&mut mount, &role, &made["secret_id"]).unwrap();
     assert_eq!((login.metadata["tag"].as_str(), login.metadata["role_name"].as_str()), ("a", "web"));
@@ -34,7 +34,7 @@ fn a_secret_id_is_good_for_its_uses_and_its_time() {
     let refused = log_in(&mut mount, &role, &made["secret_id"]).unwrap_err();
     assert_eq!(refused, log_in(&mut mount, "nobody", &made["secret_id"]).unwrap_err());
 
-    let late = secret(&mut mount, json!({}));
+    let late = create_secret_id(&mut mount, json!({}));
     mount.now = mount.now.plus(Duration::from_secs(601));
     assert_eq!(log_in(&mut mount, &role, &late["secret_id"]).unwrap_err(), refused);
     while mount.tick().unwrap() {}
@@ -45,7 +45,7 @@ fn a_secret_id_is_good_for_its_uses_and_its_time() {
 #[test]
 fn a_removed_role_takes_its_secret_ids_with_it() {
     let (mut mount, role) = mount(json!({}));
-    let old = secret(&mut mount, json!({}));
+    let old = create_secret_id(&mut mount, json!({}));
     mount.run(Operation::Delete, "role/web", json!({})).unwrap();
     mount.update("role/web", json!({ "role_id": role })).unwrap();
     assert!(log_in(&mut mount, &role, &old["secret_id"]).is_err());
@@ -56,7 +56,7 @@ fn a_removed_role_takes_its_secret_ids_with_it() {
 #[test]
 fn accessors_stand_for_secret_ids() {
     let (mut mount, role) = mount(json!({}));
-    let made = secret(&mut mount, json!({"num_uses": 5}));
+    let made = create_secret_id(&mut mount, json!({"num_uses": 5}));
     let accessor = &made["secret_id_accessor"];
     assert_eq!(json!(mount.list("role/web/secret-id", json!({})).unwrap()), json!([accessor]));
     let lookup = json!({ "secret_id_accessor": accessor });
@@ -84,7 +84,10 @@ fn networks_are_shown_as_they_were_written() {
     assert_eq!(found["metadata"], json!({"team": "QA"}));
     // A record of an earlier release.
     let stored: networks::Networks = serde_json::from_str(r#"[{"address": "10.0.0.1", "bits": 32}]"#).unwrap();
-    assert_eq!((json!(stored.texts()), stored.allow("10.0.0.1"), stored.allow("10.0.0.2")), (one, true, false));
+    assert_eq!(
+        (json!(stored.to_strings()), stored.allows_client("10.0.0.1"), stored.allows_client("10.0.0.2")),
+        (one, true, false)
+    );
 }
 
 #[test]

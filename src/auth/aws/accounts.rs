@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 
 use super::config::Config;
-use super::iam::failed;
+use super::iam::request_error;
 use crate::auth::http_client;
 use crate::aws::{self, Keys, Service};
-use crate::backend::{Call, Outside, fields, json as record};
+use crate::backend::{Call, ExternalContext, fields, json as record};
 use crate::logical::{Error, Response, Result};
 
 /// Folder with one record for each account.
@@ -22,16 +22,16 @@ struct Account {
 }
 
 pub(super) async fn list(call: Call<'_>) -> Result<Response> {
-    fields::answer_list(call, ACCOUNTS, "").await
+    fields::serve_list(call, ACCOUNTS, "").await
 }
 
 pub(super) fn exists(call: Call<'_>) -> BoxFuture<'_, Result<bool>> {
-    let key = key(call.params.first().copied().unwrap_or_default());
+    let key = storage_key(call.params.first().copied().unwrap_or_default());
     Box::pin(async move { Ok(call.txn.get(&key).await?.is_some()) })
 }
 
 pub(super) async fn read(call: Call<'_>, number: &str) -> Result<Response> {
-    let account: Account = record::get(call.txn, &key(number)).await?.ok_or(Error::Absent)?;
+    let account: Account = record::get(call.txn, &storage_key(number)).await?.ok_or(Error::Absent)?;
     Ok(Response::data(json!({ "sts_role": account.sts_role, "external_id": account.external_id })))
 }
 
@@ -40,43 +40,43 @@ pub(super) async fn write(call: Call<'_>, number: &str) -> Result<Response> {
     if !number.bytes().all(|byte| byte.is_ascii_digit()) {
         return Err(Error::field("account_id", "expected the number of an account"));
     }
-    let mut account: Account = record::get(call.txn, &key(number)).await?.unwrap_or_default();
+    let mut account: Account = record::get(call.txn, &storage_key(number)).await?.unwrap_or_default();
     account.sts_role = request.text("sts_role")?.unwrap_or(account.sts_role);
     account.external_id = request.text("external_id")?.unwrap_or(account.external_id);
     if !account.sts_role.starts_with("arn:") {
         return Err(Error::field("sts_role", "expected the ARN of a role"));
     }
-    record::put(call.txn, &key(number), &account);
+    record::put(call.txn, &storage_key(number), &account);
     Ok(Response::empty())
 }
 
 pub(super) async fn delete(call: Call<'_>, number: &str) -> Result<Response> {
-    call.txn.delete(&key(number));
+    call.txn.delete(&storage_key(number));
     Ok(Response::empty())
 }
 
-fn key(number: &str) -> String {
+fn storage_key(number: &str) -> String {
     format!("{ACCOUNTS}{number}")
 }
 
 /// The client for questions to IAM about an account. It acts as the role that is configured for the account, or else as
 /// the owner of the configured access key, or else with the server's own identity. `home` is the region of IAM.
-pub(super) async fn client(
+pub(super) async fn build_iam_client(
     number: &str,
     home: &str,
     config: &Config,
-    outside: &mut Outside<'_>,
+    outside: &mut ExternalContext<'_>,
 ) -> Result<aws::Client> {
-    let account: Option<Account> = record::get(outside.data, &key(number)).await?;
+    let account: Option<Account> = record::get(outside.data, &storage_key(number)).await?;
     let region = config.region().filter(|_| !config.sts_endpoint.is_empty()).unwrap_or(home);
-    let failed = |error| failed(Service::Sts, error);
+    let failed = |error| request_error(Service::Sts, error);
     let (runtime, environment, http) = (outside.runtime, outside.environment, http_client::client(outside, None));
     let with = |keys: Option<Keys>| {
         let options = aws::Options { region: Some(region.into()), keys, ..aws::Options::default() };
         aws::Client::new(runtime, http.clone(), environment, options).map_err(failed)
     };
     let (id, secret) = (config.access_key.as_str().into(), config.secret_key.as_str().into());
-    let own = with(config.has_key().then_some(Keys { id, secret, session_token: None }))?;
+    let own = with(config.has_access_key().then_some(Keys { id, secret, session_token: None }))?;
     let Some(account) = account else { return Ok(own) };
     let sts = own.endpoint(Service::Sts, region, Some(&config.sts_endpoint)).await.map_err(failed)?;
     let external_id = Some(account.external_id.as_str()).filter(|id| !id.is_empty());

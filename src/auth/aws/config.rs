@@ -88,13 +88,13 @@ pub(super) const ALIASES_OF_INSTANCES: &[&str] = &["role_id", "instance_id", "im
 
 impl Config {
     /// The URL of STS.
-    pub(super) fn endpoint(&self) -> &str {
+    pub(super) fn sts_url(&self) -> &str {
         if self.sts_endpoint.is_empty() { "https://sts.amazonaws.com" } else { &self.sts_endpoint }
     }
 
-    /// The region of [`Config::endpoint`]: the one in its name, else `sts_region`. `None` if neither has one.
+    /// The region of [`Config::sts_url`]: the one in its name, else `sts_region`. `None` if neither has one.
     pub(super) fn region(&self) -> Option<&str> {
-        let host = self.endpoint().split_once("://").and_then(|(_, rest)| rest.split(['/', ':']).next());
+        let host = self.sts_url().split_once("://").and_then(|(_, rest)| rest.split(['/', ':']).next());
         match host.unwrap_or_default().split('.').collect::<Vec<_>>()[..] {
             ["sts", "amazonaws", "com"] => Some(aws::DEFAULT_REGION),
             // The name of a VPC endpoint has more labels before these.
@@ -107,31 +107,31 @@ impl Config {
     }
 
     /// Returns the settings with the defaults for those of `config/client`.
-    fn without_client(self) -> Config {
+    fn with_default_client(self) -> Config {
         let Config { iam_alias, iam_metadata, ec2_alias, ec2_metadata, .. } = self;
         Config { iam_alias, iam_metadata, ec2_alias, ec2_metadata, ..Config::default() }
     }
 
     /// Whether there is an access key for questions to IAM.
-    pub(super) fn has_key(&self) -> bool {
+    pub(super) fn has_access_key(&self) -> bool {
         !self.access_key.is_empty() && !self.secret_key.is_empty()
     }
 }
 
-pub(super) async fn get(txn: &mut dyn MountTxn) -> Result<Config> {
+pub(super) async fn load(txn: &mut dyn MountTxn) -> Result<Config> {
     Ok(record::get(txn, KEY).await?.unwrap_or_default())
 }
 
 /// The record also has the settings of `config/identity`, so the client exists if one of its own settings is set.
 pub(super) fn client_exists(call: Call<'_>) -> BoxFuture<'_, Result<bool>> {
     Box::pin(async move {
-        let config = get(call.txn).await?;
-        Ok(config.clone().without_client() != config)
+        let config = load(call.txn).await?;
+        Ok(config.clone().with_default_client() != config)
     })
 }
 
 pub(super) async fn read_client(call: Call<'_>) -> Result<Response> {
-    let config = get(call.txn).await?;
+    let config = load(call.txn).await?;
     Ok(Response::data(json!({
         "access_key": config.access_key,
         "allowed_sts_header_values": config.allowed_sts_header_values,
@@ -147,7 +147,7 @@ pub(super) async fn read_client(call: Call<'_>) -> Result<Response> {
 
 pub(super) async fn write_client(call: Call<'_>) -> Result<Response> {
     let request = call.request;
-    let mut config = get(call.txn).await?;
+    let mut config = load(call.txn).await?;
     for (field, text) in [
         ("access_key", &mut config.access_key),
         ("secret_key", &mut config.secret_key),
@@ -163,7 +163,7 @@ pub(super) async fn write_client(call: Call<'_>) -> Result<Response> {
     }
     if let Some(is_on) = request.flag("use_sts_region_from_client")? {
         if is_on {
-            aws::check_built().map_err(|error| Error::field("use_sts_region_from_client", &error.to_string()))?;
+            aws::check_supported().map_err(|error| Error::field("use_sts_region_from_client", &error.to_string()))?;
         }
         config.use_sts_region_from_client = is_on;
     }
@@ -173,7 +173,7 @@ pub(super) async fn write_client(call: Call<'_>) -> Result<Response> {
     if let Some(names) = request.list("allowed_sts_header_values")? {
         config.allowed_sts_header_values = names;
     }
-    Address::parse(config.endpoint()).map_err(|reason| Error::field("sts_endpoint", &reason))?;
+    Address::parse(config.sts_url()).map_err(|reason| Error::field("sts_endpoint", &reason))?;
     if !config.iam_endpoint.is_empty() {
         Address::parse(&config.iam_endpoint).map_err(|reason| Error::field("iam_endpoint", &reason))?;
     }
@@ -182,13 +182,13 @@ pub(super) async fn write_client(call: Call<'_>) -> Result<Response> {
 }
 
 pub(super) async fn delete_client(call: Call<'_>) -> Result<Response> {
-    let config = get(call.txn).await?.without_client();
+    let config = load(call.txn).await?.with_default_client();
     record::put(call.txn, KEY, &config);
     Ok(Response::empty())
 }
 
 pub(super) async fn read_identity(call: Call<'_>) -> Result<Response> {
-    let config = get(call.txn).await?;
+    let config = load(call.txn).await?;
     Ok(Response::data(json!({
         "iam_alias": config.iam_alias,
         "iam_metadata": config.iam_metadata,
@@ -199,7 +199,7 @@ pub(super) async fn read_identity(call: Call<'_>) -> Result<Response> {
 
 pub(super) async fn write_identity(call: Call<'_>) -> Result<Response> {
     let request = call.request;
-    let mut config = get(call.txn).await?;
+    let mut config = load(call.txn).await?;
     if let Some(alias) = request.text("iam_alias")? {
         if !ALIASES.contains(&alias.as_str()) {
             return Err(Error::field("iam_alias", &format!("expected one of {}", ALIASES.join(", "))));
@@ -217,7 +217,7 @@ pub(super) async fn write_identity(call: Call<'_>) -> Result<Response> {
         ("iam_metadata", &METADATA[..], &mut config.iam_metadata),
     ] {
         if let Some(given) = request.list(field)? {
-            *names = metadata(field, given, known)?;
+            *names = parse_metadata_fields(field, given, known)?;
         }
     }
     record::put(call.txn, KEY, &config);
@@ -225,7 +225,7 @@ pub(super) async fn write_identity(call: Call<'_>) -> Result<Response> {
 }
 
 /// The properties that a field of the request names, in order.
-fn metadata(field: &str, given: Vec<String>, known: &[&str]) -> Result<Vec<String>> {
+fn parse_metadata_fields(field: &str, given: Vec<String>, known: &[&str]) -> Result<Vec<String>> {
     let names: BTreeSet<String> = given.iter().map(|name| name.trim().to_lowercase()).collect();
     if names.contains(DEFAULT) {
         return match names.len() {

@@ -11,13 +11,13 @@ use sha2::{Digest, Sha256};
 
 use super::accounts;
 use super::config::{self, Config};
-use super::principal::{Identity, between};
+use super::principal::{CallerIdentity, xml_element_text};
 use super::role::Role;
-use crate::auth::{roles, http_client};
+use crate::auth::{http_client, roles};
 use crate::aws::{self, Refusal, Service};
-use crate::backend::Outside;
+use crate::backend::ExternalContext;
 use crate::logical::{Error, Result};
-use crate::outbound::{self, Http, escaped};
+use crate::outbound::{self, Http, percent_encode};
 
 /// Name of the mount's memory for the paths of IAM roles. The path of a role never changes.
 const PATHS: &str = "paths";
@@ -26,7 +26,7 @@ const PATHS_MAX: usize = 10_000;
 
 /// The parts of the ARN of a user or role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Named<'a> {
+struct ArnParts<'a> {
     partition: &'a str,
     account: &'a str,
     kind: &'a str,
@@ -34,47 +34,47 @@ struct Named<'a> {
     name: &'a str,
 }
 
-impl Named<'_> {
+impl ArnParts<'_> {
     /// `None` if the ARN belongs to neither a user nor a role.
-    fn read(arn: &str) -> Option<Named<'_>> {
+    fn parse(arn: &str) -> Option<ArnParts<'_>> {
         let parts: Vec<&str> = arn.splitn(6, ':').collect();
         let ["arn", partition, "iam", _, account, resource] = parts[..] else { return None };
         let (kind, path) = resource.split_once('/')?;
         let name = path.rsplit('/').next().filter(|name| !name.is_empty())?;
-        ["user", "role"].contains(&kind).then_some(Named { partition, account, kind, name })
+        ["user", "role"].contains(&kind).then_some(ArnParts { partition, account, kind, name })
     }
 }
 
 /// IAM's answer about a user or role.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Known {
+struct IamPrincipal {
     /// The ARN with the path.
     arn: String,
     unique_id: String,
 }
 
-impl Known {
+impl IamPrincipal {
     /// Reads the answer to `GetUser` or `GetRole`, which is XML.
-    fn read(xml: &str, kind: &str) -> Option<Known> {
+    fn from_xml(xml: &str, kind: &str) -> Option<IamPrincipal> {
         let (result, element, id) = match kind {
             "user" => ("GetUserResult", "User", "UserId"),
             _ => ("GetRoleResult", "Role", "RoleId"),
         };
-        let entity = between(between(xml, result)?, element)?;
+        let entity = xml_element_text(xml_element_text(xml, result)?, element)?;
         let text = |name: &str| {
-            let text = between(entity, name)?.trim();
+            let text = xml_element_text(entity, name)?.trim();
             (!text.is_empty() && !text.contains('<')).then(|| text.to_string())
         };
-        Some(Known { arn: text("Arn")?, unique_id: text(id)? })
+        Some(IamPrincipal { arn: text("Arn")?, unique_id: text(id)? })
     }
 }
 
 /// The unique ids of the IAM users and roles with these ARNs, by ARN.
-pub(super) async fn unique_ids(arns: &Value, mut outside: Outside<'_>) -> Result<Value> {
-    let config = config::get(outside.data).await?;
+pub(super) async fn fetch_unique_ids(arns: &Value, mut outside: ExternalContext<'_>) -> Result<Value> {
+    let config = config::load(outside.data).await?;
     let mut ids = serde_json::Map::new();
     for arn in arns.as_array().into_iter().flatten().filter_map(Value::as_str) {
-        let known = look_up(arn, &config, &mut outside).await?;
+        let known = look_up_principal(arn, &config, &mut outside).await?;
         ids.insert(arn.to_string(), known.unique_id.into());
     }
     Ok(Value::Object(ids))
@@ -82,25 +82,32 @@ pub(super) async fn unique_ids(arns: &Value, mut outside: Outside<'_>) -> Result
 
 /// Returns the caller's ARN with the path of its IAM role, if the login needs the path. `role` is the role of this
 /// server; by default, it has the name of the caller's IAM role.
-pub(super) async fn whole_arn(caller: &Identity, role: &str, mut outside: Outside<'_>) -> Result<Option<String>> {
-    let config = config::get(outside.data).await?;
+pub(super) async fn fetch_full_arn(
+    caller: &CallerIdentity,
+    role: &str,
+    mut outside: ExternalContext<'_>,
+) -> Result<Option<String>> {
+    let config = config::load(outside.data).await?;
     let Some(principal) = caller.principal() else { return Ok(None) };
     let name = if role.is_empty() { principal.name.to_lowercase() } else { role.to_lowercase() };
     let role: Option<Role> = roles::get(outside.data, &name).await?;
-    let Some(named) = Named::read(&principal.canonical).filter(|named| named.kind == "role") else { return Ok(None) };
+    let Some(named) = ArnParts::parse(&principal.canonical).filter(|named| named.kind == "role") else {
+        return Ok(None);
+    };
     // IAM is asked only if the path decides, and without an access key only if the role has resolve_aws_unique_ids.
-    let may_ask = |role: &Role| config.has_key() || role.resolve_aws_unique_ids;
-    let is_needed =
-        |role: &Role| role.is_bound_by_path(named.account) && !role.names(&principal.canonical, caller.unique_id());
+    let may_ask = |role: &Role| config.has_access_key() || role.resolve_aws_unique_ids;
+    let is_needed = |role: &Role| {
+        role.is_bound_by_path(named.account) && !role.has_exact_binding(&principal.canonical, caller.unique_id())
+    };
     if !role.is_some_and(|role| is_needed(&role) && may_ask(&role)) {
         return Ok(None);
     }
-    let paths = outside.kept.keep::<Mutex<BTreeMap<String, String>>>(PATHS);
+    let paths = outside.kept.get_or_default::<Mutex<BTreeMap<String, String>>>(PATHS);
     let kept = paths.lock().unwrap_or_else(PoisonError::into_inner).get(caller.unique_id()).cloned();
     if kept.is_some() {
         return Ok(kept);
     }
-    let known = look_up(&principal.canonical, &config, &mut outside).await?;
+    let known = look_up_principal(&principal.canonical, &config, &mut outside).await?;
     if known.unique_id != caller.unique_id() {
         return Err(Error::invalid(format!(
             "AWS IAM and AWS STS return different unique ids for {}",
@@ -115,19 +122,21 @@ pub(super) async fn whole_arn(caller: &Identity, role: &str, mut outside: Outsid
     Ok(Some(known.arn))
 }
 
-async fn look_up(arn: &str, config: &Config, outside: &mut Outside<'_>) -> Result<Known> {
-    let named = Named::read(arn);
+async fn look_up_principal(arn: &str, config: &Config, outside: &mut ExternalContext<'_>) -> Result<IamPrincipal> {
+    let named = ArnParts::parse(arn);
     let named = named.ok_or_else(|| Error::invalid(format!("{arn:?} is neither an IAM user nor an IAM role")))?;
     let (action, parameter) = if named.kind == "user" { ("GetUser", "UserName") } else { ("GetRole", "RoleName") };
-    let body = format!("Action={action}&{parameter}={}&Version=2010-05-08", escaped(named.name));
-    let home = aws::home_region(named.partition);
-    let client = accounts::client(named.account, home, config, outside).await?;
+    let body = format!("Action={action}&{parameter}={}&Version=2010-05-08", percent_encode(named.name));
+    let home = aws::iam_signing_region(named.partition);
+    let client = accounts::build_iam_client(named.account, home, config, outside).await?;
     let http = http_client::client(outside, None);
-    let answer = ask(&client, home, config, body, &http).await.map_err(|error| failed(Service::Iam, error))?;
-    let known = Known::read(&answer, named.kind);
+    let answer = send_iam_request(&client, home, config, body, &http)
+        .await
+        .map_err(|error| request_error(Service::Iam, error))?;
+    let known = IamPrincipal::from_xml(&answer, named.kind);
     let known = known.ok_or_else(|| Error::Unavailable(format!("AWS IAM returned no user or role for {arn}")))?;
     // The request to IAM has only a name. The answer is about the account of the credentials.
-    let is_asked_for = Named::read(&known.arn) == Some(named);
+    let is_asked_for = ArnParts::parse(&known.arn) == Some(named);
     match is_asked_for {
         true => Ok(known),
         false => Err(Error::invalid(format!(
@@ -139,7 +148,7 @@ async fn look_up(arn: &str, config: &Config, outside: &mut Outside<'_>) -> Resul
 }
 
 /// Sends a signed request to IAM. Returns the body of the answer, which is XML.
-async fn ask(
+async fn send_iam_request(
     client: &aws::Client,
     region: &str,
     config: &Config,
@@ -150,11 +159,11 @@ async fn ask(
     let hash = Sha256::digest(&body).into();
     let form = HeaderValue::from_static("application/x-www-form-urlencoded");
     let mut request = outbound::Request::new(Method::POST, format!("{}/", iam.url), Bytes::from(body))
-        .with(http::header::CONTENT_TYPE, form);
+        .with_header(http::header::CONTENT_TYPE, form);
     client.sign(&mut request, &iam, &hash).await?;
-    let answer = http.ask(request).await.map_err(aws::Error::Unanswered)?;
+    let answer = http.send_idempotent(request).await.map_err(aws::Error::Unanswered)?;
     let text = String::from_utf8_lossy(&answer.body).into_owned();
-    let said = |element: &str| between(&text, element).unwrap_or_default().trim().to_string();
+    let said = |element: &str| xml_element_text(&text, element).unwrap_or_default().trim().to_string();
     match answer.status.as_u16() {
         200 => Ok(text),
         status => {
@@ -165,7 +174,7 @@ async fn ask(
 }
 
 /// Returns the error for a failed request of this server.
-pub(super) fn failed(service: Service, error: aws::Error) -> Error {
+pub(super) fn request_error(service: Service, error: aws::Error) -> Error {
     let name = service.id();
     match &error {
         aws::Error::Settings(_) => Error::invalid(format!("cannot ask AWS {name}: {error}")),
@@ -189,7 +198,7 @@ mod tests {
 
     #[test]
     fn users_and_roles_have_a_name_below_a_path() {
-        let named = |arn: &str| Named::read(arn).map(|named| format!("{} {}", named.kind, named.name));
+        let named = |arn: &str| ArnParts::parse(arn).map(|named| format!("{} {}", named.kind, named.name));
         assert_eq!(named("arn:aws:iam::1:role/team/a/web").as_deref(), Some("role web"));
         assert_eq!(named("arn:aws-cn:iam::1:user/ann").as_deref(), Some("user ann"));
         for other in ["arn:aws:sts::1:assumed-role/web/i-1", "arn:aws:iam::1:root", "arn:aws:iam::1:group/g", "role/x/"]
@@ -203,9 +212,9 @@ mod tests {
         let role = "<Path>/team/</Path><RoleName>web</RoleName><RoleId>AROA1</RoleId><Arn>arn:aws:iam::1:role/team/web</Arn>\
                     <AssumeRolePolicyDocument>%7B%7D</AssumeRolePolicyDocument><RoleLastUsed/>";
         let answer = format!("<GetRoleResponse><GetRoleResult>\n<Role>{role}</Role></GetRoleResult></GetRoleResponse>");
-        let known = Known::read(&answer, "role").unwrap();
+        let known = IamPrincipal::from_xml(&answer, "role").unwrap();
         assert_eq!((known.arn.as_str(), known.unique_id.as_str()), ("arn:aws:iam::1:role/team/web", "AROA1"));
-        assert_eq!(Known::read(&answer, "user"), None);
-        assert_eq!(Known::read("<ErrorResponse/>", "role"), None);
+        assert_eq!(IamPrincipal::from_xml(&answer, "user"), None);
+        assert_eq!(IamPrincipal::from_xml("<ErrorResponse/>", "role"), None);
     }
 }

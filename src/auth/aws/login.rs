@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::principal::Identity;
+use super::principal::CallerIdentity;
 use super::role::{Caller, Role};
 use super::{config, signed_request};
 use crate::auth::roles;
@@ -14,11 +14,11 @@ pub(super) async fn log_in(call: Call<'_>) -> Result<Effect> {
     if ["pkcs7", "identity", "signature"].iter().any(|field| request.data.contains_key(*field)) {
         return Err(Error::invalid("logins by the identity of an EC2 instance are not supported: use the iam type"));
     }
-    let config = config::get(call.txn).await?;
-    let question = signed_request::question(request, &config)?;
+    let config = config::load(call.txn).await?;
+    let question = signed_request::build_sts_query(request, &config)?;
     let Some(told) = call.told else { return Ok(Effect::Ask(question)) };
     let refused = || Error::invalid("AWS refused the signature of the request");
-    let identity: Option<Identity> = serde_json::from_value(told.clone()).map_err(|_| refused())?;
+    let identity: Option<CallerIdentity> = serde_json::from_value(told.clone()).map_err(|_| refused())?;
     let identity = identity.ok_or_else(refused)?;
     let principal =
         identity.principal().ok_or_else(|| Error::invalid("the caller is neither an IAM user nor an IAM role"))?;

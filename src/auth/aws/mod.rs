@@ -18,7 +18,7 @@ use serde_json::Value;
 
 use super::roles;
 use crate::backend::endpoint::Endpoint;
-use crate::backend::{Backend, Call, Outside, Renewal};
+use crate::backend::{Backend, Call, ExternalContext, RenewalLimits};
 use crate::logical::{Error, Result};
 use role::{Caller, Role};
 
@@ -33,11 +33,11 @@ impl Backend for Aws {
         routes::ENDPOINTS
     }
 
-    fn ask<'a>(&'a self, question: &'a Value, outside: Outside<'a>) -> BoxFuture<'a, Result<Value>> {
+    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
         Box::pin(async move {
             match question.get(role::RESOLVE) {
-                Some(arns) => iam::unique_ids(arns, outside).await,
-                None => signed_request::send(question, outside).await,
+                Some(arns) => iam::fetch_unique_ids(arns, outside).await,
+                None => signed_request::send_to_sts(question, outside).await,
             }
         })
     }
@@ -46,10 +46,10 @@ impl Backend for Aws {
         &'a self,
         call: Call<'a>,
         remembered: &'a BTreeMap<String, String>,
-    ) -> BoxFuture<'a, Result<Renewal>> {
+    ) -> BoxFuture<'a, Result<RenewalLimits>> {
         Box::pin(async move {
             let of = |name: &str| remembered.get(name).map(String::as_str).unwrap_or_default();
-            let role: Role = roles::of_renewal(call.txn, remembered, "role").await?;
+            let role: Role = roles::load_for_renewal(call.txn, remembered, "role").await?;
             // The role's bound principals may have changed since the login.
             let whole_arn = remembered.get("whole_arn").map(String::as_str);
             match role.allows(&Caller { canonical: of("canonical_arn"), unique_id: of("unique_id"), whole_arn }) {

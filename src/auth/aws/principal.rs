@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 /// The answer to `GetCallerIdentity`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Identity {
+pub(super) struct CallerIdentity {
     pub arn: String,
     pub user_id: String,
     pub account: String,
@@ -22,19 +22,20 @@ pub(super) struct Principal {
     pub name: String,
 }
 
-impl Identity {
+impl CallerIdentity {
     /// Reads the answer to `GetCallerIdentity`, which is XML; `None` for any other text. An ARN has no characters that
     /// XML escapes.
-    pub(super) fn read(xml: &str) -> Option<Identity> {
+    pub(super) fn from_xml(xml: &str) -> Option<CallerIdentity> {
         let xml = match xml.trim_start().strip_prefix("<?xml") {
             Some(rest) => rest.split_once("?>")?.1,
             None => xml,
         };
         let rest = xml.trim_start().strip_prefix("<GetCallerIdentityResponse")?;
-        let result = between(rest, "GetCallerIdentityResult")?;
-        let text =
-            |name: &str| between(result, name).filter(|text| !text.contains('<')).map(|text| text.trim().to_string());
-        Some(Identity { arn: text("Arn")?, user_id: text("UserId")?, account: text("Account")?, whole_arn: None })
+        let result = xml_element_text(rest, "GetCallerIdentityResult")?;
+        let text = |name: &str| {
+            xml_element_text(result, name).filter(|text| !text.contains('<')).map(|text| text.trim().to_string())
+        };
+        Some(CallerIdentity { arn: text("Arn")?, user_id: text("UserId")?, account: text("Account")?, whole_arn: None })
     }
 
     /// The unique id without the name of the session.
@@ -61,7 +62,7 @@ impl Identity {
 }
 
 /// The content of the element with this name; `None` if there is not exactly one.
-pub(super) fn between<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
+pub(super) fn xml_element_text<'a>(xml: &'a str, name: &str) -> Option<&'a str> {
     let (_, rest) = xml.split_once(&format!("<{name}>"))?;
     let (content, after) = rest.split_once(&format!("</{name}>"))?;
     (!after.contains(&format!("<{name}>"))).then_some(content)
@@ -73,7 +74,7 @@ mod tests {
 
     #[test]
     fn users_and_assumed_roles() {
-        let principal = |arn: &str| Identity { arn: arn.into(), ..Identity::default() }.principal();
+        let principal = |arn: &str| CallerIdentity { arn: arn.into(), ..CallerIdentity::default() }.principal();
         let is = |canonical: &str, name: &str| Some(Principal { canonical: canonical.into(), name: name.into() });
         assert_eq!(principal("arn:aws:iam::1:user/a/ann"), is("arn:aws:iam::1:user/a/ann", "ann"));
         assert_eq!(principal("arn:aws-cn:sts::1:assumed-role/web/i-1"), is("arn:aws-cn:iam::1:role/web", "web"));
@@ -86,12 +87,12 @@ mod tests {
     fn reads_only_a_single_answer_to_get_caller_identity() {
         let result = "<GetCallerIdentityResult><Arn>arn:a</Arn><UserId>U:s</UserId><Account>1</Account></GetCallerIdentityResult>";
         let answer = format!("<GetCallerIdentityResponse xmlns=\"x\">{result}</GetCallerIdentityResponse>");
-        let read = Identity::read(&answer).unwrap();
+        let read = CallerIdentity::from_xml(&answer).unwrap();
         assert_eq!((read.arn.as_str(), read.unique_id(), read.account.as_str()), ("arn:a", "U", "1"));
-        assert!(Identity::read(&format!("<?xml version=\"1.0\"?>\n{answer}")).is_some());
+        assert!(CallerIdentity::from_xml(&format!("<?xml version=\"1.0\"?>\n{answer}")).is_some());
         // Refused: the answer within another document, two answers, and a part of the answer.
         for other in [format!("<X>{answer}</X>"), format!("{answer}{answer}"), result.to_string(), "{}".into()] {
-            assert_eq!(Identity::read(&other), None, "{other}");
+            assert_eq!(CallerIdentity::from_xml(&other), None, "{other}");
         }
     }
 }

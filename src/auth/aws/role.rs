@@ -45,37 +45,37 @@ impl Role {
         let matches = |prefix: &str| match caller.whole_arn {
             Some(arn) => arn.starts_with(prefix),
             // Without the path, an IAM role `/dev/admin-x` would match `role/admin-*`.
-            None => !takes_path(prefix) && caller.canonical.starts_with(prefix),
+            None => !includes_role_path(prefix) && caller.canonical.starts_with(prefix),
         };
-        self.names(caller.canonical, caller.unique_id) || self.prefixes().any(matches)
+        self.has_exact_binding(caller.canonical, caller.unique_id) || self.arn_prefixes().any(matches)
     }
 
     /// Whether the role names the caller by a whole ARN.
-    pub(super) fn names(&self, canonical: &str, unique_id: &str) -> bool {
+    pub(super) fn has_exact_binding(&self, canonical: &str, unique_id: &str) -> bool {
         let mut exact = self.bound_iam_principal_arn.iter().filter(|bound| !bound.ends_with('*'));
         exact.any(|bound| self.unique_ids.get(bound).map_or(bound == canonical, |id| id == unique_id))
     }
 
     /// Whether the role has a prefix for this account that can only be compared with the path of an IAM role.
     pub(super) fn is_bound_by_path(&self, account: &str) -> bool {
-        self.prefixes().any(|prefix| prefix.split(':').nth(4) == Some(account) && takes_path(prefix))
+        self.arn_prefixes().any(|prefix| prefix.split(':').nth(4) == Some(account) && includes_role_path(prefix))
     }
 
     /// The prefixes of ARNs.
-    fn prefixes(&self) -> impl Iterator<Item = &str> {
+    fn arn_prefixes(&self) -> impl Iterator<Item = &str> {
         self.bound_iam_principal_arn.iter().filter_map(|bound| bound.strip_suffix('*'))
     }
 }
 
 /// Whether a prefix contains a part of an IAM role's path, which only IAM knows.
-fn takes_path(prefix: &str) -> bool {
+fn includes_role_path(prefix: &str) -> bool {
     prefix.split_once(":role/").is_some_and(|(_, path)| !path.is_empty())
 }
 
 impl roles::Role for Role {
     const FOLDER: &'static str = "role/";
 
-    fn show(&mut self, data: &mut Map<String, Value>) {
+    fn add_to_json(&mut self, data: &mut Map<String, Value>) {
         data.insert("auth_type".into(), "iam".into());
         data.insert("bound_iam_principal_arn".into(), json!(self.bound_iam_principal_arn));
         data.insert("bound_iam_principal_id".into(), json!(self.unique_ids.values().collect::<Vec<_>>()));
@@ -83,7 +83,7 @@ impl roles::Role for Role {
         data.insert("role_id".into(), self.role_id.clone().into());
     }
 
-    fn token(&self) -> &TokenParams {
+    fn token_params(&self) -> &TokenParams {
         &self.token
     }
 
@@ -95,11 +95,11 @@ impl roles::Role for Role {
 /// Writes a role. If the role resolves unique ids, IAM is asked for the unknown ones first.
 async fn write(call: Call<'_>, name: &str, found: Option<Role>) -> Result<Effect> {
     let request = call.request;
-    let config = config::get(call.txn).await?;
+    let config = config::load(call.txn).await?;
     let was_resolved = found.as_ref().is_some_and(|role| role.resolve_aws_unique_ids);
     let mut role = found.unwrap_or_else(|| Role {
         role_id: call.entropy.uuid(),
-        resolve_aws_unique_ids: config.has_key(),
+        resolve_aws_unique_ids: config.has_access_key(),
         ..Role::default()
     });
     match request.text("auth_type")?.as_deref() {
@@ -153,7 +153,8 @@ async fn write(call: Call<'_>, name: &str, found: Option<Role>) -> Result<Effect
         role.unique_ids.extend(told);
     }
     roles::put(call.txn, name, &role);
-    let is_idle = !role.resolve_aws_unique_ids && !config.has_key() && role.prefixes().any(takes_path);
+    let is_idle =
+        !role.resolve_aws_unique_ids && !config.has_access_key() && role.arn_prefixes().any(includes_role_path);
     let response = match is_idle {
         true => Response::empty().warn(
             "an ARN such as `role/team-*` matches no IAM role without an access key in config/client or \

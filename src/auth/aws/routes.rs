@@ -8,79 +8,91 @@ use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::fields::{AFTER, KEYS, LIMIT};
 use crate::backend::token_params::{OLDER_FIELDS, with_token_fields};
 use crate::logical::endpoint::{delete, list, read, update};
-use crate::logical::route::{Field, Kind, joined};
+use crate::logical::route::{Field, FieldKind, joined};
 
 const CLIENT_FIELDS: &[Field] = &[
     Field::new(
         "sts_endpoint",
-        Kind::Text,
+        FieldKind::Text,
         "The URL of AWS STS, which identifies callers; by default https://sts.amazonaws.com.",
     ),
-    Field::new("sts_region", Kind::Text, "The region of sts_endpoint, if its name does not contain the region."),
+    Field::new("sts_region", FieldKind::Text, "The region of sts_endpoint, if its name does not contain the region."),
     Field::new(
         "use_sts_region_from_client",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether a login goes to AWS STS of the region that the caller has signed for, instead of sts_endpoint.",
     ),
     Field::new(
         "iam_server_id_header_value",
-        Kind::Text,
+        FieldKind::Text,
         "Callers must sign this value in the header X-Vault-AWS-IAM-Server-ID, so that requests for other servers are \
          refused.",
     ),
-    Field::new("allowed_sts_header_values", Kind::List, "Further headers that the signed request may have."),
+    Field::new("allowed_sts_header_values", FieldKind::List, "Further headers that the signed request may have."),
     Field::new(
         "access_key",
-        Kind::Text,
+        FieldKind::Text,
         "The access key for questions to AWS IAM (`iam:GetRole` and `iam:GetUser`). By default roles with \
          `resolve_aws_unique_ids` use the server's own identity at AWS. Logins need no key.",
     ),
-    Field::new("secret_key", Kind::Text, "The secret key of access_key. Never returned.").secret(),
-    Field::new("endpoint", Kind::Text, "Accepted, without effect: the server does not ask EC2."),
-    Field::new("iam_endpoint", Kind::Text, "The URL of AWS IAM; by default AWS's own for the account."),
-    Field::new("max_retries", Kind::Integer, "Accepted, without effect."),
+    Field::new("secret_key", FieldKind::Text, "The secret key of access_key. Never returned.").secret(),
+    Field::new("endpoint", FieldKind::Text, "Accepted, without effect: the server does not ask EC2."),
+    Field::new("iam_endpoint", FieldKind::Text, "The URL of AWS IAM; by default AWS's own for the account."),
+    Field::new("max_retries", FieldKind::Integer, "Accepted, without effect."),
 ];
 const ACCOUNT_FIELDS: &[Field] = &[
     Field::new(
         "sts_role",
-        Kind::Text,
+        FieldKind::Text,
         "The ARN of the IAM role to assume. The role must trust the owner of the key in `config/client`. A new \
          account needs this.",
     ),
-    Field::new("external_id", Kind::Text, "The external id that the IAM role requires, if any."),
+    Field::new("external_id", FieldKind::Text, "The external id that the IAM role requires, if any."),
 ];
 const IDENTITY_FIELDS: &[Field] = &[
     Field::new(
         "iam_alias",
-        Kind::Text,
+        FieldKind::Text,
         "The name of the caller's alias; by default `role_id`, which all callers of a role share.",
     )
     .one_of(config::ALIASES),
     Field::new(
         "iam_metadata",
-        Kind::List,
+        FieldKind::List,
         "Properties of the caller that become metadata of the token; by default `account_id` and `auth_type`.",
     ),
-    Field::new("ec2_alias", Kind::Text, "Accepted, without effect: EC2 instances cannot log in by their identity.")
-        .one_of(config::ALIASES_OF_INSTANCES),
-    Field::new("ec2_metadata", Kind::List, "Accepted, without effect: EC2 instances cannot log in by their identity."),
+    Field::new(
+        "ec2_alias",
+        FieldKind::Text,
+        "Accepted, without effect: EC2 instances cannot log in by their identity.",
+    )
+    .one_of(config::ALIASES_OF_INSTANCES),
+    Field::new(
+        "ec2_metadata",
+        FieldKind::List,
+        "Accepted, without effect: EC2 instances cannot log in by their identity.",
+    ),
 ];
 const ROLE_FIELDS: &[Field] = with_token_fields![
     Field::new(
         "bound_iam_principal_arn",
-        Kind::List,
+        FieldKind::List,
         "ARNs of IAM users and roles that may log in; a `*` at the end stands for any rest. Without an access key in \
          `config/client`, write IAM roles without their path. A new role needs this.",
     ),
-    Field::new("auth_type", Kind::Text, "The type of the login.").one_of(&["iam"]),
+    Field::new("auth_type", FieldKind::Text, "The type of the login.").one_of(&["iam"]),
     Field::new(
         "resolve_aws_unique_ids",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether an ARN without a `*` stands for its present owner only, and not for a later user or role of the same \
          name. Needs access to AWS IAM; true by default if `config/client` has an access key.",
     ),
-    Field::new("bound_iam_principal_id", Kind::List, "The unique ids of the IAM users and roles. Set by the server."),
-    Field::new("role_id", Kind::Text, "The id of the role. Set by the server."),
+    Field::new(
+        "bound_iam_principal_id",
+        FieldKind::List,
+        "The unique ids of the IAM users and roles. Set by the server."
+    ),
+    Field::new("role_id", FieldKind::Text, "The id of the role. Set by the server."),
 ];
 
 /// Limits for EC2 instances. A role that ignored them would allow more callers than its fields say.
@@ -116,21 +128,27 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "login",
         about: "Logs a program in by a request to AWS that the program has signed. This server forwards the request.",
         fields: &[
-            Field::new("role", Kind::Text, "The name of the role; by default the name of the IAM user or role."),
-            Field::new("iam_http_request_method", Kind::Text, "The method of the signed request.")
+            Field::new("role", FieldKind::Text, "The name of the role; by default the name of the IAM user or role."),
+            Field::new("iam_http_request_method", FieldKind::Text, "The method of the signed request.")
                 .one_of(&["POST", "GET"])
                 .required(),
-            Field::new("iam_request_url", Kind::Text, "The URL of the signed request, in base64.").required().secret(),
-            Field::new("iam_request_body", Kind::Text, "The body of the signed request, in base64. POST needs this."),
+            Field::new("iam_request_url", FieldKind::Text, "The URL of the signed request, in base64.")
+                .required()
+                .secret(),
+            Field::new(
+                "iam_request_body",
+                FieldKind::Text,
+                "The body of the signed request, in base64. POST needs this.",
+            ),
             Field::new(
                 "iam_request_headers",
-                Kind::Any,
+                FieldKind::Any,
                 "The headers of the signed request: an object, or its base64. POST needs this.",
             )
             .secret(),
-            Field::new("pkcs7", Kind::Text, EC2_LOGIN),
-            Field::new("identity", Kind::Text, EC2_LOGIN),
-            Field::new("signature", Kind::Text, EC2_LOGIN),
+            Field::new("pkcs7", FieldKind::Text, EC2_LOGIN),
+            Field::new("identity", FieldKind::Text, EC2_LOGIN),
+            Field::new("signature", FieldKind::Text, EC2_LOGIN),
         ],
         verbs: &[update("Returns a token.", serve!(log_in)).open()],
     },
@@ -170,12 +188,12 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             delete("Deletes the settings of the account.", serve!(accounts::delete, 0)),
         ],
     },
-    roles::list_of::<Role>("role"),
-    roles::list_of::<Role>("roles"),
+    roles::list_endpoint::<Role>("role"),
+    roles::list_endpoint::<Role>("roles"),
     Endpoint {
         path: "role/{role}",
         about: "A role: which IAM users and roles may log in, and the settings of their tokens.",
         fields: joined![ROLE_FIELDS, &[Field { name: "role", ..roles::NAME }], &OLDER_FIELDS, OF_INSTANCES],
-        verbs: &roles::verbs::<Role>(ROLE_FIELDS),
+        verbs: &roles::role_operations::<Role>(ROLE_FIELDS),
     },
 ];

@@ -10,10 +10,10 @@ use serde_json::{Map, Value, json};
 
 use super::config::Config;
 use super::iam;
-use super::principal::Identity;
+use super::principal::CallerIdentity;
 use crate::auth::http_client;
 use crate::aws;
-use crate::backend::Outside;
+use crate::backend::ExternalContext;
 use crate::logical::{Error, Request, Result};
 use crate::outbound::{self, Address};
 
@@ -54,11 +54,11 @@ struct Signature {
     headers: String,
 }
 
-/// Checks the signed request and returns the question for [`send`].
+/// Checks the signed request and returns the question for [`send_to_sts`].
 ///
 /// # Errors
 /// 400 if the request is not `GetCallerIdentity`, or was signed for another server.
-pub(super) fn question(request: &Request, config: &Config) -> Result<Value> {
+pub(super) fn build_sts_query(request: &Request, config: &Config) -> Result<Value> {
     let decoded = |field: &str| {
         let text = request.text(field)?.filter(|text| !text.is_empty());
         let text = text.ok_or_else(|| Error::invalid(format!("missing {field}")))?;
@@ -76,10 +76,10 @@ pub(super) fn question(request: &Request, config: &Config) -> Result<Value> {
         true => ("iam_request_url", url.split_once('?').map_or("", |(_, query)| query).to_string(), &IN_URL[..]),
         false => ("iam_request_body", decoded("iam_request_body")?, &[][..]),
     };
-    let parameters = parameters(&form, further);
+    let parameters = parse_sts_parameters(&form, further);
     let parameters =
         parameters.ok_or_else(|| Error::field(field, "expected Action=GetCallerIdentity&Version=2011-06-15"))?;
-    let mut headers = headers(request, is_get)?;
+    let mut headers = parse_headers(request, is_get)?;
     // The HTTP client sets both from the URL and the body, as the caller has signed them.
     for known in ["host", "content-length"] {
         headers.remove(known);
@@ -91,10 +91,10 @@ pub(super) fn question(request: &Request, config: &Config) -> Result<Value> {
     if let Some(name) = headers.keys().find(|name| !allowed(name)) {
         return Err(Error::field("iam_request_headers", &format!("the header {name:?} is not allowed")));
     }
-    let signature = signature(&headers, &parameters)?;
+    let signature = parse_signature(&headers, &parameters)?;
     let url = url.split('?').next().unwrap_or_default();
     let url = Address::parse(url).map_err(|reason| Error::field("iam_request_url", &reason))?;
-    let (endpoint, host) = destination(&url, &signature.region, config)?;
+    let (endpoint, host) = resolve_destination(&url, &signature.region, config)?;
     check_server_id(&headers, &signature, &config.iam_server_id_header_value)?;
     headers.extend(host.map(|host| ("host".to_string(), host)));
     let role = request.text("role")?.unwrap_or_default();
@@ -104,7 +104,7 @@ pub(super) fn question(request: &Request, config: &Config) -> Result<Value> {
 
 /// Returns the parameters of a form, still encoded; `None` unless they are those of `GetCallerIdentity` or in `further`,
 /// each at most once. Other characters could make AWS split the form in another way.
-fn parameters<'a>(form: &'a str, further: &[&str]) -> Option<BTreeMap<&'a str, &'a str>> {
+fn parse_sts_parameters<'a>(form: &'a str, further: &[&str]) -> Option<BTreeMap<&'a str, &'a str>> {
     let fields: BTreeMap<&str, &str> = form.split('&').filter_map(|pair| pair.split_once('=')).collect();
     let is_allowed = fields.get("Action") == Some(&"GetCallerIdentity")
         && fields.keys().all(|name| CALL.contains(name) || further.contains(name))
@@ -114,7 +114,7 @@ fn parameters<'a>(form: &'a str, further: &[&str]) -> Option<BTreeMap<&'a str, &
 }
 
 /// Reads the signature in the header or in the URL.
-fn signature(headers: &BTreeMap<String, String>, parameters: &BTreeMap<&str, &str>) -> Result<Signature> {
+fn parse_signature(headers: &BTreeMap<String, String>, parameters: &BTreeMap<&str, &str>) -> Result<Signature> {
     let authorization = headers.get("authorization");
     // With two signatures the checks could see one and AWS the other.
     if authorization.is_some() && parameters.keys().any(|name| IN_URL.contains(name)) {
@@ -137,15 +137,15 @@ fn signature(headers: &BTreeMap<String, String>, parameters: &BTreeMap<&str, &st
 
 /// Returns the URL that gets the request, and the signed host if it is not the host of that URL. The caller chooses at
 /// most among AWS's own hosts of STS: any other server could answer with any identity.
-fn destination(url: &Address, region: &str, config: &Config) -> Result<(String, Option<String>)> {
+fn resolve_destination(url: &Address, region: &str, config: &Config) -> Result<(String, Option<String>)> {
     let refused = |reason: String| Error::field("iam_request_url", &format!("signed for {}, but {reason}", url.text()));
-    let endpoint = Address::parse(config.endpoint()).map_err(|reason| Error::field("sts_endpoint", &reason))?;
+    let endpoint = Address::parse(config.sts_url()).map_err(|reason| Error::field("sts_endpoint", &reason))?;
     let other_endpoint = || refused(format!("sts_endpoint is {}", endpoint.text()));
     if !url.path().is_empty() {
         return Err(other_endpoint());
     }
     if url.authority() == endpoint.authority() && !config.use_sts_region_from_client {
-        return Ok((config.endpoint().to_string(), None));
+        return Ok((config.sts_url().to_string(), None));
     }
     let host = aws::sts_hosts(region).into_iter().find(|host| *host == url.host_header());
     match (host, config.use_sts_region_from_client) {
@@ -159,7 +159,7 @@ fn destination(url: &Address, region: &str, config: &Config) -> Result<(String, 
         // A host of the default region for FIPS or dual stack.
         (Some(host), false) if config.sts_endpoint.is_empty() => Ok((format!("https://{host}"), None)),
         // A VPC endpoint or a proxy, of which the caller knows nothing.
-        (Some(host), false) => Ok((config.endpoint().to_string(), Some(host))),
+        (Some(host), false) => Ok((config.sts_url().to_string(), Some(host))),
     }
 }
 
@@ -180,7 +180,7 @@ fn check_server_id(headers: &BTreeMap<String, String>, signature: &Signature, wa
 }
 
 /// The headers by lower-case name. The field is an object or its base64; a value is a text or a list with one text.
-fn headers(request: &Request, is_optional: bool) -> Result<BTreeMap<String, String>> {
+fn parse_headers(request: &Request, is_optional: bool) -> Result<BTreeMap<String, String>> {
     let unfit = || Error::field("iam_request_headers", "expected an object of headers, or base64 of one");
     let object: Map<String, Value> = match request.data.get("iam_request_headers") {
         None | Some(Value::Null) if is_optional => Map::new(),
@@ -211,7 +211,7 @@ fn headers(request: &Request, is_optional: bool) -> Result<BTreeMap<String, Stri
 }
 
 /// Sends the request to AWS. Returns the caller's identity, or null if AWS refuses the signature.
-pub(super) async fn send(question: &Value, outside: Outside<'_>) -> Result<Value> {
+pub(super) async fn send_to_sts(question: &Value, outside: ExternalContext<'_>) -> Result<Value> {
     let url = format!("{}/", question["endpoint"].as_str().unwrap_or_default().trim_end_matches('/'));
     let body = question["body"].as_str().unwrap_or_default().to_string();
     let mut request = match question["query"].as_str() {
@@ -229,14 +229,14 @@ pub(super) async fn send(question: &Value, outside: Outside<'_>) -> Result<Value
     if request.headers.get(http::header::ACCEPT_ENCODING).is_some_and(|value| value != "identity") {
         request.headers.remove(http::header::ACCEPT_ENCODING);
     }
-    let answer = http_client::client(&outside, None).ask(request).await;
+    let answer = http_client::client(&outside, None).send_idempotent(request).await;
     let answer = answer.map_err(|error| Error::Unavailable(format!("AWS STS did not answer: {error}")))?;
     match answer.status.as_u16() {
         200 => {
-            let read = std::str::from_utf8(&answer.body).ok().and_then(Identity::read);
+            let read = std::str::from_utf8(&answer.body).ok().and_then(CallerIdentity::from_xml);
             let mut read =
                 read.ok_or_else(|| Error::Unavailable("AWS STS returned no identity of the caller".into()))?;
-            read.whole_arn = iam::whole_arn(&read, question["role"].as_str().unwrap_or_default(), outside).await?;
+            read.whole_arn = iam::fetch_full_arn(&read, question["role"].as_str().unwrap_or_default(), outside).await?;
             serde_json::to_value(read).map_err(|error| Error::Internal(error.to_string()))
         }
         400..500 => Ok(Value::Null),

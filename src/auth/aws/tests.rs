@@ -4,21 +4,21 @@ use serde_json::json;
 
 use super::*;
 use crate::backend::Effect;
-use crate::backend::testing::Mount;
+use crate::backend::testing::TestMount;
 use crate::logical::Operation;
-use crate::outbound::testing::{Web, answer};
+use crate::outbound::testing::{FakeWebServer, make_response};
 
 const BODY: &str = "Action=GetCallerIdentity&Version=2011-06-15";
 
-fn login(body: &str, url: &str, headers: Value) -> Value {
+fn login_body(body: &str, url: &str, headers: Value) -> Value {
     json!({
         "role": "web", "iam_http_request_method": "POST", "iam_request_url": STANDARD.encode(url),
         "iam_request_body": STANDARD.encode(body), "iam_request_headers": headers,
     })
 }
 
-fn mount() -> Mount<Aws> {
-    let mut mount = Mount::new(Aws);
+fn mount() -> TestMount<Aws> {
+    let mut mount = TestMount::new(Aws);
     mount
         .update("config/client", json!({"sts_endpoint": "http://sts.test", "iam_server_id_header_value": "vault.test"}))
         .unwrap();
@@ -26,7 +26,7 @@ fn mount() -> Mount<Aws> {
     mount
 }
 
-fn signed(names: &str) -> Value {
+fn signed_headers(names: &str) -> Value {
     let authorization = format!("AWS4-HMAC-SHA256 Credential=a/b, SignedHeaders={names}, Signature=c");
     json!({"Authorization": [authorization], "X-Vault-AWS-IAM-Server-ID": "vault.test", "Host": "sts.test"})
 }
@@ -34,9 +34,9 @@ fn signed(names: &str) -> Value {
 #[test]
 fn only_get_caller_identity_is_sent_and_only_to_the_configured_endpoint() {
     let mut mount = mount();
-    let headers = signed("host;x-vault-aws-iam-server-id");
-    let mut ask = |data: Value| mount.effect(Operation::Update, "login", data);
-    match ask(login(BODY, "http://sts.test/", headers.clone())) {
+    let headers = signed_headers("host;x-vault-aws-iam-server-id");
+    let mut ask = |data: Value| mount.run_for_effect(Operation::Update, "login", data);
+    match ask(login_body(BODY, "http://sts.test/", headers.clone())) {
         Ok(Effect::Ask(question)) => {
             assert_eq!(
                 (&question["endpoint"], &question["headers"]["host"]),
@@ -50,14 +50,17 @@ fn only_get_caller_identity_is_sent_and_only_to_the_configured_endpoint() {
     let mut twice = headers.clone();
     twice["authorization"] = "x".into();
     for (data, reason) in [
-        (login("Action=GetCallerIdentity&Action=AssumeRole", "http://sts.test/", headers.clone()), "iam_request_body"),
-        (login("Action=AssumeRole", "http://sts.test/", headers.clone()), "iam_request_body"),
-        (login(BODY, "http://elsewhere.test/", headers.clone()), "iam_request_url"),
-        (login(BODY, "http://sts.test/x", headers), "iam_request_url"),
-        (login(BODY, "http://sts.test/", more), "\"accept\""),
-        (login(BODY, "http://sts.test/", twice), "twice"),
-        (login(BODY, "http://sts.test/", signed("host")), "signed headers"),
-        (login(BODY, "http://sts.test/", json!({"Authorization": "x"})), "missing header"),
+        (
+            login_body("Action=GetCallerIdentity&Action=AssumeRole", "http://sts.test/", headers.clone()),
+            "iam_request_body",
+        ),
+        (login_body("Action=AssumeRole", "http://sts.test/", headers.clone()), "iam_request_body"),
+        (login_body(BODY, "http://elsewhere.test/", headers.clone()), "iam_request_url"),
+        (login_body(BODY, "http://sts.test/x", headers), "iam_request_url"),
+        (login_body(BODY, "http://sts.test/", more), "\"accept\""),
+        (login_body(BODY, "http://sts.test/", twice), "twice"),
+        (login_body(BODY, "http://sts.test/", signed_headers("host")), "signed headers"),
+        (login_body(BODY, "http://sts.test/", json!({"Authorization": "x"})), "missing header"),
         (json!({"pkcs7": "x"}), "EC2"),
     ] {
         let refused = ask(data).unwrap_err().to_string();
@@ -80,7 +83,7 @@ fn a_role_is_bound_to_principals_of_an_account() {
     }
     // Without an access key the server asks IAM with its own identity.
     let resolved = json!({"bound_iam_principal_arn": "arn:aws:iam::1:role/a", "resolve_aws_unique_ids": true});
-    assert!(matches!(mount.effect(Operation::Update, "role/x", resolved), Ok(Effect::Ask(_))));
+    assert!(matches!(mount.run_for_effect(Operation::Update, "role/x", resolved), Ok(Effect::Ask(_))));
     // Terraform writes unused limits as empty lists. An ARN with a `*` needs no question to IAM.
     mount
         .update(
@@ -108,27 +111,27 @@ fn a_later_principal_of_the_same_name_cannot_log_in() {
     assert!(!Value::Object(shown).to_string().contains("marked"));
     let arn = "arn:aws:iam::1:role/team/web";
     let role = json!({ "bound_iam_principal_arn": arn });
-    match mount.effect(Operation::Update, "role/app", role.clone()) {
+    match mount.run_for_effect(Operation::Update, "role/app", role.clone()) {
         Ok(Effect::Ask(question)) => assert_eq!(question, json!({"resolve": [arn]})),
         other => panic!("{other:?}"),
     }
-    mount.told = Some(json!({ arn: "AROA1" }));
+    mount.external_reply = Some(json!({ arn: "AROA1" }));
     mount.update("role/app", role).unwrap();
     let shown = mount.read("role/app", json!({})).unwrap().data.unwrap();
     assert_eq!((&shown["resolve_aws_unique_ids"], &shown["bound_iam_principal_id"]), (&json!(true), &json!(["AROA1"])));
     let refused = mount.update("role/app", json!({"resolve_aws_unique_ids": false})).unwrap_err().to_string();
     assert!(refused.contains("again"), "{refused}");
 
-    let mut data = login(BODY, "http://sts.test/", signed("host;x-vault-aws-iam-server-id"));
+    let mut data = login_body(BODY, "http://sts.test/", signed_headers("host;x-vault-aws-iam-server-id"));
     data["role"] = "app".into();
     let said = |id: &str| {
         let arn = "arn:aws:sts::1:assumed-role/web/i-1";
         Some(json!({ "arn": arn, "user_id": format!("{id}:i-1"), "account": "1" }))
     };
-    mount.told = said("AROA1");
+    mount.external_reply = said("AROA1");
     let remembered = mount.login("login", data.clone()).unwrap().remembered;
     mount.renew(&remembered).unwrap();
-    mount.told = said("AROA2");
+    mount.external_reply = said("AROA2");
     let refused = mount.login("login", data).unwrap_err().to_string();
     assert!(refused.contains("does not belong"), "{refused}");
 }
@@ -136,7 +139,7 @@ fn a_later_principal_of_the_same_name_cannot_log_in() {
 /// Terraform compares what it wrote with what it reads.
 #[test]
 fn a_read_returns_the_written_settings() {
-    let mut mount = Mount::new(Aws);
+    let mut mount = TestMount::new(Aws);
     let client = json!({"endpoint": "https://ec2.test", "max_retries": 3, "sts_region": "eu-west-1"});
     let identity = json!({
         "iam_alias": "full_arn", "iam_metadata": ["canonical_arn", "inferred_entity_id"], "ec2_alias": "instance_id",
@@ -153,7 +156,7 @@ fn a_read_returns_the_written_settings() {
 
 #[test]
 fn the_identity_settings_take_known_words_only() {
-    let mut mount = Mount::new(Aws);
+    let mut mount = TestMount::new(Aws);
     for (written, shown) in [
         (json!("client_arn,account_id"), json!(["account_id", "client_arn"])),
         (json!(["Client_ARN", "client_arn"]), json!(["client_arn"])),
@@ -177,11 +180,14 @@ fn the_identity_settings_take_known_words_only() {
 
 /// Returns the destination of a request that is signed for a URL and a region: the endpoint and the `Host` header.
 fn destination(config: Value, url: &str, region: &str) -> std::result::Result<String, String> {
-    let mut mount = Mount::new(Aws);
+    let mut mount = TestMount::new(Aws);
     mount.update("config/client", config).unwrap();
     let credential = format!("Credential=a/20260101/{region}/sts/aws4_request");
     let headers = json!({ "Authorization": format!("AWS4-HMAC-SHA256 {credential}, SignedHeaders=host, Signature=c") });
-    match mount.effect(Operation::Update, "login", login(BODY, url, headers)).map_err(|error| error.to_string())? {
+    match mount
+        .run_for_effect(Operation::Update, "login", login_body(BODY, url, headers))
+        .map_err(|error| error.to_string())?
+    {
         Effect::Ask(question) => {
             let host = question["headers"]["host"].as_str().unwrap_or("-");
             Ok(format!("{} {host}", question["endpoint"].as_str().unwrap()))
@@ -244,7 +250,7 @@ async fn a_signed_url_logs_in_and_the_alias_can_be_the_canonical_arn() {
     let query = format!("{BODY}&X-Amz-SignedHeaders=host%3Bx-vault-aws-iam-server-id&X-Amz-Signature=c");
     let server = json!({ "X-Vault-AWS-IAM-Server-ID": "vault.test" });
     let get = |query: &str, headers: &Value| {
-        let mut data = login("", &format!("http://sts.test/?{query}"), headers.clone());
+        let mut data = login_body("", &format!("http://sts.test/?{query}"), headers.clone());
         data["iam_http_request_method"] = "GET".into();
         data
     };
@@ -254,19 +260,21 @@ async fn a_signed_url_logs_in_and_the_alias_can_be_the_canonical_arn() {
         (get(&format!("{query};Action=AssumeRole"), &server), "expected Action"),
         (get(&format!("{query}&RoleArn=a"), &server), "expected Action"),
         (get(&query.replace("%3Bx-vault-aws-iam-server-id", ""), &server), "signed headers"),
-        (get(&query, &signed("host;x-vault-aws-iam-server-id")), "both"),
+        (get(&query, &signed_headers("host;x-vault-aws-iam-server-id")), "both"),
     ] {
-        let refused = mount.effect(Operation::Update, "login", data).unwrap_err().to_string();
+        let refused = mount.run_for_effect(Operation::Update, "login", data).unwrap_err().to_string();
         assert!(refused.contains(reason), "{reason}: {refused}");
     }
-    let Ok(Effect::Ask(question)) = mount.effect(Operation::Update, "login", get(&query, &server)) else { panic!() };
-    let web = Web::new(|_| {
+    let Ok(Effect::Ask(question)) = mount.run_for_effect(Operation::Update, "login", get(&query, &server)) else {
+        panic!()
+    };
+    let web = FakeWebServer::new(|_| {
         let caller = "<Arn>arn:aws:sts::1:assumed-role/web/i-1</Arn><UserId>AROA1:i-1</UserId><Account>1</Account>";
         let result = format!("<GetCallerIdentityResult>{caller}</GetCallerIdentityResult>");
-        answer(200, format!("<GetCallerIdentityResponse>{result}</GetCallerIdentityResponse>"))
+        make_response(200, format!("<GetCallerIdentityResponse>{result}</GetCallerIdentityResponse>"))
     });
     mount.update("config/identity", json!({ "iam_alias": "canonical_arn" })).unwrap();
-    mount.told = Some(mount.ask(&question, &web.runtime()).await.unwrap());
-    assert_eq!(web.asked()[0].line, format!("GET /?{query}"));
+    mount.external_reply = Some(mount.query_external(&question, &web.runtime()).await.unwrap());
+    assert_eq!(web.take_requests()[0].line, format!("GET /?{query}"));
     assert_eq!(mount.login("login", get(&query, &server)).unwrap().alias.unwrap().name, "arn:aws:iam::1:role/web");
 }

@@ -10,18 +10,18 @@ use x509_parser::x509::AttributeTypeAndValue;
 use super::crl_der::{authority_key_id, subject_key_id};
 use super::role::Role;
 use crate::logical::{Error, Result};
-use crate::token::role::glob;
+use crate::token::role::matches_glob;
 
 /// The client certificate of the TLS connection.
-pub(super) struct Shown<'a> {
+pub(super) struct ClientCert<'a> {
     /// The certificate, DER.
     pub der: &'a [u8],
-    pub read: X509Certificate<'a>,
+    pub parsed: X509Certificate<'a>,
 }
 
 /// The names in a certificate, by the field that has them.
 #[derive(Default)]
-struct Names {
+struct CertNames {
     common: Vec<String>,
     units: Vec<String>,
     organizations: Vec<String>,
@@ -30,53 +30,53 @@ struct Names {
     uris: Vec<String>,
 }
 
-impl<'a> Shown<'a> {
+impl<'a> ClientCert<'a> {
     /// # Errors
     /// If the client sent no certificate, or the certificate cannot be read.
-    pub(super) fn new(chain: &'a [Vec<u8>]) -> Result<Shown<'a>> {
+    pub(super) fn new(chain: &'a [Vec<u8>]) -> Result<ClientCert<'a>> {
         let der = chain.first().ok_or_else(|| Error::invalid("client certificate must be supplied"))?;
         match X509Certificate::from_der(der) {
-            Ok((_, read)) => Ok(Shown { der, read }),
+            Ok((_, read)) => Ok(ClientCert { der, parsed: read }),
             Err(_) => Err(Error::invalid("cannot read the client certificate")),
         }
     }
 
     /// The common name; empty if the certificate has none.
     pub(super) fn common_name(&self) -> String {
-        let name = self.read.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
+        let name = self.parsed.subject().iter_common_name().next().and_then(|name| name.as_str().ok());
         name.unwrap_or_default().to_string()
     }
 
     /// Identifies the owner of the certificate. A later certificate with the same key and issuer has the same owner.
-    pub(super) fn owner(&self) -> String {
+    pub(super) fn owner_id(&self) -> String {
         let mut hash = Sha256::new();
-        hash.update(self.read.public_key().raw);
-        hash.update(self.read.issuer().as_raw());
+        hash.update(self.parsed.public_key().raw);
+        hash.update(self.parsed.issuer().as_raw());
         hex::encode(hash.finalize())
     }
 
     /// Whether the key usages allow clients to use the certificate. One without key usages is allowed.
-    pub(super) fn is_for_clients(&self) -> bool {
-        let extended = match self.read.extended_key_usage() {
+    pub(super) fn allows_client_auth(&self) -> bool {
+        let extended = match self.parsed.extended_key_usage() {
             Ok(usage) => usage.is_none_or(|usage| usage.value.client_auth || usage.value.any),
             Err(_) => false,
         };
-        let signs = match self.read.key_usage() {
+        let signs = match self.parsed.key_usage() {
             Ok(usage) => usage.is_none_or(|usage| usage.value.digital_signature()),
             Err(_) => false,
         };
         extended && signs
     }
 
-    fn names(&self) -> Names {
-        let subject = self.read.subject();
-        let mut names = Names {
-            common: texts(subject.iter_common_name()),
-            units: texts(subject.iter_organizational_unit()),
-            organizations: texts(subject.iter_organization()),
-            ..Names::default()
+    fn names(&self) -> CertNames {
+        let subject = self.parsed.subject();
+        let mut names = CertNames {
+            common: attribute_texts(subject.iter_common_name()),
+            units: attribute_texts(subject.iter_organizational_unit()),
+            organizations: attribute_texts(subject.iter_organization()),
+            ..CertNames::default()
         };
-        if let Ok(Some(alternative)) = self.read.subject_alternative_name() {
+        if let Ok(Some(alternative)) = self.parsed.subject_alternative_name() {
             for name in &alternative.value.general_names {
                 match name {
                     GeneralName::DNSName(name) => names.dns.push(name.to_string()),
@@ -90,10 +90,10 @@ impl<'a> Shown<'a> {
     }
 
     /// Whether the names and extensions fulfil the conditions of the role.
-    pub(super) fn fits(&self, role: &Role) -> bool {
+    pub(super) fn matches_role(&self, role: &Role) -> bool {
         let names = self.names();
         let any = |patterns: &[String], lists: &[&Vec<String>]| {
-            let fits = |name: &String| patterns.iter().any(|pattern| glob(pattern, name));
+            let fits = |name: &String| patterns.iter().any(|pattern| matches_glob(pattern, name));
             patterns.is_empty() || lists.iter().any(|names| names.iter().any(fits))
         };
         any(&role.allowed_names, &[&names.common, &names.dns, &names.emails])
@@ -114,20 +114,20 @@ impl<'a> Shown<'a> {
         let Some((oid, pattern)) = required.split_once(':') else { return false };
         let value = self.extension(oid);
         match in_hex {
-            true => value.is_some_and(|value| glob(&pattern.to_lowercase(), &hex::encode(value))),
-            false => value.and_then(string).is_some_and(|value| glob(pattern, &value)),
+            true => value.is_some_and(|value| matches_glob(&pattern.to_lowercase(), &hex::encode(value))),
+            false => value.and_then(decode_asn1_string).is_some_and(|value| matches_glob(pattern, &value)),
         }
     }
 
     fn extension(&self, oid: &str) -> Option<&'a [u8]> {
-        let found = self.read.extensions().iter().find(|extension| extension.oid.to_id_string() == oid)?;
+        let found = self.parsed.extensions().iter().find(|extension| extension.oid.to_id_string() == oid)?;
         Some(found.value)
     }
 
     /// URLs of the OCSP services that the certificate names (RFC 5280, section 4.2.2.1).
     pub(super) fn ocsp_servers(&self) -> Vec<String> {
         let mut servers = Vec::new();
-        for extension in self.read.extensions() {
+        for extension in self.parsed.extensions() {
             let ParsedExtension::AuthorityInfoAccess(access) = extension.parsed_extension() else { continue };
             for one in access.iter().filter(|one| one.access_method.to_id_string() == "1.3.6.1.5.5.7.48.1") {
                 match &one.access_location {
@@ -147,12 +147,12 @@ impl<'a> Shown<'a> {
         let mut metadata = BTreeMap::from([
             ("cert_name".to_string(), name.to_string()),
             ("common_name".to_string(), self.common_name()),
-            ("serial_number".to_string(), self.read.tbs_certificate.serial.to_string()),
-            ("subject_key_id".to_string(), text(subject_key_id(self.read.extensions()))),
-            ("authority_key_id".to_string(), text(authority_key_id(self.read.extensions()))),
+            ("serial_number".to_string(), self.parsed.tbs_certificate.serial.to_string()),
+            ("subject_key_id".to_string(), text(subject_key_id(self.parsed.extensions()))),
+            ("authority_key_id".to_string(), text(authority_key_id(self.parsed.extensions()))),
         ]);
         for oid in &role.allowed_metadata_extensions {
-            if let Some(value) = self.extension(oid).and_then(string) {
+            if let Some(value) = self.extension(oid).and_then(decode_asn1_string) {
                 // A dot would separate two names in the templates of policies.
                 metadata.insert(oid.replace('.', "-"), value);
             }
@@ -161,12 +161,12 @@ impl<'a> Shown<'a> {
     }
 }
 
-fn texts<'n, 'a: 'n>(attributes: impl Iterator<Item = &'n AttributeTypeAndValue<'a>>) -> Vec<String> {
+fn attribute_texts<'n, 'a: 'n>(attributes: impl Iterator<Item = &'n AttributeTypeAndValue<'a>>) -> Vec<String> {
     attributes.filter_map(|name| name.as_str().ok().map(str::to_string)).collect()
 }
 
 /// The text of an extension whose value is one ASN.1 string.
-fn string(der: &[u8]) -> Option<String> {
+fn decode_asn1_string(der: &[u8]) -> Option<String> {
     /// UTF8String, NumericString, PrintableString, TeletexString, IA5String, VisibleString.
     const STRINGS: [u8; 6] = [0x0c, 0x12, 0x13, 0x14, 0x16, 0x1a];
     let (tag, rest) = der.split_first()?;

@@ -17,16 +17,16 @@ pub(super) struct Config {
     pub enable_identity_alias_metadata: bool,
 }
 
-pub(super) async fn get(txn: &mut dyn MountTxn) -> Result<Config> {
+pub(super) async fn load(txn: &mut dyn MountTxn) -> Result<Config> {
     Ok(record::get(txn, KEY).await?.unwrap_or_default())
 }
 
 pub(super) async fn read(call: Call<'_>) -> Result<Response> {
-    Ok(Response::data(json!(get(call.txn).await?)))
+    Ok(Response::data(json!(load(call.txn).await?)))
 }
 
 pub(super) async fn write(call: Call<'_>) -> Result<Response> {
-    let mut config = get(call.txn).await?;
+    let mut config = load(call.txn).await?;
     if let Some(flag) = call.request.flag("disable_binding")? {
         config.disable_binding = flag;
     }

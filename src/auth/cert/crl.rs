@@ -8,28 +8,28 @@ use rustls::pki_types::pem::PemObject;
 use serde_json::{Map, Value, json};
 use x509_parser::num_bigint::BigUint;
 
-use super::crl_der::{Crl, Signed};
+use super::crl_der::{Crl, SignedCrl};
 use super::crl_store::{self, LISTS, LISTS_MAX};
 use super::role::Role;
 use super::{crl_source, ocsp, trust};
-use crate::auth::{roles, http_client};
-use crate::backend::{Call, Effect, MountTxn, Outside, fields};
+use crate::auth::{http_client, roles};
+use crate::backend::{Call, Effect, ExternalContext, MountTxn, fields};
 use crate::limits::{self, CERT_CRL_BYTES};
 use crate::logical::{Error, Response, Result};
 use crate::runtime::Offload;
 
 /// A list that a client or a CA has sent.
-pub(super) struct Received {
+pub(super) struct ReceivedCrl {
     der: Bytes,
     crl: Crl,
 }
 
-impl Received {
+impl ReceivedCrl {
     /// Reads a list in PEM or DER: the distribution points of CAs usually return DER.
     ///
     /// # Errors
     /// 400 if the bytes are no list, or the list is too long.
-    pub(super) async fn read(bytes: Bytes, offload: &Offload) -> Result<Received> {
+    pub(super) async fn parse(bytes: Bytes, offload: &Offload) -> Result<ReceivedCrl> {
         let size = bytes.len();
         let read = move || {
             let lists: Vec<_> = CertificateRevocationListDer::pem_slice_iter(&bytes).take(2).collect();
@@ -41,19 +41,19 @@ impl Received {
             if der.len() > CERT_CRL_BYTES {
                 return Err(Error::field("crl", &format!("the list has more than {CERT_CRL_BYTES} bytes in DER")));
             }
-            Ok(Received { crl: Crl::parse(&der)?, der })
+            Ok(ReceivedCrl { crl: Crl::parse(&der)?, der })
         };
         offload.compute(size, read).await
     }
 }
 
 pub(super) async fn list(call: Call<'_>) -> Result<Response> {
-    fields::answer_list(call, LISTS, "").await
+    fields::serve_list(call, LISTS, "").await
 }
 
 pub(super) async fn read(mut call: Call<'_>, name: &str) -> Result<Response> {
     let name = name.to_lowercase();
-    let lists = crl_store::all(&mut call).await?;
+    let lists = crl_store::load_all(&mut call).await?;
     let crl = lists.by_name.get(&name).ok_or_else(|| Error::invalid(format!("no such CRL {name}")))?;
     let mut serials = Map::new();
     call.offload.in_place(crl.revoked.len() > 1000, || {
@@ -69,7 +69,7 @@ pub(super) async fn read(mut call: Call<'_>, name: &str) -> Result<Response> {
 pub(super) async fn delete(mut call: Call<'_>, name: &str) -> Result<Response> {
     let name = name.to_lowercase();
     crl_store::delete(&mut call, &name).await?;
-    crl_source::forget(call.txn, &name);
+    crl_source::delete(call.txn, &name);
     Ok(Response::empty())
 }
 
@@ -86,7 +86,7 @@ pub(super) async fn write(mut call: Call<'_>, name: &str) -> Result<Effect> {
             bytes.ok_or_else(|| Error::Internal("cannot read the fetched revocation list".into()))?
         }
     };
-    let new = Received::read(bytes.into(), call.offload).await?;
+    let new = ReceivedCrl::parse(bytes.into(), call.offload).await?;
     let is_new = call.txn.get(&format!("{LISTS}{name}")).await?.is_none();
     if is_new && call.txn.list(LISTS, "", LISTS_MAX).await?.len() == LISTS_MAX {
         return Err(Error::invalid(format!("the mount already has the maximum of {LISTS_MAX} lists")));
@@ -94,22 +94,22 @@ pub(super) async fn write(mut call: Call<'_>, name: &str) -> Result<Effect> {
     let mut response = Response::empty();
     if is_fetched {
         crl_source::put(&mut call, &name, &url, new.crl.ends);
-        if !is_by_known_ca(call.txn, &new).await? {
+        if !is_signed_by_role_ca(call.txn, &new).await? {
             response = response.warn(
                 "no CA certificate of the roles fits the signature of this list: check the URL. The server stores later \
                  lists from it only if a role has their CA",
             );
         }
     } else {
-        crl_source::forget(call.txn, &name);
+        crl_source::delete(call.txn, &name);
     }
     crl_store::put(&mut call, &name, new.der).await?;
     Ok(response.into())
 }
 
 /// Replaces a list by a newer one of the same CA. Returns the end of the list that now counts, if it has one.
-pub(super) async fn replace(call: &mut Call<'_>, name: &str, new: Received) -> Result<Option<i64>> {
-    let lists = crl_store::all(call).await?;
+pub(super) async fn replace(call: &mut Call<'_>, name: &str, new: ReceivedCrl) -> Result<Option<i64>> {
+    let lists = crl_store::load_all(call).await?;
     let Some(old) = lists.by_name.get(name) else { return Ok(None) };
     // Whoever answers at the URL could otherwise bring back a list without the latest revocations, write one, or keep out
     // all later ones.
@@ -119,7 +119,7 @@ pub(super) async fn replace(call: &mut Call<'_>, name: &str, new: Received) -> R
         Some("it is older")
     } else if new.crl.begins > call.now.plus(ocsp::SKEW).seconds() {
         Some("it begins in the future")
-    } else if new.crl.begins > old.begins && !is_by_known_ca(call.txn, &new).await? {
+    } else if new.crl.begins > old.begins && !is_signed_by_role_ca(call.txn, &new).await? {
         Some("no CA certificate of the roles fits its signature")
     } else {
         None
@@ -141,14 +141,14 @@ pub(super) async fn replace(call: &mut Call<'_>, name: &str, new: Received) -> R
 
 /// Whether a CA of the roles signed the list. Also true if no role has a CA with the name of the list's issuer, since
 /// roles may name only a CA above it, or single certificates.
-async fn is_by_known_ca(txn: &mut dyn MountTxn, list: &Received) -> Result<bool> {
-    let Some(signed) = Signed::read(&list.der) else { return Ok(false) };
+async fn is_signed_by_role_ca(txn: &mut dyn MountTxn, list: &ReceivedCrl) -> Result<bool> {
+    let Some(signed) = SignedCrl::parse(&list.der) else { return Ok(false) };
     let (mut last, mut is_known) = (String::new(), false);
     loop {
-        let names = roles::page::<Role>(txn, &last).await?;
+        let names = roles::list_page::<Role>(txn, &last).await?;
         for name in &names {
             let Some(role) = roles::get::<Role>(txn, name).await? else { continue };
-            match trust::has_signed(&role.certificate, &list.crl.issuer, &signed) {
+            match trust::has_signed_crl(&role.certificate, &list.crl.issuer, &signed) {
                 Some(true) => return Ok(true),
                 Some(false) => is_known = true,
                 None => {}
@@ -162,15 +162,15 @@ async fn is_by_known_ca(txn: &mut dyn MountTxn, list: &Received) -> Result<bool>
 }
 
 /// Fetches a list from the URL in the question.
-pub(super) async fn fetch(question: &Value, mut outside: Outside<'_>) -> Result<Value> {
+pub(super) async fn fetch(question: &Value, mut outside: ExternalContext<'_>) -> Result<Value> {
     let list = download(question["url"].as_str().unwrap_or_default(), &mut outside).await?;
     Ok(outside.runtime.offload.compute(list.len(), move || STANDARD.encode(list)).await.into())
 }
 
-pub(super) async fn download(url: &str, outside: &mut Outside<'_>) -> Result<Bytes> {
+pub(super) async fn download(url: &str, outside: &mut ExternalContext<'_>) -> Result<Bytes> {
     let failed = |reason: String| Error::invalid(format!("cannot fetch the revocation list from {url}: {reason}"));
     // A list in PEM has less than one and a half times its size in DER.
-    let http = http_client::downloader(outside, CERT_CRL_BYTES / 2 * 3);
+    let http = http_client::download_client(outside, CERT_CRL_BYTES / 2 * 3);
     let answer = http.fetch(url).await.map_err(|error| failed(error.to_string()))?;
     match answer.status.is_success() {
         true => Ok(answer.body),

@@ -41,7 +41,7 @@ impl Crl {
     /// # Errors
     /// 400 if the bytes are no list, or an indirect one.
     pub(super) fn parse(der: &[u8]) -> Result<Crl> {
-        match Crl::read(der) {
+        match Crl::decode(der) {
             None => Err(Error::field("crl", "expected a revocation list in PEM or DER")),
             Some(crl) if crl.is_indirect => {
                 Err(Error::field("crl", "the list has entries of other CAs (an indirect list), which is not supported"))
@@ -50,31 +50,31 @@ impl Crl {
         }
     }
 
-    fn read(der: &[u8]) -> Option<Crl> {
-        let mut fields = content(Signed::read(der)?.list)?;
-        next(&mut fields, &[INTEGER]);
-        let _algorithm = next(&mut fields, &[SEQUENCE])?;
-        let issuer = next(&mut fields, &[SEQUENCE])?.to_vec();
-        let begins = seconds(next(&mut fields, &TIMES)?)?;
-        let ends = next(&mut fields, &TIMES).and_then(seconds);
+    fn decode(der: &[u8]) -> Option<Crl> {
+        let mut fields = der_content(SignedCrl::parse(der)?.list)?;
+        take_der_value(&mut fields, &[INTEGER]);
+        let _algorithm = take_der_value(&mut fields, &[SEQUENCE])?;
+        let issuer = take_der_value(&mut fields, &[SEQUENCE])?.to_vec();
+        let begins = parse_time(take_der_value(&mut fields, &TIMES)?)?;
+        let ends = take_der_value(&mut fields, &TIMES).and_then(parse_time);
         let mut crl = Crl { issuer, key_id: None, begins, ends, revoked: BTreeMap::new(), is_indirect: false };
-        if let Some(entries) = next(&mut fields, &[SEQUENCE]) {
-            let mut entries = content(entries)?;
+        if let Some(entries) = take_der_value(&mut fields, &[SEQUENCE]) {
+            let mut entries = der_content(entries)?;
             while !entries.is_empty() {
-                crl.add(next(&mut entries, &[SEQUENCE])?)?;
+                crl.add_entry(take_der_value(&mut entries, &[SEQUENCE])?)?;
             }
         }
-        if let Some(tagged) = next(&mut fields, &[EXTENSIONS]) {
-            crl.key_id = authority_key_id(&extensions(content(tagged)?)?).map(<[u8]>::to_vec);
+        if let Some(tagged) = take_der_value(&mut fields, &[EXTENSIONS]) {
+            crl.key_id = authority_key_id(&parse_extensions(der_content(tagged)?)?).map(<[u8]>::to_vec);
         }
         fields.is_empty().then_some(crl)
     }
 
-    fn add(&mut self, entry: &[u8]) -> Option<()> {
-        let mut fields = content(entry)?;
-        let serial = content(next(&mut fields, &[INTEGER])?)?;
-        let time = seconds(next(&mut fields, &TIMES)?)?;
-        let extensions = if fields.is_empty() { Vec::new() } else { extensions(fields)? };
+    fn add_entry(&mut self, entry: &[u8]) -> Option<()> {
+        let mut fields = der_content(entry)?;
+        let serial = der_content(take_der_value(&mut fields, &[INTEGER])?)?;
+        let time = parse_time(take_der_value(&mut fields, &TIMES)?)?;
+        let extensions = if fields.is_empty() { Vec::new() } else { parse_extensions(fields)? };
         self.is_indirect |= extensions.iter().any(|extension| extension.oid.as_bytes() == OTHER_ISSUER);
         // With this reason, a delta list says that a certificate is no longer on hold.
         let released = ParsedExtension::ReasonCode(ReasonCode::RemoveFromCRL);
@@ -105,21 +105,21 @@ fn is_same_name(der: &[u8], other: &X509Name<'_>) -> bool {
 }
 
 /// A list and its signature.
-pub(super) struct Signed<'a> {
+pub(super) struct SignedCrl<'a> {
     list: &'a [u8],
     algorithm: ObjectIdentifier,
     signature: &'a [u8],
 }
 
-impl<'a> Signed<'a> {
-    pub(super) fn read(der: &'a [u8]) -> Option<Signed<'a>> {
-        let mut fields = content(der)?;
-        let list = next(&mut fields, &[SEQUENCE])?;
-        let algorithm = AlgorithmIdentifierRef::from_der(next(&mut fields, &[SEQUENCE])?).ok()?.oid;
-        Some(Signed { list, algorithm, signature: BitStringRef::from_der(fields).ok()?.raw_bytes() })
+impl<'a> SignedCrl<'a> {
+    pub(super) fn parse(der: &'a [u8]) -> Option<SignedCrl<'a>> {
+        let mut fields = der_content(der)?;
+        let list = take_der_value(&mut fields, &[SEQUENCE])?;
+        let algorithm = AlgorithmIdentifierRef::from_der(take_der_value(&mut fields, &[SEQUENCE])?).ok()?.oid;
+        Some(SignedCrl { list, algorithm, signature: BitStringRef::from_der(fields).ok()?.raw_bytes() })
     }
 
-    pub(super) fn is_by(&self, ca: &X509Certificate<'_>) -> bool {
+    pub(super) fn is_signed_by(&self, ca: &X509Certificate<'_>) -> bool {
         SubjectPublicKeyInfoOwned::from_der(ca.public_key().raw)
             .is_ok_and(|public| is_signed(&public, self.algorithm, self.list, self.signature))
     }
@@ -142,7 +142,7 @@ pub(super) fn subject_key_id<'a>(extensions: &[X509Extension<'a>]) -> Option<&'a
 }
 
 /// Removes the first value from `fields` and returns its encoding, if it has one of the tags.
-fn next<'a>(fields: &mut &'a [u8], tags: &[u8]) -> Option<&'a [u8]> {
+fn take_der_value<'a>(fields: &mut &'a [u8], tags: &[u8]) -> Option<&'a [u8]> {
     let all: &'a [u8] = fields;
     all.first().filter(|tag| tags.contains(tag))?;
     let value = SliceReader::new(all).ok()?.tlv_bytes().ok()?;
@@ -151,18 +151,18 @@ fn next<'a>(fields: &mut &'a [u8], tags: &[u8]) -> Option<&'a [u8]> {
 }
 
 /// The content of an encoded value, without tag and length.
-fn content(value: &[u8]) -> Option<&[u8]> {
+fn der_content(value: &[u8]) -> Option<&[u8]> {
     Some(AnyRef::from_der(value).ok()?.value())
 }
 
-fn seconds(time: &[u8]) -> Option<i64> {
+fn parse_time(time: &[u8]) -> Option<i64> {
     Some(ASN1Time::from_der(time).ok()?.1.timestamp())
 }
 
-fn extensions(sequence: &[u8]) -> Option<Vec<X509Extension<'_>>> {
-    let (mut rest, mut all) = (content(sequence)?, Vec::new());
+fn parse_extensions(sequence: &[u8]) -> Option<Vec<X509Extension<'_>>> {
+    let (mut rest, mut all) = (der_content(sequence)?, Vec::new());
     while !rest.is_empty() {
-        all.push(X509Extension::from_der(next(&mut rest, &[SEQUENCE])?).ok()?.1);
+        all.push(X509Extension::from_der(take_der_value(&mut rest, &[SEQUENCE])?).ok()?.1);
     }
     Some(all)
 }

@@ -11,9 +11,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::crl::{self, Received};
-use super::crl_store::{self, LISTS_MAX, Lists};
-use crate::backend::{Call, Intent, MountTxn, Outside, Write, json as record};
+use super::crl::{self, ReceivedCrl};
+use super::crl_store::{self, CrlSet, LISTS_MAX};
+use crate::backend::{Call, ExternalContext, ExternalIntent, MountTxn, RecordWrite, json as record};
 use crate::logical::Result;
 use crate::runtime::UnixTime;
 
@@ -23,11 +23,11 @@ const SOURCES: &str = "crl-source/";
 /// Folder in which earlier releases stored new lists until they took them over.
 const LEFTOVERS: &str = "crl-fetched/";
 
-/// Name of [`Fetched`] in the mount's memory.
+/// Name of [`FetchedCrls`] in the mount's memory.
 const FETCHED: &str = "crls-fetched";
 
 /// The new lists by their names, each with the id of its source.
-type Fetched = Mutex<BTreeMap<String, (String, Received)>>;
+type FetchedCrls = Mutex<BTreeMap<String, (String, ReceivedCrl)>>;
 
 /// Maximum time between two fetches. A CA may revoke certificates and issue a list long before the old list ends.
 const FRESH: Duration = Duration::from_secs(24 * 3600);
@@ -41,7 +41,7 @@ const ENDED: &str = "crls-ended";
 /// The place from which a list is fetched.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Source {
+pub(super) struct CrlSource {
     /// Changes each time the list is written.
     id: String,
     pub url: String,
@@ -51,21 +51,21 @@ pub(super) struct Source {
 
 /// Remembers the URL of a list that was just fetched.
 pub(super) fn put(call: &mut Call<'_>, name: &str, url: &str, ends: Option<i64>) {
-    let source = Source { id: call.entropy.uuid(), url: url.to_string(), next: next(ends, call.now) };
+    let source = CrlSource { id: call.entropy.uuid(), url: url.to_string(), next: next_fetch_time(ends, call.now) };
     record::put(call.txn, &format!("{SOURCES}{name}"), &source);
 }
 
 /// The source of a list; `None` if a client sent the list itself.
-pub(super) async fn get(txn: &mut dyn MountTxn, name: &str) -> Result<Option<Source>> {
+pub(super) async fn get(txn: &mut dyn MountTxn, name: &str) -> Result<Option<CrlSource>> {
     record::get(txn, &format!("{SOURCES}{name}")).await
 }
 
-pub(super) fn forget(txn: &mut dyn MountTxn, name: &str) {
+pub(super) fn delete(txn: &mut dyn MountTxn, name: &str) {
     txn.delete(&format!("{SOURCES}{name}"));
 }
 
 /// The time of the next fetch, for a list that `ends` at this second since 1970.
-fn next(ends: Option<i64>, now: UnixTime) -> i64 {
+fn next_fetch_time(ends: Option<i64>, now: UnixTime) -> i64 {
     let latest = now.plus(FRESH).0;
     let ends = ends.map_or(latest, |ends| ends.saturating_mul(1_000_000_000));
     // The CA has not replaced the list yet.
@@ -74,11 +74,11 @@ fn next(ends: Option<i64>, now: UnixTime) -> i64 {
 }
 
 /// The lists that must be fetched now.
-pub(super) async fn due(call: Call<'_>) -> Result<Vec<Intent>> {
+pub(super) async fn due_fetches(call: Call<'_>) -> Result<Vec<ExternalIntent>> {
     let mut due = Vec::new();
     for name in call.txn.list(SOURCES, "", LISTS_MAX).await? {
         let Some(mut source) = get(call.txn, &name).await?.filter(|source| source.next <= call.now.0) else { continue };
-        due.push(Intent(json!({ "list": name, "url": source.url, "id": source.id })));
+        due.push(ExternalIntent(json!({ "list": name, "url": source.url, "id": source.id })));
         source.next = call.now.plus(PAUSE).0;
         record::put(call.txn, &format!("{SOURCES}{name}"), &source);
     }
@@ -87,15 +87,15 @@ pub(super) async fn due(call: Call<'_>) -> Result<Vec<Intent>> {
 
 /// Fetches the list of an intent. A failure is only logged, since another intent follows: with an error, this one would be
 /// repeated, and a mount with intents cannot be disabled.
-pub(super) async fn fetch(intent: &Value, mut outside: Outside<'_>) -> Result<Vec<Write>> {
+pub(super) async fn fetch(intent: &Value, mut outside: ExternalContext<'_>) -> Result<Vec<RecordWrite>> {
     let text = |name: &str| intent[name].as_str().unwrap_or_default();
     let list = match crl::download(text("url"), &mut outside).await {
-        Ok(bytes) => Received::read(bytes, &outside.runtime.offload).await,
+        Ok(bytes) => ReceivedCrl::parse(bytes, &outside.runtime.offload).await,
         Err(error) => Err(error),
     };
     match list {
         Ok(list) => {
-            let fetched = outside.kept.keep::<Fetched>(FETCHED);
+            let fetched = outside.kept.get_or_default::<FetchedCrls>(FETCHED);
             let mut fetched = fetched.lock().unwrap_or_else(PoisonError::into_inner);
             fetched.insert(text("list").to_string(), (text("id").to_string(), list));
         }
@@ -112,16 +112,16 @@ pub(super) async fn fetch(intent: &Value, mut outside: Outside<'_>) -> Result<Ve
 
 /// Replaces a list by a newer one that was fetched. Returns whether there are more. If there is none, it deletes unused
 /// records, and warns once of each list that has ended.
-pub(super) async fn take(mut call: Call<'_>) -> Result<bool> {
+pub(super) async fn store_fetched_crl(mut call: Call<'_>) -> Result<bool> {
     // All writes of a step are in one entry of the log, which has no space for several lists.
     let (first, has_more) = {
-        let fetched = call.kept.keep::<Fetched>(FETCHED);
+        let fetched = call.kept.get_or_default::<FetchedCrls>(FETCHED);
         let mut fetched = fetched.lock().unwrap_or_else(PoisonError::into_inner);
         (fetched.pop_first(), !fetched.is_empty())
     };
     if let Some((name, (id, list))) = first {
         if let Some(mut source) = get(call.txn, &name).await?.filter(|source| source.id == id) {
-            source.next = next(crl::replace(&mut call, &name, list).await?, call.now);
+            source.next = next_fetch_time(crl::replace(&mut call, &name, list).await?, call.now);
             record::put(call.txn, &format!("{SOURCES}{name}"), &source);
         }
         return Ok(has_more);
@@ -129,18 +129,18 @@ pub(super) async fn take(mut call: Call<'_>) -> Result<bool> {
     for id in call.txn.list(LEFTOVERS, "", LISTS_MAX).await? {
         call.txn.delete(&format!("{LEFTOVERS}{id}"));
     }
-    let lists = crl_store::all(&mut call).await?;
+    let lists = crl_store::load_all(&mut call).await?;
     crl_store::delete_unused_parts(&mut call, &lists).await?;
-    warn_of_ended(&call, &lists);
+    warn_of_expired_crls(&call, &lists);
     Ok(false)
 }
 
-fn warn_of_ended(call: &Call<'_>, lists: &Lists) {
+fn warn_of_expired_crls(call: &Call<'_>, lists: &CrlSet) {
     let now = call.now.seconds();
     let ended: BTreeMap<String, i64> = (lists.by_name.iter())
         .filter_map(|(name, crl)| Some((name.clone(), crl.ends.filter(|ends| *ends < now)?)))
         .collect();
-    let known = call.kept.keep::<Mutex<BTreeMap<String, i64>>>(ENDED);
+    let known = call.kept.get_or_default::<Mutex<BTreeMap<String, i64>>>(ENDED);
     let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
     for (list, ends) in ended.iter().filter(|(list, ends)| known.get(*list) != Some(*ends)) {
         tracing::warn!(

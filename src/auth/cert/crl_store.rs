@@ -20,7 +20,7 @@ use crate::limits;
 use crate::logical::{Error, Result};
 use crate::runtime::TaskLock;
 
-/// Folder of the lists by their names. A value is a list in DER, or [`Parts`].
+/// Folder of the lists by their names. A value is a list in DER, or [`CrlParts`].
 pub(super) const LISTS: &str = "crl/";
 
 /// Folder of the parts of long lists, as `ID/NUMBER`.
@@ -43,26 +43,26 @@ const KEPT: &str = "crls";
 
 /// The record of a long list.
 #[derive(Serialize, Deserialize)]
-struct Parts {
+struct CrlParts {
     id: String,
     count: usize,
 }
 
-impl Parts {
+impl CrlParts {
     /// Reads the record of a list; `None` if the record is the list itself, which begins with the tag of a sequence.
-    fn of(stored: &[u8]) -> Result<Option<Parts>> {
+    fn from_record(stored: &[u8]) -> Result<Option<CrlParts>> {
         if stored.first() == Some(&0x30) { Ok(None) } else { record::decode(LISTS, stored).map(Some) }
     }
 
-    fn key(&self, number: usize) -> String {
+    fn part_key(&self, number: usize) -> String {
         format!("{PARTS}{}/{number}", self.id)
     }
 
-    async fn join(&self, txn: &mut dyn MountTxn) -> Result<Bytes> {
+    async fn load_joined(&self, txn: &mut dyn MountTxn) -> Result<Bytes> {
         let mut der = Vec::new();
         for number in 0..self.count {
             // Another request has replaced the list since its record was read.
-            der.extend_from_slice(&txn.get(&self.key(number)).await?.ok_or(Error::Conflict)?);
+            der.extend_from_slice(&txn.get(&self.part_key(number)).await?.ok_or(Error::Conflict)?);
         }
         Ok(der.into())
     }
@@ -70,35 +70,35 @@ impl Parts {
 
 /// All lists of a mount.
 #[derive(Default)]
-pub(super) struct Lists {
+pub(super) struct CrlSet {
     pub version: String,
     pub by_name: BTreeMap<String, Crl>,
     /// Ids of the parts that belong to a list.
     part_ids: BTreeSet<String>,
 }
 
-impl Lists {
+impl CrlSet {
     /// Whether any list revokes the certificate.
-    pub(super) fn revoke(&self, certificate: &X509Certificate<'_>) -> bool {
+    pub(super) fn is_revoked(&self, certificate: &X509Certificate<'_>) -> bool {
         self.by_name.values().any(|crl| crl.revokes(certificate))
     }
 }
 
 /// The mount's lists: from memory, unless a list was written since they were read.
-pub(super) async fn all(call: &mut Call<'_>) -> Result<Arc<Lists>> {
+pub(super) async fn load_all(call: &mut Call<'_>) -> Result<Arc<CrlSet>> {
     let Some(version) = call.txn.get(VERSION).await? else { return Ok(Arc::default()) };
     let version = String::from_utf8_lossy(&version).into_owned();
     // One login reads the lists and the others wait, so that there is only one copy in memory.
-    let kept = call.kept.keep::<TaskLock<Arc<Lists>>>(KEPT);
+    let kept = call.kept.get_or_default::<TaskLock<Arc<CrlSet>>>(KEPT);
     let mut kept = kept.lock().await;
     if kept.version == version {
         return Ok(Arc::clone(&kept));
     }
-    let mut lists = Lists { version, ..Lists::default() };
+    let mut lists = CrlSet { version, ..CrlSet::default() };
     for name in call.txn.list(LISTS, "", LISTS_MAX).await? {
         let Some(mut der) = call.txn.get(&format!("{LISTS}{name}")).await? else { continue };
-        if let Some(parts) = Parts::of(&der)? {
-            der = parts.join(call.txn).await?;
+        if let Some(parts) = CrlParts::from_record(&der)? {
+            der = parts.load_joined(call.txn).await?;
             lists.part_ids.insert(parts.id);
         }
         let crl = call.offload.compute(der.len(), move || Crl::parse(&der)).await;
@@ -115,15 +115,15 @@ pub(super) async fn put(call: &mut Call<'_>, name: &str, der: Bytes) -> Result<(
     let key = format!("{LISTS}{name}");
     if der.len() <= RECORD_BYTES_MAX {
         call.txn.put(&key, &der);
-        if !call.offload.compute(der.len(), move || suits_older_nodes(&der)).await {
+        if !call.offload.compute(der.len(), move || is_readable_by_older_nodes(&der)).await {
             call.txn.need_version(CLUSTER_VERSION);
         }
         return Ok(());
     }
     call.txn.need_version(CLUSTER_VERSION);
-    let parts = Parts { id: call.entropy.uuid(), count: der.len().div_ceil(PART_BYTES) };
+    let parts = CrlParts { id: call.entropy.uuid(), count: der.len().div_ceil(PART_BYTES) };
     for (number, part) in der.chunks(PART_BYTES).enumerate() {
-        call.txn.put_ahead(&parts.key(number), part);
+        call.txn.put_ahead(&parts.part_key(number), part);
     }
     record::put(call.txn, &key, &parts);
     Ok(())
@@ -133,16 +133,16 @@ pub(super) async fn put(call: &mut Call<'_>, name: &str, der: Bytes) -> Result<(
 pub(super) async fn delete(call: &mut Call<'_>, name: &str) -> Result<()> {
     let key = format!("{LISTS}{name}");
     if let Some(stored) = call.txn.get(&key).await?
-        && let Some(parts) = Parts::of(&stored)?
+        && let Some(parts) = CrlParts::from_record(&stored)?
     {
-        (0..parts.count).for_each(|number| call.txn.delete(&parts.key(number)));
+        (0..parts.count).for_each(|number| call.txn.delete(&parts.part_key(number)));
     }
     call.txn.delete(&key);
-    change_version(call).await
+    bump_version(call).await
 }
 
 /// Deletes the parts of one list whose write has failed. A write that is still under way conflicts, and runs again.
-pub(super) async fn delete_unused_parts(call: &mut Call<'_>, lists: &Lists) -> Result<()> {
+pub(super) async fn delete_unused_parts(call: &mut Call<'_>, lists: &CrlSet) -> Result<()> {
     let folders = call.txn.list(PARTS, "", LISTS_MAX + 1).await?;
     let Some(unused) = folders.iter().find(|id| !lists.part_ids.contains(id.trim_end_matches('/'))) else {
         return Ok(());
@@ -151,11 +151,11 @@ pub(super) async fn delete_unused_parts(call: &mut Call<'_>, lists: &Lists) -> R
     for number in call.txn.list(&folder, "", limits::LIST_PAGE).await? {
         call.txn.delete(&format!("{folder}{number}"));
     }
-    change_version(call).await
+    bump_version(call).await
 }
 
 /// Reads the version before it changes it, so that two changes of the lists conflict.
-async fn change_version(call: &mut Call<'_>) -> Result<()> {
+async fn bump_version(call: &mut Call<'_>) -> Result<()> {
     call.txn.get(VERSION).await?;
     call.txn.put(VERSION, call.entropy.uuid().as_bytes());
     Ok(())
@@ -163,7 +163,7 @@ async fn change_version(call: &mut Call<'_>) -> Result<()> {
 
 /// Whether nodes before [`CLUSTER_VERSION`] can use the list. They give it to this verifier, and refuse all logins if the
 /// verifier refuses the list.
-fn suits_older_nodes(der: &[u8]) -> bool {
+fn is_readable_by_older_nodes(der: &[u8]) -> bool {
     let nothing = || Der::from_slice(&[]);
     let nobody = TrustAnchor { subject: nothing(), subject_public_key_info: nothing(), name_constraints: None };
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());

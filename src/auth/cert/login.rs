@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 
+use super::client_cert::ClientCert;
 use super::role::Role;
-use super::client_cert::Shown;
 use super::{config, crl_store, ocsp, trust};
 use crate::auth::roles;
-use crate::backend::{Alias, Call, Effect, Login, Renewal};
+use crate::backend::{Alias, Call, Effect, Login, RenewalLimits};
 use crate::limits;
 use crate::logical::{Error, Result};
 
@@ -14,19 +14,19 @@ use crate::logical::{Error, Result};
 const ROLE: &str = "cert_name";
 const OWNER: &str = "owner";
 
-fn refused() -> Error {
+fn invalid_certificate() -> Error {
     Error::invalid("invalid certificate or no client certificate supplied")
 }
 
 pub(super) async fn log_in(mut call: Call<'_>) -> Result<Effect> {
-    let shown = Shown::new(&call.request.client.certificates)?;
+    let shown = ClientCert::new(&call.request.client.certificates)?;
     let wanted = call.request.text("name")?.filter(|name| !name.is_empty()).map(|name| name.to_lowercase());
-    let (name, role) = matching(&mut call, &shown, wanted).await?.ok_or_else(refused)?;
+    let (name, role) = find_matching_role(&mut call, &shown, wanted).await?.ok_or_else(invalid_certificate)?;
     let chain = &call.request.client.certificates;
     match call.told {
         _ if !role.ocsp.enabled => {}
-        None => return Ok(Effect::Ask(ocsp::question(&role, &shown, chain)?)),
-        Some(told) => ocsp::check(&role, chain, told, call.now)?,
+        None => return Ok(Effect::Ask(ocsp::build_query(&role, &shown, chain)?)),
+        Some(told) => ocsp::check_responses(&role, chain, told, call.now)?,
     }
     let common_name = shown.common_name();
     if common_name.is_empty() {
@@ -34,51 +34,57 @@ pub(super) async fn log_in(mut call: Call<'_>) -> Result<Effect> {
         return Err(Error::invalid("the client certificate has no common name, which is the name of its owner"));
     }
     let metadata = shown.metadata(&name, &role);
-    let config = config::get(call.txn).await?;
+    let config = config::load(call.txn).await?;
     let of_alias = if config.enable_identity_alias_metadata { metadata.clone() } else { BTreeMap::new() };
     Ok(Effect::Login(Box::new(Login {
         alias: Some(Alias { name: common_name, metadata: of_alias }),
         display_name: role.display_name,
         metadata,
-        remembered: [(ROLE.to_string(), name), (OWNER.to_string(), shown.owner())].into(),
+        remembered: [(ROLE.to_string(), name), (OWNER.to_string(), shown.owner_id())].into(),
         token: role.token,
         ..Login::default()
     })))
 }
 
 /// The first role, in the order of names, that trusts the certificate and whose conditions the certificate fulfils.
-async fn matching(call: &mut Call<'_>, shown: &Shown<'_>, wanted: Option<String>) -> Result<Option<(String, Role)>> {
-    let lists = crl_store::all(call).await?;
+async fn find_matching_role(
+    call: &mut Call<'_>,
+    shown: &ClientCert<'_>,
+    wanted: Option<String>,
+) -> Result<Option<(String, Role)>> {
+    let lists = crl_store::load_all(call).await?;
     let only_one = wanted.is_some();
     let mut names: Vec<String> = match wanted {
         Some(name) => vec![name],
-        None => roles::page::<Role>(call.txn, "").await?,
+        None => roles::list_page::<Role>(call.txn, "").await?,
     };
     loop {
         let last = names.last().cloned().filter(|_| !only_one && names.len() == limits::LIST_PAGE);
         for name in names {
             let Some(role) = roles::get::<Role>(call.txn, &name).await? else { continue };
             let chain = &call.request.client.certificates;
-            if shown.fits(&role) && trust::holds(&role.certificate, &lists, call.kept, shown, chain, call.now)? {
+            if shown.matches_role(&role)
+                && trust::is_trusted(&role.certificate, &lists, call.kept, shown, chain, call.now)?
+            {
                 return Ok(Some((name, role)));
             }
         }
         let Some(last) = last else { return Ok(None) };
-        names = roles::page::<Role>(call.txn, &last).await?;
+        names = roles::list_page::<Role>(call.txn, &last).await?;
     }
 }
 
 /// Renews a token if the client has the certificate of its login, or a later certificate of the same key, and the role
 /// still accepts that certificate.
-pub(super) async fn renew(mut call: Call<'_>, remembered: &BTreeMap<String, String>) -> Result<Renewal> {
-    let role: Role = roles::of_renewal(call.txn, remembered, ROLE).await?;
+pub(super) async fn renew(mut call: Call<'_>, remembered: &BTreeMap<String, String>) -> Result<RenewalLimits> {
+    let role: Role = roles::load_for_renewal(call.txn, remembered, ROLE).await?;
     // The OCSP service can only be asked about a certificate that the client sends.
-    if role.ocsp.enabled || !config::get(call.txn).await?.disable_binding {
-        let shown = Shown::new(&call.request.client.certificates)?;
-        if matching(&mut call, &shown, remembered.get(ROLE).cloned()).await?.is_none() {
-            return Err(refused());
+    if role.ocsp.enabled || !config::load(call.txn).await?.disable_binding {
+        let shown = ClientCert::new(&call.request.client.certificates)?;
+        if find_matching_role(&mut call, &shown, remembered.get(ROLE).cloned()).await?.is_none() {
+            return Err(invalid_certificate());
         }
-        if remembered.get(OWNER) != Some(&shown.owner()) {
+        if remembered.get(OWNER) != Some(&shown.owner_id()) {
             return Err(Error::invalid(
                 "client identity during renewal not matching client identity used during login",
             ));
@@ -86,8 +92,8 @@ pub(super) async fn renew(mut call: Call<'_>, remembered: &BTreeMap<String, Stri
         let chain = &call.request.client.certificates;
         match call.told {
             _ if !role.ocsp.enabled => {}
-            None => return Ok(Renewal::asking(ocsp::question(&role, &shown, chain)?)),
-            Some(told) => ocsp::check(&role, chain, told, call.now)?,
+            None => return Ok(RenewalLimits::with_question(ocsp::build_query(&role, &shown, chain)?)),
+            Some(told) => ocsp::check_responses(&role, chain, told, call.now)?,
         }
     }
     Ok(role.token.renewal())

@@ -1,5 +1,6 @@
 //! `cert`: programs and people log in with the client certificate of their TLS connection.
 
+mod client_cert;
 mod config;
 mod crl;
 mod crl_der;
@@ -9,7 +10,6 @@ mod login;
 mod ocsp;
 mod role;
 mod routes;
-mod client_cert;
 mod trust;
 
 use std::collections::BTreeMap;
@@ -18,7 +18,7 @@ use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use crate::backend::endpoint::Endpoint;
-use crate::backend::{Backend, Call, Intent, Outside, Renewal, Write};
+use crate::backend::{Backend, Call, ExternalContext, ExternalIntent, RecordWrite, RenewalLimits};
 use crate::logical::Result;
 
 /// The first cluster version whose nodes all read long lists, delta lists and lists of version 1, and know
@@ -36,10 +36,10 @@ impl Backend for Cert {
         routes::ENDPOINTS
     }
 
-    fn ask<'a>(&'a self, question: &'a Value, outside: Outside<'a>) -> BoxFuture<'a, Result<Value>> {
+    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
         Box::pin(async move {
             match question.get("ocsp") {
-                Some(_) => ocsp::ask(question, outside).await,
+                Some(_) => ocsp::query_responders(question, outside).await,
                 None => crl::fetch(question, outside).await,
             }
         })
@@ -53,20 +53,20 @@ impl Backend for Cert {
         &'a self,
         call: Call<'a>,
         remembered: &'a BTreeMap<String, String>,
-    ) -> BoxFuture<'a, Result<Renewal>> {
+    ) -> BoxFuture<'a, Result<RenewalLimits>> {
         Box::pin(login::renew(call, remembered))
     }
 
-    fn due<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Vec<Intent>>> {
-        Box::pin(crl_source::due(call))
+    fn due<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Vec<ExternalIntent>>> {
+        Box::pin(crl_source::due_fetches(call))
     }
 
-    fn undo<'a>(&'a self, intent: &'a Value, outside: Outside<'a>) -> BoxFuture<'a, Result<Vec<Write>>> {
+    fn undo<'a>(&'a self, intent: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Vec<RecordWrite>>> {
         Box::pin(crl_source::fetch(intent, outside))
     }
 
     fn tick<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
-        Box::pin(crl_source::take(call))
+        Box::pin(crl_source::store_fetched_crl(call))
     }
 }
 

@@ -20,14 +20,14 @@ use x509_ocsp::{
     BasicOcspResponse, CertId, CertStatus, OcspRequest, OcspResponse, OcspResponseStatus, SingleResponse, TbsRequest,
 };
 
+use super::client_cert::ClientCert;
 use super::role::Role;
-use super::client_cert::Shown;
 use crate::auth::http_client;
-use crate::backend::Outside;
+use crate::backend::ExternalContext;
 use crate::backend::der::decode;
 use crate::backend::signature::is_signed;
 use crate::logical::{Error, Request, Result};
-use crate::outbound::{self, Broken};
+use crate::outbound::{self, TransportError};
 use crate::runtime::UnixTime;
 
 /// Deadline for the answer of one service.
@@ -68,7 +68,7 @@ pub(super) struct Settings {
 
 impl Settings {
     /// Changes the fields that the request gives.
-    pub(super) fn take(&mut self, request: &Request) -> Result<()> {
+    pub(super) fn apply_fields(&mut self, request: &Request) -> Result<()> {
         for (field, flag) in [
             ("ocsp_enabled", &mut self.enabled),
             ("ocsp_fail_open", &mut self.fail_open),
@@ -81,7 +81,7 @@ impl Settings {
         if let Some(given) = request.text("ocsp_ca_certificates")? {
             let decoded = STANDARD.decode(given.trim()).ok().and_then(|bytes| String::from_utf8(bytes).ok());
             self.ca_certificates = decoded.unwrap_or(given);
-            if !self.ca_certificates.trim().is_empty() && certificates(&self.ca_certificates).is_empty() {
+            if !self.ca_certificates.trim().is_empty() && parse_certificates(&self.ca_certificates).is_empty() {
                 return Err(Error::field("ocsp_ca_certificates", "expected certificates in PEM"));
             }
         }
@@ -101,7 +101,7 @@ impl Settings {
     }
 
     /// Adds the fields to the data that a read of the role returns.
-    pub(super) fn show(&self, data: &mut Map<String, Value>) {
+    pub(super) fn add_to_json(&self, data: &mut Map<String, Value>) {
         for (field, value) in [
             ("ocsp_ca_certificates", json!(self.ca_certificates)),
             ("ocsp_enabled", json!(self.enabled)),
@@ -120,28 +120,28 @@ impl Settings {
 ///
 /// # Errors
 /// 400 if the certificate cannot be read or its CA is unknown.
-pub(super) fn question(role: &Role, shown: &Shown<'_>, chain: &[Vec<u8>]) -> Result<Value> {
+pub(super) fn build_query(role: &Role, shown: &ClientCert<'_>, chain: &[Vec<u8>]) -> Result<Value> {
     let named = shown.ocsp_servers();
     let servers = if role.ocsp.servers_override.is_empty() { &named } else { &role.ocsp.servers_override };
     let asked = x509_ocsp::Request { req_cert: cert_id(role, chain)?.0, single_request_extensions: None };
     let tbs_request = TbsRequest { request_list: vec![asked], ..TbsRequest::default() };
-    let request = OcspRequest { tbs_request, optional_signature: None }.to_der().map_err(unwritable)?;
+    let request = OcspRequest { tbs_request, optional_signature: None }.to_der().map_err(encoding_error)?;
     let servers = &servers[..servers.len().min(SERVERS_MAX)];
     Ok(json!({ "ocsp": servers, "request": STANDARD.encode(request), "all": role.ocsp.query_all_servers }))
 }
 
 /// Asks one service after the other; only until the first answer, unless all services must agree.
-pub(super) async fn ask(question: &Value, outside: Outside<'_>) -> Result<Value> {
+pub(super) async fn query_responders(question: &Value, outside: ExternalContext<'_>) -> Result<Value> {
     let request = STANDARD.decode(question["request"].as_str().unwrap_or_default()).unwrap_or_default();
     let http = http_client::client(&outside, None);
     let (mut answers, mut reasons) = (Vec::new(), Vec::new());
     for server in question["ocsp"].as_array().into_iter().flatten().filter_map(Value::as_str) {
         let sent = outbound::Request::new(Method::POST, server, bytes::Bytes::from(request.clone()))
-            .with(CONTENT_TYPE, HeaderValue::from_static("application/ocsp-request"));
-        let answer = tokio::time::timeout(PATIENCE, http.ask(sent)).await;
-        let late = |_| Err(Broken { reason: format!("no answer within {PATIENCE:?}"), sent: true });
+            .with_header(CONTENT_TYPE, HeaderValue::from_static("application/ocsp-request"));
+        let answer = tokio::time::timeout(PATIENCE, http.send_idempotent(sent)).await;
+        let late = |_| Err(TransportError { reason: format!("no answer within {PATIENCE:?}"), sent: true });
         match answer.unwrap_or_else(late) {
-            Ok(answer) if answer.status.is_success() && basic(&answer.body).is_some() => {
+            Ok(answer) if answer.status.is_success() && extract_basic_response(&answer.body).is_some() => {
                 answers.push(STANDARD.encode(&answer.body));
                 if question["all"] != true {
                     break;
@@ -158,7 +158,7 @@ pub(super) async fn ask(question: &Value, outside: Outside<'_>) -> Result<Value>
 ///
 /// # Errors
 /// 400 if the certificate is revoked; 503 if no service gave a valid answer and the role does not allow the login then.
-pub(super) fn check(role: &Role, chain: &[Vec<u8>], told: &Value, now: UnixTime) -> Result<()> {
+pub(super) fn check_responses(role: &Role, chain: &[Vec<u8>], told: &Value, now: UnixTime) -> Result<()> {
     let (id, issuer) = cert_id(role, chain)?;
     let texts = |name: &str| -> Vec<String> {
         told[name].as_array().into_iter().flatten().filter_map(|text| text.as_str().map(String::from)).collect()
@@ -167,7 +167,7 @@ pub(super) fn check(role: &Role, chain: &[Vec<u8>], told: &Value, now: UnixTime)
     let mut good = 0;
     for answer in texts("answers") {
         let der = STANDARD.decode(answer).unwrap_or_default();
-        match verdict(&der, &id, &issuer, &role.ocsp, now) {
+        match verify_response(&der, &id, &issuer, &role.ocsp, now) {
             Ok(CertStatus::Good(_)) => good += 1,
             Ok(CertStatus::Revoked(_)) => return Err(Error::invalid("the client certificate is revoked")),
             Ok(CertStatus::Unknown(_)) => reasons.push("the service does not know the certificate".into()),
@@ -191,18 +191,18 @@ pub(super) fn check(role: &Role, chain: &[Vec<u8>], told: &Value, now: UnixTime)
 }
 
 /// The status of the certificate in an answer, if the answer has a valid signature and is not outdated.
-fn verdict(
+fn verify_response(
     der: &[u8],
     id: &CertId,
     issuer: &Certificate,
     settings: &Settings,
     now: UnixTime,
 ) -> Result<CertStatus, &'static str> {
-    let bytes = basic(der).ok_or("the service returned no answer")?;
+    let bytes = extract_basic_response(der).ok_or("the service returned no answer")?;
     let answer = decode::<BasicOcspResponse>(&bytes).map_err(|_| "the answer cannot be read")?;
-    let text = first_part(&bytes).ok_or("the answer cannot be read")?;
+    let text = signed_bytes(&bytes).ok_or("the answer cannot be read")?;
     let signature = answer.signature.as_bytes().ok_or("the answer is not signed")?;
-    let mut signers = certificates(&settings.ca_certificates);
+    let mut signers = parse_certificates(&settings.ca_certificates);
     signers.push(issuer.clone());
     // The CA may delegate the signatures to another certificate, whose extended key usage says so.
     for one in answer.certs.iter().flatten().take(CHAIN_MAX) {
@@ -221,7 +221,7 @@ fn verdict(
     if !signers.iter().any(signs) {
         return Err("the answer is not signed by the CA");
     }
-    let one = answer.tbs_response_data.responses.iter().find(|one| is_same(&one.cert_id, id));
+    let one = answer.tbs_response_data.responses.iter().find(|one| is_same_cert_id(&one.cert_id, id));
     let one = one.ok_or("the answer is about another certificate")?;
     match is_current(one, settings, now) {
         true => Ok(one.cert_status),
@@ -245,12 +245,12 @@ fn is_current(answer: &SingleResponse, settings: &Settings, now: UnixTime) -> bo
 fn cert_id(role: &Role, chain: &[Vec<u8>]) -> Result<(CertId, Certificate)> {
     let own = chain.first().and_then(|der| decode::<Certificate>(der).ok());
     let own = own.ok_or_else(|| Error::invalid("cannot read the client certificate"))?;
-    let issuer = issuer(role, chain).ok_or_else(|| {
+    let issuer = find_issuer(role, chain).ok_or_else(|| {
         Error::invalid("unknown CA of the client certificate: add the CA to the role's ocsp_ca_certificates")
     })?;
-    let name = issuer.tbs_certificate.subject.to_der().map_err(unwritable)?;
+    let name = issuer.tbs_certificate.subject.to_der().map_err(encoding_error)?;
     let key = issuer.tbs_certificate.subject_public_key_info.subject_public_key.raw_bytes();
-    let hash = |bytes: &[u8]| OctetString::new(Sha1::digest(bytes).to_vec()).map_err(unwritable);
+    let hash = |bytes: &[u8]| OctetString::new(Sha1::digest(bytes).to_vec()).map_err(encoding_error);
     let id = CertId {
         hash_algorithm: AlgorithmIdentifierOwned { oid: SHA1, parameters: Some(Any::from(Null)) },
         issuer_name_hash: hash(&name)?,
@@ -261,7 +261,7 @@ fn cert_id(role: &Role, chain: &[Vec<u8>]) -> Result<(CertId, Certificate)> {
 }
 
 /// Compares two ids without the parameters of the hash algorithm, which some services leave out.
-fn is_same(one: &CertId, other: &CertId) -> bool {
+fn is_same_cert_id(one: &CertId, other: &CertId) -> bool {
     one.hash_algorithm.oid == other.hash_algorithm.oid
         && one.issuer_name_hash == other.issuer_name_hash
         && one.issuer_key_hash == other.issuer_key_hash
@@ -270,9 +270,9 @@ fn is_same(one: &CertId, other: &CertId) -> bool {
 
 /// The CA that signed the client's certificate: a CA of the role, or a CA in the client's chain that a CA of the role
 /// has signed. Others in the chain are not trusted, since the client chooses the chain.
-fn issuer(role: &Role, chain: &[Vec<u8>]) -> Option<Certificate> {
+fn find_issuer(role: &Role, chain: &[Vec<u8>]) -> Option<Certificate> {
     let own = chain.first()?;
-    let mut trusted = [certificates(&role.certificate), certificates(&role.ocsp.ca_certificates)].concat();
+    let mut trusted = [parse_certificates(&role.certificate), parse_certificates(&role.ocsp.ca_certificates)].concat();
     let mut others: Vec<&Vec<u8>> = chain.iter().skip(1).take(CHAIN_MAX).collect();
     loop {
         if let Some(found) = trusted.iter().find(|ca| is_signed_by(own, ca)) {
@@ -285,7 +285,7 @@ fn issuer(role: &Role, chain: &[Vec<u8>]) -> Option<Certificate> {
 
 /// Whether a CA has signed a certificate.
 fn is_signed_by(der: &[u8], ca: &Certificate) -> bool {
-    let (Ok(own), Some(text)) = (decode::<Certificate>(der), first_part(der)) else { return false };
+    let (Ok(own), Some(text)) = (decode::<Certificate>(der), signed_bytes(der)) else { return false };
     let is_ca = ca.tbs_certificate.get::<BasicConstraints>().ok().flatten().is_some_and(|(_, basic)| basic.ca);
     let key = &ca.tbs_certificate.subject_public_key_info;
     is_ca
@@ -297,20 +297,20 @@ fn is_signed_by(der: &[u8], ca: &Certificate) -> bool {
 }
 
 /// The certificates in a PEM text, without those that cannot be read.
-fn certificates(pem: &str) -> Vec<Certificate> {
+fn parse_certificates(pem: &str) -> Vec<Certificate> {
     let all = CertificateDer::pem_slice_iter(pem.as_bytes()).filter_map(std::result::Result::ok);
     all.filter_map(|der| Certificate::from_der(&der).ok()).collect()
 }
 
 /// The signed part of a service's answer; `None` if the answer has no such part.
-fn basic(der: &[u8]) -> Option<Vec<u8>> {
+fn extract_basic_response(der: &[u8]) -> Option<Vec<u8>> {
     let answer = OcspResponse::from_der(der).ok()?;
     let bytes = answer.response_bytes.filter(|_| answer.response_status == OcspResponseStatus::Successful)?;
     Some(bytes.response.as_bytes().to_vec())
 }
 
 /// The first part of a signed structure: exactly the bytes that were signed.
-fn first_part(der: &[u8]) -> Option<&[u8]> {
+fn signed_bytes(der: &[u8]) -> Option<&[u8]> {
     let mut reader = SliceReader::new(der).ok()?;
     let parts = reader.sequence(|parts| {
         let first = parts.tlv_bytes()?;
@@ -321,6 +321,6 @@ fn first_part(der: &[u8]) -> Option<&[u8]> {
     parts.ok()
 }
 
-fn unwritable(error: x509_cert::der::Error) -> Error {
+fn encoding_error(error: x509_cert::der::Error) -> Error {
     Error::Internal(format!("cannot encode an OCSP question: {error}"))
 }

@@ -32,7 +32,7 @@ pub(super) struct Role {
 }
 
 impl Role {
-    fn lists(&mut self) -> [(&'static str, &mut Vec<String>); 9] {
+    fn list_fields_mut(&mut self) -> [(&'static str, &mut Vec<String>); 9] {
         [
             ("allowed_names", &mut self.allowed_names),
             ("allowed_common_names", &mut self.allowed_common_names),
@@ -50,23 +50,23 @@ impl Role {
 impl roles::Role for Role {
     const FOLDER: &'static str = "cert/";
 
-    fn show(&mut self, data: &mut Map<String, Value>) {
+    fn add_to_json(&mut self, data: &mut Map<String, Value>) {
         data.insert("certificate".into(), self.certificate.clone().into());
         data.insert("display_name".into(), self.display_name.clone().into());
-        for (field, list) in self.lists() {
+        for (field, list) in self.list_fields_mut() {
             data.insert(field.into(), if list.is_empty() { Value::Null } else { json!(list) });
         }
-        self.ocsp.show(data);
-        data.values_mut().for_each(private_keys::remove_below);
+        self.ocsp.add_to_json(data);
+        data.values_mut().for_each(private_keys::remove_recursively);
     }
 
-    fn token(&self) -> &TokenParams {
+    fn token_params(&self) -> &TokenParams {
         &self.token
     }
 
     async fn write(call: Call<'_>, name: &str, found: Option<Role>) -> Result<Effect> {
         let mut role = found.unwrap_or_default();
-        take(&mut role, name, call.request)?;
+        apply_fields(&mut role, name, call.request)?;
         if !role.allowed_organizations.is_empty() {
             call.txn.need_version(CLUSTER_VERSION);
         }
@@ -79,7 +79,7 @@ impl roles::Role for Role {
     }
 }
 
-fn take(role: &mut Role, name: &str, request: &Request) -> Result<()> {
+fn apply_fields(role: &mut Role, name: &str, request: &Request) -> Result<()> {
     if let Some(certificate) = request.text("certificate")? {
         role.certificate = certificate;
     }
@@ -89,7 +89,7 @@ fn take(role: &mut Role, name: &str, request: &Request) -> Result<()> {
     if role.display_name.is_empty() {
         role.display_name = name.to_string();
     }
-    for (field, list) in role.lists() {
+    for (field, list) in role.list_fields_mut() {
         if let Some(given) = request.list(field)? {
             *list = given;
         }
@@ -103,7 +103,7 @@ fn take(role: &mut Role, name: &str, request: &Request) -> Result<()> {
     if !role.allowed_metadata_extensions.iter().all(|oid| is_oid(oid)) {
         return Err(Error::field("allowed_metadata_extensions", "expected OIDs such as 1.2.3.4"));
     }
-    role.ocsp.take(request)?;
+    role.ocsp.apply_fields(request)?;
     if let Some(ttl) = request.duration("lease")? {
         role.token.ttl = ttl;
     }
@@ -111,7 +111,7 @@ fn take(role: &mut Role, name: &str, request: &Request) -> Result<()> {
     if role.certificate.trim().is_empty() {
         return Err(Error::invalid("failed to parse certificate: the field \"certificate\" is missing"));
     }
-    trust::check(&role.certificate)?;
+    trust::check_pem(&role.certificate)?;
     Ok(())
 }
 

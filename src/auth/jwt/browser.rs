@@ -13,15 +13,15 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
-use super::claims::{self, refused};
+use super::claims::{self, invalid_claims};
 use super::config::{Config, FORM_POST};
 use super::role::Role;
 use super::{CONFIG, keys, login, providers, workspace};
 use crate::auth::roles;
-use crate::backend::redirect_uri::is_same_place;
-use crate::backend::{Call, Effect, Outside, json as record};
-use crate::logical::{Error, Raw, Response, Result};
-use crate::outbound::{Answer, Broken, Request, escaped};
+use crate::backend::redirect_uri::matches_redirect_uri;
+use crate::backend::{Call, Effect, ExternalContext, json as record};
+use crate::logical::{Error, RawBody, Response, Result};
+use crate::outbound::{BufferedResponse, Request, TransportError, percent_encode};
 use crate::runtime::{Entropy, UnixTime};
 use crate::secret::Secret;
 
@@ -30,7 +30,7 @@ const PATIENCE: Duration = Duration::from_secs(300);
 
 /// The state of a login, which the browser carries.
 #[derive(Serialize, Deserialize)]
-struct State {
+struct LoginState {
     role: String,
     redirect_uri: String,
     /// A secret of the client that began the login. It is not in the provider's address.
@@ -42,8 +42,8 @@ struct State {
     until: UnixTime,
 }
 
-impl State {
-    fn seal(&self, config: &Config, entropy: &Entropy) -> Result<String> {
+impl LoginState {
+    fn encrypt(&self, config: &Config, entropy: &Entropy) -> Result<String> {
         let failed = || Error::Internal("cannot encrypt the state of a login".into());
         let nonce: [u8; 12] = entropy.bytes();
         let text = serde_json::to_vec(self).map_err(|_| failed())?;
@@ -51,7 +51,7 @@ impl State {
         Ok(URL_SAFE_NO_PAD.encode([&nonce[..], &sealed].concat()))
     }
 
-    fn open(text: &str, config: &Config) -> Result<Option<State>> {
+    fn decrypt(text: &str, config: &Config) -> Result<Option<LoginState>> {
         let cipher = cipher(config)?;
         let bytes = URL_SAFE_NO_PAD.decode(text).unwrap_or_default();
         let opened = bytes
@@ -68,7 +68,7 @@ fn cipher(config: &Config) -> Result<Aes256Gcm> {
 }
 
 /// The configuration, if it allows logins by browser.
-async fn provider(call: &mut Call<'_>) -> Result<Config> {
+async fn load_oidc_config(call: &mut Call<'_>) -> Result<Config> {
     let config: Option<Config> = record::get(call.txn, CONFIG).await?;
     let config = config.ok_or_else(|| Error::invalid("could not load configuration"))?;
     match config.oidc_discovery_url.is_empty() || config.oidc_client_id.is_empty() {
@@ -77,7 +77,7 @@ async fn provider(call: &mut Call<'_>) -> Result<Config> {
     }
 }
 
-async fn role(call: &mut Call<'_>, name: &str) -> Result<Role> {
+async fn load_oidc_role(call: &mut Call<'_>, name: &str) -> Result<Role> {
     let role: Option<Role> = roles::get(call.txn, name).await?;
     let role = role.ok_or_else(|| Error::invalid(format!("role {name:?} could not be found")))?;
     match role.is_for_browsers() {
@@ -88,7 +88,7 @@ async fn role(call: &mut Call<'_>, name: &str) -> Result<Role> {
 
 /// Returns the address of the provider's login page.
 pub(super) async fn auth_url(mut call: Call<'_>) -> Result<Effect> {
-    let config = provider(&mut call).await?;
+    let config = load_oidc_config(&mut call).await?;
     let text = |field: &str| Ok::<_, Error>(call.request.text(field)?.unwrap_or_default());
     let (name, redirect_uri, client_nonce) = (text("role")?, text("redirect_uri")?, text("client_nonce")?);
     let name = if name.is_empty() { config.default_role.clone() } else { name.to_lowercase() };
@@ -98,8 +98,8 @@ pub(super) async fn auth_url(mut call: Call<'_>) -> Result<Effect> {
     if redirect_uri.is_empty() {
         return Err(Error::invalid("missing redirect_uri"));
     }
-    let role = role(&mut call, &name).await?;
-    if !role.allowed_redirect_uris.iter().any(|allowed| is_same_place(allowed, &redirect_uri)) {
+    let role = load_oidc_role(&mut call, &name).await?;
+    if !role.allowed_redirect_uris.iter().any(|allowed| matches_redirect_uri(allowed, &redirect_uri)) {
         return Err(Error::invalid(format!("unauthorized redirect_uri: {redirect_uri:?}")));
     }
     let Some(told) = call.told else {
@@ -114,8 +114,14 @@ pub(super) async fn auth_url(mut call: Call<'_>) -> Result<Effect> {
     let challenge = URL_SAFE_NO_PAD.encode(Sha256::digest(&verifier));
     let scopes: Vec<&str> = std::iter::once("openid").chain(role.oidc_scopes.iter().map(String::as_str)).collect();
     let until = call.now.plus(PATIENCE);
-    let state =
-        State { role: name, redirect_uri: redirect_uri.clone(), client_nonce, nonce: nonce.clone(), verifier, until };
+    let state = LoginState {
+        role: name,
+        redirect_uri: redirect_uri.clone(),
+        client_nonce,
+        nonce: nonce.clone(),
+        verifier,
+        until,
+    };
     let mut query = vec![
         ("client_id", config.oidc_client_id.clone()),
         ("code_challenge", challenge),
@@ -124,7 +130,7 @@ pub(super) async fn auth_url(mut call: Call<'_>) -> Result<Effect> {
         ("redirect_uri", redirect_uri),
         ("response_type", "code".into()),
         ("scope", scopes.join(" ")),
-        ("state", state.seal(&config, call.entropy)?),
+        ("state", state.encrypt(&config, call.entropy)?),
     ];
     if let Some(age) = role.max_age {
         query.push(("max_age", age.as_secs().to_string()));
@@ -133,7 +139,7 @@ pub(super) async fn auth_url(mut call: Call<'_>) -> Result<Effect> {
         query.push(("response_mode", FORM_POST.into()));
     }
     let joint = if endpoint.contains('?') { '&' } else { '?' };
-    Ok(Response::data(json!({ "auth_url": format!("{endpoint}{joint}{}", form(&query)) })).into())
+    Ok(Response::data(json!({ "auth_url": format!("{endpoint}{joint}{}", encode_form(&query)) })).into())
 }
 
 /// Beginnings of the paths to which the provider sends the browser: a page of the console, and the API. A page cannot read a
@@ -143,8 +149,8 @@ const OF_API: &str = "/v1/auth/";
 
 /// Takes the provider's answer as a form, and sends the browser on to the page that completes the login. Programs on the
 /// user's machine get the form themselves.
-pub(super) async fn take_form(mut call: Call<'_>) -> Result<Response> {
-    let config = provider(&mut call).await?;
+pub(super) async fn handle_form_post(mut call: Call<'_>) -> Result<Response> {
+    let config = load_oidc_config(&mut call).await?;
     if config.oidc_response_mode != FORM_POST {
         return Err(Error::Unsupported);
     }
@@ -153,43 +159,46 @@ pub(super) async fn take_form(mut call: Call<'_>) -> Result<Response> {
         given.extend(call.request.text(field)?.filter(|text| !text.is_empty()).map(|text| (field, text)));
     }
     let state = given.first().filter(|(field, _)| *field == "state").map_or("", |(_, state)| state.as_str());
-    let state = State::open(state, &config)?.filter(|state| state.until > call.now);
+    let state = LoginState::decrypt(state, &config)?.filter(|state| state.until > call.now);
     let page = state.filter(|state| state.redirect_uri.contains(OF_API));
     let (status, body) = match page.map(|state| state.redirect_uri.replacen(OF_API, OF_PAGE, 1)) {
         Some(page) => {
-            let page = format!("{page}?{}", form(&given)).replace('&', "&amp;").replace('"', "&quot;");
+            let page = format!("{page}?{}", encode_form(&given)).replace('&', "&amp;").replace('"', "&quot;");
             let next = format!("<meta http-equiv=\"refresh\" content=\"0; url={page}\">");
             (200, format!("{next}<p><a href=\"{page}\">Complete the login</a>"))
         }
         None => (400, "<p>The login has expired, or it does not belong to a page of this server. Log in again.".into()),
     };
     let body = format!("<!doctype html><meta charset=\"utf-8\"><title>Holdfast</title>{body}").into();
-    Ok(Response { raw: Some(Raw { content_type: "text/html; charset=utf-8", body, status }), ..Response::default() })
+    Ok(Response {
+        raw: Some(RawBody { content_type: "text/html; charset=utf-8", body, status }),
+        ..Response::default()
+    })
 }
 
 /// Completes a login with the code that the provider gave to the browser.
 pub(super) async fn callback(mut call: Call<'_>) -> Result<Effect> {
-    let config = provider(&mut call).await?;
+    let config = load_oidc_config(&mut call).await?;
     let text = |field: &str| Ok::<_, Error>(call.request.text(field)?.unwrap_or_default());
     let (state, code, client_nonce) = (text("state")?, text("code")?, text("client_nonce")?);
-    let state = State::open(&state, &config)?.filter(|state| state.until > call.now);
+    let state = LoginState::decrypt(&state, &config)?.filter(|state| state.until > call.now);
     let state = state.ok_or_else(|| Error::invalid("Expired or missing OAuth state."))?;
-    if !Secret::from(state.client_nonce.as_str()).same(client_nonce.as_bytes()) {
+    if !Secret::from(state.client_nonce.as_str()).constant_time_eq(client_nonce.as_bytes()) {
         return Err(Error::invalid("invalid client_nonce"));
     }
     if code.is_empty() {
         return Err(Error::invalid("OAuth code parameter not provided"));
     }
-    let role = role(&mut call, &state.role).await?;
+    let role = load_oidc_role(&mut call, &state.role).await?;
     let Some(told) = call.told else {
         return Ok(Effect::Ask(json!({
             "provider": config.oidc_discovery_url,
             "ca": config.oidc_discovery_ca_pem,
             "client": config.oidc_client_id,
             "secret": config.oidc_client_secret,
-            "groups_claim": config.groups_elsewhere(&role.groups_claim),
-            "workspace": config.workspace(&role),
-            "form": form(&[
+            "groups_claim": config.external_groups_claim(&role.groups_claim),
+            "workspace": config.workspace_query(&role),
+            "form": encode_form(&[
                 ("code", code),
                 ("code_verifier", state.verifier.clone()),
                 ("grant_type", "authorization_code".into()),
@@ -199,17 +208,17 @@ pub(super) async fn callback(mut call: Call<'_>) -> Result<Effect> {
     };
     let found: JwkSet = serde_json::from_value(told["keys"].clone())
         .map_err(|error| Error::Internal(format!("cannot read the provider's keys: {error}")))?;
-    let token = told["id_token"].as_str().ok_or_else(|| refused("the provider returned no id_token"))?;
-    let mut claims = login::verified(token, &config, &found)?;
-    check(&claims, &config, &state, &role, call.now)?;
+    let token = told["id_token"].as_str().ok_or_else(|| invalid_claims("the provider returned no id_token"))?;
+    let mut claims = login::verify_with_jwks(token, &config, &found)?;
+    check_id_token(&claims, &config, &state, &role, call.now)?;
     add_userinfo(&mut claims, &told["userinfo"]);
-    add(&mut claims, &told["fields"]);
-    config.tidy_groups(&mut claims, &role.groups_claim, &told["groups"]);
+    merge_claims(&mut claims, &told["fields"]);
+    config.normalize_groups(&mut claims, &role.groups_claim, &told["groups"]);
     // Otherwise the login would take the user out of groups, and change the metadata.
     if let Some(reason) = told[OUTAGE].as_str()
-        && let Some(claim) = role.claims().find(|claim| claims::at(&claims, claim).is_none())
+        && let Some(claim) = role.used_claims().find(|claim| claims::find_claim(&claims, claim).is_none())
     {
-        return Err(no_userinfo(claim, reason));
+        return Err(userinfo_error(claim, reason));
     }
     // The audience of the token is this server's client id, unless the role names another audience.
     let mut bound = role;
@@ -217,18 +226,18 @@ pub(super) async fn callback(mut call: Call<'_>) -> Result<Effect> {
         bound.bound_audiences = vec![config.oidc_client_id.clone()];
     }
     claims::check(&claims, &bound, &config.bound_issuer, call.now)?;
-    login::answer(&claims, bound, state.role)
+    login::build_login(&claims, bound, state.role)
 }
 
 /// Adds the claims of the provider's userinfo endpoint, if they are about the same user.
 fn add_userinfo(claims: &mut Map<String, Value>, userinfo: &Value) {
     if userinfo.get("sub") == claims.get("sub") {
-        add(claims, userinfo);
+        merge_claims(claims, userinfo);
     }
 }
 
 /// Adds further claims. A claim of the token is never replaced.
-fn add(claims: &mut Map<String, Value>, more: &Value) {
+fn merge_claims(claims: &mut Map<String, Value>, more: &Value) {
     for (name, value) in more.as_object().into_iter().flatten() {
         claims.entry(name.clone()).or_insert_with(|| value.clone());
     }
@@ -236,33 +245,39 @@ fn add(claims: &mut Map<String, Value>, more: &Value) {
 
 /// Makes the checks that OpenID Connect requires for a token (Core, section 3.1.3.7), except for the signature and the
 /// times.
-fn check(claims: &Map<String, Value>, config: &Config, state: &State, role: &Role, now: UnixTime) -> Result<()> {
+fn check_id_token(
+    claims: &Map<String, Value>,
+    config: &Config,
+    state: &LoginState,
+    role: &Role,
+    now: UnixTime,
+) -> Result<()> {
     let text = |name: &str| claims.get(name).and_then(Value::as_str).unwrap_or_default();
     if text("iss").trim_end_matches('/') != config.oidc_discovery_url.trim_end_matches('/') {
-        return Err(refused("the issuer is not the provider"));
+        return Err(invalid_claims("the issuer is not the provider"));
     }
-    if !claims::list(claims.get("aud")).contains(&config.oidc_client_id) {
-        return Err(refused("the audience is another client"));
+    if !claims::claim_strings(claims.get("aud")).contains(&config.oidc_client_id) {
+        return Err(invalid_claims("the audience is another client"));
     }
     if claims.contains_key("azp") && text("azp") != config.oidc_client_id {
-        return Err(refused("the authorized party is another client"));
+        return Err(invalid_claims("the authorized party is another client"));
     }
     // Otherwise, a token of another login would be accepted.
     if text("nonce") != state.nonce {
-        return Err(refused("the nonce belongs to another login"));
+        return Err(invalid_claims("the nonce belongs to another login"));
     }
     let logged_in = claims.get("auth_time").and_then(Value::as_i64);
     match role.max_age.map(|age| i64::try_from(age.as_secs()).unwrap_or(i64::MAX)) {
         Some(age) if logged_in.is_none_or(|at| at.saturating_add(age).saturating_add(60) < now.seconds()) => {
-            Err(refused("the user's login at the provider is older than max_age"))
+            Err(invalid_claims("the user's login at the provider is older than max_age"))
         }
         _ => Ok(()),
     }
 }
 
 /// Asks the provider for its configuration or, if the question has a code, for the token.
-pub(super) async fn ask(question: &Value, outside: Outside<'_>) -> Result<Value> {
-    let http = keys::http(question, &outside);
+pub(super) async fn query_provider(question: &Value, outside: ExternalContext<'_>) -> Result<Value> {
+    let http = keys::build_http_client(question, &outside);
     let text = |name: &str| question[name].as_str().unwrap_or_default();
     let provider = keys::discover(&http, text("provider")).await?;
     if question.get("form").is_none() {
@@ -272,17 +287,17 @@ pub(super) async fn ask(question: &Value, outside: Outside<'_>) -> Result<Value>
         let url = provider[name].as_str().map(str::to_string);
         url.ok_or_else(|| Error::invalid(format!("the provider's configuration has no {name}")))
     };
-    let methods = claims::list(provider.get("token_endpoint_auth_methods_supported"));
+    let methods = claims::claim_strings(provider.get("token_endpoint_auth_methods_supported"));
     let takes = |method: &str| methods.is_empty() || methods.iter().any(|known| known == method);
     let (client, secret, code) = (text("client"), text("secret"), text("form"));
     let tokens_at = endpoint("token_endpoint")?;
     let by_header = !secret.is_empty() && takes("client_secret_basic");
-    let failed = |error: Broken| Error::Unavailable(format!("the OpenID provider did not answer: {error}"));
-    let mut answer = http.send(with_code(&tokens_at, code, client, secret, by_header).map_err(failed)?).await;
+    let failed = |error: TransportError| Error::Unavailable(format!("the OpenID provider did not answer: {error}"));
+    let mut answer = http.send(build_token_request(&tokens_at, code, client, secret, by_header).map_err(failed)?).await;
     // Some providers do not decode the id and the secret in the header. The code stays valid: the provider has not come to
     // it yet.
     if by_header && takes("client_secret_post") && answer.as_ref().is_ok_and(refuses_client) {
-        answer = http.send(with_code(&tokens_at, code, client, secret, false).map_err(failed)?).await;
+        answer = http.send(build_token_request(&tokens_at, code, client, secret, false).map_err(failed)?).await;
     }
     let answer = answer.map_err(failed)?;
     let tokens: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
@@ -293,16 +308,16 @@ pub(super) async fn ask(question: &Value, outside: Outside<'_>) -> Result<Value>
             answer.status
         )));
     }
-    let found = keys::get(&http, &endpoint("jwks_uri")?).await?;
+    let found = keys::fetch_json(&http, &endpoint("jwks_uri")?).await?;
     let (mut userinfo, mut outage) = (Value::Null, None);
     if let (Some(url), Some(token)) = (provider["userinfo_endpoint"].as_str(), tokens["access_token"].as_str()) {
         let request = Request::get(url).with_secret(http::header::AUTHORIZATION, &format!("Bearer {token}"));
-        match http.ask(request.map_err(failed)?).await {
+        match http.send_idempotent(request.map_err(failed)?).await {
             Ok(answer) if answer.status.is_success() => {
                 userinfo = serde_json::from_slice(&answer.body).unwrap_or_default();
             }
             // Most providers have all claims in the token.
-            Ok(Answer { status, .. }) => {
+            Ok(BufferedResponse { status, .. }) => {
                 tracing::warn!(mount = outside.mount, %status, "{NO_USERINFO}");
                 outage = keys::is_outage(status).then(|| format!("status {status}"));
             }
@@ -313,22 +328,22 @@ pub(super) async fn ask(question: &Value, outside: Outside<'_>) -> Result<Value>
         }
     }
     let groups = match question["groups_claim"].as_str() {
-        Some(claim) => providers::groups(&http, &provider, &tokens, claim).await?,
+        Some(claim) => providers::fetch_azure_groups(&http, &provider, &tokens, claim).await?,
         None => Value::Null,
     };
     let mut told = json!({
-        "id_token": tokens["id_token"], "keys": keys::usable(found), "userinfo": userinfo, "groups": groups,
+        "id_token": tokens["id_token"], "keys": keys::retain_usable_keys(found), "userinfo": userinfo, "groups": groups,
         OUTAGE: outage,
     });
     if let Some(claim) = question["workspace"]["user_claim"].as_str() {
-        let mut claims = providers::claims(&tokens);
+        let mut claims = providers::unverified_claims(&tokens);
         add_userinfo(&mut claims, &userinfo);
-        let user = claims::at(&claims, claim).and_then(Value::as_str);
+        let user = claims::find_claim(&claims, claim).and_then(Value::as_str);
         let user = user.ok_or_else(|| match &outage {
-            Some(reason) => no_userinfo(claim, reason),
-            None => refused(&format!("claim {claim:?} not found in token")),
+            Some(reason) => userinfo_error(claim, reason),
+            None => invalid_claims(&format!("claim {claim:?} not found in token")),
         })?;
-        let found = workspace::ask(&http, &question["workspace"]["config"], user, outside.runtime).await?;
+        let found = workspace::query_directory(&http, &question["workspace"]["config"], user, outside.runtime).await?;
         (told["groups"], told["fields"]) = (found["groups"].clone(), found["fields"].clone());
     }
     Ok(told)
@@ -340,7 +355,7 @@ const NO_USERINFO: &str = "cannot get the OpenID provider's userinfo, the login 
 const OUTAGE: &str = "outage";
 
 /// The error for a claim that may be in the provider's userinfo, which is away.
-fn no_userinfo(claim: &str, reason: &str) -> Error {
+fn userinfo_error(claim: &str, reason: &str) -> Error {
     Error::Unavailable(format!(
         "claim {claim:?} not found in token, and the OpenID provider's userinfo is unavailable: {reason}"
     ))
@@ -348,12 +363,18 @@ fn no_userinfo(claim: &str, reason: &str) -> Error {
 
 /// The request that exchanges a code for the user's token. The server's own id and secret are in the header or in the body
 /// (RFC 6749, section 2.3.1).
-fn with_code(url: &str, code: &str, client: &str, secret: &str, by_header: bool) -> Result<Request, Broken> {
-    let own = form(&[("client_id", client.to_string()), ("client_secret", secret.to_string())]);
+fn build_token_request(
+    url: &str,
+    code: &str,
+    client: &str,
+    secret: &str,
+    by_header: bool,
+) -> Result<Request, TransportError> {
+    let own = encode_form(&[("client_id", client.to_string()), ("client_secret", secret.to_string())]);
     let body = if by_header { code.to_string() } else { format!("{code}&{own}") };
     let request = Request::new(http::Method::POST, url, bytes::Bytes::from(body))
-        .with(http::header::CONTENT_TYPE, http::HeaderValue::from_static("application/x-www-form-urlencoded"));
-    let pair = STANDARD.encode(format!("{}:{}", escaped(client), escaped(secret)));
+        .with_header(http::header::CONTENT_TYPE, http::HeaderValue::from_static("application/x-www-form-urlencoded"));
+    let pair = STANDARD.encode(format!("{}:{}", percent_encode(client), percent_encode(secret)));
     match by_header {
         true => request.with_secret(http::header::AUTHORIZATION, &format!("Basic {pair}")),
         false => Ok(request),
@@ -361,13 +382,13 @@ fn with_code(url: &str, code: &str, client: &str, secret: &str, by_header: bool)
 }
 
 /// Whether the provider does not accept the server's own id and secret.
-fn refuses_client(answer: &Answer) -> bool {
+fn refuses_client(answer: &BufferedResponse) -> bool {
     let said: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     answer.status == http::StatusCode::UNAUTHORIZED || !answer.status.is_success() && said["error"] == "invalid_client"
 }
 
-pub(super) fn form(pairs: &[(&str, String)]) -> String {
-    pairs.iter().map(|(name, value)| format!("{name}={}", escaped(value))).collect::<Vec<_>>().join("&")
+pub(super) fn encode_form(pairs: &[(&str, String)]) -> String {
+    pairs.iter().map(|(name, value)| format!("{name}={}", percent_encode(value))).collect::<Vec<_>>().join("&")
 }
 
 #[cfg(test)]
@@ -379,7 +400,7 @@ mod tests {
         let entropy = Entropy::seeded_u64(1);
         let config = |byte: u8| Config { state_key: STANDARD.encode([byte; 32]), ..Config::default() };
         let text = String::new;
-        let state = State {
+        let state = LoginState {
             role: "dev".into(),
             redirect_uri: text(),
             client_nonce: text(),
@@ -387,9 +408,12 @@ mod tests {
             verifier: text(),
             until: UnixTime(5),
         };
-        let sealed = state.seal(&config(1), &entropy).unwrap();
-        assert_eq!(State::open(&sealed, &config(1)).unwrap().unwrap().role, "dev");
-        assert!(State::open(&sealed, &config(2)).unwrap().is_none());
-        assert!(State::open("", &config(1)).unwrap().is_none() && State::open("x", &Config::default()).is_err());
+        let sealed = state.encrypt(&config(1), &entropy).unwrap();
+        assert_eq!(LoginState::decrypt(&sealed, &config(1)).unwrap().unwrap().role, "dev");
+        assert!(LoginState::decrypt(&sealed, &config(2)).unwrap().is_none());
+        assert!(
+            LoginState::decrypt("", &config(1)).unwrap().is_none()
+                && LoginState::decrypt("x", &Config::default()).is_err()
+        );
     }
 }

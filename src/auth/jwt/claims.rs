@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 use super::role::Role;
 use crate::logical::{Error, Result};
 use crate::runtime::UnixTime;
-use crate::token::role::glob;
+use crate::token::role::matches_glob;
 
 /// Accepted difference between the clocks of the issuer and of this server, if the role sets none.
 const SKEW: Duration = Duration::from_secs(60);
@@ -22,29 +22,29 @@ pub(super) fn check(claims: &Map<String, Value>, role: &Role, issuer: &str, now:
     check_time(claims, role, now)?;
     let text = |name: &str| claims.get(name).and_then(Value::as_str).unwrap_or_default();
     if !issuer.is_empty() && text("iss") != issuer {
-        return Err(refused("the issuer is not the bound one"));
+        return Err(invalid_claims("the issuer is not the bound one"));
     }
     if !role.bound_subject.is_empty() && text("sub") != role.bound_subject {
-        return Err(refused("the subject is not the bound one"));
+        return Err(invalid_claims("the subject is not the bound one"));
     }
-    let audiences = list(claims.get("aud"));
+    let audiences = claim_strings(claims.get("aud"));
     match (role.bound_audiences.is_empty(), audiences.is_empty()) {
         // The token was issued for an audience, and the role does not say that this server is one.
-        (true, false) => return Err(refused("audience claim found in JWT but no audiences bound to the role")),
+        (true, false) => return Err(invalid_claims("audience claim found in JWT but no audiences bound to the role")),
         (false, _) if !audiences.iter().any(|audience| role.bound_audiences.contains(audience)) => {
-            return Err(refused("the audience is none of the bound ones"));
+            return Err(invalid_claims("the audience is none of the bound ones"));
         }
         _ => {}
     }
     for (name, allowed) in &role.bound_claims {
-        let found = at(claims, name).ok_or_else(|| refused(&format!("claim {name:?} is missing")))?;
+        let found = find_claim(claims, name).ok_or_else(|| invalid_claims(&format!("claim {name:?} is missing")))?;
         let found = match found {
             Value::Array(values) => values.iter().collect(),
             value => vec![value],
         };
-        let fits = |value: &Value| allowed.iter().any(|allowed| is_same(allowed, value, role.globs));
+        let fits = |value: &Value| allowed.iter().any(|allowed| matches_bound_claim(allowed, value, role.globs));
         if !found.into_iter().any(fits) {
-            return Err(refused(&format!("claim {name:?} does not match any associated bound claim values")));
+            return Err(invalid_claims(&format!("claim {name:?} does not match any associated bound claim values")));
         }
     }
     Ok(())
@@ -56,7 +56,7 @@ fn check_time(claims: &Map<String, Value>, role: &Role, now: UnixTime) -> Result
     let skew = seconds(role.clock_skew_leeway, SKEW);
     let (issued, begins, ends) = (moment("iat"), moment("nbf"), moment("exp"));
     if issued.or(begins).or(ends).is_none() {
-        return Err(refused("no issued at (iat), not before (nbf), or expiration time (exp) claims in token"));
+        return Err(invalid_claims("no issued at (iat), not before (nbf), or expiration time (exp) claims in token"));
     }
     let later = seconds(role.expiration_leeway, LEEWAY);
     let ends = ends.or(begins.max(issued).map(|at| at.saturating_add(later)));
@@ -64,19 +64,19 @@ fn check_time(claims: &Map<String, Value>, role: &Role, now: UnixTime) -> Result
     let begins = begins.or(issued.map(|at| at.saturating_sub(earlier)));
     let now = now.seconds();
     if ends.is_some_and(|ends| ends.saturating_add(skew) <= now) {
-        return Err(refused("token is expired (exp)"));
+        return Err(invalid_claims("token is expired (exp)"));
     }
     if begins.is_some_and(|begins| begins.saturating_sub(skew) > now) {
-        return Err(refused("token is not yet valid (nbf)"));
+        return Err(invalid_claims("token is not yet valid (nbf)"));
     }
     if issued.is_some_and(|issued| issued.saturating_sub(earlier).saturating_sub(skew) > now) {
-        return Err(refused("token was issued in the future (iat)"));
+        return Err(invalid_claims("token was issued in the future (iat)"));
     }
     Ok(())
 }
 
 /// The claim with this name. A name that begins with a slash is a JSON pointer.
-pub(super) fn at<'a>(claims: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
+pub(super) fn find_claim<'a>(claims: &'a Map<String, Value>, name: &str) -> Option<&'a Value> {
     match name.strip_prefix('/') {
         None => claims.get(name),
         Some(rest) => {
@@ -88,7 +88,7 @@ pub(super) fn at<'a>(claims: &'a Map<String, Value>, name: &str) -> Option<&'a V
 }
 
 /// The texts of a claim that is either a list or a single text.
-pub(super) fn list(claim: Option<&Value>) -> Vec<String> {
+pub(super) fn claim_strings(claim: Option<&Value>) -> Vec<String> {
     match claim {
         Some(Value::String(text)) => vec![text.clone()],
         Some(Value::Array(values)) => values.iter().filter_map(|value| value.as_str().map(String::from)).collect(),
@@ -97,28 +97,30 @@ pub(super) fn list(claim: Option<&Value>) -> Vec<String> {
 }
 
 /// The metadata that the role takes from the claims.
-pub(super) fn metadata(claims: &Map<String, Value>, role: &Role) -> Result<BTreeMap<String, String>> {
+pub(super) fn map_to_metadata(claims: &Map<String, Value>, role: &Role) -> Result<BTreeMap<String, String>> {
     let mut metadata = BTreeMap::new();
     for (claim, name) in &role.claim_mappings {
-        match at(claims, claim) {
+        match find_claim(claims, claim) {
             None | Some(Value::Null) => {}
             Some(Value::String(text)) => drop(metadata.insert(name.clone(), text.clone())),
             Some(value @ (Value::Bool(_) | Value::Number(_))) => drop(metadata.insert(name.clone(), value.to_string())),
-            Some(_) => return Err(refused(&format!("claim {claim:?} is neither a text, a number nor a boolean"))),
+            Some(_) => {
+                return Err(invalid_claims(&format!("claim {claim:?} is neither a text, a number nor a boolean")));
+            }
         }
     }
     Ok(metadata)
 }
 
-fn is_same(allowed: &Value, found: &Value, globs: bool) -> bool {
+fn matches_bound_claim(allowed: &Value, found: &Value, globs: bool) -> bool {
     match (allowed, found) {
-        (Value::String(pattern), Value::String(text)) if globs => glob(pattern, text),
+        (Value::String(pattern), Value::String(text)) if globs => matches_glob(pattern, text),
         // The command line sends `true` as a text.
         (Value::String(text), Value::Bool(flag)) => text == if *flag { "true" } else { "false" },
         _ => allowed == found,
     }
 }
 
-pub(super) fn refused(reason: &str) -> Error {
+pub(super) fn invalid_claims(reason: &str) -> Error {
     Error::invalid(format!("error validating token: {reason}"))
 }

@@ -15,7 +15,7 @@ pub(super) const FORM_POST: &str = "form_post";
 
 /// A source of keys. It has the fields as the client wrote them, since tools such as Terraform compare both.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(super) struct Pair {
+pub(super) struct JwksPair {
     pub jwks_url: String,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub jwks_ca_pem: Option<String>,
@@ -28,7 +28,7 @@ pub(super) struct Config {
     pub jwks_url: String,
     pub jwks_ca_pem: String,
     /// Several issuers with their own CAs, instead of `jwks_url`.
-    pub jwks_pairs: Vec<Pair>,
+    pub jwks_pairs: Vec<JwksPair>,
     pub jwt_validation_pubkeys: Vec<String>,
     pub oidc_discovery_url: String,
     pub oidc_discovery_ca_pem: String,
@@ -59,7 +59,7 @@ pub(super) async fn read(call: Call<'_>) -> Result<Response> {
         }
         shown.insert("namespace_in_state".into(), config.namespace_in_state.unwrap_or(true).into());
     }
-    Ok(Response::data(private_keys::without(shown)))
+    Ok(Response::data(private_keys::strip_from_json(shown)))
 }
 
 pub(super) async fn write(call: Call<'_>) -> Result<Effect> {
@@ -68,8 +68,8 @@ pub(super) async fn write(call: Call<'_>) -> Result<Effect> {
     let config = Config {
         jwks_url: text("jwks_url")?,
         jwks_ca_pem: text("jwks_ca_pem")?,
-        jwks_pairs: pairs(call.request)?,
-        jwt_validation_pubkeys: pem_list(call.request.list("jwt_validation_pubkeys")?),
+        jwks_pairs: parse_jwks_pairs(call.request)?,
+        jwt_validation_pubkeys: non_empty_pems(call.request.list("jwt_validation_pubkeys")?),
         oidc_discovery_url: text("oidc_discovery_url")?.trim().to_string(),
         oidc_discovery_ca_pem: text("oidc_discovery_ca_pem")?,
         bound_issuer: text("bound_issuer")?,
@@ -115,22 +115,22 @@ pub(super) async fn write(call: Call<'_>) -> Result<Effect> {
         }
     }
     for pem in &config.jwt_validation_pubkeys {
-        keys::of_pem(pem).map_err(|error| Error::invalid(format!("error parsing public key: {error}")))?;
+        keys::parse_pem_key(pem).map_err(|error| Error::invalid(format!("error parsing public key: {error}")))?;
     }
     // The keys are fetched now, so that a wrong URL shows at once and not at the first login.
-    if let (Some(question), None) = (keys::question(&config), call.told) {
+    if let (Some(question), None) = (keys::build_query(&config), call.told) {
         return Ok(Effect::Ask(question));
     }
     record::put(call.txn, CONFIG, &config);
     call.kept.forget(keys::KEPT);
-    Ok(match config.warning() {
+    Ok(match config.unknown_provider_warning() {
         Some(warning) => Response::empty().warn(warning).into(),
         None => Response::empty().into(),
     })
 }
 
 /// The field `jwks_pairs`: a list of objects, also as a JSON text, which the command line sends.
-fn pairs(request: &Request) -> Result<Vec<Pair>> {
+fn parse_jwks_pairs(request: &Request) -> Result<Vec<JwksPair>> {
     let given = match request.data.get("jwks_pairs") {
         None | Some(Value::Null) => return Ok(Vec::new()),
         Some(Value::String(text)) if text.trim().is_empty() => return Ok(Vec::new()),
@@ -138,13 +138,13 @@ fn pairs(request: &Request) -> Result<Vec<Pair>> {
         Some(given) => given.clone(),
     };
     let given = if given.is_object() { json!([given]) } else { given };
-    let pairs: Option<Vec<Pair>> = serde_json::from_value(given).ok();
+    let pairs: Option<Vec<JwksPair>> = serde_json::from_value(given).ok();
     pairs.filter(|pairs| pairs.iter().all(|pair| !pair.jwks_url.is_empty())).ok_or_else(|| {
         Error::field("jwks_pairs", "expected a list of objects, each with a jwks_url and, if needed, a jwks_ca_pem")
     })
 }
 
 /// The keys without empty texts, which clients send to clear the list.
-fn pem_list(given: Option<Vec<String>>) -> Vec<String> {
+fn non_empty_pems(given: Option<Vec<String>>) -> Vec<String> {
     given.unwrap_or_default().into_iter().filter(|pem| !pem.trim().is_empty()).collect()
 }

@@ -12,9 +12,9 @@ use jsonwebtoken::DecodingKey;
 use jsonwebtoken::jwk::JwkSet;
 use serde_json::{Value, json};
 
-use super::config::{Config, Pair};
+use super::config::{Config, JwksPair};
 use crate::auth::http_client;
-use crate::backend::{Kept, Outside, jws};
+use crate::backend::{ExternalContext, MountCache, jws};
 use crate::logical::{Error, Result};
 use crate::outbound::Http;
 use crate::runtime::UnixTime;
@@ -44,15 +44,15 @@ const OF_LOGIN: &str = "login";
 /// are missing.
 const FAILED: &str = "failed";
 
-pub(super) struct Fetched {
+pub(super) struct FetchedKeys {
     pub keys: JwkSet,
     /// Why the keys of one of several issuers are missing.
     pub missing: Option<String>,
-    at: UnixTime,
+    fetched_at: UnixTime,
     /// Time of the last attempt to fetch newer keys, in nanoseconds since 1970.
-    tried: AtomicI64,
+    last_attempt: AtomicI64,
     /// The question that was asked. After a change of the configuration the question is another one.
-    asked: Value,
+    query: Value,
 }
 
 /// Algorithms of signatures with a public key. Algorithms with a shared secret are missing on purpose: an attacker
@@ -61,20 +61,20 @@ pub(super) const ALGORITHMS: [&str; 10] =
     ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", jws::ES512, "EdDSA"];
 
 /// Whether the configuration allows the algorithm.
-pub(super) fn is_allowed(config: &Config, algorithm: &str) -> bool {
+pub(super) fn is_algorithm_allowed(config: &Config, algorithm: &str) -> bool {
     let allowed = &config.jwt_supported_algs;
     ALGORITHMS.contains(&algorithm) && (allowed.is_empty() || allowed.iter().any(|allowed| allowed == algorithm))
 }
 
 /// The RSA, EC or Ed25519 key in a PEM text.
-pub(super) fn of_pem(pem: &str) -> std::result::Result<DecodingKey, jsonwebtoken::errors::Error> {
+pub(super) fn parse_pem_key(pem: &str) -> std::result::Result<DecodingKey, jsonwebtoken::errors::Error> {
     let pem = pem.as_bytes();
     DecodingKey::from_rsa_pem(pem).or_else(|_| DecodingKey::from_ec_pem(pem)).or_else(|_| DecodingKey::from_ed_pem(pem))
 }
 
 /// The question for [`fetch`]; `None` if the configuration contains the keys.
-pub(super) fn question(config: &Config) -> Option<Value> {
-    let source = |pair: &Pair| json!({ "url": pair.jwks_url, "ca": pair.jwks_ca_pem });
+pub(super) fn build_query(config: &Config) -> Option<Value> {
+    let source = |pair: &JwksPair| json!({ "url": pair.jwks_url, "ca": pair.jwks_ca_pem });
     if !config.jwks_pairs.is_empty() {
         return Some(json!({ "sources": config.jwks_pairs.iter().map(source).collect::<Vec<_>>() }));
     }
@@ -86,40 +86,46 @@ pub(super) fn question(config: &Config) -> Option<Value> {
 }
 
 /// The keys in memory; `None` if they must be fetched for a token with this key id.
-pub(super) fn kept(kept: &Kept, question: &Value, kid: Option<&str>, now: UnixTime) -> Option<Arc<Fetched>> {
-    let fetched = kept.get::<Fetched>(KEPT).filter(|fetched| fetched.asked == *question)?;
-    let age = now.since(fetched.at);
+pub(super) fn cached_keys(
+    kept: &MountCache,
+    question: &Value,
+    kid: Option<&str>,
+    now: UnixTime,
+) -> Option<Arc<FetchedKeys>> {
+    let fetched = kept.get::<FetchedKeys>(KEPT).filter(|fetched| fetched.query == *question)?;
+    let age = now.since(fetched.fetched_at);
     let knows = kid.is_none_or(|kid| fetched.keys.find(kid).is_some());
-    let is_away = now.since(UnixTime(fetched.tried.load(Ordering::Relaxed))) < RETRY;
+    let is_away = now.since(UnixTime(fetched.last_attempt.load(Ordering::Relaxed))) < RETRY;
     let fresh = if fetched.missing.is_some() { RETRY } else { FRESH };
     (age < PAUSE || knows && (age < fresh || is_away && age < OLDEST)).then_some(fetched)
 }
 
 /// The question of a login for keys.
-pub(super) fn of_login(mut question: Value) -> Value {
+pub(super) fn mark_as_login_query(mut question: Value) -> Value {
     question[OF_LOGIN] = true.into();
     question
 }
 
-/// The reason in the answer to [`of_login`] why there are no newer keys.
-pub(super) fn failure(told: &Value, question: &Value) -> Option<Error> {
+/// The reason in the answer to [`mark_as_login_query`] why there are no newer keys.
+pub(super) fn fetch_error(told: &Value, question: &Value) -> Option<Error> {
     let reason = told[FAILED].as_str().filter(|_| told[ASKED] == *question)?;
     Some(Error::Unavailable(reason.to_string()))
 }
 
 /// Keeps the answer of [`fetch`] in memory.
-pub(super) fn keep(kept: &Kept, told: &Value, now: UnixTime) -> Result<Arc<Fetched>> {
+pub(super) fn cache_keys(kept: &MountCache, told: &Value, now: UnixTime) -> Result<Arc<FetchedKeys>> {
     let keys = serde_json::from_value(told.clone());
     let keys = keys.map_err(|error| Error::Internal(format!("cannot read the fetched keys: {error}")))?;
     let missing = told[FAILED].as_str().map(String::from);
-    let fetched = Fetched { keys, missing, at: now, tried: AtomicI64::new(now.0), asked: told[ASKED].clone() };
+    let fetched =
+        FetchedKeys { keys, missing, fetched_at: now, last_attempt: AtomicI64::new(now.0), query: told[ASKED].clone() };
     let fetched = Arc::new(fetched);
     kept.put(KEPT, Arc::clone(&fetched));
     Ok(fetched)
 }
 
 /// An HTTP client for the issuer. It trusts the CA in the question, if there is one.
-pub(super) fn http(question: &Value, outside: &Outside<'_>) -> Http {
+pub(super) fn build_http_client(question: &Value, outside: &ExternalContext<'_>) -> Http {
     let ca = question["ca"].as_str().filter(|pem| !pem.is_empty());
     http_client::client(outside, ca.map(|pem| pem.as_bytes().to_vec()))
 }
@@ -128,7 +134,7 @@ pub(super) fn http(question: &Value, outside: &Outside<'_>) -> Http {
 pub(super) async fn discover(http: &Http, issuer: &str) -> Result<Value> {
     // The configuration has the URL as the client wrote it, since tools such as Terraform compare both.
     let issuer = issuer.trim_end_matches('/');
-    let found = get(http, &format!("{issuer}/.well-known/openid-configuration")).await?;
+    let found = fetch_json(http, &format!("{issuer}/.well-known/openid-configuration")).await?;
     // Otherwise, an issuer could make this server trust the keys of another issuer.
     match found["issuer"].as_str().map(|name| name.trim_end_matches('/')) == Some(issuer) {
         true => Ok(found),
@@ -137,18 +143,18 @@ pub(super) async fn discover(http: &Http, issuer: &str) -> Result<Value> {
 }
 
 /// Fetches the issuer's keys. If the issuer is away at a login, and there are earlier keys, the answer has only the reason.
-pub(super) async fn fetch(question: &Value, outside: Outside<'_>) -> Result<Value> {
+pub(super) async fn fetch(question: &Value, outside: ExternalContext<'_>) -> Result<Value> {
     let mut question = question.clone();
     let is_login = question.as_object_mut().and_then(|question| question.remove(OF_LOGIN)).is_some();
-    let known = outside.kept.get::<Fetched>(KEPT).filter(|known| is_login && known.asked == question);
+    let known = outside.kept.get::<FetchedKeys>(KEPT).filter(|known| is_login && known.query == question);
     let (kept, mount) = (outside.kept, outside.mount);
     if let Some(known) = &known {
         // Other logins do not wait for this attempt.
-        known.tried.store(outside.now.0, Ordering::Relaxed);
+        known.last_attempt.store(outside.now.0, Ordering::Relaxed);
     }
     let found = match question["sources"].as_array() {
-        Some(sources) => of_sources(sources, outside, is_login).await,
-        None => key_set(&question, &http(&question, &outside)).await.map(|keys| (keys, None)),
+        Some(sources) => fetch_from_sources(sources, outside, is_login).await,
+        None => fetch_key_set(&question, &build_http_client(&question, &outside)).await.map(|keys| (keys, None)),
     };
     let found = found.map(|(keys, missing)| json!({ "keys": keys, FAILED: missing, ASKED: question }));
     match (found, known) {
@@ -171,18 +177,22 @@ pub(super) async fn fetch(question: &Value, outside: Outside<'_>) -> Result<Valu
 }
 
 /// The last keys of each of several issuers by URL, with the time of the fetch.
-struct OfSources(BTreeMap<String, (UnixTime, Vec<Value>)>);
+struct KeysBySource(BTreeMap<String, (UnixTime, Vec<Value>)>);
 
-/// Name of [`OfSources`] in the mount's memory.
+/// Name of [`KeysBySource`] in the mount's memory.
 const OF_SOURCES: &str = "jwks of sources";
 
 /// The keys of several issuers. At a login, the outage of one issuer must not end the logins of the others: its last keys are
 /// used for a day. If there are none, also returns why.
-async fn of_sources(sources: &[Value], outside: Outside<'_>, is_login: bool) -> Result<(Vec<Value>, Option<String>)> {
-    let clients: Vec<Http> = sources.iter().map(|source| http(source, &outside)).collect();
+async fn fetch_from_sources(
+    sources: &[Value],
+    outside: ExternalContext<'_>,
+    is_login: bool,
+) -> Result<(Vec<Value>, Option<String>)> {
+    let clients: Vec<Http> = sources.iter().map(|source| build_http_client(source, &outside)).collect();
     let (kept, now, mount) = (outside.kept, outside.now, outside.mount);
-    let found = join_all(sources.iter().zip(&clients).map(|(source, http)| key_set(source, http))).await;
-    let before = kept.get::<OfSources>(OF_SOURCES);
+    let found = join_all(sources.iter().zip(&clients).map(|(source, http)| fetch_key_set(source, http))).await;
+    let before = kept.get::<KeysBySource>(OF_SOURCES);
     let (mut known, mut failed, mut missing) = (BTreeMap::new(), None, None);
     for (source, found) in sources.iter().zip(found) {
         let url = source["url"].as_str().unwrap_or_default();
@@ -203,7 +213,7 @@ async fn of_sources(sources: &[Value], outside: Outside<'_>, is_login: bool) -> 
         }
     }
     let keys: Vec<Value> = known.values().flat_map(|(_, keys)| keys).cloned().collect();
-    kept.put(OF_SOURCES, Arc::new(OfSources(known)));
+    kept.put(OF_SOURCES, Arc::new(KeysBySource(known)));
     match failed.filter(|_| keys.is_empty()) {
         Some(error) => Err(error),
         None => Ok((keys, missing)),
@@ -211,7 +221,7 @@ async fn of_sources(sources: &[Value], outside: Outside<'_>, is_login: bool) -> 
 }
 
 /// The keys of an issuer without those that this server cannot use.
-async fn key_set(question: &Value, http: &Http) -> Result<Vec<Value>> {
+async fn fetch_key_set(question: &Value, http: &Http) -> Result<Vec<Value>> {
     let url = match question["url"].as_str() {
         Some(url) => url.to_string(),
         None => {
@@ -220,7 +230,7 @@ async fn key_set(question: &Value, http: &Http) -> Result<Vec<Value>> {
             url.ok_or_else(|| Error::invalid("the issuer's configuration has no jwks_uri"))?.to_string()
         }
     };
-    match usable(get(http, &url).await?)["keys"].take() {
+    match retain_usable_keys(fetch_json(http, &url).await?)["keys"].take() {
         Value::Array(keys) if keys.is_empty() => {
             Err(Error::invalid(format!("{url} has no key that this server can use")))
         }
@@ -230,7 +240,7 @@ async fn key_set(question: &Value, http: &Http) -> Result<Vec<Value>> {
 }
 
 /// A JWK set without the keys that this server cannot read.
-pub(super) fn usable(mut found: Value) -> Value {
+pub(super) fn retain_usable_keys(mut found: Value) -> Value {
     if let Some(keys) = found["keys"].as_array_mut() {
         keys.retain(|key| serde_json::from_value::<jsonwebtoken::jwk::Jwk>(key.clone()).is_ok());
     }
@@ -241,7 +251,7 @@ pub(super) fn usable(mut found: Value) -> Value {
 ///
 /// # Errors
 /// [`Error::Unavailable`] only if the service is away or busy, so that a later attempt may succeed.
-pub(super) async fn get(http: &Http, url: &str) -> Result<Value> {
+pub(super) async fn fetch_json(http: &Http, url: &str) -> Result<Value> {
     let answer = http.fetch(url).await;
     let answer = answer.map_err(|error| Error::Unavailable(format!("error fetching keys from {url}: {error}")))?;
     if !answer.status.is_success() {

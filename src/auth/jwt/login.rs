@@ -4,13 +4,13 @@ use jsonwebtoken::DecodingKey;
 use jsonwebtoken::jwk::JwkSet;
 use serde_json::{Map, Value};
 
-use super::claims::{self, refused};
+use super::claims::{self, invalid_claims};
 use super::config::Config;
-use super::keys::Fetched;
+use super::keys::FetchedKeys;
 use super::role::Role;
 use super::{CONFIG, keys};
 use crate::auth::roles;
-use crate::backend::jws::{self, Head};
+use crate::backend::jws::{self, JwsHeader};
 use crate::backend::{Alias, Call, Effect, Login, json};
 use crate::logical::{Error, Result};
 
@@ -32,39 +32,41 @@ pub(super) async fn log_in(call: Call<'_>) -> Result<Effect> {
     if role.is_for_browsers() {
         return Err(Error::invalid("role with oidc role_type is not allowed"));
     }
-    let mut claims = match (keys::question(&config), call.told) {
+    let mut claims = match (keys::build_query(&config), call.told) {
         (None, _) => {
-            let given = config.jwt_validation_pubkeys.iter().filter_map(|pem| keys::of_pem(pem).ok()).collect();
-            checked(&token, &config, given)?
+            let given = config.jwt_validation_pubkeys.iter().filter_map(|pem| keys::parse_pem_key(pem).ok()).collect();
+            verify_with_keys(&token, &config, given)?
         }
         // The configuration may have changed since the keys were requested. Then they are fetched again.
         (Some(question), Some(told))
             if told["keys"].is_array() && told.get(keys::ASKED).is_none_or(|asked| *asked == question) =>
         {
-            verified_by(&token, &config, &*keys::keep(call.kept, told, call.now)?)?
+            verify_with_fetched_keys(&token, &config, &*keys::cache_keys(call.kept, told, call.now)?)?
         }
-        (Some(question), told) => match keys::kept(call.kept, &question, head(&token)?.key_id.as_deref(), call.now) {
-            Some(fetched) => verified_by(&token, &config, &fetched)?,
-            None => match told.and_then(|told| keys::failure(told, &question)) {
-                Some(error) => return Err(error),
-                None => return Ok(Effect::Ask(keys::of_login(question))),
-            },
-        },
+        (Some(question), told) => {
+            match keys::cached_keys(call.kept, &question, parse_header(&token)?.key_id.as_deref(), call.now) {
+                Some(fetched) => verify_with_fetched_keys(&token, &config, &fetched)?,
+                None => match told.and_then(|told| keys::fetch_error(told, &question)) {
+                    Some(error) => return Err(error),
+                    None => return Ok(Effect::Ask(keys::mark_as_login_query(question))),
+                },
+            }
+        }
     };
-    config.tidy_groups(&mut claims, &role.groups_claim, &Value::Null);
+    config.normalize_groups(&mut claims, &role.groups_claim, &Value::Null);
     claims::check(&claims, &role, &config.bound_issuer, call.now)?;
-    answer(&claims, role, name)
+    build_login(&claims, role, name)
 }
 
-fn head(token: &str) -> Result<Head> {
-    Head::of(token.trim()).ok_or_else(|| refused("not a signed JWT"))
+fn parse_header(token: &str) -> Result<JwsHeader> {
+    JwsHeader::from_token(token.trim()).ok_or_else(|| invalid_claims("not a signed JWT"))
 }
 
 /// Like [`verified`]. If the keys of one of several issuers are missing, an unknown token may be from that issuer, so a
 /// later attempt may succeed.
-fn verified_by(token: &str, config: &Config, known: &Fetched) -> Result<Map<String, Value>> {
-    let is_usable = keys::is_allowed(config, &head(token)?.algorithm);
-    verified(token, config, &known.keys).map_err(|error| match &known.missing {
+fn verify_with_fetched_keys(token: &str, config: &Config, known: &FetchedKeys) -> Result<Map<String, Value>> {
+    let is_usable = keys::is_algorithm_allowed(config, &parse_header(token)?.algorithm);
+    verify_with_jwks(token, config, &known.keys).map_err(|error| match &known.missing {
         Some(reason) if is_usable => Error::Unavailable(reason.clone()),
         _ => error,
     })
@@ -72,40 +74,40 @@ fn verified_by(token: &str, config: &Config, known: &Fetched) -> Result<Map<Stri
 
 /// The claims of a token, whose signature is verified with the issuer's keys. If the token names a key id, only that
 /// key counts.
-pub(super) fn verified(token: &str, config: &Config, keys: &JwkSet) -> Result<Map<String, Value>> {
-    let head = head(token)?;
+pub(super) fn verify_with_jwks(token: &str, config: &Config, keys: &JwkSet) -> Result<Map<String, Value>> {
+    let head = parse_header(token)?;
     let named = |kid: Option<&str>| head.key_id.as_deref().is_none_or(|wanted| kid == Some(wanted));
     let fitting = keys.keys.iter().filter(|key| named(key.common.key_id.as_deref()));
-    checked(token, config, fitting.filter_map(|key| DecodingKey::from_jwk(key).ok()).collect())
+    verify_with_keys(token, config, fitting.filter_map(|key| DecodingKey::from_jwk(key).ok()).collect())
 }
 
-pub(super) fn checked(token: &str, config: &Config, given: Vec<DecodingKey>) -> Result<Map<String, Value>> {
-    let algorithm = head(token)?.algorithm;
-    if !keys::is_allowed(config, &algorithm) {
-        return Err(refused("the algorithm of the signature is not allowed"));
+pub(super) fn verify_with_keys(token: &str, config: &Config, given: Vec<DecodingKey>) -> Result<Map<String, Value>> {
+    let algorithm = parse_header(token)?.algorithm;
+    if !keys::is_algorithm_allowed(config, &algorithm) {
+        return Err(invalid_claims("the algorithm of the signature is not allowed"));
     }
     // [`claims::check`] checks times and audiences, with the node's clock and the role's settings.
-    let verified = given.iter().find_map(|key| jws::verified(token.trim(), &algorithm, key));
-    verified.ok_or_else(|| refused("no known key verifies the signature"))
+    let verified = given.iter().find_map(|key| jws::verify(token.trim(), &algorithm, key));
+    verified.ok_or_else(|| invalid_claims("no known key verifies the signature"))
 }
 
 /// The login of the caller whom the claims identify.
-pub(super) fn answer(claims: &Map<String, Value>, role: Role, name: String) -> Result<Effect> {
-    let user = match claims::at(claims, role.claim_of_user()) {
+pub(super) fn build_login(claims: &Map<String, Value>, role: Role, name: String) -> Result<Effect> {
+    let user = match claims::find_claim(claims, role.user_claim_name()) {
         Some(Value::String(user)) if !user.is_empty() => user.clone(),
         Some(Value::Number(user)) => user.to_string(),
-        _ => return Err(refused(&format!("claim {:?} not found in token", role.user_claim))),
+        _ => return Err(invalid_claims(&format!("claim {:?} not found in token", role.user_claim))),
     };
     let groups = match role.groups_claim.as_str() {
         "" => Vec::new(),
         // Some providers send the claim only for members of chosen groups, and operators rely on that.
-        claim => match claims::at(claims, claim) {
-            None | Some(Value::Null) => return Err(refused(&format!("claim {claim:?} not found in token"))),
-            found @ Some(Value::String(_) | Value::Array(_)) => claims::list(found),
-            Some(_) => return Err(refused(&format!("claim {claim:?} is neither a text nor a list"))),
+        claim => match claims::find_claim(claims, claim) {
+            None | Some(Value::Null) => return Err(invalid_claims(&format!("claim {claim:?} not found in token"))),
+            found @ Some(Value::String(_) | Value::Array(_)) => claims::claim_strings(found),
+            Some(_) => return Err(invalid_claims(&format!("claim {claim:?} is neither a text nor a list"))),
         },
     };
-    let mut metadata = claims::metadata(claims, &role)?;
+    let mut metadata = claims::map_to_metadata(claims, &role)?;
     metadata.insert("role".into(), name.clone());
     Ok(Effect::Login(Box::new(Login {
         alias: Some(Alias { name: user.clone(), metadata: metadata.clone() }),

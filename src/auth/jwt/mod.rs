@@ -18,7 +18,7 @@ use serde_json::Value;
 
 use super::roles;
 use crate::backend::endpoint::Endpoint;
-use crate::backend::{Backend, Call, Outside, Renewal};
+use crate::backend::{Backend, Call, ExternalContext, RenewalLimits};
 use crate::logical::Result;
 use role::Role;
 
@@ -28,13 +28,13 @@ const CONFIG: &str = "config";
 
 /// Whether one of these public keys in PEM verifies the token's signature.
 pub(super) fn is_signed(token: &str, pems: &[String]) -> bool {
-    let keys = pems.iter().filter_map(|pem| keys::of_pem(pem).ok()).collect();
-    login::checked(token, &config::Config::default(), keys).is_ok()
+    let keys = pems.iter().filter_map(|pem| keys::parse_pem_key(pem).ok()).collect();
+    login::verify_with_keys(token, &config::Config::default(), keys).is_ok()
 }
 
 /// Whether [`is_signed`] can use a text as a public key in PEM.
-pub(super) fn is_key(pem: &str) -> bool {
-    keys::of_pem(pem).is_ok()
+pub(super) fn is_public_key_pem(pem: &str) -> bool {
+    keys::parse_pem_key(pem).is_ok()
 }
 
 impl Backend for Jwt {
@@ -47,10 +47,10 @@ impl Backend for Jwt {
         routes::ENDPOINTS
     }
 
-    fn ask<'a>(&'a self, question: &'a Value, outside: Outside<'a>) -> BoxFuture<'a, Result<Value>> {
+    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
         Box::pin(async move {
             match question.get("provider") {
-                Some(_) => browser::ask(question, outside).await,
+                Some(_) => browser::query_provider(question, outside).await,
                 None => keys::fetch(question, outside).await,
             }
         })
@@ -60,9 +60,9 @@ impl Backend for Jwt {
         &'a self,
         call: Call<'a>,
         remembered: &'a BTreeMap<String, String>,
-    ) -> BoxFuture<'a, Result<Renewal>> {
+    ) -> BoxFuture<'a, Result<RenewalLimits>> {
         Box::pin(async move {
-            let role: Role = roles::of_renewal(call.txn, remembered, "role").await?;
+            let role: Role = roles::load_for_renewal(call.txn, remembered, "role").await?;
             Ok(role.token.renewal())
         })
     }

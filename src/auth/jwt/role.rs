@@ -44,17 +44,17 @@ impl Role {
         self.role_type != "jwt"
     }
 
-    /// The claim with the caller's name, for [`claims::at`](super::claims::at).
-    pub(super) fn claim_of_user(&self) -> &str {
+    /// The claim with the caller's name, for [`claims::find_claim`](super::claims::at).
+    pub(super) fn user_claim_name(&self) -> &str {
         match self.user_claim_json_pointer {
             true => &self.user_claim,
             false => self.user_claim.trim_start_matches('/'),
         }
     }
 
-    /// All claims that a login by this role reads, for [`claims::at`](super::claims::at).
-    pub(super) fn claims(&self) -> impl Iterator<Item = &str> {
-        let own = [self.claim_of_user(), self.groups_claim.as_str()].into_iter().filter(|claim| !claim.is_empty());
+    /// All claims that a login by this role reads, for [`claims::find_claim`](super::claims::at).
+    pub(super) fn used_claims(&self) -> impl Iterator<Item = &str> {
+        let own = [self.user_claim_name(), self.groups_claim.as_str()].into_iter().filter(|claim| !claim.is_empty());
         own.chain(self.bound_claims.keys().chain(self.claim_mappings.keys()).map(String::as_str))
     }
 }
@@ -62,7 +62,7 @@ impl Role {
 impl roles::Role for Role {
     const FOLDER: &'static str = "role/";
 
-    fn show(&mut self, data: &mut Map<String, Value>) {
+    fn add_to_json(&mut self, data: &mut Map<String, Value>) {
         let claims: Map<String, Value> = (self.bound_claims.iter())
             .map(|(name, values)| (name.clone(), if values.len() == 1 { values[0].clone() } else { json!(values) }))
             .collect();
@@ -95,13 +95,13 @@ impl roles::Role for Role {
         }
     }
 
-    fn token(&self) -> &TokenParams {
+    fn token_params(&self) -> &TokenParams {
         &self.token
     }
 
     async fn write(call: Call<'_>, name: &str, found: Option<Role>) -> Result<Effect> {
         let mut role = found.unwrap_or_default();
-        take(&mut role, call.request)?;
+        apply_fields(&mut role, call.request)?;
         check(&mut role)?;
         roles::put(call.txn, name, &role);
         Ok(Response::empty().into())
@@ -130,7 +130,7 @@ fn check(role: &mut Role) -> Result<()> {
     Ok(())
 }
 
-fn take(role: &mut Role, request: &Request) -> Result<()> {
+fn apply_fields(role: &mut Role, request: &Request) -> Result<()> {
     for (field, text) in [
         ("role_type", &mut role.role_type),
         ("user_claim", &mut role.user_claim),
@@ -156,7 +156,7 @@ fn take(role: &mut Role, request: &Request) -> Result<()> {
         ("not_before_leeway", &mut role.not_before_leeway),
     ] {
         // A negative number turns the leeway off.
-        if let Some(given) = fields::signed_seconds(request, field)? {
+        if let Some(given) = fields::parse_signed_seconds(request, field)? {
             *leeway = (given != 0).then(|| Duration::from_secs(u64::try_from(given).unwrap_or(0)));
         }
     }

@@ -7,101 +7,106 @@ use crate::auth::roles;
 use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::token_params::{OLDER_FIELDS, with_token_fields};
 use crate::logical::endpoint::{read, update};
-use crate::logical::route::{Field, Kind, joined};
+use crate::logical::route::{Field, FieldKind, joined};
 
 const CONFIG_FIELDS: &[Field] = &[
-    Field::new("jwks_url", Kind::Text, "The URL of the issuer's keys (a JWK set)."),
-    Field::new("jwks_ca_pem", Kind::Text, "The CA certificate of jwks_url in PEM; by default the CAs of the system.")
-        .user_data(),
+    Field::new("jwks_url", FieldKind::Text, "The URL of the issuer's keys (a JWK set)."),
+    Field::new(
+        "jwks_ca_pem",
+        FieldKind::Text,
+        "The CA certificate of jwks_url in PEM; by default the CAs of the system.",
+    )
+    .user_data(),
     Field::new(
         "jwks_pairs",
-        Kind::Any,
+        FieldKind::Any,
         "Several issuers, instead of jwks_url: a list of objects with a `jwks_url` and, if needed, its `jwks_ca_pem`.",
     )
     .user_data(),
-    Field::new("jwt_validation_pubkeys", Kind::List, "The issuer's public keys in PEM, instead of a URL."),
+    Field::new("jwt_validation_pubkeys", FieldKind::List, "The issuer's public keys in PEM, instead of a URL."),
     Field::new(
         "oidc_discovery_url",
-        Kind::Text,
+        FieldKind::Text,
         "The URL of an OpenID issuer, whose configuration contains the URL of the keys.",
     ),
     Field::new(
         "oidc_discovery_ca_pem",
-        Kind::Text,
+        FieldKind::Text,
         "The CA certificate of oidc_discovery_url in PEM; by default the CAs of the system.",
     )
     .user_data(),
-    Field::new("bound_issuer", Kind::Text, "The issuer that tokens must name in `iss`."),
+    Field::new("bound_issuer", FieldKind::Text, "The issuer that tokens must name in `iss`."),
     Field::new(
         "jwt_supported_algs",
-        Kind::List,
+        FieldKind::List,
         "Accepted algorithms of signatures; by default all algorithms with public keys.",
     )
     .one_of(&keys::ALGORITHMS),
-    Field::new("default_role", Kind::Text, "The role of logins that name none."),
-    Field::new("oidc_client_id", Kind::Text, "The id of this server at the provider, for logins by browser."),
-    Field::new("oidc_client_secret", Kind::Text, "The secret of this server at the provider. Never returned.").secret(),
+    Field::new("default_role", FieldKind::Text, "The role of logins that name none."),
+    Field::new("oidc_client_id", FieldKind::Text, "The id of this server at the provider, for logins by browser."),
+    Field::new("oidc_client_secret", FieldKind::Text, "The secret of this server at the provider. Never returned.")
+        .secret(),
     Field::new(
         "oidc_response_mode",
-        Kind::Text,
+        FieldKind::Text,
         "How the provider sends the browser back: by `query` (the default), or by `form_post`.",
     )
     .one_of(&["query", config::FORM_POST]),
-    Field::new("oidc_response_types", Kind::List, "Accepted, without effect. Only `code` is supported."),
+    Field::new("oidc_response_types", FieldKind::List, "Accepted, without effect. Only `code` is supported."),
     Field::new(
         "provider_config",
-        Kind::Any,
+        FieldKind::Any,
         "An object with the name of the `provider`, if it needs special treatment: `azure` for people in more groups \
          than a token can name, `gsuite` to fetch groups from Google's directory, `secureauth` for groups in one text \
          with commas.",
     ),
-    Field::new("namespace_in_state", Kind::Flag, "Accepted, without effect: there are no namespaces."),
+    Field::new("namespace_in_state", FieldKind::Flag, "Accepted, without effect: there are no namespaces."),
 ];
 const ROLE_FIELDS: &[Field] = with_token_fields![
-    Field::new("role_type", Kind::Text, "`oidc` for people with a browser (the default), or `jwt` for programs.")
+    Field::new("role_type", FieldKind::Text, "`oidc` for people with a browser (the default), or `jwt` for programs.")
         .one_of(&["oidc", "jwt"]),
-    Field::new("user_claim", Kind::Text, "The claim with the name of the caller. A new role needs this."),
-    Field::new("user_claim_json_pointer", Kind::Flag, "Whether `user_claim` is a JSON pointer."),
-    Field::new("bound_audiences", Kind::List, "Allowed audiences; the token's `aud` must contain one."),
-    Field::new("bound_subject", Kind::Text, "The value that the token's `sub` must have."),
+    Field::new("user_claim", FieldKind::Text, "The claim with the name of the caller. A new role needs this."),
+    Field::new("user_claim_json_pointer", FieldKind::Flag, "Whether `user_claim` is a JSON pointer."),
+    Field::new("bound_audiences", FieldKind::List, "Allowed audiences; the token's `aud` must contain one."),
+    Field::new("bound_subject", FieldKind::Text, "The value that the token's `sub` must have."),
     Field::new(
         "bound_claims",
-        Kind::Any,
+        FieldKind::Any,
         "Claims that the token must have: an object with the allowed value, or a list of allowed values, of each \
          claim.",
     ),
     Field::new(
         "bound_claims_type",
-        Kind::Text,
+        FieldKind::Text,
         "How values in `bound_claims` are compared: as a `string` (the default), or as a `glob`, where `*` is any \
          text.",
     )
     .one_of(&["string", "glob"]),
     Field::new(
         "claim_mappings",
-        Kind::Map,
+        FieldKind::Map,
         "Claims that become metadata of the token: an object with the name in the metadata of each claim.",
     ),
-    Field::new("groups_claim", Kind::Text, "The claim with the caller's groups. A token without it is refused."),
+    Field::new("groups_claim", FieldKind::Text, "The claim with the caller's groups. A token without it is refused."),
     Field::new(
         "clock_skew_leeway",
-        Kind::Duration,
+        FieldKind::Duration,
         "Accepted difference between the clocks of the issuer and of this server; by default 60 seconds, -1 for none.",
     ),
-    Field::new("expiration_leeway", Kind::Duration, "Lifetime of a token without `exp`; by default 150 seconds."),
+    Field::new("expiration_leeway", FieldKind::Duration, "Lifetime of a token without `exp`; by default 150 seconds."),
     Field::new(
         "not_before_leeway",
-        Kind::Duration,
+        FieldKind::Duration,
         "How long before its issue time a token without `nbf` is valid; by default 150 seconds.",
     ),
-    Field::new("max_age", Kind::Duration, "Maximum age of the user's login at the provider; 0 is no limit."),
+    Field::new("max_age", FieldKind::Duration, "Maximum age of the user's login at the provider; 0 is no limit."),
     Field::new(
         "allowed_redirect_uris",
-        Kind::List,
+        FieldKind::List,
         "Allowed addresses to which the provider sends the browser back. A role of the type `oidc` needs this.",
     ),
-    Field::new("verbose_oidc_logging", Kind::Flag, "Accepted, without effect."),
-    Field::new("oidc_scopes", Kind::List, "Scopes that the provider is asked for, in addition to `openid`."),
+    Field::new("verbose_oidc_logging", FieldKind::Flag, "Accepted, without effect."),
+    Field::new("oidc_scopes", FieldKind::List, "Scopes that the provider is asked for, in addition to `openid`."),
 ];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
@@ -109,8 +114,8 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "login",
         about: "Logs a program in.",
         fields: &[
-            Field::new("role", Kind::Text, "The name of the role; by default the configured default_role."),
-            Field::new("jwt", Kind::Text, "The signed token.").required().secret(),
+            Field::new("role", FieldKind::Text, "The name of the role; by default the configured default_role."),
+            Field::new("jwt", FieldKind::Text, "The signed token.").required().secret(),
         ],
         verbs: &[update("Returns a token.", serve!(log_in)).open()],
     },
@@ -118,39 +123,39 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "oidc/auth_url",
         about: "Begins a login by browser.",
         fields: &[
-            Field::new("role", Kind::Text, "The name of the role; by default the configured default_role."),
-            Field::new("redirect_uri", Kind::Text, "The address to which the provider sends the browser back.")
+            Field::new("role", FieldKind::Text, "The name of the role; by default the configured default_role."),
+            Field::new("redirect_uri", FieldKind::Text, "The address to which the provider sends the browser back.")
                 .required(),
             Field::new(
                 "client_nonce",
-                Kind::Text,
+                FieldKind::Text,
                 "A secret of the client, which must be sent again to `oidc/callback`.",
             ),
         ],
         verbs: &[update("Returns the address of the provider's login page.", serve!(browser::auth_url))
-            .answers(&[Field::new("auth_url", Kind::Text, "The address of the provider's login page.")])
+            .answers(&[Field::new("auth_url", FieldKind::Text, "The address of the provider's login page.")])
             .open()],
     },
     Endpoint {
         path: "oidc/callback",
         about: "Completes a login by browser.",
         fields: &[
-            Field::new("state", Kind::Text, "The `state` that the provider gave to the browser."),
-            Field::new("code", Kind::Text, "The `code` that the provider gave to the browser."),
+            Field::new("state", FieldKind::Text, "The `state` that the provider gave to the browser."),
+            Field::new("code", FieldKind::Text, "The `code` that the provider gave to the browser."),
             Field::new(
                 "id_token",
-                Kind::Text,
+                FieldKind::Text,
                 "Accepted, without effect: the server gets the token from the provider.",
             ),
-            Field::new("client_nonce", Kind::Text, "The `client_nonce` of the request to `oidc/auth_url`."),
-            Field::new("error", Kind::Text, "The provider's reason for a refused login."),
-            Field::new("error_description", Kind::Text, "The same reason in words."),
+            Field::new("client_nonce", FieldKind::Text, "The `client_nonce` of the request to `oidc/auth_url`."),
+            Field::new("error", FieldKind::Text, "The provider's reason for a refused login."),
+            Field::new("error_description", FieldKind::Text, "The same reason in words."),
         ],
         verbs: &[
             read("Returns a token.", serve!(browser::callback)).open(),
             update(
                 "With `oidc_response_mode=form_post`, takes the provider's form, and sends the browser to the console.",
-                serve!(browser::take_form),
+                serve!(browser::handle_form_post),
             )
             .open(),
         ],
@@ -164,11 +169,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             update("Replaces the configuration.", serve!(config::write)),
         ],
     },
-    roles::list_of::<Role>("role"),
+    roles::list_endpoint::<Role>("role"),
     Endpoint {
         path: "role/{name}",
         about: "A role: which tokens of the issuer may log in, and the settings of the tokens that they get.",
         fields: joined![ROLE_FIELDS, &[roles::NAME], &OLDER_FIELDS],
-        verbs: &roles::verbs::<Role>(ROLE_FIELDS),
+        verbs: &roles::role_operations::<Role>(ROLE_FIELDS),
     },
 ];

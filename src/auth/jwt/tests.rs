@@ -9,9 +9,9 @@ use serde_json::json;
 
 use super::*;
 use crate::backend::Effect;
-use crate::backend::testing::Mount;
+use crate::backend::testing::TestMount;
 use crate::logical::{Error, Operation};
-use crate::outbound::testing::{Web, answer};
+use crate::outbound::testing::{FakeWebServer, make_response};
 use crate::runtime::Runtime;
 
 /// An issuer with a key of its own.
@@ -29,8 +29,8 @@ impl Issuer {
 }
 
 /// A mount that trusts the issuer, with the role `ci`.
-fn mount(issuer: &Issuer, role: Value) -> Mount<Jwt> {
-    let mut mount = Mount::new(Jwt);
+fn mount(issuer: &Issuer, role: Value) -> TestMount<Jwt> {
+    let mut mount = TestMount::new(Jwt);
     mount
         .update("config", json!({"jwt_validation_pubkeys": [issuer.0.public_key_pem()], "bound_issuer": "us"}))
         .unwrap();
@@ -46,7 +46,7 @@ fn role() -> Value {
     })
 }
 
-fn claims(mount: &Mount<Jwt>) -> Value {
+fn claims(mount: &TestMount<Jwt>) -> Value {
     let now = mount.now.seconds();
     json!({
         "iss": "us", "aud": ["vault", "x"], "sub": "job-1", "iat": now, "exp": now + 300, "ref": "release/2",
@@ -54,7 +54,7 @@ fn claims(mount: &Mount<Jwt>) -> Value {
     })
 }
 
-fn log_in(mount: &mut Mount<Jwt>, jwt: &str) -> Result<crate::backend::Login, String> {
+fn log_in(mount: &mut TestMount<Jwt>, jwt: &str) -> Result<crate::backend::Login, String> {
     mount.login("login", json!({ "role": "CI", "jwt": jwt })).map_err(|error| error.to_string())
 }
 
@@ -152,26 +152,26 @@ fn a_token_with_an_audience_needs_a_role_with_audiences() {
 
 #[test]
 fn keys_of_an_issuer_that_was_replaced_are_not_used() {
-    let (kept, now) = (crate::backend::Kept::default(), crate::runtime::UnixTime(1));
-    let known = |url: &str| keys::kept(&kept, &json!({ "url": url }), None, now).is_some();
-    keys::keep(&kept, &json!({"keys": [], "asked": {"url": "a"}}), now).unwrap();
+    let (kept, now) = (crate::backend::MountCache::default(), crate::runtime::UnixTime(1));
+    let known = |url: &str| keys::cached_keys(&kept, &json!({ "url": url }), None, now).is_some();
+    keys::cache_keys(&kept, &json!({"keys": [], "asked": {"url": "a"}}), now).unwrap();
     assert!(known("a") && !known("b"));
     // A login that requested the keys before the change of the configuration, and gets them after it.
-    let mut mount = Mount::new(Jwt);
+    let mut mount = TestMount::new(Jwt);
     let config = json!({"jwks_url": "http://b", "bound_issuer": "us"});
-    mount.told = Some(json!({"keys": []}));
+    mount.external_reply = Some(json!({"keys": []}));
     mount.update("config", config).unwrap();
     mount.update("role/ci", role()).unwrap();
-    mount.told = Some(json!({"keys": [], "asked": {"url": "http://a", "ca": ""}}));
+    mount.external_reply = Some(json!({"keys": [], "asked": {"url": "http://a", "ca": ""}}));
     let token = Issuer::new().sign(claims(&mount));
-    let asked = mount.effect(Operation::Update, "login", json!({"role": "ci", "jwt": token}));
+    let asked = mount.run_for_effect(Operation::Update, "login", json!({"role": "ci", "jwt": token}));
     assert!(matches!(asked, Ok(Effect::Ask(question)) if question["url"] == "http://b"));
 }
 
 #[test]
 fn a_configuration_needs_exactly_one_source_of_keys() {
-    let mut mount = Mount::new(Jwt);
-    let asked = mount.effect(Operation::Update, "config", json!({"jwks_url": "http://127.0.0.1:1/keys"}));
+    let mut mount = TestMount::new(Jwt);
+    let asked = mount.run_for_effect(Operation::Update, "config", json!({"jwks_url": "http://127.0.0.1:1/keys"}));
     assert!(matches!(asked, Ok(Effect::Ask(question)) if question["url"] == "http://127.0.0.1:1/keys"));
     let both = json!({"jwks_url": "http://a", "oidc_discovery_url": "http://b"});
     assert!(mount.update("config", both).unwrap_err().to_string().contains("exactly one"));
@@ -180,12 +180,12 @@ fn a_configuration_needs_exactly_one_source_of_keys() {
 /// Terraform compares what it wrote with what it reads.
 #[test]
 fn a_read_returns_the_written_settings() {
-    let mut mount = Mount::new(Jwt);
+    let mut mount = TestMount::new(Jwt);
     let by_key = json!({
         "jwt_validation_pubkeys": [Issuer::new().0.public_key_pem()], "oidc_response_mode": "query", "oidc_response_types": ["code"],
         "namespace_in_state": false,
     });
-    mount.told = Some(json!({"keys": []}));
+    mount.external_reply = Some(json!({"keys": []}));
     for written in
         [by_key, json!({"oidc_discovery_url": "https://shop.auth0.test/", "oidc_response_mode": "form_post"})]
     {
@@ -211,18 +211,18 @@ async fn tokens_of_several_issuers_log_in() {
     let sets = issuers.each_ref().map(key_set);
     let away = Arc::new(AtomicU16::new(2));
     let current = Arc::clone(&away);
-    let web = Web::new(move |asked| {
+    let web = FakeWebServer::new(move |asked| {
         let number = if asked.line == "GET /first" { 0 } else { 1 };
         match current.load(Ordering::Relaxed) == number {
-            true => answer(503, ""),
-            false => answer(200, &sets[usize::from(number)]),
+            true => make_response(503, ""),
+            false => make_response(200, &sets[usize::from(number)]),
         }
     });
-    let (mut mount, runtime) = (Mount::new(Jwt), web.runtime());
+    let (mut mount, runtime) = (TestMount::new(Jwt), web.runtime());
     let pairs =
         json!([{"jwks_url": "http://issuer.test/first", "jwks_ca_pem": ""}, {"jwks_url": "http://issuer.test/second"}]);
     for written in [pairs.clone(), pairs.to_string().into()] {
-        mount.told = Some(json!({"keys": []}));
+        mount.external_reply = Some(json!({"keys": []}));
         mount.update("config", json!({ "jwks_pairs": written })).unwrap();
         assert_eq!(mount.read("config", json!({})).unwrap().data.unwrap()["jwks_pairs"], pairs);
     }
@@ -242,11 +242,12 @@ async fn tokens_of_several_issuers_log_in() {
     assert!(log_in_with(&mut mount, &issuers[0], &runtime).await.1.is_err());
     assert_eq!(log_in_with(&mut mount, &issuers[1], &runtime).await.1, Ok(()));
     // A configuration needs an answer of each issuer.
-    mount.told = None;
-    let Ok(Effect::Ask(question)) = mount.effect(Operation::Update, "config", json!({ "jwks_pairs": pairs })) else {
+    mount.external_reply = None;
+    let Ok(Effect::Ask(question)) = mount.run_for_effect(Operation::Update, "config", json!({ "jwks_pairs": pairs }))
+    else {
         panic!("no question")
     };
-    assert!(mount.ask(&question, &runtime).await.is_err());
+    assert!(mount.query_external(&question, &runtime).await.is_err());
     for (unfit, field) in [
         (json!({"jwks_pairs": ["a"]}), "jwks_pairs"),
         (json!({"jwks_pairs": [{}]}), "jwks_pairs"),
@@ -266,12 +267,12 @@ async fn a_token_of_an_issuer_without_known_keys_can_be_sent_again() {
     let sets = issuers.each_ref().map(key_set);
     let status = Arc::new(AtomicU16::new(503));
     let current = Arc::clone(&status);
-    let web = Web::new(move |asked| match asked.line.as_str() {
-        "GET /first" => answer(current.load(Ordering::Relaxed), &sets[0]),
-        _ => answer(200, &sets[1]),
+    let web = FakeWebServer::new(move |asked| match asked.line.as_str() {
+        "GET /first" => make_response(current.load(Ordering::Relaxed), &sets[0]),
+        _ => make_response(200, &sets[1]),
     });
-    let (mut mount, runtime) = (Mount::new(Jwt), web.runtime());
-    mount.told = Some(json!({"keys": []}));
+    let (mut mount, runtime) = (TestMount::new(Jwt), web.runtime());
+    mount.external_reply = Some(json!({"keys": []}));
     let pairs = json!([{"jwks_url": "http://issuer.test/first"}, {"jwks_url": "http://issuer.test/second"}]);
     mount.update("config", json!({ "jwks_pairs": pairs })).unwrap();
     mount.update("role/ci", role()).unwrap();
@@ -282,8 +283,8 @@ async fn a_token_of_an_issuer_without_known_keys_can_be_sent_again() {
         assert_eq!(asked, is_asked, "{wait}");
         assert_eq!(log_in_with(&mut mount, &issuers[1], &runtime).await, (false, Ok(())));
     }
-    mount.told = None;
-    let malformed = mount.effect(Operation::Update, "login", json!({"role": "ci", "jwt": "x"}));
+    mount.external_reply = None;
+    let malformed = mount.run_for_effect(Operation::Update, "login", json!({"role": "ci", "jwt": "x"}));
     assert!(matches!(malformed, Err(Error::Invalid(_))));
     status.store(200, Ordering::Relaxed);
     mount.now = mount.now.plus(Duration::from_secs(61));
@@ -302,8 +303,8 @@ async fn an_outage_of_userinfo_takes_nobody_out_of_groups() {
         (403, true, Ok(1)),
         (403, false, Err("refused")),
     ] {
-        let mut mount = Mount::new(Jwt);
-        mount.told = Some(json!({"keys": []}));
+        let mut mount = TestMount::new(Jwt);
+        mount.external_reply = Some(json!({"keys": []}));
         let config = json!({
             "oidc_discovery_url": "http://login.test", "oidc_client_id": "my-app", "oidc_client_secret": "s",
         });
@@ -313,7 +314,7 @@ async fn an_outage_of_userinfo_takes_nobody_out_of_groups() {
             "role_type": "oidc", "user_claim": "sub", "groups_claim": "groups", "allowed_redirect_uris": page,
         });
         mount.update("role/people", role).unwrap();
-        mount.told = Some(json!({"authorization_endpoint": "http://login.test/begin"}));
+        mount.external_reply = Some(json!({"authorization_endpoint": "http://login.test/begin"}));
         let begun = json!({"role": "people", "redirect_uri": page, "client_nonce": "n"});
         let begun = mount.update("oidc/auth_url", begun).unwrap().data.unwrap();
         let of_url =
@@ -326,25 +327,25 @@ async fn an_outage_of_userinfo_takes_nobody_out_of_groups() {
             claims["groups"] = json!(["dev"]);
         }
         let (token, keys) = (issuer.sign(claims), key_set(&issuer));
-        let web = Web::new(move |asked| match asked.line.as_str() {
-            "GET /.well-known/openid-configuration" => answer(
+        let web = FakeWebServer::new(move |asked| match asked.line.as_str() {
+            "GET /.well-known/openid-configuration" => make_response(
                 200,
                 json!({
                     "issuer": "http://login.test", "token_endpoint": "http://login.test/token",
                     "jwks_uri": "http://login.test/keys", "userinfo_endpoint": "http://login.test/userinfo",
                 }),
             ),
-            "POST /token" => answer(200, json!({"id_token": token, "access_token": "a"})),
-            "GET /keys" => answer(200, &keys),
-            _ => answer(status, json!({"sub": "ann", "groups": ["dev"]})),
+            "POST /token" => make_response(200, json!({"id_token": token, "access_token": "a"})),
+            "GET /keys" => make_response(200, &keys),
+            _ => make_response(status, json!({"sub": "ann", "groups": ["dev"]})),
         });
-        mount.told = None;
+        mount.external_reply = None;
         let ended = json!({"state": of_url("state="), "code": "c", "client_nonce": "n"});
-        let Ok(Effect::Ask(question)) = mount.effect(Operation::Read, "oidc/callback", ended.clone()) else {
+        let Ok(Effect::Ask(question)) = mount.run_for_effect(Operation::Read, "oidc/callback", ended.clone()) else {
             panic!("no question")
         };
-        mount.told = Some(mount.ask(&question, &web.runtime()).await.unwrap());
-        let found = match mount.effect(Operation::Read, "oidc/callback", ended) {
+        mount.external_reply = Some(mount.query_external(&question, &web.runtime()).await.unwrap());
+        let found = match mount.run_for_effect(Operation::Read, "oidc/callback", ended) {
             Ok(Effect::Login(login)) => Ok(login.groups.len()),
             Err(Error::Unavailable(_)) => Err("unavailable"),
             Err(Error::Invalid(reasons)) if reasons[0].contains("\"groups\" not found") => Err("refused"),
@@ -357,7 +358,7 @@ async fn an_outage_of_userinfo_takes_nobody_out_of_groups() {
 #[test]
 fn tokens_may_be_signed_with_es512() {
     let pair = rcgen::KeyPair::generate_for(&rcgen::PKCS_ECDSA_P521_SHA512).unwrap();
-    let key = crate::backend::jws::Es512::of_pem(&pair.serialize_pem()).unwrap();
+    let key = crate::backend::jws::Es512Key::from_pem(&pair.serialize_pem()).unwrap();
     let mut mount = mount(&Issuer::new(), role());
     for (algorithms, fits) in [("", true), ("ES512", true), ("ES256", false)] {
         let config = json!({"jwt_validation_pubkeys": [pair.public_key_pem()], "jwt_supported_algs": algorithms});
@@ -367,11 +368,11 @@ fn tokens_may_be_signed_with_es512() {
     }
 }
 
-fn config(mount: &mut Mount<Jwt>) {
-    mount.told = Some(json!({"keys": []}));
+fn config(mount: &mut TestMount<Jwt>) {
+    mount.external_reply = Some(json!({"keys": []}));
     mount.update("config", json!({"jwks_url": "http://issuer.test/keys", "bound_issuer": "us"})).unwrap();
     mount.update("role/ci", role()).unwrap();
-    mount.told = None;
+    mount.external_reply = None;
 }
 
 /// The issuer's key as a JWK set.
@@ -383,13 +384,13 @@ fn key_set(issuer: &Issuer) -> Value {
 }
 
 /// Logs in, and asks the issuer if the mount wants to. Returns whether it was asked.
-async fn log_in_with(mount: &mut Mount<Jwt>, issuer: &Issuer, runtime: &Runtime) -> (bool, Result<()>) {
+async fn log_in_with(mount: &mut TestMount<Jwt>, issuer: &Issuer, runtime: &Runtime) -> (bool, Result<()>) {
     let data = json!({ "role": "ci", "jwt": issuer.sign(claims(mount)) });
-    mount.told = None;
-    match mount.effect(Operation::Update, "login", data.clone()) {
+    mount.external_reply = None;
+    match mount.run_for_effect(Operation::Update, "login", data.clone()) {
         Ok(Effect::Ask(question)) => {
-            let told = mount.ask(&question, runtime).await;
-            mount.told = told.as_ref().ok().cloned();
+            let told = mount.query_external(&question, runtime).await;
+            mount.external_reply = told.as_ref().ok().cloned();
             (true, told.and_then(|_| mount.login("login", data)).map(drop))
         }
         other => (false, other.map(drop)),
@@ -401,8 +402,8 @@ async fn logins_go_on_while_the_issuer_is_away() {
     let issuer = Issuer::new();
     let (status, keys) = (Arc::new(AtomicU16::new(200)), key_set(&issuer));
     let current = Arc::clone(&status);
-    let web = Web::new(move |_| answer(current.load(Ordering::Relaxed), &keys));
-    let (mut mount, runtime) = (Mount::new(Jwt), web.runtime());
+    let web = FakeWebServer::new(move |_| make_response(current.load(Ordering::Relaxed), &keys));
+    let (mut mount, runtime) = (TestMount::new(Jwt), web.runtime());
     config(&mut mount);
     assert_eq!(log_in_with(&mut mount, &issuer, &runtime).await, (true, Ok(())));
     status.store(503, Ordering::Relaxed);
@@ -415,10 +416,12 @@ async fn logins_go_on_while_the_issuer_is_away() {
     let (_, refused) = log_in_with(&mut mount, &issuer, &runtime).await;
     assert!(refused.unwrap_err().to_string().contains("503"));
     // A configuration is checked with the keys that the issuer has now.
-    mount.told = None;
+    mount.external_reply = None;
     let asked = json!({"jwks_url": "http://issuer.test/keys"});
-    let Ok(Effect::Ask(question)) = mount.effect(Operation::Update, "config", asked) else { panic!("no question") };
-    assert!(mount.ask(&question, &runtime).await.is_err());
+    let Ok(Effect::Ask(question)) = mount.run_for_effect(Operation::Update, "config", asked) else {
+        panic!("no question")
+    };
+    assert!(mount.query_external(&question, &runtime).await.is_err());
     status.store(200, Ordering::Relaxed);
     assert_eq!(log_in_with(&mut mount, &issuer, &runtime).await, (true, Ok(())));
 }
@@ -436,11 +439,11 @@ async fn withdrawn_keys_are_not_used() {
     ] {
         let current = Arc::new(Mutex::new((200, key_set(&issuer))));
         let served = Arc::clone(&current);
-        let web = Web::new(move |_| {
+        let web = FakeWebServer::new(move |_| {
             let (status, body) = served.lock().unwrap().clone();
-            answer(status, body)
+            make_response(status, body)
         });
-        let (mut mount, runtime) = (Mount::new(Jwt), web.runtime());
+        let (mut mount, runtime) = (TestMount::new(Jwt), web.runtime());
         config(&mut mount);
         assert_eq!(log_in_with(&mut mount, &issuer, &runtime).await, (true, Ok(())));
         mount.now = mount.now.plus(Duration::from_secs(2 * 3600));
@@ -456,8 +459,8 @@ async fn withdrawn_keys_are_not_used() {
 async fn keys_are_fetched_through_the_proxy() {
     let issuer = Issuer::new();
     let keys = key_set(&issuer);
-    let web = Web::new(move |_| answer(200, &keys));
-    let (mut mount, runtime) = (Mount::new(Jwt), web.runtime());
+    let web = FakeWebServer::new(move |_| make_response(200, &keys));
+    let (mut mount, runtime) = (TestMount::new(Jwt), web.runtime());
     let variables = [("HTTP_PROXY", "http://proxy.test:3128"), ("NO_PROXY", "inside.test")];
     mount.environment = Arc::new(variables.map(|(name, value)| (name.to_string(), value.to_string())).into());
     for (url, place) in [
@@ -466,8 +469,8 @@ async fn keys_are_fetched_through_the_proxy() {
         ("http://dex.auth.svc:5556/keys", "dex.auth.svc:5556"),
         ("http://kubernetes.default/openid/v1/jwks", "kubernetes.default:80"),
     ] {
-        mount.ask(&json!({ "url": url }), &runtime).await.unwrap();
-        assert_eq!(web.asked()[0].place, place, "{url}");
+        mount.query_external(&json!({ "url": url }), &runtime).await.unwrap();
+        assert_eq!(web.take_requests()[0].authority, place, "{url}");
     }
 }
 
@@ -484,8 +487,8 @@ async fn a_provider_gets_the_id_and_secret_in_a_form_that_it_reads() {
         (Value::Null, false, 2),
         (json!(["client_secret_post"]), false, 1),
     ] {
-        let web = Web::new(move |asked| match asked.line.as_str() {
-            "GET /.well-known/openid-configuration" => answer(
+        let web = FakeWebServer::new(move |asked| match asked.line.as_str() {
+            "GET /.well-known/openid-configuration" => make_response(
                 200,
                 json!({
                     "issuer": "http://login.test/", "token_endpoint": "http://login.test/token",
@@ -499,14 +502,14 @@ async fn a_provider_gets_the_id_and_secret_in_a_form_that_it_reads() {
                     false => asked.body == "code=a&client_id=my-app&client_secret=gloas-0123_ab",
                 };
                 match is_right {
-                    true => answer(200, json!({"id_token": "x"})),
-                    false => answer(401, json!({"error": "invalid_client"})),
+                    true => make_response(200, json!({"id_token": "x"})),
+                    false => make_response(401, json!({"error": "invalid_client"})),
                 }
             }
-            _ => answer(200, json!({"keys": []})),
+            _ => make_response(200, json!({"keys": []})),
         });
-        let told = Mount::new(Jwt).ask(&question, &web.runtime()).await.unwrap();
+        let told = TestMount::new(Jwt).query_external(&question, &web.runtime()).await.unwrap();
         assert_eq!(told["id_token"], "x");
-        assert_eq!(web.asked().iter().filter(|asked| asked.line == "POST /token").count(), lines);
+        assert_eq!(web.take_requests().iter().filter(|asked| asked.line == "POST /token").count(), lines);
     }
 }

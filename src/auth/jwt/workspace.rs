@@ -12,11 +12,11 @@ use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::browser::form;
+use super::browser::encode_form;
 use crate::logical::{Error, Result};
-use crate::outbound::{Broken, GOOGLE_CLOCK_MARGIN, Http, Request, escaped};
+use crate::outbound::{GOOGLE_CLOCK_MARGIN, Http, Request, TransportError, percent_encode};
 use crate::runtime::Runtime;
-use crate::runtime::disk::Open;
+use crate::runtime::disk::FileOptions;
 
 /// The field of `provider_config` with the key of the service account.
 pub(super) const ACCOUNT: &str = "gsuite_service_account";
@@ -47,44 +47,44 @@ pub(super) struct Settings {
 impl Settings {
     /// # Errors
     /// 400 if a setting is missing or malformed.
-    pub(super) fn read(config: &Value) -> Result<Settings> {
+    pub(super) fn parse(config: &Value) -> Result<Settings> {
         let settings: Settings = serde_json::from_value(config.clone())
             .map_err(|error| Error::field("provider_config", &format!("malformed settings of gsuite: {error}")))?;
         let wrong = |text: &str| Err(Error::field("provider_config", text));
-        if settings.is_asked() && settings.gsuite_service_account.is_empty() {
+        if settings.needs_directory() && settings.gsuite_service_account.is_empty() {
             return wrong("needs gsuite_service_account: the key file of a service account");
         }
         // Otherwise, all users with the right to write this configuration could use a key file on the server, and have
         // its tokens sent to any address.
-        if !settings.has_content() && !settings.gsuite_endpoint.is_empty() {
+        if !settings.has_inline_key() && !settings.gsuite_endpoint.is_empty() {
             return wrong("gsuite_endpoint needs the content of the key file in gsuite_service_account, not its path");
         }
         Ok(settings)
     }
 
     /// Whether `gsuite_service_account` has the content of the key file, and not its path.
-    fn has_content(&self) -> bool {
+    fn has_inline_key(&self) -> bool {
         self.gsuite_service_account.trim_start().starts_with('{')
     }
 
     /// Whether the settings ask for groups or fields of users.
-    pub(super) fn is_asked(&self) -> bool {
-        self.fetch_groups || self.wants_fields()
+    pub(super) fn needs_directory(&self) -> bool {
+        self.fetch_groups || self.needs_user_fields()
     }
 
-    fn wants_fields(&self) -> bool {
+    fn needs_user_fields(&self) -> bool {
         self.fetch_user_info && !self.user_custom_schemas.is_empty()
     }
 
     /// A token of the service account for the directory:
     /// developers.google.com/identity/protocols/oauth2/service-account.
-    async fn token(&self, http: &Http, runtime: &Runtime) -> Result<String> {
+    async fn fetch_access_token(&self, http: &Http, runtime: &Runtime) -> Result<String> {
         let wrong = |text: &str| Error::invalid(format!("{ACCOUNT} {text}"));
         let given = self.gsuite_service_account.trim();
-        let read = match self.has_content() {
+        let read = match self.has_inline_key() {
             true => Bytes::copy_from_slice(given.as_bytes()),
             false => {
-                let file = key_file(runtime, Path::new(given)).await;
+                let file = read_key_file(runtime, Path::new(given)).await;
                 file.map_err(|_| wrong("is neither JSON nor a key file that can be read"))?
             }
         };
@@ -103,26 +103,26 @@ impl Settings {
         let assertion =
             jsonwebtoken::encode(&header, &claims, &key).map_err(|_| wrong("has a key that cannot sign"))?;
         let grant = "urn:ietf:params:oauth:grant-type:jwt-bearer";
-        let body = form(&[("assertion", assertion), ("grant_type", grant.into())]);
+        let body = encode_form(&[("assertion", assertion), ("grant_type", grant.into())]);
         let kind = HeaderValue::from_static("application/x-www-form-urlencoded");
-        let request = Request::new(Method::POST, url, Bytes::from(body)).with(CONTENT_TYPE, kind);
-        let answer = answered(http, request).await?;
+        let request = Request::new(Method::POST, url, Bytes::from(body)).with_header(CONTENT_TYPE, kind);
+        let answer = send_for_json(http, request).await?;
         let token = answer["access_token"].as_str().map(str::to_string);
         token.ok_or_else(|| Error::Unavailable("Google returned no token for its directory".into()))
     }
 
-    async fn get(&self, http: &Http, token: &str, path: &str, query: &[(&str, String)]) -> Result<Value> {
+    async fn fetch_json(&self, http: &Http, token: &str, path: &str, query: &[(&str, String)]) -> Result<Value> {
         let endpoint = match self.gsuite_endpoint.trim_end_matches('/') {
             "" => "https://admin.googleapis.com",
             other => other,
         };
-        let request = Request::get(format!("{endpoint}/admin/directory/v1/{path}?{}", form(query)));
-        let request = request.with_secret(AUTHORIZATION, &format!("Bearer {token}")).map_err(no_answer)?;
-        answered(http, request).await
+        let request = Request::get(format!("{endpoint}/admin/directory/v1/{path}?{}", encode_form(query)));
+        let request = request.with_secret(AUTHORIZATION, &format!("Bearer {token}")).map_err(unreachable_error)?;
+        send_for_json(http, request).await
     }
 
     /// The e-mail addresses of the user's groups.
-    async fn groups(&self, http: &Http, token: &str, user: &str) -> Result<BTreeSet<String>> {
+    async fn fetch_user_groups(&self, http: &Http, token: &str, user: &str) -> Result<BTreeSet<String>> {
         let mut found = BTreeSet::new();
         let mut members = vec![user.to_string()];
         for _ in 0..=self.groups_recurse_max_depth {
@@ -137,7 +137,7 @@ impl Settings {
                             query.push((name, value.clone()));
                         }
                     }
-                    let answer = self.get(http, token, "groups", &query).await?;
+                    let answer = self.fetch_json(http, token, "groups", &query).await?;
                     let groups = answer["groups"].as_array().into_iter().flatten();
                     for group in groups.filter_map(|group| group["email"].as_str()) {
                         if found.insert(group.to_string()) {
@@ -160,20 +160,20 @@ impl Settings {
 }
 
 /// Asks the directory about a user. Returns `groups`, and `fields` by the name of their schema.
-pub(super) async fn ask(http: &Http, config: &Value, user: &str, runtime: &Runtime) -> Result<Value> {
-    let settings = Settings::read(config)?;
-    let token = settings.token(http, runtime).await?;
+pub(super) async fn query_directory(http: &Http, config: &Value, user: &str, runtime: &Runtime) -> Result<Value> {
+    let settings = Settings::parse(config)?;
+    let token = settings.fetch_access_token(http, runtime).await?;
     let mut told = json!({});
     if settings.fetch_groups {
-        told["groups"] = json!(settings.groups(http, &token, user).await?);
+        told["groups"] = json!(settings.fetch_user_groups(http, &token, user).await?);
     }
-    if settings.wants_fields() {
+    if settings.needs_user_fields() {
         let query = [
             ("projection", "custom".to_string()),
             ("customFieldMask", settings.user_custom_schemas.clone()),
             ("fields", "customSchemas".to_string()),
         ];
-        let found = settings.get(http, &token, &format!("users/{}", escaped(user)), &query).await?;
+        let found = settings.fetch_json(http, &token, &format!("users/{}", percent_encode(user)), &query).await?;
         told["fields"] = found["customSchemas"].clone();
     }
     Ok(told)
@@ -181,16 +181,16 @@ pub(super) async fn ask(http: &Http, config: &Value, user: &str, runtime: &Runti
 
 /// Reads a key file. The length is checked first, since clients choose the path, which could be that of an endless
 /// device.
-async fn key_file(runtime: &Runtime, path: &Path) -> io::Result<Bytes> {
-    let file = runtime.disk.open(path, Open::READ).await?;
+async fn read_key_file(runtime: &Runtime, path: &Path) -> io::Result<Bytes> {
+    let file = runtime.disk.open(path, FileOptions::READ).await?;
     match file.size().await? {
         len @ 1..=KEY_FILE_BYTES => file.read_at(0, usize::try_from(len).map_err(io::Error::other)?).await,
         _ => Err(io::ErrorKind::InvalidData.into()),
     }
 }
 
-async fn answered(http: &Http, request: Request) -> Result<Value> {
-    let answer = http.send(request).await.map_err(no_answer)?;
+async fn send_for_json(http: &Http, request: Request) -> Result<Value> {
+    let answer = http.send(request).await.map_err(unreachable_error)?;
     let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     if answer.status.is_success() {
         return Ok(body);
@@ -204,6 +204,6 @@ async fn answered(http: &Http, request: Request) -> Result<Value> {
     )))
 }
 
-fn no_answer(error: Broken) -> Error {
+fn unreachable_error(error: TransportError) -> Error {
     Error::Unavailable(format!("Google's directory did not answer: {error}"))
 }

@@ -1,7 +1,7 @@
 //! The part of BER that LDAP uses (RFC 4511, section 5.1): definite lengths and tags of one byte.
 
 /// Encodes a value with its tag and length.
-pub(super) fn value(tag: u8, content: &[u8]) -> Vec<u8> {
+pub(super) fn encode_value(tag: u8, content: &[u8]) -> Vec<u8> {
     let length = content.len();
     let mut bytes = vec![tag];
     match length {
@@ -17,18 +17,18 @@ pub(super) fn value(tag: u8, content: &[u8]) -> Vec<u8> {
 }
 
 /// Encodes several values as one.
-pub(super) fn group(tag: u8, parts: &[Vec<u8>]) -> Vec<u8> {
-    value(tag, &parts.concat())
+pub(super) fn encode_sequence(tag: u8, parts: &[Vec<u8>]) -> Vec<u8> {
+    encode_value(tag, &parts.concat())
 }
 
 /// Encodes a whole number that is not negative.
-pub(super) fn number(tag: u8, number: u32) -> Vec<u8> {
+pub(super) fn encode_integer(tag: u8, number: u32) -> Vec<u8> {
     let bytes = number.to_be_bytes();
     let zeros = bytes.iter().take(3).take_while(|byte| **byte == 0).count();
     // If the first bit is set, the number would be negative.
     match bytes[zeros] & 0x80 {
-        0 => value(tag, &bytes[zeros..]),
-        _ => value(tag, &[&[0], &bytes[zeros..]].concat()),
+        0 => encode_value(tag, &bytes[zeros..]),
+        _ => encode_value(tag, &[&[0], &bytes[zeros..]].concat()),
     }
 }
 
@@ -36,7 +36,7 @@ pub(super) fn number(tag: u8, number: u32) -> Vec<u8> {
 ///
 /// # Errors
 /// If the value has no definite length, or the length has more than four bytes.
-pub(super) fn length(bytes: &[u8]) -> Result<Option<usize>, ()> {
+pub(super) fn first_value_length(bytes: &[u8]) -> Result<Option<usize>, ()> {
     let Some(first) = bytes.get(1).copied() else { return Ok(None) };
     match first {
         0..=0x7f => Ok(Some(2 + usize::from(first))),
@@ -55,7 +55,7 @@ pub(super) struct Reader<'a>(pub &'a [u8]);
 impl<'a> Reader<'a> {
     /// The next value: its tag and its content; `None` at the end, or if the value is incomplete.
     pub fn next(&mut self) -> Option<(u8, &'a [u8])> {
-        let whole = length(self.0).ok()??;
+        let whole = first_value_length(self.0).ok()??;
         let value = self.0.get(..whole)?;
         let header = if value[1] < 0x80 { 2 } else { 2 + usize::from(value[1] - 0x80) };
         self.0 = &self.0[whole..];
@@ -79,15 +79,15 @@ mod tests {
         for (given, bytes) in
             [(0, "020100"), (127, "02017f"), (128, "02020080"), (256, "02020100"), (u32::MAX, "020500ffffffff")]
         {
-            assert_eq!(hex::encode(number(2, given)), bytes, "{given}");
+            assert_eq!(hex::encode(encode_integer(2, given)), bytes, "{given}");
         }
     }
 
     proptest! {
         #[test]
         fn a_reader_returns_the_written_value(content in prop::collection::vec(any::<u8>(), 0..70_000)) {
-            let bytes = value(4, &content);
-            prop_assert_eq!(length(&bytes), Ok(Some(bytes.len())));
+            let bytes = encode_value(4, &content);
+            prop_assert_eq!(first_value_length(&bytes), Ok(Some(bytes.len())));
             prop_assert_eq!(Reader(&bytes).next(), Some((4, &content[..])));
             prop_assert_eq!(Reader(&bytes[..bytes.len() - 1]).next(), None);
         }

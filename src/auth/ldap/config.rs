@@ -99,7 +99,7 @@ pub(super) const DEREFERENCE: [&str; 4] = ["never", "searching", "finding", "alw
 pub(super) const TLS_VERSIONS: [&str; 4] = ["tls10", "tls11", "tls12", "tls13"];
 
 impl Config {
-    fn texts(&mut self) -> [(&'static str, &mut String); 16] {
+    fn text_fields_mut(&mut self) -> [(&'static str, &mut String); 16] {
         [
             ("url", &mut self.url),
             ("userdn", &mut self.userdn),
@@ -120,7 +120,7 @@ impl Config {
         ]
     }
 
-    fn flags(&mut self) -> [(&'static str, &mut bool); 9] {
+    fn flag_fields_mut(&mut self) -> [(&'static str, &mut bool); 9] {
         [
             ("deny_null_bind", &mut self.deny_null_bind),
             ("discoverdn", &mut self.discoverdn),
@@ -136,23 +136,23 @@ impl Config {
 
     /// The search filter for a user. As for the next two, an empty setting stands for the default.
     pub(super) fn userfilter(&self) -> &str {
-        or(&self.userfilter, USER_FILTER)
+        non_empty_or(&self.userfilter, USER_FILTER)
     }
 
     pub(super) fn userattr(&self) -> &str {
-        or(&self.userattr, ATTRIBUTE)
+        non_empty_or(&self.userattr, ATTRIBUTE)
     }
 
     pub(super) fn groupattr(&self) -> &str {
-        or(&self.groupattr, ATTRIBUTE)
+        non_empty_or(&self.groupattr, ATTRIBUTE)
     }
 
     /// Whether `userfilter` may keep out people who have a right password. The default can be written in several ways, such
     /// as `(uid={{.Username}})`.
-    pub(super) fn is_selective(&self) -> bool {
+    pub(super) fn has_restrictive_filter(&self) -> bool {
         let filled = |template: &str| {
             let values = [("UserAttr", self.userattr()), ("Username", "the name of any user")];
-            let filter = fill("userfilter", template, &values).ok()?;
+            let filter = fill_filter_template("userfilter", template, &values).ok()?;
             // The names of attributes are the same in capitals.
             filter::parse(&filter.to_lowercase()).ok()
         };
@@ -160,13 +160,13 @@ impl Config {
     }
 
     /// The name of a user or group of this server in the form in which names are compared.
-    pub(super) fn folded(&self, name: &str) -> String {
+    pub(super) fn normalize_name(&self, name: &str) -> String {
         if self.case_sensitive_names { name.to_string() } else { name.to_lowercase() }
     }
 
     /// # Errors
     /// 400 for an unknown version, or a lowest version above the highest.
-    fn check_versions(&self) -> Result<()> {
+    fn check_tls_versions(&self) -> Result<()> {
         let number = |field: &str, name: &str| {
             let number = TLS_VERSIONS.iter().position(|known| *known == name);
             number.ok_or_else(|| Error::field(field, &format!("expected one of {}", TLS_VERSIONS.join(", "))))
@@ -180,13 +180,14 @@ impl Config {
 
     fn check(&self) -> Result<()> {
         for url in self.url.split(',').map(str::trim).filter(|url| !url.is_empty()) {
-            directory::address(url).map_err(|reason| Error::field("url", &reason))?;
+            directory::parse_url(url).map_err(|reason| Error::field("url", &reason))?;
         }
         if self.url.trim().is_empty() {
             return Err(Error::field("url", "expected an address such as ldaps://ldap.example"));
         }
         for (field, template) in [("userfilter", &self.userfilter), ("groupfilter", &self.groupfilter)] {
-            let filled = fill(field, template, &[("UserAttr", "a"), ("Username", "a"), ("UserDN", "a")])?;
+            let filled =
+                fill_filter_template(field, template, &[("UserAttr", "a"), ("Username", "a"), ("UserDN", "a")])?;
             if !template.trim().is_empty() {
                 filter::parse(&filled).map_err(|reason| Error::field(field, &reason))?;
             }
@@ -198,59 +199,59 @@ impl Config {
     }
 }
 
-fn or<'a>(given: &'a str, usual: &'a str) -> &'a str {
+fn non_empty_or<'a>(given: &'a str, usual: &'a str) -> &'a str {
     if given.trim().is_empty() { usual } else { given.trim() }
 }
 
 /// Earlier releases accepted `{{Username}}` for `{{.Username}}`.
 const WITHOUT_DOT: &[Function] = &[
-    Function::of_caller("UserAttr", 0, 0),
-    Function::of_caller("Username", 0, 0),
-    Function::of_caller("UserDN", 0, 0),
+    Function::caller_defined("UserAttr", 0, 0),
+    Function::caller_defined("Username", 0, 0),
+    Function::caller_defined("UserDN", 0, 0),
 ];
 
 /// Fills the template of a filter, which is in this field of the configuration. The values must be escaped.
-pub(super) fn fill(field: &str, template: &str, values: &[(&str, &str)]) -> Result<String> {
+pub(super) fn fill_filter_template(field: &str, template: &str, values: &[(&str, &str)]) -> Result<String> {
     // A template may contain all three names. One without a value becomes empty.
     let value = |name: &str| values.iter().find(|(known, _)| *known == name).map_or("", |(_, value)| value);
     let fields = ["UserAttr", "Username", "UserDN"].map(|name| (name, value(name)));
-    let filled = Template::short(template, WITHOUT_DOT)
-        .and_then(|template| template.fill(&fields, &|name, _| Ok(value(name).into())));
+    let filled = Template::parse_short(template, WITHOUT_DOT)
+        .and_then(|template| template.render_short(&fields, &|name, _| Ok(value(name).into())));
     filled.map_err(|reason| Error::field(field, &reason))
 }
 
-pub(super) async fn get(txn: &mut dyn MountTxn) -> Result<Option<Config>> {
+pub(super) async fn load(txn: &mut dyn MountTxn) -> Result<Option<Config>> {
     record::get(txn, KEY).await
 }
 
 pub(super) async fn read(call: Call<'_>) -> Result<Response> {
-    let mut config = get(call.txn).await?.unwrap_or_default();
+    let mut config = load(call.txn).await?.unwrap_or_default();
     let mut data = Map::new();
-    for (field, text) in config.texts() {
+    for (field, text) in config.text_fields_mut() {
         if !["bindpass", "client_tls_key"].contains(&field) {
             data.insert(field.into(), text.clone().into());
         }
     }
-    for (field, flag) in config.flags() {
+    for (field, flag) in config.flag_fields_mut() {
         data.insert(field.into(), (*flag).into());
     }
     data.insert("connection_timeout".into(), json!(config.connection_timeout.as_secs()));
     data.insert("request_timeout".into(), json!(config.request_timeout.as_secs()));
     data.insert("max_page_size".into(), config.max_page_size.into());
     config.token.show(&mut data);
-    data.values_mut().for_each(private_keys::remove_below);
+    data.values_mut().for_each(private_keys::remove_recursively);
     Ok(Response { data: Some(data), ..Response::default() })
 }
 
 pub(super) async fn write(call: Call<'_>) -> Result<Response> {
     let request = call.request;
-    let mut config = get(call.txn).await?.unwrap_or_default();
-    for (field, text) in config.texts() {
+    let mut config = load(call.txn).await?.unwrap_or_default();
+    for (field, text) in config.text_fields_mut() {
         if let Some(given) = request.text(field)? {
             *text = given;
         }
     }
-    for (field, flag) in config.flags() {
+    for (field, flag) in config.flag_fields_mut() {
         if let Some(given) = request.flag(field)? {
             *flag = given;
         }
@@ -271,7 +272,7 @@ pub(super) async fn write(call: Call<'_>) -> Result<Response> {
     config.check()?;
     let given = |field: &str| request.data.contains_key(field);
     if given("tls_min_version") || given("tls_max_version") {
-        config.check_versions()?;
+        config.check_tls_versions()?;
     }
     if (given("client_tls_cert") || given("client_tls_key"))
         && config.client_tls_cert.is_empty() != config.client_tls_key.is_empty()

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::ber::{self, Reader, group, number, value};
+use super::ber::{self, Reader, encode_integer, encode_sequence, encode_value};
 use super::config::Config;
 use crate::logical::{Error, Result};
 use crate::outbound::{TlsFiles, tls};
@@ -32,7 +32,7 @@ const UNFIT_FILTER: [u8; 4] = [16, 17, 18, 53];
 
 /// The entries that a search looks at.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Scope {
+enum SearchScope {
     Entry = 0,
     Below = 2,
 }
@@ -43,7 +43,7 @@ const PAGES: &[u8] = b"1.2.840.113556.1.4.319";
 /// StartTLS (RFC 4511, section 4.14).
 const START_TLS: &[u8] = b"1.3.6.1.4.1.1466.20037";
 
-pub(super) struct Directory {
+pub(super) struct LdapConnection {
     stream: Stream,
     /// Id of the last message that was sent.
     last: u32,
@@ -56,7 +56,7 @@ pub(super) struct Directory {
 /// A message of the directory.
 struct Message {
     /// Id of the request.
-    of: u32,
+    request_id: u32,
     tag: u8,
     content: Vec<u8>,
     controls: Vec<u8>,
@@ -64,7 +64,7 @@ struct Message {
 
 /// An entry that a search found.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Found {
+pub(super) struct SearchEntry {
     pub dn: String,
     /// The values of the requested attribute.
     pub values: Vec<String>,
@@ -79,15 +79,15 @@ pub(super) struct Search<'a> {
     pub attribute: &'a str,
 }
 
-impl Directory {
+impl LdapConnection {
     /// Connects to the first of the configured servers that answers.
     ///
     /// # Errors
     /// If no server answers.
-    pub(super) async fn connect(runtime: &Runtime, config: &Config) -> Result<Directory> {
+    pub(super) async fn connect(runtime: &Runtime, config: &Config) -> Result<LdapConnection> {
         let mut reasons = Vec::new();
         for url in config.url.split(',').map(str::trim).filter(|url| !url.is_empty()) {
-            match tokio::time::timeout(config.connection_timeout, Directory::open(runtime, config, url)).await {
+            match tokio::time::timeout(config.connection_timeout, LdapConnection::open(runtime, config, url)).await {
                 Ok(Ok(directory)) => return Ok(directory),
                 Ok(Err(reason)) => reasons.push(format!("{url}: {reason}")),
                 Err(_) => reasons.push(format!("{url}: no answer in time")),
@@ -96,16 +96,18 @@ impl Directory {
         Err(Error::Unavailable(format!("error connecting to the LDAP directory: {}", reasons.join("; "))))
     }
 
-    async fn open(runtime: &Runtime, config: &Config, url: &str) -> Result<Directory, String> {
-        let (host, port, secure) = address(url)?;
+    async fn open(runtime: &Runtime, config: &Config, url: &str) -> Result<LdapConnection, String> {
+        let (host, port, secure) = parse_url(url)?;
         let stream = runtime.net.connect(&format!("{host}:{port}")).await.map_err(|error| error.to_string())?;
         let page = u32::try_from(config.max_page_size).ok().filter(|size| *size > 0);
-        let mut directory = Directory { stream, last: 0, unread: Vec::new(), deadline: config.request_timeout, page };
+        let mut directory =
+            LdapConnection { stream, last: 0, unread: Vec::new(), deadline: config.request_timeout, page };
         if !secure && !config.starttls {
             return Ok(directory);
         }
         if !secure {
-            let answer = directory.ask(group(0x77, &[value(0x80, START_TLS)]), 0x78).await?;
+            let answer =
+                directory.send_and_receive(encode_sequence(0x77, &[encode_value(0x80, START_TLS)]), 0x78).await?;
             if answer.code != SUCCESS {
                 return Err(format!("the server refused StartTLS: {}", answer.text));
             }
@@ -122,12 +124,12 @@ impl Directory {
             skip_verify: config.insecure_tls,
             ..TlsFiles::default()
         };
-        let settings = tls::config(runtime, &files).await?;
+        let settings = tls::build_config(runtime, &files).await?;
         let secured = tls::handshake(settings, host.trim_matches(['[', ']']), directory.stream).await?;
         if config.tls_min_version == "tls13" && !secured.is_tls13 {
             return Err("the server does not support TLS 1.3, which tls_min_version requires".into());
         }
-        Ok(Directory { stream: secured.stream, ..directory })
+        Ok(LdapConnection { stream: secured.stream, ..directory })
     }
 
     /// Logs in at the directory. Returns whether the password is right. An empty password is never sent: a directory
@@ -136,8 +138,11 @@ impl Directory {
         if password.is_empty() && !dn.is_empty() {
             return Ok(false);
         }
-        let request = group(0x60, &[number(2, 3), value(4, dn.as_bytes()), value(0x80, password.as_bytes())]);
-        let answer = self.ask(request, 0x61).await.map_err(unavailable)?;
+        let request = encode_sequence(
+            0x60,
+            &[encode_integer(2, 3), encode_value(4, dn.as_bytes()), encode_value(0x80, password.as_bytes())],
+        );
+        let answer = self.send_and_receive(request, 0x61).await.map_err(unavailable_error)?;
         match answer.code {
             SUCCESS => Ok(true),
             // The same result for an unknown name, so that it does not reveal which users exist.
@@ -154,36 +159,46 @@ impl Directory {
     /// # Errors
     /// [`Error::Forbidden`] if the user of this connection may not search there; [`Error::Invalid`] if the directory refuses
     /// the filter.
-    pub(super) async fn search(&mut self, search: &Search<'_>, dereference: u32) -> Result<Vec<Found>> {
-        self.find(search, Scope::Below, dereference).await
+    pub(super) async fn search(&mut self, search: &Search<'_>, dereference: u32) -> Result<Vec<SearchEntry>> {
+        self.search_all_pages(search, SearchScope::Below, dereference).await
     }
 
     /// The entry `base`, if it matches the filter.
     ///
     /// # Errors
-    /// As [`Directory::search`].
-    pub(super) async fn search_entry(&mut self, search: &Search<'_>, dereference: u32) -> Result<Vec<Found>> {
-        self.find(search, Scope::Entry, dereference).await
+    /// As [`LdapConnection::search`].
+    pub(super) async fn search_entry(&mut self, search: &Search<'_>, dereference: u32) -> Result<Vec<SearchEntry>> {
+        self.search_all_pages(search, SearchScope::Entry, dereference).await
     }
 
     /// One entry with one attribute; `None` if the directory does not have the entry.
     ///
     /// # Errors
-    /// As [`Directory::search`].
-    pub(super) async fn read(&mut self, dn: &str, attribute: &str, dereference: u32) -> Result<Option<Found>> {
+    /// As [`LdapConnection::search`].
+    pub(super) async fn read_entry(
+        &mut self,
+        dn: &str,
+        attribute: &str,
+        dereference: u32,
+    ) -> Result<Option<SearchEntry>> {
         let search = Search { base: dn, filter: "(objectClass=*)", attribute };
-        Ok(self.find(&search, Scope::Entry, dereference).await?.pop())
+        Ok(self.search_all_pages(&search, SearchScope::Entry, dereference).await?.pop())
     }
 
     /// Searches, in pages if the configuration has a page size or the directory does not return all entries at once.
-    async fn find(&mut self, search: &Search<'_>, scope: Scope, dereference: u32) -> Result<Vec<Found>> {
+    async fn search_all_pages(
+        &mut self,
+        search: &Search<'_>,
+        scope: SearchScope,
+        dereference: u32,
+    ) -> Result<Vec<SearchEntry>> {
         let mut found = Vec::new();
         let mut page = self.page.map(|entries| Page { entries, cookie: Vec::new() });
         loop {
-            match self.find_page(search, scope, dereference, page.as_ref(), &mut found).await? {
-                End::Complete => return Ok(found),
-                End::More(cookie) => page = page.map(|page| Page { cookie, ..page }),
-                End::TooMany => {
+            match self.search_page(search, scope, dereference, page.as_ref(), &mut found).await? {
+                PageEnd::Complete => return Ok(found),
+                PageEnd::More(cookie) => page = page.map(|page| Page { cookie, ..page }),
+                PageEnd::TooMany => {
                     found.clear();
                     page = Some(Page { entries: PAGE_ENTRIES, cookie: Vec::new() });
                 }
@@ -191,51 +206,51 @@ impl Directory {
         }
     }
 
-    async fn find_page(
+    async fn search_page(
         &mut self,
         search: &Search<'_>,
-        scope: Scope,
+        scope: SearchScope,
         dereference: u32,
         page: Option<&Page>,
-        found: &mut Vec<Found>,
-    ) -> Result<End> {
+        found: &mut Vec<SearchEntry>,
+    ) -> Result<PageEnd> {
         let filter = super::filter::parse(search.filter)
             .map_err(|reason| Error::invalid(format!("the LDAP filter {:?}: {reason}", search.filter)))?;
-        let request = group(
+        let request = encode_sequence(
             0x63,
             &[
-                value(4, search.base.as_bytes()),
-                number(0x0a, scope as u32),
-                number(0x0a, dereference),
-                number(2, 0),
-                number(2, u32::try_from(self.deadline.as_secs()).unwrap_or(0)),
-                value(1, &[0]),
+                encode_value(4, search.base.as_bytes()),
+                encode_integer(0x0a, scope as u32),
+                encode_integer(0x0a, dereference),
+                encode_integer(2, 0),
+                encode_integer(2, u32::try_from(self.deadline.as_secs()).unwrap_or(0)),
+                encode_value(1, &[0]),
                 filter,
-                group(0x30, &[value(4, search.attribute.as_bytes())]),
+                encode_sequence(0x30, &[encode_value(4, search.attribute.as_bytes())]),
             ],
         );
-        let id = self.send(request, page.map(Page::control)).await.map_err(unavailable)?;
+        let id = self.send(request, page.map(Page::paging_control)).await.map_err(unavailable_error)?;
         loop {
-            let Message { of, tag, content, controls } = self.receive().await.map_err(unavailable)?;
+            let Message { request_id: of, tag, content, controls } = self.receive().await.map_err(unavailable_error)?;
             match tag {
-                _ if of != id => return Err(unavailable("the answer belongs to another request".into())),
+                _ if of != id => return Err(unavailable_error("the answer belongs to another request".into())),
                 0x64 if found.len() < ENTRIES_MAX => {
-                    found.push(entry(&content).ok_or_else(|| unavailable(MALFORMED.into()))?);
+                    found.push(parse_entry(&content).ok_or_else(|| unavailable_error(MALFORMED.into()))?);
                 }
                 0x64 => return Err(Error::invalid(format!("the LDAP search finds more than {ENTRIES_MAX} entries"))),
                 // References to other directories are not followed.
                 0x73 => {}
                 0x65 => {
-                    let answer = Answer::read(&content).ok_or_else(|| unavailable(MALFORMED.into()))?;
+                    let answer = LdapResult::parse(&content).ok_or_else(|| unavailable_error(MALFORMED.into()))?;
                     return match answer.code {
-                        SUCCESS => Ok(match next_page(&controls).filter(|_| page.is_some()) {
-                            Some(cookie) => End::More(cookie),
-                            None => End::Complete,
+                        SUCCESS => Ok(match next_page_cookie(&controls).filter(|_| page.is_some()) {
+                            Some(cookie) => PageEnd::More(cookie),
+                            None => PageEnd::Complete,
                         }),
-                        NO_SUCH_OBJECT => Ok(End::Complete),
-                        TOO_MANY if page.is_none() => Ok(End::TooMany),
+                        NO_SUCH_OBJECT => Ok(PageEnd::Complete),
+                        TOO_MANY if page.is_none() => Ok(PageEnd::TooMany),
                         // Another directory may have the entry.
-                        REFERRAL if scope == Scope::Entry => Ok(End::Complete),
+                        REFERRAL if scope == SearchScope::Entry => Ok(PageEnd::Complete),
                         MAY_NOT => Err(Error::Forbidden(format!(
                             "the LDAP directory does not allow this user to search {:?}: configure a binddn with that \
                              right",
@@ -250,24 +265,24 @@ impl Directory {
                         }
                     };
                 }
-                _ => return Err(unavailable(MALFORMED.into())),
+                _ => return Err(unavailable_error(MALFORMED.into())),
             }
         }
     }
 
-    async fn ask(&mut self, request: Vec<u8>, expected: u8) -> Result<Answer, String> {
+    async fn send_and_receive(&mut self, request: Vec<u8>, expected: u8) -> Result<LdapResult, String> {
         let id = self.send(request, None).await?;
-        let Message { of, tag, content, .. } = self.receive().await?;
+        let Message { request_id: of, tag, content, .. } = self.receive().await?;
         match of == id && tag == expected {
-            true => Answer::read(&content).ok_or_else(|| MALFORMED.to_string()),
+            true => LdapResult::parse(&content).ok_or_else(|| MALFORMED.to_string()),
             false => Err(MALFORMED.into()),
         }
     }
 
     async fn send(&mut self, request: Vec<u8>, control: Option<Vec<u8>>) -> Result<u32, String> {
         self.last += 1;
-        let controls = control.map(|control| group(0xa0, &[control])).unwrap_or_default();
-        let message = group(0x30, &[number(2, self.last), request, controls]);
+        let controls = control.map(|control| encode_sequence(0xa0, &[control])).unwrap_or_default();
+        let message = encode_sequence(0x30, &[encode_integer(2, self.last), request, controls]);
         let sent = tokio::time::timeout(self.deadline, async {
             self.stream.write_all(&message).await?;
             self.stream.flush().await
@@ -291,7 +306,7 @@ impl Directory {
                 let of = id.iter().fold(0_u32, |id, byte| id << 8 | u32::from(*byte));
                 let (tag, content) = parts.next().ok_or(MALFORMED)?;
                 let controls = parts.expect(0xa0).unwrap_or_default().to_vec();
-                Ok(Message { of, tag, content: content.to_vec(), controls })
+                Ok(Message { request_id: of, tag, content: content.to_vec(), controls })
             }
             Err(_) => Err("no answer in time".into()),
         }
@@ -299,7 +314,7 @@ impl Directory {
 
     async fn next_message(&mut self) -> Result<Vec<u8>, String> {
         loop {
-            match ber::length(&self.unread).map_err(|()| MALFORMED)? {
+            match ber::first_value_length(&self.unread).map_err(|()| MALFORMED)? {
                 Some(length) if length > MESSAGE_BYTES => return Err("the answer is too long".into()),
                 Some(length) if self.unread.len() >= length => {
                     let rest = self.unread.split_off(length);
@@ -324,14 +339,14 @@ struct Page {
 }
 
 impl Page {
-    fn control(&self) -> Vec<u8> {
-        let value = group(0x30, &[number(2, self.entries), ber::value(4, &self.cookie)]);
-        group(0x30, &[ber::value(4, PAGES), ber::value(4, &value)])
+    fn paging_control(&self) -> Vec<u8> {
+        let value = encode_sequence(0x30, &[encode_integer(2, self.entries), ber::encode_value(4, &self.cookie)]);
+        encode_sequence(0x30, &[ber::encode_value(4, PAGES), ber::encode_value(4, &value)])
     }
 }
 
 /// The end of a page.
-enum End {
+enum PageEnd {
     /// There are no more entries.
     Complete,
     /// The mark for the next page.
@@ -341,7 +356,7 @@ enum End {
 }
 
 /// The mark for the next page in the controls of an answer; `None` if there are no more entries.
-fn next_page(controls: &[u8]) -> Option<Vec<u8>> {
+fn next_page_cookie(controls: &[u8]) -> Option<Vec<u8>> {
     let mut controls = Reader(controls);
     while let Some((0x30, control)) = controls.next() {
         let mut parts = Reader(control);
@@ -359,29 +374,29 @@ fn next_page(controls: &[u8]) -> Option<Vec<u8>> {
 
 const MALFORMED: &str = "the answer is not LDAP";
 
-fn unavailable(reason: String) -> Error {
+fn unavailable_error(reason: String) -> Error {
     Error::Unavailable(format!("no valid answer from the LDAP directory: {reason}"))
 }
 
 /// The result of a request.
-struct Answer {
+struct LdapResult {
     code: u8,
     text: String,
 }
 
-impl Answer {
-    fn read(content: &[u8]) -> Option<Answer> {
+impl LdapResult {
+    fn parse(content: &[u8]) -> Option<LdapResult> {
         let mut parts = Reader(content);
         let code = *parts.expect(0x0a)?.last()?;
         let _matched = parts.expect(4)?;
-        Some(Answer { code, text: String::from_utf8_lossy(parts.expect(4)?).into_owned() })
+        Some(LdapResult { code, text: String::from_utf8_lossy(parts.expect(4)?).into_owned() })
     }
 }
 
-fn entry(content: &[u8]) -> Option<Found> {
+fn parse_entry(content: &[u8]) -> Option<SearchEntry> {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let mut parts = Reader(content);
-    let mut found = Found { dn: text(parts.expect(4)?), ..Found::default() };
+    let mut found = SearchEntry { dn: text(parts.expect(4)?), ..SearchEntry::default() };
     let mut attributes = Reader(parts.expect(0x30)?);
     while let Some((0x30, attribute)) = attributes.next() {
         let mut attribute = Reader(attribute);
@@ -399,7 +414,7 @@ fn entry(content: &[u8]) -> Option<Found> {
 ///
 /// # Errors
 /// If the URL is malformed, or neither `ldap://` nor `ldaps://`.
-pub(super) fn address(url: &str) -> Result<(String, u16, bool), String> {
+pub(super) fn parse_url(url: &str) -> Result<(String, u16, bool), String> {
     let (scheme, rest) = url.split_once("://").ok_or_else(|| format!("{url:?} is not a URL such as ldaps://host"))?;
     let (secure, usual) = match scheme.to_ascii_lowercase().as_str() {
         "ldap" => (false, 389),
@@ -426,7 +441,7 @@ mod tests {
 
     #[test]
     fn addresses() {
-        let read = |url: &str| address(url).ok();
+        let read = |url: &str| parse_url(url).ok();
         assert_eq!(read("ldap://a"), Some(("a".into(), 389, false)));
         assert_eq!(read("ldaps://a:1/x"), Some(("a".into(), 1, true)));
         assert_eq!(read("ldaps://[::1]"), Some(("[::1]".into(), 636, true)));

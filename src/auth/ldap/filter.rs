@@ -1,12 +1,12 @@
 //! Search filters: encodes the text form (RFC 4515) for LDAP, and escapes texts from clients.
 
-use super::ber::{group, value};
+use super::ber::{encode_sequence, encode_value};
 
 /// Maximum depth of filters within filters.
 const DEPTH_MAX: usize = 20;
 
 /// Escapes a text, so that a filter compares with exactly this text.
-pub(super) fn escaped(text: &str) -> String {
+pub(super) fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for byte in text.bytes() {
         match byte {
@@ -24,7 +24,7 @@ pub(super) fn escaped(text: &str) -> String {
 /// The reason why the filter is malformed.
 pub(super) fn parse(text: &str) -> Result<Vec<u8>, String> {
     let mut parser = Parser { rest: text.trim(), depth: 0 };
-    let filter = parser.filter()?;
+    let filter = parser.parse_filter()?;
     match parser.rest.is_empty() {
         true => Ok(filter),
         false => Err(format!("unexpected text after the filter: {:?}", parser.rest)),
@@ -37,51 +37,51 @@ struct Parser<'a> {
 }
 
 impl Parser<'_> {
-    fn take(&mut self, wanted: char) -> Result<(), String> {
+    fn expect_char(&mut self, wanted: char) -> Result<(), String> {
         self.rest =
             self.rest.strip_prefix(wanted).ok_or_else(|| format!("expected {wanted:?} before {:?}", self.rest))?;
         Ok(())
     }
 
-    fn filter(&mut self) -> Result<Vec<u8>, String> {
+    fn parse_filter(&mut self) -> Result<Vec<u8>, String> {
         self.depth += 1;
         if self.depth > DEPTH_MAX {
             return Err("too many nested filters".into());
         }
-        self.take('(')?;
+        self.expect_char('(')?;
         let made = match self.rest.chars().next() {
-            Some('&') => self.list(0xa0)?,
-            Some('|') => self.list(0xa1)?,
+            Some('&') => self.parse_filter_list(0xa0)?,
+            Some('|') => self.parse_filter_list(0xa1)?,
             Some('!') => {
-                self.take('!')?;
-                value(0xa2, &self.filter()?)
+                self.expect_char('!')?;
+                encode_value(0xa2, &self.parse_filter()?)
             }
             _ => {
                 let end = self.rest.find([')', '(']).ok_or("a filter has no closing parenthesis")?;
                 let item = &self.rest[..end];
                 self.rest = &self.rest[end..];
-                self::item(item)?
+                self::encode_item(item)?
             }
         };
-        self.take(')')?;
+        self.expect_char(')')?;
         self.depth -= 1;
         Ok(made)
     }
 
-    fn list(&mut self, tag: u8) -> Result<Vec<u8>, String> {
+    fn parse_filter_list(&mut self, tag: u8) -> Result<Vec<u8>, String> {
         self.rest = &self.rest[1..];
         let mut all = Vec::new();
         while self.rest.starts_with('(') {
-            all.push(self.filter()?);
+            all.push(self.parse_filter()?);
         }
-        Ok(group(tag, &all))
+        Ok(encode_sequence(tag, &all))
     }
 }
 
-fn item(text: &str) -> Result<Vec<u8>, String> {
+fn encode_item(text: &str) -> Result<Vec<u8>, String> {
     let (name, wanted) = text.split_once('=').ok_or_else(|| format!("{text:?} has no comparison"))?;
     if let Some(name) = name.strip_suffix(':') {
-        return extensible(name, wanted);
+        return encode_extensible_match(name, wanted);
     }
     let (tag, name) = match name.as_bytes().last() {
         Some(b'>') => (0xa5, &name[..name.len() - 1]),
@@ -94,10 +94,10 @@ fn item(text: &str) -> Result<Vec<u8>, String> {
         return Err(format!("{text:?} has no attribute"));
     }
     if tag == 0xa3 && wanted == "*" {
-        return Ok(value(0x87, name.as_bytes()));
+        return Ok(encode_value(0x87, name.as_bytes()));
     }
     if tag != 0xa3 || !wanted.contains('*') {
-        return Ok(group(tag, &[value(4, name.as_bytes()), value(4, &unescaped(wanted)?)]));
+        return Ok(encode_sequence(tag, &[encode_value(4, name.as_bytes()), encode_value(4, &unescape(wanted)?)]));
     }
     let parts: Vec<&str> = wanted.split('*').collect();
     let mut pieces = Vec::new();
@@ -107,13 +107,13 @@ fn item(text: &str) -> Result<Vec<u8>, String> {
             _ if number + 1 == parts.len() => 0x82,
             _ => 0x81,
         };
-        pieces.push(value(place, &unescaped(part)?));
+        pieces.push(encode_value(place, &unescape(part)?));
     }
-    Ok(group(0xa4, &[value(4, name.as_bytes()), group(0x30, &pieces)]))
+    Ok(encode_sequence(0xa4, &[encode_value(4, name.as_bytes()), encode_sequence(0x30, &pieces)]))
 }
 
 /// Encodes `attribute:dn:rule:=value`, where everything but the value may be missing.
-fn extensible(name: &str, wanted: &str) -> Result<Vec<u8>, String> {
+fn encode_extensible_match(name: &str, wanted: &str) -> Result<Vec<u8>, String> {
     let mut parts: Vec<&str> = name.split(':').collect();
     let attribute = parts.remove(0);
     let by_dn = parts.first().is_some_and(|part| part.eq_ignore_ascii_case("dn"));
@@ -123,20 +123,20 @@ fn extensible(name: &str, wanted: &str) -> Result<Vec<u8>, String> {
     let mut made = Vec::new();
     match parts[..] {
         [] => {}
-        [rule] => made.push(value(0x81, rule.as_bytes())),
+        [rule] => made.push(encode_value(0x81, rule.as_bytes())),
         _ => return Err(format!("{name:?} has more than one matching rule")),
     }
     if !attribute.is_empty() {
-        made.push(value(0x82, attribute.as_bytes()));
+        made.push(encode_value(0x82, attribute.as_bytes()));
     }
-    made.push(value(0x83, &unescaped(wanted)?));
+    made.push(encode_value(0x83, &unescape(wanted)?));
     if by_dn {
-        made.push(value(0x84, &[0xff]));
+        made.push(encode_value(0x84, &[0xff]));
     }
-    Ok(group(0xa9, &made))
+    Ok(encode_sequence(0xa9, &made))
 }
 
-fn unescaped(text: &str) -> Result<Vec<u8>, String> {
+fn unescape(text: &str) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::with_capacity(text.len());
     let mut rest = text.as_bytes();
     while let Some((first, after)) = rest.split_first() {
@@ -182,8 +182,8 @@ mod tests {
         /// No user's name can change the meaning of a filter.
         #[test]
         fn a_name_stays_a_name(name in ".{0,20}") {
-            let made = parse(&format!("(uid={})", escaped(&name)));
-            prop_assert_eq!(made, Ok(group(0xa3, &[value(4, b"uid"), value(4, name.as_bytes())])));
+            let made = parse(&format!("(uid={})", escape(&name)));
+            prop_assert_eq!(made, Ok(encode_sequence(0xa3, &[encode_value(4, b"uid"), encode_value(4, name.as_bytes())])));
         }
     }
 }

@@ -9,17 +9,17 @@ use crate::logical::{Error, Response, Result};
 
 /// Whether a name belongs to a user or to a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum MappingKind {
     User,
     Group,
 }
 
-impl Kind {
+impl MappingKind {
     /// The folder of the records.
     fn folder(self) -> &'static str {
         match self {
-            Kind::User => "user/",
-            Kind::Group => "group/",
+            MappingKind::User => "user/",
+            MappingKind::Group => "group/",
         }
     }
 }
@@ -27,43 +27,43 @@ impl Kind {
 /// The stored record of a user or a group.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Known {
+pub(super) struct PolicyMapping {
     pub policies: Vec<String>,
     /// Groups of a user in addition to those in the directory.
     pub groups: Vec<String>,
 }
 
 /// Reads a record. The configuration has folded the name already.
-pub(super) async fn get(txn: &mut dyn MountTxn, kind: Kind, name: &str) -> Result<Option<Known>> {
+pub(super) async fn get(txn: &mut dyn MountTxn, kind: MappingKind, name: &str) -> Result<Option<PolicyMapping>> {
     record::get(txn, &format!("{}{name}", kind.folder())).await
 }
 
 /// The storage key of a record. The configuration says whether upper and lower case differ.
-async fn key(txn: &mut dyn MountTxn, kind: Kind, name: &str) -> Result<String> {
-    let config = config::get(txn).await?.unwrap_or_default();
-    Ok(format!("{}{}", kind.folder(), config.folded(name)))
+async fn storage_key(txn: &mut dyn MountTxn, kind: MappingKind, name: &str) -> Result<String> {
+    let config = config::load(txn).await?.unwrap_or_default();
+    Ok(format!("{}{}", kind.folder(), config.normalize_name(name)))
 }
 
-pub(super) async fn list(call: Call<'_>, kind: Kind) -> Result<Response> {
-    fields::answer_list(call, kind.folder(), "").await
+pub(super) async fn list(call: Call<'_>, kind: MappingKind) -> Result<Response> {
+    fields::serve_list(call, kind.folder(), "").await
 }
 
-pub(super) async fn read(call: Call<'_>, name: &str, kind: Kind) -> Result<Response> {
-    let key = key(call.txn, kind, name).await?;
-    let known: Known = record::get(call.txn, &key).await?.ok_or(Error::Absent)?;
+pub(super) async fn read(call: Call<'_>, name: &str, kind: MappingKind) -> Result<Response> {
+    let key = storage_key(call.txn, kind, name).await?;
+    let known: PolicyMapping = record::get(call.txn, &key).await?.ok_or(Error::Absent)?;
     Ok(Response::data(match kind {
-        Kind::User => json!({ "policies": known.policies, "groups": known.groups.join(",") }),
-        Kind::Group => json!({ "policies": known.policies }),
+        MappingKind::User => json!({ "policies": known.policies, "groups": known.groups.join(",") }),
+        MappingKind::Group => json!({ "policies": known.policies }),
     }))
 }
 
-pub(super) async fn write(call: Call<'_>, name: &str, kind: Kind) -> Result<Response> {
-    let key = key(call.txn, kind, name).await?;
-    let mut known: Known = record::get(call.txn, &key).await?.unwrap_or_default();
+pub(super) async fn write(call: Call<'_>, name: &str, kind: MappingKind) -> Result<Response> {
+    let key = storage_key(call.txn, kind, name).await?;
+    let mut known: PolicyMapping = record::get(call.txn, &key).await?.unwrap_or_default();
     if let Some(policies) = call.request.list("policies")? {
-        known.policies = crate::policy::name::fold_all(&policies);
+        known.policies = crate::policy::name::normalize_for_token(&policies);
     }
-    if kind == Kind::User
+    if kind == MappingKind::User
         && let Some(groups) = call.request.list("groups")?
     {
         known.groups = groups;
@@ -72,8 +72,8 @@ pub(super) async fn write(call: Call<'_>, name: &str, kind: Kind) -> Result<Resp
     Ok(Response::empty())
 }
 
-pub(super) async fn delete(call: Call<'_>, name: &str, kind: Kind) -> Result<Response> {
-    let key = key(call.txn, kind, name).await?;
+pub(super) async fn delete(call: Call<'_>, name: &str, kind: MappingKind) -> Result<Response> {
+    let key = storage_key(call.txn, kind, name).await?;
     call.txn.delete(&key);
     Ok(Response::empty())
 }

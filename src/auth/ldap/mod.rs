@@ -14,7 +14,7 @@ use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use crate::backend::endpoint::Endpoint;
-use crate::backend::{Backend, Call, MountTxn, Outside, Renewal};
+use crate::backend::{Backend, Call, ExternalContext, MountTxn, RenewalLimits};
 use crate::logical::Result;
 
 pub struct Ldap;
@@ -29,18 +29,18 @@ impl Backend for Ldap {
     }
 
     fn keeps_case<'a>(&'a self, txn: &'a mut dyn MountTxn) -> BoxFuture<'a, Result<bool>> {
-        Box::pin(async move { Ok(config::get(txn).await?.is_some_and(|config| config.case_sensitive_names)) })
+        Box::pin(async move { Ok(config::load(txn).await?.is_some_and(|config| config.case_sensitive_names)) })
     }
 
-    fn ask<'a>(&'a self, question: &'a Value, outside: Outside<'a>) -> BoxFuture<'a, Result<Value>> {
-        Box::pin(login::ask(question, outside))
+    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
+        Box::pin(login::query_directory(question, outside))
     }
 
     fn renew_login<'a>(
         &'a self,
         call: Call<'a>,
         remembered: &'a BTreeMap<String, String>,
-    ) -> BoxFuture<'a, Result<Renewal>> {
+    ) -> BoxFuture<'a, Result<RenewalLimits>> {
         Box::pin(login::renew(call, remembered))
     }
 }

@@ -6,106 +6,124 @@ use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::fields::{AFTER, KEYS, LIMIT, ROOT_ROTATION};
 use crate::backend::token_params::with_token_fields;
 use crate::logical::endpoint::{delete, list, read, update};
-use crate::logical::route::{Field, Kind, joined};
+use crate::logical::route::{Field, FieldKind, joined};
 
 const CONFIG_FIELDS: &[Field] = with_token_fields![
     Field::new(
         "url",
-        Kind::Text,
+        FieldKind::Text,
         "URLs of the directory's servers, separated by commas: `ldaps://HOST` or `ldap://HOST`. The first that \
          answers is used.",
     ),
-    Field::new("userdn", Kind::Text, "The distinguished name below which the users are."),
-    Field::new("userattr", Kind::Text, "The attribute with the user's name, in small letters; `cn` by default."),
+    Field::new("userdn", FieldKind::Text, "The distinguished name below which the users are."),
+    Field::new("userattr", FieldKind::Text, "The attribute with the user's name, in small letters; `cn` by default."),
     Field::new(
         "userfilter",
-        Kind::Text,
+        FieldKind::Text,
         "The search filter for a user; it may contain `{{.UserAttr}}` and `{{.Username}}`. People whom it does not find \
          cannot log in. With an upndomain, these are `userPrincipalName` and NAME@DOMAIN."
     ),
     Field::new(
         "upndomain",
-        Kind::Text,
+        FieldKind::Text,
         "The domain that is added to a user's name for the login at the directory: NAME@DOMAIN."
     ),
     Field::new(
         "enable_samaccountname_login",
-        Kind::Flag,
+        FieldKind::Flag,
         "With an upndomain, users are also found by `sAMAccountName`. This needs a binddn or discoverdn.",
     ),
-    Field::new("binddn", Kind::Text, "The distinguished name with which this server logs in to search the directory."),
-    Field::new("bindpass", Kind::Text, "The password of binddn. Never returned.").secret(),
-    Field::new("discoverdn", Kind::Flag, "Searches for users anonymously."),
-    Field::new("groupdn", Kind::Text, "The distinguished name below which the groups are."),
+    Field::new(
+        "binddn",
+        FieldKind::Text,
+        "The distinguished name with which this server logs in to search the directory."
+    ),
+    Field::new("bindpass", FieldKind::Text, "The password of binddn. Never returned.").secret(),
+    Field::new("discoverdn", FieldKind::Flag, "Searches for users anonymously."),
+    Field::new("groupdn", FieldKind::Text, "The distinguished name below which the groups are."),
     Field::new(
         "groupfilter",
-        Kind::Text,
+        FieldKind::Text,
         "The search filter for a user's groups; it may contain `{{.UserDN}}` and `{{.Username}}`.",
     ),
-    Field::new("groupattr", Kind::Text, "The attribute with the group's name; `cn` by default."),
-    Field::new("anonymous_group_search", Kind::Flag, "Searches for groups anonymously."),
+    Field::new("groupattr", FieldKind::Text, "The attribute with the group's name; `cn` by default."),
+    Field::new("anonymous_group_search", FieldKind::Flag, "Searches for groups anonymously."),
     Field::new(
         "use_token_groups",
-        Kind::Flag,
+        FieldKind::Flag,
         "Takes the groups, and the groups that contain them, from the attribute `tokenGroups` of Active Directory. \
          Then groupfilter and groupdn have no effect.",
     ),
     Field::new(
         "username_as_alias",
-        Kind::Flag,
+        FieldKind::Flag,
         "The alias is the name that the user typed, instead of the name in the directory.",
     ),
     Field::new(
         "case_sensitive_names",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether upper and lower case differ in the names of `users/` and `groups/`.",
     ),
-    Field::new("starttls", Kind::Flag, "Starts TLS on an `ldap://` connection."),
-    Field::new("insecure_tls", Kind::Flag, "Does not verify the directory's certificate."),
+    Field::new("starttls", FieldKind::Flag, "Starts TLS on an `ldap://` connection."),
+    Field::new("insecure_tls", FieldKind::Flag, "Does not verify the directory's certificate."),
     Field::new(
         "certificate",
-        Kind::Text,
+        FieldKind::Text,
         "The CA certificate of the directory in PEM; by default the CAs of the system."
     )
     .user_data(),
-    Field::new("client_tls_cert", Kind::Text, "The client certificate for the directory in PEM."),
-    Field::new("client_tls_key", Kind::Text, "The private key of client_tls_cert in PEM. Never returned.").secret(),
-    Field::new("dereference_aliases", Kind::Text, "When searches follow aliases of the directory; `never` by default.")
-        .one_of(&config::DEREFERENCE),
+    Field::new("client_tls_cert", FieldKind::Text, "The client certificate for the directory in PEM."),
+    Field::new("client_tls_key", FieldKind::Text, "The private key of client_tls_cert in PEM. Never returned.")
+        .secret(),
+    Field::new(
+        "dereference_aliases",
+        FieldKind::Text,
+        "When searches follow aliases of the directory; `never` by default."
+    )
+    .one_of(&config::DEREFERENCE),
     Field::new(
         "connection_timeout",
-        Kind::Duration,
+        FieldKind::Duration,
         "Deadline for the connection to a server of `url`; 30 seconds by default."
     ),
-    Field::new("request_timeout", Kind::Duration, "Deadline for each answer of the directory; 50 seconds by default."),
-    Field::new("deny_null_bind", Kind::Flag, "Accepted, without effect: a login always needs a password."),
+    Field::new(
+        "request_timeout",
+        FieldKind::Duration,
+        "Deadline for each answer of the directory; 50 seconds by default."
+    ),
+    Field::new("deny_null_bind", FieldKind::Flag, "Accepted, without effect: a login always needs a password."),
     Field::new(
         "max_page_size",
-        Kind::Integer,
+        FieldKind::Integer,
         "Number of entries in a page of a search; by default there are pages only if the directory does not return all \
          entries at once.",
     ),
-    Field::new("tls_min_version", Kind::Text, "`tls13` refuses TLS 1.2. Older versions are never used.")
+    Field::new("tls_min_version", FieldKind::Text, "`tls13` refuses TLS 1.2. Older versions are never used.")
         .one_of(&config::TLS_VERSIONS),
-    Field::new("tls_max_version", Kind::Text, "Accepted, without effect: the server uses TLS 1.2 and 1.3.")
+    Field::new("tls_max_version", FieldKind::Text, "Accepted, without effect: the server uses TLS 1.2 and 1.3.")
         .one_of(&config::TLS_VERSIONS),
 ];
 const OLD_GROUP_NAMES: Field = Field::unsupported(
     "use_pre111_group_cn_behavior",
     "is not supported: `cn` and `CN` both begin the name of a group",
 );
-const NAME: Field =
-    Field::new("name", Kind::Text, "The name; upper and lower case are the same, unless case_sensitive_names is set.")
-        .ignores_case();
-const POLICIES: Field = Field::new("policies", Kind::List, "Policies of the tokens.");
-const USER_FIELDS: &[Field] =
-    &[POLICIES, Field::new("groups", Kind::Text, "Groups in addition to those in the directory, separated by commas.")];
+const NAME: Field = Field::new(
+    "name",
+    FieldKind::Text,
+    "The name; upper and lower case are the same, unless case_sensitive_names is set.",
+)
+.ignores_case();
+const POLICIES: Field = Field::new("policies", FieldKind::List, "Policies of the tokens.");
+const USER_FIELDS: &[Field] = &[
+    POLICIES,
+    Field::new("groups", FieldKind::Text, "Groups in addition to those in the directory, separated by commas."),
+];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "login/{username}",
         about: "Logs a user of the directory in.",
-        fields: &[Field::new("password", Kind::Text, "The user's password in the directory.").required().secret()],
+        fields: &[Field::new("password", FieldKind::Text, "The user's password in the directory.").required().secret()],
         verbs: &[update("Returns a token.", serve!(log_in, 0)).open()],
     },
     Endpoint {
@@ -121,32 +139,42 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "users",
         about: "All users with policies or further groups.",
         fields: &[AFTER, LIMIT],
-        verbs: &[list("Lists the names of the users.", serve!(mappings::list, (mappings::Kind::User))).answers(&[KEYS])],
+        verbs: &[list("Lists the names of the users.", serve!(mappings::list, (mappings::MappingKind::User)))
+            .answers(&[KEYS])],
     },
     Endpoint {
         path: "users/{name}",
         about: "Policies and further groups of a user.",
         fields: &[NAME, USER_FIELDS[0], USER_FIELDS[1]],
         verbs: &[
-            read("Returns the policies and groups.", serve!(mappings::read, 0, (mappings::Kind::User))).answers(USER_FIELDS),
-            update("Adds a user, or changes the given fields.", serve!(mappings::write, 0, (mappings::Kind::User))),
-            delete("Deletes the policies and groups.", serve!(mappings::delete, 0, (mappings::Kind::User))),
+            read("Returns the policies and groups.", serve!(mappings::read, 0, (mappings::MappingKind::User)))
+                .answers(USER_FIELDS),
+            update(
+                "Adds a user, or changes the given fields.",
+                serve!(mappings::write, 0, (mappings::MappingKind::User)),
+            ),
+            delete("Deletes the policies and groups.", serve!(mappings::delete, 0, (mappings::MappingKind::User))),
         ],
     },
     Endpoint {
         path: "groups",
         about: "All groups with policies.",
         fields: &[AFTER, LIMIT],
-        verbs: &[list("Lists the names of the groups.", serve!(mappings::list, (mappings::Kind::Group))).answers(&[KEYS])],
+        verbs: &[list("Lists the names of the groups.", serve!(mappings::list, (mappings::MappingKind::Group)))
+            .answers(&[KEYS])],
     },
     Endpoint {
         path: "groups/{name}",
         about: "Policies of a group.",
         fields: &[NAME, POLICIES],
         verbs: &[
-            read("Returns the policies.", serve!(mappings::read, 0, (mappings::Kind::Group))).answers(&[POLICIES]),
-            update("Adds a group, or changes its policies.", serve!(mappings::write, 0, (mappings::Kind::Group))),
-            delete("Deletes the policies.", serve!(mappings::delete, 0, (mappings::Kind::Group))),
+            read("Returns the policies.", serve!(mappings::read, 0, (mappings::MappingKind::Group)))
+                .answers(&[POLICIES]),
+            update(
+                "Adds a group, or changes its policies.",
+                serve!(mappings::write, 0, (mappings::MappingKind::Group)),
+            ),
+            delete("Deletes the policies.", serve!(mappings::delete, 0, (mappings::MappingKind::Group))),
         ],
     },
 ];

@@ -3,27 +3,27 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use serde_json::json;
 
-use super::testing::{BIND, directory, done, found};
+use super::testing::{BIND, encode_entry, encode_result, runtime_with_directory};
 use super::*;
 use crate::backend::Effect;
-use crate::backend::testing::Mount;
+use crate::backend::testing::TestMount;
 use crate::logical::{Error, Operation};
 use crate::runtime::Runtime;
 
 /// Logs in with a right password at a directory.
-async fn log_in(mount: &mut Mount<Ldap>, runtime: &Runtime) -> Result<crate::backend::Login> {
-    mount.told = None;
+async fn log_in(mount: &mut TestMount<Ldap>, runtime: &Runtime) -> Result<crate::backend::Login> {
+    mount.external_reply = None;
     let password = json!({"password": "sesame"});
-    let question = match mount.effect(Operation::Update, "login/ann", password.clone())? {
+    let question = match mount.run_for_effect(Operation::Update, "login/ann", password.clone())? {
         Effect::Ask(question) => question,
         other => panic!("no question: {other:?}"),
     };
-    mount.told = Some(mount.ask(&question, runtime).await?);
+    mount.external_reply = Some(mount.query_external(&question, runtime).await?);
     mount.login("login/ann", password)
 }
 
-fn mount_with_binddn() -> Mount<Ldap> {
-    let mut mount = Mount::new(Ldap);
+fn mount_with_binddn() -> TestMount<Ldap> {
+    let mut mount = TestMount::new(Ldap);
     let config =
         json!({"url": "ldap://directory.test", "userdn": "ou=people", "binddn": "cn=vault", "bindpass": "own"});
     mount.update("config", config).unwrap();
@@ -32,7 +32,7 @@ fn mount_with_binddn() -> Mount<Ldap> {
 
 #[test]
 fn an_empty_password_is_never_sent() {
-    let mut mount = Mount::new(Ldap);
+    let mut mount = TestMount::new(Ldap);
     mount.update("config", json!({"url": "ldap://directory.test", "userdn": "ou=people"})).unwrap();
     for password in [json!(""), Value::Null] {
         let refused = mount.login("login/ann", json!({ "password": password })).unwrap_err();
@@ -45,7 +45,7 @@ fn an_empty_password_is_never_sent() {
 
 #[test]
 fn passwords_of_the_configuration_are_not_shown() {
-    let mut mount = Mount::new(Ldap);
+    let mut mount = TestMount::new(Ldap);
     let bundle = "x-----BEGIN PRIVATE KEY-----sesame-----END PRIVATE KEY-----";
     let secret =
         json!({"bindpass": "sesame", "client_tls_cert": bundle, "client_tls_key": "sesame", "token_ttl": "1h"});
@@ -69,11 +69,12 @@ fn passwords_of_the_configuration_are_not_shown() {
 
 #[test]
 fn failed_logins_are_counted_by_the_name_in_the_directory() {
-    let mut mount = Mount::new(Ldap);
+    let mut mount = TestMount::new(Ldap);
     mount.update("config", json!({"url": "ldap://directory.test"})).unwrap();
     for (found, typed) in [("Ann Lee", "Änn lee"), ("", "Ann  Lee")] {
-        mount.told = Some(json!({"holds": false, "name": "", "found": found, "groups": []}));
-        let refused = mount.effect(Operation::Update, &format!("login/{typed}"), json!({"password": "x"})).unwrap();
+        mount.external_reply = Some(json!({"holds": false, "name": "", "found": found, "groups": []}));
+        let refused =
+            mount.run_for_effect(Operation::Update, &format!("login/{typed}"), json!({"password": "x"})).unwrap();
         assert!(matches!(refused, Effect::Refuse { name, .. } if name == "ann lee"), "{typed}");
     }
 }
@@ -81,48 +82,49 @@ fn failed_logins_are_counted_by_the_name_in_the_directory() {
 /// The lockout counts a limited number of names that may exist, and then refuses all others.
 #[tokio::test]
 async fn a_name_that_the_directory_lacks_is_unknown() {
-    let (mut mount, runtime) = (mount_with_binddn(), directory(|asked| vec![done(asked, 0)]));
-    let log_in =
-        |mount: &mut Mount<Ldap>| mount.effect(Operation::Update, "login/ann", json!({"password": "x"})).unwrap();
+    let (mut mount, runtime) = (mount_with_binddn(), runtime_with_directory(|asked| vec![encode_result(asked, 0)]));
+    let log_in = |mount: &mut TestMount<Ldap>| {
+        mount.run_for_effect(Operation::Update, "login/ann", json!({"password": "x"})).unwrap()
+    };
     let Effect::Ask(question) = log_in(&mut mount) else { panic!("no question") };
-    mount.told = Some(mount.ask(&question, &runtime).await.unwrap());
+    mount.external_reply = Some(mount.query_external(&question, &runtime).await.unwrap());
     assert!(matches!(log_in(&mut mount), Effect::RefuseUnknown { name, .. } if name == "ann"));
 }
 
 /// A user who left a group or the directory keeps the policies only until the token ends.
 #[test]
 fn a_renewal_asks_the_directory_again() {
-    let mut mount = Mount::new(Ldap);
+    let mut mount = TestMount::new(Ldap);
     let config = json!({"url": "ldap://directory.test", "binddn": "cn=vault", "bindpass": "own", "token_ttl": "1h"});
     mount.update("config", config).unwrap();
     mount.update("groups/dev", json!({"policies": "dev"})).unwrap();
     let says =
         |holds: bool, groups: &[&str]| Some(json!({"holds": holds, "name": "Ann", "found": "Ann", "groups": groups}));
-    mount.told = says(true, &["Dev"]);
+    mount.external_reply = says(true, &["Dev"]);
     let login = mount.login("login/ann", json!({"password": "sesame"})).unwrap();
     assert_eq!(login.policies, ["dev"]);
     assert_eq!(login.alias.unwrap().metadata["name"], "ann");
     assert!(!login.remembered.values().any(|value| value == "sesame"), "the binddn asks");
-    mount.told = None;
+    mount.external_reply = None;
     let question = mount.renew(&login.remembered).unwrap().question.unwrap();
     assert_eq!((&question["username"], &question["password"]), (&json!("ann"), &Value::Null));
     for (groups, policies) in [(vec!["Dev"], vec!["dev"]), (vec![], vec![])] {
-        mount.told = says(true, &groups);
+        mount.external_reply = says(true, &groups);
         let renewal = mount.renew(&login.remembered).unwrap();
         assert_eq!(renewal.ttl.as_secs(), 3600);
         assert_eq!(renewal.login.unwrap().policies, policies);
     }
-    mount.told = says(false, &[]);
+    mount.external_reply = says(false, &[]);
     assert!(mount.renew(&login.remembered).unwrap_err().to_string().contains("any more"));
 }
 
 #[test]
 fn a_renewal_without_binddn_uses_the_password() {
-    let mut mount = Mount::new(Ldap);
+    let mut mount = TestMount::new(Ldap);
     mount.update("config", json!({"url": "ldap://directory.test", "userdn": "ou=people"})).unwrap();
-    mount.told = Some(json!({"holds": true, "name": "", "found": "", "groups": []}));
+    mount.external_reply = Some(json!({"holds": true, "name": "", "found": "", "groups": []}));
     let mut remembered = mount.login("login/ann", json!({"password": "sesame"})).unwrap().remembered;
-    mount.told = None;
+    mount.external_reply = None;
     let question = mount.renew(&remembered).unwrap().question.unwrap();
     assert_eq!(question["password"], "sesame");
     remembered.remove("password");
@@ -133,13 +135,13 @@ fn a_renewal_without_binddn_uses_the_password() {
 async fn the_lowest_version_of_tls_is_kept() {
     use rustls::version::{TLS12, TLS13};
     for (lowest, offered, is_accepted) in [("tls12", &TLS12, true), ("tls13", &TLS12, false), ("tls13", &TLS13, true)] {
-        let mut mount = Mount::new(Ldap);
+        let mut mount = TestMount::new(Ldap);
         let config = json!({
             "url": "ldaps://directory.test", "userdn": "ou=people", "insecure_tls": true,
             "tls_min_version": lowest, "tls_max_version": "tls13",
         });
         mount.update("config", config).unwrap();
-        match log_in(&mut mount, &super::testing::directory_with_tls(offered)).await {
+        match log_in(&mut mount, &super::testing::runtime_with_tls_directory(offered)).await {
             Ok(_) => assert!(is_accepted, "{lowest}"),
             Err(error) => assert!(!is_accepted && error.to_string().contains("tls_min_version"), "{lowest}: {error}"),
         }
@@ -149,7 +151,7 @@ async fn the_lowest_version_of_tls_is_kept() {
 /// Terraform compares what it wrote with what it reads.
 #[test]
 fn a_read_returns_the_written_settings() {
-    let mut mount = Mount::new(Ldap);
+    let mut mount = TestMount::new(Ldap);
     let written = json!({
         "tls_min_version": "tls13", "tls_max_version": "tls13", "max_page_size": 500, "deny_null_bind": false,
     });
@@ -163,10 +165,10 @@ fn a_read_returns_the_written_settings() {
 /// The directory accepts the password of each user. Only `userfilter` says who may log in here.
 #[tokio::test]
 async fn the_user_filter_keeps_people_out_in_each_configuration() {
-    let runtime = directory(|asked| match asked.tag {
-        BIND => vec![done(asked, 0)],
-        _ if asked.has("cn=staff") => vec![done(asked, 0)],
-        _ => vec![found("cn=ann,ou=people", "cn", "ann"), done(asked, 0)],
+    let runtime = runtime_with_directory(|asked| match asked.tag {
+        BIND => vec![encode_result(asked, 0)],
+        _ if asked.contains("cn=staff") => vec![encode_result(asked, 0)],
+        _ => vec![encode_entry("cn=ann,ou=people", "cn", "ann"), encode_result(asked, 0)],
     });
     for settings in [
         json!({"binddn": "cn=vault", "bindpass": "own", "upndomain": "shop.test"}),
@@ -176,7 +178,7 @@ async fn the_user_filter_keeps_people_out_in_each_configuration() {
         json!({"binddn": "cn=vault", "bindpass": "own"}),
         json!({}),
     ] {
-        let mut mount = Mount::new(Ldap);
+        let mut mount = TestMount::new(Ldap);
         mount.update("config", json!({"url": "ldap://directory.test", "userdn": "ou=people"})).unwrap();
         mount.update("config", settings.clone()).unwrap();
         assert!(log_in(&mut mount, &runtime).await.is_ok(), "{settings}");
@@ -192,21 +194,21 @@ async fn the_user_filter_keeps_people_out_in_each_configuration() {
 /// A directory may have two people with the same name in different folders.
 #[tokio::test]
 async fn a_login_without_binddn_belongs_to_the_entry_with_the_password() {
-    let runtime = directory(|asked| match asked.tag {
-        BIND => vec![done(asked, 0)],
-        _ if asked.has(ber::value(4, b"cn=ann,ou=people")) => {
-            vec![found("cn=ann,ou=people", "cn", "Ann"), done(asked, 0)]
+    let runtime = runtime_with_directory(|asked| match asked.tag {
+        BIND => vec![encode_result(asked, 0)],
+        _ if asked.contains(ber::encode_value(4, b"cn=ann,ou=people")) => {
+            vec![encode_entry("cn=ann,ou=people", "cn", "Ann"), encode_result(asked, 0)]
         }
-        _ => vec![found("cn=ann,ou=guests,ou=people", "cn", "another Ann"), done(asked, 0)],
+        _ => vec![encode_entry("cn=ann,ou=guests,ou=people", "cn", "another Ann"), encode_result(asked, 0)],
     });
-    let mut mount = Mount::new(Ldap);
+    let mut mount = TestMount::new(Ldap);
     mount.update("config", json!({"url": "ldap://directory.test", "userdn": "ou=people"})).unwrap();
     assert_eq!(log_in(&mut mount, &runtime).await.unwrap().alias.unwrap().name, "Ann");
 }
 
 #[test]
 fn attributes_are_shown_in_small_letters() {
-    let mut mount = Mount::new(Ldap);
+    let mut mount = TestMount::new(Ldap);
     mount.update("config", json!({"userattr": "sAMAccountName"})).unwrap();
     assert_eq!(mount.read("config", json!({})).unwrap().data.unwrap()["userattr"], "samaccountname");
 }
@@ -216,19 +218,26 @@ fn attributes_are_shown_in_small_letters() {
 async fn a_search_continues_in_pages() {
     const PAGES: &str = "1.2.840.113556.1.4.319";
     let next = |cookie: &[u8]| {
-        let value = ber::group(0x30, &[ber::number(2, 0), ber::value(4, cookie)]);
-        ber::group(0xa0, &[ber::group(0x30, &[ber::value(4, PAGES.as_bytes()), ber::value(4, &value)])])
+        let value = ber::encode_sequence(0x30, &[ber::encode_integer(2, 0), ber::encode_value(4, cookie)]);
+        ber::encode_sequence(
+            0xa0,
+            &[ber::encode_sequence(0x30, &[ber::encode_value(4, PAGES.as_bytes()), ber::encode_value(4, &value)])],
+        )
     };
-    let group = |name: &str| found(&format!("cn={name},ou=groups"), "cn", name);
-    let runtime = directory(move |asked| match asked.tag {
-        BIND => vec![done(asked, 0)],
-        _ if !asked.has("ou=groups") => vec![found("cn=ann,ou=people", "cn", "ann"), done(asked, 0)],
-        _ if !asked.has(PAGES) => vec![group("first"), done(asked, 4)],
-        _ if !asked.has("second page") => vec![group("first"), [done(asked, 0), next(b"second page")].concat()],
-        _ => vec![group("last"), [done(asked, 0), next(b"")].concat()],
+    let group = |name: &str| encode_entry(&format!("cn={name},ou=groups"), "cn", name);
+    let runtime = runtime_with_directory(move |asked| match asked.tag {
+        BIND => vec![encode_result(asked, 0)],
+        _ if !asked.contains("ou=groups") => {
+            vec![encode_entry("cn=ann,ou=people", "cn", "ann"), encode_result(asked, 0)]
+        }
+        _ if !asked.contains(PAGES) => vec![group("first"), encode_result(asked, 4)],
+        _ if !asked.contains("second page") => {
+            vec![group("first"), [encode_result(asked, 0), next(b"second page")].concat()]
+        }
+        _ => vec![group("last"), [encode_result(asked, 0), next(b"")].concat()],
     });
     for size in [0, 100] {
-        let mut mount = Mount::new(Ldap);
+        let mut mount = TestMount::new(Ldap);
         let config = json!({
             "url": "ldap://directory.test", "userdn": "ou=people", "groupdn": "ou=groups", "binddn": "cn=vault",
             "bindpass": "own", "max_page_size": size,
@@ -243,16 +252,16 @@ async fn a_search_continues_in_pages() {
 async fn a_renewal_needs_an_answer_about_locks() {
     let codes = [(0, true), (16, true), (17, true), (18, true), (50, true), (53, true), (51, false), (3, false)];
     for (code, is_renewed) in codes {
-        let runtime = directory(move |asked| match asked.tag {
-            BIND => vec![done(asked, 0)],
-            _ if asked.has("pwdAccountLockedTime") => vec![done(asked, code)],
-            _ => vec![found("cn=ann,ou=people", "cn", "ann"), done(asked, 0)],
+        let runtime = runtime_with_directory(move |asked| match asked.tag {
+            BIND => vec![encode_result(asked, 0)],
+            _ if asked.contains("pwdAccountLockedTime") => vec![encode_result(asked, code)],
+            _ => vec![encode_entry("cn=ann,ou=people", "cn", "ann"), encode_result(asked, 0)],
         });
         let mut mount = mount_with_binddn();
         let remembered = log_in(&mut mount, &runtime).await.unwrap().remembered;
-        mount.told = None;
+        mount.external_reply = None;
         let question = mount.renew(&remembered).unwrap().question.unwrap();
-        assert_eq!(mount.ask(&question, &runtime).await.is_ok(), is_renewed, "{code}");
+        assert_eq!(mount.query_external(&question, &runtime).await.is_ok(), is_renewed, "{code}");
     }
 }
 
@@ -261,18 +270,20 @@ async fn a_renewal_needs_an_answer_about_locks() {
 async fn the_token_of_a_locked_account_is_not_renewed() {
     let locked = Arc::new(AtomicBool::new(false));
     let is_locked = Arc::clone(&locked);
-    let runtime = directory(move |asked| match asked.tag {
-        BIND => vec![done(asked, 0)],
-        _ if asked.has("pwdAccountLockedTime") && !is_locked.load(Ordering::Relaxed) => vec![done(asked, 0)],
-        _ => vec![found("cn=ann,ou=people", "cn", "ann"), done(asked, 0)],
+    let runtime = runtime_with_directory(move |asked| match asked.tag {
+        BIND => vec![encode_result(asked, 0)],
+        _ if asked.contains("pwdAccountLockedTime") && !is_locked.load(Ordering::Relaxed) => {
+            vec![encode_result(asked, 0)]
+        }
+        _ => vec![encode_entry("cn=ann,ou=people", "cn", "ann"), encode_result(asked, 0)],
     });
     let mut mount = mount_with_binddn();
     let remembered = log_in(&mut mount, &runtime).await.unwrap().remembered;
     for is_locked in [false, true] {
         locked.store(is_locked, Ordering::Relaxed);
-        mount.told = None;
+        mount.external_reply = None;
         let question = mount.renew(&remembered).unwrap().question.unwrap();
-        mount.told = Some(mount.ask(&question, &runtime).await.unwrap());
+        mount.external_reply = Some(mount.query_external(&question, &runtime).await.unwrap());
         assert_eq!(mount.renew(&remembered).is_err(), is_locked);
     }
 }

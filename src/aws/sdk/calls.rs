@@ -13,9 +13,9 @@ use aws_smithy_types::timeout::TimeoutConfig;
 use zeroize::Zeroizing;
 
 use super::credentials::SESSION_NAME;
-use super::{Client, behavior, causes};
+use super::{Client, behavior_version, causes};
 use crate::aws::{Endpoint, Error, KeyState, Keys, Refusal};
-use crate::outbound::{Broken, excerpt};
+use crate::outbound::{TransportError, response_excerpt};
 use crate::runtime::UnixTime;
 
 impl Client {
@@ -30,11 +30,14 @@ impl Client {
         plain: &[u8],
         context: (&str, &str),
     ) -> Result<(String, Vec<u8>), Error> {
-        let (config, identity) = self.config(to).await?;
+        let (config, identity) = self.call_config(to).await?;
         let call = aws_sdk_kms::Client::new(&config).encrypt().key_id(key).plaintext(Blob::new(plain));
         let answer = Box::pin(call.encryption_context(context.0, context.1).send()).await;
-        let answer = answer.map_err(|error| failed(&error, identity))?;
-        answer.key_id.zip(answer.ciphertext_blob.map(Blob::into_inner)).ok_or_else(|| lacks(to, "ciphertext"))
+        let answer = answer.map_err(|error| from_sdk_error(&error, identity))?;
+        answer
+            .key_id
+            .zip(answer.ciphertext_blob.map(Blob::into_inner))
+            .ok_or_else(|| missing_field_error(to, "ciphertext"))
     }
 
     /// Decrypts the result of [`Client::encrypt`].
@@ -48,11 +51,14 @@ impl Client {
         ciphertext: &[u8],
         context: (&str, &str),
     ) -> Result<Zeroizing<Vec<u8>>, Error> {
-        let (config, identity) = self.config(to).await?;
+        let (config, identity) = self.call_config(to).await?;
         let call = aws_sdk_kms::Client::new(&config).decrypt().key_id(key).ciphertext_blob(Blob::new(ciphertext));
         let answer = Box::pin(call.encryption_context(context.0, context.1).send()).await;
-        let answer = answer.map_err(|error| failed(&error, identity))?;
-        answer.plaintext.map(|plain| Zeroizing::new(plain.into_inner())).ok_or_else(|| lacks(to, "plaintext"))
+        let answer = answer.map_err(|error| from_sdk_error(&error, identity))?;
+        answer
+            .plaintext
+            .map(|plain| Zeroizing::new(plain.into_inner()))
+            .ok_or_else(|| missing_field_error(to, "plaintext"))
     }
 
     /// Returns the state of a key of KMS. This call works in every state.
@@ -60,12 +66,15 @@ impl Client {
     /// # Errors
     /// As [`Client::encrypt`].
     pub async fn describe_key(&self, to: &Endpoint, key: &str) -> Result<KeyState, Error> {
-        let (config, identity) = self.config(to).await?;
+        let (config, identity) = self.call_config(to).await?;
         let answer = Box::pin(aws_sdk_kms::Client::new(&config).describe_key().key_id(key).send()).await;
-        let key = answer.map_err(|error| failed(&error, identity))?.key_metadata.ok_or_else(|| lacks(to, "key"))?;
+        let key = answer
+            .map_err(|error| from_sdk_error(&error, identity))?
+            .key_metadata
+            .ok_or_else(|| missing_field_error(to, "key"))?;
         Ok(KeyState {
             name: key.key_state.map(|state| state.as_str().to_string()).unwrap_or_default(),
-            deletion: key.deletion_date.map(|date| at_second(date.secs())),
+            deletion: key.deletion_date.map(|date| from_unix_seconds(date.secs())),
         })
     }
 
@@ -74,11 +83,11 @@ impl Client {
     /// # Errors
     /// If there are no credentials, or if STS refuses or does not answer.
     pub async fn assume_role(&self, to: &Endpoint, role: &str, external_id: Option<&str>) -> Result<Keys, Error> {
-        let (config, identity) = self.config(to).await?;
+        let (config, identity) = self.call_config(to).await?;
         let call = aws_sdk_sts::Client::new(&config).assume_role().role_arn(role).role_session_name(SESSION_NAME);
         let answer = Box::pin(call.set_external_id(external_id.map(str::to_string)).send()).await;
-        let keys = answer.map_err(|error| failed(&error, identity))?.credentials;
-        let keys = keys.ok_or_else(|| lacks(to, "credentials"))?;
+        let keys = answer.map_err(|error| from_sdk_error(&error, identity))?.credentials;
+        let keys = keys.ok_or_else(|| missing_field_error(to, "credentials"))?;
         Ok(Keys {
             id: keys.access_key_id.as_str().into(),
             secret: keys.secret_access_key.as_str().into(),
@@ -88,10 +97,10 @@ impl Client {
 
     /// Returns the settings of one call, and the source of its credentials. Retries, caches and timers of the crates are
     /// off: they draw random numbers without `Runtime`, and the callers have their own.
-    async fn config(&self, to: &Endpoint) -> Result<(SdkConfig, String), Error> {
+    async fn call_config(&self, to: &Endpoint) -> Result<(SdkConfig, String), Error> {
         let found = self.credentials().await?;
         let config = SdkConfig::builder()
-            .behavior_version(behavior())
+            .behavior_version(behavior_version())
             .region(Region::new(to.region.clone()))
             .endpoint_url(&to.url)
             .credentials_provider(SharedCredentialsProvider::new(found.credentials))
@@ -107,35 +116,35 @@ impl Client {
     }
 }
 
-fn failed<E>(error: &SdkError<E, HttpResponse>, identity: String) -> Error
+fn from_sdk_error<E>(error: &SdkError<E, HttpResponse>, identity: String) -> Error
 where
     E: ProvideErrorMetadata + std::error::Error + 'static,
 {
     let Some(answer) = error.raw_response() else {
-        return unanswered(causes(error).last().map(ToString::to_string).unwrap_or_default());
+        return no_response_error(causes(error).last().map(ToString::to_string).unwrap_or_default());
     };
     let status = answer.status().as_u16();
     match error.code() {
         Some(code) => {
             let date = answer.headers().get("date").and_then(|date| jiff::fmt::rfc2822::parse(date).ok());
-            let date = date.map(|date| at_second(date.timestamp().as_second()));
+            let date = date.map(|date| from_unix_seconds(date.timestamp().as_second()));
             let message = error.message().unwrap_or_default().to_string();
             Error::Refused(Refusal { status, code: code.to_string(), message, date, identity })
         }
         // The body may contain a key.
-        None if answer.status().is_success() => unanswered("the answer of AWS has an unknown format".into()),
-        None => unanswered(excerpt(status, answer.body().bytes().unwrap_or_default())),
+        None if answer.status().is_success() => no_response_error("the answer of AWS has an unknown format".into()),
+        None => no_response_error(response_excerpt(status, answer.body().bytes().unwrap_or_default())),
     }
 }
 
-fn lacks(from: &Endpoint, what: &str) -> Error {
-    unanswered(format!("{} returned no {what}", from.service.id()))
+fn missing_field_error(from: &Endpoint, what: &str) -> Error {
+    no_response_error(format!("{} returned no {what}", from.service.id()))
 }
 
-fn unanswered(reason: String) -> Error {
-    Error::Unanswered(Broken { reason, sent: true })
+fn no_response_error(reason: String) -> Error {
+    Error::Unanswered(TransportError { reason, sent: true })
 }
 
-fn at_second(second: i64) -> UnixTime {
+fn from_unix_seconds(second: i64) -> UnixTime {
     UnixTime(second.saturating_mul(1_000_000_000))
 }

@@ -21,12 +21,12 @@ use aws_smithy_async::time::TimeSource;
 use aws_smithy_runtime_api::client::dns::{DnsFuture, ResolveDns, ResolveDnsError};
 use aws_types::os_shim_internal::{Env, Fs};
 
-use super::endpoints::{Variant, variant};
-use super::{Client, causes, fits_header};
+use super::endpoints::{EndpointVariant, choose_variant};
+use super::{Client, causes, is_valid_header_value};
 use crate::aws::{DEFAULT_REGION, Error, Service};
 
 #[derive(Clone)]
-pub(super) struct Found {
+pub(super) struct SourcedCredentials {
     pub credentials: Credentials,
     /// The place where the credentials were found, for messages.
     pub source: String,
@@ -46,11 +46,11 @@ pub(super) const SESSION_NAME: &str = "holdfast";
 
 impl Client {
     /// Returns the present credentials, or searches new ones.
-    pub(super) async fn credentials(&self) -> Result<Found, Error> {
-        let lasts = |found: &Found, time: Duration| {
+    pub(super) async fn credentials(&self) -> Result<SourcedCredentials, Error> {
+        let lasts = |found: &SourcedCredentials, time: Duration| {
             found.credentials.expiry().is_none_or(|expiry| expiry > self.transport.now() + time)
         };
-        let held = self.known().credentials.clone();
+        let held = self.lock_cache().credentials.clone();
         if let Some(held) = held.as_ref().filter(|held| lasts(held, MARGIN)) {
             return Ok(held.clone());
         }
@@ -58,16 +58,21 @@ impl Client {
         let deadline = if is_valid { RENEWAL_DEADLINE } else { DEADLINE };
         let late =
             || Error::Credentials { text: format!("found no AWS credentials within {deadline:?}"), passes: true };
-        let found = match tokio::time::timeout(deadline, Box::pin(self.search())).await.unwrap_or_else(|_| Err(late()))
+        let found = match tokio::time::timeout(deadline, Box::pin(self.search_credentials()))
+            .await
+            .unwrap_or_else(|_| Err(late()))
         {
             Ok(found) => found,
             Err(error) => return held.filter(|held| lasts(held, Duration::ZERO)).ok_or(error),
         };
         let access_key = found.credentials.access_key_id();
-        if !fits_header(access_key) || !found.credentials.session_token().is_none_or(fits_header) {
-            return Err(lasting(format!("the AWS credentials from {} contain invalid characters", found.source)));
+        if !is_valid_header_value(access_key) || !found.credentials.session_token().is_none_or(is_valid_header_value) {
+            return Err(permanent_error(format!(
+                "the AWS credentials from {} contain invalid characters",
+                found.source
+            )));
         }
-        let mut known = self.known();
+        let mut known = self.lock_cache();
         if known.logged != found.source {
             tracing::info!(access_key, source = found.source, "using these AWS credentials");
             known.logged.clone_from(&found.source);
@@ -76,26 +81,26 @@ impl Client {
         Ok(found)
     }
 
-    async fn search(&self) -> Result<Found, Error> {
-        if let Some(found) = self.given() {
+    async fn search_credentials(&self) -> Result<SourcedCredentials, Error> {
+        if let Some(found) = self.static_credentials() {
             return Ok(found);
         }
-        let is_profile_named = self.named_profile().or(self.named_file()).is_some();
-        if is_profile_named && let Some(found) = self.of_profile().await? {
+        let is_profile_named = self.configured_profile().or(self.configured_credentials_file()).is_some();
+        if is_profile_named && let Some(found) = self.profile_credentials().await? {
             return Ok(found);
         }
-        if let Some(found) = self.of_web_identity().await? {
+        if let Some(found) = self.web_identity_credentials().await? {
             return Ok(found);
         }
         if is_profile_named {
-            return self.of_host().await;
+            return self.host_credentials().await;
         }
-        match self.of_profile().await {
+        match self.profile_credentials().await {
             Ok(Some(found)) => Ok(found),
-            Ok(None) => self.of_host().await,
+            Ok(None) => self.host_credentials().await,
             // A default profile may be meant for a person who once worked on this machine.
             Err(error @ Error::Credentials { passes: false, .. }) => {
-                let found = self.of_host().await.map_err(|_| error.clone())?;
+                let found = self.host_credentials().await.map_err(|_| error.clone())?;
                 tracing::warn!(%error, "the default AWS profile is unusable, using {}", found.source);
                 Ok(found)
             }
@@ -104,27 +109,27 @@ impl Client {
     }
 
     /// Returns the role of the container, or else of the machine.
-    async fn of_host(&self) -> Result<Found, Error> {
+    async fn host_credentials(&self) -> Result<SourcedCredentials, Error> {
         let container = ["AWS_CONTAINER_CREDENTIALS_RELATIVE_URI", "AWS_CONTAINER_CREDENTIALS_FULL_URI"];
         if container.iter().any(|name| self.variable(name).is_some()) {
             let source = "the container's role".into();
-            return match self.of_untidy_container().await {
-                Some(found) => Ok(Found { credentials: found?, source }),
-                None => outcome(self.container().provide_credentials().await, source),
+            return match self.lenient_container_credentials().await {
+                Some(found) => Ok(SourcedCredentials { credentials: found?, source }),
+                None => attach_source(self.container_provider().provide_credentials().await, source),
             };
         }
         const NONE: &str =
             "no AWS credentials in the configuration, the environment, a profile, a web identity or a container";
-        if !self.may_ask_machine() {
-            return Err(lasting(NONE.into()));
+        if !self.is_imds_enabled() {
+            return Err(permanent_error(NONE.into()));
         }
-        match self.machine().provide_credentials().await {
-            Ok(credentials) => Ok(Found { credentials, source: "the machine's role".into() }),
+        match self.imds_provider().provide_credentials().await {
+            Ok(credentials) => Ok(SourcedCredentials { credentials, source: "the machine's role".into() }),
             Err(error) => Err(Error::Credentials {
                 text: format!(
                     "{NONE}, and the machine's metadata service returned none: {} (the machine needs a role, and a \
                      container needs a hop limit of 2)",
-                    described(&error)
+                    format_causes(&error)
                 ),
                 passes: true,
             }),
@@ -132,7 +137,7 @@ impl Client {
     }
 
     /// Returns the keys of the options or of the environment.
-    fn given(&self) -> Option<Found> {
+    fn static_credentials(&self) -> Option<SourcedCredentials> {
         let (id, secret, token, source) = match &self.options.keys {
             Some(keys) => (
                 keys.id.danger_expose_text(),
@@ -148,77 +153,84 @@ impl Client {
             ),
         };
         let token = token.filter(|token| !token.is_empty()).map(str::to_string);
-        Some(Found { credentials: Credentials::new(id, secret, token, None, source), source: source.into() })
+        Some(SourcedCredentials {
+            credentials: Credentials::new(id, secret, token, None, source),
+            source: source.into(),
+        })
     }
 
-    async fn of_profile(&self) -> Result<Option<Found>, Error> {
+    async fn profile_credentials(&self) -> Result<Option<SourcedCredentials>, Error> {
         let (name, mut files) = (self.profile_name(), self.profile_files());
-        let mut is_defined = defines(&files, name).await;
+        let mut is_defined = has_profile(&files, name).await;
         // A mistake in `~/.aws/config`, or a loose syntax, does not hide keys in the file of credentials.
         if !matches!(is_defined, Ok(true))
-            && let Some(tidied) = self.tidied_credentials_file().await
-            && matches!(defines(&tidied, name).await, Ok(true))
+            && let Some(tidied) = self.normalized_credentials_file().await
+            && matches!(has_profile(&tidied, name).await, Ok(true))
         {
             (files, is_defined) = (tidied, Ok(true));
         }
-        match (is_defined?, self.named_profile()) {
+        match (is_defined?, self.configured_profile()) {
             (true, _) => {}
             (false, None) => return Ok(None),
             // After a typing error, the client must not act with another identity.
-            (false, Some(_)) => return Err(lasting(format!("there is no AWS profile {name:?}"))),
+            (false, Some(_)) => return Err(permanent_error(format!("there is no AWS profile {name:?}"))),
         }
         let provider = ProfileFileCredentialsProvider::builder()
-            .configure(&self.for_sts().await)
+            .configure(&self.sts_provider_config().await)
             .profile_name(name)
             .profile_files(files)
-            .with_custom_provider("EcsContainer", self.container())
-            .with_custom_provider("Ec2InstanceMetadata", self.machine())
+            .with_custom_provider("EcsContainer", self.container_provider())
+            .with_custom_provider("Ec2InstanceMetadata", self.imds_provider())
             .build();
         match provider.provide_credentials().await {
             // A profile without credentials gives no reason. With a reason it is incomplete, such as a role without its source.
-            Err(CredentialsError::CredentialsNotLoaded(_)) if self.named_profile().is_none() => Ok(None),
+            Err(CredentialsError::CredentialsNotLoaded(_)) if self.configured_profile().is_none() => Ok(None),
             Err(error @ CredentialsError::CredentialsNotLoaded(_)) if causes(&error).count() == 1 => Ok(None),
-            result => outcome(result, format!("the AWS profile {name:?}")).map(Some),
+            result => attach_source(result, format!("the AWS profile {name:?}")).map(Some),
         }
     }
 
-    async fn of_web_identity(&self) -> Result<Option<Found>, Error> {
+    async fn web_identity_credentials(&self) -> Result<Option<SourcedCredentials>, Error> {
         let options = &self.options;
-        let file = self.setting(&options.web_identity_token_file, "AWS_WEB_IDENTITY_TOKEN_FILE");
-        let (Some(file), Some(role)) = (file, self.setting(&options.role_arn, "AWS_ROLE_ARN")) else { return Ok(None) };
-        let session = self.setting(&options.role_session_name, "AWS_ROLE_SESSION_NAME").unwrap_or(SESSION_NAME);
+        let file = self.option_or_variable(&options.web_identity_token_file, "AWS_WEB_IDENTITY_TOKEN_FILE");
+        let (Some(file), Some(role)) = (file, self.option_or_variable(&options.role_arn, "AWS_ROLE_ARN")) else {
+            return Ok(None);
+        };
+        let session =
+            self.option_or_variable(&options.role_session_name, "AWS_ROLE_SESSION_NAME").unwrap_or(SESSION_NAME);
         let identity = StaticConfiguration {
             web_identity_token_file: file.into(),
             role_arn: role.into(),
             session_name: session.into(),
         };
-        let config = self.for_sts().await;
+        let config = self.sts_provider_config().await;
         let provider =
             WebIdentityTokenCredentialsProvider::builder().configure(&config).static_configuration(identity).build();
-        outcome(provider.provide_credentials().await, format!("role {role} by the web identity in {file}")).map(Some)
+        attach_source(provider.provide_credentials().await, format!("role {role} by the web identity in {file}"))
+            .map(Some)
     }
 
-    fn container(&self) -> EcsCredentialsProvider {
-        EcsCredentialsProvider::builder().configure(&self.direct.for_providers()).dns(OnlyLocalhost).build()
+    fn container_provider(&self) -> EcsCredentialsProvider {
+        EcsCredentialsProvider::builder().configure(&self.direct.to_provider_config()).dns(OnlyLocalhost).build()
     }
 
-    fn machine(&self) -> ImdsCredentialsProvider {
-        let provider = ImdsCredentialsProvider::builder().configure(&self.direct.for_providers());
+    fn imds_provider(&self) -> ImdsCredentialsProvider {
+        let provider = ImdsCredentialsProvider::builder().configure(&self.direct.to_provider_config());
         provider.imds_client(self.metadata_client()).build()
     }
 
     /// Returns the settings for providers that call STS or SSO.
-    async fn for_sts(&self) -> ProviderConfig {
+    async fn sts_provider_config(&self) -> ProviderConfig {
         let settings = self.settings().await;
-        let region = self.region().await.filter(|region| fits_header(region));
+        let region = self.region().await.filter(|region| is_valid_header_value(region));
         let region = region.unwrap_or_else(|| DEFAULT_REGION.into());
         // The crates refuse a custom endpoint together with FIPS or dual stack.
         let variant = match self.custom_url(&settings, Service::Sts) {
-            Some(_) => Variant::default(),
-            None => variant(&settings, Service::Sts, &region),
+            Some(_) => EndpointVariant::default(),
+            None => choose_variant(&settings, Service::Sts, &region),
         };
         self.transport
-            .for_providers()
+            .to_provider_config()
             .with_region(Some(Region::new(region)))
             .with_use_fips(Some(variant.fips))
             .with_use_dual_stack(Some(variant.dual_stack))
@@ -226,18 +238,18 @@ impl Client {
 }
 
 /// Returns whether the files have a profile of this name.
-async fn defines(files: &EnvConfigFiles, name: &str) -> Result<bool, Error> {
+async fn has_profile(files: &EnvConfigFiles, name: &str) -> Result<bool, Error> {
     let profiles = aws_config::profile::load(&Fs::real(), &Env::real(), files, None).await;
-    let profiles = profiles.map_err(|error| lasting(format!("AWS profiles: {}", described(&error))))?;
+    let profiles = profiles.map_err(|error| permanent_error(format!("AWS profiles: {}", format_causes(&error))))?;
     Ok(profiles.get_profile(name).is_some())
 }
 
-fn outcome(result: Result<Credentials, CredentialsError>, source: String) -> Result<Found, Error> {
+fn attach_source(result: Result<Credentials, CredentialsError>, source: String) -> Result<SourcedCredentials, Error> {
     match result {
-        Ok(credentials) => Ok(Found { credentials, source }),
+        Ok(credentials) => Ok(SourcedCredentials { credentials, source }),
         Err(error) => {
             let passes = !causes(&error).any(needs_operator);
-            Err(Error::Credentials { text: format!("{source}: {}", described(&error)), passes })
+            Err(Error::Credentials { text: format!("{source}: {}", format_causes(&error)), passes })
         }
     }
 }
@@ -252,13 +264,13 @@ fn needs_operator(error: &(dyn std::error::Error + 'static)) -> bool {
         )
 }
 
-fn lasting(text: String) -> Error {
+fn permanent_error(text: String) -> Error {
     Error::Credentials { text, passes: false }
 }
 
 /// Returns the causes of an error in one line. `sys/seal-status` shows it without a token, so it has neither the
 /// crates' debug output, which contains answers, nor the output of a `credential_process`.
-fn described(error: &(dyn std::error::Error + 'static)) -> String {
+fn format_causes(error: &(dyn std::error::Error + 'static)) -> String {
     let mut texts: Vec<String> =
         causes(error).filter(|cause| !cause.is::<CredentialsError>()).map(|cause| cause.to_string()).collect();
     texts.dedup();

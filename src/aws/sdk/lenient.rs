@@ -23,9 +23,9 @@ const TOKEN_FILE: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE";
 impl Client {
     /// Returns the file of credentials in the syntax of AWS's tools: without indents and stray lines, and without the
     /// word `profile` before a name.
-    pub(super) async fn tidied_credentials_file(&self) -> Option<EnvConfigFiles> {
+    pub(super) async fn normalized_credentials_file(&self) -> Option<EnvConfigFiles> {
         let at_home = || Some(Path::new(self.variable("HOME")?).join(".aws/credentials"));
-        let text = self.read(&self.named_file().map(PathBuf::from).or_else(at_home)?).await?;
+        let text = self.read_file(&self.configured_credentials_file().map(PathBuf::from).or_else(at_home)?).await?;
         let lines = text.lines().map(str::trim).filter(|line| line.starts_with('[') || line.contains('='));
         let lines: Vec<String> = lines.map(|line| line.replacen("[profile ", "[", 1)).collect();
         Some(EnvConfigFiles::builder().with_contents(EnvConfigFileKind::Credentials, lines.join("\n")).build())
@@ -33,21 +33,22 @@ impl Client {
 
     /// Asks the container's agent if one of its variables is empty, or its token ends with a line break. Otherwise
     /// returns `None`, and the provider of `aws-config` can ask.
-    pub(super) async fn of_untidy_container(&self) -> Option<Result<Credentials, Error>> {
+    pub(super) async fn lenient_container_credentials(&self) -> Option<Result<Credentials, Error>> {
         let token = match self.variable(TOKEN_FILE) {
-            Some(file) => self.read(Path::new(file)).await?,
+            Some(file) => self.read_file(Path::new(file)).await?,
             None => Zeroizing::new(self.variable(TOKEN).unwrap_or_default().to_string()),
         };
-        if ![RELATIVE_URI, TOKEN_FILE].into_iter().any(|name| self.is_empty(name)) && !token.ends_with('\n') {
+        if ![RELATIVE_URI, TOKEN_FILE].into_iter().any(|name| self.is_variable_empty(name)) && !token.ends_with('\n') {
             return None;
         }
         let relative = self.variable(RELATIVE_URI).map(|path| format!("http://169.254.170.2{path}"));
-        let url = relative.or_else(|| self.variable(FULL_URI).map(String::from)).filter(|url| is_safe(url))?;
-        let asked = self.ask_agent(url, token.trim()).await;
+        let url =
+            relative.or_else(|| self.variable(FULL_URI).map(String::from)).filter(|url| may_receive_token(url))?;
+        let asked = self.fetch_container_credentials(url, token.trim()).await;
         Some(asked.map_err(|text| Error::Credentials { text: format!("the container's role: {text}"), passes: true }))
     }
 
-    async fn ask_agent(&self, url: String, token: &str) -> Result<Credentials, String> {
+    async fn fetch_container_credentials(&self, url: String, token: &str) -> Result<Credentials, String> {
         let mut request = Request::get(url);
         if !token.is_empty() {
             request = request.with_secret(http::header::AUTHORIZATION, token).map_err(|broken| broken.reason)?;
@@ -64,25 +65,25 @@ impl Client {
 
     /// Returns the client of the machine's metadata service. An empty variable names its usual address.
     pub(super) fn metadata_client(&self) -> imds::Client {
-        let builder = imds::Client::builder().configure(&self.direct.for_providers()).max_attempts(1);
-        match self.is_empty("AWS_EC2_METADATA_SERVICE_ENDPOINT") {
+        let builder = imds::Client::builder().configure(&self.direct.to_provider_config()).max_attempts(1);
+        match self.is_variable_empty("AWS_EC2_METADATA_SERVICE_ENDPOINT") {
             true => builder.endpoint("http://169.254.169.254").expect("a valid address").build(),
             false => builder.build(),
         }
     }
 
-    fn is_empty(&self, variable: &str) -> bool {
+    fn is_variable_empty(&self, variable: &str) -> bool {
         self.env.get(variable).is_some_and(String::is_empty)
     }
 
-    async fn read(&self, file: &Path) -> Option<Zeroizing<String>> {
+    async fn read_file(&self, file: &Path) -> Option<Zeroizing<String>> {
         let bytes = self.disk.read_if_exists(file).await.ok()??;
         Some(Zeroizing::new(String::from_utf8_lossy(&bytes).into_owned()))
     }
 }
 
 /// Returns whether an address may get the token: it has TLS, or is this machine or one of AWS's agents.
-fn is_safe(url: &str) -> bool {
+fn may_receive_token(url: &str) -> bool {
     let Ok(address) = Address::parse(url) else { return false };
     let authority = address.authority();
     let host = authority.rsplit_once(':').map_or(&*authority, |(host, _)| host);
@@ -94,11 +95,11 @@ fn is_safe(url: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::is_safe;
+    use super::may_receive_token;
 
     #[test]
     fn the_token_goes_to_no_other_machine_without_tls() {
-        assert!(["http://127.0.0.1:1/x", "http://[::1]/x", "https://example.com/x"].into_iter().all(is_safe));
-        assert!(!["http://192.0.2.1/x", "http://127.0.0.1.example.com/x", "x"].into_iter().any(is_safe));
+        assert!(["http://127.0.0.1:1/x", "http://[::1]/x", "https://example.com/x"].into_iter().all(may_receive_token));
+        assert!(!["http://192.0.2.1/x", "http://127.0.0.1.example.com/x", "x"].into_iter().any(may_receive_token));
     }
 }

@@ -25,7 +25,7 @@ pub use endpoints::sts_hosts;
 use super::{DEFAULT_REGION, Error, Options};
 use crate::outbound::{Http, HttpOptions};
 use crate::runtime::{Disk, Runtime};
-use credentials::Found;
+use credentials::SourcedCredentials;
 use transport::Transport;
 
 /// Acts at AWS with one identity.
@@ -36,15 +36,15 @@ pub struct Client {
     disk: Disk,
     env: Arc<BTreeMap<String, String>>,
     options: Options,
-    known: Mutex<Known>,
+    cache: Mutex<LookupCache>,
 }
 
 /// The results of earlier searches.
 #[derive(Default)]
-struct Known {
+struct LookupCache {
     region: Option<Option<String>>,
     settings: Option<Arc<SdkConfig>>,
-    credentials: Option<Found>,
+    credentials: Option<SourcedCredentials>,
     /// The source of the credentials in the last log line.
     logged: String,
 }
@@ -53,7 +53,7 @@ struct Known {
 const METADATA_DEADLINE: Duration = Duration::from_secs(3);
 
 /// A newer version changes defaults of the crates, so it is chosen by hand.
-fn behavior() -> BehaviorVersion {
+fn behavior_version() -> BehaviorVersion {
     BehaviorVersion::v2026_12_14()
 }
 
@@ -61,7 +61,7 @@ fn behavior() -> BehaviorVersion {
 ///
 /// # Errors
 /// In a build without the feature `aws`.
-pub fn check_built() -> Result<(), Error> {
+pub fn check_supported() -> Result<(), Error> {
     Ok(())
 }
 
@@ -83,45 +83,46 @@ impl Client {
             disk: runtime.disk.clone(),
             env: Arc::clone(env),
             options,
-            known: Mutex::default(),
+            cache: Mutex::default(),
         })
     }
 
     /// Returns the region of the options, else of the environment, else of the profile, else of the machine.
     pub async fn region(&self) -> Option<String> {
-        let named = self.setting(&self.options.region, "AWS_REGION").or_else(|| self.variable("AWS_DEFAULT_REGION"));
+        let named =
+            self.option_or_variable(&self.options.region, "AWS_REGION").or_else(|| self.variable("AWS_DEFAULT_REGION"));
         if let Some(region) = named {
             return Some(region.to_string());
         }
-        let known = self.known().region.clone();
+        let known = self.lock_cache().region.clone();
         if let Some(region) = known {
             return region;
         }
-        let profile = ProfileFileRegionProvider::builder().configure(&self.transport.for_providers());
+        let profile = ProfileFileRegionProvider::builder().configure(&self.transport.to_provider_config());
         let profile = profile.profile_name(self.profile_name()).profile_files(self.profile_files()).build();
         let mut found = ProvideRegion::region(&profile).await;
-        if found.is_none() && self.may_ask_machine() {
+        if found.is_none() && self.is_imds_enabled() {
             let machine = ImdsRegionProvider::builder().imds_client(self.metadata_client()).build();
             found = ProvideRegion::region(&machine).await;
         }
         let found = found.map(|region| region.as_ref().trim().to_string()).filter(|region| !region.is_empty());
-        self.known().region = Some(found.clone());
+        self.lock_cache().region = Some(found.clone());
         found
     }
 
     /// Drops the credentials and settings that were found, so that the next call searches again.
-    pub fn forget(&self) {
-        let mut known = self.known();
-        *known = Known { logged: std::mem::take(&mut known.logged), ..Known::default() };
+    pub fn clear_cache(&self) {
+        let mut known = self.lock_cache();
+        *known = LookupCache { logged: std::mem::take(&mut known.logged), ..LookupCache::default() };
     }
 
     /// Returns the settings of environment and profile: FIPS, dual stack and custom endpoints.
     async fn settings(&self) -> Arc<SdkConfig> {
-        let known = self.known().settings.clone();
+        let known = self.lock_cache().settings.clone();
         if let Some(settings) = known {
             return settings;
         }
-        let loader = aws_config::defaults(behavior())
+        let loader = aws_config::defaults(behavior_version())
             .http_client(self.transport.clone())
             .time_source(self.transport.clone())
             .sleep_impl(self.transport.clone())
@@ -131,12 +132,12 @@ impl Client {
             .region(Region::from_static(DEFAULT_REGION))
             .no_credentials();
         let settings = Arc::new(Box::pin(loader.load()).await);
-        self.known().settings = Some(Arc::clone(&settings));
+        self.lock_cache().settings = Some(Arc::clone(&settings));
         settings
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_cache(&self) -> MutexGuard<'_, LookupCache> {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// An empty variable counts as missing, because templates of deployments leave such variables behind.
@@ -144,30 +145,30 @@ impl Client {
         self.env.get(name).map(String::as_str).filter(|text| !text.is_empty())
     }
 
-    fn setting<'a>(&'a self, option: &'a Option<String>, variable: &str) -> Option<&'a str> {
+    fn option_or_variable<'a>(&'a self, option: &'a Option<String>, variable: &str) -> Option<&'a str> {
         option.as_deref().filter(|text| !text.is_empty()).or_else(|| self.variable(variable))
     }
 
-    fn may_ask_machine(&self) -> bool {
+    fn is_imds_enabled(&self) -> bool {
         !self.variable("AWS_EC2_METADATA_DISABLED").is_some_and(|text| text.eq_ignore_ascii_case("true"))
     }
 
-    fn named_profile(&self) -> Option<&str> {
-        self.setting(&self.options.profile, "AWS_PROFILE")
+    fn configured_profile(&self) -> Option<&str> {
+        self.option_or_variable(&self.options.profile, "AWS_PROFILE")
     }
 
     fn profile_name(&self) -> &str {
-        self.named_profile().unwrap_or("default")
+        self.configured_profile().unwrap_or("default")
     }
 
-    fn named_file(&self) -> Option<&str> {
-        self.setting(&self.options.credentials_file, FILE_VARIABLE)
+    fn configured_credentials_file(&self) -> Option<&str> {
+        self.option_or_variable(&self.options.credentials_file, FILE_VARIABLE)
     }
 
     /// A file that the options name must exist. AWS's tools accept a missing file in the variable.
     fn profile_files(&self) -> EnvConfigFiles {
         let files = EnvConfigFiles::builder().include_default_config_file(true);
-        match self.named_file().filter(|file| Some(*file) != self.variable(FILE_VARIABLE)) {
+        match self.configured_credentials_file().filter(|file| Some(*file) != self.variable(FILE_VARIABLE)) {
             Some(file) => files.with_file(EnvConfigFileKind::Credentials, file).build(),
             None => files.include_default_credentials_file(true).build(),
         }
@@ -184,7 +185,7 @@ fn causes<'a>(
 }
 
 /// The crates panic on a header with other characters.
-fn fits_header(text: &str) -> bool {
+fn is_valid_header_value(text: &str) -> bool {
     text.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic())
 }
 

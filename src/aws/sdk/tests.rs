@@ -2,15 +2,15 @@ use bytes::Bytes;
 use http::{HeaderName, HeaderValue, Method};
 use sha2::{Digest, Sha256};
 
-use super::endpoints::{Variant, host};
+use super::endpoints::{EndpointVariant, service_host};
 use super::*;
-use crate::aws::{Keys, Service, home_region};
+use crate::aws::{Keys, Service, iam_signing_region};
 use crate::outbound::Request;
-use crate::outbound::testing::{Web, answer};
+use crate::outbound::testing::{FakeWebServer, make_response};
 
 #[tokio::test]
 async fn signatures_equal_those_of_botocore() {
-    let runtime = Web::new(|_| answer(500, "")).runtime_at("2015-08-30T12:36:00.5Z");
+    let runtime = FakeWebServer::new(|_| make_response(500, "")).runtime_at("2015-08-30T12:36:00.5Z");
     let secret = "wJalrXUtnFEMI/K7MDENG+bPxRfiCYEXAMPLEKEY".into();
     let keys = Some(Keys { id: "AKIDEXAMPLE".into(), secret, session_token: Some("token".into()) });
     let http = Http::new(runtime.clone(), HttpOptions::default());
@@ -20,7 +20,7 @@ async fn signatures_equal_those_of_botocore() {
     let to = client.endpoint(Service::S3, "us-east-1", Some(url)).await.unwrap();
     let mut request =
         Request::new(Method::PUT, format!("{url}/a%20b/x.snap?partNumber=2&uploadId=a%2Fb"), Bytes::new())
-            .with(HeaderName::from_static("x-amz-server-side-encryption"), HeaderValue::from_static("aws:kms"));
+            .with_header(HeaderName::from_static("x-amz-server-side-encryption"), HeaderValue::from_static("aws:kms"));
     client.sign(&mut request, &to, &Sha256::digest("body").into()).await.unwrap();
     // From botocore 1.42 for the same request, credentials and time.
     let signature = "f501c370caf8a055b92676e85820cd26ebf3b0310b1e12c25f47b58ce672f99e";
@@ -32,7 +32,7 @@ async fn signatures_equal_those_of_botocore() {
 /// partitions.
 #[test]
 fn hosts_follow_partition_fips_and_dual_stack() {
-    let [plain, fips, dual, both] = Variant::ALL;
+    let [plain, fips, dual, both] = EndpointVariant::ALL;
     for (service, region, variant, expected) in [
         (Service::Kms, "eusc-de-east-1", plain, "kms.eusc-de-east-1.amazonaws.eu"),
         (Service::Sts, "us-iso-east-1", plain, "sts.us-iso-east-1.c2s.ic.gov"),
@@ -41,15 +41,15 @@ fn hosts_follow_partition_fips_and_dual_stack() {
         (Service::S3, "us-isob-east-1", plain, "s3.us-isob-east-1.sc2s.sgov.gov"),
         (Service::S3, "cn-north-1", dual, "s3.dualstack.cn-north-1.amazonaws.com.cn"),
         (Service::S3, "us-west-2", both, "s3-fips.dualstack.us-west-2.amazonaws.com"),
-        (Service::Iam, home_region("aws"), both, "iam-fips.global.api.aws"),
-        (Service::Iam, home_region("aws-us-gov"), fips, "iam.us-gov.amazonaws.com"),
-        (Service::Iam, home_region("aws-iso"), fips, "iam-fips.us-iso-east-1.c2s.ic.gov"),
-        (Service::Iam, home_region("aws-iso-e"), plain, "iam.eu-isoe-west-1.cloud.adc-e.uk"),
-        (Service::Iam, home_region("aws-iso-f"), plain, "iam.us-isof-south-1.csp.hci.ic.gov"),
+        (Service::Iam, iam_signing_region("aws"), both, "iam-fips.global.api.aws"),
+        (Service::Iam, iam_signing_region("aws-us-gov"), fips, "iam.us-gov.amazonaws.com"),
+        (Service::Iam, iam_signing_region("aws-iso"), fips, "iam-fips.us-iso-east-1.c2s.ic.gov"),
+        (Service::Iam, iam_signing_region("aws-iso-e"), plain, "iam.eu-isoe-west-1.cloud.adc-e.uk"),
+        (Service::Iam, iam_signing_region("aws-iso-f"), plain, "iam.us-isof-south-1.csp.hci.ic.gov"),
     ] {
-        assert_eq!(host(service, region, variant).unwrap(), expected);
+        assert_eq!(service_host(service, region, variant).unwrap(), expected);
     }
-    let refused = host(Service::Iam, "eusc-de-east-1", dual).unwrap_err().to_string();
+    let refused = service_host(Service::Iam, "eusc-de-east-1", dual).unwrap_err().to_string();
     assert!(refused.contains("set its endpoint"), "{refused}");
 }
 

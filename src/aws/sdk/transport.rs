@@ -32,9 +32,9 @@ impl Transport {
     }
 
     /// Returns the settings for the providers of `aws-config`. They do not retry, because all callers do.
-    pub(super) fn for_providers(&self) -> ProviderConfig {
+    pub(super) fn to_provider_config(&self) -> ProviderConfig {
         ProviderConfig::empty()
-            .with_behavior_version(Some(super::behavior()))
+            .with_behavior_version(Some(super::behavior_version()))
             .with_http_client(self.clone())
             .with_time_source(self.clone())
             .with_sleep_impl(self.clone())

@@ -49,7 +49,7 @@ pub async fn run(context: &Context, agent: Agent) -> Outcome {
 }
 
 /// Runs `proxy`: an agent that only logs in and forwards requests.
-pub async fn proxy(context: &Context, flags: Flags) -> Outcome {
+pub async fn run_proxy(context: &Context, flags: Flags) -> Outcome {
     serve(context, flags, "proxy", AgentConfig::for_proxy).await
 }
 
@@ -66,18 +66,20 @@ async fn serve(context: &Context, flags: Flags, name: &str, limit: impl Fn(Agent
     let load = || async { agent::load(&context.runtime, &files, &log, &variables).await.map(&limit) };
     let mut config = load().await.map_err(failed)?;
     config.exit_after_auth |= flags.exit_after_auth;
-    let client = context.agent_settings(|name| stanza(&config, name)).map_err(|failure| failed(failure.message))?;
+    let client = context
+        .agent_settings(|name| vault_stanza_setting(&config, name))
+        .map_err(|failure| failed(failure.message))?;
     let client = Client::new(context.runtime.clone(), client);
     client.prepare().await.map_err(|error| failed(error.to_string()))?;
     let load_again = || async {
-        server::can_read_again(&files)?;
+        server::check_rereadable(&files)?;
         load().await
     };
     agent::serve(config, client, (*variables).clone(), load_again).await.map_err(failed)
 }
 
 /// Returns a setting of the `vault` stanza, by the name of the environment variable for it.
-fn stanza(config: &AgentConfig, name: &str) -> Option<String> {
+fn vault_stanza_setting(config: &AgentConfig, name: &str) -> Option<String> {
     let vault = &config.vault;
     let path = |path: &Option<PathBuf>| path.as_ref().map(|path| path.display().to_string());
     match name {

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::{audit_query, audit_verify, clean_path, exactly};
+use super::{audit_query, audit_verify, clean_path, exact_args};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::{Failure, Outcome, data, table, value};
@@ -72,55 +72,56 @@ async fn enable(context: &Context, enable: Enable) -> Outcome {
     let body = json!({ "type": kind, "description": enable.description, "options": options, "local": enable.local });
     let done = context.send(&client, ApiRequest::put(format!("sys/audit/{path}"), body)).await;
     let done = done.map_err(|failure| failure.context("Error enabling audit device"))?;
-    output::out(&format!("Success! Enabled the {kind} audit device at: {path}/"));
+    output::print_line(&format!("Success! Enabled the {kind} audit device at: {path}/"));
     if let Some(answer) = done.secret().filter(|answer| !answer.warnings().is_empty()) {
-        output::err(&output::warnings(answer.warnings(), &context.brand));
+        output::print_error(&output::format_warnings(answer.warnings(), &context.brand));
     }
     Ok(0)
 }
 
 async fn disable(context: &Context, disable: Disable) -> Outcome {
-    let [path] = exactly(disable.args)?;
+    let [path] = exact_args(disable.args)?;
     let path = clean_path(&path);
     let client = context.client().await?;
     let done = context.send(&client, ApiRequest::delete(format!("sys/audit/{path}"))).await;
     done.map_err(|failure| failure.context("Error disabling audit device"))?;
-    output::out(&format!("Success! Disabled audit device (if it was enabled) at: {path}/"));
+    output::print_line(&format!("Success! Disabled audit device (if it was enabled) at: {path}/"));
     Ok(0)
 }
 
 async fn list(context: &Context, list: List) -> Outcome {
-    exactly::<0>(list.args)?;
+    exact_args::<0>(list.args)?;
     let client = context.client().await?;
-    let answer = context.logical(&client, ApiRequest::get("sys/audit")).await;
+    let answer = context.send_optional(&client, ApiRequest::get("sys/audit")).await;
     let answer = answer.map_err(|failure| failure.context("Error listing audits"))?;
     let devices = answer.and_then(|answer| answer.data).unwrap_or_default();
     if context.format != Format::Table {
-        return output::structured(context, &devices);
+        return output::print_structured(context, &devices);
     }
     if devices.is_empty() {
         return Err(Failure::server("No audit devices are enabled."));
     }
     let detailed = context.global.detailed;
-    let mut rows: Vec<Vec<String>> = devices.iter().map(|(path, device)| row(path, device, detailed)).collect();
+    let mut rows: Vec<Vec<String>> = devices.iter().map(|(path, device)| device_row(path, device, detailed)).collect();
     rows.sort();
     let columns = ["Path", "Type", "Description", "Replication", "Options"];
-    output::out(&table::table(if detailed { &columns } else { &columns[..3] }, &rows));
+    output::print_line(&table::format_table(if detailed { &columns } else { &columns[..3] }, &rows));
     for (path, device) in &devices {
         if let Some(reason) = device["degraded"].as_str() {
-            output::err(&format!("{path} does not accept entries: {reason}"));
+            output::print_error(&format!("{path} does not accept entries: {reason}"));
         }
     }
     Ok(0)
 }
 
-fn row(path: &str, device: &Value, detailed: bool) -> Vec<String> {
+fn device_row(path: &str, device: &Value, detailed: bool) -> Vec<String> {
     let text = |key: &str| device[key].as_str().unwrap_or_default().to_string();
     let mut row = vec![path.to_string(), text("type"), text("description")];
     if detailed {
         row.push(if device["local"] == json!(true) { "local" } else { "replicated" }.to_string());
         let options = device["options"].as_object().into_iter().flatten();
-        let options: Vec<String> = options.map(|(key, value)| format!("{key}={}", value::go_text(value))).collect();
+        let options: Vec<String> =
+            options.map(|(key, value)| format!("{key}={}", value::format_like_go(value))).collect();
         row.push(options.join(" "));
     }
     row
@@ -133,7 +134,7 @@ mod tests {
     #[test]
     fn a_row_contains_the_options_of_a_device() {
         let device = json!({ "type": "file", "description": "", "local": false, "options": { "file_path": "stdout", "log_raw": "true" } });
-        assert_eq!(row("file/", &device, false), ["file/", "file", ""]);
-        assert_eq!(row("file/", &device, true)[3..], ["replicated", "file_path=stdout log_raw=true"]);
+        assert_eq!(device_row("file/", &device, false), ["file/", "file", ""]);
+        assert_eq!(device_row("file/", &device, true)[3..], ["replicated", "file_path=stdout log_raw=true"]);
     }
 }

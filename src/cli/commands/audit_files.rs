@@ -7,19 +7,19 @@ use flate2::write::MultiGzDecoder;
 
 use crate::cli::progress::Progress;
 use crate::runtime::Disk;
-use crate::runtime::disk::Open;
+use crate::runtime::disk::FileOptions;
 
 /// Adds the rotated files of each log, oldest first: `audit.log.2.gz`, `audit.log-20260323`, `audit.log.1`,
 /// `audit.log`.
 pub async fn with_archives(disk: &Disk, files: &[String]) -> Vec<PathBuf> {
     let mut all = Vec::new();
     for file in files {
-        all.extend(archives(disk, Path::new(file)).await);
+        all.extend(find_archives(disk, Path::new(file)).await);
     }
     all
 }
 
-async fn archives(disk: &Disk, file: &Path) -> Vec<PathBuf> {
+async fn find_archives(disk: &Disk, file: &Path) -> Vec<PathBuf> {
     let (Some(directory), Some(name)) = (file.parent(), file.file_name().and_then(|name| name.to_str())) else {
         return vec![file.to_path_buf()];
     };
@@ -47,13 +47,18 @@ async fn archives(disk: &Disk, file: &Path) -> Vec<PathBuf> {
 ///
 /// # Errors
 /// If the file cannot be read or decompressed.
-pub async fn each_line(disk: &Disk, path: &Path, progress: &Progress, mut take: impl FnMut(&[u8])) -> io::Result<()> {
-    let file = disk.open(path, Open::READ).await?;
+pub async fn for_each_line(
+    disk: &Disk,
+    path: &Path,
+    progress: &Progress,
+    mut take: impl FnMut(&[u8]),
+) -> io::Result<()> {
+    let file = disk.open(path, FileOptions::READ).await?;
     let (len, mut at) = (file.size().await?, 0);
-    progress.expect(len);
+    progress.set_total(len);
     let is_packed = len >= 2 && file.read_at(0, 2).await?[..] == [0x1f, 0x8b];
     let mut unpacked = MultiGzDecoder::new(Vec::new());
-    let mut lines = Lines::default();
+    let mut lines = LineSplitter::default();
     while at < len {
         let piece = file.read_at(at, usize::try_from((len - at).min(PIECE_BYTES)).unwrap_or(0)).await?;
         at += piece.len() as u64;
@@ -61,13 +66,13 @@ pub async fn each_line(disk: &Disk, path: &Path, progress: &Progress, mut take: 
         match is_packed {
             true => {
                 unpacked.write_all(&piece)?;
-                lines.take(&std::mem::take(unpacked.get_mut()), &mut take);
+                lines.feed(&std::mem::take(unpacked.get_mut()), &mut take);
             }
-            false => lines.take(&piece, &mut take),
+            false => lines.feed(&piece, &mut take),
         }
     }
     if is_packed {
-        lines.take(&unpacked.finish()?, &mut take);
+        lines.feed(&unpacked.finish()?, &mut take);
     }
     if !lines.rest.is_empty() {
         take(&lines.rest);
@@ -77,13 +82,13 @@ pub async fn each_line(disk: &Disk, path: &Path, progress: &Progress, mut take: 
 
 /// Builds lines from blocks of bytes.
 #[derive(Default)]
-struct Lines {
+struct LineSplitter {
     /// The start of a line whose end has not been read yet.
     rest: Vec<u8>,
 }
 
-impl Lines {
-    fn take(&mut self, piece: &[u8], take: &mut impl FnMut(&[u8])) {
+impl LineSplitter {
+    fn feed(&mut self, piece: &[u8], take: &mut impl FnMut(&[u8])) {
         for line in piece.split_inclusive(|byte| *byte == b'\n') {
             if !line.ends_with(b"\n") {
                 self.rest.extend_from_slice(line);
@@ -123,7 +128,7 @@ mod tests {
         }
         let mut read = Vec::new();
         for file in with_archives(&disk, &[folder.path().join("audit.log").display().to_string()]).await {
-            each_line(&disk, &file, &Progress::default(), |line| read.extend_from_slice(line)).await.unwrap();
+            for_each_line(&disk, &file, &Progress::default(), |line| read.extend_from_slice(line)).await.unwrap();
         }
         assert_eq!(read, b"1\n2\n3\n4\n5\n6");
     }

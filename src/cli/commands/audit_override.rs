@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde_json::Value;
 
-use crate::audit::StandIn;
+use crate::audit::EmergencyDevice;
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::{Failure, Outcome, data};
@@ -31,41 +31,41 @@ pub async fn run(context: &Context, args: AuditOverride) -> Outcome {
     if files.is_empty() {
         return Err(Failure::local("Name the server's configuration: -config=/etc/vault.d/vault.hcl"));
     }
-    let (runtime, environment) = (&context.runtime, crate::server::variables());
+    let (runtime, environment) = (&context.runtime, crate::server::environment_variables());
     let Some((kind, options)) = args.args.split_first() else {
         if args.end {
-            audit_override::set(runtime, &files, &environment, None).await.map_err(Failure::local)?;
-            output::out(&format!("Success! The cluster's audit devices are used again {WHEN}"));
+            audit_override::write_device(runtime, &files, &environment, None).await.map_err(Failure::local)?;
+            output::print_line(&format!("Success! The cluster's audit devices are used again {WHEN}"));
             return Ok(0);
         }
-        let device = audit_override::show(runtime, &files, &environment).await.map_err(Failure::local)?;
-        return show(context, device);
+        let device = audit_override::read_device(runtime, &files, &environment).await.map_err(Failure::local)?;
+        return print_device(context, device);
     };
     if args.end {
         return Err(Failure::local("-end takes no other arguments"));
     }
     let options = data::parse_kv(runtime, options).await?;
     let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), ToString::to_string);
-    let device = StandIn {
+    let device = EmergencyDevice {
         by: ["SUDO_USER", "USER", "LOGNAME"].iter().find_map(|name| context.env.var(name)).unwrap_or_default(),
         time: runtime.clock.now().rfc3339(),
         kind: kind.trim().to_string(),
         options: options.into_iter().map(|(name, value)| (name, text(value))).collect(),
     };
-    audit_override::set(runtime, &files, &environment, Some(&device)).await.map_err(Failure::local)?;
-    output::out(&format!("Success! This node uses this device instead of the cluster's audit devices {WHEN}"));
+    audit_override::write_device(runtime, &files, &environment, Some(&device)).await.map_err(Failure::local)?;
+    output::print_line(&format!("Success! This node uses this device instead of the cluster's audit devices {WHEN}"));
     Ok(0)
 }
 
-fn show(context: &Context, device: Option<StandIn>) -> Outcome {
+fn print_device(context: &Context, device: Option<EmergencyDevice>) -> Outcome {
     let Some(device) = device else {
         return Err(Failure::server("This node uses the cluster's audit devices."));
     };
     if context.format != Format::Table {
-        return output::structured(context, &device);
+        return output::print_structured(context, &device);
     }
     let options: Vec<_> = device.options.iter().map(|(name, value)| format!(" {name}={value}")).collect();
-    output::out(&format!("{}{} (by {}, {})", device.kind, options.concat(), device.by, device.time));
+    output::print_line(&format!("{}{} (by {}, {})", device.kind, options.concat(), device.by, device.time));
     Ok(0)
 }
 

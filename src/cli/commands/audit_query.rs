@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::audit_files::{each_line, with_archives};
+use super::audit_files::{for_each_line, with_archives};
 use crate::cli::context::Context;
 use crate::cli::progress::{self, Progress};
 use crate::cli::{Failure, Outcome, output};
@@ -36,7 +36,7 @@ pub struct Query {
     #[arg(long, value_name = "hmac-sha256:...")]
     resolve: Option<String>,
     /// Only entries that are at most this old, such as 1h.
-    #[arg(long, value_name = "duration", value_parser = crate::cli::args::duration)]
+    #[arg(long, value_name = "duration", value_parser = crate::cli::args::parse_duration)]
     since: Option<Duration>,
     /// Only entries of this type, "request" or "response".
     #[arg(long = "type", value_name = "string")]
@@ -47,7 +47,7 @@ pub struct Query {
 
 pub async fn run(context: &Context, query: Query) -> Outcome {
     if let Some(hash) = &query.resolve {
-        return resolve(context, hash).await;
+        return resolve_accessor(context, hash).await;
     }
     if query.args.is_empty() {
         return Err(Failure::local("Not enough arguments (expected at least 1, got 0)"));
@@ -60,30 +60,30 @@ pub async fn run(context: &Context, query: Query) -> Outcome {
     for file in with_archives(disk, &query.args).await {
         let shown = file.display().to_string();
         let progress = Progress::default();
-        let read = each_line(disk, &file, &progress, |line| search.line(line));
-        let read = progress::measured(&format!("Reading {shown}"), &progress, read).await;
+        let read = for_each_line(disk, &file, &progress, |line| search.process_line(line));
+        let read = progress::with_progress_bar(&format!("Reading {shown}"), &progress, read).await;
         read.map_err(|error| Failure::local(format!("{shown}: {error}")))?;
     }
     if search.unreadable > 0 {
-        output::err(&format!("{} lines are not audit entries and were skipped", search.unreadable));
+        output::print_error(&format!("{} lines are not audit entries and were skipped", search.unreadable));
     }
     let mut counts: Vec<_> = search.counts.into_iter().collect();
     counts.sort_by(|(path, count), (other, more)| more.cmp(count).then(path.cmp(other)));
     for (path, count) in counts {
-        output::out(&format!("{count:7} {path}"));
+        output::print_line(&format!("{count:7} {path}"));
     }
     Ok(0)
 }
 
 /// Asks the server for the accessor with this hash.
-async fn resolve(context: &Context, hash: &str) -> Outcome {
+async fn resolve_accessor(context: &Context, hash: &str) -> Outcome {
     let client = context.client().await?;
     let request = ApiRequest::post("auth/token/lookup-accessor", serde_json::json!({ "accessor": hash }));
     let answer = context.write(&client, request).await;
     let answer = answer.map_err(|failure| failure.context("Error looking up the accessor"))?;
     match answer.as_ref().and_then(|answer| answer.get("accessor")).and_then(Value::as_str) {
         Some(accessor) => {
-            output::out(accessor);
+            output::print_line(accessor);
             Ok(0)
         }
         None => Err(Failure::server("No token has this accessor")),
@@ -98,24 +98,24 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    fn line(&mut self, line: &[u8]) {
+    fn process_line(&mut self, line: &[u8]) {
         // A device may write a prefix before each line.
         let Some(start) = line.iter().position(|byte| *byte == b'{') else {
             self.unreadable += usize::from(!line.trim_ascii().is_empty());
             return;
         };
         match serde_json::from_slice::<Value>(&line[start..]) {
-            Ok(entry) if !self.fits(&entry) => {}
+            Ok(entry) if !self.matches(&entry) => {}
             Ok(entry) if self.query.count => {
                 let path = entry["request"]["path"].as_str().unwrap_or_default();
                 *self.counts.entry(path.to_string()).or_default() += 1;
             }
-            Ok(entry) => output::out(&entry.to_string()),
+            Ok(entry) => output::print_line(&entry.to_string()),
             Err(_) => self.unreadable += 1,
         }
     }
 
-    fn fits(&self, entry: &Value) -> bool {
+    fn matches(&self, entry: &Value) -> bool {
         let query = self.query;
         let (auth, request) = (&entry["auth"], &entry["request"]);
         let is = |value: &Value, wanted: &Option<String>| {
@@ -168,7 +168,7 @@ mod tests {
         for text in
             [line("a", "request"), line("a", "response"), format!("prefix {}", line("b", "request")), "none".into()]
         {
-            search.line(text.as_bytes());
+            search.process_line(text.as_bytes());
         }
         assert_eq!(search.counts, BTreeMap::from([("a".into(), 1), ("b".into(), 1)]));
         assert_eq!(search.unreadable, 1);

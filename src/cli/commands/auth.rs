@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use serde_json::{Map, Value};
 
-use super::mount::{self, Kind, List, Move, PathArg, Settings};
-use super::{clean_path, exactly, login_methods};
+use super::mount::{self, List, MountKind, Move, PathArg, Settings};
+use super::{clean_path, exact_args, login_methods};
 use crate::cli::context::Context;
 use crate::cli::{EXIT_SERVER, Failure, Outcome, output};
-use crate::duration::go_text;
+use crate::duration::format_like_go;
 
 /// Interact with auth methods.
 #[derive(Debug, clap::Subcommand)]
@@ -50,17 +50,17 @@ pub struct Tune {
     #[arg(long, value_name = "string")]
     token_type: Option<String>,
     /// Time after which failed log-ins are forgotten.
-    #[arg(long, value_name = "duration", value_parser = crate::cli::args::duration)]
+    #[arg(long, value_name = "duration", value_parser = crate::cli::args::parse_duration)]
     user_lockout_counter_reset_duration: Option<Duration>,
     /// Whether users are never locked out.
     #[arg(long, num_args = 0..=1, require_equals = true, default_missing_value = "true",
-        value_parser = crate::cli::args::boolean)]
+        value_parser = crate::cli::args::parse_boolean)]
     user_lockout_disable: Option<bool>,
     /// Time that a user stays locked out.
-    #[arg(long, value_name = "duration", value_parser = crate::cli::args::duration)]
+    #[arg(long, value_name = "duration", value_parser = crate::cli::args::parse_duration)]
     user_lockout_duration: Option<Duration>,
     /// Number of failed log-ins after which a user is locked out.
-    #[arg(long, value_name = "uint", value_parser = crate::cli::args::unsigned)]
+    #[arg(long, value_name = "uint", value_parser = crate::cli::args::parse_unsigned)]
     user_lockout_threshold: Option<u64>,
     #[arg(value_name = "PATH")]
     args: Vec<String>,
@@ -68,26 +68,28 @@ pub struct Tune {
 
 pub async fn run(context: &Context, auth: Auth) -> Outcome {
     match auth {
-        Auth::Disable(args) => mount::disable(context, Kind::Auth, args).await,
-        Auth::Enable(args) => mount::enable(context, Kind::Auth, args.enable, token_type(args.token_type)).await,
+        Auth::Disable(args) => mount::disable(context, MountKind::Auth, args).await,
+        Auth::Enable(args) => {
+            mount::enable(context, MountKind::Auth, args.enable, token_type_setting(args.token_type)).await
+        }
         Auth::Help(args) => help(context, args).await,
-        Auth::List(args) => mount::list(context, Kind::Auth, args).await,
-        Auth::Move(args) => mount::relocate(context, Kind::Auth, args).await,
+        Auth::List(args) => mount::list(context, MountKind::Auth, args).await,
+        Auth::Move(args) => mount::move_mount(context, MountKind::Auth, args).await,
         Auth::Tune(args) => {
-            let more = more(&args);
-            mount::tune(context, Kind::Auth, args.args, &args.settings, more).await
+            let more = auth_only_settings(&args);
+            mount::tune(context, MountKind::Auth, args.args, &args.settings, more).await
         }
     }
 }
 
-fn token_type(name: Option<String>) -> Map<String, Value> {
+fn token_type_setting(name: Option<String>) -> Map<String, Value> {
     name.into_iter().map(|name| ("token_type".to_string(), name.into())).collect()
 }
 
 /// Returns the settings that only auth methods have.
-fn more(tune: &Tune) -> Map<String, Value> {
-    let mut more = token_type(tune.token_type.clone());
-    let time = |time: Option<Duration>| time.map(|time| Value::from(go_text(time)));
+fn auth_only_settings(tune: &Tune) -> Map<String, Value> {
+    let mut more = token_type_setting(tune.token_type.clone());
+    let time = |time: Option<Duration>| time.map(|time| Value::from(format_like_go(time)));
     let lockout: Map<String, Value> = [
         ("lockout_threshold", tune.user_lockout_threshold.map(|count| count.to_string().into())),
         ("lockout_duration", time(tune.user_lockout_duration)),
@@ -104,14 +106,14 @@ fn more(tune: &Tune) -> Map<String, Value> {
 }
 
 async fn help(context: &Context, help: Help) -> Outcome {
-    let [given] = exactly(help.args)?;
+    let [given] = exact_args(help.args)?;
     let given = given.trim().to_string();
     let method = match login_methods::find(&given) {
         Some(method) => method,
         None => {
             let path = format!("{}/", clean_path(&given));
             let client = context.client().await?;
-            let mounts = mount::read_all(context, &client, Kind::Auth).await;
+            let mounts = mount::read_mounts(context, &client, MountKind::Auth).await;
             let mounts = mounts.map_err(|failure| failure.context("Error listing auth methods"))?;
             let kind = mounts.get(&path).and_then(|mount| mount["type"].as_str());
             let kind =
@@ -122,6 +124,6 @@ async fn help(context: &Context, help: Help) -> Outcome {
             })?
         }
     };
-    output::out(&method.help(&context.brand));
+    output::print_line(&method.help(&context.brand));
     Ok(0)
 }

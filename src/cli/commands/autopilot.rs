@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::dr_token::DrToken;
-use super::incorrect;
+use super::exact_args_alt_message;
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::{Failure, Outcome, suggest, table};
@@ -35,7 +35,7 @@ pub struct SetConfig {
     dr_token: DrToken,
     /// Whether members that are gone are removed. This needs -min-quorum.
     #[arg(long, value_name = "bool", num_args = 0..=1, require_equals = true, default_missing_value = "true",
-        value_parser = crate::cli::args::boolean)]
+        value_parser = crate::cli::args::parse_boolean)]
     cleanup_dead_servers: Option<bool>,
     /// Time without contact after which a member counts as lost.
     #[arg(long, value_name = "duration")]
@@ -44,10 +44,10 @@ pub struct SetConfig {
     #[arg(long, value_name = "duration")]
     last_contact_threshold: Option<String>,
     /// Number of missing log entries above which a member is not healthy.
-    #[arg(long, value_name = "uint", value_parser = crate::cli::args::unsigned)]
+    #[arg(long, value_name = "uint", value_parser = crate::cli::args::parse_unsigned)]
     max_trailing_logs: Option<u64>,
     /// Number of voters that always remain: at least 3.
-    #[arg(long, value_name = "uint", value_parser = crate::cli::args::unsigned)]
+    #[arg(long, value_name = "uint", value_parser = crate::cli::args::parse_unsigned)]
     min_quorum: Option<u64>,
     /// Time that a new node must be healthy before it votes.
     #[arg(long, value_name = "duration")]
@@ -72,31 +72,31 @@ pub async fn run(context: &Context, autopilot: Autopilot) -> Outcome {
     match autopilot {
         Autopilot::GetConfig(args) => get_config(context, args).await,
         Autopilot::SetConfig(args) => set_config(context, args).await,
-        Autopilot::State(args) => state(context, args).await,
+        Autopilot::State(args) => show_state(context, args).await,
     }
 }
 
 async fn get_config(context: &Context, args: NoArgs) -> Outcome {
-    let [] = incorrect(args.args)?;
+    let [] = exact_args_alt_message(args.args)?;
     let config = read(context, &args.dr_token, CONFIGURATION).await?;
     if context.format != Format::Table {
-        return output::structured(context, &config);
+        return output::print_structured(context, &config);
     }
-    let shown = SETTINGS.map(|(name, title)| (title.to_string(), text(&config, name)));
-    output::out(&table::key_value(&shown));
+    let shown = SETTINGS.map(|(name, title)| (title.to_string(), field_text(&config, name)));
+    output::print_line(&table::format_key_values(&shown));
     Ok(0)
 }
 
 async fn set_config(context: &Context, mut set: SetConfig) -> Outcome {
     let dr_token = std::mem::take(&mut set.dr_token);
-    let body = settings(set)?;
+    let body = parse_settings(set)?;
     let client = dr_token.client(context).await?;
     context.send(&client, ApiRequest::put(CONFIGURATION, Value::Object(body))).await?;
     Ok(0)
 }
 
 /// Reads the settings from flags and from arguments without dashes.
-fn settings(set: SetConfig) -> Result<Map<String, Value>, Failure> {
+fn parse_settings(set: SetConfig) -> Result<Map<String, Value>, Failure> {
     let flags = json!({
         "cleanup_dead_servers": set.cleanup_dead_servers,
         "dead_server_last_contact_threshold": set.dead_server_last_contact_threshold,
@@ -114,39 +114,44 @@ fn settings(set: SetConfig) -> Result<Map<String, Value>, Failure> {
         if !SETTINGS.iter().any(|(setting, _)| *setting == known) {
             let names = SETTINGS.map(|(setting, _)| setting.replace('_', "-"));
             let names = names.iter().map(String::as_str);
-            return Err(Failure::local(suggest::hint(format!("there is no setting {name:?}"), name, "", names)));
+            return Err(Failure::local(suggest::add_suggestion(
+                format!("there is no setting {name:?}"),
+                name,
+                "",
+                names,
+            )));
         }
         body.insert(known, value.into());
     }
     Ok(body)
 }
 
-async fn state(context: &Context, args: NoArgs) -> Outcome {
-    let [] = incorrect(args.args)?;
+async fn show_state(context: &Context, args: NoArgs) -> Outcome {
+    let [] = exact_args_alt_message(args.args)?;
     let state = read(context, &args.dr_token, "sys/storage/raft/autopilot/state").await?;
     if context.format != Format::Table {
-        return output::structured(context, &as_go_has_it(&state));
+        return output::print_structured(context, &to_go_field_names(&state));
     }
-    output::out(&shown(&state));
+    output::print_line(&format_state(&state));
     Ok(0)
 }
 
 async fn read(context: &Context, dr_token: &DrToken, path: &str) -> Result<Map<String, Value>, Failure> {
     let client = dr_token.client(context).await?;
-    let answer = context.logical(&client, ApiRequest::get(path)).await?;
+    let answer = context.send_optional(&client, ApiRequest::get(path)).await?;
     let answer = answer.ok_or_else(|| Failure::server("No data found"))?;
-    answer.warnings().iter().for_each(|warning| output::err(warning));
+    answer.warnings().iter().for_each(|warning| output::print_error(warning));
     Ok(answer.data.clone().unwrap_or_default())
 }
 
-fn shown(state: &Map<String, Value>) -> String {
+fn format_state(state: &Map<String, Value>) -> String {
     let list = |name: &str| {
         let labels = state.get(name).and_then(Value::as_array).cloned().unwrap_or_default();
         labels.iter().filter_map(Value::as_str).map(|label| format!("   {label}\n")).collect::<String>()
     };
     let mut text = String::new();
     for (title, name) in [("Healthy:", "healthy"), ("Failure Tolerance:", "failure_tolerance"), ("Leader:", "leader")] {
-        text += &format!("{title:<33}{}\n", self::text(state, name));
+        text += &format!("{title:<33}{}\n", self::field_text(state, name));
     }
     text += &format!("Voters:\n{}", list("voters"));
     if state.contains_key("non_voters") {
@@ -159,7 +164,7 @@ fn shown(state: &Map<String, Value>) -> String {
         let server = server.as_object().cloned().unwrap_or_default();
         let reason = Some(("Cannot Serve", "reason")).filter(|_| server.contains_key("reason"));
         for (title, name) in SHOWN.into_iter().chain(reason) {
-            text += &format!("      {:<19}{}\n", format!("{title}:"), self::text(&server, name));
+            text += &format!("      {:<19}{}\n", format!("{title}:"), self::field_text(&server, name));
         }
     }
     text
@@ -178,7 +183,7 @@ const SHOWN: [(&str, &str); 10] = [
     ("Node Type", "node_type"),
 ];
 
-fn text(map: &Map<String, Value>, name: &str) -> String {
+fn field_text(map: &Map<String, Value>, name: &str) -> String {
     match map.get(name) {
         Some(Value::String(text)) => text.clone(),
         Some(Value::Null) | None => String::new(),
@@ -187,7 +192,7 @@ fn text(map: &Map<String, Value>, name: &str) -> String {
 }
 
 /// Renames the fields like Vault's Go client, because scripts read those names.
-fn as_go_has_it(state: &Map<String, Value>) -> Value {
+fn to_go_field_names(state: &Map<String, Value>) -> Value {
     let server = |server: &Value| {
         let field = |name: &str| server.get(name).cloned().unwrap_or_default();
         json!({
@@ -240,11 +245,11 @@ mod tests {
 
     #[test]
     fn settings_are_taken_with_and_without_dashes() {
-        let body = settings(set(&["dead-server-last-contact-threshold=24h", "min_quorum=3"])).expect("settings");
+        let body = parse_settings(set(&["dead-server-last-contact-threshold=24h", "min_quorum=3"])).expect("settings");
         let expected = json!({
             "cleanup_dead_servers": true, "dead_server_last_contact_threshold": "24h", "min_quorum": "3"
         });
         assert_eq!(Value::Object(body), expected);
-        assert!(settings(set(&["min-quorom=3"])).is_err() && settings(set(&["min-quorum"])).is_err());
+        assert!(parse_settings(set(&["min-quorom=3"])).is_err() && parse_settings(set(&["min-quorum"])).is_err());
     }
 }

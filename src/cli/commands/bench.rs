@@ -7,12 +7,12 @@ use std::time::Duration;
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::exactly;
+use super::exact_args;
 use crate::cli::context::Context;
-use crate::cli::output::{self, Format, wrap};
+use crate::cli::output::{self, Format, wrap_text};
 use crate::cli::progress::{self, Progress};
 use crate::cli::{Failure, Outcome, table};
-use crate::server::bench::{self, COMMIT_CRITICAL, COMMIT_WARNING, Commits, Latencies, Options, Report};
+use crate::server::bench::{self, COMMIT_CRITICAL, COMMIT_WARNING, CommitMeasurement, Latencies, Options, Report};
 
 const DURATION_MAX: Duration = Duration::from_secs(60);
 const WRITERS_MAX: u64 = 1024;
@@ -32,17 +32,17 @@ const QUANTILES: [(&str, &str, usize); 5] = [
 #[derive(Debug, clap::Args)]
 pub struct Bench {
     /// The time for each of the seven measurements, at most 60s.
-    #[arg(long, value_name = "duration", default_value = "3s", value_parser = crate::cli::args::duration)]
+    #[arg(long, value_name = "duration", default_value = "3s", value_parser = crate::cli::args::parse_duration)]
     duration: Duration,
     /// Number of writers in the measurements with many writers, from 2 to 1024.
-    #[arg(long, value_name = "int", default_value = "64", value_parser = crate::cli::args::unsigned)]
+    #[arg(long, value_name = "int", default_value = "64", value_parser = crate::cli::args::parse_unsigned)]
     writers: u64,
     #[arg(value_name = "DIRECTORY")]
     args: Vec<String>,
 }
 
 pub async fn run(context: &Context, args: Bench) -> Outcome {
-    let [directory] = exactly::<1>(args.args)?;
+    let [directory] = exact_args::<1>(args.args)?;
     if args.duration.is_zero() || args.duration > DURATION_MAX {
         return Err(Failure::local(format!("-duration must be more than 0 and at most {}s", DURATION_MAX.as_secs())));
     }
@@ -50,27 +50,28 @@ pub async fn run(context: &Context, args: Bench) -> Outcome {
         return Err(Failure::local(format!("-writers must be from 2 to {WRITERS_MAX}")));
     }
     let progress = Progress::default();
-    progress.expect(bench::MEASUREMENTS as u64);
+    progress.set_total(bench::MEASUREMENTS as u64);
     let counted = progress.clone();
     let options = Options {
         directory: directory.into(),
         duration: args.duration,
         writers: args.writers as usize,
-        interrupted: interruption()?,
+        interrupted: install_interrupt_flag()?,
         on_measurement: Box::new(move || counted.add(1)),
     };
     let report =
-        progress::measured("Measuring the disk", &progress, bench::run(context.runtime.clone(), options)).await;
+        progress::with_progress_bar("Measuring the disk", &progress, bench::run(context.runtime.clone(), options))
+            .await;
     let report = report.map_err(|error| Failure::local(error).context("Error measuring the disk"))?;
     if context.format != Format::Table {
-        return output::structured(context, &to_json(&report));
+        return output::print_structured(context, &to_json(&report));
     }
-    output::out(&to_text(&report));
+    output::print_line(&to_text(&report));
     Ok(0)
 }
 
 /// Returns a flag that the signals set which would otherwise end the process before it has removed its files.
-fn interruption() -> Result<Arc<AtomicBool>, Failure> {
+fn install_interrupt_flag() -> Result<Arc<AtomicBool>, Failure> {
     let interrupted = Arc::new(AtomicBool::new(false));
     for kind in [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup(), SignalKind::quit()] {
         let mut signals =
@@ -86,7 +87,7 @@ fn interruption() -> Result<Arc<AtomicBool>, Failure> {
 
 /// Compares the disk with the thresholds. Returns a word for programs and a sentence for people.
 fn verdict(report: &Report) -> (&'static str, String) {
-    let p99 = report.decisive().map(|commits| commits.latencies.p99()).unwrap_or_default();
+    let p99 = report.verdict_measurement().map(|commits| commits.latencies.p99()).unwrap_or_default();
     let (warning, critical) = (COMMIT_WARNING.as_millis(), COMMIT_CRITICAL.as_millis());
     let (word, judgement, comparison) = if p99 > COMMIT_CRITICAL {
         ("critical", "too slow", format!("above the critical threshold of {critical} ms"))
@@ -100,7 +101,7 @@ fn verdict(report: &Report) -> (&'static str, String) {
         true => format!("The disk syncs quickly, but this machine is {judgement}, probably because it is busy"),
         false => format!("This disk is {judgement}"),
     };
-    let p99 = milliseconds(p99);
+    let p99 = format_milliseconds(p99);
     let sentence = format!(
         "{subject}: on three nodes with one writer, 99 % of the commits took at most {p99} ms, which is {comparison} \
          for vault.raft.commitTime."
@@ -114,30 +115,35 @@ fn to_text(report: &Report) -> String {
     header.extend(["Mean", "Leader's sync", "Round trip"]);
     let row = |name: String, latencies: &Latencies, parts: &[Duration]| {
         let times = QUANTILES.map(|(.., per_mille)| latencies.quantile(per_mille));
-        let times = times.into_iter().chain([latencies.mean()]).chain(parts.iter().copied()).map(milliseconds);
+        let times = times.into_iter().chain([latencies.mean()]).chain(parts.iter().copied()).map(format_milliseconds);
         [name, latencies.per_second().to_string()].into_iter().chain(times).collect::<Vec<String>>()
     };
     let mut rows = vec![row("disk sync".into(), &report.syncs, &[])];
-    rows.extend(report.commits.iter().map(|it| row(name(it), &it.latencies, &[it.leader_sync, it.round_trip])));
+    rows.extend(
+        report.commits.iter().map(|it| row(measurement_title(it), &it.latencies, &[it.leader_sync, it.round_trip])),
+    );
     let legend = format!(
         "Times are in milliseconds. A disk sync is a write of {} bytes with its fdatasync, and a commit stores {} bytes \
          through Raft. All nodes share this disk and these processors, and no network is between them.",
         bench::SYNC_BYTES,
         bench::VALUE_BYTES
     );
-    let mut parts = vec![table::table(&header, &rows), wrap(&legend, 0), bars("disk sync", &report.syncs)];
-    parts.extend(report.decisive().map(|commits| bars(&name(commits), &commits.latencies)));
-    parts.push(wrap(&verdict(report).1, 0));
+    let mut parts =
+        vec![table::format_table(&header, &rows), wrap_text(&legend, 0), draw_histogram("disk sync", &report.syncs)];
+    parts.extend(
+        report.verdict_measurement().map(|commits| draw_histogram(&measurement_title(commits), &commits.latencies)),
+    );
+    parts.push(wrap_text(&verdict(report).1, 0));
     parts.join("\n\n")
 }
 
-fn name(commits: &Commits) -> String {
+fn measurement_title(commits: &CommitMeasurement) -> String {
     let counted = |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
     format!("{}, {}", counted(commits.nodes, "node"), counted(commits.writers, "writer"))
 }
 
 /// Draws the histogram from its first sample to its last.
-fn bars(title: &str, latencies: &Latencies) -> String {
+fn draw_histogram(title: &str, latencies: &Latencies) -> String {
     let mut lines = vec![format!("Histogram: {title}")];
     let mut drawn = 0;
     for bucket in latencies.histogram().into_iter().skip_while(|bucket| bucket.count == 0) {
@@ -152,7 +158,7 @@ fn bars(title: &str, latencies: &Latencies) -> String {
     lines.join("\n")
 }
 
-fn milliseconds(time: Duration) -> String {
+fn format_milliseconds(time: Duration) -> String {
     format!("{:.2}", time.as_secs_f64() * 1e3)
 }
 
@@ -207,7 +213,7 @@ mod tests {
         let commits =
             [(1, 1, 900), (3, 1, p99_of_three), (3, 64, 900_000), (5, 64, 900_000)].map(|(nodes, writers, p99)| {
                 let (leader_sync, round_trip) = (Duration::from_micros(210), Duration::from_micros(60));
-                Commits { nodes, writers, latencies: latencies(p99), leader_sync, round_trip }
+                CommitMeasurement { nodes, writers, latencies: latencies(p99), leader_sync, round_trip }
             });
         Report { syncs: latencies(450), commits: commits.into() }
     }
@@ -233,7 +239,7 @@ mod tests {
             "     <= 1 ms       0".to_string(),
             "   <= 2.5 ms       2 #".to_string(),
         ];
-        assert_eq!(bars("x", &latencies(2000)), lines.join("\n"));
+        assert_eq!(draw_histogram("x", &latencies(2000)), lines.join("\n"));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value, json};
 
-use super::{at_most_one, clean_path, exactly, first};
+use super::{clean_path, exact_args, optional_arg, split_first_arg};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::{Failure, Outcome, data};
@@ -44,7 +44,7 @@ pub struct List {
     #[arg(long, value_name = "string")]
     after: Option<String>,
     /// List at most this number of names, if the path supports that.
-    #[arg(long, value_name = "int", value_parser = crate::cli::args::integer)]
+    #[arg(long, value_name = "int", value_parser = crate::cli::args::parse_integer)]
     limit: Option<i64>,
     #[arg(value_name = "PATH")]
     args: Vec<String>,
@@ -57,38 +57,38 @@ pub struct Unwrap {
 }
 
 pub async fn read(context: &Context, read: Read) -> Outcome {
-    let (path, rest) = first(read.args, "1")?;
+    let (path, rest) = split_first_arg(read.args, "1")?;
     let path = clean_path(&path);
-    let query = query(&data::parse_kv(&context.runtime, &rest).await?);
+    let query = to_query_pairs(&data::parse_kv(&context.runtime, &rest).await?);
     let client = context.client().await?;
     let request = ApiRequest { query, ..ApiRequest::get(path.clone()) };
     let failed = |failure: Failure| failure.context(format!("Error reading {path}"));
     if context.format == Format::Raw {
         let response = context.send(&client, ApiRequest { takes_any: true, ..request }).await.map_err(failed)?;
-        output::out(&String::from_utf8_lossy(&response.raw));
+        output::print_line(&String::from_utf8_lossy(&response.raw));
         return Ok(0);
     }
-    match context.logical(&client, request).await.map_err(failed)? {
-        Some(answer) => output::secret(context, &answer),
+    match context.send_optional(&client, request).await.map_err(failed)? {
+        Some(answer) => output::print_secret(context, &answer),
         None => Err(Failure::server(format!("No value found at {path}"))),
     }
 }
 
 pub async fn write(context: &Context, write: Write) -> Outcome {
-    change(context, write.args, write.force, ApiRequest::put).await
+    write_or_patch(context, write.args, write.force, ApiRequest::put).await
 }
 
 pub async fn patch(context: &Context, patch: Patch) -> Outcome {
-    change(context, patch.args, patch.force, ApiRequest::merge_patch).await
+    write_or_patch(context, patch.args, patch.force, ApiRequest::merge_patch).await
 }
 
-async fn change(
+async fn write_or_patch(
     context: &Context,
     args: Vec<String>,
     force: bool,
     request: impl Fn(String, Value) -> ApiRequest,
 ) -> Outcome {
-    let (path, rest) = first(args, "1")?;
+    let (path, rest) = split_first_arg(args, "1")?;
     if rest.is_empty() && !force {
         return Err(Failure::local("Must supply data or use -force"));
     }
@@ -98,52 +98,52 @@ async fn change(
     let client = context.client().await?;
     let answer = context.write(&client, request(path.clone(), body)).await;
     let answer = answer.map_err(|failure| failure.context(format!("Error writing data to {path}")))?;
-    output::written(context, answer.as_ref(), &format!("Success! Data written to: {path}"))
+    output::print_write_result(context, answer.as_ref(), &format!("Success! Data written to: {path}"))
 }
 
 pub async fn delete(context: &Context, delete: Delete) -> Outcome {
-    let (path, rest) = first(delete.args, "at least 1")?;
+    let (path, rest) = split_first_arg(delete.args, "at least 1")?;
     let path = clean_path(&path);
-    let query = query(&data::parse_kv(&context.runtime, &rest).await?);
+    let query = to_query_pairs(&data::parse_kv(&context.runtime, &rest).await?);
     let client = context.client().await?;
     let answer = context.write(&client, ApiRequest { query, ..ApiRequest::delete(path.clone()) }).await;
     let answer = answer.map_err(|failure| failure.context(format!("Error deleting {path}")))?;
-    output::written(context, answer.as_ref(), &format!("Success! Data deleted (if it existed) at: {path}"))
+    output::print_write_result(context, answer.as_ref(), &format!("Success! Data deleted (if it existed) at: {path}"))
 }
 
 pub async fn list(context: &Context, list: List) -> Outcome {
-    names(context, list, ("list", "listing", "value")).await
+    list_names(context, list, ("list", "listing", "value")).await
 }
 
 /// Runs `scan`: a list of all names below a path.
 pub async fn scan(context: &Context, scan: List) -> Outcome {
-    names(context, scan, ("scan", "scanning", "entries")).await
+    list_names(context, scan, ("scan", "scanning", "entries")).await
 }
 
 /// The parameter of the request, and two words for messages.
-pub type Listing = (&'static str, &'static str, &'static str);
+pub type ListingKind = (&'static str, &'static str, &'static str);
 
-async fn names(context: &Context, list: List, (operation, doing, what): Listing) -> Outcome {
-    let [path] = exactly(list.args)?;
+async fn list_names(context: &Context, list: List, (operation, doing, what): ListingKind) -> Outcome {
+    let [path] = exact_args(list.args)?;
     let path = clean_path(&path);
     let mut request = ApiRequest::get(path.clone()).query(operation, "true");
     request.query.extend(list.after.map(|after| ("after".to_string(), after)));
     let limit = list.limit.filter(|limit| *limit >= 0);
     request.query.extend(limit.map(|limit| ("limit".to_string(), limit.to_string())));
     let client = context.client().await?;
-    let answer = context.logical(&client, request).await;
+    let answer = context.send_optional(&client, request).await;
     let answer = answer.map_err(|failure| failure.context(format!("Error {doing} {path}")))?;
     if let Some(answer) = answer.as_ref().filter(|answer| answer.wrap_info.is_some()) {
-        return output::secret(context, answer);
+        return output::print_secret(context, answer);
     }
     let what = if answer.as_ref().is_some_and(|answer| !answer.is_empty()) { what } else { "value" };
-    output::list(context, answer.as_ref(), &format!("No {what} found at {path}"))
+    output::print_list(context, answer.as_ref(), &format!("No {what} found at {path}"))
 }
 
 pub async fn unwrap(context: &Context, unwrap: Unwrap) -> Outcome {
-    let wrapped = at_most_one(unwrap.args, "0-1")?;
+    let wrapped = optional_arg(unwrap.args, "0-1")?;
     let client = context.client().await?;
-    let wrapped = wrapped.filter(|token| !client.config().token.same(token.as_bytes()));
+    let wrapped = wrapped.filter(|token| !client.config().token.constant_time_eq(token.as_bytes()));
     let (client, body) = match wrapped {
         None => (client, Value::Null),
         // Without a token of its own the client sends the wrapping token.
@@ -155,22 +155,22 @@ pub async fn unwrap(context: &Context, unwrap: Unwrap) -> Outcome {
     let client = client.with(|config| config.wrap_ttl = None);
     let answer = context.write(&client, ApiRequest::put("sys/wrapping/unwrap", body)).await;
     match answer.map_err(|failure| failure.context("Error unwrapping"))? {
-        Some(answer) => output::secret(context, &answer),
+        Some(answer) => output::print_secret(context, &answer),
         None => Err(Failure::server("Could not find wrapped response")),
     }
 }
 
-fn query(data: &Map<String, Value>) -> Vec<(String, String)> {
+fn to_query_pairs(data: &Map<String, Value>) -> Vec<(String, String)> {
     let mut query = Vec::new();
     for (key, value) in data {
         match value {
-            Value::Array(values) => query.extend(values.iter().map(|value| (key.clone(), plain(value)))),
-            value => query.push((key.clone(), plain(value))),
+            Value::Array(values) => query.extend(values.iter().map(|value| (key.clone(), to_query_value(value)))),
+            value => query.push((key.clone(), to_query_value(value))),
         }
     }
     query
 }
 
-fn plain(value: &Value) -> String {
-    crate::cli::value::go_text(value)
+fn to_query_value(value: &Value) -> String {
+    crate::cli::value::format_like_go(value)
 }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use regex::Regex;
 use serde_json::{Map, Value, json};
 
-use super::exactly;
+use super::exact_args;
 use crate::cli::context::Context;
 use crate::cli::{EXIT_LOCAL, Failure, Outcome, output};
 use crate::client::{ApiRequest, Client};
@@ -18,16 +18,16 @@ use crate::client::{ApiRequest, Client};
 #[derive(Debug, clap::Args)]
 pub struct Debug {
     /// Write a directory instead of a compressed archive: -compress=false.
-    #[arg(long, value_name = "bool", value_parser = crate::cli::args::boolean, num_args = 0..=1, default_missing_value = "true")]
+    #[arg(long, value_name = "bool", value_parser = crate::cli::args::parse_boolean, num_args = 0..=1, default_missing_value = "true")]
     compress: Option<bool>,
     /// Time for which data is collected.
-    #[arg(long, value_name = "duration", value_parser = crate::cli::args::duration, default_value = "2m")]
+    #[arg(long, value_name = "duration", value_parser = crate::cli::args::parse_duration, default_value = "2m")]
     duration: Duration,
     /// Interval for everything except metrics.
-    #[arg(long, value_name = "duration", value_parser = crate::cli::args::duration, default_value = "30s")]
+    #[arg(long, value_name = "duration", value_parser = crate::cli::args::parse_duration, default_value = "30s")]
     interval: Duration,
     /// Interval for metrics.
-    #[arg(long, value_name = "duration", value_parser = crate::cli::args::duration, default_value = "10s")]
+    #[arg(long, value_name = "duration", value_parser = crate::cli::args::parse_duration, default_value = "10s")]
     metrics_interval: Duration,
     /// Format of log lines: standard or json.
     #[arg(long, value_name = "string", default_value = "standard")]
@@ -77,7 +77,7 @@ const PROFILE_MAX: Duration = Duration::from_secs(30);
 const LOG_BYTES_MAX: usize = 64 << 20;
 
 pub async fn run(context: &Context, mut debug: Debug) -> Outcome {
-    exactly::<0>(std::mem::take(&mut debug.args))?;
+    exact_args::<0>(std::mem::take(&mut debug.args))?;
     let known = || TARGETS.iter().map(|(name, ..)| *name).chain([LOG.0, PROFILE.0]);
     let asked = &debug.target;
     if let Some(unknown) = asked.iter().find(|name| !known().any(|known| known == name.as_str())) {
@@ -89,10 +89,10 @@ pub async fn run(context: &Context, mut debug: Debug) -> Outcome {
     let stamp = started.rfc3339().split('.').next().unwrap_or_default().trim_end_matches('Z').replace(':', "-");
     let name = format!("{}-debug-{stamp}Z", context.brand.program);
     let client = context.client().await?;
-    output::err(&format!(
+    output::print_error(&format!(
         "Collecting data from {} for {}",
         client.config().address,
-        crate::duration::go_text(debug.duration)
+        crate::duration::format_like_go(debug.duration)
     ));
     let mut bundle = Bundle::default();
     let mut log = Vec::new();
@@ -127,7 +127,7 @@ pub async fn run(context: &Context, mut debug: Debug) -> Outcome {
         bundle.errors.push(json!({ "target": PROFILE.0, "error": error }));
         Bytes::new()
     });
-    let mut files = bundle.files(&client, &debug, started.rfc3339(), context.runtime.clock.now().rfc3339());
+    let mut files = bundle.to_files(&client, &debug, started.rfc3339(), context.runtime.clock.now().rfc3339());
     if !log.is_empty() {
         files.insert(LOG.1.to_string(), String::from_utf8_lossy(&log).into_owned());
     }
@@ -138,10 +138,10 @@ pub async fn run(context: &Context, mut debug: Debug) -> Outcome {
     if !profile.is_empty() {
         files.insert(PROFILE.1.to_string(), profile);
     }
-    let written = write(context, &debug, &name, files).await;
-    let path =
-        written.map_err(|error| Failure::local(format!("Error writing the bundle: {error}")).exit(EXIT_LOCAL))?;
-    output::out(&format!("Success! Bundle written to: {}", path.display()));
+    let written = write_bundle(context, &debug, &name, files).await;
+    let path = written
+        .map_err(|error| Failure::local(format!("Error writing the bundle: {error}")).with_exit_code(EXIT_LOCAL))?;
+    output::print_line(&format!("Success! Bundle written to: {}", path.display()));
     Ok(0)
 }
 
@@ -159,7 +159,7 @@ async fn take_profile(client: &Client, duration: Duration) -> Result<Bytes, Stri
 /// The collected data by file, and errors.
 #[derive(Default)]
 struct Bundle {
-    seen: BTreeMap<&'static str, Vec<Value>>,
+    samples: BTreeMap<&'static str, Vec<Value>>,
     errors: Vec<Value>,
 }
 
@@ -196,24 +196,24 @@ async fn collect(
                 Ok(answer) if answer.status.is_success() || path.ends_with("health") => {
                     drop(seen.insert((*key).to_string(), answer.parse().unwrap_or_default()));
                 }
-                Ok(answer) => bundle.error(name, path, &answer.status.to_string()),
-                Err(error) => bundle.error(name, path, &error.to_string()),
+                Ok(answer) => bundle.add_error(name, path, &answer.status.to_string()),
+                Err(error) => bundle.add_error(name, path, &error.to_string()),
             }
         }
-        bundle.seen.entry(file).or_default().push(Value::Object(seen));
+        bundle.samples.entry(file).or_default().push(Value::Object(seen));
     }
 }
 
 impl Bundle {
-    fn error(&mut self, target: &str, path: &str, error: &str) {
+    fn add_error(&mut self, target: &str, path: &str, error: &str) {
         let error = json!({ "target": target, "path": path, "error": error });
         if !self.errors.contains(&error) {
             self.errors.push(error);
         }
     }
 
-    fn files(&self, client: &Client, debug: &Debug, from: String, to: String) -> BTreeMap<String, String> {
-        let names: Vec<&str> = self.seen.keys().copied().collect();
+    fn to_files(&self, client: &Client, debug: &Debug, from: String, to: String) -> BTreeMap<String, String> {
+        let names: Vec<&str> = self.samples.keys().copied().collect();
         let index = json!({
             "version": 1,
             "vault_address": client.config().address,
@@ -227,7 +227,7 @@ impl Bundle {
             "errors": self.errors,
         });
         let mut files = BTreeMap::from([("index.json".to_string(), format!("{index:#}\n"))]);
-        files.extend(self.seen.iter().map(|(name, seen)| {
+        files.extend(self.samples.iter().map(|(name, seen)| {
             let seen = Value::Array(seen.clone());
             ((*name).to_string(), format!("{seen:#}\n"))
         }));
@@ -242,7 +242,7 @@ fn without_tokens(text: &str) -> String {
     TOKEN.replace_all(text, "[redacted]").into_owned()
 }
 
-async fn write(
+async fn write_bundle(
     context: &Context,
     debug: &Debug,
     name: &str,
@@ -263,11 +263,11 @@ async fn write(
         None => PathBuf::from(format!("{name}.tar.gz")),
     };
     let seconds = u64::try_from(context.runtime.clock.now().seconds()).unwrap_or(0);
-    disk.replace(&path, archive(name, &files, seconds)?.into()).await?;
+    disk.replace(&path, build_archive(name, &files, seconds)?.into()).await?;
     Ok(path)
 }
 
-fn archive(name: &str, files: &BTreeMap<String, Bytes>, seconds: u64) -> std::io::Result<Vec<u8>> {
+fn build_archive(name: &str, files: &BTreeMap<String, Bytes>, seconds: u64) -> std::io::Result<Vec<u8>> {
     let mut archive = tar::Builder::new(flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::default()));
     for (file, bytes) in files {
         let mut header = tar::Header::new_gnu();
@@ -290,12 +290,12 @@ mod tests {
 
     #[test]
     fn an_archive_contains_all_files_and_no_tokens() {
-        let token = crate::token::id::service(&crate::runtime::Runtime::real().entropy);
+        let token = crate::token::id::new_service_id(&crate::runtime::Runtime::real().entropy);
         let text =
             without_tokens(&format!("{{\"a\": \"{token}\", \"b\": \"s.3jnbMAKl1i4YS3QoKdbHzGXq\", \"c\": \"sys.x\"}}"));
         assert_eq!(text, r#"{"a": "[redacted]", "b": "[redacted]", "c": "sys.x"}"#);
         let files = BTreeMap::from([("index.json".to_string(), text.clone().into())]);
-        let packed = archive("d", &files, 1).unwrap();
+        let packed = build_archive("d", &files, 1).unwrap();
         let mut archive = tar::Archive::new(flate2::read::GzDecoder::new(packed.as_slice()));
         let mut file = archive.entries().unwrap().next().unwrap().unwrap();
         assert_eq!(file.path().unwrap().to_str(), Some("d/index.json"));

@@ -2,9 +2,9 @@
 
 use std::path::PathBuf;
 
-use super::exactly;
+use super::exact_args;
 use crate::cli::context::Context;
-use crate::cli::output::{self, Format, wrap};
+use crate::cli::output::{self, Format, wrap_text};
 use crate::cli::{Failure, Outcome, suggest};
 use crate::server::diagnose::{CHECKS, Finding, Status, diagnose, to_json};
 
@@ -26,19 +26,19 @@ pub struct Diagnose {
 
 /// Runs `operator diagnose`: exit code 1 for a failure, 2 for a warning.
 pub async fn run(context: &Context, args: Diagnose) -> Outcome {
-    exactly::<0>(args.args)?;
+    exact_args::<0>(args.args)?;
     if let Some(unknown) = args.skip.iter().find(|name| !CHECKS.contains(&name.as_str())) {
         let message = format!("{unknown:?} is not a check: expected {}", CHECKS.join(", "));
-        return Err(Failure::local(suggest::hint(message, unknown, "-skip=", CHECKS)));
+        return Err(Failure::local(suggest::add_suggestion(message, unknown, "-skip=", CHECKS)));
     }
     let mut files = args.config;
     if files.is_empty() {
         files.extend(context.env.setting("CONFIG_PATH").map(PathBuf::from));
     }
-    let findings = diagnose(&context.runtime, &files, &crate::server::variables(), &args.skip).await;
+    let findings = diagnose(&context.runtime, &files, &crate::server::environment_variables(), &args.skip).await;
     match context.format {
-        Format::Table => findings.iter().for_each(|finding| output::out(&line(finding))),
-        _ => drop(output::structured(context, &to_json(&findings))?),
+        Format::Table => findings.iter().for_each(|finding| output::print_line(&format_finding(finding))),
+        _ => drop(output::print_structured(context, &to_json(&findings))?),
     }
     Ok(match findings.iter().map(|finding| finding.status).max() {
         Some(Status::Failure) => 1,
@@ -47,10 +47,10 @@ pub async fn run(context: &Context, args: Diagnose) -> Outcome {
     })
 }
 
-fn line(finding: &Finding) -> String {
+fn format_finding(finding: &Finding) -> String {
     let text = format!("[ {} ] {}: {}", finding.status.name(), finding.check, finding.message);
     match &finding.remedy {
-        Some(remedy) => format!("{text}\n{}", wrap(remedy, 12)),
+        Some(remedy) => format!("{text}\n{}", wrap_text(remedy, 12)),
         None => text,
     }
 }

@@ -6,13 +6,13 @@ use std::path::Path;
 
 use serde_json::{Map, Value};
 
-use super::kv::Mount;
-use super::kv_path::Place;
-use super::{at_most_one, clean_path};
+use super::kv::MountFlag;
+use super::kv_path::KvPath;
+use super::{clean_path, optional_arg};
 use crate::cli::context::Context;
 use crate::cli::{Failure, Outcome, data, output};
 use crate::client::{ApiRequest, Client};
-use crate::runtime::disk::Open;
+use crate::runtime::disk::FileOptions;
 
 #[derive(Debug, clap::Args)]
 pub struct GenerateConfig {
@@ -30,7 +30,7 @@ pub struct GenerateConfig {
 }
 
 pub async fn run(context: &Context, args: GenerateConfig) -> Outcome {
-    let file = at_most_one(args.args, "at most 1")?.unwrap_or_else(|| "agent.hcl".to_string());
+    let file = optional_arg(args.args, "at most 1")?.unwrap_or_else(|| "agent.hcl".to_string());
     match args.kind.as_deref() {
         Some("env-template") => {}
         None => return Err(Failure::local("Give the type of the configuration: -type=env-template")),
@@ -40,17 +40,17 @@ pub async fn run(context: &Context, args: GenerateConfig) -> Outcome {
             )));
         }
     }
-    let words = words(&args.exec).ok_or_else(|| Failure::local("-exec: a quotation mark is missing"))?;
+    let words = split_command(&args.exec).ok_or_else(|| Failure::local("-exec: a quotation mark is missing"))?;
     let client = context.client().await?.with(|config| config.wrap_ttl = None);
     let mut variables = Vec::new();
     for path in &args.path {
-        let found = of_path(context, &client, path).await;
+        let found = variables_for_path(context, &client, path).await;
         variables.extend(found.map_err(|failure| failure.context(format!("Error reading {path}")))?);
     }
     let mut known = BTreeSet::new();
     for Variable { name, .. } in &variables {
         if !known.insert(name) {
-            output::err(&format!("Warning: several secrets give the variable {name}: rename it in the file"));
+            output::print_error(&format!("Warning: several secrets give the variable {name}: rename it in the file"));
         }
     }
     let token_file = context
@@ -58,17 +58,23 @@ pub async fn run(context: &Context, args: GenerateConfig) -> Outcome {
         .setting("TOKEN_PATH")
         .or_else(|| Some(context.env.home()?.join(".vault-token").display().to_string()));
     let config = client.config();
-    let text = text(&variables, &words, &config.address, config.namespace.as_deref(), &token_file.unwrap_or_default());
+    let text = format_config(
+        &variables,
+        &words,
+        &config.address,
+        config.namespace.as_deref(),
+        &token_file.unwrap_or_default(),
+    );
     let written = async {
-        let open = Open { truncate: true, ..Open::WRITE };
+        let open = FileOptions { truncate: true, ..FileOptions::WRITE };
         context.runtime.disk.open(Path::new(&file), open).await?.write_at(0, text.into()).await
     };
     written.await.map_err(|error| {
         let reason = data::open_error(&file, &error);
-        Failure::local(format!("Could not create configuration file {file:?}: {reason}")).exit(3)
+        Failure::local(format!("Could not create configuration file {file:?}: {reason}")).with_exit_code(3)
     })?;
-    output::out(&format!("Successfully generated {file:?} configuration file!"));
-    output::err(
+    output::print_line(&format!("Successfully generated {file:?} configuration file!"));
+    output::print_error(
         "Warning: the agent logs in with the token of this user (token_file). Use another method in production.",
     );
     Ok(0)
@@ -82,12 +88,12 @@ struct Variable {
 }
 
 /// Returns the variables for a secret, or for all secrets below a path that ends with `/*`.
-async fn of_path(context: &Context, client: &Client, path: &str) -> Result<Vec<Variable>, Failure> {
+async fn variables_for_path(context: &Context, client: &Client, path: &str) -> Result<Vec<Variable>, Failure> {
     let (path, is_folder) = match path.strip_suffix("/*") {
         Some(folder) => (clean_path(folder), true),
         None => (clean_path(path), false),
     };
-    let place = Place::find(context, client, &Mount::default(), &path).await?;
+    let place = KvPath::find(context, client, &MountFlag::default(), &path).await?;
     // The path may be that of the API, which has `data` after the mount.
     let of_api = format!("{}data/", place.mount);
     let path = match format!("{path}/").strip_prefix(&of_api).filter(|_| place.v2) {
@@ -95,19 +101,19 @@ async fn of_path(context: &Context, client: &Client, path: &str) -> Result<Vec<V
         None => path,
     };
     if !is_folder {
-        let found = of_secret(context, client, &place.at(&path)).await?;
+        let found = variables_for_secret(context, client, &place.at(&path)).await?;
         return found.ok_or_else(|| Failure::server("there is no secret"));
     }
     let mut variables = Vec::new();
     let mut folders = vec![path];
     while let Some(folder) = folders.pop() {
-        let listed = context.logical(client, ApiRequest::list(place.at(&folder).path("metadata"))).await?;
+        let listed = context.send_optional(client, ApiRequest::list(place.at(&folder).path("metadata"))).await?;
         let keys = listed.and_then(|listed| listed.get("keys")?.as_array().cloned()).unwrap_or_default();
         for name in keys.iter().filter_map(Value::as_str) {
             match name.strip_suffix('/') {
                 Some(name) => folders.push(format!("{folder}/{name}")),
                 None => {
-                    let found = of_secret(context, client, &place.at(&format!("{folder}/{name}"))).await?;
+                    let found = variables_for_secret(context, client, &place.at(&format!("{folder}/{name}"))).await?;
                     variables.extend(found.unwrap_or_default());
                 }
             }
@@ -117,19 +123,24 @@ async fn of_path(context: &Context, client: &Client, path: &str) -> Result<Vec<V
 }
 
 /// Returns `None` if there is no secret.
-async fn of_secret(context: &Context, client: &Client, place: &Place) -> Result<Option<Vec<Variable>>, Failure> {
+async fn variables_for_secret(
+    context: &Context,
+    client: &Client,
+    place: &KvPath,
+) -> Result<Option<Vec<Variable>>, Failure> {
     let path = place.path("data");
-    let Some(mut data) = context.logical(client, ApiRequest::get(&path)).await?.and_then(|secret| secret.data) else {
+    let Some(mut data) = context.send_optional(client, ApiRequest::get(&path)).await?.and_then(|secret| secret.data)
+    else {
         return Ok(None);
     };
     if place.v2 {
         let Some(Value::Object(inner)) = data.remove("data") else { return Ok(None) };
         data = inner;
     }
-    Ok(Some(variables(&path, place.v2, &data)))
+    Ok(Some(variables_from_data(&path, place.v2, &data)))
 }
 
-fn variables(path: &str, v2: bool, data: &Map<String, Value>) -> Vec<Variable> {
+fn variables_from_data(path: &str, v2: bool, data: &Map<String, Value>) -> Vec<Variable> {
     let secret = path.rsplit('/').next().unwrap_or_default();
     let of_field = |field: &String| {
         let name = format!("{secret}_{field}").to_uppercase();
@@ -140,35 +151,44 @@ fn variables(path: &str, v2: bool, data: &Map<String, Value>) -> Vec<Variable> {
             && !field.starts_with(|first: char| first.is_ascii_digit());
         let value = match is_word && !field.is_empty() {
             true => format!("{data}.{field}"),
-            false => format!("index {data} {}", quoted(field)),
+            false => format!("index {data} {}", quote_string(field)),
         };
-        Variable { name, template: format!("{{{{ with secret {} }}}}{{{{ {value} }}}}{{{{ end }}}}", quoted(path)) }
+        Variable {
+            name,
+            template: format!("{{{{ with secret {} }}}}{{{{ {value} }}}}{{{{ end }}}}", quote_string(path)),
+        }
     };
     data.keys().map(of_field).collect()
 }
 
 /// Returns a string of HCL and of the template language.
-fn quoted(text: &str) -> String {
+fn quote_string(text: &str) -> String {
     Value::from(text).to_string()
 }
 
-fn text(variables: &[Variable], exec: &[String], address: &str, namespace: Option<&str>, token_file: &str) -> String {
-    let namespace = namespace.map(|name| format!("\n  namespace = {}", quoted(name))).unwrap_or_default();
+fn format_config(
+    variables: &[Variable],
+    exec: &[String],
+    address: &str,
+    namespace: Option<&str>,
+    token_file: &str,
+) -> String {
+    let namespace = namespace.map(|name| format!("\n  namespace = {}", quote_string(name))).unwrap_or_default();
     let mut text = format!(
         "auto_auth {{\n  method {{\n    type = \"token_file\"\n\n    config {{\n      token_file_path = {}\n    }}\n  }}\n}}\n\n\
          template_config {{\n  static_secret_render_interval = \"5m\"\n  exit_on_retry_failure         = true\n}}\n\n\
          vault {{\n  address = {}{namespace}\n}}\n",
-        quoted(token_file),
-        quoted(address),
+        quote_string(token_file),
+        quote_string(address),
     );
     for Variable { name, template } in variables {
         text.push_str(&format!(
             "\nenv_template {} {{\n  contents             = {}\n  error_on_missing_key = true\n}}\n",
-            quoted(name),
-            quoted(template),
+            quote_string(name),
+            quote_string(template),
         ));
     }
-    let words: Vec<String> = exec.iter().map(|word| quoted(word)).collect();
+    let words: Vec<String> = exec.iter().map(|word| quote_string(word)).collect();
     text.push_str(&format!(
         "\nexec {{\n  command                   = [{}]\n  restart_on_secret_changes = \"always\"\n  \
          restart_stop_signal       = \"SIGTERM\"\n}}\n",
@@ -178,7 +198,7 @@ fn text(variables: &[Variable], exec: &[String], address: &str, namespace: Optio
 }
 
 /// Splits a command at white space outside of quotation marks. Returns `None` if one of the marks is missing.
-fn words(command: &str) -> Option<Vec<String>> {
+fn split_command(command: &str) -> Option<Vec<String>> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
     let mut mark = None;
@@ -206,7 +226,7 @@ mod tests {
     #[test]
     fn fields_become_variables() {
         let data = json!({ "user": "ann", "db-pass": "x", "1st": "y" }).as_object().cloned().unwrap();
-        let made = variables("secret/data/my-app", true, &data);
+        let made = variables_from_data("secret/data/my-app", true, &data);
         let shown: Vec<_> = made.iter().map(|made| (made.name.as_str(), made.template.as_str())).collect();
         assert_eq!(
             shown,
@@ -219,12 +239,15 @@ mod tests {
                 ("MY_APP_USER", r#"{{ with secret "secret/data/my-app" }}{{ .Data.data.user }}{{ end }}"#),
             ]
         );
-        assert_eq!(variables("kv/a", false, &data)[2].template, r#"{{ with secret "kv/a" }}{{ .Data.user }}{{ end }}"#);
+        assert_eq!(
+            variables_from_data("kv/a", false, &data)[2].template,
+            r#"{{ with secret "kv/a" }}{{ .Data.user }}{{ end }}"#
+        );
     }
 
     #[test]
     fn commands_are_split_like_in_a_shell() {
-        let split = |command: &str| words(command).map(|words| words.join("|"));
+        let split = |command: &str| split_command(command).map(|words| words.join("|"));
         assert_eq!(split("./app  'wf test' --a=\"b c\" ''"), Some("./app|wf test|--a=b c|".to_string()));
         assert_eq!(split("./app 'x"), None);
     }

@@ -4,9 +4,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 use serde_json::{Map, Value, json};
 
-use super::{at_most_one, operator, key_share};
+use super::{key_share, operator, optional_arg};
 use crate::cli::context::Context;
-use crate::cli::output::{self, Format, wrap};
+use crate::cli::output::{self, Format, wrap_text};
 use crate::cli::{Failure, Outcome, table};
 use crate::client::{ApiRequest, Client};
 
@@ -44,16 +44,16 @@ pub struct GenerateRoot {
 }
 
 pub async fn run(context: &Context, args: GenerateRoot) -> Outcome {
-    let key = at_most_one(args.args.clone(), "0-1")?;
+    let key = optional_arg(args.args.clone(), "0-1")?;
     if let Some(encoded) = &args.decode {
-        return decode(context, encoded, &args.otp);
+        return print_decoded_token(context, encoded, &args.otp);
     }
-    let attempt = Attempt { context, client: context.client().await?, is_for_secondary: args.dr_token };
+    let attempt = RootGeneration { context, client: context.client().await?, is_for_secondary: args.dr_token };
     if args.generate_otp {
         let status = attempt.status().await?;
         let length = status["otp_length"].as_u64().and_then(|length| usize::try_from(length).ok());
         let otp = context.runtime.entropy.base62(length.filter(|length| *length > 0).unwrap_or(OTP_LENGTH));
-        return output::field(context, Some(otp.into()), "otp", "answer");
+        return output::print_field(context, Some(otp.into()), "otp", "answer");
     }
     if args.cancel {
         // A password in a URL is useless once the attempt is cancelled.
@@ -61,9 +61,9 @@ pub async fn run(context: &Context, args: GenerateRoot) -> Outcome {
             "" => ApiRequest::delete(path),
             otp => ApiRequest::delete(path).query("otp", otp),
         };
-        let done = attempt.ask("attempt", request).await;
+        let done = attempt.send("attempt", request).await;
         done.map_err(|failure| failure.context("Error canceling root token generation"))?;
-        output::out("Success! Root token generation canceled (if it was started)");
+        output::print_line("Success! Root token generation canceled (if it was started)");
         return Ok(0);
     }
     if args.init {
@@ -71,21 +71,25 @@ pub async fn run(context: &Context, args: GenerateRoot) -> Outcome {
     }
     if args.status {
         let status = attempt.status().await?;
-        return show(context, &status);
+        return print_status(context, &status);
     }
-    provide(&attempt, key, args.nonce).await
+    submit_share(&attempt, key, args.nonce).await
 }
 
 /// The server's attempt to create a token.
-struct Attempt<'a> {
+struct RootGeneration<'a> {
     context: &'a Context,
     client: Client,
     is_for_secondary: bool,
 }
 
-impl Attempt<'_> {
+impl RootGeneration<'_> {
     /// For a root token, uses the endpoints without a token, or those with a token if the others are disabled.
-    async fn ask(&self, endpoint: &str, request: impl Fn(String) -> ApiRequest) -> Result<Map<String, Value>, Failure> {
+    async fn send(
+        &self,
+        endpoint: &str,
+        request: impl Fn(String) -> ApiRequest,
+    ) -> Result<Map<String, Value>, Failure> {
         let send = |family: &str| self.context.send(&self.client, request(format!("sys/{family}/{endpoint}")));
         let answer = match self.is_for_secondary {
             true => send("replication/dr/secondary/generate-operation-token").await?,
@@ -102,32 +106,32 @@ impl Attempt<'_> {
     }
 
     async fn status(&self) -> Result<Map<String, Value>, Failure> {
-        let status = self.ask("attempt", ApiRequest::get).await;
+        let status = self.send("attempt", ApiRequest::get).await;
         status.map_err(|failure| failure.context("Error getting root generation status"))
     }
 }
 
-async fn init(attempt: &Attempt<'_>, args: &GenerateRoot) -> Outcome {
+async fn init(attempt: &RootGeneration<'_>, args: &GenerateRoot) -> Outcome {
     let context = attempt.context;
     if args.pgp_key.is_some() && !args.otp.is_empty() {
         return Err(Failure::local("Error initializing: cannot specify both -otp and -pgp-key"));
     }
     let pgp_key = match &args.pgp_key {
-        Some(file) => operator::pgp_keys(context, std::slice::from_ref(file)).await?.unwrap_or_default().concat(),
+        Some(file) => operator::read_pgp_keys(context, std::slice::from_ref(file)).await?.unwrap_or_default().concat(),
         None => String::new(),
     };
     let body = json!({ "otp": args.otp, "pgp_key": pgp_key });
-    let begun = attempt.ask("attempt", |path| ApiRequest::put(path, body.clone())).await;
+    let begun = attempt.send("attempt", |path| ApiRequest::put(path, body.clone())).await;
     let begun = begun.map_err(|failure| failure.context("Error initializing root generation"))?;
     if context.format == Format::Table && args.otp.is_empty() && pgp_key.is_empty() {
         let told = "A One-Time-Password has been generated for you and is shown in the OTP field. You will need this value to \
                     decode the resulting root token, so keep it safe.";
-        output::err(&wrap(told, 0));
+        output::print_error(&wrap_text(told, 0));
     }
-    show(context, &begun)
+    print_status(context, &begun)
 }
 
-async fn provide(attempt: &Attempt<'_>, key: Option<String>, mut nonce: String) -> Outcome {
+async fn submit_share(attempt: &RootGeneration<'_>, key: Option<String>, mut nonce: String) -> Outcome {
     let context = attempt.context;
     let status = attempt.status().await?;
     if status.get("started").and_then(Value::as_bool) != Some(true) {
@@ -141,23 +145,23 @@ async fn provide(attempt: &Attempt<'_>, key: Option<String>, mut nonce: String) 
              to be {} characters in length.",
             status.get("otp_length").and_then(Value::as_u64).unwrap_or_default()
         );
-        return Err(Failure::local(format!("{}\n{}", wrap(&begin, 0), wrap(&length, 0))));
+        return Err(Failure::local(format!("{}\n{}", wrap_text(&begin, 0), wrap_text(&length, 0))));
     }
     // Runbooks for disaster recovery give the keys without a nonce.
     if attempt.is_for_secondary && nonce.is_empty() {
         nonce = status.get("nonce").and_then(Value::as_str).unwrap_or_default().into();
     }
-    let (key, nonce) = key_share::given(context, key.as_deref(), &nonce, &status, "Operation nonce")?;
+    let (key, nonce) = key_share::read_share_and_nonce(context, key.as_deref(), &nonce, &status, "Operation nonce")?;
     let body = json!({ "key": key, "nonce": nonce });
-    let status = attempt.ask("update", |path| ApiRequest::put(path, body.clone())).await;
+    let status = attempt.send("update", |path| ApiRequest::put(path, body.clone())).await;
     let status = status.map_err(|failure| failure.context("Error posting unseal key"))?;
-    show(context, &status)
+    print_status(context, &status)
 }
 
-fn decode(context: &Context, encoded: &str, otp: &str) -> Outcome {
+fn print_decoded_token(context: &Context, encoded: &str, otp: &str) -> Outcome {
     let encoded = match encoded {
         "-" => {
-            let text = key_share::from_stdin()?.trim().to_string();
+            let text = key_share::read_stdin()?.trim().to_string();
             if text.is_empty() {
                 return Err(Failure::local("Missing encoded value. When using -decode, pass the value to decode"));
             }
@@ -168,16 +172,16 @@ fn decode(context: &Context, encoded: &str, otp: &str) -> Outcome {
     if otp.is_empty() {
         return Err(Failure::local("Missing otp: use -otp to supply it"));
     }
-    let token = decoded(&encoded, otp);
+    let token = decode_token(&encoded, otp);
     let token = token.map_err(|reason| Failure::local(format!("Error decoding root token: {reason}")))?;
     if context.format != Format::Table {
-        return output::structured(context, &json!({ "token": token }));
+        return output::print_structured(context, &json!({ "token": token }));
     }
-    output::field(context, Some(token.into()), "token", "answer")
+    output::print_field(context, Some(token.into()), "token", "answer")
 }
 
 /// Decodes a token: base64 of the token XORed with the one-time password.
-fn decoded(encoded: &str, otp: &str) -> Result<String, String> {
+fn decode_token(encoded: &str, otp: &str) -> Result<String, String> {
     let bytes = STANDARD_NO_PAD.decode(encoded).or_else(|_| STANDARD.decode(encoded));
     let bytes = bytes.map_err(|error| format!("error decoding base64'd token: {error}"))?;
     if bytes.len() != otp.len() {
@@ -192,7 +196,7 @@ fn decoded(encoded: &str, otp: &str) -> Result<String, String> {
 }
 
 /// Prints the attempt; fields that the server left out are empty.
-fn show(context: &Context, status: &Map<String, Value>) -> Outcome {
+fn print_status(context: &Context, status: &Map<String, Value>) -> Outcome {
     let none = json!({
         "nonce": "",
         "started": false,
@@ -208,12 +212,12 @@ fn show(context: &Context, status: &Map<String, Value>) -> Outcome {
     let of = |(key, none): (&String, &Value)| (key.clone(), status.get(key).unwrap_or(none).clone());
     let status: Map<String, Value> = none.as_object().into_iter().flatten().map(of).collect();
     if let Some(name) = context.field() {
-        return output::field(context, status.get(name).cloned(), name, "answer");
+        return output::print_field(context, status.get(name).cloned(), name, "answer");
     }
     if context.format != Format::Table {
-        return output::structured(context, &status);
+        return output::print_structured(context, &status);
     }
-    let text = |key: &str| crate::cli::value::go_text(&status[key]);
+    let text = |key: &str| crate::cli::value::format_like_go(&status[key]);
     let line = |name: &str, value: String| vec![name.to_string(), value];
     let mut lines = vec![
         line("Nonce", text("nonce")),
@@ -230,7 +234,7 @@ fn show(context: &Context, status: &Map<String, Value>) -> Outcome {
     ];
     let rest = rest.into_iter().filter(|(_, text)| !matches!(text.as_str(), "" | "0"));
     lines.extend(rest.map(|(name, text)| line(name, text)));
-    output::out(&table::columns(&lines));
+    output::print_line(&table::format_columns(&lines));
     Ok(0)
 }
 
@@ -238,14 +242,14 @@ const OTP_LENGTH: usize = 28;
 
 #[cfg(test)]
 mod tests {
-    use super::decoded;
+    use super::decode_token;
 
     #[test]
     fn a_token_is_decoded_with_its_password() {
-        let token = decoded("QU9cPjkMMQklCQMiIQ4wK3ggKj8sHzF9chM", "2ajHoewkw9lavOQdAxsEGrFD7w");
+        let token = decode_token("QU9cPjkMMQklCQMiIQ4wK3ggKj8sHzF9chM", "2ajHoewkw9lavOQdAxsEGrFD7w");
         assert_eq!(token.as_deref(), Ok("s.6vViFbR0oCWAaO9XYzkmw9Ed"));
         let text = "error xoring token: length of byte slices is not equivalent: 2 != 3";
-        assert_eq!(decoded("abc", "def").unwrap_err(), text);
-        assert!(decoded("?", "x").is_err());
+        assert_eq!(decode_token("abc", "def").unwrap_err(), text);
+        assert!(decode_token("?", "x").is_err());
     }
 }

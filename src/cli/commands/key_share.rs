@@ -5,12 +5,12 @@ use std::io::IsTerminal;
 use serde_json::{Map, Value};
 
 use crate::cli::context::Context;
-use crate::cli::output::{self, wrap};
+use crate::cli::output::{self, wrap_text};
 use crate::cli::{Failure, data, prompt};
 
 /// Returns the key and the nonce to send. The key is the argument; `-` reads it from standard input. Without an
 /// argument the command asks for the key on the terminal, and prints the attempt's nonce after `label`.
-pub(super) fn given(
+pub(super) fn read_share_and_nonce(
     context: &Context,
     key: Option<&str>,
     nonce: &str,
@@ -18,12 +18,12 @@ pub(super) fn given(
     label: &str,
 ) -> Result<(String, String), Failure> {
     let (key, nonce) = match key {
-        Some("-") => (from_stdin()?, nonce.to_string()),
+        Some("-") => (read_stdin()?, nonce.to_string()),
         Some(key) => (key.to_string(), nonce.to_string()),
         // On a terminal the user does not have to know the nonce.
         None => {
             let nonce = attempt.get("nonce").and_then(Value::as_str).unwrap_or_default();
-            (ask(context, nonce, label)?, nonce.to_string())
+            (prompt_for_share(context, nonce, label)?, nonce.to_string())
         }
     };
     match nonce.is_empty() {
@@ -33,7 +33,7 @@ pub(super) fn given(
 }
 
 /// Reads all of standard input.
-pub(super) fn from_stdin() -> Result<String, Failure> {
+pub(super) fn read_stdin() -> Result<String, Failure> {
     let bytes = data::Stdin::default().take();
     let failed = |reason: String| Failure::local(format!("Failed to read from stdin: {reason}"));
     let bytes = bytes.map_err(failed)?;
@@ -41,27 +41,27 @@ pub(super) fn from_stdin() -> Result<String, Failure> {
 }
 
 /// Reads what was piped into the command; `None` if standard input is a terminal or empty.
-pub(super) fn piped() -> Result<Option<String>, Failure> {
+pub(super) fn read_piped_input() -> Result<Option<String>, Failure> {
     match std::io::stdin().is_terminal() {
         true => Ok(None),
-        false => Ok(Some(from_stdin()?).filter(|text| !text.is_empty())),
+        false => Ok(Some(read_stdin()?).filter(|text| !text.is_empty())),
     }
 }
 
-fn ask(context: &Context, nonce: &str, label: &str) -> Result<String, Failure> {
+fn prompt_for_share(context: &Context, nonce: &str, label: &str) -> Result<String, Failure> {
     if context.global.non_interactive {
         return Err(Failure::local("Refusing to read from stdin with -non-interactive specified"));
     }
-    output::out(&format!("{label}: {nonce}"));
-    if let Some(key) = piped()? {
+    output::print_line(&format!("{label}: {nonce}"));
+    if let Some(key) = read_piped_input()? {
         return Ok(key);
     }
-    prompt::hidden("Unseal Key (will be hidden): ", std::io::stdout()).map_err(|reason| {
+    prompt::read_hidden("Unseal Key (will be hidden): ", std::io::stdout()).map_err(|reason| {
         let text = format!(
             "An error occurred attempting to ask for the unseal key. The raw error message is shown below, but usually this is \
              because you attempted to pipe a value into the command or you are executing outside of a terminal (tty). If you \
              want to pipe the value, pass \"-\" as the argument to read from stdin. The raw error was: {reason}"
         );
-        Failure::local(wrap(&text, 0))
+        Failure::local(wrap_text(&text, 0))
     })
 }

@@ -3,8 +3,8 @@
 use serde_json::{Map, Value, json};
 
 use super::kv_metadata::{self, Metadata};
-use super::kv_path::Place;
-use super::{data::Listing, exactly, first, mount};
+use super::kv_path::KvPath;
+use super::{data::ListingKind, exact_args, mount, split_first_arg};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::{Failure, Outcome, data, table};
@@ -16,7 +16,7 @@ pub enum Kv {
     /// Delete versions in the KV store.
     Delete(Delete),
     /// Permanently remove one or more versions in the KV store.
-    Destroy(Versions),
+    Destroy(VersionsArgs),
     /// Turn on versioning for a KV store.
     EnableVersioning(EnableVersioning),
     /// Retrieve data from the KV store.
@@ -35,11 +35,11 @@ pub enum Kv {
     /// List all names below a path, however deep.
     Scan(List),
     /// Undelete versions in the KV store.
-    Undelete(Versions),
+    Undelete(VersionsArgs),
 }
 
 #[derive(Debug, Default, clap::Args)]
-pub struct Mount {
+pub struct MountFlag {
     /// Path at which the KV store is mounted. The argument is then a path inside the store; without this flag it begins with
     /// the mount.
     #[arg(long, value_name = "string", default_value = "")]
@@ -49,9 +49,9 @@ pub struct Mount {
 #[derive(Debug, clap::Args)]
 pub struct Get {
     #[command(flatten)]
-    mount: Mount,
+    mount: MountFlag,
     /// The version to read. The default is the newest.
-    #[arg(long, value_name = "int", value_parser = crate::cli::args::integer)]
+    #[arg(long, value_name = "int", value_parser = crate::cli::args::parse_integer)]
     version: Option<i64>,
     #[arg(value_name = "KEY")]
     args: Vec<String>,
@@ -60,9 +60,9 @@ pub struct Get {
 #[derive(Debug, clap::Args)]
 pub struct Put {
     #[command(flatten)]
-    mount: Mount,
+    mount: MountFlag,
     /// Write only if this is the current version; 0 means that the secret must not exist.
-    #[arg(long, value_name = "int", value_parser = crate::cli::args::integer)]
+    #[arg(long, value_name = "int", value_parser = crate::cli::args::parse_integer)]
     cas: Option<i64>,
     #[arg(value_name = "KEY [DATA]")]
     args: Vec<String>,
@@ -71,9 +71,9 @@ pub struct Put {
 #[derive(Debug, clap::Args)]
 pub struct Patch {
     #[command(flatten)]
-    mount: Mount,
+    mount: MountFlag,
     /// Patch only if this is the current version.
-    #[arg(long, value_name = "int", value_parser = crate::cli::args::integer)]
+    #[arg(long, value_name = "int", value_parser = crate::cli::args::parse_integer)]
     cas: Option<i64>,
     /// "patch": one PATCH request; "rw": read, change here, write. The default tries the first, then the second.
     #[arg(long, value_name = "string", default_value = "")]
@@ -88,7 +88,7 @@ pub struct Patch {
 #[derive(Debug, clap::Args)]
 pub struct Delete {
     #[command(flatten)]
-    mount: Mount,
+    mount: MountFlag,
     /// The versions to delete, separated by commas. The default is the newest.
     #[arg(long, value_name = "string", value_delimiter = ',')]
     versions: Vec<String>,
@@ -97,9 +97,9 @@ pub struct Delete {
 }
 
 #[derive(Debug, clap::Args)]
-pub struct Versions {
+pub struct VersionsArgs {
     #[command(flatten)]
-    mount: Mount,
+    mount: MountFlag,
     /// The versions, separated by commas.
     #[arg(long, value_name = "string", value_delimiter = ',')]
     versions: Vec<String>,
@@ -116,7 +116,7 @@ pub struct EnableVersioning {
 #[derive(Debug, clap::Args)]
 pub struct List {
     #[command(flatten)]
-    mount: Mount,
+    mount: MountFlag,
     #[arg(value_name = "PATH")]
     args: Vec<String>,
 }
@@ -124,9 +124,9 @@ pub struct List {
 #[derive(Debug, clap::Args)]
 pub struct Rollback {
     #[command(flatten)]
-    mount: Mount,
+    mount: MountFlag,
     /// The version to make current again.
-    #[arg(long, value_name = "int", value_parser = crate::cli::args::integer)]
+    #[arg(long, value_name = "int", value_parser = crate::cli::args::parse_integer)]
     version: Option<i64>,
     #[arg(value_name = "KEY")]
     args: Vec<String>,
@@ -138,11 +138,11 @@ pub async fn run(context: &Context, kv: Kv) -> Outcome {
         Kv::Put(args) => put(context, args).await,
         Kv::Patch(args) => patch(context, args).await,
         Kv::Delete(args) => delete(context, args).await,
-        Kv::Undelete(args) => on_versions(context, args, "undelete").await,
-        Kv::Destroy(args) => on_versions(context, args, "destroy").await,
+        Kv::Undelete(args) => change_versions(context, args, "undelete").await,
+        Kv::Destroy(args) => change_versions(context, args, "destroy").await,
         Kv::Metadata(metadata) => kv_metadata::run(context, metadata).await,
         Kv::EnableVersioning(args) => {
-            let [path] = exactly(args.args)?;
+            let [path] = exact_args(args.args)?;
             mount::enable_versioning(context, &path).await
         }
         Kv::List(args) => list(context, args, ("list", "listing", "value")).await,
@@ -152,15 +152,15 @@ pub async fn run(context: &Context, kv: Kv) -> Outcome {
 }
 
 async fn get(context: &Context, get: Get) -> Outcome {
-    let [path] = exactly(get.args)?;
+    let [path] = exact_args(get.args)?;
     let client = context.client().await?;
-    let place = Place::find(context, &client, &get.mount, &path).await?;
+    let place = KvPath::find(context, &client, &get.mount, &path).await?;
     let path = place.path("data");
     let mut request = ApiRequest::get(path.clone());
     if let Some(version) = get.version.filter(|version| *version > 0 && place.v2) {
         request = request.query("version", version.to_string());
     }
-    let answer = context.logical(&client, request).await;
+    let answer = context.send_optional(&client, request).await;
     let answer = answer.map_err(|failure| failure.context(format!("Error reading {path}")))?;
     let Some(secret) = answer else {
         return Err(Failure::server(format!("No value found at {path}")));
@@ -169,28 +169,28 @@ async fn get(context: &Context, get: Get) -> Outcome {
         return get_field(context, &secret, name, &place, &path);
     }
     if secret.wrap_info.is_some() || context.format != Format::Table {
-        return output::secret(context, &secret);
+        return output::print_secret(context, &secret);
     }
     if !secret.warnings().is_empty() {
-        output::err(&output::warnings(secret.warnings(), &context.brand));
+        output::print_error(&output::format_warnings(secret.warnings(), &context.brand));
     }
     if place.v2 {
-        path_header(&path, "Secret Path");
+        print_path_header(&path, "Secret Path");
     }
     if let Some(metadata) = secret.get("metadata").and_then(Value::as_object).filter(|_| place.v2) {
-        section("Metadata", metadata);
-        output::out("");
+        print_section("Metadata", metadata);
+        output::print_line("");
     }
     let data = if place.v2 { secret.get("data").and_then(Value::as_object) } else { secret.data.as_ref() };
     if let Some(data) = data {
-        section("Data", data);
+        print_section("Data", data);
     }
     Ok(0)
 }
 
-fn get_field(context: &Context, secret: &ApiSecret, name: &str, place: &Place, path: &str) -> Outcome {
+fn get_field(context: &Context, secret: &ApiSecret, name: &str, place: &KvPath, path: &str) -> Outcome {
     if !place.v2 {
-        return output::secret(context, secret);
+        return output::print_secret(context, secret);
     }
     let Some(data) = secret.get("data").and_then(Value::as_object) else {
         return Err(Failure::server(format!("No data found at {path}")));
@@ -200,34 +200,34 @@ fn get_field(context: &Context, secret: &ApiSecret, name: &str, place: &Place, p
         None if name == "data" => Some(Value::Object(data.clone())),
         value => value.cloned(),
     };
-    output::field(context, value, name, "map")
+    output::print_field(context, value, name, "map")
 }
 
 async fn put(context: &Context, put: Put) -> Outcome {
-    let (path, rest) = first(put.args, ">1")?;
+    let (path, rest) = split_first_arg(put.args, ">1")?;
     let data = data::parse_kv(&context.runtime, &rest).await?;
     if rest.is_empty() {
         return Err(Failure::local("Must supply data"));
     }
     let client = context.client().await?;
-    let place = Place::find(context, &client, &put.mount, &path).await?;
+    let place = KvPath::find(context, &client, &put.mount, &path).await?;
     let path = place.path("data");
     let cas = put.cas.filter(|cas| *cas >= 0);
     if let Some(cas) = cas.filter(|_| !place.v2) {
-        check_unversioned(context, &client, &path, cas).await?;
+        check_v1_cas(context, &client, &path, cas).await?;
     }
-    let body = if place.v2 { versioned(data, cas) } else { Value::Object(data) };
+    let body = if place.v2 { v2_write_body(data, cas) } else { Value::Object(data) };
     let answer = write(context, &client, ApiRequest::put(path.clone(), body)).await?;
     show_written(context, answer, &path, place.v2)
 }
 
 /// Checks for a store of version 1 that a secret does not exist. Such a store cannot compare versions, so a write at
 /// the same moment stays unnoticed.
-async fn check_unversioned(context: &Context, client: &Client, path: &str, cas: i64) -> Result<(), Failure> {
+async fn check_v1_cas(context: &Context, client: &Client, path: &str, cas: i64) -> Result<(), Failure> {
     if cas > 0 {
         return Err(Failure::local("-cas needs a KV store of version 2; this store has version 1"));
     }
-    let present = context.logical(client, ApiRequest::get(path)).await;
+    let present = context.send_optional(client, ApiRequest::get(path)).await;
     match present.map_err(|failure| failure.context(format!("Error checking whether {path} exists (-cas=0)")))? {
         Some(_) => Err(Failure::server(format!("{path} already exists: nothing was written, because of -cas=0"))),
         None => Ok(()),
@@ -235,7 +235,7 @@ async fn check_unversioned(context: &Context, client: &Client, path: &str, cas: 
 }
 
 /// Returns the body of a write to version 2.
-fn versioned(data: Map<String, Value>, cas: Option<i64>) -> Value {
+fn v2_write_body(data: Map<String, Value>, cas: Option<i64>) -> Value {
     let options = cas.map_or_else(|| json!({}), |cas| json!({ "cas": cas }));
     json!({ "data": data, "options": options })
 }
@@ -249,30 +249,30 @@ async fn write(context: &Context, client: &Client, request: ApiRequest) -> Resul
 fn show_written(context: &Context, answer: Option<ApiSecret>, path: &str, v2: bool) -> Outcome {
     let success = format!("Success! Data written to: {path}");
     let Some(secret) = answer else {
-        return output::written(context, None, &success);
+        return output::print_write_result(context, None, &success);
     };
     if context.field().is_some() || secret.wrap_info.is_some() || context.format != Format::Table || !v2 {
-        return output::secret(context, &secret);
+        return output::print_secret(context, &secret);
     }
     if !secret.warnings().is_empty() {
-        output::err(&output::warnings(secret.warnings(), &context.brand));
+        output::print_error(&output::format_warnings(secret.warnings(), &context.brand));
     }
-    path_header(path, "Secret Path");
+    print_path_header(path, "Secret Path");
     if let Some(metadata) = &secret.data {
-        section("Metadata", metadata);
+        print_section("Metadata", metadata);
     }
     Ok(0)
 }
 
 async fn patch(context: &Context, patch: Patch) -> Outcome {
-    let (path, rest) = first(patch.args, ">1")?;
+    let (path, rest) = split_first_arg(patch.args, ">1")?;
     let mut data = data::parse_kv(&context.runtime, &rest).await?;
     if data.is_empty() && patch.remove_data.is_empty() {
         return Err(Failure::local("Must supply data"));
     }
     data.extend(patch.remove_data.into_iter().map(|key| (key, Value::Null)));
     let client = context.client().await?;
-    let place = Place::find(context, &client, &patch.mount, &path).await?;
+    let place = KvPath::find(context, &client, &patch.mount, &path).await?;
     if !place.v2 {
         return Err(Failure::server("K/V engine mount must be version 2 for patch support"));
     }
@@ -281,11 +281,11 @@ async fn patch(context: &Context, patch: Patch) -> Outcome {
     let answer = match patch.method.as_str() {
         "rw" => read_then_write(context, &client, &path, data).await?,
         "" | "patch" => {
-            let request = ApiRequest::merge_patch(path.clone(), versioned(data.clone(), cas));
+            let request = ApiRequest::merge_patch(path.clone(), v2_write_body(data.clone(), cas));
             match write(context, &client, request).await {
                 Err(failure) if patch.method.is_empty() && is_refused(&failure) => {
                     let answer = read_then_write(context, &client, &path, data).await?;
-                    output::err(&format!(
+                    output::print_error(&format!(
                         "Data was written to {path} but we recommend that you add the \"patch\" capability to your ACL \
                          policy in order to use HTTP PATCH in the future."
                     ));
@@ -318,7 +318,7 @@ async fn read_then_write(
             value => drop(data.insert(key, value)),
         }
     }
-    write(context, client, ApiRequest::put(path, versioned(data, Some(version)))).await
+    write(context, client, ApiRequest::put(path, v2_write_body(data, Some(version)))).await
 }
 
 /// Returns the data and number of a version.
@@ -339,7 +339,7 @@ async fn read_version(
 /// Returns the data at a path, even if it is deleted, and its version.
 async fn read_existing(context: &Context, client: &Client, request: ApiRequest) -> Result<(ApiSecret, i64), Failure> {
     let path = request.path.clone();
-    let answer = context.logical(client, request).await;
+    let answer = context.send_optional(client, request).await;
     let answer = answer.map_err(|failure| failure.context(format!("Error doing pre-read at {path}")))?;
     let secret = answer.ok_or_else(|| Failure::server(format!("No value found at {path}")))?;
     let version = secret.get("metadata").and_then(|metadata| metadata.get("version")).and_then(Value::as_i64);
@@ -350,67 +350,68 @@ async fn read_existing(context: &Context, client: &Client, request: ApiRequest) 
 }
 
 async fn delete(context: &Context, delete: Delete) -> Outcome {
-    let [path] = exactly(delete.args)?;
+    let [path] = exact_args(delete.args)?;
     let client = context.client().await?;
-    let place = Place::find(context, &client, &delete.mount, &path).await?;
+    let place = KvPath::find(context, &client, &delete.mount, &path).await?;
     let path = place.path("data");
     let request = match delete.versions.is_empty() || !place.v2 {
         true => ApiRequest::delete(path.clone()),
-        false => ApiRequest::put(place.path("delete"), json!({ "versions": numbers(&delete.versions) })),
+        false => ApiRequest::put(place.path("delete"), json!({ "versions": trim_versions(&delete.versions) })),
     };
     let answer = context.write(&client, request).await;
     let answer = answer.map_err(|failure| failure.context(format!("Error deleting {path}")))?;
-    output::written(context, answer.as_ref(), &format!("Success! Data deleted (if it existed) at: {path}"))
+    output::print_write_result(context, answer.as_ref(), &format!("Success! Data deleted (if it existed) at: {path}"))
 }
 
-async fn on_versions(context: &Context, args: Versions, what: &str) -> Outcome {
-    let [path] = exactly(args.args)?;
+async fn change_versions(context: &Context, args: VersionsArgs, what: &str) -> Outcome {
+    let [path] = exact_args(args.args)?;
     if args.versions.is_empty() {
         return Err(Failure::local(format!(
             "No versions provided, use the \"-versions\" flag to specify the version to {what}."
         )));
     }
     let client = context.client().await?;
-    let place = Place::find(context, &client, &args.mount, &path).await?;
+    let place = KvPath::find(context, &client, &args.mount, &path).await?;
     if !place.v2 {
         let (first, rest) = what.split_at(1);
         return Err(Failure::local(format!("{}{rest} not supported on KV Version 1", first.to_uppercase())));
     }
     let path = place.path(what);
     let answer =
-        write(context, &client, ApiRequest::put(path.clone(), json!({ "versions": numbers(&args.versions) }))).await?;
-    output::written(context, answer.as_ref(), &format!("Success! Data written to: {path}"))
+        write(context, &client, ApiRequest::put(path.clone(), json!({ "versions": trim_versions(&args.versions) })))
+            .await?;
+    output::print_write_result(context, answer.as_ref(), &format!("Success! Data written to: {path}"))
 }
 
-fn numbers(versions: &[String]) -> Vec<&str> {
+fn trim_versions(versions: &[String]) -> Vec<&str> {
     versions.iter().map(|version| version.trim()).filter(|version| !version.is_empty()).collect()
 }
 
-async fn list(context: &Context, list: List, (operation, doing, what): Listing) -> Outcome {
+async fn list(context: &Context, list: List, (operation, doing, what): ListingKind) -> Outcome {
     let path = match (list.args.is_empty(), list.mount.mount.is_empty()) {
         // With -mount alone the whole mount is listed.
         (true, false) => String::new(),
         _ => {
-            let [path] = exactly(list.args)?;
+            let [path] = exact_args(list.args)?;
             path
         }
     };
     let client = context.client().await?;
-    let place = Place::find(context, &client, &list.mount, &path).await?;
+    let place = KvPath::find(context, &client, &list.mount, &path).await?;
     let path = place.path("metadata");
-    let answer = context.logical(&client, ApiRequest::get(path.clone()).query(operation, "true")).await;
+    let answer = context.send_optional(&client, ApiRequest::get(path.clone()).query(operation, "true")).await;
     let answer = answer.map_err(|failure| failure.context(format!("Error {doing} {path}")))?;
     if let Some(answer) = answer.as_ref().filter(|answer| answer.wrap_info.is_some()) {
-        return output::secret(context, answer);
+        return output::print_secret(context, answer);
     }
     // Unlike `list` this fails even if there are warnings.
     let answer = answer.filter(|answer| !answer.is_empty());
     let what = if answer.is_some() { what } else { "value" };
-    output::list(context, answer.as_ref(), &format!("No {what} found at {path}"))
+    output::print_list(context, answer.as_ref(), &format!("No {what} found at {path}"))
 }
 
 async fn rollback(context: &Context, rollback: Rollback) -> Outcome {
-    let [path] = exactly(rollback.args)?;
+    let [path] = exact_args(rollback.args)?;
     let version = match rollback.version {
         None => return Err(Failure::local("Version flag must be specified")),
         Some(version) if version <= 0 => {
@@ -419,7 +420,7 @@ async fn rollback(context: &Context, rollback: Rollback) -> Outcome {
         Some(version) => version,
     };
     let client = context.client().await?;
-    let place = Place::find(context, &client, &rollback.mount, &path).await?;
+    let place = KvPath::find(context, &client, &rollback.mount, &path).await?;
     if !place.v2 {
         return Err(Failure::server("K/V engine mount must be version 2 for rollback support"));
     }
@@ -437,20 +438,20 @@ async fn rollback(context: &Context, rollback: Rollback) -> Outcome {
     }
     let data = old.get("data").and_then(Value::as_object).cloned();
     let data = data.ok_or_else(|| Failure::server(format!("No data found at {path}")))?;
-    let answer = write(context, &client, ApiRequest::put(path.clone(), versioned(data, Some(current)))).await?;
-    output::written(context, answer.as_ref(), &format!("Success! Data written to: {path}"))
+    let answer = write(context, &client, ApiRequest::put(path.clone(), v2_write_body(data, Some(current)))).await?;
+    output::print_write_result(context, answer.as_ref(), &format!("Success! Data written to: {path}"))
 }
 
 /// Prints the path below its title.
-pub fn path_header(path: &str, title: &str) {
-    output::out(&table::padded(title, path.len()));
-    output::out(&format!("{path}\n"));
+pub fn print_path_header(path: &str, title: &str) {
+    output::print_line(&table::pad_title(title, path.len()));
+    output::print_line(&format!("{path}\n"));
 }
 
 /// Prints a map below its title.
-pub fn section(title: &str, map: &Map<String, Value>) {
-    output::out(&table::map_header(title, map));
+pub fn print_section(title: &str, map: &Map<String, Value>) {
+    output::print_line(&table::map_header(title, map));
     if !map.is_empty() {
-        output::out(&table::map(map));
+        output::print_line(&table::format_map(map));
     }
 }

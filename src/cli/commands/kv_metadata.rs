@@ -4,22 +4,22 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
-use super::exactly;
-use super::kv::{Mount, path_header, section};
-use super::kv_path::Place;
+use super::exact_args;
+use super::kv::{MountFlag, print_path_header, print_section};
+use super::kv_path::KvPath;
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::{Failure, Outcome};
 use crate::client::{ApiRequest, ApiSecret, Client};
-use crate::duration::go_text;
+use crate::duration::format_like_go;
 
 /// This command has subcommands for the metadata of a key: its versions, its settings, its custom metadata.
 #[derive(Debug, clap::Subcommand)]
 pub enum Metadata {
     /// Delete all versions and metadata for a key in the KV store.
-    Delete(Args),
+    Delete(KeyArgs),
     /// Retrieve key metadata from the KV store.
-    Get(Args),
+    Get(KeyArgs),
     /// Patch key settings in the KV store.
     Patch(PatchArgs),
     /// Set or update key settings in the KV store.
@@ -28,9 +28,9 @@ pub enum Metadata {
 
 /// A single key.
 #[derive(Debug, clap::Args)]
-pub struct Args {
+pub struct KeyArgs {
     #[command(flatten)]
-    mount: Mount,
+    mount: MountFlag,
     #[arg(value_name = "KEY")]
     args: Vec<String>,
 }
@@ -40,16 +40,16 @@ pub struct Args {
 pub struct Settings {
     /// Whether every write of the key needs check-and-set. The default is the mount's setting.
     #[arg(long, value_name = "bool", num_args = 0..=1, require_equals = true, default_missing_value = "true",
-        value_parser = crate::cli::args::boolean)]
+        value_parser = crate::cli::args::parse_boolean)]
     cas_required: Option<bool>,
     /// A key=value to keep with the key. May be given several times.
-    #[arg(long, value_name = "key=value", value_parser = crate::cli::args::pair)]
+    #[arg(long, value_name = "key=value", value_parser = crate::cli::args::parse_pair)]
     custom_metadata: Vec<(String, String)>,
     /// Time after which a version is deleted. The default is the mount's setting.
-    #[arg(long, value_name = "duration", value_parser = crate::cli::args::duration)]
+    #[arg(long, value_name = "duration", value_parser = crate::cli::args::parse_duration)]
     delete_version_after: Option<Duration>,
     /// Number of versions to keep. The default is the mount's setting.
-    #[arg(long, value_name = "int", value_parser = crate::cli::args::integer)]
+    #[arg(long, value_name = "int", value_parser = crate::cli::args::parse_integer)]
     max_versions: Option<i64>,
 }
 
@@ -58,7 +58,7 @@ pub struct PutArgs {
     #[command(flatten)]
     settings: Settings,
     #[command(flatten)]
-    key: Args,
+    key: KeyArgs,
 }
 
 #[derive(Debug, clap::Args)]
@@ -69,7 +69,7 @@ pub struct PatchArgs {
     #[arg(long, value_name = "string")]
     remove_custom_metadata: Vec<String>,
     #[command(flatten)]
-    key: Args,
+    key: KeyArgs,
 }
 
 pub async fn run(context: &Context, metadata: Metadata) -> Outcome {
@@ -81,47 +81,47 @@ pub async fn run(context: &Context, metadata: Metadata) -> Outcome {
     }
 }
 
-async fn open(context: &Context, key: Args) -> Result<(Client, String), Failure> {
-    let [path] = exactly(key.args)?;
+async fn resolve_metadata_path(context: &Context, key: KeyArgs) -> Result<(Client, String), Failure> {
+    let [path] = exact_args(key.args)?;
     let client = context.client().await?;
-    let place = Place::find(context, &client, &key.mount, &path).await?;
+    let place = KvPath::find(context, &client, &key.mount, &path).await?;
     if !place.v2 {
         return Err(Failure::local("Metadata not supported on KV Version 1"));
     }
     Ok((client, place.path("metadata")))
 }
 
-async fn get(context: &Context, key: Args) -> Outcome {
-    let (client, path) = open(context, key).await?;
-    let answer = context.logical(&client, ApiRequest::get(path.clone())).await;
+async fn get(context: &Context, key: KeyArgs) -> Outcome {
+    let (client, path) = resolve_metadata_path(context, key).await?;
+    let answer = context.send_optional(&client, ApiRequest::get(path.clone())).await;
     let answer = answer.map_err(|failure| failure.context(format!("Error reading {path}")))?;
     let Some(secret) = answer else {
         return Err(Failure::server(format!("No value found at {path}")));
     };
     if context.format != Format::Table || secret.wrap_info.is_some() || context.field().is_some() {
-        return output::secret(context, &secret);
+        return output::print_secret(context, &secret);
     }
-    show(&secret, &path)
+    print_metadata(&secret, &path)
 }
 
-fn show(secret: &ApiSecret, path: &str) -> Outcome {
+fn print_metadata(secret: &ApiSecret, path: &str) -> Outcome {
     let mut metadata = secret.data.clone().unwrap_or_default();
     let Some(Value::Object(versions)) = metadata.remove("versions") else {
         return Err(Failure::server(format!("No value found at {path}")));
     };
-    path_header(path, "Metadata Path");
-    section("Metadata", &metadata);
+    print_path_header(path, "Metadata Path");
+    print_section("Metadata", &metadata);
     let mut versions: Vec<(u64, &Map<String, Value>)> =
         versions.iter().filter_map(|(number, version)| Some((number.parse().ok()?, version.as_object()?))).collect();
     versions.sort_by_key(|(number, _)| *number);
     for (number, version) in versions {
-        output::out("");
-        section(&format!("Version {number}"), version);
+        output::print_line("");
+        print_section(&format!("Version {number}"), version);
     }
     Ok(0)
 }
 
-fn body(settings: &Settings) -> Map<String, Value> {
+fn settings_body(settings: &Settings) -> Map<String, Value> {
     let mut body = Map::new();
     if let Some(required) = settings.cas_required {
         body.insert("cas_required".to_string(), required.into());
@@ -130,15 +130,15 @@ fn body(settings: &Settings) -> Map<String, Value> {
         body.insert("max_versions".to_string(), versions.into());
     }
     if let Some(after) = settings.delete_version_after {
-        body.insert("delete_version_after".to_string(), go_text(after).into());
+        body.insert("delete_version_after".to_string(), format_like_go(after).into());
     }
     if !settings.custom_metadata.is_empty() {
-        body.insert("custom_metadata".to_string(), custom(settings));
+        body.insert("custom_metadata".to_string(), custom_metadata_json(settings));
     }
     body
 }
 
-fn custom(settings: &Settings) -> Value {
+fn custom_metadata_json(settings: &Settings) -> Value {
     settings
         .custom_metadata
         .iter()
@@ -148,33 +148,33 @@ fn custom(settings: &Settings) -> Value {
 }
 
 async fn put(context: &Context, args: PutArgs) -> Outcome {
-    let body = body(&args.settings);
-    let (client, path) = open(context, args.key).await?;
-    written(context, &client, ApiRequest::put(path, body.into())).await
+    let body = settings_body(&args.settings);
+    let (client, path) = resolve_metadata_path(context, args.key).await?;
+    write_and_print(context, &client, ApiRequest::put(path, body.into())).await
 }
 
 async fn patch(context: &Context, args: PatchArgs) -> Outcome {
-    let mut body = body(&args.settings);
-    let mut custom = custom(&args.settings);
+    let mut body = settings_body(&args.settings);
+    let mut custom = custom_metadata_json(&args.settings);
     for key in &args.remove_custom_metadata {
         custom[key.as_str()] = Value::Null;
     }
     body.insert("custom_metadata".to_string(), custom);
-    let (client, path) = open(context, args.key).await?;
-    written(context, &client, ApiRequest::merge_patch(path, json!(body))).await
+    let (client, path) = resolve_metadata_path(context, args.key).await?;
+    write_and_print(context, &client, ApiRequest::merge_patch(path, json!(body))).await
 }
 
-async fn written(context: &Context, client: &Client, request: ApiRequest) -> Outcome {
+async fn write_and_print(context: &Context, client: &Client, request: ApiRequest) -> Outcome {
     let path = request.path.clone();
     let answer = context.write(client, request).await;
     let answer = answer.map_err(|failure| failure.context(format!("Error writing data to {path}")))?;
-    output::written(context, answer.as_ref(), &format!("Success! Data written to: {path}"))
+    output::print_write_result(context, answer.as_ref(), &format!("Success! Data written to: {path}"))
 }
 
-async fn delete(context: &Context, key: Args) -> Outcome {
-    let (client, path) = open(context, key).await?;
+async fn delete(context: &Context, key: KeyArgs) -> Outcome {
+    let (client, path) = resolve_metadata_path(context, key).await?;
     let done = context.send(&client, ApiRequest::delete(path.clone())).await;
     done.map_err(|failure| failure.context(format!("Error deleting {path}")))?;
-    output::out(&format!("Success! Data deleted (if it existed) at: {path}"));
+    output::print_line(&format!("Success! Data deleted (if it existed) at: {path}"));
     Ok(0)
 }

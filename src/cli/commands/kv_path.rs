@@ -3,49 +3,49 @@
 use serde_json::Value;
 
 use super::clean_path;
-use super::kv::Mount;
-use crate::cli::context::{Context, failure};
+use super::kv::MountFlag;
+use crate::cli::context::{Context, to_failure};
 use crate::cli::{EXIT_SERVER, Failure, output};
 use crate::client::{ApiRequest, Client, ClientError};
 
-pub struct Place {
+pub struct KvPath {
     /// Path of the mount, with a slash at its end.
     pub mount: String,
     /// Whether the mount is KV version 2.
     pub v2: bool,
-    given: String,
+    input_path: String,
     by_flag: bool,
 }
 
-impl Place {
+impl KvPath {
     /// Asks the server for the mount of `path`.
-    pub async fn find(context: &Context, client: &Client, mount: &Mount, path: &str) -> Result<Place, Failure> {
+    pub async fn find(context: &Context, client: &Client, mount: &MountFlag, path: &str) -> Result<KvPath, Failure> {
         let (path, flag) = (clean_path(path), clean_path(&mount.mount));
         let by_flag = !flag.is_empty();
-        let (mount, v2) = detect(context, client, if by_flag { &flag } else { &path }).await?;
-        let given = if by_flag && v2 { join(&[&mount, &path]) } else { path };
-        Ok(Place { mount, v2, given, by_flag })
+        let (mount, v2) = detect_mount(context, client, if by_flag { &flag } else { &path }).await?;
+        let given = if by_flag && v2 { join_paths(&[&mount, &path]) } else { path };
+        Ok(KvPath { mount, v2, input_path: given, by_flag })
     }
 
     /// Returns the place of another path in the same mount.
-    pub fn at(&self, path: &str) -> Place {
-        Place { mount: self.mount.clone(), v2: self.v2, given: path.to_string(), by_flag: false }
+    pub fn at(&self, path: &str) -> KvPath {
+        KvPath { mount: self.mount.clone(), v2: self.v2, input_path: path.to_string(), by_flag: false }
     }
 
     /// Returns the path of the API; for version 2 `kind` (`data`, `metadata`, ...) follows the mount.
     pub fn path(&self, kind: &str) -> String {
         if !self.v2 {
-            return if self.by_flag { join(&[&self.mount, &self.given]) } else { self.given.clone() };
+            return if self.by_flag { join_paths(&[&self.mount, &self.input_path]) } else { self.input_path.clone() };
         }
-        if self.given == self.mount.trim_end_matches('/') {
-            return join(&[&self.mount, kind]);
+        if self.input_path == self.mount.trim_end_matches('/') {
+            return join_paths(&[&self.mount, kind]);
         }
-        join(&[&self.mount, kind, self.given.strip_prefix(&self.mount).unwrap_or(&self.given)])
+        join_paths(&[&self.mount, kind, self.input_path.strip_prefix(&self.mount).unwrap_or(&self.input_path)])
     }
 }
 
 /// Returns the mount of a path, and whether it is KV version 2.
-async fn detect(context: &Context, client: &Client, path: &str) -> Result<(String, bool), Failure> {
+async fn detect_mount(context: &Context, client: &Client, path: &str) -> Result<(String, bool), Failure> {
     let request = ApiRequest::get(format!("sys/internal/ui/mounts/{path}"));
     let plain = client.config().wrap_ttl.is_some().then(|| client.with(|config| config.wrap_ttl = None));
     let answer = match plain.as_ref().unwrap_or(client).send(request).await {
@@ -53,8 +53,8 @@ async fn detect(context: &Context, client: &Client, path: &str) -> Result<(Strin
         // A server without this endpoint has only version 1.
         Err(error) if error.status() == Some(404) => return Ok((String::new(), false)),
         Err(error) => {
-            if context.only_shows() && matches!(error, ClientError::Api(_)) {
-                output::err(&format!(
+            if context.is_dry_run() && matches!(error, ClientError::Api(_)) {
+                output::print_error(&format!(
                     "This output flag requires the success of a preflight request \nto determine the version of a KV secrets \
                      engine. Please \nre-run this command with a token with read access to {path}. \nNote that if the path \
                      you are trying to reach is a KV v2 path, your token's policy must \nallow read access to that path in \
@@ -62,7 +62,7 @@ async fn detect(context: &Context, client: &Client, path: &str) -> Result<(Strin
                 ));
                 return Err(Failure { code: EXIT_SERVER, ..Failure::default() });
             }
-            return Err(failure(error));
+            return Err(to_failure(error));
         }
     };
     let mount = answer.get("path").and_then(Value::as_str).unwrap_or_default().to_string();
@@ -71,7 +71,7 @@ async fn detect(context: &Context, client: &Client, path: &str) -> Result<(Strin
 }
 
 /// Joins paths with one slash, without empty parts, `.` and `..`.
-fn join(parts: &[&str]) -> String {
+fn join_paths(parts: &[&str]) -> String {
     let mut clean: Vec<&str> = Vec::new();
     for part in parts.iter().flat_map(|part| part.split('/')) {
         match part {
@@ -90,13 +90,13 @@ mod tests {
     #[test]
     fn paths_get_their_kind_after_the_mount() {
         let path = |mount: &str, given: &str, v2: bool, by_flag: bool, kind: &str| {
-            Place { mount: mount.to_string(), v2, given: given.to_string(), by_flag }.path(kind)
+            KvPath { mount: mount.to_string(), v2, input_path: given.to_string(), by_flag }.path(kind)
         };
         assert_eq!(path("secret/", "secret/a/b", true, false, "data"), "secret/data/a/b");
         assert_eq!(path("secret/", "secret", true, false, "metadata"), "secret/metadata");
         assert_eq!(path("secret/", "secret/data/a", true, false, "data"), "secret/data/data/a");
         assert_eq!(path("kv1/", "kv1/a", false, false, "data"), "kv1/a");
         assert_eq!(path("kv1/", "a", false, true, "data"), "kv1/a");
-        assert_eq!(join(&["a//", "/b/../c", "."]), "a/c");
+        assert_eq!(join_paths(&["a//", "/b/../c", "."]), "a/c");
     }
 }

@@ -5,9 +5,9 @@ use std::time::Duration;
 use http::Method;
 use serde_json::json;
 
-use super::exactly;
+use super::exact_args;
 use crate::cli::context::Context;
-use crate::cli::output::{self, wrap};
+use crate::cli::output::{self, wrap_text};
 use crate::cli::{Failure, Outcome};
 use crate::client::ApiRequest;
 
@@ -31,7 +31,7 @@ pub struct Lookup {
 #[derive(Debug, clap::Args)]
 pub struct Renew {
     /// The lifetime to ask for; the server may give less.
-    #[arg(long, alias = "i", value_name = "duration", value_parser = crate::cli::args::duration, default_value = "0")]
+    #[arg(long, alias = "i", value_name = "duration", value_parser = crate::cli::args::parse_duration, default_value = "0")]
     increment: Duration,
     #[arg(value_name = "ID")]
     args: Vec<String>,
@@ -60,7 +60,7 @@ pub async fn run(context: &Context, lease: Lease) -> Outcome {
     }
 }
 
-fn id(args: Vec<String>, expected: &str) -> Result<String, Failure> {
+fn take_lease_id(args: Vec<String>, expected: &str) -> Result<String, Failure> {
     match <[String; 1]>::try_from(args) {
         Ok([id]) => Ok(id.trim().to_string()),
         Err(args) if args.is_empty() => Err(Failure::local("Missing ID!")),
@@ -69,24 +69,24 @@ fn id(args: Vec<String>, expected: &str) -> Result<String, Failure> {
 }
 
 async fn lookup(context: &Context, lookup: Lookup) -> Outcome {
-    let id = id(lookup.args, "1")?;
+    let id = take_lease_id(lookup.args, "1")?;
     let client = context.client().await?;
     let answer = context.write(&client, ApiRequest::put("sys/leases/lookup", json!({ "lease_id": id }))).await;
     let answer = answer.map_err(|failure| failure.context(format!("error looking up lease id {id}")))?;
-    output::secret(context, &answer.unwrap_or_default())
+    output::print_secret(context, &answer.unwrap_or_default())
 }
 
 async fn renew(context: &Context, renew: Renew) -> Outcome {
-    let id = id(renew.args, "1-2")?;
+    let id = take_lease_id(renew.args, "1-2")?;
     let client = context.client().await?;
     let body = json!({ "lease_id": id, "increment": renew.increment.as_secs() });
     let answer = context.write(&client, ApiRequest::put("sys/leases/renew", body)).await;
     let answer = answer.map_err(|failure| failure.context(format!("Error renewing {id}")))?;
-    output::secret(context, &answer.unwrap_or_default())
+    output::print_secret(context, &answer.unwrap_or_default())
 }
 
 async fn revoke(context: &Context, revoke: Revoke) -> Outcome {
-    let [id] = exactly(revoke.args)?;
+    let [id] = exact_args(revoke.args)?;
     let id = id.trim();
     if revoke.force && !revoke.prefix {
         return Err(Failure::local("Specifying -force requires also specifying -prefix"));
@@ -98,8 +98,8 @@ async fn revoke(context: &Context, revoke: Revoke) -> Outcome {
         _ => ("revoke", "revoking lease", "Revoked lease"),
     };
     let mut request = ApiRequest::new(Method::PUT, format!("sys/leases/{endpoint}/{id}"));
-    if revoke.force && !context.only_shows() {
-        output::err(&wrap(
+    if revoke.force && !context.is_dry_run() {
+        output::print_error(&wrap_text(
             &format!(
                 "Warning! Force-removing leases can cause {} to become out of sync with secret engines!",
                 context.brand.product
@@ -112,7 +112,7 @@ async fn revoke(context: &Context, revoke: Revoke) -> Outcome {
     }
     let answer = context.send(&client, request).await;
     answer.map_err(|failure| failure.context(format!("Error {doing} {id}")))?;
-    output::out(&match revoke.force || revoke.sync {
+    output::print_line(&match revoke.force || revoke.sync {
         true => format!("Success! {done}: {id}"),
         false => "All revocation operations queued successfully!".to_string(),
     });

@@ -7,7 +7,7 @@ use serde_json::{Map, Value, json};
 use super::{login_methods, login_oidc};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
-use crate::cli::{Failure, Outcome, data, suggest, prompt, token_helper};
+use crate::cli::{Failure, Outcome, data, prompt, suggest, token_helper};
 use crate::client::login::aws::{self, AwsLogin};
 use crate::client::secret::ApiAuth;
 use crate::client::{ApiRequest, ApiSecret, Client};
@@ -47,24 +47,24 @@ pub async fn run(context: &Context, login: Login) -> Outcome {
             context.brand.program
         );
         let names = login_methods::METHODS.iter().map(|method| method.name);
-        return Err(Failure::local(suggest::hint(text, &method, "-method=", names)));
+        return Err(Failure::local(suggest::add_suggestion(text, &method, "-method=", names)));
     }
-    let args = arguments(context, &method, &login.args).await?;
+    let args = parse_arguments(context, &method, &login.args).await?;
     let client = context.client().await?;
     let secret = match method.as_str() {
-        "token" => by_token(context, &client, args, login.token_only).await,
+        "token" => log_in_with_token(context, &client, args, login.token_only).await,
         "oidc" => login_oidc::log_in(context, &client, &path, &args).await,
-        _ => by_method(context, &client, &method, &path, args).await,
+        _ => log_in_with_method(context, &client, &method, &path, args).await,
     };
     let secret = match secret {
         Err(failure) if failure.instead.is_none() => return Err(failure.context("Error authenticating")),
-        secret => unwrapped(context, &client, secret?, login.token_only).await?,
+        secret => unwrap_login(context, &client, secret?, login.token_only).await?,
     };
-    let secret = with_second_factor(context, &client, secret).await?;
-    finish(context, &client, &login, &secret).await
+    let secret = complete_mfa(context, &client, secret).await?;
+    finish_login(context, &client, &login, &secret).await
 }
 
-async fn arguments(context: &Context, method: &str, args: &[String]) -> Result<Map<String, Value>, Failure> {
+async fn parse_arguments(context: &Context, method: &str, args: &[String]) -> Result<Map<String, Value>, Failure> {
     match args {
         [dash] if dash == "-" && method == "token" => {
             let mut line = String::new();
@@ -92,7 +92,7 @@ async fn arguments(context: &Context, method: &str, args: &[String]) -> Result<M
     }
 }
 
-async fn by_token(
+async fn log_in_with_token(
     context: &Context,
     client: &Client,
     args: Map<String, Value>,
@@ -100,7 +100,7 @@ async fn by_token(
 ) -> Result<ApiSecret, Failure> {
     let token = match args.get("token").and_then(Value::as_str) {
         Some(token) => token.to_string(),
-        None => ask(context, "Token (will be hidden): ").map_err(|reason| {
+        None => prompt_hidden(context, "Token (will be hidden): ").map_err(|reason| {
             Failure::server(format!(
                 "An error occurred attempting to ask for a token. The raw error message is shown below, but usually this is \
                  because you attempted to pipe a value into the command or you are executing outside of a terminal (tty). \
@@ -120,17 +120,17 @@ async fn by_token(
         config.token = token.as_str().into();
         config.wrap_ttl = None;
     });
-    let answer = context.logical(&client, ApiRequest::get("auth/token/lookup-self")).await;
+    let answer = context.send_optional(&client, ApiRequest::get("auth/token/lookup-self")).await;
     let answer = answer.map_err(|failure| match failure.instead {
         Some(_) => failure,
         None => failure.context("error looking up token"),
     })?;
     let data = answer.and_then(|answer| answer.data).unwrap_or_default();
-    Ok(ApiSecret { auth: Some(auth_of(token, &data)), ..ApiSecret::default() })
+    Ok(ApiSecret { auth: Some(auth_from_lookup(token, &data)), ..ApiSecret::default() })
 }
 
 /// Converts the answer of a token lookup to the form of a login's answer.
-fn auth_of(token: String, data: &Map<String, Value>) -> ApiAuth {
+fn auth_from_lookup(token: String, data: &Map<String, Value>) -> ApiAuth {
     let text = |key: &str| data.get(key).and_then(Value::as_str).unwrap_or_default().to_string();
     let list = |key: &str| -> Option<Vec<String>> {
         let values = data.get(key)?.as_array()?;
@@ -155,7 +155,7 @@ fn auth_of(token: String, data: &Map<String, Value>) -> ApiAuth {
     }
 }
 
-async fn by_method(
+async fn log_in_with_method(
     context: &Context,
     client: &Client,
     method: &str,
@@ -174,14 +174,14 @@ async fn by_method(
                 }
             };
             if !args.contains_key("password") {
-                let password = ask(context, "Password (will be hidden): ").map_err(Failure::server)?;
+                let password = prompt_hidden(context, "Password (will be hidden): ").map_err(Failure::server)?;
                 args.insert("password".to_string(), password.into());
             }
             format!("auth/{path}/login/{user}")
         }
         "aws" => {
             let mount = args.get("mount").and_then(Value::as_str).unwrap_or(path).trim_matches('/').to_string();
-            args = by_aws(context, &args).await?;
+            args = aws_login_body(context, &args).await?;
             format!("auth/{mount}/login")
         }
         _ => format!("auth/{path}/login"),
@@ -194,7 +194,7 @@ async fn by_method(
 }
 
 /// Builds the request from the arguments that Vault's client has.
-async fn by_aws(context: &Context, args: &Map<String, Value>) -> Result<Map<String, Value>, Failure> {
+async fn aws_login_body(context: &Context, args: &Map<String, Value>) -> Result<Map<String, Value>, Failure> {
     let text = |name: &str| args.get(name).and_then(Value::as_str).filter(|text| !text.is_empty());
     let login = AwsLogin {
         role: text("role").unwrap_or_default().to_string(),
@@ -207,14 +207,14 @@ async fn by_aws(context: &Context, args: &Map<String, Value>) -> Result<Map<Stri
     aws::signed(&context.runtime, &context.env.all(), &login).await.map_err(Failure::local)
 }
 
-fn ask(context: &Context, question: &str) -> Result<String, String> {
+fn prompt_hidden(context: &Context, question: &str) -> Result<String, String> {
     match context.global.non_interactive {
         true => Err("refusing to read from stdin with -non-interactive specified".to_string()),
-        false => prompt::hidden(question, std::io::stderr()),
+        false => prompt::read_hidden(question, std::io::stderr()),
     }
 }
 
-async fn unwrapped(
+async fn unwrap_login(
     context: &Context,
     client: &Client,
     secret: ApiSecret,
@@ -236,15 +236,15 @@ async fn unwrapped(
 
 /// Asks at the terminal for the code of a second factor. If the client could choose between several methods, or there
 /// is no terminal, it returns the login as it is, with its list of methods.
-async fn with_second_factor(context: &Context, client: &Client, secret: ApiSecret) -> Result<ApiSecret, Failure> {
+async fn complete_mfa(context: &Context, client: &Client, secret: ApiSecret) -> Result<ApiSecret, Failure> {
     let waiting = secret.auth.as_ref().filter(|auth| auth.client_token.is_empty());
-    let only = waiting.and_then(|auth| only_method(auth.mfa_requirement.as_ref()?));
+    let only = waiting.and_then(|auth| single_mfa_method(auth.mfa_requirement.as_ref()?));
     let Some((id, method, name)) = only else { return Ok(secret) };
     if context.global.non_interactive || !std::io::stdin().is_terminal() {
         return Ok(secret);
     }
-    let code =
-        ask(context, &format!("Code of the second factor {name:?} (will be hidden): ")).map_err(Failure::server)?;
+    let code = prompt_hidden(context, &format!("Code of the second factor {name:?} (will be hidden): "))
+        .map_err(Failure::server)?;
     let body = json!({ "mfa_request_id": id, "mfa_payload": { method: [code.trim()] } });
     let answer = context.write(client, ApiRequest::put("sys/mfa/validate", body).anonymous()).await;
     let answer = answer.map_err(|failure| failure.context("Error validating the second factor"))?;
@@ -252,7 +252,7 @@ async fn with_second_factor(context: &Context, client: &Client, secret: ApiSecre
 }
 
 /// Returns the login's only method, with its id and name; `None` if there are several.
-fn only_method(requirement: &Value) -> Option<(String, String, String)> {
+fn single_mfa_method(requirement: &Value) -> Option<(String, String, String)> {
     let constraints: Vec<&Value> = requirement["mfa_constraints"].as_object()?.values().collect();
     let [constraint] = constraints[..] else { return None };
     let [method] = &constraint["any"].as_array()?[..] else { return None };
@@ -262,9 +262,9 @@ fn only_method(requirement: &Value) -> Option<(String, String, String)> {
     Some((text(&requirement["mfa_request_id"])?, id.clone(), name.unwrap_or(id)))
 }
 
-async fn finish(context: &Context, client: &Client, login: &Login, secret: &ApiSecret) -> Outcome {
+async fn finish_login(context: &Context, client: &Client, login: &Login, secret: &ApiSecret) -> Outcome {
     if let (true, Some(wrap)) = (login.token_only, &secret.wrap_info) {
-        return output::field(context, Some(wrap.token.clone().into()), "wrapping_token", "secret");
+        return output::print_field(context, Some(wrap.token.clone().into()), "wrapping_token", "secret");
     }
     let Some(auth) = &secret.auth else {
         return Err(Failure::server(format!(
@@ -274,15 +274,15 @@ async fn finish(context: &Context, client: &Client, login: &Login, secret: &ApiS
         )));
     };
     if login.token_only {
-        return output::field(context, Some(auth.client_token.clone().into()), "token", "secret");
+        return output::print_field(context, Some(auth.client_token.clone().into()), "token", "secret");
     }
     if auth.client_token.is_empty() && auth.mfa_requirement.is_some() {
-        output::err("A second factor is required to complete this login: see sys/mfa/validate.");
-        return output::secret(context, secret);
+        output::print_error("A second factor is required to complete this login: see sys/mfa/validate.");
+        return output::print_secret(context, secret);
     }
     let prefix = context.brand.prefix;
     if login.no_store {
-        output::err(&format!(
+        output::print_error(&format!(
             "The token was not stored in token helper. Set the {prefix}TOKEN environment\nvariable or pass the token below \
              with each request to Vault.\n"
         ));
@@ -290,16 +290,16 @@ async fn finish(context: &Context, client: &Client, login: &Login, secret: &ApiS
         if let Err(failure) =
             token_helper::store(&context.runtime, &context.env, &client.config().address, &auth.client_token).await
         {
-            output::err(&format!(
+            output::print_error(&format!(
                 "Error storing token: {}\nAuthentication was successful, but the token was not persisted. The \
                  resulting\ntoken is shown below for your records.\n",
                 failure.message
             ));
-            output::secret(context, secret)?;
+            output::print_secret(context, secret)?;
             return Ok(crate::cli::EXIT_SERVER);
         }
         if context.env.setting("TOKEN").is_some() {
-            output::err(&format!(
+            output::print_error(&format!(
                 "WARNING! The {prefix}TOKEN environment variable is set! The value of this variable\nwill take precedence; if \
                  this is unwanted please unset {prefix}TOKEN or update its\nvalue accordingly.\n"
             ));
@@ -309,13 +309,13 @@ async fn finish(context: &Context, client: &Client, login: &Login, secret: &ApiS
         return Ok(0);
     }
     if context.field().is_none() && context.format == Format::Table {
-        output::out(&format!(
+        output::print_line(&format!(
             "Success! You are now authenticated. The token information displayed below is\nalready stored in the token \
              helper. You do NOT need to run \"{} login\" again.\nFuture {} requests will automatically use this token.\n",
             context.brand.program, context.brand.product
         ));
     }
-    output::secret(context, secret)
+    output::print_secret(context, secret)
 }
 
 #[cfg(test)]
@@ -326,16 +326,16 @@ mod tests {
     fn a_single_method_is_asked_for() {
         let method = |id: &str, name: &str| json!({ "type": "totp", "id": id, "uses_passcode": true, "name": name });
         let waiting = |constraints: Value| json!({ "mfa_request_id": "r", "mfa_constraints": constraints });
-        let only = only_method(&waiting(json!({ "all": { "any": [method("m", "phone")] } })));
+        let only = single_mfa_method(&waiting(json!({ "all": { "any": [method("m", "phone")] } })));
         assert_eq!(only, Some(("r".into(), "m".into(), "phone".into())));
-        let nameless = only_method(&waiting(json!({ "all": { "any": [method("m", "")] } })));
+        let nameless = single_mfa_method(&waiting(json!({ "all": { "any": [method("m", "")] } })));
         assert_eq!(nameless, Some(("r".into(), "m".into(), "m".into())));
         for more in [
             json!({ "all": { "any": [method("m", "a"), method("n", "b")] } }),
             json!({ "all": { "any": [method("m", "a")] }, "staff": { "any": [method("n", "b")] } }),
             json!({}),
         ] {
-            assert_eq!(only_method(&waiting(more)), None);
+            assert_eq!(single_mfa_method(&waiting(more)), None);
         }
     }
 }

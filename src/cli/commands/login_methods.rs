@@ -1,7 +1,7 @@
 //! The auth methods of `login`: their parameters, and the text for `auth help`.
 
 use crate::cli::env::Brand;
-use crate::cli::output::wrap;
+use crate::cli::output::wrap_text;
 
 #[derive(Debug)]
 pub struct Method {
@@ -26,13 +26,13 @@ impl Method {
             "token" => "login TOKEN [CONFIG K=V...]".to_string(),
             name => format!("login -method={name} [CONFIG K=V...]"),
         };
-        let mut text = format!("Usage: {program} {usage}\n\n{}\n", wrap(self.about, 2));
+        let mut text = format!("Usage: {program} {usage}\n\n{}\n", wrap_text(self.about, 2));
         for (what, line) in self.examples {
             text.push_str(&format!("\n  {what}:\n\n      $ {program} {line}\n"));
         }
         text.push_str("\nConfiguration:\n");
         for (name, what) in self.settings {
-            text.push_str(&format!("\n  {name}\n{}\n", wrap(what, 6)));
+            text.push_str(&format!("\n  {name}\n{}\n", wrap_text(what, 6)));
         }
         text.trim_end().to_string()
     }

@@ -53,13 +53,13 @@ pub(super) async fn log_in(
             "the server returned no login address: check that the role exists and allows the redirect URI {redirect}"
         )));
     }
-    output::err(&format!("Complete the login in your browser:\n\n    {url}\n"));
+    output::print_error(&format!("Complete the login in your browser:\n\n    {url}\n"));
     if crate::flag::parse(&text("skip_browser", "false")) != Some(true) {
         let url = url.to_string();
         // If there is no browser here, the user opens the address elsewhere.
         let _ = context.runtime.offload.run(Pool::Compute, move || real::open_in_browser(&url)).await;
     }
-    let found = tokio::time::timeout(PATIENCE, callback(&listener)).await;
+    let found = tokio::time::timeout(PATIENCE, wait_for_callback(&listener)).await;
     let mut query = found.map_err(|_| Failure::server("the login in the browser was not completed in time"))?;
     if let Some((_, error)) = query.iter().find(|(key, _)| key == "error") {
         let more = query.iter().find(|(key, _)| key == "error_description").map_or("", |(_, text)| text.as_str());
@@ -75,13 +75,15 @@ pub(super) async fn log_in(
 }
 
 /// Returns the provider's answer: the query of the redirect, or the form that the provider's page sent. Other requests of the browser, such as for an icon, are answered and ignored.
-async fn callback(listener: &Listener) -> Vec<(String, String)> {
+async fn wait_for_callback(listener: &Listener) -> Vec<(String, String)> {
     loop {
         let Ok((mut stream, _)) = listener.accept().await else {
             tokio::time::sleep(Duration::from_millis(100)).await;
             continue;
         };
-        let Ok(Some(target)) = tokio::time::timeout(REQUEST_TIME, target(&mut stream)).await else { continue };
+        let Ok(Some(target)) = tokio::time::timeout(REQUEST_TIME, read_request_target(&mut stream)).await else {
+            continue;
+        };
         let query = target.strip_prefix(CALLBACK).and_then(|rest| rest.strip_prefix('?'));
         let (status, page) = match query {
             Some(_) => {
@@ -103,7 +105,7 @@ async fn callback(listener: &Listener) -> Vec<(String, String)> {
 }
 
 /// Returns the target of a GET request, and that of a POST with the form as its query; `None` for any other request.
-async fn target(stream: &mut Stream) -> Option<String> {
+async fn read_request_target(stream: &mut Stream) -> Option<String> {
     let mut received = Vec::new();
     let head = loop {
         if let Some(end) = received.windows(4).position(|end| end == b"\r\n\r\n") {

@@ -15,6 +15,7 @@ pub mod diagnose;
 mod dr_token;
 pub mod generate_config;
 pub mod generate_root;
+mod key_share;
 pub mod kv;
 pub mod kv_metadata;
 pub mod kv_path;
@@ -32,7 +33,6 @@ pub mod raft;
 pub mod rekey;
 pub mod secrets;
 pub mod server;
-mod key_share;
 pub mod snapshot;
 pub mod snapshot_auto;
 mod snapshot_mounts;
@@ -154,7 +154,7 @@ pub async fn run(context: &Context, command: Command) -> Outcome {
         Command::Operator(operator) => operator::run(context, operator).await,
         Command::Monitor(args) => monitor::run(context, args).await,
         Command::Pki(pki) => pki::run(context, pki).await,
-        Command::Proxy(flags) => agent::proxy(context, flags).await,
+        Command::Proxy(flags) => agent::run_proxy(context, flags).await,
         Command::Policy(policy) => policy::run(context, policy).await,
         Command::Secrets(secrets) => secrets::run(context, secrets).await,
         Command::Ssh(args) => ssh::run(context, *args).await,
@@ -162,7 +162,7 @@ pub async fn run(context: &Context, command: Command) -> Outcome {
         Command::Transit(transit) => transit::run(context, transit).await,
         Command::Completion(args) => completion::run(context, args).await,
         Command::Version(args) => version::run(context, args),
-        Command::VersionHistory(args) => version::history(context, args).await,
+        Command::VersionHistory(args) => version::run_history(context, args).await,
         Command::Print(Print::Token(_)) => print_token(context).await,
         // Unreachable: a server starts its own runtime.
         Command::Server(_) => Err(Failure::local("the server is started elsewhere")),
@@ -171,12 +171,12 @@ pub async fn run(context: &Context, command: Command) -> Outcome {
 
 async fn print_token(context: &Context) -> Outcome {
     let client = context.settings().await?;
-    output::out(client.token.danger_expose_text());
+    output::print_line(client.token.danger_expose_text());
     Ok(0)
 }
 
 /// Takes exactly `N` arguments. The errors are those of Vault.
-pub fn exactly<const N: usize>(args: Vec<String>) -> Result<[String; N], Failure> {
+pub fn exact_args<const N: usize>(args: Vec<String>) -> Result<[String; N], Failure> {
     let got = args.len();
     args.try_into().map_err(|_| {
         let too = if got < N { "Not enough" } else { "Too many" };
@@ -185,13 +185,13 @@ pub fn exactly<const N: usize>(args: Vec<String>) -> Result<[String; N], Failure
 }
 
 /// Takes exactly `N` arguments. The error text is the one of some of Vault's commands.
-pub fn incorrect<const N: usize>(args: Vec<String>) -> Result<[String; N], Failure> {
+pub fn exact_args_alt_message<const N: usize>(args: Vec<String>) -> Result<[String; N], Failure> {
     let got = args.len();
     args.try_into().map_err(|_| Failure::local(format!("Incorrect arguments (expected {N}, got {got})")))
 }
 
 /// Takes at most one argument. The error contains `expected` as the allowed number.
-pub fn at_most_one(args: Vec<String>, expected: &str) -> Result<Option<String>, Failure> {
+pub fn optional_arg(args: Vec<String>, expected: &str) -> Result<Option<String>, Failure> {
     match args.len() {
         0 | 1 => Ok(args.into_iter().next()),
         got => Err(Failure::local(format!("Too many arguments (expected {expected}, got {got})"))),
@@ -199,7 +199,7 @@ pub fn at_most_one(args: Vec<String>, expected: &str) -> Result<Option<String>, 
 }
 
 /// Returns the first argument and the rest. Returns an error if there is none.
-pub fn first(mut args: Vec<String>, expected: &str) -> Result<(String, Vec<String>), Failure> {
+pub fn split_first_arg(mut args: Vec<String>, expected: &str) -> Result<(String, Vec<String>), Failure> {
     if args.is_empty() {
         return Err(Failure::local(format!("Not enough arguments (expected {expected}, got 0)")));
     }

@@ -1,6 +1,6 @@
 use std::io::Write;
 
-use super::exactly;
+use super::exact_args;
 use crate::cli::context::Context;
 use crate::cli::{EXIT_LOCAL, Failure, Outcome};
 use crate::client::ApiRequest;
@@ -19,21 +19,21 @@ pub struct Monitor {
 
 /// Prints lines until the server ends the stream or standard output is closed.
 pub async fn run(context: &Context, monitor: Monitor) -> Outcome {
-    exactly::<0>(monitor.args)?;
-    let level = one_of("level", monitor.log_level, &["trace", "debug", "info", "warn", "error"])?;
-    let format = one_of("format", monitor.log_format, &["standard", "json"])?;
+    exact_args::<0>(monitor.args)?;
+    let level = check_one_of("level", monitor.log_level, &["trace", "debug", "info", "warn", "error"])?;
+    let format = check_one_of("format", monitor.log_format, &["standard", "json"])?;
     let client = context.client().await?;
     let request = ApiRequest::get("sys/monitor").query("log_format", format).query("log_level", level);
     let print = |part: &[u8]| {
         let mut stdout = std::io::stdout().lock();
         stdout.write_all(part).and_then(|()| stdout.flush()).is_ok()
     };
-    let followed = context.follow(&client, request, print).await;
-    followed.map_err(|failure| failure.context("Error starting monitor").exit(EXIT_LOCAL))?;
+    let followed = context.send_streaming(&client, request, print).await;
+    followed.map_err(|failure| failure.context("Error starting monitor").with_exit_code(EXIT_LOCAL))?;
     Ok(0)
 }
 
-fn one_of(what: &str, given: String, known: &[&str]) -> Result<String, Failure> {
+fn check_one_of(what: &str, given: String, known: &[&str]) -> Result<String, Failure> {
     let given = given.trim().to_lowercase();
     match known.contains(&given.as_str()) {
         true => Ok(given),

@@ -4,15 +4,15 @@ use std::time::Duration;
 
 use serde_json::{Map, Value, json};
 
-use super::{clean_path, exactly};
+use super::{clean_path, exact_args};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::{Failure, Outcome, progress, table, value};
 use crate::client::{ApiRequest, Client};
-use crate::duration::go_text;
+use crate::duration::format_like_go;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum MountKind {
     Secrets,
     Auth,
 }
@@ -61,7 +61,7 @@ pub struct Settings {
     #[arg(long, value_name = "duration", value_parser = Ttl::parse)]
     max_lease_ttl: Option<Ttl>,
     /// An option of the engine or method, key=value. May be given several times.
-    #[arg(long, value_name = "key=value", value_parser = crate::cli::args::pair)]
+    #[arg(long, value_name = "key=value", value_parser = crate::cli::args::parse_pair)]
     options: Vec<(String, String)>,
     /// A request header that the mount may read. May be given several times.
     #[arg(long, value_name = "string")]
@@ -70,7 +70,7 @@ pub struct Settings {
     #[arg(long, value_name = "string")]
     plugin_version: Option<String>,
     /// Version of the engine, if it has several, such as 2 for kv.
-    #[arg(long, value_name = "int", value_parser = crate::cli::args::integer)]
+    #[arg(long, value_name = "int", value_parser = crate::cli::args::parse_integer)]
     version: Option<i64>,
 }
 
@@ -108,39 +108,39 @@ pub struct Ttl {
 impl Ttl {
     fn parse(text: &str) -> Result<Ttl, String> {
         let text = if text == "system" { "-1s" } else { text };
-        let length = crate::cli::args::duration(text.strip_prefix('-').unwrap_or(text));
+        let length = crate::cli::args::parse_duration(text.strip_prefix('-').unwrap_or(text));
         let length = length.map_err(|_| format!("time: invalid duration {text:?}"))?;
         Ok(Ttl { negative: text.starts_with('-') && !length.is_zero(), length })
     }
 
     /// Returns the value for a new mount.
-    fn initial(ttl: Option<Ttl>) -> String {
+    fn format_for_enable(ttl: Option<Ttl>) -> String {
         let ttl = ttl.unwrap_or_default();
-        format!("{}{}", if ttl.negative { "-" } else { "" }, go_text(ttl.length))
+        format!("{}{}", if ttl.negative { "-" } else { "" }, format_like_go(ttl.length))
     }
 
     /// Returns the value for a change; empty means no change.
-    fn change(ttl: Option<Ttl>) -> String {
+    fn format_for_tune(ttl: Option<Ttl>) -> String {
         match ttl {
             Some(ttl) if ttl.negative => "system".to_string(),
-            Some(ttl) if !ttl.length.is_zero() => go_text(ttl.length),
+            Some(ttl) if !ttl.length.is_zero() => format_like_go(ttl.length),
             _ => String::new(),
         }
     }
 }
 
-impl Kind {
-    fn noun(self) -> &'static str {
+impl MountKind {
+    fn display_name(self) -> &'static str {
         match self {
-            Kind::Secrets => "secrets engine",
-            Kind::Auth => "auth method",
+            MountKind::Secrets => "secrets engine",
+            MountKind::Auth => "auth method",
         }
     }
 
-    fn api(self) -> &'static str {
+    fn api_path(self) -> &'static str {
         match self {
-            Kind::Secrets => "sys/mounts",
-            Kind::Auth => "sys/auth",
+            MountKind::Secrets => "sys/mounts",
+            MountKind::Auth => "sys/auth",
         }
     }
 }
@@ -177,11 +177,11 @@ impl Settings {
     }
 
     /// Returns the body that changes a mount.
-    fn change(&self) -> Map<String, Value> {
+    fn tune_body(&self) -> Map<String, Value> {
         let mut body = self.config();
         body.insert("options".to_string(), self.options());
-        body.insert("default_lease_ttl".to_string(), Ttl::change(self.default_lease_ttl).into());
-        body.insert("max_lease_ttl".to_string(), Ttl::change(self.max_lease_ttl).into());
+        body.insert("default_lease_ttl".to_string(), Ttl::format_for_tune(self.default_lease_ttl).into());
+        body.insert("max_lease_ttl".to_string(), Ttl::format_for_tune(self.max_lease_ttl).into());
         if let Some(description) = &self.description {
             body.insert("description".to_string(), description.clone().into());
         }
@@ -190,8 +190,8 @@ impl Settings {
 }
 
 /// Enables a mount. `config` contains the settings that only this kind has.
-pub async fn enable(context: &Context, kind: Kind, enable: Enable, config: Map<String, Value>) -> Outcome {
-    let [name] = exactly(enable.args.clone())?;
+pub async fn enable(context: &Context, kind: MountKind, enable: Enable, config: Map<String, Value>) -> Outcome {
+    let [name] = exact_args(enable.args.clone())?;
     let mut name = name.trim().to_string();
     if name == "plugin" {
         name = enable.plugin_name.clone().ok_or_else(|| Failure::local("The plugin type requires -plugin-name"))?;
@@ -202,15 +202,15 @@ pub async fn enable(context: &Context, kind: Kind, enable: Enable, config: Map<S
     };
     let body = enable_body(&enable, &name, config);
     let client = context.client().await?;
-    let done = context.send(&client, ApiRequest::post(format!("{}/{path}", kind.api()), body)).await;
+    let done = context.send(&client, ApiRequest::post(format!("{}/{path}", kind.api_path()), body)).await;
     match kind {
-        Kind::Secrets => {
+        MountKind::Secrets => {
             done.map_err(|failure| failure.context("Error enabling"))?;
-            output::out(&format!("Success! Enabled the {name} secrets engine at: {path}/"));
+            output::print_line(&format!("Success! Enabled the {name} secrets engine at: {path}/"));
         }
-        Kind::Auth => {
+        MountKind::Auth => {
             done.map_err(|failure| failure.context(format!("Error enabling {name} auth")))?;
-            output::out(&format!("Success! Enabled {name} auth method at: {path}/"));
+            output::print_line(&format!("Success! Enabled {name} auth method at: {path}/"));
         }
     }
     Ok(0)
@@ -220,8 +220,8 @@ fn enable_body(enable: &Enable, name: &str, more: Map<String, Value>) -> Value {
     let settings = &enable.settings;
     let mut config = settings.config();
     config.insert("options".to_string(), Value::Null);
-    config.insert("default_lease_ttl".to_string(), Ttl::initial(settings.default_lease_ttl).into());
-    config.insert("max_lease_ttl".to_string(), Ttl::initial(settings.max_lease_ttl).into());
+    config.insert("default_lease_ttl".to_string(), Ttl::format_for_enable(settings.default_lease_ttl).into());
+    config.insert("max_lease_ttl".to_string(), Ttl::format_for_enable(settings.max_lease_ttl).into());
     config.extend(more);
     json!({
         "type": name,
@@ -234,32 +234,32 @@ fn enable_body(enable: &Enable, name: &str, more: Map<String, Value>) -> Value {
     })
 }
 
-pub async fn disable(context: &Context, kind: Kind, disable: PathArg) -> Outcome {
-    let [given] = exactly(disable.args)?;
+pub async fn disable(context: &Context, kind: MountKind, disable: PathArg) -> Outcome {
+    let [given] = exact_args(disable.args)?;
     let mut path = clean_path(&given);
     let client = context.client().await?;
     let exact = given.trim_matches('/');
     // White space around a path is a typing mistake, unless there is a mount with exactly that name.
-    if exact != path && read_all(context, &client, kind).await?.contains_key(&format!("{exact}/")) {
+    if exact != path && read_mounts(context, &client, kind).await?.contains_key(&format!("{exact}/")) {
         path = exact.to_string();
     }
-    let done = context.send(&client, ApiRequest::delete(format!("{}/{path}", kind.api()))).await;
-    done.map_err(|failure| failure.context(format!("Error disabling {} at {path}/", kind.noun())))?;
-    output::out(&format!("Success! Disabled the {} (if it existed) at: {path}/", kind.noun()));
+    let done = context.send(&client, ApiRequest::delete(format!("{}/{path}", kind.api_path()))).await;
+    done.map_err(|failure| failure.context(format!("Error disabling {} at {path}/", kind.display_name())))?;
+    output::print_line(&format!("Success! Disabled the {} (if it existed) at: {path}/", kind.display_name()));
     Ok(0)
 }
 
 /// Changes the settings of a mount. `more` contains the settings that only this kind has.
 pub async fn tune(
     context: &Context,
-    kind: Kind,
+    kind: MountKind,
     args: Vec<String>,
     settings: &Settings,
     more: Map<String, Value>,
 ) -> Outcome {
-    let [path] = exactly(args)?;
+    let [path] = exact_args(args)?;
     let path = clean_path(&path);
-    let mut body = settings.change();
+    let mut body = settings.tune_body();
     body.extend(more);
     send_tune(context, kind, &path, Value::Object(body)).await
 }
@@ -267,43 +267,43 @@ pub async fn tune(
 /// Upgrades a KV store to version 2.
 pub async fn enable_versioning(context: &Context, path: &str) -> Outcome {
     let settings = Settings { version: Some(2), ..Settings::default() };
-    send_tune(context, Kind::Secrets, &clean_path(path), Value::Object(settings.change())).await
+    send_tune(context, MountKind::Secrets, &clean_path(path), Value::Object(settings.tune_body())).await
 }
 
-async fn send_tune(context: &Context, kind: Kind, path: &str, body: Value) -> Outcome {
-    let below = if kind == Kind::Auth { "auth/" } else { "" };
+async fn send_tune(context: &Context, kind: MountKind, path: &str, body: Value) -> Outcome {
+    let below = if kind == MountKind::Auth { "auth/" } else { "" };
     let client = context.client().await?;
     // The server may warn about the unknown field `force_no_cache`, which Vault's client sends too. This warning is
     // hidden.
     let done = context.send(&client, ApiRequest::post(format!("sys/mounts/{below}{path}/tune"), body)).await;
-    done.map_err(|failure| failure.context(format!("Error tuning {} {path}/", kind.noun())))?;
-    output::out(&format!("Success! Tuned the {} at: {path}/", kind.noun()));
+    done.map_err(|failure| failure.context(format!("Error tuning {} {path}/", kind.display_name())))?;
+    output::print_line(&format!("Success! Tuned the {} at: {path}/", kind.display_name()));
     Ok(0)
 }
 
 /// Moves a mount and waits until the move is complete.
-pub async fn relocate(context: &Context, kind: Kind, relocate: Move) -> Outcome {
-    let [from, to] = exactly(relocate.args)?;
-    let (from, to) = (place(kind, &from), place(kind, &to));
-    let what = format!("{} {from} to {to}", kind.noun());
+pub async fn move_mount(context: &Context, kind: MountKind, relocate: Move) -> Outcome {
+    let [from, to] = exact_args(relocate.args)?;
+    let (from, to) = (full_mount_path(kind, &from), full_mount_path(kind, &to));
+    let what = format!("{} {from} to {to}", kind.display_name());
     let client = context.client().await?;
     let request = ApiRequest::post("sys/remount", json!({ "from": from, "to": to }));
     let answer = context.write(&client, request).await;
     let answer = answer.map_err(|failure| failure.context(format!("Error moving {what}")))?.unwrap_or_default();
     let id = answer.get("migration_id").and_then(Value::as_str).unwrap_or_default().to_string();
-    output::out(&format!("Started moving {what}, with migration ID {id}"));
-    if !progress::during(&format!("Moving {what}"), moved(context, &client, &what, &id)).await? {
+    output::print_line(&format!("Started moving {what}, with migration ID {id}"));
+    if !progress::with_spinner(&format!("Moving {what}"), wait_for_move(context, &client, &what, &id)).await? {
         return Err(Failure::server(format!("Failure! Error encountered moving {what}, with migration ID {id}")));
     }
-    output::out(&format!("Success! Finished moving {what}, with migration ID {id}"));
+    output::print_line(&format!("Success! Finished moving {what}, with migration ID {id}"));
     Ok(0)
 }
 
 /// Waits for the end of a move, and returns whether it succeeded.
-async fn moved(context: &Context, client: &Client, what: &str, id: &str) -> Result<bool, Failure> {
+async fn wait_for_move(context: &Context, client: &Client, what: &str, id: &str) -> Result<bool, Failure> {
     let mut pause = POLL_FIRST;
     loop {
-        let answer = context.logical(client, ApiRequest::get(format!("sys/remount/status/{id}"))).await;
+        let answer = context.send_optional(client, ApiRequest::get(format!("sys/remount/status/{id}"))).await;
         let answer = answer.map_err(|failure| failure.context(format!("Error checking migration status of {what}")))?;
         let info = answer.as_ref().and_then(|answer| answer.get("migration_info"));
         match info.and_then(|info| info["status"].as_str()).unwrap_or_default() {
@@ -312,7 +312,7 @@ async fn moved(context: &Context, client: &Client, what: &str, id: &str) -> Resu
             _ => {}
         }
         if pause == POLL_FIRST {
-            output::out(&format!("Waiting for terminal status in migration of {what}, with migration ID {id}"));
+            output::print_line(&format!("Waiting for terminal status in migration of {what}, with migration ID {id}"));
         }
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(POLL_LAST);
@@ -320,76 +320,81 @@ async fn moved(context: &Context, client: &Client, what: &str, id: &str) -> Resu
 }
 
 /// Ends the path with a slash. The API's paths of auth methods start with `auth/`, which users leave out.
-fn place(kind: Kind, path: &str) -> String {
+fn full_mount_path(kind: MountKind, path: &str) -> String {
     let path = clean_path(path);
     let below = path.starts_with("auth/") || path.contains("/auth/");
-    if kind == Kind::Auth && !below { format!("auth/{path}/") } else { format!("{path}/") }
+    if kind == MountKind::Auth && !below { format!("auth/{path}/") } else { format!("{path}/") }
 }
 
-pub async fn list(context: &Context, kind: Kind, list: List) -> Outcome {
-    exactly::<0>(list.args)?;
+pub async fn list(context: &Context, kind: MountKind, list: List) -> Outcome {
+    exact_args::<0>(list.args)?;
     let client = context.client().await?;
     let plural = match kind {
-        Kind::Secrets => "Error listing secrets engines",
-        Kind::Auth => "Error listing enabled authentications",
+        MountKind::Secrets => "Error listing secrets engines",
+        MountKind::Auth => "Error listing enabled authentications",
     };
-    let mut mounts = read_all(context, &client, kind).await.map_err(|failure| failure.context(plural))?;
+    let mut mounts = read_mounts(context, &client, kind).await.map_err(|failure| failure.context(plural))?;
     for mount in mounts.values_mut().filter_map(Value::as_object_mut) {
         for key in ["deprecation_status", "plugin_version", "running_plugin_version", "running_sha256"] {
             mount.entry(key).or_insert_with(|| "".into());
         }
     }
     if context.format != Format::Table {
-        return output::structured(context, &mounts);
+        return output::print_structured(context, &mounts);
     }
     let mut mounts: Vec<_> = mounts.iter().collect();
     mounts.sort_by_key(|(path, _)| *path);
     // The variable DETAILED applies only to `list`.
     let detailed = context.global.detailed;
-    let row = if detailed { details } else { brief };
+    let row = if detailed { detailed_row } else { brief_row };
     let rows: Vec<Vec<String>> = mounts.into_iter().map(|(path, mount)| row(kind, path, mount)).collect();
     let header = match (kind, detailed) {
-        (Kind::Secrets, false) => BRIEF[..4].to_vec(),
-        (Kind::Auth, false) => BRIEF.to_vec(),
-        (_, true) => DETAILED.map(|title| if title == SPECIFIC { kind.specific().0 } else { title }).to_vec(),
+        (MountKind::Secrets, false) => BRIEF[..4].to_vec(),
+        (MountKind::Auth, false) => BRIEF.to_vec(),
+        (_, true) => DETAILED.map(|title| if title == SPECIFIC { kind.extra_column().0 } else { title }).to_vec(),
     };
-    output::out(&table::table(&header, &rows));
+    output::print_line(&table::format_table(&header, &rows));
     Ok(0)
 }
 
-pub async fn read_all(context: &Context, client: &Client, kind: Kind) -> Result<Map<String, Value>, Failure> {
-    let answer = context.logical(client, ApiRequest::get(kind.api())).await?;
+pub async fn read_mounts(context: &Context, client: &Client, kind: MountKind) -> Result<Map<String, Value>, Failure> {
+    let answer = context.send_optional(client, ApiRequest::get(kind.api_path())).await?;
     Ok(answer.and_then(|answer| answer.data).unwrap_or_default())
 }
 
-impl Kind {
+impl MountKind {
     /// Returns the title and key of the column that only this kind has.
-    fn specific(self) -> (&'static str, &'static str) {
+    fn extra_column(self) -> (&'static str, &'static str) {
         match self {
-            Kind::Secrets => ("Force No Cache", "force_no_cache"),
-            Kind::Auth => ("Token Type", "token_type"),
+            MountKind::Secrets => ("Force No Cache", "force_no_cache"),
+            MountKind::Auth => ("Token Type", "token_type"),
         }
     }
 }
 
-fn text(mount: &Value, key: &str) -> String {
+fn field_text(mount: &Value, key: &str) -> String {
     match &mount[key] {
         Value::Null => String::new(),
-        value => value::go_text(value),
+        value => value::format_like_go(value),
     }
 }
 
-fn brief(kind: Kind, path: &str, mount: &Value) -> Vec<String> {
-    let mut row = vec![path.to_string(), text(mount, "type"), text(mount, "accessor"), text(mount, "description")];
-    if kind == Kind::Auth {
-        row.push(text(mount, "plugin_version"));
+fn brief_row(kind: MountKind, path: &str, mount: &Value) -> Vec<String> {
+    let mut row = vec![
+        path.to_string(),
+        field_text(mount, "type"),
+        field_text(mount, "accessor"),
+        field_text(mount, "description"),
+    ];
+    if kind == MountKind::Auth {
+        row.push(field_text(mount, "plugin_version"));
     }
     row
 }
 
-fn details(kind: Kind, path: &str, mount: &Value) -> Vec<String> {
+fn detailed_row(kind: MountKind, path: &str, mount: &Value) -> Vec<String> {
     let config = &mount["config"];
-    let name = text(mount, "type");
+    let name = field_text(mount, "type");
     let without_leases = matches!(name.as_str(), "system" | "cubbyhole");
     let ttl = |key: &str| match config[key].as_i64() {
         _ if without_leases => String::new(),
@@ -398,29 +403,29 @@ fn details(kind: Kind, path: &str, mount: &Value) -> Vec<String> {
     };
     let options = match &mount["options"] {
         Value::Null => "map[]".to_string(),
-        options => value::go_text(options),
+        options => value::format_like_go(options),
     };
     let flag = |value: &Value| value.as_bool().unwrap_or(false).to_string();
     vec![
         path.to_string(),
         name.clone(),
-        text(mount, "accessor"),
+        field_text(mount, "accessor"),
         ttl("default_lease_ttl"),
         ttl("max_lease_ttl"),
         match kind {
-            Kind::Secrets => flag(&config["force_no_cache"]),
-            Kind::Auth => text(config, kind.specific().1),
+            MountKind::Secrets => flag(&config["force_no_cache"]),
+            MountKind::Auth => field_text(config, kind.extra_column().1),
         },
         if mount["local"].as_bool() == Some(true) { "local" } else { "replicated" }.to_string(),
         flag(&mount["seal_wrap"]),
         flag(&mount["external_entropy_access"]),
         options,
-        text(mount, "description"),
-        text(mount, "uuid"),
-        text(mount, "plugin_version"),
-        text(mount, "running_plugin_version"),
-        text(mount, "running_sha256"),
-        text(mount, "deprecation_status"),
+        field_text(mount, "description"),
+        field_text(mount, "uuid"),
+        field_text(mount, "plugin_version"),
+        field_text(mount, "running_plugin_version"),
+        field_text(mount, "running_sha256"),
+        field_text(mount, "deprecation_status"),
     ]
 }
 
@@ -454,7 +459,7 @@ mod tests {
     #[test]
     fn a_change_contains_only_the_given_settings() {
         assert_eq!(
-            Value::Object(Settings::default().change()),
+            Value::Object(Settings::default().tune_body()),
             json!({ "options": null, "default_lease_ttl": "", "max_lease_ttl": "", "force_no_cache": false })
         );
         let settings = Settings {
@@ -467,7 +472,7 @@ mod tests {
             ..Settings::default()
         };
         assert_eq!(
-            Value::Object(settings.change()),
+            Value::Object(settings.tune_body()),
             json!({
                 "options": { "a": "b", "version": "2" }, "default_lease_ttl": "system", "max_lease_ttl": "100h0m0s",
                 "description": "", "force_no_cache": false, "allowed_response_headers": ["X", "Y"],
@@ -478,20 +483,20 @@ mod tests {
     #[test]
     fn lifetimes_have_the_format_of_go() {
         assert!(Ttl::parse("x").is_err());
-        assert_eq!(Ttl::initial(None), "0s");
-        assert_eq!(Ttl::initial(Ttl::parse("-1s").ok()), "-1s");
-        assert_eq!(Ttl::change(Ttl::parse("0").ok()), "");
+        assert_eq!(Ttl::format_for_enable(None), "0s");
+        assert_eq!(Ttl::format_for_enable(Ttl::parse("-1s").ok()), "-1s");
+        assert_eq!(Ttl::format_for_tune(Ttl::parse("0").ok()), "");
     }
 
     #[test]
     fn auth_methods_have_paths_below_auth() {
         for (kind, path, full) in [
-            (Kind::Secrets, "/secret/", "secret/"),
-            (Kind::Auth, "userpass", "auth/userpass/"),
-            (Kind::Auth, "auth/userpass/", "auth/userpass/"),
-            (Kind::Auth, "ns1/auth/userpass", "ns1/auth/userpass/"),
+            (MountKind::Secrets, "/secret/", "secret/"),
+            (MountKind::Auth, "userpass", "auth/userpass/"),
+            (MountKind::Auth, "auth/userpass/", "auth/userpass/"),
+            (MountKind::Auth, "ns1/auth/userpass", "ns1/auth/userpass/"),
         ] {
-            assert_eq!(place(kind, path), full);
+            assert_eq!(full_mount_path(kind, path), full);
         }
     }
 }

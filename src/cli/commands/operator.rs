@@ -5,7 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use http::Method;
 use serde_json::{Value, json};
 
-use super::{at_most_one, audit_override, bench, diagnose, exactly, generate_root, raft, rekey, key_share, status};
+use super::{audit_override, bench, diagnose, exact_args, generate_root, key_share, optional_arg, raft, rekey, status};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::{EXIT_SERVER, Failure, Outcome, data, prompt, table, value};
@@ -57,10 +57,10 @@ pub struct NoArgs {
 #[derive(Debug, clap::Args)]
 pub struct Init {
     /// Number of unseal keys to create. The default is 5.
-    #[arg(long, alias = "n", value_name = "int", value_parser = crate::cli::args::integer)]
+    #[arg(long, alias = "n", value_name = "int", value_parser = crate::cli::args::parse_integer)]
     key_shares: Option<i64>,
     /// Number of unseal keys that are needed to unseal. The default is 3.
-    #[arg(long, alias = "t", value_name = "int", value_parser = crate::cli::args::integer)]
+    #[arg(long, alias = "t", value_name = "int", value_parser = crate::cli::args::parse_integer)]
     key_threshold: Option<i64>,
     /// PGP keys to encrypt the unseal keys with: a file for each, in order, separated by commas.
     #[arg(long, value_name = "file,...", value_delimiter = ',')]
@@ -72,10 +72,10 @@ pub struct Init {
     #[arg(long)]
     status: bool,
     /// Number of recovery keys to create; 0 for none. The default is 5.
-    #[arg(long, value_name = "int", value_parser = crate::cli::args::integer, help_heading = AUTO)]
+    #[arg(long, value_name = "int", value_parser = crate::cli::args::parse_integer, help_heading = AUTO)]
     recovery_shares: Option<i64>,
     /// Number of recovery keys that are needed. The default is 3.
-    #[arg(long, value_name = "int", value_parser = crate::cli::args::integer, help_heading = AUTO)]
+    #[arg(long, value_name = "int", value_parser = crate::cli::args::parse_integer, help_heading = AUTO)]
     recovery_threshold: Option<i64>,
     /// PGP keys to encrypt the recovery keys with.
     #[arg(long, value_name = "file,...", value_delimiter = ',', help_heading = AUTO)]
@@ -125,54 +125,55 @@ pub async fn run(context: &Context, operator: Operator) -> Outcome {
 }
 
 async fn init(context: &Context, init: Init) -> Outcome {
-    exactly::<0>(init.args.clone())?;
+    exact_args::<0>(init.args.clone())?;
     let client = context.client().await?;
     if init.status {
         return init_status(context, &client).await;
     }
     // The type of the server's seal decides whether the shares are unseal or recovery shares.
     let given = |count: Option<_>| count.filter(|count| *count != 0);
-    let recovery = !context.only_shows() && client.seal_status().await.is_ok_and(|seal| seal.recovery_seal);
+    let recovery = !context.is_dry_run() && client.seal_status().await.is_ok_and(|seal| seal.recovery_seal);
     let mut request = InitRequest::default();
     if recovery && init.recovery_shares == Some(0) {
         // There are no recovery keys; an operator with a token can create some later.
     } else if recovery {
         request.recovery_shares = init.recovery_shares.unwrap_or(DEFAULT_SHARES);
         request.recovery_threshold = given(init.recovery_threshold).unwrap_or(DEFAULT_THRESHOLD);
-        request.recovery_pgp_keys = pgp_keys(context, &init.recovery_pgp_keys).await?;
+        request.recovery_pgp_keys = read_pgp_keys(context, &init.recovery_pgp_keys).await?;
     } else {
         request.secret_shares = given(init.key_shares).unwrap_or(DEFAULT_SHARES);
         request.secret_threshold = given(init.key_threshold).unwrap_or(DEFAULT_THRESHOLD);
-        request.pgp_keys = pgp_keys(context, &init.pgp_keys).await?;
+        request.pgp_keys = read_pgp_keys(context, &init.pgp_keys).await?;
     }
     if let Some(key) = init.root_token_pgp_key {
-        request.root_token_pgp_key = pgp_keys(context, &[key]).await?.unwrap_or_default().concat();
+        request.root_token_pgp_key = read_pgp_keys(context, &[key]).await?.unwrap_or_default().concat();
     }
     let body = serde_json::to_value(&request).map_err(|error| Failure::local(error.to_string()))?;
-    let answer: Result<InitResponse, Failure> = context.typed(&client, ApiRequest::put("sys/init", body)).await;
+    let answer: Result<InitResponse, Failure> =
+        context.send_and_parse(&client, ApiRequest::put("sys/init", body)).await;
     let answer = answer.map_err(|failure| failure.context("Error initializing"))?;
     if context.format != Format::Table {
-        return output::structured(context, &init_json(&request, &answer));
+        return output::print_structured(context, &init_json(&request, &answer));
     }
-    output::out(&init_text(context, &request, &answer));
+    output::print_line(&init_text(context, &request, &answer));
     Ok(0)
 }
 
 async fn init_status(context: &Context, client: &Client) -> Outcome {
-    let answer: Result<Value, Failure> = context.typed(client, ApiRequest::get("sys/init")).await;
-    let answer = answer.map_err(|failure| failure.context("Error checking initialization status").exit(1))?;
+    let answer: Result<Value, Failure> = context.send_and_parse(client, ApiRequest::get("sys/init")).await;
+    let answer = answer.map_err(|failure| failure.context("Error checking initialization status").with_exit_code(1))?;
     let initialized = answer["initialized"].as_bool().unwrap_or(false);
     let code = if initialized { 0 } else { EXIT_SERVER };
     if context.format != Format::Table {
-        output::structured(context, &json!({ "Initialized": initialized }))?;
+        output::print_structured(context, &json!({ "Initialized": initialized }))?;
         return Ok(code);
     }
-    output::out(if initialized { "Vault is initialized" } else { "Vault is not initialized" });
+    output::print_line(if initialized { "Vault is initialized" } else { "Vault is not initialized" });
     Ok(code)
 }
 
 /// Reads PGP keys from files of any form and returns the binary form in base64.
-pub async fn pgp_keys(context: &Context, files: &[String]) -> Result<Option<Vec<String>>, Failure> {
+pub async fn read_pgp_keys(context: &Context, files: &[String]) -> Result<Option<Vec<String>>, Failure> {
     let mut keys = Vec::new();
     for file in files {
         let path = file.trim().trim_start_matches('@');
@@ -181,8 +182,8 @@ pub async fn pgp_keys(context: &Context, files: &[String]) -> Result<Option<Vec<
                 format!("{path}: keys from keybase are not supported: export the key to a file and give that file");
             return Err(Failure::local(text));
         }
-        let file = data::read(&context.runtime, path).await.map_err(Failure::local)?;
-        let key = pgp::from_file(&file).map_err(|error| Failure::local(format!("{path}: {error}")))?;
+        let file = data::read_file_or_stdin(&context.runtime, path).await.map_err(Failure::local)?;
+        let key = pgp::read_key_file(&file).map_err(|error| Failure::local(format!("{path}: {error}")))?;
         keys.push(STANDARD.encode(key));
     }
     Ok((!keys.is_empty()).then_some(keys))
@@ -242,34 +243,34 @@ information."
 }
 
 async fn unseal(context: &Context, unseal: Unseal) -> Outcome {
-    let key = at_most_one(unseal.args, "1")?;
+    let key = optional_arg(unseal.args, "1")?;
     let client = context.client().await?;
     let request = if unseal.reset {
         ApiRequest::put("sys/unseal", json!({ "reset": true }))
     } else {
         let key = match key {
-            Some(key) if key.trim() == "-" => key_share::from_stdin()?,
+            Some(key) if key.trim() == "-" => key_share::read_stdin()?,
             Some(key) => key,
-            None => ask_for_key(context)?,
+            None => prompt_for_key(context)?,
         };
         ApiRequest::put("sys/unseal", json!({ "key": key.trim(), "reset": false, "migrate": unseal.migrate }))
     };
     let doing = if unseal.reset { "Error resetting unseal process" } else { "Error unsealing" };
-    let seal: Result<SealStatus, Failure> = context.typed(&client, request).await;
+    let seal: Result<SealStatus, Failure> = context.send_and_parse(&client, request).await;
     let seal = seal.map_err(|failure| failure.context(doing))?;
     status::show(context, &client, &seal).await
 }
 
-fn ask_for_key(context: &Context) -> Result<String, Failure> {
+fn prompt_for_key(context: &Context) -> Result<String, Failure> {
     if context.global.non_interactive {
         return Err(Failure::local(
             "Refusing to read from stdin with -non-interactive specified; specify unseal\nkey as an argument to this command",
         ));
     }
-    if let Some(key) = key_share::piped()? {
+    if let Some(key) = key_share::read_piped_input()? {
         return Ok(key);
     }
-    prompt::hidden("Unseal Key (will be hidden): ", std::io::stdout()).map_err(|reason| {
+    prompt::read_hidden("Unseal Key (will be hidden): ", std::io::stdout()).map_err(|reason| {
         Failure::local(format!(
             "An error occurred attempting to ask for an unseal key. The raw error message
 is shown below, but usually this is because you attempted to pipe a value
@@ -282,38 +283,38 @@ unseal command. The raw error was:  {reason}"
 }
 
 async fn seal(context: &Context, seal: Seal) -> Outcome {
-    exactly::<0>(seal.args)?;
+    exact_args::<0>(seal.args)?;
     let client = context.client().await?;
     let request = ApiRequest::new(Method::PUT, "sys/seal");
     let request = if seal.node { request.query("scope", "node") } else { request };
     let answer = context.write(&client, request).await;
     let answer = answer.map_err(|failure| failure.context("Error sealing"))?;
-    output::out("Success! Vault is sealed.");
+    output::print_line("Success! Vault is sealed.");
     // Holdfast's servers report which nodes have confirmed.
     match answer.filter(|answer| !answer.is_empty() || !answer.warnings().is_empty()) {
-        Some(answer) => output::secret(context, &answer),
+        Some(answer) => output::print_secret(context, &answer),
         None => Ok(0),
     }
 }
 
 async fn step_down(context: &Context, args: NoArgs) -> Outcome {
-    exactly::<0>(args.args)?;
+    exact_args::<0>(args.args)?;
     let client = context.client().await?;
     let done = context.send(&client, ApiRequest::new(Method::PUT, "sys/step-down")).await;
     done.map_err(|failure| failure.context("Error stepping down"))?;
-    output::out(&format!("Success! Stepped down: {}", client.config().address));
+    output::print_line(&format!("Success! Stepped down: {}", client.config().address));
     Ok(0)
 }
 
 async fn key_status(context: &Context, args: NoArgs) -> Outcome {
-    exactly::<0>(args.args)?;
+    exact_args::<0>(args.args)?;
     let client = context.client().await?;
     let status = read_key_status(context, &client).await?;
     show_key_status(context, &status, None)
 }
 
 async fn rotate(context: &Context, args: NoArgs) -> Outcome {
-    exactly::<0>(args.args)?;
+    exact_args::<0>(args.args)?;
     let client = context.client().await?;
     let done = context.send(&client, ApiRequest::new(Method::POST, "sys/rotate/keyring")).await;
     done.map_err(|failure| failure.context("Error rotating key"))?;
@@ -323,17 +324,17 @@ async fn rotate(context: &Context, args: NoArgs) -> Outcome {
 
 async fn members(context: &Context, _args: NoArgs) -> Outcome {
     let client = context.client().await?;
-    let mut answer: Value = context.typed(&client, ApiRequest::get("sys/ha-status")).await?;
+    let mut answer: Value = context.send_and_parse(&client, ApiRequest::get("sys/ha-status")).await?;
     let nodes = match answer.get_mut("data").map(Value::take) {
         Some(mut data) if data.is_object() => data["nodes"].take(),
         _ => answer["nodes"].take(),
     };
     if context.format != Format::Table {
-        return output::structured(context, &json!({ "Nodes": nodes }));
+        return output::print_structured(context, &json!({ "Nodes": nodes }));
     }
     let text = |value: &Value| match value {
         Value::Null => String::new(),
-        value => value::go_text(value),
+        value => value::format_like_go(value),
     };
     const COLUMNS: [&str; 7] =
         ["hostname", "api_address", "cluster_address", "active_node", "version", "upgrade_version", "last_echo"];
@@ -348,12 +349,12 @@ async fn members(context: &Context, _args: NoArgs) -> Outcome {
             row.push(if node["sealed"] == true { "sealed".into() } else { String::new() });
         }
     }
-    output::out(&table::table(&titles, &rows));
+    output::print_line(&table::format_table(&titles, &rows));
     Ok(0)
 }
 
 async fn read_key_status(context: &Context, client: &Client) -> Result<Value, Failure> {
-    let answer: Result<Value, Failure> = context.typed(client, ApiRequest::get("sys/key-status")).await;
+    let answer: Result<Value, Failure> = context.send_and_parse(client, ApiRequest::get("sys/key-status")).await;
     let mut answer = answer.map_err(|failure| failure.context("Error reading key status"))?;
     Ok(match answer.get_mut("data") {
         Some(data) if data.is_object() => data.take(),
@@ -366,22 +367,22 @@ fn show_key_status(context: &Context, status: &Value, title: Option<&str>) -> Ou
     let installed = status["install_time"].as_str().unwrap_or_default();
     if context.format != Format::Table {
         let data = json!({ "term": term, "install_time": installed, "encryptions": encryptions });
-        return output::structured(context, &data);
+        return output::print_structured(context, &data);
     }
     if let Some(title) = title {
-        output::out(title);
+        output::print_line(title);
     }
     let line = |name: &str, value: String| vec![name.to_string(), value];
-    output::out(&table::columns(&[
+    output::print_line(&table::format_columns(&[
         line("Key Term", term.to_string()),
-        line("Install Time", rfc822(installed)),
+        line("Install Time", to_rfc822(installed)),
         line("Encryption Count", encryptions.to_string()),
     ]));
     Ok(0)
 }
 
 /// Converts RFC 3339 to RFC 822: `24 Nov 26 22:56 UTC`.
-fn rfc822(rfc3339: &str) -> String {
+fn to_rfc822(rfc3339: &str) -> String {
     match rfc3339.parse::<jiff::Timestamp>() {
         Ok(time) => time.strftime("%d %b %y %H:%M UTC").to_string(),
         Err(_) => rfc3339.to_string(),
@@ -396,6 +397,6 @@ pub(super) const DEFAULT_THRESHOLD: i64 = 3;
 mod tests {
     #[test]
     fn install_time_has_the_format_of_vaults_client() {
-        assert_eq!(super::rfc822("2026-11-24T22:56:40.239022799Z"), "24 Nov 26 22:56 UTC");
+        assert_eq!(super::to_rfc822("2026-11-24T22:56:40.239022799Z"), "24 Nov 26 22:56 UTC");
     }
 }

@@ -4,12 +4,12 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use super::exactly;
+use super::exact_args;
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::{Failure, Outcome, data, policy_format};
 use crate::client::ApiRequest;
-use crate::runtime::disk::Open;
+use crate::runtime::disk::FileOptions;
 
 /// This command groups the subcommands for policies. Users can write, read, and list policies.
 #[derive(Debug, clap::Subcommand)]
@@ -52,11 +52,11 @@ pub struct WriteArgs {
 
 pub async fn run(context: &Context, policy: Policy) -> Outcome {
     match policy {
-        Policy::Write(args) => write(context, exactly(args.args)?).await,
-        Policy::Read(args) => read(context, exactly(args.args)?).await,
+        Policy::Write(args) => write(context, exact_args(args.args)?).await,
+        Policy::Read(args) => read(context, exact_args(args.args)?).await,
         Policy::List(args) => list(context, args.args).await,
-        Policy::Delete(args) => delete(context, exactly(args.args)?).await,
-        Policy::Fmt(args) => format(context, exactly(args.args)?).await,
+        Policy::Delete(args) => delete(context, exact_args(args.args)?).await,
+        Policy::Fmt(args) => format(context, exact_args(args.args)?).await,
     }
 }
 
@@ -64,33 +64,33 @@ async fn write(context: &Context, [given, path]: [String; 2]) -> Outcome {
     let name = given.trim().to_lowercase();
     let text = match path.trim() {
         "-" => data::Stdin::default().take().map_err(|reason| format!("Error reading stdin: {reason}")),
-        path => {
-            data::read(&context.runtime, path).await.map_err(|reason| format!("Error opening policy file: {reason}"))
-        }
+        path => data::read_file_or_stdin(&context.runtime, path)
+            .await
+            .map_err(|reason| format!("Error opening policy file: {reason}")),
     };
     let text = text.map_err(Failure::server)?;
     let text = crate::text::decode(&text).map_err(|error| Failure::server(format!("Error reading policy: {error}")))?;
     // Other servers do not treat a single carriage return as the end of a line. With them, a comment would hide the
     // rest of the policy.
-    let text = crate::text::lines(&text);
+    let text = crate::text::normalize_line_ends(&text);
     let client = context.client().await?;
     let request = ApiRequest::put(format!("sys/policies/acl/{name}"), json!({ "policy": text }));
     let answer = context.write(&client, request).await;
     let answer = answer.map_err(|failure| failure.context("Error uploading policy"))?;
     if name != given {
-        output::err(&format!("Policy name was converted from {given:?} to {name:?}"));
+        output::print_error(&format!("Policy name was converted from {given:?} to {name:?}"));
     }
     if let Some(answer) = answer.filter(|answer| !answer.warnings().is_empty()) {
-        output::err(&output::warnings(answer.warnings(), &context.brand));
+        output::print_error(&output::format_warnings(answer.warnings(), &context.brand));
     }
-    output::out(&format!("Success! Uploaded policy: {name}"));
+    output::print_line(&format!("Success! Uploaded policy: {name}"));
     Ok(0)
 }
 
 async fn read(context: &Context, [name]: [String; 1]) -> Outcome {
     let name = name.trim().to_lowercase();
     let client = context.client().await?;
-    let answer = context.logical(&client, ApiRequest::get(format!("sys/policies/acl/{name}"))).await;
+    let answer = context.send_optional(&client, ApiRequest::get(format!("sys/policies/acl/{name}"))).await;
     let answer = answer.map_err(|failure| failure.context(format!("Error reading policy named {name}")))?;
     let text = answer.as_ref().and_then(|answer| answer.get("policy").or(answer.get("rules"))?.as_str());
     let Some(text) = text else {
@@ -98,25 +98,25 @@ async fn read(context: &Context, [name]: [String; 1]) -> Outcome {
     };
     match context.format {
         Format::Table => {
-            output::out(text.trim());
+            output::print_line(text.trim());
             Ok(0)
         }
-        _ => output::structured(context, &json!({ "policy": text })),
+        _ => output::print_structured(context, &json!({ "policy": text })),
     }
 }
 
 async fn list(context: &Context, args: Vec<String>) -> Outcome {
-    exactly::<0>(args)?;
+    exact_args::<0>(args)?;
     let client = context.client().await?;
-    let answer = context.logical(&client, ApiRequest::list("sys/policies/acl")).await;
+    let answer = context.send_optional(&client, ApiRequest::list("sys/policies/acl")).await;
     let answer = answer.map_err(|failure| failure.context("Error listing policies"))?;
     let names = answer.and_then(|answer| answer.get("keys").and_then(Value::as_array).cloned()).unwrap_or_default();
     match context.format {
         Format::Table => {
-            names.iter().filter_map(Value::as_str).for_each(output::out);
+            names.iter().filter_map(Value::as_str).for_each(output::print_line);
             Ok(0)
         }
-        _ => output::structured(context, &names),
+        _ => output::print_structured(context, &names),
     }
 }
 
@@ -125,27 +125,27 @@ async fn delete(context: &Context, [name]: [String; 1]) -> Outcome {
     let client = context.client().await?;
     let done = context.send(&client, ApiRequest::delete(format!("sys/policies/acl/{name}"))).await;
     done.map_err(|failure| failure.context(format!("Error deleting {name}")))?;
-    output::out(&format!("Success! Deleted policy: {name}"));
+    output::print_line(&format!("Success! Deleted policy: {name}"));
     Ok(0)
 }
 
 async fn format(context: &Context, [path]: [String; 1]) -> Outcome {
     let path = path.trim().to_string();
-    let text = data::read(&context.runtime, &path).await;
+    let text = data::read_file_or_stdin(&context.runtime, &path).await;
     let text = text.map_err(|reason| Failure::local(format!("Error reading source file: {reason}")))?;
     let text = crate::text::decode(&text);
     let text = text.map_err(|error| Failure::local(format!("failed to parse policy: {error}")))?;
-    let formatted = policy_format::format(&crate::text::lines(&text));
+    let formatted = policy_format::format(&crate::text::normalize_line_ends(&text));
     let formatted = formatted.map_err(|reason| Failure::local(format!("failed to parse policy: {reason}")))?;
     let written = overwrite(context, Path::new(&path), formatted).await;
     written.map_err(|error| Failure::local(format!("Error writing result: {}", data::open_error(&path, &error))))?;
-    output::out(&format!("Success! Formatted policy: {path}"));
+    output::print_line(&format!("Success! Formatted policy: {path}"));
     Ok(0)
 }
 
 /// Overwrites the file in place, so that it keeps its owner, mode and links.
 async fn overwrite(context: &Context, path: &Path, text: String) -> std::io::Result<()> {
-    let file = context.runtime.disk.open(path, Open { truncate: true, ..Open::default() }).await?;
+    let file = context.runtime.disk.open(path, FileOptions { truncate: true, ..FileOptions::default() }).await?;
     file.write_at(0, text.into()).await?;
     file.sync().await
 }

@@ -6,13 +6,13 @@ use std::path::PathBuf;
 use serde_json::{Value, json};
 
 use super::dr_token::DrToken;
-use super::{at_most_one, autopilot, exactly, incorrect, snapshot};
+use super::{autopilot, exact_args, exact_args_alt_message, optional_arg, snapshot};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::{Failure, Outcome, data, progress, table};
 use crate::client::ApiRequest;
 use crate::client::api::RaftPeer;
-use crate::server::recover::Recovered;
+use crate::server::recover::RecoveryOutcome;
 
 /// This command groups the subcommands for a Raft cluster: join a node, list and remove peers.
 #[derive(Debug, clap::Subcommand)]
@@ -40,7 +40,7 @@ pub enum Raft {
 #[derive(Debug, clap::Args)]
 pub struct Join {
     /// Port of addresses found by auto-join. The default is 8200.
-    #[arg(long, value_name = "uint", value_parser = crate::cli::args::integer, hide = true)]
+    #[arg(long, value_name = "uint", value_parser = crate::cli::args::parse_integer, hide = true)]
     auto_join_port: Option<i64>,
     /// Scheme of addresses found by auto-join. The default is https.
     #[arg(long, value_name = "string", hide = true)]
@@ -98,10 +98,10 @@ pub struct Recover {
 pub async fn run(context: &Context, raft: Raft) -> Outcome {
     match raft {
         Raft::Autopilot(args) => autopilot::run(context, args).await,
-        Raft::Demote(args) => set_suffrage(context, args, "demote").await,
+        Raft::Demote(args) => set_voter_status(context, args, "demote").await,
         Raft::Join(args) => join(context, args).await,
         Raft::ListPeers(args) => list_peers(context, args).await,
-        Raft::Promote(args) => set_suffrage(context, args, "promote").await,
+        Raft::Promote(args) => set_voter_status(context, args, "promote").await,
         Raft::Recover(args) => recover(context, args).await,
         Raft::RemovePeer(args) => remove_peer(context, args).await,
         Raft::Snapshot(args) => snapshot::run(context, args).await,
@@ -109,7 +109,7 @@ pub async fn run(context: &Context, raft: Raft) -> Outcome {
 }
 
 async fn join(context: &Context, join: Join) -> Outcome {
-    let target = at_most_one(join.args, "0-1")?.unwrap_or_default().trim().to_string();
+    let target = optional_arg(join.args, "0-1")?.unwrap_or_default().trim().to_string();
     let (auto_join, address) =
         if target.contains("provider=") { (target, String::new()) } else { (String::new(), target) };
     let body = json!({
@@ -124,7 +124,8 @@ async fn join(context: &Context, join: Join) -> Outcome {
         "non_voter": join.non_voter,
     });
     let client = context.client().await?;
-    let answer: Result<Value, Failure> = context.typed(&client, ApiRequest::post("sys/storage/raft/join", body)).await;
+    let answer: Result<Value, Failure> =
+        context.send_and_parse(&client, ApiRequest::post("sys/storage/raft/join", body)).await;
     let mut answer = answer.map_err(|failure| failure.context("Error joining the node to the Raft cluster"))?;
     let answer = match answer.get_mut("data") {
         Some(data) if data.is_object() => data.take(),
@@ -132,9 +133,9 @@ async fn join(context: &Context, join: Join) -> Outcome {
     };
     let joined = answer["joined"].as_bool().unwrap_or(false);
     if context.format != Format::Table {
-        return output::structured(context, &json!({ "joined": joined }));
+        return output::print_structured(context, &json!({ "joined": joined }));
     }
-    output::out(&table::key_value(&[("Joined".to_string(), joined.to_string())]));
+    output::print_line(&table::format_key_values(&[("Joined".to_string(), joined.to_string())]));
     Ok(0)
 }
 
@@ -142,20 +143,20 @@ async fn text_or_file(context: &Context, text: &str) -> Result<String, Failure> 
     let Some(path) = text.strip_prefix('@') else {
         return Ok(text.to_string());
     };
-    let bytes = data::read(&context.runtime, path).await;
+    let bytes = data::read_file_or_stdin(&context.runtime, path).await;
     let bytes = bytes.map_err(|reason| Failure::local(format!("Failed to parse TLS file: {reason}")))?;
     String::from_utf8(bytes).map_err(|_| Failure::local(format!("{path} is not UTF-8")))
 }
 
 async fn list_peers(context: &Context, list: ListPeers) -> Outcome {
     let client = list.dr_token.client(context).await?;
-    let answer = context.logical(&client, ApiRequest::get("sys/storage/raft/configuration")).await;
+    let answer = context.send_optional(&client, ApiRequest::get("sys/storage/raft/configuration")).await;
     let answer = answer.map_err(|failure| failure.context("Error reading the raft cluster configuration"))?;
     let Some(answer) = answer else {
         return Err(Failure::server("No raft cluster configuration found"));
     };
     if context.format != Format::Table {
-        return output::secret(context, &answer);
+        return output::print_secret(context, &answer);
     }
     let servers = answer.get("config").and_then(|config| config.get("servers")).cloned().unwrap_or_default();
     let peers: Vec<RaftPeer> = serde_json::from_value(servers.clone())
@@ -169,33 +170,33 @@ async fn list_peers(context: &Context, list: ListPeers) -> Outcome {
             vec![peer.node_id, peer.address, state.to_string(), peer.voter.to_string()]
         })
         .collect();
-    output::out(&table::table(&["Node", "Address", "State", "Voter"], &rows));
+    output::print_line(&table::format_table(&["Node", "Address", "State", "Voter"], &rows));
     // Without a quorum, the node answers with its own view.
-    answer.warnings().iter().for_each(|warning| output::err(warning));
+    answer.warnings().iter().for_each(|warning| output::print_error(warning));
     Ok(0)
 }
 
 async fn recover(context: &Context, args: Recover) -> Outcome {
-    exactly::<0>(args.args)?;
+    exact_args::<0>(args.args)?;
     let mut files = args.config;
     if files.is_empty() {
         files.extend(context.env.setting("CONFIG_PATH").map(PathBuf::from));
     }
-    let environment = crate::server::variables();
+    let environment = crate::server::environment_variables();
     let recovered = crate::server::recover::recover(&context.runtime, &files, &environment);
-    let recovered = progress::during("Asking the other members", recovered).await;
+    let recovered = progress::with_spinner("Asking the other members", recovered).await;
     let text = match recovered.map_err(|reason| Failure::local(format!("Nothing was changed: {reason}")))? {
-        Recovered::Alone => "Nothing was changed: this node is already the only voter. Start it.".to_string(),
-        Recovered::Quorum => {
+        RecoveryOutcome::Alone => "Nothing was changed: this node is already the only voter. Start it.".to_string(),
+        RecoveryOutcome::Quorum => {
             return Err(Failure::local(
                 "Nothing was changed: together with this node, a quorum of the cluster is running. Start it; remove lost \
                  members with \"operator raft remove-peer\".",
             ));
         }
-        Recovered::Elsewhere { label } => {
+        RecoveryOutcome::Elsewhere { label } => {
             format!("{label} has a longer log and continues the cluster: start this node as it is.")
         }
-        Recovered::Done { mut removed, kept } => {
+        RecoveryOutcome::Done { mut removed, kept } => {
             removed.sort();
             let mut text =
                 format!("This node is now the only voter. Start it. Removed members: {}.", removed.join(", "));
@@ -205,29 +206,29 @@ async fn recover(context: &Context, args: Recover) -> Outcome {
             text + "\nTo bring a removed node back, empty its data directory and start it: it joins as a new node."
         }
     };
-    output::out(&text);
+    output::print_line(&text);
     Ok(0)
 }
 
-async fn set_suffrage(context: &Context, server: ServerId, how: &str) -> Outcome {
-    let [id] = incorrect(server.args)?;
+async fn set_voter_status(context: &Context, server: ServerId, how: &str) -> Outcome {
+    let [id] = exact_args_alt_message(server.args)?;
     let client = context.client().await?;
     let request = ApiRequest::put(format!("sys/storage/raft/{how}"), json!({ "server_id": id.trim() }));
     let done = context.write(&client, request).await;
     let answer = done.map_err(|failure| failure.context(format!("Error trying to {how} the server")))?;
-    output::out(&format!("Server {how}d successfully!"));
+    output::print_line(&format!("Server {how}d successfully!"));
     match answer.filter(|answer| !answer.warnings().is_empty()) {
-        Some(answer) => output::secret(context, &answer),
+        Some(answer) => output::print_secret(context, &answer),
         None => Ok(0),
     }
 }
 
 async fn remove_peer(context: &Context, remove: RemovePeer) -> Outcome {
-    let [id] = incorrect(remove.args)?;
+    let [id] = exact_args_alt_message(remove.args)?;
     let client = remove.dr_token.client(context).await?;
     let request = ApiRequest::put("sys/storage/raft/remove-peer", json!({ "server_id": id.trim() }));
     let done = context.send(&client, request).await;
     done.map_err(|failure| failure.context("Error removing the peer from raft cluster"))?;
-    output::out("Peer removed successfully!");
+    output::print_line("Peer removed successfully!");
     Ok(0)
 }

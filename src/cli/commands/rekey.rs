@@ -4,9 +4,9 @@
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use super::{at_most_one, operator, key_share};
+use super::{key_share, operator, optional_arg};
 use crate::cli::context::Context;
-use crate::cli::output::{self, Format, wrap};
+use crate::cli::output::{self, Format, wrap_text};
 use crate::cli::{Failure, Outcome, table, value};
 use crate::client::{ApiRequest, Client};
 
@@ -19,10 +19,10 @@ pub struct Rekey {
     #[arg(long)]
     init: bool,
     /// Number of new keys to create. The default is 5.
-    #[arg(long, alias = "n", value_name = "int", value_parser = crate::cli::args::integer)]
+    #[arg(long, alias = "n", value_name = "int", value_parser = crate::cli::args::parse_integer)]
     key_shares: Option<i64>,
     /// Number of keys that are needed to unseal. The default is 3.
-    #[arg(long, alias = "t", value_name = "int", value_parser = crate::cli::args::integer)]
+    #[arg(long, alias = "t", value_name = "int", value_parser = crate::cli::args::parse_integer)]
     key_threshold: Option<i64>,
     /// Nonce of the attempt or verification.
     #[arg(long, value_name = "string", default_value = "")]
@@ -53,71 +53,71 @@ pub struct Rekey {
 }
 
 /// The differences between the two commands.
-pub struct Way {
+pub struct RekeyVariant {
     command: &'static str,
     /// The endpoints for each target.
     barrier: &'static str,
     recovery: &'static str,
     backups: [&'static str; 2],
-    begins_with: Method,
+    init_method: Method,
     /// Names of the keys and of the operation, for messages.
     noun: &'static str,
     process: &'static str,
     doing: &'static str,
     reading: &'static str,
     nonce: &'static str,
-    made: &'static str,
+    past_tense: &'static str,
     verified: &'static str,
 }
 
-pub const REKEY: Way = Way {
+pub const REKEY: RekeyVariant = RekeyVariant {
     command: "rekey",
     barrier: "sys/rekey",
     recovery: "sys/rekey-recovery-key",
     backups: ["sys/rekey/backup", "sys/rekey/recovery-key-backup"],
-    begins_with: Method::PUT,
+    init_method: Method::PUT,
     noun: "rekey",
     process: "rekey",
     doing: "rekeying",
     reading: "rekey",
     nonce: "Rekey operation nonce",
-    made: "rekeyed",
+    past_tense: "rekeyed",
     verified: "Rekey verification successful. The rekey operation is complete and the new keys are now active.",
 };
 
-pub const ROTATE: Way = Way {
+pub const ROTATE: RekeyVariant = RekeyVariant {
     command: "rotate-keys",
     barrier: "sys/rotate/root",
     recovery: "sys/rotate/recovery",
     backups: ["sys/rotate/root/backup", "sys/rotate/recovery/backup"],
-    begins_with: Method::POST,
+    init_method: Method::POST,
     noun: "rotation",
     process: "rotation",
     doing: "rotation",
     reading: "rotate",
     nonce: "rotation nonce",
-    made: "rotated",
+    past_tense: "rotated",
     verified: "Rotation verification successful. The rotation is complete and the new keys are now active.",
 };
 
 /// The state of one command.
-struct Desk<'a> {
+struct RekeyCommand<'a> {
     context: &'a Context,
     client: Client,
-    way: &'static Way,
+    variant: &'static RekeyVariant,
     recovery: bool,
     args: Rekey,
 }
 
-pub async fn run(context: &Context, way: &'static Way, args: Rekey) -> Outcome {
-    let key = at_most_one(args.args.clone(), "0-1")?;
+pub async fn run(context: &Context, way: &'static RekeyVariant, args: Rekey) -> Outcome {
+    let key = optional_arg(args.args.clone(), "0-1")?;
     let recovery = match args.target.trim().to_lowercase().as_str() {
         "barrier" => false,
         "recovery" | "hsm" => true,
         _ => return Err(Failure::local(format!("Unknown target: {}", args.target))),
     };
     let client = context.client().await?;
-    let desk = Desk { context, client, way, recovery, args };
+    let desk = RekeyCommand { context, client, variant: way, recovery, args };
     match &desk.args {
         Rekey { backup_delete: true, .. } => desk.delete_backup().await,
         Rekey { backup_retrieve: true, .. } => desk.retrieve_backup().await,
@@ -126,23 +126,23 @@ pub async fn run(context: &Context, way: &'static Way, args: Rekey) -> Outcome {
         Rekey { status: true, .. } => {
             let status = desk.status().await;
             let doing = format!("Error reading {} status", way.reading);
-            desk.show(&status.map_err(|failure| failure.context(&doing))?)
+            desk.show_status(&status.map_err(|failure| failure.context(&doing))?)
         }
-        _ => desk.provide(key).await,
+        _ => desk.submit_share(key).await,
     }
 }
 
-impl Desk<'_> {
+impl RekeyCommand<'_> {
     fn path(&self, what: &str) -> String {
-        format!("{}/{what}", if self.recovery { self.way.recovery } else { self.way.barrier })
+        format!("{}/{what}", if self.recovery { self.variant.recovery } else { self.variant.barrier })
     }
 
     /// Returns `init` or `verify`, depending on the flags.
-    fn of(&self) -> &'static str {
+    fn phase(&self) -> &'static str {
         if self.args.verify { "verify" } else { "init" }
     }
 
-    async fn ask(&self, request: ApiRequest) -> Result<Map<String, Value>, Failure> {
+    async fn send(&self, request: ApiRequest) -> Result<Map<String, Value>, Failure> {
         let answer = self.context.send(&self.client, request).await?;
         let mut body = answer.body.unwrap_or_default();
         let data = body["data"].take();
@@ -150,12 +150,12 @@ impl Desk<'_> {
     }
 
     async fn status(&self) -> Result<Map<String, Value>, Failure> {
-        self.ask(ApiRequest::get(self.path(self.of()))).await
+        self.send(ApiRequest::get(self.path(self.phase()))).await
     }
 
     async fn init(&self) -> Outcome {
         let args = &self.args;
-        let pgp_keys = operator::pgp_keys(self.context, &args.pgp_keys).await?;
+        let pgp_keys = operator::read_pgp_keys(self.context, &args.pgp_keys).await?;
         let body = json!({
             "secret_shares": args.key_shares.unwrap_or(operator::DEFAULT_SHARES),
             "secret_threshold": args.key_threshold.unwrap_or(operator::DEFAULT_THRESHOLD),
@@ -164,17 +164,17 @@ impl Desk<'_> {
             "backup": args.backup,
             "require_verification": args.verify,
         });
-        let request = ApiRequest::new(self.way.begins_with.clone(), self.path("init")).body(body.clone());
-        let begun = self.ask(request).await;
-        let begun = begun.map_err(|failure| failure.context(format!("Error initializing {}", self.way.noun)))?;
+        let request = ApiRequest::new(self.variant.init_method.clone(), self.path("init")).body(body.clone());
+        let begun = self.send(request).await;
+        let begun = begun.map_err(|failure| failure.context(format!("Error initializing {}", self.variant.noun)))?;
         if self.context.format == Format::Table && !args.backup {
             let text = match (pgp_keys.is_some(), args.verify) {
                 (true, _) => NOT_KEPT,
                 (false, true) => LOST,
                 (false, false) => NOT_VERIFIED,
             };
-            output::err(&wrap(text, 0));
-            output::out("");
+            output::print_error(&wrap_text(text, 0));
+            output::print_line("");
         }
         // The first recovery keys are created at once, since there are no present ones to ask for.
         if begun.get("complete").and_then(Value::as_bool) == Some(true) {
@@ -185,31 +185,31 @@ impl Desk<'_> {
     }
 
     async fn cancel(&self) -> Outcome {
-        let done = self.ask(ApiRequest::delete(self.path(self.of()))).await;
-        done.map_err(|failure| failure.context(format!("Error canceling {}", self.way.noun)))?;
-        output::out(&format!("Success! Canceled {} (if it was started)", self.way.doing));
+        let done = self.send(ApiRequest::delete(self.path(self.phase()))).await;
+        done.map_err(|failure| failure.context(format!("Error canceling {}", self.variant.noun)))?;
+        output::print_line(&format!("Success! Canceled {} (if it was started)", self.variant.doing));
         Ok(0)
     }
 
     async fn delete_backup(&self) -> Outcome {
-        let done = self.ask(ApiRequest::delete(self.way.backups[usize::from(self.recovery)])).await;
+        let done = self.send(ApiRequest::delete(self.variant.backups[usize::from(self.recovery)])).await;
         done.map_err(|failure| failure.context("Error deleting backed up keys"))?;
-        output::out("Success! Deleted backed up keys (if they existed)");
+        output::print_line("Success! Deleted backed up keys (if they existed)");
         Ok(0)
     }
 
     async fn retrieve_backup(&self) -> Outcome {
-        let request = ApiRequest::get(self.way.backups[usize::from(self.recovery)]);
-        let kept = self.context.logical(&self.client, request).await;
-        let doing = format!("Error retrieving {} backed up keys", self.way.process);
+        let request = ApiRequest::get(self.variant.backups[usize::from(self.recovery)]);
+        let kept = self.context.send_optional(&self.client, request).await;
+        let doing = format!("Error retrieving {} backed up keys", self.variant.process);
         match kept.map_err(|failure| failure.context(&doing))? {
-            Some(kept) => output::secret(self.context, &kept),
+            Some(kept) => output::print_secret(self.context, &kept),
             None => Err(Failure::server("Backed up keys not found")),
         }
     }
 
-    async fn provide(&self, key: Option<String>) -> Outcome {
-        let (way, context) = (self.way, self.context);
+    async fn submit_share(&self, key: Option<String>) -> Outcome {
+        let (way, context) = (self.variant, self.context);
         let status = self.status().await;
         let status = status.map_err(|failure| failure.context(format!("Error getting {} status", way.noun)))?;
         if status.get("started").and_then(Value::as_bool) != Some(true) {
@@ -217,23 +217,24 @@ impl Desk<'_> {
                 "No {} is in progress. Start a {} process by running \"{} operator {} -init\".",
                 way.noun, way.process, context.brand.program, way.command
             );
-            return Err(Failure::local(wrap(&text, 0)));
+            return Err(Failure::local(wrap_text(&text, 0)));
         }
-        let (key, nonce) = key_share::given(context, key.as_deref(), &self.args.nonce, &status, way.nonce)?;
+        let (key, nonce) =
+            key_share::read_share_and_nonce(context, key.as_deref(), &self.args.nonce, &status, way.nonce)?;
         let to = if self.args.verify { "verify" } else { "update" };
-        let given = self.ask(ApiRequest::put(self.path(to), json!({ "key": key, "nonce": nonce }))).await;
+        let given = self.send(ApiRequest::put(self.path(to), json!({ "key": key, "nonce": nonce }))).await;
         let given = given.map_err(|failure| failure.context("Error posting unseal key"))?;
         match given.get("complete").and_then(Value::as_bool) {
             Some(true) if self.args.verify => {
                 if context.format != Format::Table {
-                    return output::structured(context, &given);
+                    return output::print_structured(context, &given);
                 }
                 print_warnings(&given);
-                output::out(&wrap(way.verified, 0));
+                output::print_line(&wrap_text(way.verified, 0));
                 Ok(0)
             }
             Some(true) => self.show_keys(&status, &given).await,
-            _ => self.show(&given),
+            _ => self.show_status(&given),
         }
     }
 
@@ -241,35 +242,35 @@ impl Desk<'_> {
     async fn show_keys(&self, status: &Map<String, Value>, made: &Map<String, Value>) -> Outcome {
         let verify = made.get("verification_required").and_then(Value::as_bool) == Some(true);
         if self.context.format != Format::Table {
-            let mut shown = filled(made, &DONE);
+            let mut shown = fill_missing_fields(made, &DONE);
             for extra in ["verification_nonce", "warnings"] {
                 if let Some(value) = made.get(extra).filter(|value| value.as_str() != Some("")) {
                     shown.insert(extra.into(), value.clone());
                 }
             }
-            return output::structured(self.context, &shown);
+            return output::print_structured(self.context, &shown);
         }
         let list = |name: &str| made.get(name).and_then(Value::as_array).cloned().unwrap_or_default();
         let (keys, fingerprints) = (list("keys_base64"), list("pgp_fingerprints"));
         let line = |(at, key): (usize, &Value)| {
-            let (number, key) = (at + 1, value::go_text(key));
+            let (number, key) = (at + 1, value::format_like_go(key));
             match fingerprints.get(at) {
-                Some(of) => format!("Key {number} fingerprint: {}; value: {key}", value::go_text(of)),
+                Some(of) => format!("Key {number} fingerprint: {}; value: {key}", value::format_like_go(of)),
                 None => format!("Key {number}: {key}"),
             }
         };
         let lines: Vec<String> = keys.iter().enumerate().map(line).collect();
-        let nonce = made.get("nonce").map(value::go_text).unwrap_or_default();
-        output::out(&format!("\n{}\n\nOperation nonce: {nonce}\n", lines.join("\n")));
+        let nonce = made.get("nonce").map(value::format_like_go).unwrap_or_default();
+        output::print_line(&format!("\n{}\n\nOperation nonce: {nonce}\n", lines.join("\n")));
         if made.get("backup").and_then(Value::as_bool) == Some(true) {
-            let (program, command) = (&self.context.brand.program, self.way.command);
+            let (program, command) = (&self.context.brand.program, self.variant.command);
             let text = format!(
                 "The server keeps the encrypted keys until \"{program} operator {command} -backup-delete\"; \
                  -backup-retrieve shows them."
             );
-            output::out(&format!("{}\n", wrap(&text, 0)));
+            output::print_line(&format!("{}\n", wrap_text(&text, 0)));
         }
-        let text = |name: &str| status.get(name).map(value::go_text).unwrap_or_default();
+        let text = |name: &str| status.get(name).map(value::format_like_go).unwrap_or_default();
         let (shares, threshold) = (text("n"), text("t"));
         let needed = match self.recovery {
             true => format!(
@@ -284,102 +285,102 @@ impl Desk<'_> {
         let kind = if self.recovery { "recovery" } else { "unseal" };
         print_warnings(made);
         if !verify {
-            let made = self.way.made;
+            let made = self.variant.past_tense;
             let text = format!("Vault {kind} keys {made} to {shares} key shares and a key threshold of {threshold}.");
-            output::out(&wrap(&format!("{text} {needed}"), 0));
+            output::print_line(&wrap_text(&format!("{text} {needed}"), 0));
             return Ok(0);
         }
         let text = format!(
             "Vault has created a new {kind} key, split into {shares} key shares and a key threshold of {threshold}. These will \
              not be active until after verification is complete."
         );
-        output::out(&format!("{}\n\n", wrap(&format!("{text} {needed}"), 0)));
+        output::print_line(&format!("{}\n\n", wrap_text(&format!("{text} {needed}"), 0)));
         let text = format!(
             "Again, these key shares are _not_ valid until verification is performed. Do not lose or discard your current key \
              shares until after verification is complete or you will be unable to unseal Vault. If you cancel the {} process \
              or seal Vault before verification is complete the new shares will be discarded and the current shares will remain \
              valid.",
-            self.way.noun
+            self.variant.noun
         );
-        output::err(&wrap(&text, 0));
-        output::err("The current verification status, including initial nonce, is shown below.");
-        let verification = self.ask(ApiRequest::get(self.path("verify"))).await;
-        let doing = format!("Error reading {} status", self.way.reading);
-        output::out("");
+        output::print_error(&wrap_text(&text, 0));
+        output::print_error("The current verification status, including initial nonce, is shown below.");
+        let verification = self.send(ApiRequest::get(self.path("verify"))).await;
+        let doing = format!("Error reading {} status", self.variant.reading);
+        output::print_line("");
         self.show_verification(&verification.map_err(|failure| failure.context(&doing))?)
     }
 
-    fn show(&self, status: &Map<String, Value>) -> Outcome {
+    fn show_status(&self, status: &Map<String, Value>) -> Outcome {
         if self.args.verify { self.show_verification(status) } else { self.show_attempt(status) }
     }
 
     /// Prints one field, or all fields in another format than the table, if the flags say so.
-    fn show_for_programs(&self, status: &Map<String, Value>) -> Option<Outcome> {
+    fn show_structured(&self, status: &Map<String, Value>) -> Option<Outcome> {
         match self.context.field() {
-            Some(name) => Some(output::field(self.context, status.get(name).cloned(), name, "answer")),
-            None if self.context.format != Format::Table => Some(output::structured(self.context, status)),
+            Some(name) => Some(output::print_field(self.context, status.get(name).cloned(), name, "answer")),
+            None if self.context.format != Format::Table => Some(output::print_structured(self.context, status)),
             None => None,
         }
     }
 
     fn show_attempt(&self, status: &Map<String, Value>) -> Outcome {
-        let status = filled(status, &ATTEMPT);
-        if let Some(shown) = self.show_for_programs(&status) {
+        let status = fill_missing_fields(status, &ATTEMPT);
+        if let Some(shown) = self.show_structured(&status) {
             return shown;
         }
-        let text = |name: &str| value::go_text(&status[name]);
-        let mut lines = vec![line("Nonce", text("nonce")), line("Started", text("started"))];
+        let text = |name: &str| value::format_like_go(&status[name]);
+        let mut lines = vec![make_row("Nonce", text("nonce")), make_row("Started", text("started"))];
         if status["started"] == true {
             lines.extend([
-                line("Progress", format!("{}/{}", text("progress"), text("required"))),
-                line("New Shares", text("n")),
-                line("New Threshold", text("t")),
-                line("Verification Required", text("verification_required")),
+                make_row("Progress", format!("{}/{}", text("progress"), text("required"))),
+                make_row("New Shares", text("n")),
+                make_row("New Threshold", text("t")),
+                make_row("Verification Required", text("verification_required")),
             ]);
             if !text("verification_nonce").is_empty() {
-                lines.push(line("Verification Nonce", text("verification_nonce")));
+                lines.push(make_row("Verification Nonce", text("verification_nonce")));
             }
             if status["pgp_fingerprints"].as_array().is_some_and(|of| !of.is_empty()) {
-                lines.push(line("PGP Fingerprints", text("pgp_fingerprints")));
-                lines.push(line("Backup", text("backup")));
+                lines.push(make_row("PGP Fingerprints", text("pgp_fingerprints")));
+                lines.push(make_row("Backup", text("backup")));
             }
         }
-        output::out(&table::table(&TITLES, &lines));
+        output::print_line(&table::format_table(&TITLES, &lines));
         Ok(0)
     }
 
     fn show_verification(&self, status: &Map<String, Value>) -> Outcome {
-        let status = filled(status, &VERIFICATION);
-        if let Some(shown) = self.show_for_programs(&status) {
+        let status = fill_missing_fields(status, &VERIFICATION);
+        if let Some(shown) = self.show_structured(&status) {
             return shown;
         }
-        let text = |name: &str| value::go_text(&status[name]);
-        output::out(&table::table(
+        let text = |name: &str| value::format_like_go(&status[name]);
+        output::print_line(&table::format_table(
             &TITLES,
             &[
-                line("Started", text("started")),
-                line("New Shares", text("n")),
-                line("New Threshold", text("t")),
-                line("Verification Nonce", text("nonce")),
-                line("Verification Progress", format!("{}/{}", text("progress"), text("t"))),
+                make_row("Started", text("started")),
+                make_row("New Shares", text("n")),
+                make_row("New Threshold", text("t")),
+                make_row("Verification Nonce", text("nonce")),
+                make_row("Verification Progress", format!("{}/{}", text("progress"), text("t"))),
             ],
         ));
         Ok(0)
     }
 }
 
-fn line(name: &str, value: String) -> Vec<String> {
+fn make_row(name: &str, value: String) -> Vec<String> {
     vec![name.to_string(), value]
 }
 
 /// Returns the fields that are always shown, in this order. Fields that the server left out are empty.
-fn filled(status: &Map<String, Value>, fields: &[(&str, Empty)]) -> Map<String, Value> {
-    let of = |(name, empty): &(&str, Empty)| {
+fn fill_missing_fields(status: &Map<String, Value>, fields: &[(&str, EmptyValue)]) -> Map<String, Value> {
+    let of = |(name, empty): &(&str, EmptyValue)| {
         let none = match empty {
-            Empty::Text => json!(""),
-            Empty::Flag => json!(false),
-            Empty::Number => json!(0),
-            Empty::Nothing => Value::Null,
+            EmptyValue::Text => json!(""),
+            EmptyValue::Flag => json!(false),
+            EmptyValue::Number => json!(0),
+            EmptyValue::Nothing => Value::Null,
         };
         (name.to_string(), status.get(*name).cloned().unwrap_or(none))
     };
@@ -387,40 +388,40 @@ fn filled(status: &Map<String, Value>, fields: &[(&str, Empty)]) -> Map<String, 
 }
 
 /// The text for a field that the server left out.
-enum Empty {
+enum EmptyValue {
     Text,
     Flag,
     Number,
     Nothing,
 }
 
-const ATTEMPT: [(&str, Empty); 10] = [
-    ("nonce", Empty::Text),
-    ("started", Empty::Flag),
-    ("t", Empty::Number),
-    ("n", Empty::Number),
-    ("progress", Empty::Number),
-    ("required", Empty::Number),
-    ("pgp_fingerprints", Empty::Nothing),
-    ("backup", Empty::Flag),
-    ("verification_required", Empty::Flag),
-    ("verification_nonce", Empty::Text),
+const ATTEMPT: [(&str, EmptyValue); 10] = [
+    ("nonce", EmptyValue::Text),
+    ("started", EmptyValue::Flag),
+    ("t", EmptyValue::Number),
+    ("n", EmptyValue::Number),
+    ("progress", EmptyValue::Number),
+    ("required", EmptyValue::Number),
+    ("pgp_fingerprints", EmptyValue::Nothing),
+    ("backup", EmptyValue::Flag),
+    ("verification_required", EmptyValue::Flag),
+    ("verification_nonce", EmptyValue::Text),
 ];
-const VERIFICATION: [(&str, Empty); 5] = [
-    ("nonce", Empty::Text),
-    ("started", Empty::Flag),
-    ("t", Empty::Number),
-    ("n", Empty::Number),
-    ("progress", Empty::Number),
+const VERIFICATION: [(&str, EmptyValue); 5] = [
+    ("nonce", EmptyValue::Text),
+    ("started", EmptyValue::Flag),
+    ("t", EmptyValue::Number),
+    ("n", EmptyValue::Number),
+    ("progress", EmptyValue::Number),
 ];
-const DONE: [(&str, Empty); 7] = [
-    ("nonce", Empty::Text),
-    ("complete", Empty::Flag),
-    ("keys", Empty::Nothing),
-    ("keys_base64", Empty::Nothing),
-    ("pgp_fingerprints", Empty::Nothing),
-    ("backup", Empty::Flag),
-    ("verification_required", Empty::Flag),
+const DONE: [(&str, EmptyValue); 7] = [
+    ("nonce", EmptyValue::Text),
+    ("complete", EmptyValue::Flag),
+    ("keys", EmptyValue::Nothing),
+    ("keys_base64", EmptyValue::Nothing),
+    ("pgp_fingerprints", EmptyValue::Nothing),
+    ("backup", EmptyValue::Flag),
+    ("verification_required", EmptyValue::Flag),
 ];
 
 const TITLES: [&str; 2] = ["Key", "Value"];
@@ -435,6 +436,6 @@ const BACKUP: &str = "Backup Options";
 
 fn print_warnings(answer: &Map<String, Value>) {
     for warning in answer.get("warnings").and_then(Value::as_array).into_iter().flatten() {
-        output::err(&wrap(&format!("WARNING! {}", value::go_text(warning)), 0));
+        output::print_error(&wrap_text(&format!("WARNING! {}", value::format_like_go(warning)), 0));
     }
 }

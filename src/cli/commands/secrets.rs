@@ -2,7 +2,7 @@
 
 use serde_json::Map;
 
-use super::mount::{self, Kind, List, Move, PathArg, Settings};
+use super::mount::{self, List, MountKind, Move, PathArg, Settings};
 use crate::cli::Outcome;
 use crate::cli::context::Context;
 
@@ -40,13 +40,13 @@ pub struct Tune {
 
 pub async fn run(context: &Context, secrets: Secrets) -> Outcome {
     match secrets {
-        Secrets::Disable(args) => mount::disable(context, Kind::Secrets, args).await,
+        Secrets::Disable(args) => mount::disable(context, MountKind::Secrets, args).await,
         Secrets::Enable(args) => {
             let config = Map::from_iter([("force_no_cache".to_string(), args.force_no_cache.into())]);
-            mount::enable(context, Kind::Secrets, args.enable, config).await
+            mount::enable(context, MountKind::Secrets, args.enable, config).await
         }
-        Secrets::List(args) => mount::list(context, Kind::Secrets, args).await,
-        Secrets::Move(args) => mount::relocate(context, Kind::Secrets, args).await,
-        Secrets::Tune(args) => mount::tune(context, Kind::Secrets, args.args, &args.settings, Map::new()).await,
+        Secrets::List(args) => mount::list(context, MountKind::Secrets, args).await,
+        Secrets::Move(args) => mount::move_mount(context, MountKind::Secrets, args).await,
+        Secrets::Tune(args) => mount::tune(context, MountKind::Secrets, args.args, &args.settings, Map::new()).await,
     }
 }

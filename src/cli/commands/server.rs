@@ -18,13 +18,13 @@ pub struct LogFlags {
     #[arg(long, value_name = "string")]
     log_level: Option<String>,
     /// Size in bytes after which the log file is rotated.
-    #[arg(long, value_name = "int", value_parser = crate::cli::args::integer)]
+    #[arg(long, value_name = "int", value_parser = crate::cli::args::parse_integer)]
     log_rotate_bytes: Option<i64>,
     /// Time after which the log file is rotated.
-    #[arg(long, value_name = "duration", value_parser = crate::cli::args::duration)]
+    #[arg(long, value_name = "duration", value_parser = crate::cli::args::parse_duration)]
     log_rotate_duration: Option<std::time::Duration>,
     /// Number of rotated log files to keep.
-    #[arg(long, value_name = "int", value_parser = crate::cli::args::integer, allow_hyphen_values = true)]
+    #[arg(long, value_name = "int", value_parser = crate::cli::args::parse_integer, allow_hyphen_values = true)]
     log_rotate_max_files: Option<i64>,
 }
 
@@ -32,8 +32,8 @@ impl LogFlags {
     /// Adds the values of environment variables.
     pub fn into_args(self, env: &Env) -> LogArgs {
         LogArgs {
-            level: given(self.log_level, env, "LOG_LEVEL"),
-            format: given(self.log_format, env, "LOG_FORMAT"),
+            level: flag_or_variable(self.log_level, env, "LOG_LEVEL"),
+            format: flag_or_variable(self.log_format, env, "LOG_FORMAT"),
             file: self.log_file,
             rotate_bytes: self.log_rotate_bytes.and_then(|bytes| u64::try_from(bytes).ok()),
             rotate_duration: self.log_rotate_duration,
@@ -43,7 +43,7 @@ impl LogFlags {
 }
 
 /// Returns the value of the flag, or else of the variable. Containers pass empty flags, which count as not given.
-fn given(flag: Option<String>, env: &Env, name: &str) -> Option<String> {
+fn flag_or_variable(flag: Option<String>, env: &Env, name: &str) -> Option<String> {
     flag.filter(|value| !value.is_empty()).or_else(|| env.setting(name))
 }
 
@@ -110,8 +110,8 @@ impl Server {
             product: brand.product,
             config,
             dev: self.dev || self.dev_tls || self.dev_three_node,
-            dev_root_token_id: given(self.dev_root_token_id, env, "DEV_ROOT_TOKEN_ID"),
-            dev_listen_address: given(self.dev_listen_address, env, "DEV_LISTEN_ADDRESS"),
+            dev_root_token_id: flag_or_variable(self.dev_root_token_id, env, "DEV_ROOT_TOKEN_ID"),
+            dev_listen_address: flag_or_variable(self.dev_listen_address, env, "DEV_LISTEN_ADDRESS"),
             dev_no_store_token: self.dev_no_store_token,
             dev_token_file: token_file.or_else(|| Some(env.home()?.join(".vault-token"))),
             dev_kv_version: if self.dev_kv_v1 { "1" } else { "2" },
@@ -140,7 +140,7 @@ mod tests {
         match parse(line.split(' ').map(str::to_string).collect()) {
             Invocation::Run(cli) => match cli.command {
                 Command::Server(server) => {
-                    server.into_args(&Brand::of_program(std::ffi::OsStr::new("vault")), &Env::of(env))
+                    server.into_args(&Brand::of_program(std::ffi::OsStr::new("vault")), &Env::from_pairs(env))
                 }
                 other => panic!("{other:?}"),
             },

@@ -9,16 +9,16 @@ use futures_util::StreamExt;
 use serde_json::{Value, json};
 
 use super::snapshot_mounts::mount_paths;
-use super::{incorrect, snapshot_auto};
-use crate::archive::pairs::Pairs;
-use crate::archive::{ArchiveError, Meta, Part, Reader, WITH_TEXT_KEYS};
+use super::{exact_args_alt_message, snapshot_auto};
+use crate::archive::pairs::PairReader;
+use crate::archive::{ArchiveError, ArchivePart, Meta, Reader, WITH_TEXT_KEYS};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::progress::{self, Progress};
 use crate::cli::{EXIT_SERVER, Failure, Outcome, data, table};
 use crate::client::ApiRequest;
 use crate::records::key_text;
-use crate::runtime::disk::{File, Open};
+use crate::runtime::disk::{File, FileOptions};
 
 /// This command groups the subcommands for snapshots of a cluster's whole state.
 #[derive(Debug, clap::Subcommand)]
@@ -38,10 +38,10 @@ pub enum Snapshot {
 pub struct Inspect {
     /// Show the number of keys of each kind, and their size.
     #[arg(long, value_name = "bool", num_args = 0..=1, require_equals = true, default_value = "true",
-        default_missing_value = "true", value_parser = crate::cli::args::boolean)]
+        default_missing_value = "true", value_parser = crate::cli::args::parse_boolean)]
     details: bool,
     /// Number of path segments of a key that form its kind.
-    #[arg(long, value_name = "int", value_parser = crate::cli::args::unsigned, default_value = "2")]
+    #[arg(long, value_name = "int", value_parser = crate::cli::args::parse_unsigned, default_value = "2")]
     depth: u64,
     /// Count only keys whose names begin with this.
     #[arg(long, value_name = "string", default_value = "")]
@@ -80,21 +80,21 @@ pub async fn run(context: &Context, snapshot: Snapshot) -> Outcome {
 
 /// Reads the archive to its end before it renames the file, so that an incomplete archive never has the requested name.
 async fn save(context: &Context, save: Save) -> Outcome {
-    let [path] = incorrect(save.args)?;
+    let [path] = exact_args_alt_message(save.args)?;
     let failed = |reason: String| Failure::server(format!("Error taking the snapshot: {reason}"));
     let (disk, unfinished) = (&context.runtime.disk, format!("{path}.unfinished"));
     let client = context.client().await?;
     let request = ApiRequest::get("sys/storage/raft/snapshot");
-    context.shown_instead(&client, &request)?;
-    let file = disk.open(Path::new(&unfinished), Open { truncate: true, ..Open::WRITE }).await;
+    context.check_dry_run(&client, &request)?;
+    let file = disk.open(Path::new(&unfinished), FileOptions { truncate: true, ..FileOptions::WRITE }).await;
     let file = file.map_err(|error| failed(data::open_error(&path, &error)))?;
     let (mut reader, mut offset, progress) = (Reader::default(), 0, Progress::default());
     let saving = async {
         let taken = client.download(request, async |part: Bytes| {
             for read in reader.push(&part).map_err(io::Error::other)? {
                 match read {
-                    Part::Meta(meta) => progress.expect(meta.size),
-                    Part::State(bytes) => progress.add(bytes.len()),
+                    ArchivePart::Meta(meta) => progress.set_total(meta.size),
+                    ArchivePart::State(bytes) => progress.add(bytes.len()),
                 }
             }
             let length = part.len() as u64;
@@ -107,7 +107,7 @@ async fn save(context: &Context, save: Save) -> Outcome {
         file.sync().await.map_err(|error| failed(error.to_string()))?;
         disk.rename(Path::new(&unfinished), Path::new(&path)).await.map_err(|error| failed(error.to_string()))
     };
-    let saved = progress::measured("Saving the snapshot", &progress, saving).await;
+    let saved = progress::with_progress_bar("Saving the snapshot", &progress, saving).await;
     if saved.is_err() {
         // If the file stays, its name shows that it is not a complete backup.
         let _ = disk.remove(Path::new(&unfinished)).await;
@@ -116,7 +116,7 @@ async fn save(context: &Context, save: Save) -> Outcome {
 }
 
 async fn restore(context: &Context, restore: Restore) -> Outcome {
-    let [path] = incorrect(restore.args)?;
+    let [path] = exact_args_alt_message(restore.args)?;
     let file = open(context, &path).await?;
     let client = context.client().await?;
     let name = if restore.force { "snapshot-force" } else { "snapshot" };
@@ -124,14 +124,14 @@ async fn restore(context: &Context, restore: Restore) -> Outcome {
     if restore.dry_run {
         request = request.query("dry_run", "true");
     }
-    context.shown_instead(&client, &request)?;
+    context.check_dry_run(&client, &request)?;
     let what = if restore.dry_run { "Comparing the snapshot" } else { "Restoring the snapshot" };
     let failed = |error: &dyn std::fmt::Display| Failure::server(format!("Error installing the snapshot: {error}"));
     let progress = Progress::default();
-    progress.expect(file.size().await.map_err(|error| failed(&error))?);
+    progress.set_total(file.size().await.map_err(|error| failed(&error))?);
     let sent = progress.clone();
-    let pieces = file.pieces().inspect(move |piece| sent.add(piece.as_ref().map_or(0, Bytes::len)));
-    let restored = progress::measured(what, &progress, client.upload(request, pieces)).await;
+    let pieces = file.into_stream().inspect(move |piece| sent.add(piece.as_ref().map_or(0, Bytes::len)));
+    let restored = progress::with_progress_bar(what, &progress, client.upload(request, pieces)).await;
     let answer = restored.map_err(|error| failed(&error))?;
     if restore.dry_run {
         let mut answer: Value = answer.parse().map_err(|error| failed(&error))?;
@@ -142,7 +142,7 @@ async fn restore(context: &Context, restore: Restore) -> Outcome {
 
 fn show_changes(context: &Context, told: &Value) -> Outcome {
     if context.format != Format::Table {
-        return output::structured(context, told);
+        return output::print_structured(context, told);
     }
     let changes = told["changes"].as_array().map(Vec::as_slice).unwrap_or_default();
     let row = |change: &Value| {
@@ -151,66 +151,69 @@ fn show_changes(context: &Context, told: &Value) -> Outcome {
     };
     let rows: Vec<Vec<String>> = changes.iter().map(row).collect();
     match rows.is_empty() {
-        true => output::out("Nothing would change."),
-        false => output::out(&table::table(&["Keys of", "Would come back", "Would change", "Would be removed"], &rows)),
+        true => output::print_line("Nothing would change."),
+        false => output::print_line(&table::format_table(
+            &["Keys of", "Would come back", "Would change", "Would be removed"],
+            &rows,
+        )),
     }
     if told["seals"] == true {
-        output::out("\nAll nodes would be sealed: unseal them with the unseal keys of the snapshot.");
+        output::print_line("\nAll nodes would be sealed: unseal them with the unseal keys of the snapshot.");
     }
     Ok(0)
 }
 
 async fn open(context: &Context, path: &str) -> Result<File, Failure> {
-    let opened = context.runtime.disk.open(Path::new(path), Open::READ).await;
+    let opened = context.runtime.disk.open(Path::new(path), FileOptions::READ).await;
     opened.map_err(|error| {
         let text = format!("Error opening snapshot file: {}", data::open_error(path, &error));
-        Failure::server(text).exit(EXIT_SERVER)
+        Failure::server(text).with_exit_code(EXIT_SERVER)
     })
 }
 
 async fn inspect(context: &Context, mut inspect: Inspect) -> Outcome {
-    let [path] = incorrect(std::mem::take(&mut inspect.args))?;
+    let [path] = exact_args_alt_message(std::mem::take(&mut inspect.args))?;
     let file = open(context, &path).await?;
     let failed = |error: &dyn std::fmt::Display| Failure::local(format!("Error reading snapshot: {error}"));
-    let mut found = Found::new(&inspect);
+    let mut found = ArchiveSummary::new(&inspect);
     let progress = Progress::default();
-    progress.expect(file.size().await.map_err(|error| failed(&error))?);
-    let (mut reader, mut pieces) = (Reader::default(), file.pieces());
+    progress.set_total(file.size().await.map_err(|error| failed(&error))?);
+    let (mut reader, mut pieces) = (Reader::default(), file.into_stream());
     let reading = async {
         while let Some(piece) = pieces.next().await {
             let piece = piece.map_err(|error| failed(&error))?;
             progress.add(piece.len());
             for part in reader.push(&piece).map_err(|error| failed(&error))? {
-                found.take(part).map_err(|error| failed(&error))?;
+                found.add_part(part).map_err(|error| failed(&error))?;
             }
         }
         reader.finish().map(drop).map_err(|error| failed(&error))
     };
-    progress::measured("Reading the snapshot", &progress, reading).await?;
+    progress::with_progress_bar("Reading the snapshot", &progress, reading).await?;
     if context.format != Format::Table {
-        return output::structured(context, &found.structured());
+        return output::print_structured(context, &found.to_json());
     }
     let has_mounts = found.meta.holdfast.is_some() && found.kinds.keys().any(|name| name.starts_with("logical/"));
     let paths = if inspect.details && has_mounts { mount_paths(context).await } else { BTreeMap::new() };
-    output::out(&found.text(inspect.details, &paths));
+    output::print_line(&found.to_text(inspect.details, &paths));
     Ok(0)
 }
 
 /// The content of an archive.
-struct Found {
+struct ArchiveSummary {
     meta: Meta,
-    pairs: Pairs,
+    pairs: PairReader,
     depth: usize,
     filter: String,
     kinds: BTreeMap<String, (u64, u64)>,
     total: u64,
 }
 
-impl Found {
-    fn new(inspect: &Inspect) -> Found {
-        Found {
+impl ArchiveSummary {
+    fn new(inspect: &Inspect) -> ArchiveSummary {
+        ArchiveSummary {
             meta: Meta::default(),
-            pairs: Pairs::default(),
+            pairs: PairReader::default(),
             depth: usize::try_from(inspect.depth).unwrap_or(usize::MAX).max(1),
             filter: inspect.filter.clone(),
             kinds: BTreeMap::new(),
@@ -218,13 +221,13 @@ impl Found {
         }
     }
 
-    fn take(&mut self, part: Part) -> Result<(), ArchiveError> {
+    fn add_part(&mut self, part: ArchivePart) -> Result<(), ArchiveError> {
         match part {
-            Part::Meta(meta) => self.meta = *meta,
-            Part::State(bytes) => {
+            ArchivePart::Meta(meta) => self.meta = *meta,
+            ArchivePart::State(bytes) => {
                 self.pairs.push(&bytes);
                 while let Some((key, value)) = self.pairs.next_pair()? {
-                    let name = self.name(&key);
+                    let name = self.key_kind(&key);
                     if name.starts_with(&self.filter) {
                         let kind = name.split('/').take(self.depth).collect::<Vec<_>>().join("/");
                         let size = (key.len() + value.len()) as u64;
@@ -239,23 +242,23 @@ impl Found {
 
     /// Returns the name of a key's kind. The keys of Vault's archives are paths. Of Holdfast's keys only the kind is
     /// useful to users.
-    fn name(&self, key: &[u8]) -> String {
+    fn key_kind(&self, key: &[u8]) -> String {
         match &self.meta.holdfast {
-            Some(own) if own.format >= WITH_TEXT_KEYS => own.name(&key_text::parse(key).unwrap_or_default()),
-            Some(own) => own.name(key),
+            Some(own) if own.format >= WITH_TEXT_KEYS => own.kind_name(&key_text::parse(key).unwrap_or_default()),
+            Some(own) => own.kind_name(key),
             None => String::from_utf8_lossy(key).into_owned(),
         }
     }
 
     /// Returns the kinds, sorted by size, the largest first.
-    fn sorted(&self) -> Vec<(&String, u64, u64)> {
+    fn kinds_by_size(&self) -> Vec<(&String, u64, u64)> {
         let mut kinds: Vec<_> = self.kinds.iter().map(|(name, (count, size))| (name, *count, *size)).collect();
         kinds.sort_by(|a, b| b.2.cmp(&a.2).then(a.0.cmp(b.0)));
         kinds
     }
 
     /// `paths` has the paths of mounts by the names of their kinds.
-    fn text(&self, details: bool, paths: &BTreeMap<String, String>) -> String {
+    fn to_text(&self, details: bool, paths: &BTreeMap<String, String>) -> String {
         let meta = &self.meta;
         let head = [
             ("ID", meta.id.clone()),
@@ -265,31 +268,31 @@ impl Found {
             ("Version", meta.version.to_string()),
         ];
         let head: Vec<Vec<String>> = head.into_iter().map(|(name, value)| vec![name.to_string(), value]).collect();
-        let mut text = table::columns(&head);
+        let mut text = table::format_columns(&head);
         if details {
             let mut rows: Vec<Vec<String>> = self
-                .sorted()
+                .kinds_by_size()
                 .into_iter()
-                .map(|(name, count, size)| vec![name.clone(), count.to_string(), short(size)])
+                .map(|(name, count, size)| vec![name.clone(), count.to_string(), format_size(size)])
                 .collect();
             rows.push(vec![
                 "Total Size".into(),
                 self.kinds.values().map(|(count, _)| count).sum::<u64>().to_string(),
-                short(self.total),
+                format_size(self.total),
             ]);
             let mut titles = vec!["Key Name", "Count", "Size"];
             if self.kinds.keys().any(|name| paths.contains_key(name)) {
                 titles.push("Mount");
                 rows.iter_mut().for_each(|row| row.push(paths.get(&row[0]).cloned().unwrap_or_default()));
             }
-            text += &format!("\n\n{}", table::table(&titles, &rows));
+            text += &format!("\n\n{}", table::format_table(&titles, &rows));
         }
         text
     }
 
-    fn structured(&self) -> Value {
+    fn to_json(&self) -> Value {
         let kinds: Vec<Value> = self
-            .sorted()
+            .kinds_by_size()
             .into_iter()
             .map(|(name, count, size)| json!({ "Name": name, "Count": count, "Size": size }))
             .collect();
@@ -298,7 +301,7 @@ impl Found {
 }
 
 /// Formats a size like `26.1 KB`.
-fn short(bytes: u64) -> String {
+fn format_size(bytes: u64) -> String {
     let mut value = bytes as f64;
     for unit in ["B", "KB", "MB", "GB"] {
         if value < 1024.0 {

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value};
 
-use super::{at_most_one, clean_path, exactly, first};
+use super::{clean_path, exact_args, optional_arg, split_first_arg};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::{Failure, Outcome, data, table};
@@ -12,9 +12,9 @@ use crate::client::ApiRequest;
 #[derive(Debug, clap::Subcommand)]
 pub enum Auto {
     /// Delete a schedule. Its snapshots stay.
-    Delete(Name),
+    Delete(NameArg),
     /// Show the settings of a schedule.
-    Read(Name),
+    Read(NameArg),
     /// Show when each schedule last took a snapshot, or why it failed.
     Status(Status),
     /// Create or change a schedule.
@@ -22,7 +22,7 @@ pub enum Auto {
 }
 
 #[derive(Debug, clap::Args)]
-pub struct Name {
+pub struct NameArg {
     #[arg(value_name = "NAME")]
     args: Vec<String>,
 }
@@ -46,10 +46,10 @@ pub async fn run(context: &Context, auto: Auto) -> Outcome {
     match auto {
         Auto::Delete(args) => delete(context, args).await,
         Auto::Read(args) => {
-            let [name] = exactly(args.args)?;
+            let [name] = exact_args(args.args)?;
             show(context, CONFIG, &name).await
         }
-        Auto::Status(args) => match at_most_one(args.args, "0-1")? {
+        Auto::Status(args) => match optional_arg(args.args, "0-1")? {
             Some(name) => show(context, STATUS, &name).await,
             None => show_all(context).await,
         },
@@ -60,36 +60,36 @@ pub async fn run(context: &Context, auto: Auto) -> Outcome {
 async fn show(context: &Context, below: &str, name: &str) -> Outcome {
     let client = context.client().await?;
     let path = format!("{below}/{}", clean_path(name));
-    match context.logical(&client, ApiRequest::get(path)).await? {
-        Some(answer) => output::secret(context, &answer),
+    match context.send_optional(&client, ApiRequest::get(path)).await? {
+        Some(answer) => output::print_secret(context, &answer),
         None => Err(Failure::server(format!("There is no schedule {name:?}"))),
     }
 }
 
 async fn show_all(context: &Context) -> Outcome {
     let client = context.client().await?;
-    let listed = context.logical(&client, ApiRequest::list(CONFIG)).await?;
+    let listed = context.send_optional(&client, ApiRequest::list(CONFIG)).await?;
     let names = listed.as_ref().and_then(|listed| listed.get("keys")).and_then(Value::as_array);
     let Some(names) = names.filter(|names| !names.is_empty()) else {
-        return output::list(context, listed.as_ref(), "There are no schedules");
+        return output::print_list(context, listed.as_ref(), "There are no schedules");
     };
     let mut found = Map::new();
     for name in names.iter().filter_map(Value::as_str) {
         // A schedule may have been deleted since the list.
-        if let Some(answer) = context.logical(&client, ApiRequest::get(format!("{STATUS}/{name}"))).await? {
+        if let Some(answer) = context.send_optional(&client, ApiRequest::get(format!("{STATUS}/{name}"))).await? {
             found.insert(name.to_string(), Value::Object(answer.data.unwrap_or_default()));
         }
     }
     if context.format != Format::Table {
-        return output::structured(context, &found);
+        return output::print_structured(context, &found);
     }
-    let rows: Vec<Vec<String>> = found.iter().map(|(name, status)| row(name, status)).collect();
-    output::out(&table::table(&["Schedule", "Last Snapshot", "Next Snapshot", "Result"], &rows));
+    let rows: Vec<Vec<String>> = found.iter().map(|(name, status)| schedule_row(name, status)).collect();
+    output::print_line(&table::format_table(&["Schedule", "Last Snapshot", "Next Snapshot", "Result"], &rows));
     Ok(0)
 }
 
 /// Returns the table's row for a schedule.
-fn row(name: &str, status: &Value) -> Vec<String> {
+fn schedule_row(name: &str, status: &Value) -> Vec<String> {
     let text = |field: &str| status[field].as_str().unwrap_or_default().to_string();
     // Removes fractions of a second.
     let moment = |field: &str| match text(field).split_once('.') {
@@ -107,7 +107,7 @@ fn row(name: &str, status: &Value) -> Vec<String> {
 }
 
 async fn write(context: &Context, write: Write) -> Outcome {
-    let (name, settings) = first(write.args, "at least 2")?;
+    let (name, settings) = split_first_arg(write.args, "at least 2")?;
     if settings.is_empty() {
         return Err(Failure::local("Not enough arguments (expected at least 2, got 1)"));
     }
@@ -116,13 +116,17 @@ async fn write(context: &Context, write: Write) -> Outcome {
     let request = ApiRequest::put(format!("{CONFIG}/{}", clean_path(&name)), Value::Object(settings));
     let answer = context.write(&client, request).await;
     let answer = answer.map_err(|failure| failure.context("Error setting the schedule"))?;
-    output::written(context, answer.as_ref(), &format!("Success! Set the schedule: {name}"))
+    output::print_write_result(context, answer.as_ref(), &format!("Success! Set the schedule: {name}"))
 }
 
-async fn delete(context: &Context, args: Name) -> Outcome {
-    let [name] = exactly(args.args)?;
+async fn delete(context: &Context, args: NameArg) -> Outcome {
+    let [name] = exact_args(args.args)?;
     let client = context.client().await?;
     let answer = context.write(&client, ApiRequest::delete(format!("{CONFIG}/{}", clean_path(&name)))).await;
     let answer = answer.map_err(|failure| failure.context("Error deleting the schedule"))?;
-    output::written(context, answer.as_ref(), &format!("Success! Deleted the schedule (if it existed): {name}"))
+    output::print_write_result(
+        context,
+        answer.as_ref(),
+        &format!("Success! Deleted the schedule (if it existed): {name}"),
+    )
 }

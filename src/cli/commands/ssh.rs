@@ -59,15 +59,15 @@ const WITH_VALUE: &str = "BbcDEeFIiJLlmOoPpQRSWw";
 
 /// The remote host, from the command line of OpenSSH.
 #[derive(Debug, Default, PartialEq, Eq)]
-struct End {
+struct Destination {
     host: String,
     user: Option<String>,
     port: Option<String>,
 }
 
-impl End {
-    fn read(args: &[String]) -> End {
-        let mut end = End::default();
+impl Destination {
+    fn from_args(args: &[String]) -> Destination {
+        let mut end = Destination::default();
         let mut args = args.iter();
         while let Some(arg) = args.next() {
             let Some(letters) = arg.strip_prefix('-') else {
@@ -102,7 +102,7 @@ impl End {
 }
 
 pub async fn run(context: &Context, ssh: Ssh) -> Outcome {
-    let end = End::read(&ssh.args);
+    let end = Destination::from_args(&ssh.args);
     if end.host.is_empty() {
         return Err(Failure::local("Not enough arguments: expected [USER@]HOST"));
     }
@@ -112,15 +112,15 @@ pub async fn run(context: &Context, ssh: Ssh) -> Outcome {
     let user = end.user.clone().or_else(|| context.env.var("USER")).or_else(|| context.env.var("LOGNAME"));
     let user = user.ok_or_else(|| Failure::local("No user specified: expected USER@HOST"))?;
     match ssh.mode.to_lowercase().as_str() {
-        "ca" => by_certificate(context, &ssh, &user).await,
-        "otp" => by_password(context, &ssh, &end, &user).await,
+        "ca" => connect_with_certificate(context, &ssh, &user).await,
+        "otp" => connect_with_otp(context, &ssh, &end, &user).await,
         "" => Err(Failure::local("No -mode specified: expected ca for a certificate, or otp for a one-time password")),
         other => Err(Failure::local(format!("Unknown SSH mode: {other}; expected ca or otp"))),
     }
 }
 
-async fn by_certificate(context: &Context, ssh: &Ssh, user: &str) -> Outcome {
-    let (public, private) = keys(context, ssh).await?;
+async fn connect_with_certificate(context: &Context, ssh: &Ssh, user: &str) -> Outcome {
+    let (public, private) = key_paths(context, ssh).await?;
     let unread = |error: io::Error| Failure::local(format!("failed to read public key {}: {error}", public.display()));
     let key = context.runtime.disk.read(&public).await.map_err(unread)?;
     let client = context.client().await?;
@@ -141,15 +141,15 @@ async fn by_certificate(context: &Context, ssh: &Ssh, user: &str) -> Outcome {
     }
     let secret = answer.map_err(|failure| failure.context("failed to sign the public key"))?.unwrap_or_default();
     if ssh.no_exec {
-        return output::secret(context, &secret);
+        return output::print_secret(context, &secret);
     }
     let trusted = match ssh.host_key_mount_point.clone().or_else(|| context.env.setting("SSH_HOST_KEY_MOUNT_POINT")) {
-        Some(mount) => Some(known_hosts(context, &client, ssh, &mount).await?),
+        Some(mount) => Some(known_hosts_line(context, &client, ssh, &mount).await?),
         None => None,
     };
-    let certificate = Temporary::new(context, text(&secret, "signed_key")?).await?;
+    let certificate = TempFile::new(context, required_field(&secret, "signed_key")?).await?;
     let hosts = match &trusted {
-        Some(line) => Some(Temporary::new(context, line).await?),
+        Some(line) => Some(TempFile::new(context, line).await?),
         None => None,
     };
     let mut args = vec!["-i".to_string(), private.display().to_string()];
@@ -158,18 +158,18 @@ async fn by_certificate(context: &Context, ssh: &Ssh, user: &str) -> Outcome {
         Some(hosts) => {
             args.extend([format!("-oUserKnownHostsFile={}", hosts.0.display()), "-oStrictHostKeyChecking=yes".into()]);
         }
-        None => args.extend(of_hosts(context, ssh)),
+        None => args.extend(host_key_options(context, ssh)),
     }
-    let code = connect(context, ssh, Vec::new(), args, Vec::new()).await;
+    let code = run_openssh(context, ssh, Vec::new(), args, Vec::new()).await;
     for file in std::iter::once(certificate).chain(hosts) {
         file.remove(context).await;
     }
     code.map_err(|error| Failure::server(format!("failed to run ssh command: {error}")))
 }
 
-async fn by_password(context: &Context, ssh: &Ssh, end: &End, user: &str) -> Outcome {
+async fn connect_with_otp(context: &Context, ssh: &Ssh, end: &Destination, user: &str) -> Outcome {
     let host = end.host.clone();
-    let address = context.runtime.offload.run(Pool::Compute, move || real::address_of(&host)).await;
+    let address = context.runtime.offload.run(Pool::Compute, move || real::resolve_host(&host)).await;
     let address = address.map_err(|error| Failure::local(format!("failed to resolve {}: {error}", end.host)))?;
     let client = context.client().await?;
     let path = format!("{}/creds/{}", clean_path(&ssh.mount_point), ssh.role);
@@ -177,21 +177,21 @@ async fn by_password(context: &Context, ssh: &Ssh, end: &End, user: &str) -> Out
     let answer = context.write(&client, ApiRequest::put(path, body)).await;
     let secret = answer.map_err(|failure| failure.context("failed to generate credential"))?.unwrap_or_default();
     if ssh.no_exec {
-        return output::secret(context, &secret);
+        return output::print_secret(context, &secret);
     }
-    let password = text(&secret, "key")?.to_string();
-    let mut args: Vec<String> = of_hosts(context, ssh).collect();
+    let password = required_field(&secret, "key")?.to_string();
+    let mut args: Vec<String> = host_key_options(context, ssh).collect();
     if let (None, Some(port)) = (&end.port, secret.get("port").and_then(Value::as_u64)) {
         args.extend(["-p".to_string(), port.to_string()]);
     }
     // sshpass types the password.
     let typist = vec!["sshpass".to_string(), "-e".to_string()];
     let variables = vec![("SSHPASS", password.clone())];
-    let code = match connect(context, ssh, typist, args.clone(), variables).await {
+    let code = match run_openssh(context, ssh, typist, args.clone(), variables).await {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
-            output::err("The program sshpass is not installed. Type this password when ssh asks for one:");
-            output::out(&password);
-            connect(context, ssh, Vec::new(), args, Vec::new()).await
+            output::print_error("The program sshpass is not installed. Type this password when ssh asks for one:");
+            output::print_line(&password);
+            run_openssh(context, ssh, Vec::new(), args, Vec::new()).await
         }
         code => code,
     };
@@ -203,7 +203,7 @@ async fn by_password(context: &Context, ssh: &Ssh, end: &End, user: &str) -> Out
 }
 
 /// Runs OpenSSH, through another program if `before` names one.
-async fn connect(
+async fn run_openssh(
     context: &Context,
     ssh: &Ssh,
     before: Vec<String>,
@@ -215,11 +215,11 @@ async fn connect(
     let words: Vec<String> =
         before.into_iter().chain([program]).chain(options).chain(ssh.args.iter().cloned()).collect();
     let has_input = !context.global.non_interactive;
-    context.runtime.offload.run(Pool::Compute, move || real::attached(&words, &variables, has_input)).await
+    context.runtime.offload.run(Pool::Compute, move || real::run_in_terminal(&words, &variables, has_input)).await
 }
 
 /// Returns OpenSSH's options for host keys.
-fn of_hosts(context: &Context, ssh: &Ssh) -> impl Iterator<Item = String> {
+fn host_key_options(context: &Context, ssh: &Ssh) -> impl Iterator<Item = String> {
     let or = |given: &Option<String>, name: &str| given.clone().or_else(|| context.env.setting(name));
     let checking = or(&ssh.strict_host_key_checking, "SSH_STRICT_HOST_KEY_CHECKING");
     let file = or(&ssh.user_known_hosts_file, "SSH_USER_KNOWN_HOSTS_FILE");
@@ -228,21 +228,21 @@ fn of_hosts(context: &Context, ssh: &Ssh) -> impl Iterator<Item = String> {
 }
 
 /// Returns the line that makes OpenSSH trust host keys signed by the engine.
-async fn known_hosts(context: &Context, client: &Client, ssh: &Ssh, mount: &str) -> Result<String, Failure> {
-    let answer = context.logical(client, ApiRequest::get(format!("{}/config/ca", clean_path(mount)))).await;
+async fn known_hosts_line(context: &Context, client: &Client, ssh: &Ssh, mount: &str) -> Result<String, Failure> {
+    let answer = context.send_optional(client, ApiRequest::get(format!("{}/config/ca", clean_path(mount)))).await;
     let secret = answer.map_err(|failure| failure.context("failed to get host signing key"))?.unwrap_or_default();
     let names = ssh.host_key_hostnames.clone().or_else(|| context.env.setting("SSH_HOST_KEY_HOSTNAMES"));
     let names = names.unwrap_or_else(|| "*".to_string());
-    Ok(format!("@cert-authority {names} {}\n", text(&secret, "public_key")?.trim()))
+    Ok(format!("@cert-authority {names} {}\n", required_field(&secret, "public_key")?.trim()))
 }
 
-fn text<'a>(secret: &'a ApiSecret, field: &str) -> Result<&'a str, Failure> {
+fn required_field<'a>(secret: &'a ApiSecret, field: &str) -> Result<&'a str, Failure> {
     let text = secret.get(field).and_then(Value::as_str).filter(|text| !text.is_empty());
     text.ok_or_else(|| Failure::server(format!("the server's response has no {field}")))
 }
 
 /// Returns the paths of the public and the private key.
-async fn keys(context: &Context, ssh: &Ssh) -> Result<(PathBuf, PathBuf), Failure> {
+async fn key_paths(context: &Context, ssh: &Ssh) -> Result<(PathBuf, PathBuf), Failure> {
     let home = context.env.home().unwrap_or_default();
     let path = |text: &String| match text.strip_prefix("~/") {
         Some(rest) => home.join(rest),
@@ -270,20 +270,20 @@ async fn keys(context: &Context, ssh: &Ssh) -> Result<(PathBuf, PathBuf), Failur
 }
 
 /// A file for OpenSSH with a random name, deleted when dropped.
-struct Temporary(PathBuf);
+struct TempFile(PathBuf);
 
-impl Temporary {
-    async fn new(context: &Context, text: &str) -> Result<Temporary, Failure> {
+impl TempFile {
+    async fn new(context: &Context, text: &str) -> Result<TempFile, Failure> {
         let folder = context.env.var("TMPDIR").map_or_else(|| PathBuf::from("/tmp"), PathBuf::from);
         let path = folder.join(format!("holdfast-ssh-{}", context.runtime.entropy.uuid()));
         let written = context.runtime.disk.replace(&path, Bytes::copy_from_slice(text.as_bytes())).await;
         written.map_err(|error| Failure::local(format!("{}: {error}", path.display())))?;
-        Ok(Temporary(path))
+        Ok(TempFile(path))
     }
 
     async fn remove(self, context: &Context) {
         if let Err(error) = context.runtime.disk.remove(&self.0).await {
-            output::err(&format!("{} was not removed: {error}", self.0.display()));
+            output::print_error(&format!("{} was not removed: {error}", self.0.display()));
         }
     }
 }
@@ -304,8 +304,8 @@ mod tests {
             ("-A", "", "", ""),
         ] {
             let args: Vec<String> = line.split(' ').map(str::to_string).collect();
-            let end = End { host: host.to_string(), user: text(user), port: text(port) };
-            assert_eq!(End::read(&args), end, "{line}");
+            let end = Destination { host: host.to_string(), user: text(user), port: text(port) };
+            assert_eq!(Destination::from_args(&args), end, "{line}");
         }
     }
 }

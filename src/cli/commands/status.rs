@@ -2,7 +2,7 @@
 
 use serde::Serialize;
 
-use crate::cli::context::{Context, failure};
+use crate::cli::context::{Context, to_failure};
 use crate::cli::output::{self, Format};
 use crate::cli::{EXIT_LOCAL, EXIT_SERVER, Failure, Outcome, table};
 use crate::client::api::{Leader, SealStatus, is_never};
@@ -15,7 +15,7 @@ pub struct Status {
 }
 
 #[derive(Serialize)]
-struct Whole<'a> {
+struct FullStatus<'a> {
     #[serde(flatten)]
     seal: &'a SealStatus,
     #[serde(flatten)]
@@ -23,11 +23,11 @@ struct Whole<'a> {
 }
 
 pub async fn run(context: &Context, status: Status) -> Outcome {
-    super::exactly::<0>(status.args)?;
-    let client = context.client().await.map_err(|failure| failure.exit(EXIT_LOCAL))?;
+    super::exact_args::<0>(status.args)?;
+    let client = context.client().await.map_err(|failure| failure.with_exit_code(EXIT_LOCAL))?;
     let client = client.with(|config| config.namespace = None);
-    let seal: Result<SealStatus, Failure> = context.typed(&client, ApiRequest::get("sys/seal-status")).await;
-    let seal = seal.map_err(|failure| failure.context("Error checking seal status").exit(EXIT_LOCAL))?;
+    let seal: Result<SealStatus, Failure> = context.send_and_parse(&client, ApiRequest::get("sys/seal-status")).await;
+    let seal = seal.map_err(|failure| failure.context("Error checking seal status").with_exit_code(EXIT_LOCAL))?;
     show(context, &client, &seal).await?;
     Ok(if seal.sealed { EXIT_SERVER } else { 0 })
 }
@@ -39,24 +39,24 @@ pub async fn show(context: &Context, client: &Client, seal: &SealStatus) -> Outc
         Err(error) if error.messages().iter().any(|message| message.contains("is sealed")) => {
             Leader { ha_enabled: true, ..Leader::default() }
         }
-        Err(error) => return Err(failure(error).context("Error checking leader status").exit(EXIT_LOCAL)),
+        Err(error) => return Err(to_failure(error).context("Error checking leader status").with_exit_code(EXIT_LOCAL)),
     };
-    let whole = Whole { seal, leader: &leader };
+    let whole = FullStatus { seal, leader: &leader };
     if let Some(field) = context.field() {
         let value = serde_json::to_value(&whole).ok().and_then(|value| value.get(field).cloned());
-        return output::field(context, value, field, "map");
+        return output::print_field(context, value, field, "map");
     }
     if context.format != Format::Table {
-        return output::structured(context, &whole);
+        return output::print_structured(context, &whole);
     }
-    output::out(&table::key_value(&rows(seal, &leader)));
+    output::print_line(&table::format_key_values(&status_rows(seal, &leader)));
     for warning in &seal.warnings {
-        output::err(warning);
+        output::print_error(warning);
     }
     Ok(0)
 }
 
-fn rows(seal: &SealStatus, leader: &Leader) -> Vec<table::Row> {
+fn status_rows(seal: &SealStatus, leader: &Leader) -> Vec<table::Row> {
     let mut rows = Vec::new();
     let mut add = |key: &str, value: String| rows.push((key.to_string(), value));
     add("Seal Type", seal.kind.clone());
@@ -132,6 +132,6 @@ mod tests {
                         Threshold          2\nUnseal Progress    0/2\nUnseal Nonce       n/a\n\
                         Version            2.7.2\nCommit Date        2026-10-26T20:32:27Z\n\
                         Storage Type       raft\nHA Enabled         true";
-        assert_eq!(table::key_value(&rows(&seal, &leader)), expected);
+        assert_eq!(table::format_key_values(&status_rows(&seal, &leader)), expected);
     }
 }

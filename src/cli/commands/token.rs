@@ -5,12 +5,12 @@ use std::time::Duration;
 use http::Method;
 use serde_json::{Map, Value, json};
 
-use super::{at_most_one, exactly};
+use super::{exact_args, optional_arg};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::{Failure, Outcome};
 use crate::client::ApiRequest;
-use crate::duration::go_text;
+use crate::duration::format_like_go;
 
 /// This command groups the subcommands for tokens. Users can create, look up, renew, and revoke tokens.
 #[derive(Debug, clap::Subcommand)]
@@ -42,13 +42,13 @@ pub struct Create {
     #[arg(long, value_name = "string", default_value = "")]
     entity_alias: String,
     /// Maximum lifetime, which renewals cannot exceed.
-    #[arg(long, value_name = "duration", value_parser = crate::cli::args::duration, default_value = "0")]
+    #[arg(long, value_name = "duration", value_parser = crate::cli::args::parse_duration, default_value = "0")]
     explicit_max_ttl: Duration,
     /// Value of the token; needs sudo.
     #[arg(long, value_name = "string")]
     id: Option<String>,
     /// Metadata of the token, key=value. May be given several times.
-    #[arg(long, value_name = "key=value", value_parser = crate::cli::args::pair)]
+    #[arg(long, value_name = "key=value", value_parser = crate::cli::args::parse_pair)]
     metadata: Vec<(String, String)>,
     /// Create the token without the policy "default".
     #[arg(long)]
@@ -57,26 +57,26 @@ pub struct Create {
     #[arg(long)]
     orphan: bool,
     /// Lifetime after each renewal; needs sudo.
-    #[arg(long, value_name = "duration", value_parser = crate::cli::args::duration, default_value = "0")]
+    #[arg(long, value_name = "duration", value_parser = crate::cli::args::parse_duration, default_value = "0")]
     period: Duration,
     /// A policy of the token. May be given several times.
     #[arg(long, value_name = "string")]
     policy: Vec<String>,
     /// Whether the token can be renewed. The default is true.
     #[arg(long, num_args = 0..=1, require_equals = true, default_value = "true", default_missing_value = "true",
-        value_parser = crate::cli::args::boolean, action = clap::ArgAction::Set)]
+        value_parser = crate::cli::args::parse_boolean, action = clap::ArgAction::Set)]
     renewable: bool,
     /// Name of a token role to use.
     #[arg(long, value_name = "string")]
     role: Option<String>,
     /// Initial lifetime.
-    #[arg(long, value_name = "duration", value_parser = crate::cli::args::duration, default_value = "0")]
+    #[arg(long, value_name = "duration", value_parser = crate::cli::args::parse_duration, default_value = "0")]
     ttl: Duration,
     /// "service" or "batch". The default is service.
     #[arg(long, value_name = "string", default_value = "service")]
     r#type: String,
     /// Number of times that the token can be used; 0 means no limit.
-    #[arg(long, value_name = "int", value_parser = crate::cli::args::integer, default_value = "0")]
+    #[arg(long, value_name = "int", value_parser = crate::cli::args::parse_integer, default_value = "0")]
     use_limit: i64,
     #[arg(hide = true)]
     args: Vec<String>,
@@ -97,7 +97,7 @@ pub struct Renew {
     #[arg(long)]
     accessor: bool,
     /// The lifetime to request.
-    #[arg(long, alias = "i", value_name = "duration", value_parser = crate::cli::args::duration, default_value = "0")]
+    #[arg(long, alias = "i", value_name = "duration", value_parser = crate::cli::args::parse_duration, default_value = "0")]
     increment: Duration,
     #[arg(value_name = "[TOKEN | ACCESSOR]")]
     args: Vec<String>,
@@ -129,11 +129,11 @@ pub async fn run(context: &Context, token: Token) -> Outcome {
 }
 
 async fn create(context: &Context, create: Create) -> Outcome {
-    exactly::<0>(create.args)?;
+    exact_args::<0>(create.args)?;
     let mut body = json!({
-        "ttl": go_text(create.ttl),
-        "explicit_max_ttl": go_text(create.explicit_max_ttl),
-        "period": go_text(create.period),
+        "ttl": format_like_go(create.ttl),
+        "explicit_max_ttl": format_like_go(create.explicit_max_ttl),
+        "period": format_like_go(create.period),
         "display_name": create.display_name,
         "num_uses": create.use_limit,
         "renewable": create.renewable,
@@ -162,50 +162,52 @@ async fn create(context: &Context, create: Create) -> Outcome {
     let client = context.client().await?;
     let answer = context.write(&client, ApiRequest::post(path, body)).await;
     let answer = answer.map_err(|failure| failure.context("Error creating token"))?;
-    output::secret(context, &answer.unwrap_or_default())
+    output::print_secret(context, &answer.unwrap_or_default())
 }
 
 /// Returns whether the argument is missing or empty. The command then applies to the client's own token.
-fn is_own(argument: Option<&str>) -> bool {
+fn means_own_token(argument: Option<&str>) -> bool {
     argument.is_none_or(|text| text.trim().is_empty())
 }
 
-fn trimmed(argument: Option<String>) -> String {
+fn trim_argument(argument: Option<String>) -> String {
     argument.unwrap_or_default().trim().to_string()
 }
 
 async fn lookup(context: &Context, lookup: Lookup) -> Outcome {
-    let request = match (lookup.accessor, at_most_one(lookup.args, "0-1")?) {
+    let request = match (lookup.accessor, optional_arg(lookup.args, "0-1")?) {
         (true, None) => return Err(Failure::local("Not enough arguments with -accessor (expected 1, got 0)")),
-        (_, own) if is_own(own.as_deref()) => ApiRequest::get("auth/token/lookup-self"),
-        (true, accessor) => ApiRequest::post("auth/token/lookup-accessor", json!({ "accessor": trimmed(accessor) })),
-        (false, token) => ApiRequest::post("auth/token/lookup", json!({ "token": trimmed(token) })),
+        (_, own) if means_own_token(own.as_deref()) => ApiRequest::get("auth/token/lookup-self"),
+        (true, accessor) => {
+            ApiRequest::post("auth/token/lookup-accessor", json!({ "accessor": trim_argument(accessor) }))
+        }
+        (false, token) => ApiRequest::post("auth/token/lookup", json!({ "token": trim_argument(token) })),
     };
     let client = context.client().await?;
     let answer = context.write(&client, request).await;
     let answer = answer.map_err(|failure| failure.context("Error looking up token"))?;
-    output::secret(context, &answer.unwrap_or_default())
+    output::print_secret(context, &answer.unwrap_or_default())
 }
 
 async fn renew(context: &Context, renew: Renew) -> Outcome {
     let increment = renew.increment.as_secs();
-    let request = match (renew.accessor, at_most_one(renew.args, "1")?) {
+    let request = match (renew.accessor, optional_arg(renew.args, "1")?) {
         (true, None) => return Err(Failure::local("Not enough arguments with -accessor (expected 1, got 0)")),
-        (_, own) if is_own(own.as_deref()) => {
+        (_, own) if means_own_token(own.as_deref()) => {
             ApiRequest::put("auth/token/renew-self", json!({ "increment": increment }))
         }
         (true, accessor) => ApiRequest::post(
             "auth/token/renew-accessor",
-            json!({ "accessor": trimmed(accessor), "increment": increment }),
+            json!({ "accessor": trim_argument(accessor), "increment": increment }),
         ),
         (false, token) => {
-            ApiRequest::put("auth/token/renew", json!({ "token": trimmed(token), "increment": increment }))
+            ApiRequest::put("auth/token/renew", json!({ "token": trim_argument(token), "increment": increment }))
         }
     };
     let client = context.client().await?;
     let answer = context.write(&client, request).await;
     let answer = answer.map_err(|failure| failure.context("Error renewing token"))?;
-    output::secret(context, &answer.unwrap_or_default())
+    output::print_secret(context, &answer.unwrap_or_default())
 }
 
 async fn revoke(context: &Context, revoke: Revoke) -> Outcome {
@@ -231,7 +233,7 @@ async fn revoke(context: &Context, revoke: Revoke) -> Outcome {
     let client = context.client().await?;
     let done = context.send(&client, request).await;
     done.map_err(|failure| failure.context("Error revoking token"))?;
-    output::out("Success! Revoked token (if it existed)");
+    output::print_line("Success! Revoked token (if it existed)");
     Ok(0)
 }
 
@@ -253,9 +255,9 @@ async fn capabilities(context: &Context, capabilities: Capabilities) -> Outcome 
     found.sort();
     match context.format {
         Format::Table => {
-            output::out(&found.join(", "));
+            output::print_line(&found.join(", "));
             Ok(0)
         }
-        _ => output::structured(context, &found),
+        _ => output::print_structured(context, &found),
     }
 }

@@ -10,7 +10,7 @@ use super::clean_path;
 use crate::cli::context::Context;
 use crate::cli::{Failure, Outcome, data, output};
 use crate::client::ApiRequest;
-use crate::engines::transit::wrapped_for;
+use crate::engines::transit::wrap_key;
 
 /// Interact with transit engines.
 #[derive(Debug, clap::Subcommand)]
@@ -38,25 +38,25 @@ pub async fn run(context: &Context, transit: Transit) -> Outcome {
     let path = clean_path(path);
     let place = path.rsplit_once("/keys/").filter(|(_, name)| !name.contains('/'));
     let (mount, name) = place.ok_or_else(|| Failure::local("expected a path in the form MOUNT/keys/NAME"))?;
-    let key = material(context, key).await?;
+    let key = read_key_material(context, key).await?;
     let mut body = data::parse_kv(&context.runtime, more).await?;
     let client = context.client().await?;
-    let answer = context.logical(&client, ApiRequest::get(format!("{mount}/wrapping_key"))).await;
+    let answer = context.send_optional(&client, ApiRequest::get(format!("{mount}/wrapping_key"))).await;
     let secret = answer.map_err(|failure| failure.context("failed to fetch wrapping key"))?.unwrap_or_default();
     let public = secret.get("public_key").and_then(Value::as_str).and_then(|text| pem::parse(text).ok());
-    let wrapped = public.and_then(|public| wrapped_for(public.contents(), &key, &context.runtime.entropy));
+    let wrapped = public.and_then(|public| wrap_key(public.contents(), &key, &context.runtime.entropy));
     let wrapped = wrapped.ok_or_else(|| Failure::server(format!("{mount}/ returned no wrapping key")))?;
     body.insert("ciphertext".to_string(), STANDARD.encode(wrapped).into());
     let request = ApiRequest::put(format!("{mount}/keys/{name}/{operation}"), Value::Object(body));
     context.write(&client, request).await.map_err(|failure| failure.context("failed to call import"))?;
-    output::out("Success!");
+    output::print_line("Success!");
     Ok(0)
 }
 
 /// Returns the key in base64 or, from a file, as PEM.
-async fn material(context: &Context, given: &str) -> Result<Zeroizing<Vec<u8>>, Failure> {
+async fn read_key_material(context: &Context, given: &str) -> Result<Zeroizing<Vec<u8>>, Failure> {
     let text = match given.strip_prefix('@') {
-        Some(path) => data::read(&context.runtime, path).await.map_err(Failure::local)?,
+        Some(path) => data::read_file_or_stdin(&context.runtime, path).await.map_err(Failure::local)?,
         None => given.as_bytes().to_vec(),
     };
     let text = Zeroizing::new(text);

@@ -19,9 +19,9 @@ pub struct VersionHistory {
 
 pub fn run(context: &Context, _version: Version) -> Outcome {
     match context.format {
-        Format::Json | Format::Yaml => output::structured(context, &json!({ "version": crate::VERSION })),
+        Format::Json | Format::Yaml => output::print_structured(context, &json!({ "version": crate::VERSION })),
         _ => {
-            output::out(&text(context.brand.product));
+            output::print_line(&version_line(context.brand.product));
             Ok(0)
         }
     }
@@ -30,7 +30,7 @@ pub fn run(context: &Context, _version: Version) -> Outcome {
 /// Returns the version line. Scripts take the first text of the form `X.Y.Z` as the version and choose features by
 /// it. If the program is called by the name of Vault's client, this must be the version of the API, and the only text
 /// of that form.
-fn text(product: &str) -> String {
+fn version_line(product: &str) -> String {
     let own = env!("CARGO_PKG_VERSION");
     let api = crate::VERSION.split('+').next().unwrap_or_default();
     let short = |version: &'static str| version.rsplit_once('.').map_or(version, |(front, _)| front);
@@ -40,13 +40,13 @@ fn text(product: &str) -> String {
     }
 }
 
-pub async fn history(context: &Context, _history: VersionHistory) -> Outcome {
+pub async fn run_history(context: &Context, _history: VersionHistory) -> Outcome {
     let client = context.client().await?;
-    let answer = context.logical(&client, ApiRequest::list("sys/version-history")).await;
+    let answer = context.send_optional(&client, ApiRequest::list("sys/version-history")).await;
     let answer = answer.map_err(|failure| failure.context("Error reading version history"))?;
     let answer = answer.ok_or_else(|| Failure::server("The server has no version history"))?;
     if context.format != Format::Table || context.field().is_some() {
-        return output::secret(context, &answer);
+        return output::print_secret(context, &answer);
     }
     let none = Map::new();
     let info = answer.get("key_info").and_then(Value::as_object).unwrap_or(&none);
@@ -58,7 +58,7 @@ pub async fn history(context: &Context, _history: VersionHistory) -> Outcome {
             vec![key.to_string(), text(info, "timestamp_installed"), text(info, "commit_date")]
         })
         .collect();
-    output::out(&table::table(&["Version", "Installation Time", "Commit Date"], &rows));
+    output::print_line(&table::format_table(&["Version", "Installation Time", "Commit Date"], &rows));
     Ok(0)
 }
 
@@ -68,7 +68,7 @@ mod tests {
 
     #[test]
     fn the_line_contains_exactly_one_version() {
-        assert_eq!(text("Vault"), format!("Vault v2.0.1 (Holdfast 0.2), built {}", crate::BUILD_DATE));
-        assert_eq!(text("Holdfast"), "Holdfast v0.2.0 (the API of Vault 2.0)");
+        assert_eq!(version_line("Vault"), format!("Vault v2.0.1 (Holdfast 0.2), built {}", crate::BUILD_DATE));
+        assert_eq!(version_line("Holdfast"), "Holdfast v0.2.0 (the API of Vault 2.0)");
     }
 }

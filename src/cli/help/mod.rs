@@ -7,11 +7,11 @@ use clap::{ArgAction, CommandFactory};
 
 use super::args::{Cli, is_group};
 use super::env::Brand;
+use super::output::wrap_text;
 use super::suggest;
-use super::output::wrap;
 
 /// Returns the help of the command at `path`.
-pub fn text(path: &[String], brand: &Brand) -> String {
+pub fn command_help(path: &[String], brand: &Brand) -> String {
     let mut root = Cli::command();
     root.build();
     let mut command = &root;
@@ -25,16 +25,16 @@ pub fn text(path: &[String], brand: &Brand) -> String {
     let full = full.join(" ");
     let what = describe(&path.join(" "), brand);
     let text = match is_group(command) {
-        true => group(command, &full, &what, path.is_empty()),
-        false => leaf(command, &full, &what),
+        true => group_help(command, &full, &what, path.is_empty()),
+        false => leaf_help(command, &full, &what),
     };
     // Names the variables with the prefix that this program reads first.
     text.replace("VAULT_", brand.prefix)
 }
 
 /// Returns the help for a command line without a known command. Suggests the command with the nearest name.
-pub fn incomplete(path: &[String], unknown: Option<&str>, brand: &Brand) -> String {
-    let help = text(path, brand);
+pub fn incomplete_command_help(path: &[String], unknown: Option<&str>, brand: &Brand) -> String {
+    let help = command_help(path, brand);
     let Some(unknown) = unknown else {
         return help;
     };
@@ -44,7 +44,7 @@ pub fn incomplete(path: &[String], unknown: Option<&str>, brand: &Brand) -> Stri
     for name in path {
         command = command.find_subcommand(name).unwrap_or(command);
     }
-    match suggest::nearest(unknown, command.get_subcommands().map(clap::Command::get_name)) {
+    match suggest::closest_match(unknown, command.get_subcommands().map(clap::Command::get_name)) {
         Some(name) => format!("Unknown command {unknown:?}. Did you mean {name:?}?\n\n{help}"),
         None => format!("Unknown command {unknown:?}.\n\n{help}"),
     }
@@ -55,27 +55,27 @@ fn describe(path: &str, brand: &Brand) -> String {
     let Some(known) = texts::TEXTS.iter().flat_map(|texts| texts.iter()).find(|text| text.path == path) else {
         return String::new();
     };
-    let mut text = known.about.split('\n').map(|part| wrap(part, 2)).collect::<Vec<_>>().join("\n\n");
+    let mut text = known.about.split('\n').map(|part| wrap_text(part, 2)).collect::<Vec<_>>().join("\n\n");
     for (what, line) in known.examples {
-        text.push_str(&format!("\n\n{}\n\n      $ {} {line}", wrap(&format!("{what}:"), 2), brand.program));
+        text.push_str(&format!("\n\n{}\n\n      $ {} {line}", wrap_text(&format!("{what}:"), 2), brand.program));
     }
     text
 }
 
-fn group(command: &clap::Command, full: &str, what: &str, root: bool) -> String {
+fn group_help(command: &clap::Command, full: &str, what: &str, root: bool) -> String {
     let usage = if root { "<command> [args]" } else { "<subcommand> [options] [args]" };
     let mut text = format!("Usage: {full} {usage}\n\n{what}\n");
     if !root {
-        text.push_str(&format!("\nSubcommands:\n{}", list(command, |_| true)));
+        text.push_str(&format!("\nSubcommands:\n{}", list_subcommands(command, |_| true)));
         return text;
     }
-    text.push_str(&format!("\nCommon commands:\n{}\n", list(command, |name| COMMON.contains(&name))));
-    text.push_str(&format!("\nOther commands:\n{}", list(command, |name| !COMMON.contains(&name))));
+    text.push_str(&format!("\nCommon commands:\n{}\n", list_subcommands(command, |name| COMMON.contains(&name))));
+    text.push_str(&format!("\nOther commands:\n{}", list_subcommands(command, |name| !COMMON.contains(&name))));
     text
 }
 
 /// Returns a line for each command below `command` whose name `is_wanted`.
-fn list(command: &clap::Command, is_wanted: impl Fn(&str) -> bool) -> String {
+fn list_subcommands(command: &clap::Command, is_wanted: impl Fn(&str) -> bool) -> String {
     let subs: Vec<_> = command.get_subcommands().filter(|sub| !sub.is_hide_set()).collect();
     let width = subs.iter().map(|sub| sub.get_name().len()).max().unwrap_or(0) + 4;
     let line = |sub: &&clap::Command| {
@@ -85,7 +85,7 @@ fn list(command: &clap::Command, is_wanted: impl Fn(&str) -> bool) -> String {
     subs.iter().filter(|sub| is_wanted(sub.get_name())).map(line).collect::<Vec<_>>().join("\n")
 }
 
-fn leaf(command: &clap::Command, full: &str, what: &str) -> String {
+fn leaf_help(command: &clap::Command, full: &str, what: &str) -> String {
     let positional = command.get_positionals().find(|arg| !arg.is_hide_set());
     let positional = positional.and_then(|arg| arg.get_value_names()?.first().map(ToString::to_string));
     let usage = positional.map_or_else(String::new, |names| format!(" {names}"));
@@ -114,11 +114,11 @@ fn leaf(command: &clap::Command, full: &str, what: &str) -> String {
                 flag.get_all_aliases().unwrap_or_default().iter().map(|a| format!("-{a}")).collect();
             let also = if aliases.is_empty() { String::new() } else { format!(" Short: {}.", aliases.join(", ")) };
             let help = format!("{}.{also}", help.trim_end_matches('.'));
-            text.push_str(&format!("\n  -{name}{value}\n{}\n", wrap(&help, 6)));
+            text.push_str(&format!("\n  -{name}{value}\n{}\n", wrap_text(&help, 6)));
         }
     }
     if command.has_subcommands() {
-        text.push_str(&format!("\nSubcommands:\n{}", list(command, |_| true)));
+        text.push_str(&format!("\nSubcommands:\n{}", list_subcommands(command, |_| true)));
     }
     text.trim_end().to_string()
 }
@@ -137,7 +137,7 @@ mod tests {
     #[test]
     fn the_help_of_a_command_has_vaults_layout() {
         let path = ["kv".to_string(), "rollback".to_string()];
-        let help = text(&path, &brand("bao"));
+        let help = command_help(&path, &brand("bao"));
         let start = "Usage: bao kv rollback [options] KEY\n\n  Writes an older version again as the newest one. The version \
                      must not be\n  deleted or destroyed.\n\n  Back to version 2:\n\n      $ bao kv rollback -mount=secret \
                      -version=2 app\n\nHTTP Options:\n\n  -address=<string>\n      Address of the server.";
@@ -149,13 +149,13 @@ mod tests {
 
     #[test]
     fn a_group_lists_its_commands() {
-        let help = text(&["lease".to_string()], &brand("vault"));
+        let help = command_help(&["lease".to_string()], &brand("vault"));
         assert!(
             help.starts_with("Usage: vault lease <subcommand> [options] [args]\n\n  This command groups"),
             "{help}"
         );
         assert!(help.ends_with("    revoke    Revoke leases and their secrets"), "{help}");
-        let help = text(&["agent".to_string()], &brand("vault"));
+        let help = command_help(&["agent".to_string()], &brand("vault"));
         assert!(
             help.starts_with("Usage: vault agent [options]\n") && help.contains("\n  -config=<string>\n"),
             "{help}"
@@ -164,13 +164,13 @@ mod tests {
             help.ends_with("\nSubcommands:\n    generate-config    Write a configuration file for the agent"),
             "{help}"
         );
-        let help = text(&[], &brand("vault"));
+        let help = command_help(&[], &brand("vault"));
         assert!(help.contains("\nCommon commands:\n    read") && help.contains("\nOther commands:\n"), "{help}");
     }
 
     #[test]
     fn the_nearest_command_is_suggested() {
-        let help = incomplete(&["kv".to_string()], Some("gte"), &brand("vault"));
+        let help = incomplete_command_help(&["kv".to_string()], Some("gte"), &brand("vault"));
         assert!(help.starts_with("Unknown command \"gte\". Did you mean \"get\"?\n\nUsage: vault kv"), "{help}");
     }
 }

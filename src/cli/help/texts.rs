@@ -3,7 +3,7 @@
 use super::texts_stores::{KV, LEASE, OPERATOR, POLICY, SECRETS};
 
 #[derive(Debug)]
-pub struct Text {
+pub struct CommandHelp {
     /// The words of the command; empty for the program itself.
     pub path: &'static str,
     /// Paragraphs, separated by newlines.
@@ -12,18 +12,18 @@ pub struct Text {
     pub examples: &'static [(&'static str, &'static str)],
 }
 
-pub(super) const fn text(
+pub(super) const fn help_entry(
     path: &'static str,
     about: &'static str,
     examples: &'static [(&'static str, &'static str)],
-) -> Text {
-    Text { path, about, examples }
+) -> CommandHelp {
+    CommandHelp { path, about, examples }
 }
 
-pub static TEXTS: &[&[Text]] = &[DATA, AUDIT, AUTH, KV, LEASE, OPERATOR, PKI, POLICY, SECRETS, TOKEN, PROGRAM];
+pub static TEXTS: &[&[CommandHelp]] = &[DATA, AUDIT, AUTH, KV, LEASE, OPERATOR, PKI, POLICY, SECRETS, TOKEN, PROGRAM];
 
-const DATA: &[Text] = &[
-    text(
+const DATA: &[CommandHelp] = &[
+    help_entry(
         "read",
         "Reads what is at a path of the API: a secret, a configuration, newly made credentials. Words key=value after the \
          path become parameters of the request.\n\
@@ -34,7 +34,7 @@ const DATA: &[Text] = &[
             ("Read an old version through the plain API", "read secret/data/app version=2"),
         ],
     ),
-    text(
+    help_entry(
         "write",
         "Writes key=value pairs to a path of the API. A value @FILE is read from a file, a value - from standard input, and \
          \\@ begins a value that really starts with @. A word without a key, @FILE or -, is a whole JSON object. A key given \
@@ -46,7 +46,7 @@ const DATA: &[Text] = &[
             ("Write to a path that takes no data", "write -force sys/rotate"),
         ],
     ),
-    text(
+    help_entry(
         "patch",
         "Changes the given keys at a path and leaves the others as they are, by a JSON merge patch. Data is given as for \
          `write`. Not every path can be patched; for secrets of a KV store `kv patch` is easier.",
@@ -55,7 +55,7 @@ const DATA: &[Text] = &[
             ("Change what a file holds", "patch secret/data/app @change.json"),
         ],
     ),
-    text(
+    help_entry(
         "delete",
         "Deletes what is at a path of the API. The effect depends on the engine: a KV store of version 2 only marks the \
          newest version as deleted. If nothing is at the path, that is not an error.",
@@ -64,7 +64,7 @@ const DATA: &[Text] = &[
             ("Delete a user of an auth method", "delete auth/userpass/users/ann"),
         ],
     ),
-    text(
+    help_entry(
         "list",
         "Lists the names at a path of the API, folders with a slash at their end. Without any the exit code is 2.",
         &[
@@ -72,12 +72,12 @@ const DATA: &[Text] = &[
             ("List in pages, where the path can", "list -after=app -limit=100 secret/metadata"),
         ],
     ),
-    text(
+    help_entry(
         "scan",
         "Lists all names below a path of the API, including those in subfolders. Not every engine supports this.",
         &[("List all secrets of a KV store", "scan secret/metadata"), ("As JSON", "scan -format=json secret/metadata")],
     ),
-    text(
+    help_entry(
         "unwrap",
         "Returns the secret behind a wrapping token. This works once: if it fails, somebody else may have read the secret. \
          Without an argument the command uses the current token as the wrapping token.",
@@ -86,7 +86,7 @@ const DATA: &[Text] = &[
             ("Print one field of what is inside", "unwrap -field=token hvs.CAESIAbc"),
         ],
     ),
-    text(
+    help_entry(
         "path-help",
         "Prints the server's help for a path: what it does and which parameters it takes. For a mount it lists the paths \
          inside. With -format=json it is an OpenAPI document.",
@@ -98,19 +98,19 @@ const DATA: &[Text] = &[
     ),
 ];
 
-const AUDIT: &[Text] = &[
-    text(
+const AUDIT: &[CommandHelp] = &[
+    help_entry(
         "audit",
         "This command groups the subcommands for audit devices, which log each request and its answer. Once there are \
          devices, the server refuses requests that none of them accepts: enable at least two.",
         &[("List them", "audit list"), ("Log to a file", "audit enable file file_path=/var/log/vault/audit.log")],
     ),
-    text(
+    help_entry(
         "audit disable",
         "Disables the audit device at a path. Its log stays. The argument is the path, not the type.",
         &[("Disable the device at file/", "audit disable file/")],
     ),
-    text(
+    help_entry(
         "audit enable",
         "Enables an audit device of type file, syslog or socket, once it has accepted an entry. Options of the device follow \
          its type as key=value.",
@@ -119,12 +119,12 @@ const AUDIT: &[Text] = &[
             ("Log to the system's log as well", "audit enable -path=backup syslog tag=vault facility=AUTH"),
         ],
     ),
-    text(
+    help_entry(
         "audit list",
         "Lists the audit devices. If a device does not accept entries, the list says why.",
         &[("List them", "audit list"), ("With their options", "audit list -detailed")],
     ),
-    text(
+    help_entry(
         "audit query",
         "Prints the entries of audit logs that match all given filters, one on each line. Rotated files of a log are read \
          too, also compressed ones.",
@@ -136,7 +136,7 @@ const AUDIT: &[Text] = &[
             ("The accessor that a hash stands for", "audit query -resolve=hmac-sha256:0f1e..."),
         ],
     ),
-    text(
+    help_entry(
         "audit verify",
         "Checks the logs of a device with the option chain=true: that no line was changed and none is missing. It reports \
          the first wrong line. Rotated files of a log are read too. The signing key is chain_key in \"audit list \
@@ -148,8 +148,8 @@ const AUDIT: &[Text] = &[
     ),
 ];
 
-const AUTH: &[Text] = &[
-    text(
+const AUTH: &[CommandHelp] = &[
+    help_entry(
         "auth",
         "This command groups the subcommands for auth methods: who may log in, and how. To log in, use `login`.",
         &[
@@ -158,13 +158,13 @@ const AUTH: &[Text] = &[
             ("How to log in by a method", "auth help userpass"),
         ],
     ),
-    text(
+    help_entry(
         "auth disable",
         "Disables the auth method at a path. All tokens that were made through it are revoked and its configuration is \
          deleted; there is no way back. The argument is the path, not the type.",
         &[("Disable what is at auth/userpass/", "auth disable userpass/")],
     ),
-    text(
+    help_entry(
         "auth enable",
         "Enables an auth method below auth/. Its path is its type unless -path says otherwise, so that one type can be \
          enabled several times.",
@@ -174,24 +174,24 @@ const AUTH: &[Text] = &[
             ("With tokens that live an hour", "auth enable -default-lease-ttl=1h -max-lease-ttl=4h approle"),
         ],
     ),
-    text(
+    help_entry(
         "auth help",
         "Explains how to log in with an auth method, and with which parameters. The argument is a type of method, or the \
          path of an enabled method.",
         &[("By type", "auth help userpass"), ("By path", "auth help staff/")],
     ),
-    text(
+    help_entry(
         "auth list",
         "Lists the enabled auth methods. A lifetime \"system\" is the server's default.",
         &[("List them", "auth list"), ("With their settings", "auth list -detailed")],
     ),
-    text(
+    help_entry(
         "auth move",
         "Moves an auth method to another path and waits until that is done. Its configuration comes along; its tokens are \
          revoked. The word auth/ before the paths may be left out.",
         &[("Move auth/userpass/ to auth/staff/", "auth move userpass staff")],
     ),
-    text(
+    help_entry(
         "auth tune",
         "Changes settings of the auth method at a path. Other settings stay as they are. A negative lifetime selects the \
          server's default. The argument is the path, not the type.",
@@ -200,7 +200,7 @@ const AUTH: &[Text] = &[
             ("Lock users out after three failures", "auth tune -user-lockout-threshold=3 userpass"),
         ],
     ),
-    text(
+    help_entry(
         "login",
         "Logs in and stores the token for the next commands, in a file of the home directory that only its owner can read. \
          Without arguments the command asks for a token; a single argument is the token, and - reads it from standard \
@@ -217,8 +217,8 @@ const AUTH: &[Text] = &[
     ),
 ];
 
-const TOKEN: &[Text] = &[
-    text(
+const TOKEN: &[CommandHelp] = &[
+    help_entry(
         "token",
         "This command groups the subcommands for tokens: create, look up, renew and revoke them.",
         &[
@@ -227,7 +227,7 @@ const TOKEN: &[Text] = &[
             ("Revoke one", "token revoke s.abc"),
         ],
     ),
-    text(
+    help_entry(
         "token capabilities",
         "Prints which operations a token may perform on a path. Without a token it uses the current one.",
         &[
@@ -235,7 +235,7 @@ const TOKEN: &[Text] = &[
             ("Of another", "token capabilities s.abc cubbyhole/a"),
         ],
     ),
-    text(
+    help_entry(
         "token create",
         "Creates a token. It is a child of the current token and is revoked with it, unless it is an orphan. It has the \
          same policies unless others are given.",
@@ -246,7 +246,7 @@ const TOKEN: &[Text] = &[
             ("By a role", "token create -role=ci"),
         ],
     ),
-    text(
+    help_entry(
         "token lookup",
         "Displays a token's policies, its lifetime and how it was created. An accessor identifies a token but cannot be \
          used to log in.",
@@ -256,7 +256,7 @@ const TOKEN: &[Text] = &[
             ("By accessor", "token lookup -accessor 9793c9b3"),
         ],
     ),
-    text(
+    help_entry(
         "token renew",
         "Renews a token, as far as the server allows.",
         &[
@@ -265,7 +265,7 @@ const TOKEN: &[Text] = &[
             ("By accessor", "token renew -accessor 9793c9b3"),
         ],
     ),
-    text(
+    help_entry(
         "token revoke",
         "Revokes a token and all its children; with -mode=orphan the children stay.",
         &[
@@ -277,13 +277,13 @@ const TOKEN: &[Text] = &[
     ),
 ];
 
-const PKI: &[Text] = &[
-    text(
+const PKI: &[CommandHelp] = &[
+    help_entry(
         "pki",
         "This command groups the subcommands for PKI engines. An issuer has a path such as pki/issuer/default.",
         &[("Check a mount", "pki health-check pki")],
     ),
-    text(
+    help_entry(
         "pki health-check",
         "Checks issuers, CRLs, roles and settings of a PKI mount against good practice, with the permissions of the token in \
          use.\n\
@@ -298,7 +298,7 @@ const PKI: &[Text] = &[
             ),
         ],
     ),
-    text(
+    help_entry(
         "pki issue",
         "Creates an intermediate CA in a mount: the mount creates a key and a CSR, the parent signs it, and the mount imports the \
          certificate and those above it. Words key=value are the fields of the certificate, as for intermediate/generate and \
@@ -308,7 +308,7 @@ const PKI: &[Text] = &[
             "pki issue -issuer_name=team pki-root/issuer/default pki-team common_name=\"Team CA\" ttl=8760h",
         )],
     ),
-    text(
+    help_entry(
         "pki list-intermediates",
         "Lists issuers, and whether the parent has issued them. Without further arguments it looks in all PKI mounts. The flags \
          choose what is compared.",
@@ -320,7 +320,7 @@ const PKI: &[Text] = &[
             ),
         ],
     ),
-    text(
+    help_entry(
         "pki reissue",
         "Like `pki issue`, with the fields of an existing issuer, the template. Words key=value replace some of them.",
         &[(
@@ -328,7 +328,7 @@ const PKI: &[Text] = &[
             "pki reissue -issuer_name=team-2027 pki-root/issuer/default pki-team/issuer/team pki-team",
         )],
     ),
-    text(
+    help_entry(
         "pki verify-sign",
         "Compares two issuers: whether the first has signed the second, and whether the second names it, its key, and has it in \
          its chain.",
@@ -336,8 +336,8 @@ const PKI: &[Text] = &[
     ),
 ];
 
-const PROGRAM: &[Text] = &[
-    text(
+const PROGRAM: &[CommandHelp] = &[
+    help_entry(
         "agent",
         "Runs beside an application and logs in for it: it writes the token to a file, adds it to the application's \
          requests, and writes secrets into files and environment variables. It takes the configuration files of `vault \
@@ -348,7 +348,7 @@ const PROGRAM: &[Text] = &[
             ("Write the files once, before an application starts", "agent -config=agent.hcl -exit-after-auth"),
         ],
     ),
-    text(
+    help_entry(
         "agent generate-config",
         "Writes a configuration file for the agent, by default agent.hcl. With it the agent runs a program with an environment \
          variable for each field of the given secrets. The agent logs in with the token of the present user, which is only \
@@ -361,13 +361,13 @@ const PROGRAM: &[Text] = &[
             ),
         ],
     ),
-    text(
+    help_entry(
         "proxy",
         "Runs an agent that only logs in and forwards the requests of its clients. It takes the configuration files of \
          `vault proxy`.",
         &[("With a configuration", "proxy -config=/etc/vault.d/proxy.hcl")],
     ),
-    text(
+    help_entry(
         "debug",
         "Collects diagnostic data of a server for some time and writes it into one archive: its configuration without \
          secrets, the machine, metrics, the state of the cluster, the log, and a CPU profile. The archive's index.json \
@@ -377,8 +377,8 @@ const PROGRAM: &[Text] = &[
             ("The state of the cluster once", "debug -duration=1s -target=server-status -output=cluster.tar.gz"),
         ],
     ),
-    text("", "A highly available secrets server that speaks the Vault HTTP API, and its client.", &[]),
-    text(
+    help_entry("", "A highly available secrets server that speaks the Vault HTTP API, and its client.", &[]),
+    help_entry(
         "completion",
         "Prints a script that completes commands and flags in a shell, or installs it for this user. Without an argument it \
          is for the shell in the variable SHELL.",
@@ -388,19 +388,19 @@ const PROGRAM: &[Text] = &[
             ("Remove it", "completion -uninstall"),
         ],
     ),
-    text("print", "This command prints settings of this client.", &[("The token in use", "print token")]),
-    text(
+    help_entry("print", "This command prints settings of this client.", &[("The token in use", "print token")]),
+    help_entry(
         "print token",
         "Prints the token that commands use: the one in the environment, otherwise the one that `login` has stored.",
         &[("Print it", "print token")],
     ),
-    text(
+    help_entry(
         "monitor",
         "Prints new log lines of the server until the server is sealed or you stop the command. The level applies to this \
          command only; the server's own log does not change.",
         &[("Follow the log", "monitor"), ("With details for developers", "monitor -log-level=debug -log-format=json")],
     ),
-    text(
+    help_entry(
         "ssh",
         "Logs in to a machine with OpenSSH, using a certificate or a password from an SSH engine. Arguments after the host, \
          and options after --, go to OpenSSH.",
@@ -413,7 +413,7 @@ const PROGRAM: &[Text] = &[
             ),
         ],
     ),
-    text(
+    help_entry(
         "server",
         "Starts a server. It is configured by files; SIGHUP makes it read them again.",
         &[
@@ -421,18 +421,18 @@ const PROGRAM: &[Text] = &[
             ("To try it out: all data is lost at the end", "server -dev -dev-root-token-id=root"),
         ],
     ),
-    text(
+    help_entry(
         "status",
         "Prints whether the server is initialized and unsealed, and its role in the cluster.\n\
          The exit code is 0 if it is unsealed, 2 if it is sealed, 1 if it does not answer.",
         &[("Print it", "status"), ("For programs", "status -format=json")],
     ),
-    text(
+    help_entry(
         "transit",
         "This command groups the subcommands for transit engines.",
         &[("Import a key", "transit import transit/keys/app @key.pem type=ed25519")],
     ),
-    text(
+    help_entry(
         "transit import",
         "Imports an existing key into a transit engine. The key is given as base64, or as @FILE, which may be PEM. The \
          command encrypts it with the engine's wrapping key. Words key=value become settings of the key.",
@@ -441,13 +441,13 @@ const PROGRAM: &[Text] = &[
             ("An AES key that can be exported again", "transit import transit/keys/old @aes.base64 exportable=true"),
         ],
     ),
-    text(
+    help_entry(
         "transit import-version",
         "Imports the next version of an imported key.",
         &[("A new key of the same type", "transit import-version transit/keys/app @next.pem")],
     ),
-    text("version", "Prints the version of this program.", &[("Print it", "version")]),
-    text(
+    help_entry("version", "Prints the version of this program.", &[("Print it", "version")]),
+    help_entry(
         "version-history",
         "Prints the versions that the server has run, and since when.",
         &[("Print them", "version-history")],
@@ -489,7 +489,7 @@ mod tests {
     }
 
     /// Splits a line like a shell.
-    fn words(line: &str) -> Vec<String> {
+    fn split_like_shell(line: &str) -> Vec<String> {
         let mut words = vec![String::new()];
         let mut quoted = false;
         for letter in line.chars() {
@@ -509,7 +509,7 @@ mod tests {
             for (what, line) in text.examples {
                 assert!(line.starts_with(text.path), "{line}");
                 assert!(what.starts_with(char::is_uppercase) && !what.ends_with('.'), "{what}");
-                let parsed = parse(words(line));
+                let parsed = parse(split_like_shell(line));
                 assert!(matches!(parsed, Invocation::Run(_)), "{line}: {parsed:?}");
             }
         }

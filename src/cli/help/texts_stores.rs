@@ -1,9 +1,9 @@
 //! Descriptions of the commands for stores, leases, policies, mounts and the cluster.
 
-use super::texts::{Text, text};
+use super::texts::{CommandHelp, help_entry};
 
-pub(super) const KV: &[Text] = &[
-    text(
+pub(super) const KV: &[CommandHelp] = &[
+    help_entry(
         "kv",
         "This command groups the subcommands for key-value stores of version 1 and 2. The command asks the server for a \
          store's version. A secret has the mount of its store and a path inside it. Give the mount with -mount: then the \
@@ -15,7 +15,7 @@ pub(super) const KV: &[Text] = &[
             ("Show its versions and settings", "kv metadata get -mount=secret app"),
         ],
     ),
-    text(
+    help_entry(
         "kv delete",
         "Deletes a secret. In a store of version 2 the newest version, or those given, are only marked: `kv undelete` \
          brings them back. In a store of version 1 the secret is gone.",
@@ -24,18 +24,18 @@ pub(super) const KV: &[Text] = &[
             ("Delete old versions", "kv delete -mount=secret -versions=1,2 app"),
         ],
     ),
-    text(
+    help_entry(
         "kv destroy",
         "Deletes the data of versions permanently. The server only remembers that they existed.",
         &[("Destroy two versions", "kv destroy -mount=secret -versions=3,4 app")],
     ),
-    text(
+    help_entry(
         "kv enable-versioning",
         "Upgrades a store from version 1 to version 2. The present data becomes the first version of each secret. There is \
          no way back, and paths of the API change: policies need the parts data/ and metadata/.",
         &[("Upgrade the store at legacy/", "kv enable-versioning legacy")],
     ),
-    text(
+    help_entry(
         "kv get",
         "Reads a secret. A deleted version shows its metadata only. Without a secret the exit code is 2.",
         &[
@@ -45,12 +45,12 @@ pub(super) const KV: &[Text] = &[
             ("With the mount in the path", "kv get secret/app"),
         ],
     ),
-    text(
+    help_entry(
         "kv list",
         "Lists the names of secrets at a path, folders with a slash at their end.",
         &[("List a store", "kv list -mount=secret"), ("List a folder", "kv list -mount=secret team/")],
     ),
-    text(
+    help_entry(
         "kv metadata",
         "This command groups the subcommands for the metadata of a secret of version 2: its versions, its settings, its \
          custom metadata.",
@@ -60,17 +60,17 @@ pub(super) const KV: &[Text] = &[
             ("Delete the secret with all its versions", "kv metadata delete -mount=secret app"),
         ],
     ),
-    text(
+    help_entry(
         "kv metadata delete",
         "Deletes a secret with all its versions and metadata permanently.",
         &[("Delete a secret with all its versions", "kv metadata delete -mount=secret app")],
     ),
-    text(
+    help_entry(
         "kv metadata get",
         "Reads the settings of a secret, and the dates of each version.",
         &[("Read them", "kv metadata get -mount=secret app")],
     ),
-    text(
+    help_entry(
         "kv metadata patch",
         "Changes settings of a secret. Other settings stay as they are. The secret must exist.",
         &[
@@ -81,7 +81,7 @@ pub(super) const KV: &[Text] = &[
             ),
         ],
     ),
-    text(
+    help_entry(
         "kv metadata put",
         "Sets settings of a secret, which need not exist yet. Custom metadata is replaced as a whole.",
         &[
@@ -89,7 +89,7 @@ pub(super) const KV: &[Text] = &[
             ("Record its owner", "kv metadata put -mount=secret -custom-metadata=owner=ann app"),
         ],
     ),
-    text(
+    help_entry(
         "kv patch",
         "Changes keys of the newest version and writes the result as a new version. Data is given as for `kv put`. If the \
          token may not patch, the command reads the secret and writes it with check-and-set instead.",
@@ -99,7 +99,7 @@ pub(super) const KV: &[Text] = &[
             ("Remove a key", "kv patch -mount=secret -remove-data=password app"),
         ],
     ),
-    text(
+    help_entry(
         "kv put",
         "Writes a secret; in a store of version 2 as a new version. Keys that are not given are not in the new version. A \
          value @FILE is read from a file, a value - from standard input; @FILE without a key is a whole JSON object.",
@@ -110,25 +110,25 @@ pub(super) const KV: &[Text] = &[
             ("Only if version 4 is the newest; 0 means none", "kv put -mount=secret -cas=4 app password=y"),
         ],
     ),
-    text(
+    help_entry(
         "kv rollback",
         "Writes an older version again as the newest one. The version must not be deleted or destroyed.",
         &[("Back to version 2", "kv rollback -mount=secret -version=2 app")],
     ),
-    text(
+    help_entry(
         "kv scan",
         "Lists the names of all secrets below a path, including those in subfolders. Not every server supports this.",
         &[("All secrets of a store", "kv scan -mount=secret")],
     ),
-    text(
+    help_entry(
         "kv undelete",
         "Restores deleted versions. Destroyed versions cannot be restored.",
         &[("Undelete version 3", "kv undelete -mount=secret -versions=3 app")],
     ),
 ];
 
-pub(super) const LEASE: &[Text] = &[
-    text(
+pub(super) const LEASE: &[CommandHelp] = &[
+    help_entry(
         "lease",
         "This command groups the subcommands for leases. A lease says how long a secret or token is valid.",
         &[
@@ -136,12 +136,12 @@ pub(super) const LEASE: &[Text] = &[
             ("Revoke all below a path", "lease revoke -prefix auth/userpass"),
         ],
     ),
-    text(
+    help_entry(
         "lease lookup",
         "Displays when a lease was created, when it expires and whether it can be renewed.",
         &[("Look one up", "lease lookup database/creds/readonly/2f6a614c")],
     ),
-    text(
+    help_entry(
         "lease renew",
         "Renews the lease of a secret, as far as the server allows. The secret itself stays as it is. Tokens are renewed \
          with `token renew`.",
@@ -150,7 +150,7 @@ pub(super) const LEASE: &[Text] = &[
             ("Ask for another hour", "lease renew -increment=1h database/creds/readonly/2f6a614c"),
         ],
     ),
-    text(
+    help_entry(
         "lease revoke",
         "Revokes a lease and the secret with it, or all leases whose id begins with the argument. The server queues that \
          and tries until it succeeds, unless -sync waits for it.",
@@ -165,8 +165,8 @@ pub(super) const LEASE: &[Text] = &[
     ),
 ];
 
-pub(super) const OPERATOR: &[Text] = &[
-    text(
+pub(super) const OPERATOR: &[CommandHelp] = &[
+    help_entry(
         "operator",
         "This command groups the subcommands for a cluster: initialize it, seal and unseal its nodes, manage its keys \
          and its members.",
@@ -176,7 +176,7 @@ pub(super) const OPERATOR: &[Text] = &[
             ("The nodes of the cluster", "operator members"),
         ],
     ),
-    text(
+    help_entry(
         "operator audit-override",
         "Makes the node with this configuration use one audit device instead of the cluster's. Use it when none of the \
          cluster's devices accepts entries, for example after a restore at another site: without it nobody could disable \
@@ -191,7 +191,7 @@ pub(super) const OPERATOR: &[Text] = &[
             ("Use the cluster's devices again", "operator audit-override -config=/etc/vault.d/vault.hcl -end"),
         ],
     ),
-    text(
+    help_entry(
         "operator bench",
         "Measures the disk of a directory: its syncs, and commits through Raft on one, three and five nodes, with one \
          writer and with many. It needs no server and may run beside one, whose writes then share the disk with it. It \
@@ -201,7 +201,7 @@ pub(super) const OPERATOR: &[Text] = &[
             ("Measure for longer, and print JSON", "operator bench -duration=10s -format=json /opt/vault/data"),
         ],
     ),
-    text(
+    help_entry(
         "operator diagnose",
         "Checks whether a server can start with its configuration on this machine, and says how to correct each problem. It \
          checks keys, limits, the data directory and its disk, audit devices, certificates, ports, and the nodes to join \
@@ -212,7 +212,7 @@ pub(super) const OPERATOR: &[Text] = &[
             ("While the server is running", "operator diagnose -config=/etc/vault.d/vault.hcl -skip=listen"),
         ],
     ),
-    text(
+    help_entry(
         "operator generate-root",
         "Creates a new root token from a quorum of unseal keys, when no other token with enough rights is left. One person \
          begins the attempt and keeps the one-time password; each holder of a key enters it with the nonce of the attempt; \
@@ -226,7 +226,7 @@ pub(super) const OPERATOR: &[Text] = &[
             ("Begin an operation token on a disaster recovery secondary", "operator generate-root -dr-token -init"),
         ],
     ),
-    text(
+    help_entry(
         "operator init",
         "Initializes a cluster: creates its root key and prints the unseal keys and the first root token. This is done once \
          for all nodes. They are not shown again: give each unseal key to another person.",
@@ -240,17 +240,17 @@ pub(super) const OPERATOR: &[Text] = &[
             ("Check whether it was done: exit code 0 or 2", "operator init -status"),
         ],
     ),
-    text(
+    help_entry(
         "operator key-status",
         "Prints the number of the current encryption key, when it was created, and how often it was used.",
         &[("Print it", "operator key-status")],
     ),
-    text(
+    help_entry(
         "operator members",
         "Lists the nodes that the active node knows, with their addresses and versions.",
         &[("List them", "operator members"), ("As JSON", "operator members -format=json")],
     ),
-    text(
+    help_entry(
         "operator raft",
         "This command groups the subcommands for the Raft cluster, which stores all data.",
         &[
@@ -258,17 +258,17 @@ pub(super) const OPERATOR: &[Text] = &[
             ("Join the node at -address to a cluster", "operator raft join https://vault-1:8200"),
         ],
     ),
-    text(
+    help_entry(
         "operator raft autopilot",
         "This command groups the subcommands for autopilot, which monitors the members of the cluster.",
         &[("Show whether the members are healthy", "operator raft autopilot state")],
     ),
-    text(
+    help_entry(
         "operator raft autopilot get-config",
         "Prints when autopilot regards a member as healthy or lost, and whether it removes lost members.",
         &[("Print it", "operator raft autopilot get-config")],
     ),
-    text(
+    help_entry(
         "operator raft autopilot set-config",
         "Changes settings of autopilot. Other settings stay as they are. The dashes before a setting may be left out.",
         &[(
@@ -276,19 +276,19 @@ pub(super) const OPERATOR: &[Text] = &[
             "operator raft autopilot set-config cleanup-dead-servers=true min-quorum=3",
         )],
     ),
-    text(
+    help_entry(
         "operator raft autopilot state",
         "Prints whether each member is healthy, as seen by the active node, and how many voters may fail before the quorum \
          is lost.",
         &[("Print it", "operator raft autopilot state")],
     ),
-    text(
+    help_entry(
         "operator raft demote",
         "Makes a voter a non-voter: it still holds all data and serves requests, but the quorum does not depend on it. It \
          stays a non-voter, also after restarts, until it is promoted.",
         &[("Make vault-4 a non-voter", "operator raft demote vault-4")],
     ),
-    text(
+    help_entry(
         "operator raft join",
         "Joins the node at -address to the cluster of the node given. The node must not be initialized; once joined, it \
          is unsealed with the cluster's shares.",
@@ -301,17 +301,17 @@ pub(super) const OPERATOR: &[Text] = &[
             ("Keep trying until it succeeds", "operator raft join -retry https://vault-1:8200"),
         ],
     ),
-    text(
+    help_entry(
         "operator raft list-peers",
         "Lists the peers of the Raft cluster: address, state, and whether they vote.",
         &[("List them", "operator raft list-peers")],
     ),
-    text(
+    help_entry(
         "operator raft promote",
         "Makes a non-voter a voter as soon as it has caught up.",
         &[("Make vault-4 a voter", "operator raft promote vault-4")],
     ),
-    text(
+    help_entry(
         "operator raft recover",
         "Continues with one node of a cluster that has lost its quorum permanently: more than half of the voters will \
          never come back. Run it on the machine of the node with the longest log, while its server is stopped, as the \
@@ -319,12 +319,12 @@ pub(super) const OPERATOR: &[Text] = &[
          of them has a longer log, nothing changes. Data that only the lost nodes had is lost.",
         &[("Continue with this node", "operator raft recover -config=/etc/vault.d/vault.hcl")],
     ),
-    text(
+    help_entry(
         "operator raft remove-peer",
         "Removes a peer from the Raft cluster permanently. The node cannot come back with its data. The argument is its node id.",
         &[("Remove vault-3", "operator raft remove-peer vault-3")],
     ),
-    text(
+    help_entry(
         "operator raft snapshot",
         "This command groups the subcommands for snapshots, which hold all data of a cluster. They are encrypted: to \
          restore a snapshot you need its unseal keys.",
@@ -333,7 +333,7 @@ pub(super) const OPERATOR: &[Text] = &[
             ("Restore it", "operator raft snapshot restore backup.snap"),
         ],
     ),
-    text(
+    help_entry(
         "operator raft snapshot auto",
         "This command groups the subcommands for schedules by which the active node takes snapshots. Each keeps them in a \
          directory or sends them to an object store, and removes old ones.",
@@ -346,17 +346,17 @@ pub(super) const OPERATOR: &[Text] = &[
             ("Show the last snapshot of each schedule", "operator raft snapshot auto status"),
         ],
     ),
-    text(
+    help_entry(
         "operator raft snapshot auto delete",
         "Deletes a schedule. Its snapshots stay where they are.",
         &[("End it", "operator raft snapshot auto delete hourly")],
     ),
-    text(
+    help_entry(
         "operator raft snapshot auto read",
         "Shows the settings of a schedule, without the credentials of its store.",
         &[("Show it", "operator raft snapshot auto read hourly")],
     ),
-    text(
+    help_entry(
         "operator raft snapshot auto status",
         "Shows when the last snapshot of each schedule was taken, why it failed if it did, and when the next one is due. With a \
          name it also shows where the last good one is.",
@@ -365,7 +365,7 @@ pub(super) const OPERATOR: &[Text] = &[
             ("Find the last good snapshot", "operator raft snapshot auto status hourly"),
         ],
     ),
-    text(
+    help_entry(
         "operator raft snapshot auto write",
         "Creates or changes a schedule. Other settings stay as they are. A new schedule needs interval, storage_type and, \
          depending on the type, a directory or a bucket.",
@@ -378,12 +378,12 @@ pub(super) const OPERATOR: &[Text] = &[
             ("Take them more often", "operator raft snapshot auto write offsite interval=4h"),
         ],
     ),
-    text(
+    help_entry(
         "operator raft snapshot inspect",
         "Checks a snapshot file and prints its content. It also reads files of Vault and OpenBao, and needs no server.",
         &[("Check that a backup is complete", "operator raft snapshot inspect backup.snap")],
     ),
-    text(
+    help_entry(
         "operator raft snapshot restore",
         "Replaces all secrets, policies, tokens and settings of the cluster by those in a snapshot. Members and their \
          addresses stay, and so do the unseal keys, unless the snapshot is of another cluster (-force).",
@@ -392,12 +392,12 @@ pub(super) const OPERATOR: &[Text] = &[
             ("Restore", "operator raft snapshot restore backup.snap"),
         ],
     ),
-    text(
+    help_entry(
         "operator raft snapshot save",
         "Saves all data of the cluster, as of one moment, into a file. Any unsealed node can do this.",
         &[("Save", "operator raft snapshot save backup.snap")],
     ),
-    text(
+    help_entry(
         "operator rekey",
         "Creates new unseal keys from a quorum of the old ones. It needs no token, if the listener allows that. \"operator \
          rotate-keys\" does the same with a token, so that clients without one cannot interfere. One person begins; each \
@@ -414,13 +414,13 @@ pub(super) const OPERATOR: &[Text] = &[
             ("Cancel the attempt", "operator rekey -cancel"),
         ],
     ),
-    text(
+    help_entry(
         "operator rotate",
         "Creates a new encryption key for new data. Older keys stay, so that older data can be read. The cluster keeps \
          serving.",
         &[("Rotate", "operator rotate")],
     ),
-    text(
+    help_entry(
         "operator rotate-keys",
         "Creates new unseal keys from a quorum of the old ones. It needs a token with the right to do so. One person \
          begins; each holder of an old key enters it with the nonce; the last one gets the new keys, which are not shown \
@@ -436,17 +436,17 @@ pub(super) const OPERATOR: &[Text] = &[
             ("Cancel the attempt", "operator rotate-keys -cancel"),
         ],
     ),
-    text(
+    help_entry(
         "operator seal",
         "Seals the cluster: every node deletes its keys from memory and serves nothing until it is unsealed again.",
         &[("Seal all nodes", "operator seal"), ("Seal one node only", "operator seal -node")],
     ),
-    text(
+    help_entry(
         "operator step-down",
         "Makes the active node hand leadership over to another node. It continues as a standby.",
         &[("Step down", "operator step-down")],
     ),
-    text(
+    help_entry(
         "operator unseal",
         "Enters one unseal key at the node at -address. When enough keys have been entered, the node is unsealed. Let the \
          command ask for the key: other users and the shell's history can see an argument.",
@@ -454,8 +454,8 @@ pub(super) const OPERATOR: &[Text] = &[
     ),
 ];
 
-pub(super) const POLICY: &[Text] = &[
-    text(
+pub(super) const POLICY: &[CommandHelp] = &[
+    help_entry(
         "policy",
         "This command groups the subcommands for policies, which say who may do what.",
         &[
@@ -464,19 +464,19 @@ pub(super) const POLICY: &[Text] = &[
             ("List all", "policy list"),
         ],
     ),
-    text(
+    help_entry(
         "policy delete",
         "Deletes a policy. Tokens that have it lose its permissions at once.",
         &[("Delete one", "policy delete app")],
     ),
-    text(
+    help_entry(
         "policy fmt",
         "Writes a policy file in the usual layout, in place.",
         &[("Format a file", "policy fmt app.hcl")],
     ),
-    text("policy list", "Lists the names of all policies.", &[("List them", "policy list")]),
-    text("policy read", "Prints a policy.", &[("Read one", "policy read app")]),
-    text(
+    help_entry("policy list", "Lists the names of all policies.", &[("List them", "policy list")]),
+    help_entry("policy read", "Prints a policy.", &[("Read one", "policy read app")]),
+    help_entry(
         "policy write",
         "Writes a policy in HCL or JSON from a file, or from standard input for -. An existing policy is replaced, at once \
          for every token that has it. Names are stored in lower case.",
@@ -484,8 +484,8 @@ pub(super) const POLICY: &[Text] = &[
     ),
 ];
 
-pub(super) const SECRETS: &[Text] = &[
-    text(
+pub(super) const SECRETS: &[CommandHelp] = &[
+    help_entry(
         "secrets",
         "This command groups the subcommands for secrets engines: mount, list, move and configure them.",
         &[
@@ -493,13 +493,13 @@ pub(super) const SECRETS: &[Text] = &[
             ("Mount a versioned key-value store", "secrets enable -path=secret -version=2 kv"),
         ],
     ),
-    text(
+    help_entry(
         "secrets disable",
         "Disables the secrets engine at a path and deletes all its data permanently. The argument is the path, \
          not the type.",
         &[("Disable what is at legacy/", "secrets disable legacy/")],
     ),
-    text(
+    help_entry(
         "secrets enable",
         "Enables a secrets engine. Its path is its type unless -path says otherwise, so that one type can be mounted \
          several times.",
@@ -508,17 +508,17 @@ pub(super) const SECRETS: &[Text] = &[
             ("With a description", "secrets enable -path=team -description=\"the team's\" kv-v2"),
         ],
     ),
-    text(
+    help_entry(
         "secrets list",
         "Lists the mounted secrets engines. A lifetime \"system\" is the server's default.",
         &[("List them", "secrets list"), ("With their settings", "secrets list -detailed")],
     ),
-    text(
+    help_entry(
         "secrets move",
         "Moves a secrets engine to another path and waits until that is done. Its data moves too; its leases are revoked.",
         &[("Move secret/ to old/", "secrets move secret/ old/")],
     ),
-    text(
+    help_entry(
         "secrets tune",
         "Changes settings of the secrets engine at a path. Other settings stay as they are. A negative lifetime selects the \
          server's default. The argument is the path, not the type.",

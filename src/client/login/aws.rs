@@ -47,7 +47,7 @@ pub async fn signed(
     variables: &Arc<BTreeMap<String, String>>,
     login: &AwsLogin,
 ) -> Result<Map<String, Value>, String> {
-    let request = request(runtime, variables, login).await.map_err(|error| error.to_string())?;
+    let request = sign_sts_request(runtime, variables, login).await.map_err(|error| error.to_string())?;
     let shown = |value: &HeaderValue| json!([value.to_str().unwrap_or_default()]);
     let headers: Map<String, Value> =
         request.headers.iter().map(|(name, value)| (name.to_string(), shown(value))).collect();
@@ -62,7 +62,7 @@ pub async fn signed(
 }
 
 /// Returns the signed request to STS. With a `header_value`, only the server of that name accepts it.
-async fn request(
+async fn sign_sts_request(
     runtime: &Runtime,
     variables: &Arc<BTreeMap<String, String>>,
     login: &AwsLogin,
@@ -72,7 +72,7 @@ async fn request(
         Some("") | None => Some(DEFAULT_REGION.to_string()),
         Some(region) => Some(region.to_string()),
     };
-    let keys = Keys::of(login.access_key.clone(), login.secret_key.clone(), login.session_token.clone())?;
+    let keys = Keys::from_settings(login.access_key.clone(), login.secret_key.clone(), login.session_token.clone())?;
     let proxies = Proxies::from_env(|name| variables.get(name).cloned());
     let http = Http::new(runtime.clone(), HttpOptions { deadline: DEADLINE, proxies, ..HttpOptions::default() });
     let client = aws::Client::new(runtime, http, variables, aws::Options { region, keys, ..aws::Options::default() })?;
@@ -80,12 +80,12 @@ async fn request(
     let sts = client.endpoint(Service::Sts, &region, None).await?;
     let form = HeaderValue::from_static("application/x-www-form-urlencoded; charset=utf-8");
     let mut request = Request::new(Method::POST, format!("{}/", sts.url), Bytes::from_static(BODY.as_bytes()))
-        .with(http::header::CONTENT_TYPE, form);
+        .with_header(http::header::CONTENT_TYPE, form);
     if let Some(server) = login.header_value.as_deref().filter(|server| !server.is_empty()) {
         let unfit =
             |_| aws::Error::Settings("header_value contains characters that are not allowed in a header".into());
         let value = HeaderValue::from_str(server).map_err(unfit)?;
-        request = request.with(HeaderName::from_static("x-vault-aws-iam-server-id"), value);
+        request = request.with_header(HeaderName::from_static("x-vault-aws-iam-server-id"), value);
     }
     client.sign(&mut request, &sts, &Sha256::digest(BODY).into()).await?;
     Ok(request)

@@ -139,31 +139,33 @@ pub struct Encryption {
 
 pub(super) fn read(top: &Section<'_>, notes: &mut Notes) -> Result<Option<AutoAuth>, ConfigError> {
     let blocks = top.blocks("auto_auth")?.into_iter().map(|block| ((), block)).collect();
-    let Some((_, section)) = Section::last_of(blocks)? else { return Ok(None) };
-    let Some((kind, method)) = Section::last_of(section.typed("method", METHOD_KEYS)?)? else {
-        return Err(section.missing("\"method\" is missing: method \"TYPE\" { ... }"));
+    let Some((_, section)) = Section::last_block(blocks)? else { return Ok(None) };
+    let Some((kind, method)) = Section::last_block(section.typed_blocks("method", METHOD_KEYS)?)? else {
+        return Err(section.block_error("\"method\" is missing: method \"TYPE\" { ... }"));
     };
     let method = read_method(&kind, method, notes)?;
     let mut sinks = Vec::new();
-    for (kind, sink) in section.typed("sink", SINK_KEYS)? {
+    for (kind, sink) in section.typed_blocks("sink", SINK_KEYS)? {
         sinks.push(read_sink(&kind, sink, notes)?);
     }
     // JSON has one list for all sinks.
     for list in section.blocks("sinks")? {
-        for (kind, sink) in list.typed("sink", SINK_KEYS)? {
+        for (kind, sink) in list.typed_blocks("sink", SINK_KEYS)? {
             sinks.push(read_sink(&kind, sink, notes)?);
         }
         list.finish(notes)?;
     }
     if method.wrap_ttl.is_some() {
         if matches!(method.kind, MethodKind::TokenFile { .. }) {
-            return Err(section.fault("method", "wrap_ttl: token_file cannot wrap its token; set wrap_ttl in the sink"));
+            return Err(
+                section.key_error("method", "wrap_ttl: token_file cannot wrap its token; set wrap_ttl in the sink")
+            );
         }
         if sinks.len() != 1 || sinks[0].wrap_ttl.is_some() {
-            return Err(section.fault("method", "wrap_ttl needs exactly one sink, without a wrap_ttl of its own"));
+            return Err(section.key_error("method", "wrap_ttl needs exactly one sink, without a wrap_ttl of its own"));
         }
     }
-    section.later(&["enable_reauth_on_new_credentials"]);
+    section.ignore_keys(&["enable_reauth_on_new_credentials"]);
     section.finish(notes)?;
     Ok(Some(AutoAuth { method, sinks }))
 }
@@ -174,9 +176,9 @@ fn read_method(kind: &str, section: Section<'_>, notes: &mut Notes) -> Result<Me
     let min_backoff = backoff("min_backoff")?.unwrap_or(Duration::from_secs(1));
     let max_backoff = backoff("max_backoff")?.unwrap_or(Duration::from_secs(300));
     if min_backoff > max_backoff {
-        return Err(section.fault("min_backoff", "is longer than max_backoff"));
+        return Err(section.key_error("min_backoff", "is longer than max_backoff"));
     }
-    let config = Section::last_of(section.blocks("config")?.into_iter().map(|block| ((), block)).collect())?;
+    let config = Section::last_block(section.blocks("config")?.into_iter().map(|block| ((), block)).collect())?;
     let method = Method {
         kind: match config {
             Some((_, config)) => {
@@ -186,7 +188,7 @@ fn read_method(kind: &str, section: Section<'_>, notes: &mut Notes) -> Result<Me
             }
             // Without an own certificate, the login uses the agent's certificate for all requests.
             None if kind == "cert" => MethodKind::Cert { name: None, ca_cert: None, client: None },
-            None => return Err(section.missing("\"config\" is missing: config = { ... }")),
+            None => return Err(section.block_error("\"config\" is missing: config = { ... }")),
         },
         mount_path: mount_path.trim_matches('/').to_string(),
         namespace: section.text("namespace")?,
@@ -200,7 +202,7 @@ fn read_method(kind: &str, section: Section<'_>, notes: &mut Notes) -> Result<Me
 }
 
 fn read_kind(kind: &str, config: &Section<'_>) -> Result<MethodKind, ConfigError> {
-    let missing = |key: &str| config.missing(&format!("{key:?} is missing"));
+    let missing = |key: &str| config.block_error(&format!("{key:?} is missing"));
     let text = |key| config.text(key)?.ok_or_else(|| missing(key));
     let path = |key| config.path(key)?.ok_or_else(|| missing(key));
     let flag = |key, default| Ok::<_, ConfigError>(config.flag(key)?.unwrap_or(default));
@@ -217,7 +219,7 @@ fn read_kind(kind: &str, config: &Section<'_>) -> Result<MethodKind, ConfigError
             token_path: config.path("token_path")?.unwrap_or_else(|| SERVICE_ACCOUNT_TOKEN.into()),
         },
         "jwt" => {
-            config.later(&["jwt_read_period"]);
+            config.ignore_keys(&["jwt_read_period"]);
             MethodKind::Jwt {
                 path: path("path")?,
                 role: text("role")?,
@@ -226,7 +228,7 @@ fn read_kind(kind: &str, config: &Section<'_>) -> Result<MethodKind, ConfigError
             }
         }
         "ldap" => {
-            config.later(&["password_read_period"]);
+            config.ignore_keys(&["password_read_period"]);
             MethodKind::Ldap {
                 username: text("username")?,
                 password_file: path("password_file_path")?,
@@ -243,21 +245,21 @@ fn read_kind(kind: &str, config: &Section<'_>) -> Result<MethodKind, ConfigError
                 client: match (config.path("client_cert")?, config.path("client_key")?) {
                     (None, None) => None,
                     (Some(cert), Some(key)) => Some((cert, key)),
-                    _ => return Err(config.missing("client_cert and client_key must be given together")),
+                    _ => return Err(config.block_error("client_cert and client_key must be given together")),
                 },
             }
         }
         "aws" => {
-            config.parsed("type", |text| match text {
+            config.parse_with("type", |text| match text {
                 "iam" => Ok(()),
                 _ => Err(format!("expected iam, got {text:?}")),
             })?;
-            config.later(&["credential_poll_interval", "nonce"]);
+            config.ignore_keys(&["credential_poll_interval", "nonce"]);
             let secret = |key| Ok::<_, ConfigError>(config.text(key)?.as_deref().map(Secret::from));
             let credentials = match (secret("access_key")?, secret("secret_key")?) {
                 (None, None) => None,
                 (Some(key), Some(secret_key)) => Some((key, secret_key, secret("session_token")?)),
-                _ => return Err(config.missing("access_key and secret_key must be given together")),
+                _ => return Err(config.block_error("access_key and secret_key must be given together")),
             };
             MethodKind::Aws {
                 role: text("role")?,
@@ -267,7 +269,7 @@ fn read_kind(kind: &str, config: &Section<'_>) -> Result<MethodKind, ConfigError
             }
         }
         _ => {
-            return Err(config.missing(&format!(
+            return Err(config.block_error(&format!(
                 "the method {kind:?} is not supported: approle, aws, cert, jwt, kubernetes, ldap or token_file"
             )));
         }
@@ -276,22 +278,22 @@ fn read_kind(kind: &str, config: &Section<'_>) -> Result<MethodKind, ConfigError
 
 fn read_sink(kind: &str, section: Section<'_>, notes: &mut Notes) -> Result<Sink, ConfigError> {
     if kind != "file" {
-        return Err(section.missing("this type is not supported: file"));
+        return Err(section.block_error("this type is not supported: file"));
     }
     let encryption = match section.text("dh_type")?.as_deref() {
         None => None,
         Some("curve25519") => Some(Encryption {
-            dh_path: section.path("dh_path")?.ok_or_else(|| section.missing("\"dh_path\" is missing"))?,
+            dh_path: section.path("dh_path")?.ok_or_else(|| section.block_error("\"dh_path\" is missing"))?,
             derive_key: section.flag("derive_key")?.unwrap_or(false),
             aad: section.text("aad")?.unwrap_or_default(),
             aad_env_var: section.text("aad_env_var")?,
         }),
-        Some(other) => return Err(section.fault("dh_type", &format!("expected curve25519, got {other:?}"))),
+        Some(other) => return Err(section.key_error("dh_type", &format!("expected curve25519, got {other:?}"))),
     };
-    let config = Section::last_of(section.blocks("config")?.into_iter().map(|block| ((), block)).collect())?;
-    let Some((_, config)) = config else { return Err(section.missing("\"config\" is missing: config = { ... }")) };
+    let config = Section::last_block(section.blocks("config")?.into_iter().map(|block| ((), block)).collect())?;
+    let Some((_, config)) = config else { return Err(section.block_error("\"config\" is missing: config = { ... }")) };
     let sink = Sink {
-        path: config.path("path")?.ok_or_else(|| config.missing("\"path\" is missing"))?,
+        path: config.path("path")?.ok_or_else(|| config.block_error("\"path\" is missing"))?,
         // Zero means that another program sets the permissions.
         mode: Some(config.permissions("mode")?.unwrap_or(0o640)).filter(|mode| *mode != 0),
         owner: config.text("owner")?,

@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 pub use auto_auth::{AutoAuth, Encryption, Method, MethodKind, Sink};
-pub use template::{Command, EnvTemplate, Exec, Template, TemplateConfig, TemplateText, Text, Wait};
+pub use template::{Command, EnvTemplate, Exec, Template, TemplateConfig, TemplateSource, TemplateText, WaitRange};
 
 use super::error::ConfigError;
-use super::listener::{self, Listener, Serves};
+use super::listener::{self, Listener, ServedPaths};
 use super::logging::{self, Log};
 use super::section::{Environment, Notes, Section, Source};
 use crate::runtime::Disk;
@@ -21,7 +21,7 @@ use crate::runtime::net::Interface;
 /// The agent's checked configuration.
 #[derive(Clone, Debug)]
 pub struct AgentConfig {
-    pub vault: Vault,
+    pub vault: VaultStanza,
     /// The login for the agent's own token, and the files that receive the token.
     pub auto_auth: Option<AutoAuth>,
     /// Settings for the requests of other clients.
@@ -66,7 +66,7 @@ impl AgentConfig {
 
 /// The server that the agent uses. Flags and environment variables have priority over this.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Vault {
+pub struct VaultStanza {
     pub address: Option<String>,
     /// PEM file of trusted certificates.
     pub ca_cert: Option<PathBuf>,
@@ -90,7 +90,7 @@ pub struct Vault {
 pub struct ApiProxy {
     /// Whether the agent replaces the client's token by its own.
     pub use_auto_auth_token: UseToken,
-    /// True to put the namespace of [`Vault`] before the one in a request.
+    /// True to put the namespace of [`VaultStanza`] before the one in a request.
     pub prepend_configured_namespace: bool,
 }
 
@@ -128,7 +128,7 @@ pub struct Persist {
 /// An address at which the agent serves the API.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct AgentListener {
-    /// Socket, TLS and limits, as for a server; `role = "metrics_only"` is [`Serves::OnlyMetrics`].
+    /// Socket, TLS and limits, as for a server; `role = "metrics_only"` is [`ServedPaths::OnlyMetrics`].
     pub listener: Listener,
     /// True to refuse requests without `X-Vault-Request: true`.
     pub require_request_header: bool,
@@ -151,7 +151,7 @@ pub async fn load(
     interfaces: &[Interface],
 ) -> Result<AgentConfig, ConfigError> {
     // The variable that contains a configuration is only for servers.
-    let mut sources = super::sources(disk, paths, &BTreeMap::new()).await?;
+    let mut sources = super::load_sources(disk, paths, &BTreeMap::new()).await?;
     if sources.is_empty() {
         return Err(ConfigError::Whole(match paths.first() {
             Some(directory) => format!("{}: no *.hcl or *.json file in this directory", directory.display()),
@@ -159,20 +159,20 @@ pub async fn load(
         }));
     }
     for source in &mut sources {
-        super::expand(&source.file, &mut source.body, interfaces)?;
+        super::expand_address_templates(&source.file, &mut source.body, interfaces)?;
     }
     read(&sources, &Environment(env))
 }
 
 fn read(sources: &[Source], env: &Environment<'_>) -> Result<AgentConfig, ConfigError> {
-    let top = Section::top(sources);
+    let top = Section::top_level(sources);
     let mut notes = Notes::default();
     let vault = read_vault(&top, &mut notes)?;
     let auto_auth = auto_auth::read(&top, &mut notes)?;
     let (cache, old_proxy) = read_cache(&top, &mut notes)?;
     let api_proxy = read_api_proxy(&top, old_proxy, &mut notes)?;
     let mut listeners = Vec::new();
-    for (label, section) in top.typed("listener", LISTENER_KEYS)? {
+    for (label, section) in top.typed_blocks("listener", LISTENER_KEYS)? {
         listeners.push(read_listener(&label, section, &mut notes)?);
     }
     let config = AgentConfig {
@@ -192,22 +192,22 @@ fn read(sources: &[Source], env: &Environment<'_>) -> Result<AgentConfig, Config
         warnings: Vec::new(),
     };
     check(&top, &config, &mut notes)?;
-    top.later(&["disable_idle_connections", "disable_keep_alives", "telemetry"]);
+    top.ignore_keys(&["disable_idle_connections", "disable_keep_alives", "telemetry"]);
     top.finish(&mut notes)?;
-    Ok(AgentConfig { later: notes.later, warnings: notes.warnings, ..config })
+    Ok(AgentConfig { later: notes.ignored_keys, warnings: notes.warnings, ..config })
 }
 
-fn read_vault(top: &Section<'_>, notes: &mut Notes) -> Result<Vault, ConfigError> {
-    let Some((_, section)) = Section::last_of(top.blocks("vault")?.into_iter().map(|block| ((), block)).collect())?
+fn read_vault(top: &Section<'_>, notes: &mut Notes) -> Result<VaultStanza, ConfigError> {
+    let Some((_, section)) = Section::last_block(top.blocks("vault")?.into_iter().map(|block| ((), block)).collect())?
     else {
-        return Ok(Vault { retries: DEFAULT_RETRIES, ..Vault::default() });
+        return Ok(VaultStanza { retries: DEFAULT_RETRIES, ..VaultStanza::default() });
     };
     let mut retries = None;
     for retry in section.blocks("retry")? {
         retries = retry.number("num_retries", -1, i64::from(u32::MAX))?;
         retry.finish(notes)?;
     }
-    let vault = Vault {
+    let vault = VaultStanza {
         address: section.text("address")?,
         ca_cert: section.path("ca_cert")?,
         ca_path: section.path("ca_path")?,
@@ -222,38 +222,39 @@ fn read_vault(top: &Section<'_>, notes: &mut Notes) -> Result<Vault, ConfigError
         },
     };
     if vault.client_cert.is_some() != vault.client_key.is_some() {
-        return Err(section.missing("client_cert and client_key must be given together"));
+        return Err(section.block_error("client_cert and client_key must be given together"));
     }
     section.finish(notes)?;
     Ok(vault)
 }
 
 /// A setting of `api_proxy` that older files have in `cache`, with the error for a file that has it in both.
-type OldPlace = Option<(UseToken, ConfigError)>;
+type LegacyTokenSetting = Option<(UseToken, ConfigError)>;
 
-fn read_cache(top: &Section<'_>, notes: &mut Notes) -> Result<(Option<Cache>, OldPlace), ConfigError> {
-    let Some((_, section)) = Section::last_of(top.blocks("cache")?.into_iter().map(|block| ((), block)).collect())?
+fn read_cache(top: &Section<'_>, notes: &mut Notes) -> Result<(Option<Cache>, LegacyTokenSetting), ConfigError> {
+    let Some((_, section)) = Section::last_block(top.blocks("cache")?.into_iter().map(|block| ((), block)).collect())?
     else {
         return Ok((None, None));
     };
-    let use_token = use_token(&section)?
-        .map(|token| (token, section.fault("use_auto_auth_token", "is also given in api_proxy: remove one of them")));
-    consistency(&section)?;
+    let use_token = read_use_token(&section)?.map(|token| {
+        (token, section.key_error("use_auto_auth_token", "is also given in api_proxy: remove one of them"))
+    });
+    check_consistency_keys(&section)?;
     // Vault Enterprise can cache secrets without a lease. Here each read of them is forwarded.
-    section.later(&[
+    section.ignore_keys(&[
         "cache_static_secrets",
         "disable_caching_dynamic_secrets",
         "static_secret_token_capability_refresh_behavior",
         "static_secret_token_capability_refresh_interval",
     ]);
     let mut persist = None;
-    for (kind, block) in section.typed("persist", &["path"])? {
+    for (kind, block) in section.typed_blocks("persist", &["path"])? {
         if kind != "kubernetes" {
-            return Err(block.missing("this type is not supported: kubernetes"));
+            return Err(block.block_error("this type is not supported: kubernetes"));
         }
         let flag = |key, default| Ok::<_, ConfigError>(block.flag(key)?.unwrap_or(default));
         persist = Some(Persist {
-            path: block.path("path")?.ok_or_else(|| block.missing("\"path\" is missing: a directory"))?,
+            path: block.path("path")?.ok_or_else(|| block.block_error("\"path\" is missing: a directory"))?,
             keep_after_import: flag("keep_after_import", false)?,
             exit_on_err: flag("exit_on_err", true)?,
             service_account_token_file: block
@@ -266,15 +267,15 @@ fn read_cache(top: &Section<'_>, notes: &mut Notes) -> Result<(Option<Cache>, Ol
     Ok((Some(Cache { persist }), use_token))
 }
 
-fn read_api_proxy(top: &Section<'_>, old: OldPlace, notes: &mut Notes) -> Result<ApiProxy, ConfigError> {
+fn read_api_proxy(top: &Section<'_>, old: LegacyTokenSetting, notes: &mut Notes) -> Result<ApiProxy, ConfigError> {
     let mut proxy = ApiProxy::default();
     let mut own = None;
     if let Some((_, section)) =
-        Section::last_of(top.blocks("api_proxy")?.into_iter().map(|block| ((), block)).collect())?
+        Section::last_block(top.blocks("api_proxy")?.into_iter().map(|block| ((), block)).collect())?
     {
-        own = use_token(&section)?;
+        own = read_use_token(&section)?;
         proxy.prepend_configured_namespace = section.flag("prepend_configured_namespace")?.unwrap_or(false);
-        consistency(&section)?;
+        check_consistency_keys(&section)?;
         section.finish(notes)?;
     }
     proxy.use_auto_auth_token = match (own, old) {
@@ -284,8 +285,8 @@ fn read_api_proxy(top: &Section<'_>, old: OldPlace, notes: &mut Notes) -> Result
     Ok(proxy)
 }
 
-fn use_token(section: &Section<'_>) -> Result<Option<UseToken>, ConfigError> {
-    section.parsed("use_auto_auth_token", |text| match (text, crate::flag::parse(text)) {
+fn read_use_token(section: &Section<'_>) -> Result<Option<UseToken>, ConfigError> {
+    section.parse_with("use_auto_auth_token", |text| match (text, crate::flag::parse(text)) {
         ("force", _) => Ok(UseToken::Always),
         (_, Some(true)) => Ok(UseToken::IfNone),
         (_, Some(false)) => Ok(UseToken::Never),
@@ -295,12 +296,12 @@ fn use_token(section: &Section<'_>) -> Result<Option<UseToken>, ConfigError> {
 
 /// Checks `enforce_consistency` and `when_inconsistent`, which are for servers whose standbys answer with older data.
 /// Holdfast's standbys ask the active node first, so each read sees all earlier writes.
-fn consistency(section: &Section<'_>) -> Result<(), ConfigError> {
-    section.parsed("enforce_consistency", |text| match text {
+fn check_consistency_keys(section: &Section<'_>) -> Result<(), ConfigError> {
+    section.parse_with("enforce_consistency", |text| match text {
         "never" | "always" => Ok(()),
         _ => Err(format!("expected never or always, got {text:?}")),
     })?;
-    section.parsed("when_inconsistent", |text| match text {
+    section.parse_with("when_inconsistent", |text| match text {
         "fail" | "retry" | "forward" => Ok(()),
         _ => Err(format!("expected fail, retry or forward, got {text:?}")),
     })?;
@@ -309,7 +310,7 @@ fn consistency(section: &Section<'_>) -> Result<(), ConfigError> {
 
 fn read_listener(label: &str, section: Section<'_>, notes: &mut Notes) -> Result<AgentListener, ConfigError> {
     let require_request_header = section.flag("require_request_header")?.unwrap_or(false);
-    let only_metrics = section.parsed("role", |text| match text {
+    let only_metrics = section.parse_with("role", |text| match text {
         "default" => Ok(false),
         "metrics_only" => Ok(true),
         _ => Err(format!("expected default or metrics_only, got {text:?}")),
@@ -322,11 +323,11 @@ fn read_listener(label: &str, section: Section<'_>, notes: &mut Notes) -> Result
     let mut own = Notes::default();
     let mut listener = listener::read(label, section, None, &mut own)?;
     if only_metrics == Some(true) {
-        listener.serves = Serves::OnlyMetrics;
+        listener.serves = ServedPaths::OnlyMetrics;
     }
     // These keys have no meaning for servers.
     let is_of_agents = |key: &str| OF_AGENTS.iter().any(|own| key.rsplit(' ').next() == Some(own));
-    notes.later.extend(own.later.into_iter().filter(|key| !is_of_agents(key)));
+    notes.ignored_keys.extend(own.ignored_keys.into_iter().filter(|key| !is_of_agents(key)));
     notes.warnings.extend(own.warnings);
     Ok(AgentListener { listener, require_request_header, enable_quit })
 }
@@ -340,7 +341,7 @@ fn check(top: &Section<'_>, config: &AgentConfig, notes: &mut Notes) -> Result<(
             return Err(ConfigError::Whole("use_auto_auth_token needs an auto_auth stanza".to_string()));
         }
         if renders {
-            return Err(top.fault("auto_auth", "is missing: templates need a token"));
+            return Err(top.key_error("auto_auth", "is missing: templates need a token"));
         }
         if config.listeners.is_empty() {
             return Err(ConfigError::Whole(
@@ -351,24 +352,24 @@ fn check(top: &Section<'_>, config: &AgentConfig, notes: &mut Notes) -> Result<(
     };
     if auto_auth.method.wrap_ttl.is_some() && (uses_token || renders) {
         return Err(
-            top.fault("auto_auth", "a token that is wrapped by its method (wrap_ttl) can be written to sinks only")
+            top.key_error("auto_auth", "a token that is wrapped by its method (wrap_ttl) can be written to sinks only")
         );
     }
     if auto_auth.sinks.is_empty() && !uses_token && !renders {
-        return Err(top.fault("auto_auth", "nothing uses the token: add a sink, a template or use_auto_auth_token"));
+        return Err(top.key_error("auto_auth", "nothing uses the token: add a sink, a template or use_auto_auth_token"));
     }
     match (&config.exec, config.env_templates.is_empty()) {
-        (None, false) => return Err(top.fault("env_template", "needs an exec stanza with the program to run")),
-        (Some(_), true) => return Err(top.fault("exec", "needs an env_template stanza at least")),
+        (None, false) => return Err(top.key_error("env_template", "needs an exec stanza with the program to run")),
+        (Some(_), true) => return Err(top.key_error("exec", "needs an env_template stanza at least")),
         (Some(_), false) if !config.templates.is_empty() => {
-            return Err(top.fault("template", "and exec exclude each other: use two agents"));
+            return Err(top.key_error("template", "and exec exclude each other: use two agents"));
         }
         _ => {}
     }
     if config.cache.is_some() && config.listeners.is_empty() && config.templates.is_empty() {
         notes
             .warnings
-            .push(top.fault("cache", "has no effect: there is neither a listener nor a template").to_string());
+            .push(top.key_error("cache", "has no effect: there is neither a listener nor a template").to_string());
     }
     Ok(())
 }

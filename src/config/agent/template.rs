@@ -23,7 +23,7 @@ pub struct Template {
     /// The template may read files only from this directory.
     pub sandbox_path: Option<PathBuf>,
     /// Times for which the agent waits for further changes before it writes the file.
-    pub wait: Option<Wait>,
+    pub wait: Option<WaitRange>,
     /// True to keep the previous file with the suffix `.bak`.
     pub backup: bool,
 }
@@ -32,7 +32,7 @@ pub struct Template {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TemplateText {
     /// The source of the template.
-    pub text: Text,
+    pub text: TemplateSource,
     /// True if a missing key is an error; otherwise its value is `<no value>`.
     pub error_on_missing_key: bool,
     /// Start of an action: `{{`.
@@ -47,7 +47,7 @@ pub struct TemplateText {
 
 /// The source of a template.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Text {
+pub enum TemplateSource {
     Inline(String),
     File(PathBuf),
 }
@@ -63,7 +63,7 @@ pub struct Command {
 
 /// The times for which the agent collects changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Wait {
+pub struct WaitRange {
     /// The agent writes the file when no change has arrived for this time.
     pub min: Duration,
     /// The agent writes the file at the latest after this time.
@@ -118,7 +118,9 @@ pub(super) fn read_all(top: &Section<'_>, notes: &mut Notes) -> Result<Vec<Templ
         let flag = |key, default| Ok::<_, ConfigError>(section.flag(key)?.unwrap_or(default));
         let template = Template {
             text: read_text(&section)?,
-            destination: section.path("destination")?.ok_or_else(|| section.missing("\"destination\" is missing"))?,
+            destination: section
+                .path("destination")?
+                .ok_or_else(|| section.block_error("\"destination\" is missing"))?,
             create_dest_dirs: flag("create_dest_dirs", true)?,
             perms: section.permissions("perms")?.filter(|mode| *mode != 0),
             user: section.text("user")?,
@@ -136,32 +138,32 @@ pub(super) fn read_all(top: &Section<'_>, notes: &mut Notes) -> Result<Vec<Templ
 
 fn read_text(section: &Section<'_>) -> Result<TemplateText, ConfigError> {
     let text = match (section.text("contents")?, section.path("source")?) {
-        (Some(_), Some(_)) => return Err(section.fault("contents", "and source exclude each other")),
-        (Some(text), None) => Text::Inline(text),
-        (None, Some(path)) => Text::File(path),
-        (None, None) => return Err(section.missing("\"source\" or \"contents\" is missing")),
+        (Some(_), Some(_)) => return Err(section.key_error("contents", "and source exclude each other")),
+        (Some(text), None) => TemplateSource::Inline(text),
+        (None, Some(path)) => TemplateSource::File(path),
+        (None, None) => return Err(section.block_error("\"source\" or \"contents\" is missing")),
     };
-    let mut function_denylist = section.words("function_denylist")?;
-    function_denylist.extend(section.words("function_blacklist")?);
+    let mut function_denylist = section.unsplit_list("function_denylist")?;
+    function_denylist.extend(section.unsplit_list("function_blacklist")?);
     Ok(TemplateText {
         text,
         function_denylist,
         error_on_missing_key: section.flag("error_on_missing_key")?.unwrap_or(false),
         left_delimiter: section.text("left_delimiter")?.unwrap_or_else(|| "{{".to_string()),
         right_delimiter: section.text("right_delimiter")?.unwrap_or_else(|| "}}".to_string()),
-        origin: section.place(),
+        origin: section.location(),
     })
 }
 
 /// Reads `exec { command, timeout }`, or the older `command` and `command_timeout`.
 fn read_command(section: &Section<'_>, notes: &mut Notes) -> Result<Option<Command>, ConfigError> {
-    let (mut words, mut timeout) = (section.words("command")?, section.duration("command_timeout")?);
+    let (mut words, mut timeout) = (section.unsplit_list("command")?, section.duration("command_timeout")?);
     for exec in section.blocks("exec")? {
         if !words.is_empty() {
-            return Err(section.fault("command", "and exec exclude each other"));
+            return Err(section.key_error("command", "and exec exclude each other"));
         }
-        (words, timeout) = (exec.words("command")?, exec.duration("timeout")?);
-        exec.later(&["enabled", "env", "kill_signal", "kill_timeout", "reload_signal", "splay"]);
+        (words, timeout) = (exec.unsplit_list("command")?, exec.duration("timeout")?);
+        exec.ignore_keys(&["enabled", "env", "kill_signal", "kill_timeout", "reload_signal", "splay"]);
         exec.finish(notes)?;
     }
     words.retain(|word| !word.is_empty());
@@ -170,7 +172,7 @@ fn read_command(section: &Section<'_>, notes: &mut Notes) -> Result<Option<Comma
 }
 
 /// Reads `wait { min, max }`, or `"MIN:MAX"`.
-fn read_wait(section: &Section<'_>, notes: &mut Notes) -> Result<Option<Wait>, ConfigError> {
+fn read_wait(section: &Section<'_>, notes: &mut Notes) -> Result<Option<WaitRange>, ConfigError> {
     let Some(found) = section.get("wait") else { return Ok(None) };
     let (min, max) = match found.item().value.value.text() {
         Some(text) => {
@@ -178,7 +180,7 @@ fn read_wait(section: &Section<'_>, notes: &mut Notes) -> Result<Option<Wait>, C
             let part = |part: &str| match part {
                 "" => Ok(None),
                 part => crate::duration::parse(part).map(Some).ok_or_else(|| {
-                    section.fault("wait", &format!("expected \"MIN:MAX\" such as \"2s:10s\", got {text:?}"))
+                    section.key_error("wait", &format!("expected \"MIN:MAX\" such as \"2s:10s\", got {text:?}"))
                 }),
             };
             (part(min)?, part(max)?)
@@ -187,7 +189,7 @@ fn read_wait(section: &Section<'_>, notes: &mut Notes) -> Result<Option<Wait>, C
             let mut wait = (None, None);
             for block in section.blocks("wait")? {
                 wait = (block.duration("min")?, block.duration("max")?);
-                block.later(&["enabled"]);
+                block.ignore_keys(&["enabled"]);
                 block.finish(notes)?;
             }
             wait
@@ -196,15 +198,15 @@ fn read_wait(section: &Section<'_>, notes: &mut Notes) -> Result<Option<Wait>, C
     let min = min.unwrap_or_default();
     let max = max.unwrap_or(min * 4);
     if min > max {
-        return Err(section.fault("wait", "min is longer than max"));
+        return Err(section.key_error("wait", "min is longer than max"));
     }
-    Ok((!max.is_zero()).then_some(Wait { min, max }))
+    Ok((!max.is_zero()).then_some(WaitRange { min, max }))
 }
 
 pub(super) fn read_config(top: &Section<'_>, notes: &mut Notes) -> Result<TemplateConfig, ConfigError> {
     let mut config = TemplateConfig::default();
     let blocks = top.blocks("template_config")?.into_iter().map(|block| ((), block)).collect();
-    if let Some((_, section)) = Section::last_of(blocks)? {
+    if let Some((_, section)) = Section::last_block(blocks)? {
         config.exit_on_retry_failure = section.flag("exit_on_retry_failure")?.unwrap_or(false);
         if let Some(interval) = section.duration("static_secret_render_interval")?.filter(|every| !every.is_zero()) {
             config.static_secret_render_interval = interval;
@@ -212,7 +214,7 @@ pub(super) fn read_config(top: &Section<'_>, notes: &mut Notes) -> Result<Templa
         if let Some(most) = section.number("max_connections_per_host", 1, 100_000)? {
             config.max_connections_per_host = u32::try_from(most).unwrap_or(u32::MAX);
         }
-        let threshold = section.parsed("lease_renewal_threshold", |text| match text.parse::<f64>() {
+        let threshold = section.parse_with("lease_renewal_threshold", |text| match text.parse::<f64>() {
             Ok(part) if part > 0.0 && part <= 1.0 => Ok(part),
             _ => Err(format!("expected a number above 0 and up to 1, got {text:?}")),
         })?;
@@ -224,12 +226,12 @@ pub(super) fn read_config(top: &Section<'_>, notes: &mut Notes) -> Result<Templa
 
 pub(super) fn read_env(top: &Section<'_>, notes: &mut Notes) -> Result<Vec<EnvTemplate>, ConfigError> {
     let mut templates: Vec<EnvTemplate> = Vec::new();
-    for (name, section) in top.labelled("env_template")? {
+    for (name, section) in top.labelled_blocks("env_template")? {
         if name.is_empty() || name.contains(['=', '\0']) {
-            return Err(section.missing("is not a valid name for an environment variable"));
+            return Err(section.block_error("is not a valid name for an environment variable"));
         }
         if templates.iter().any(|known| known.name == name) {
-            return Err(section.missing("another env_template sets the same variable"));
+            return Err(section.block_error("another env_template sets the same variable"));
         }
         let text = read_text(&section)?;
         section.finish(notes)?;
@@ -240,17 +242,17 @@ pub(super) fn read_env(top: &Section<'_>, notes: &mut Notes) -> Result<Vec<EnvTe
 
 pub(super) fn read_exec(top: &Section<'_>, notes: &mut Notes) -> Result<Option<Exec>, ConfigError> {
     let blocks = top.blocks("exec")?.into_iter().map(|block| ((), block)).collect();
-    let Some((_, section)) = Section::last_of(blocks)? else { return Ok(None) };
-    let command = section.words("command")?;
+    let Some((_, section)) = Section::last_block(blocks)? else { return Ok(None) };
+    let command = section.unsplit_list("command")?;
     if command.first().is_none_or(String::is_empty) {
-        return Err(section.fault("command", "is missing: a list of the program and its arguments"));
+        return Err(section.key_error("command", "is missing: a list of the program and its arguments"));
     }
-    let restart = section.parsed("restart_on_secret_changes", |text| match text {
+    let restart = section.parse_with("restart_on_secret_changes", |text| match text {
         "always" => Ok(true),
         "never" => Ok(false),
         _ => Err(format!("expected always or never, got {text:?}")),
     })?;
-    let signal = section.parsed("restart_stop_signal", |text| match SIGNALS.contains(&text) {
+    let signal = section.parse_with("restart_stop_signal", |text| match SIGNALS.contains(&text) {
         true => Ok(text.to_string()),
         false => Err(format!("expected one of {}, got {text:?}", SIGNALS.join(", "))),
     })?;

@@ -4,7 +4,7 @@ use std::time::Duration;
 use super::*;
 
 fn parse(text: &str) -> Result<AgentConfig, ConfigError> {
-    read(&[crate::config::source("agent.hcl".to_string(), text)?], &Environment(&BTreeMap::new()))
+    read(&[crate::config::parse_source("agent.hcl".to_string(), text)?], &Environment(&BTreeMap::new()))
 }
 
 fn error(text: &str) -> String {
@@ -122,7 +122,7 @@ fn templates_have_their_defaults_and_forms() {
         let words = words.iter().map(ToString::to_string).collect();
         Some(Command { words, timeout: Duration::from_secs(seconds) })
     };
-    let wait = |min, max| Some(Wait { min: Duration::from_secs(min), max: Duration::from_secs(max) });
+    let wait = |min, max| Some(WaitRange { min: Duration::from_secs(min), max: Duration::from_secs(max) });
     let [a, b, c] = &config.templates[..] else { panic!("{:?}", config.templates) };
     assert_eq!((a.command.clone(), a.perms, a.wait), (command(&["reload, now"], 30), None, None));
     assert_eq!((b.command.clone(), b.perms, b.wait), (command(&["x", "a,b"], 5), Some(0o600), wait(2, 10)));
@@ -208,6 +208,6 @@ fn an_agents_listener_has_additional_keys() {
     .unwrap();
     assert_eq!(config.later, Vec::<String>::new());
     let [api, metrics] = &config.listeners[..] else { panic!("{:?}", config.listeners) };
-    assert!(api.require_request_header && api.enable_quit && api.listener.serves == Serves::All);
-    assert!(!metrics.enable_quit && metrics.listener.serves == Serves::OnlyMetrics);
+    assert!(api.require_request_header && api.enable_quit && api.listener.serves == ServedPaths::All);
+    assert!(!metrics.enable_quit && metrics.listener.serves == ServedPaths::OnlyMetrics);
 }

@@ -14,7 +14,7 @@ fn env(pairs: &[(&str, &str)]) -> BTreeMap<String, String> {
 }
 
 fn parse_with(text: &str, env: &BTreeMap<String, String>) -> Result<Config, ConfigError> {
-    let mut config = read(&[source("vault.hcl".to_string(), text)?], &Environment(env))?;
+    let mut config = read(&[parse_source("vault.hcl".to_string(), text)?], &Environment(env))?;
     check::check(&mut config)?;
     Ok(config)
 }
@@ -67,7 +67,7 @@ fn the_configuration_in_the_guide_is_valid() {
         Some((Pem::File("/opt/vault/tls/vault.crt".into()), Pem::File("/opt/vault/tls/vault.key".into())))
     );
     let listener = &config.listeners[0];
-    let Bind::Tcp { address, cluster_address } = &listener.bind else { panic!("tcp") };
+    let BindAddress::Tcp { address, cluster_address } = &listener.bind else { panic!("tcp") };
     assert_eq!(
         (address.to_string(), cluster_address.to_string()),
         ("0.0.0.0:8200".to_string(), "0.0.0.0:8201".to_string())
@@ -176,7 +176,7 @@ fn listener_keys_are_read() {
     let proxy = tcp.proxy_protocol.as_ref().unwrap();
     assert_eq!((proxy.behavior, proxy.authorized.len()), (ProxyBehavior::DenyUnauthorized, 2));
     assert_eq!((tcp.forwarded_for.authorized.len(), tcp.forwarded_for.hop_skips), (1, 1));
-    let Bind::Unix(socket) = &config.listeners[1].bind else { panic!("a unix socket") };
+    let BindAddress::Unix(socket) = &config.listeners[1].bind else { panic!("a unix socket") };
     assert_eq!((socket.path.to_str(), socket.mode), (Some("/run/vault.sock"), 0o660));
     assert_eq!(tcp.hidden, ["version", "build_date", "commit_date"]);
     assert_eq!(config.later, ["listener \"tcp\": disable_request_limiter"]);

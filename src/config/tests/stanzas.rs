@@ -8,9 +8,9 @@ use crate::config::section::Notes;
 
 /// Reads the seals of a configuration.
 fn seals(text: &str, variables: &[(&str, &str)]) -> Result<Vec<SealStanza>, ConfigError> {
-    let sources = [source("vault.hcl".to_string(), text)?];
+    let sources = [parse_source("vault.hcl".to_string(), text)?];
     let variables = env(variables);
-    seal::read(&Section::top(&sources), &Environment(&variables), &mut Notes::default())
+    seal::read(&Section::top_level(&sources), &Environment(&variables), &mut Notes::default())
 }
 
 fn options(seal: &SealStanza) -> BTreeMap<&str, &str> {
@@ -25,11 +25,11 @@ fn seals_have_their_options() {
     assert_eq!((aws.kind, aws.name.as_str(), aws.priority, aws.disabled), (SealKind::AwsKms, "awskms", 1, false));
     assert_eq!(options(aws), [("access_key", "AK"), ("kms_key_id", "alias/b"), ("region", "us-east-1")].into());
     assert_eq!(
-        aws.options.wrong("region", "is unknown").to_string(),
+        aws.options.option_error("region", "is unknown").to_string(),
         "vault.hcl:2: seal \"awskms\": \"region\": is unknown"
     );
     assert_eq!(
-        aws.options.wrong("kms_key_id", "is unknown").to_string(),
+        aws.options.option_error("kms_key_id", "is unknown").to_string(),
         "environment variable VAULT_AWSKMS_SEAL_KEY_ID: seal \"awskms\": \"kms_key_id\": is unknown"
     );
     assert!(!format!("{aws:?}").contains("AK"), "{aws:?}");
@@ -164,8 +164,8 @@ fn metrics_may_have_their_own_listener() {
         ))
     };
     let config = two("metrics_only = true metrics_path = \"metrics\" unauthenticated_metrics_access = true").unwrap();
-    let serves: Vec<Serves> = config.listeners.iter().map(|listener| listener.serves).collect();
-    assert_eq!(serves, [Serves::OnlyMetrics, Serves::AllButMetrics]);
+    let serves: Vec<ServedPaths> = config.listeners.iter().map(|listener| listener.serves).collect();
+    assert_eq!(serves, [ServedPaths::OnlyMetrics, ServedPaths::AllButMetrics]);
     assert!(config.listeners[0].unauthenticated_metrics_access);
     assert_eq!(config.listeners[0].metrics_path.as_deref(), Some("/metrics"));
     let warnings = two("metrics_path = \"/metrics\"").unwrap().warnings;

@@ -3,11 +3,11 @@
 use crate::core::Core;
 use crate::identity::store;
 use crate::logical::Result;
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 
 /// Replaces a page of plain names in storage keys by their hashes. Returns whether there was any.
-pub(crate) async fn hash_alias_keys(core: &Core, unsealed: &Unsealed, term: u64, page: usize) -> Result<bool> {
-    let mut txn = core.state.begin_in(unsealed, term);
+pub(crate) async fn hash_alias_keys(core: &Core, unsealed: &UnsealedKeys, term: u64, page: usize) -> Result<bool> {
+    let mut txn = core.state.begin_in_term(unsealed, term);
     let is_busy = store::hash_alias_keys(&mut txn, page).await?;
     core.state.commit(txn).await.map(|()| is_busy)
 }

@@ -3,12 +3,12 @@
 use crate::core::Core;
 use crate::telemetry::Metric;
 
-pub(crate) fn gauge(core: &Core) {
+pub(crate) fn update_gauges(core: &Core) {
     let (term, last, applied) = core.raft.progress();
     let metrics = &core.metrics;
     // `health` also updates the gauges of the audit devices.
     drop(core.auditing.broker.health());
-    metrics.set_flag(Metric::Unsealed, core.node.secrets_now().is_some());
+    metrics.set_flag(Metric::Unsealed, core.node.cached_secrets().is_some());
     metrics.set_flag(Metric::Active, core.node.is_active());
     if !core.node.is_active() {
         // Only the active node reports these metrics.
@@ -17,20 +17,20 @@ pub(crate) fn gauge(core: &Core) {
         metrics.set(Metric::Leases, leases as f64);
     }
     metrics.set_flag(Metric::Initialized, core.node.is_initialized_now());
-    metrics.set_flag(Metric::RaftIsLeader, core.raft.leading().is_some());
+    metrics.set_flag(Metric::RaftIsLeader, core.raft.leader_term().is_some());
     metrics.set_flag(Metric::RaftFaulted, core.raft.fault().is_some());
     metrics.set(Metric::RaftTerm, term as f64);
     metrics.set(Metric::RaftLastIndex, last as f64);
     metrics.set(Metric::RaftAppliedIndex, applied as f64);
     metrics.set(Metric::RaftPeers, core.raft.members().len() as f64);
-    gauge_peers(core);
-    core.replication.gauge(core.auditing.broker.can_audit());
+    update_peer_gauges(core);
+    core.replication.update_gauges(core.auditing.broker.can_audit());
     metrics.set(Metric::RaftLogBytes, core.raft.log_bytes() as f64);
     if let Some(free) = core.raft.free_space() {
         metrics.set(Metric::RaftFreeBytes, free as f64);
     }
-    match (core.raft.last_contact(), core.raft.leader_heard()) {
-        (Some(age), _) => metrics.last_contact(age),
+    match (core.raft.last_contact(), core.raft.time_since_leader()) {
+        (Some(age), _) => metrics.observe_last_contact(age),
         // The leader is gone: its followers report the time since its last message.
         (None, Some(age)) => metrics.set(Metric::RaftLastContactSeconds, age.as_secs_f64()),
         (None, None) => metrics.clear(Metric::RaftLastContactSeconds),
@@ -40,7 +40,7 @@ pub(crate) fn gauge(core: &Core) {
     }
     // In a simulation, all nodes share one process.
     if !core.runtime.trace.is_on()
-        && let Some(process) = crate::runtime::real::process()
+        && let Some(process) = crate::runtime::real::read_process_stats()
     {
         for figure in [Metric::RuntimeAllocBytes, Metric::ProcessResidentBytes] {
             metrics.set(figure, process.resident as f64);
@@ -59,8 +59,8 @@ pub(crate) fn gauge(core: &Core) {
 }
 
 /// Updates the gauges about each member of the cluster.
-pub(crate) fn gauge_peers(core: &Core) {
-    let leads = core.raft.leading().is_some();
+pub(crate) fn update_peer_gauges(core: &Core) {
+    let leads = core.raft.leader_term().is_some();
     let (term, last, applied) = core.raft.progress();
     let own = core.raft.identity().incarnation();
     let mut behind = Vec::new();

@@ -10,23 +10,23 @@ use crate::limits;
 use crate::logical::{Error, Request, Result};
 use crate::records::codec::{self, Record};
 use crate::records::{plain, schema};
-use crate::runtime::failpoint::{marked, mutant};
-use crate::state::Unsealed;
+use crate::runtime::failpoint::{mark_if, mutant};
+use crate::state::UnsealedKeys;
 use crate::state::settings;
 use crate::telemetry::Metric;
 
 /// Writes a keyring with a new key. Each node uses the new keyring as soon as it applies the write.
-pub(crate) async fn rotate(core: &Core, unsealed: &Unsealed, txn: &mut BarrierTxn) -> Result<()> {
+pub(crate) async fn rotate(core: &Core, unsealed: &UnsealedKeys, txn: &mut BarrierTxn) -> Result<()> {
     let keyring_key = schema::key(schema::Kind::Keyring, b"");
     let root_key = schema::key(schema::Kind::RootKey, b"");
-    let stored = txn.below().get(&root_key).await?;
+    let stored = txn.raw_txn().get(&root_key).await?;
     let stored = stored.ok_or_else(|| Error::Internal("the root key's record is missing".into()))?;
     let stored: plain::RootKey = codec::decode(&root_key, &stored.value)?;
-    let present = txn.below().get(&keyring_key).await?;
+    let present = txn.raw_txn().get(&keyring_key).await?;
     let present = present.map(|present| codec::decode::<plain::Keyring>(&keyring_key, &present.value)).transpose()?;
     // Another rotation was quicker. A keyring made from the older one would lose the key of that rotation, and with it
     // all values that the key has encrypted.
-    if marked("rotated-twice", present.is_none_or(|present| present.active != unsealed.keyring.active()))
+    if mark_if("rotated-twice", present.is_none_or(|present| present.active != unsealed.keyring.active()))
         && !mutant("rotate-ignores-race")
     {
         return Err(Error::Conflict);
@@ -35,25 +35,25 @@ pub(crate) async fn rotate(core: &Core, unsealed: &Unsealed, txn: &mut BarrierTx
     // The record of the root key does not change: nodes decrypt it with their present keyring, and the new keyring with
     // it.
     let (_, record) = crate::barrier::rotate(&unsealed.keyring, &stored, entropy, now)?;
-    txn.below().put_plain(keyring_key, codec::encode(&record));
+    txn.raw_txn().put_plain(keyring_key, codec::encode(&record));
     Ok(())
 }
 
 /// Returns how many values the key of this term has encrypted, as counted by `apply`.
-pub(crate) async fn sealed_with(core: &Core, term: u32) -> Result<u64> {
+pub(crate) async fn encryption_count(core: &Core, term: u32) -> Result<u64> {
     let key = schema::key(schema::Kind::SealedCount, &term.to_be_bytes());
     let Some(stored) = core.raft.state().get(&key).await? else { return Ok(0) };
-    Ok(codec::decode::<plain::SealedCount>(&key, &stored.value)?.0)
+    Ok(codec::decode::<plain::EncryptionCount>(&key, &stored.value)?.0)
 }
 
-pub(crate) async fn rotate_if_worn(core: &Core, unsealed: &Unsealed, term: u64) -> Result<()> {
-    let sealed = sealed_with(core, unsealed.keyring.active()).await?;
+pub(crate) async fn rotate_if_due(core: &Core, unsealed: &UnsealedKeys, term: u64) -> Result<()> {
+    let sealed = encryption_count(core, unsealed.keyring.active()).await?;
     core.metrics.set(Metric::BarrierEncryptions, sealed as f64);
-    let mut txn = core.state.begin_in(unsealed, term);
+    let mut txn = core.state.begin_in_term(unsealed, term);
     let age = core.runtime.clock.now().since(unsealed.keyring.info().installed);
     // The limit of the cipher applies even if the schedule is disabled.
     let is_worn = sealed >= core.runtime.limits.key_uses;
-    if is_worn || schedule(&mut txn).await?.is_due(age, sealed) {
+    if is_worn || load_schedule(&mut txn).await?.is_due(age, sealed) {
         rotate(core, unsealed, &mut txn).await?;
         core.state.commit(txn).await?;
     }
@@ -87,7 +87,7 @@ impl Schedule {
     }
 
     /// Changes the fields that a request contains.
-    pub(crate) fn change(&mut self, request: &Request) -> Result<()> {
+    pub(crate) fn apply_fields(&mut self, request: &Request) -> Result<()> {
         if let Some(enabled) = request.flag("enabled")? {
             self.enabled = enabled;
         }
@@ -117,7 +117,7 @@ pub(crate) const OPERATIONS: std::ops::RangeInclusive<u64> = 1_000_000..=3_865_4
 pub(crate) const SETTING: &str = "rotate";
 
 /// Reads the schedule in a transaction.
-pub(crate) async fn schedule(txn: &mut BarrierTxn) -> Result<Schedule> {
+pub(crate) async fn load_schedule(txn: &mut BarrierTxn) -> Result<Schedule> {
     Ok(settings::get(txn, SETTING).await?.unwrap_or_default())
 }
 

@@ -16,18 +16,18 @@ use serde_json::Value;
 
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
-use crate::lease::keys::{self, Due};
+use crate::lease::keys::{self, DueTime};
 use crate::lease::{self, Lease, MountId, store};
 use crate::logical::{Error, Request, Result};
-use crate::mounts::engine_memory::in_time;
+use crate::mounts::engine_memory::run_with_timeout;
 use crate::mounts::table::Mount;
 use crate::mounts::view::MountView;
-use crate::records::codec::{self, Added, Record};
+use crate::records::codec::{self, AddedFields, Record};
 use crate::records::schema::{self, Kind};
 use crate::runtime::UnixTime;
 use crate::runtime::delay::hold_point;
-use crate::runtime::failpoint::{marked, mutant};
-use crate::state::Unsealed;
+use crate::runtime::failpoint::{mark_if, mutant};
+use crate::state::UnsealedKeys;
 use crate::state::settings;
 use crate::token::{self, Entry, Hash};
 use crate::token_store;
@@ -65,52 +65,52 @@ const ORDERS: [Kind; 2] = [Kind::LeaseDue, Kind::LeaseRetry];
 
 /// Result of the attempt to end one page of a mount's leases.
 #[derive(Debug, Default)]
-struct Page {
+struct PageResult {
     ended: usize,
     failed: usize,
     /// Last key that was read in each index, if more keys follow.
-    behind: [Option<Bytes>; 2],
+    cursors: [Option<Bytes>; 2],
     /// Path of the mount, for the log.
     mount: String,
     /// Time that the engine took to revoke the secrets.
     took: Duration,
 }
 
-impl Page {
+impl PageResult {
     /// Returns whether more leases are due.
-    fn is_full(&self) -> bool {
-        self.behind.iter().any(Option::is_some)
+    fn has_more(&self) -> bool {
+        self.cursors.iter().any(Option::is_some)
     }
 }
 
 /// Progress with a mount that has several pages of due leases.
-struct Progress {
+struct MountProgress {
     ended: usize,
     /// Time that the engine took for the last page.
     took: Duration,
     /// Time of the last log line (boot time).
-    told: Duration,
+    last_logged: Duration,
 }
 
 /// Position in a mount with many due leases. Without it, each search would have to skip all index keys that were just
 /// deleted.
 #[derive(Clone, Debug)]
-struct Sweep {
+struct SweepPosition {
     began: Duration,
     /// Last key that was read in each index.
-    behind: [Option<Bytes>; 2],
+    cursors: [Option<Bytes>; 2],
 }
 
 /// Pause of a mount where no lease could be ended.
 #[derive(Clone, Copy, Default)]
-struct Rest {
+struct MountBackoff {
     times: u32,
     /// Boot time until which the mount pauses.
     until: Duration,
 }
 
 /// A due lease.
-struct Ending {
+struct DueLease {
     id: String,
     lease: Lease,
     is_forced: bool,
@@ -118,11 +118,11 @@ struct Ending {
 }
 
 /// Ends due leases as long as this node is active in the term.
-pub(crate) async fn end_leases(core: &Core, term: u64) {
-    let mut rests: BTreeMap<MountId, Rest> = BTreeMap::new();
-    let mut sweeps: BTreeMap<MountId, Sweep> = BTreeMap::new();
-    let mut progress: BTreeMap<MountId, Progress> = BTreeMap::new();
-    let mut running: FuturesUnordered<BoxFuture<'_, (MountId, Result<Page>)>> = FuturesUnordered::new();
+pub(crate) async fn revoke_due_leases(core: &Core, term: u64) {
+    let mut rests: BTreeMap<MountId, MountBackoff> = BTreeMap::new();
+    let mut sweeps: BTreeMap<MountId, SweepPosition> = BTreeMap::new();
+    let mut progress: BTreeMap<MountId, MountProgress> = BTreeMap::new();
+    let mut running: FuturesUnordered<BoxFuture<'_, (MountId, Result<PageResult>)>> = FuturesUnordered::new();
     let mut busy: Vec<MountId> = Vec::new();
     let limits = core.runtime.limits;
     while core.node.is_active_in(term) {
@@ -133,10 +133,12 @@ pub(crate) async fn end_leases(core: &Core, term: u64) {
                 for mount in mounts {
                     if running.len() < limits.lease_mounts_at_once && !busy.contains(&mount) && !rests_still(&mount) {
                         busy.push(mount);
-                        let behind = sweeps.get(&mount).map(|sweep| sweep.behind.clone()).unwrap_or_default();
+                        let behind = sweeps.get(&mount).map(|sweep| sweep.cursors.clone()).unwrap_or_default();
                         let took = progress.get(&mount).map(|progress| progress.took).unwrap_or_default();
-                        let few = few(took, limits.leases_at_once);
-                        running.push(Box::pin(async move { (mount, end_page(core, term, &mount, behind, few).await) }));
+                        let few = page_size_under_load(took, limits.leases_at_once);
+                        running.push(Box::pin(async move {
+                            (mount, revoke_due_page(core, term, &mount, behind, few).await)
+                        }));
                     }
                 }
             }
@@ -155,25 +157,25 @@ pub(crate) async fn end_leases(core: &Core, term: u64) {
         let now = core.runtime.clock.boot();
         let began = sweeps.remove(&mount).map_or(now, |sweep| sweep.began);
         if let Ok(page) = &page {
-            if page.ended > 0 && page.is_full() && now.saturating_sub(began) < SWEEP {
-                sweeps.insert(mount, Sweep { began, behind: page.behind.clone() });
+            if page.ended > 0 && page.has_more() && now.saturating_sub(began) < SWEEP {
+                sweeps.insert(mount, SweepPosition { began, cursors: page.cursors.clone() });
             }
-            note_progress(&mut progress, mount, page, now);
+            record_progress(&mut progress, mount, page, now);
         }
         match page {
             // Failed leases are retried later, after all that were not tried yet.
-            Ok(Page { ended: 0, failed: 1.., behind: [None, _], .. }) => {
+            Ok(PageResult { ended: 0, failed: 1.., cursors: [None, _], .. }) => {
                 let times = rests.get(&mount).map_or(0, |rest| rest.times) + 1;
                 let rest = FIRST_WAIT.saturating_mul(1 << times.min(16)).min(LONGEST_REST);
-                rests.insert(mount, Rest { times, until: now + rest });
+                rests.insert(mount, MountBackoff { times, until: now + rest });
             }
-            Ok(Page { ended: 0, .. }) | Err(Error::Conflict) => {
-                rests.insert(mount, Rest { times: 0, until: now + SHORT_PAUSE });
+            Ok(PageResult { ended: 0, .. }) | Err(Error::Conflict) => {
+                rests.insert(mount, MountBackoff { times: 0, until: now + SHORT_PAUSE });
             }
             Ok(_) => drop(rests.remove(&mount)),
             Err(error) => {
                 tracing::debug!(%error, "revocation of a page of leases failed, will retry");
-                rests.insert(mount, Rest { times: 1, until: now + FIRST_WAIT });
+                rests.insert(mount, MountBackoff { times: 1, until: now + FIRST_WAIT });
             }
         }
     }
@@ -181,22 +183,22 @@ pub(crate) async fn end_leases(core: &Core, term: u64) {
 
 /// Returns the mounts with due leases. It reads one key for each mount, however many leases there are. Mounts in
 /// `sweeps` have due leases and are not read.
-async fn mounts_with_due_leases(core: &Core, sweeps: &BTreeMap<MountId, Sweep>) -> Result<Vec<MountId>> {
+async fn mounts_with_due_leases(core: &Core, sweeps: &BTreeMap<MountId, SweepPosition>) -> Result<Vec<MountId>> {
     let now = core.lease_time();
     let mut due: Vec<MountId> = sweeps.keys().copied().collect();
     for kind in ORDERS {
         let mut from = vec![kind as u8];
         for end in sweeps.keys().map(Some).chain([None]) {
             let to =
-                end.map_or_else(|| schema::prefix_end(&[kind as u8]), |mount| keys::of_mount(kind, mount).to_vec());
+                end.map_or_else(|| schema::prefix_end(&[kind as u8]), |mount| keys::mount_prefix(kind, mount).to_vec());
             while let Some(first) = core.raft.state().keys(&from, &to, 1).await?.pop() {
-                let Some((mount, ..)) = keys::parse_timed(&first) else {
+                let Some((mount, ..)) = keys::parse_schedule_key(&first) else {
                     return Err(Error::Internal("an index key of a lease is malformed".into()));
                 };
-                if first < keys::behind(kind, &mount, now) && !due.contains(&mount) {
+                if first < keys::due_range_end(kind, &mount, now) && !due.contains(&mount) {
                     due.push(mount);
                 }
-                from = schema::prefix_end(&keys::of_mount(kind, &mount));
+                from = schema::prefix_end(&keys::mount_prefix(kind, &mount));
             }
             from = schema::prefix_end(&to);
         }
@@ -206,35 +208,43 @@ async fn mounts_with_due_leases(core: &Core, sweeps: &BTreeMap<MountId, Sweep>) 
 
 /// Ends the next page of a mount's due leases, after the keys in `behind`. While requests are being served, the page
 /// has at most `few` leases.
-async fn end_page(core: &Core, term: u64, mount: &MountId, behind: [Option<Bytes>; 2], few: usize) -> Result<Page> {
-    let (unsealed, limits) = (core.node.unsealed().await?, core.runtime.limits);
+async fn revoke_due_page(
+    core: &Core,
+    term: u64,
+    mount: &MountId,
+    behind: [Option<Bytes>; 2],
+    few: usize,
+) -> Result<PageResult> {
+    let (unsealed, limits) = (core.node.require_unsealed().await?, core.runtime.limits);
     let now = core.lease_time();
-    let mut page = Page::default();
+    let mut page = PageResult::default();
     let mut places = Vec::new();
     let (is_busy, began) = (core.traffic.in_flight.is_busy(), tokio::time::Instant::now());
     for (at, kind) in ORDERS.into_iter().enumerate() {
         let (from, to) = (
-            behind[at].as_ref().map_or_else(|| keys::of_mount(kind, mount).to_vec(), |last| schema::after(last)),
-            keys::behind(kind, mount, now),
+            behind[at]
+                .as_ref()
+                .map_or_else(|| keys::mount_prefix(kind, mount).to_vec(), |last| schema::key_after(last)),
+            keys::due_range_end(kind, mount, now),
         );
         let mut at_most = if is_busy { few } else { limits.leases_page };
         let mut found = core.raft.state().keys(&from, &to, at_most).await?;
-        if is_busy && found.len() == at_most && found.first().is_some_and(|first| is_late(first, now)) {
+        if is_busy && found.len() == at_most && found.first().is_some_and(|first| is_overdue(first, now)) {
             at_most = limits.leases_page;
             found = core.raft.state().keys(&from, &to, at_most).await?;
         }
-        page.behind[at] = found.last().filter(|_| marked("due-leases-second-page", found.len() == at_most)).cloned();
+        page.cursors[at] = found.last().filter(|_| mark_if("due-leases-second-page", found.len() == at_most)).cloned();
         places.extend(found);
     }
     hold_point("due-leases-listed").await;
     // Leases that are being renewed are left for later.
     let mut claims = BTreeMap::new();
     places.retain(|place: &Bytes| {
-        let Some((_, _, id)) = keys::parse_timed(place) else { return true };
+        let Some((_, _, id)) = keys::parse_schedule_key(place) else { return true };
         if !claims.contains_key(id) {
-            claims.insert(id.to_string(), core.leases.claims.take(id));
+            claims.insert(id.to_string(), core.leases.locks.try_lock(id));
         }
-        !marked("due-lease-is-being-renewed", claims[id].is_none()) || mutant("revoke-during-renewal")
+        !mark_if("due-lease-is-being-renewed", claims[id].is_none()) || mutant("revoke-during-renewal")
     });
     // No commit can undo what the engine does. A later leader may have renewed these leases, so a quorum must confirm
     // that there was none when they were due.
@@ -246,36 +256,38 @@ async fn end_page(core: &Core, term: u64, mount: &MountId, behind: [Option<Bytes
     }
     // The records are read again for the commit, because the engine may take long until then.
     let mut reads = core.state.begin(&unsealed);
-    let ids = places.iter().filter_map(|place| keys::parse_timed(place));
-    reads.fetch(ids.map(|(_, _, id)| keys::record(id)).collect()).await?;
-    let mut endings: BTreeMap<String, Ending> = BTreeMap::new();
+    let ids = places.iter().filter_map(|place| keys::parse_schedule_key(place));
+    reads.fetch(ids.map(|(_, _, id)| keys::record_key(id)).collect()).await?;
+    let mut endings: BTreeMap<String, DueLease> = BTreeMap::new();
     for place in &places {
-        let Some((_, due, id)) = keys::parse_timed(place) else { continue };
+        let Some((_, due, id)) = keys::parse_schedule_key(place) else { continue };
         let Some(lease) = store::get(&mut reads, id).await? else { continue };
-        let is_current = matches!(due, Due::Now | Due::Forced) || keys::place(&lease, id) == *place;
-        if !marked("lease-renewed-during-expiry", !is_current) {
-            let ending = Ending { id: id.to_string(), lease, is_forced: false, failure: None };
-            endings.entry(id.to_string()).or_insert(ending).is_forced |= due == Due::Forced;
+        let is_current = matches!(due, DueTime::Now | DueTime::Forced) || keys::schedule_key(&lease, id) == *place;
+        if !mark_if("lease-renewed-during-expiry", !is_current) {
+            let ending = DueLease { id: id.to_string(), lease, is_forced: false, failure: None };
+            endings.entry(id.to_string()).or_insert(ending).is_forced |= due == DueTime::Forced;
         }
     }
     drop(reads);
-    let giver = core.mounts.mount_of(&unsealed, mount).await?;
+    let giver = core.mounts.mount_by_uuid(&unsealed, mount).await?;
     page.mount = giver.as_ref().map(|giver| giver.path.clone()).unwrap_or_default();
     let asked = tokio::time::Instant::now();
     // The futures are boxed and collected first: the compiler cannot prove that a closure in a stream is `Send`.
-    let endings: Vec<BoxFuture<'_, Ending>> = (endings.into_values())
-        .map(|ending| Box::pin(end_lease(core, &unsealed, giver.as_deref(), ending)) as BoxFuture<'_, Ending>)
+    let endings: Vec<BoxFuture<'_, DueLease>> = (endings.into_values())
+        .map(|ending| Box::pin(revoke_lease(core, &unsealed, giver.as_deref(), ending)) as BoxFuture<'_, DueLease>)
         .collect();
-    let endings: Vec<Ending> = futures_util::stream::iter(endings).buffered(limits.leases_at_once).collect().await;
+    let endings: Vec<DueLease> = futures_util::stream::iter(endings).buffered(limits.leases_at_once).collect().await;
     page.took = asked.elapsed();
     crate::runtime::failpoint::panic_at("leases ended");
     let writes = tokio::time::Instant::now();
-    let mut txn = core.state.begin_in(&unsealed, term);
+    let mut txn = core.state.begin_in_term(&unsealed, term);
     places.into_iter().for_each(|place| txn.delete(place));
     for ending in endings {
         let Some(lease) = store::get(&mut txn, &ending.id).await? else { continue };
         let failure = match (ending.failure, &giver) {
-            (None, Some(giver)) => note_end(core, &mut txn, giver, &lease).await.err().map(|error| error.to_string()),
+            (None, Some(giver)) => {
+                notify_engine(core, &mut txn, giver, &lease).await.err().map(|error| error.to_string())
+            }
             (failure, _) => failure,
         };
         match failure.filter(|_| !ending.is_forced && !mutant("failed-revocation-forgets")) {
@@ -284,7 +296,7 @@ async fn end_page(core: &Core, term: u64, mount: &MountId, behind: [Option<Bytes
                 page.ended += 1;
             }
             Some(error) => {
-                let failed = failed(&lease, error, core.lease_time());
+                let failed = with_failed_attempt(&lease, error, core.lease_time());
                 if failed.is_irrevocable() && !lease.is_irrevocable() {
                     tracing::warn!(
                         lease = ending.id,
@@ -305,43 +317,43 @@ async fn end_page(core: &Core, term: u64, mount: &MountId, behind: [Option<Bytes
 }
 
 /// Lets the engine revoke the secret of a lease.
-async fn end_lease(core: &Core, unsealed: &Unsealed, mount: Option<&Mount>, ending: Ending) -> Ending {
+async fn revoke_lease(core: &Core, unsealed: &UnsealedKeys, mount: Option<&Mount>, ending: DueLease) -> DueLease {
     let ended = async {
         // The record of a mount is deleted after its last lease.
         let mount = mount.ok_or_else(|| Error::Internal("the mount of the lease does not exist".into()))?;
         let secret: Value =
             serde_json::from_slice(&ending.lease.secret).map_err(|error| Error::Internal(error.to_string()))?;
-        let (backend, kept, mut txn) = core.mounts.open_outside(unsealed, mount)?;
+        let (backend, kept, mut txn) = core.mounts.begin_external_work(unsealed, mount)?;
         let mut view = MountView::new(&mut txn, mount.namespace, &mount.uuid);
-        in_time(mount, backend.revoke(&secret, core.mounts.outside(mount, &mut view, &kept))).await
+        run_with_timeout(mount, backend.revoke(&secret, core.mounts.external_context(mount, &mut view, &kept))).await
     };
     let failure = ended.await.err().map(|error| error.to_string());
-    Ending { failure, ..ending }
+    DueLease { failure, ..ending }
 }
 
 /// Lets the engine update its records after the revocation, if it has records about leases.
-async fn note_end(core: &Core, txn: &mut BarrierTxn, mount: &Mount, lease: &Lease) -> Result<()> {
+async fn notify_engine(core: &Core, txn: &mut BarrierTxn, mount: &Mount, lease: &Lease) -> Result<()> {
     let Some(backend) = core.mounts.backend(mount) else { return Ok(()) };
     let secret: Value = serde_json::from_slice(&lease.secret).map_err(|error| Error::Internal(error.to_string()))?;
-    let (request, kept) = (Request::internal(&mount.path), core.mounts.kept(mount));
+    let (request, kept) = (Request::internal(&mount.path), core.mounts.mount_cache(mount));
     let mut view = MountView::new(txn, mount.namespace, &mount.uuid);
-    backend.ended(&secret, core.mounts.call(&request, mount, "", &mut view, &kept)).await
+    backend.ended(&secret, core.mounts.call_context(&request, mount, "", &mut view, &kept)).await
 }
 
 /// Marks all leases of a revoked token as due.
-pub(crate) async fn end_leases_of_token(core: &Core, unsealed: &Unsealed, term: u64, token: &Hash) -> Result<()> {
-    let from = keys::all_of_token(token);
+pub(crate) async fn expire_token_leases(core: &Core, unsealed: &UnsealedKeys, term: u64, token: &Hash) -> Result<()> {
+    let from = keys::token_index_prefix(token);
     loop {
         let found =
             core.raft.state().keys(&from, &schema::prefix_end(&from), core.runtime.limits.leases_marked).await?;
         if found.is_empty() {
             return Ok(());
         }
-        let mut txn = core.state.begin_in(unsealed, term);
-        marked("leases-of-token-second-page", found.len() == core.runtime.limits.leases_marked);
+        let mut txn = core.state.begin_in_term(unsealed, term);
+        mark_if("leases-of-token-second-page", found.len() == core.runtime.limits.leases_marked);
         for key in found {
-            if let Some((mount, id)) = keys::parse_of_token(&key) {
-                store::end(&mut txn, &mount, id, Due::Now);
+            if let Some((mount, id)) = keys::parse_token_index_key(&key) {
+                store::request_revocation(&mut txn, &mount, id, DueTime::Now);
             }
             txn.delete(key);
         }
@@ -350,17 +362,22 @@ pub(crate) async fn end_leases_of_token(core: &Core, unsealed: &Unsealed, term: 
 }
 
 /// Marks a page of leases of a disabled mount as due. Returns whether there were any.
-pub(crate) async fn mark_leases(core: &Core, unsealed: &Unsealed, term: u64, mount: &MountId) -> Result<bool> {
-    let from = keys::due(mount, Due::At(UnixTime(2)), "");
-    let to = schema::prefix_end(&keys::of_mount(Kind::LeaseDue, mount));
+pub(crate) async fn expire_mount_leases(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    term: u64,
+    mount: &MountId,
+) -> Result<bool> {
+    let from = keys::due_key(mount, DueTime::At(UnixTime(2)), "");
+    let to = schema::prefix_end(&keys::mount_prefix(Kind::LeaseDue, mount));
     let alive = core.raft.state().keys(&from, &to, core.runtime.limits.leases_marked).await?;
     if alive.is_empty() {
         return Ok(false);
     }
-    let mut txn = core.state.begin_in(unsealed, term);
+    let mut txn = core.state.begin_in_term(unsealed, term);
     for key in alive {
-        if let Some((_, _, id)) = keys::parse_timed(&key) {
-            store::end(&mut txn, mount, id, Due::Now);
+        if let Some((_, _, id)) = keys::parse_schedule_key(&key) {
+            store::request_revocation(&mut txn, mount, id, DueTime::Now);
         }
         txn.delete(key);
     }
@@ -369,32 +386,33 @@ pub(crate) async fn mark_leases(core: &Core, unsealed: &Unsealed, term: u64, mou
 }
 
 pub(crate) async fn has_leases(core: &Core, mount: &MountId) -> Result<bool> {
-    let left = [Kind::LeaseDue, Kind::LeaseRetry].map(|kind| keys::of_mount(kind, mount).to_vec());
+    let left = [Kind::LeaseDue, Kind::LeaseRetry].map(|kind| keys::mount_prefix(kind, mount).to_vec());
     Ok(core.raft.state().are_empty(vec![left]).await? != [true])
 }
 
 /// Returns how many leases one step ends while requests are being served. Requests wait while the nodes write the step
 /// (docs/performance.md), so it is small. With a slow engine the step is larger: the leases wait for the engine
 /// together, and the nodes are idle meanwhile.
-fn few(took: Duration, at_once: usize) -> usize {
+fn page_size_under_load(took: Duration, at_once: usize) -> usize {
     usize::try_from(took.as_millis() / 2).unwrap_or(usize::MAX).clamp(1, at_once)
 }
 
 /// Returns whether a lease is overdue by more than [`LATE`].
-fn is_late(place: &[u8], now: UnixTime) -> bool {
-    keys::parse_timed(place).is_some_and(|(_, due, _)| matches!(due, Due::At(time) if time.plus(LATE) < now))
+fn is_overdue(place: &[u8], now: UnixTime) -> bool {
+    keys::parse_schedule_key(place).is_some_and(|(_, due, _)| matches!(due, DueTime::At(time) if time.plus(LATE) < now))
 }
 
 /// Counts the ended leases of a mount until none is due, and logs the number every [`TELL`].
-fn note_progress(all: &mut BTreeMap<MountId, Progress>, mount: MountId, page: &Page, now: Duration) {
-    let Progress { ended, took, told } = all.entry(mount).or_insert(Progress { ended: 0, took: page.took, told: now });
+fn record_progress(all: &mut BTreeMap<MountId, MountProgress>, mount: MountId, page: &PageResult, now: Duration) {
+    let MountProgress { ended, took, last_logged: told } =
+        all.entry(mount).or_insert(MountProgress { ended: 0, took: page.took, last_logged: now });
     *ended += page.ended;
     *took = page.took;
     if now.saturating_sub(*told) >= TELL {
         tracing::info!(mount = page.mount, ended, "revoking many leases");
         *told = now;
     }
-    if !page.is_full() {
+    if !page.has_more() {
         if *ended >= MANY {
             tracing::info!(mount = page.mount, ended, "revoked many leases");
         }
@@ -403,7 +421,7 @@ fn note_progress(all: &mut BTreeMap<MountId, Progress>, mount: MountId, page: &P
 }
 
 /// Returns the record of a lease after a failed revocation, with the time of the next attempt.
-fn failed(lease: &Lease, error: String, now: UnixTime) -> Lease {
+fn with_failed_attempt(lease: &Lease, error: String, now: UnixTime) -> Lease {
     let failures = lease.failures.saturating_add(1);
     let wait = FIRST_WAIT.saturating_mul(1 << failures.min(16)).min(LONGEST_WAIT);
     let error = error.chars().take(ERROR_CHARACTERS).collect();
@@ -413,7 +431,7 @@ fn failed(lease: &Lease, error: String, now: UnixTime) -> Lease {
 /// Takes one step of each unfinished revocation by prefix. Returns whether there was one.
 pub(crate) async fn finish_prefix_revocations(
     core: &Core,
-    unsealed: &Unsealed,
+    unsealed: &UnsealedKeys,
     term: u64,
     page: usize,
 ) -> Result<bool> {
@@ -421,26 +439,32 @@ pub(crate) async fn finish_prefix_revocations(
     let marks = core.raft.state().scan(&from, &schema::prefix_end(&from), core.runtime.limits.revoke_page).await?;
     for (key, _) in &marks {
         let name = String::from_utf8_lossy(&key[1..]).into_owned();
-        revoke_page(core, unsealed, term, page, &name).await?;
+        revoke_prefix_page(core, unsealed, term, page, &name).await?;
     }
     Ok(!marks.is_empty())
 }
 
 /// Revokes the tokens below the prefix of a mark, a page at a time, and after them the leases. Returns whether more are
 /// left.
-pub(crate) async fn revoke_page(core: &Core, unsealed: &Unsealed, term: u64, page: usize, name: &str) -> Result<bool> {
-    let mut txn = core.state.begin_in(unsealed, term);
-    let Some(mark) = settings::get::<Mark>(&mut txn, name).await? else { return Ok(false) };
-    let leases = lease::keys::record(&mark.prefix);
+pub(crate) async fn revoke_prefix_page(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    term: u64,
+    page: usize,
+    name: &str,
+) -> Result<bool> {
+    let mut txn = core.state.begin_in_term(unsealed, term);
+    let Some(mark) = settings::get::<PrefixRevocation>(&mut txn, name).await? else { return Ok(false) };
+    let leases = lease::keys::record_key(&mark.prefix);
     let looked_at = match mark.behind.first() {
         Some(kind) if *kind == schema::Kind::Lease as u8 => {
-            end_leases_below(core, unsealed, &mut txn, &mark, &leases).await?
+            expire_leases_below(core, unsealed, &mut txn, &mark, &leases).await?
         }
         _ => Some(revoke_tokens_below(core, unsealed, &mut txn, &mark, page).await?.unwrap_or_else(|| leases.to_vec())),
     };
     let more = looked_at.is_some();
     match looked_at {
-        Some(behind) => settings::put(&mut txn, name, &Mark { behind, ..mark }),
+        Some(behind) => settings::put(&mut txn, name, &PrefixRevocation { behind, ..mark }),
         None => settings::delete(&mut txn, name),
     }
     core.state.commit(txn).await?;
@@ -450,21 +474,21 @@ pub(crate) async fn revoke_page(core: &Core, unsealed: &Unsealed, term: u64, pag
 /// Revokes a page of tokens. Returns the last key of the page, or `None` after the last page.
 pub(crate) async fn revoke_tokens_below(
     core: &Core,
-    unsealed: &Unsealed,
+    unsealed: &UnsealedKeys,
     txn: &mut BarrierTxn,
-    mark: &Mark,
+    mark: &PrefixRevocation,
     page: usize,
 ) -> Result<Option<Vec<u8>>> {
     let all = schema::key(schema::Kind::Token, b"");
-    let from = if mark.behind.is_empty() { all.to_vec() } else { schema::after(&mark.behind) };
+    let from = if mark.behind.is_empty() { all.to_vec() } else { schema::key_after(&mark.behind) };
     let found = core.raft.state().scan(&from, &schema::prefix_end(&all), page).await?;
     for (key, stored) in &found {
         let entry = Entry::decode(key, &unsealed.keyring.open(key, &stored.value)?)?;
-        let Some(hash) = token::keys::token_of(key) else { continue };
-        if entry.orphaning || !lease_of(&entry.path, &hash).starts_with(&mark.prefix) {
+        let Some(hash) = token::keys::parse_token(key) else { continue };
+        if entry.orphaning || !token_lease_id(&entry.path, &hash).starts_with(&mark.prefix) {
             continue;
         }
-        if !mark.ends(txn, entry.created, entry.login.as_ref().map(|login| &login.mount), &entry.path).await? {
+        if !mark.covers(txn, entry.created, entry.login.as_ref().map(|login| &login.mount), &entry.path).await? {
             continue;
         }
         if let Some(entry) = token_store::get(txn, &hash).await? {
@@ -473,48 +497,48 @@ pub(crate) async fn revoke_tokens_below(
     }
     Ok(found
         .last()
-        .filter(|_| marked("tokens-of-prefix-second-page", found.len() == page))
+        .filter(|_| mark_if("tokens-of-prefix-second-page", found.len() == page))
         .map(|(last, _)| last.to_vec()))
 }
 
 /// Marks a page of leases as due. Returns the last key of the page, or `None` after the last page.
-pub(crate) async fn end_leases_below(
+pub(crate) async fn expire_leases_below(
     core: &Core,
-    unsealed: &Unsealed,
+    unsealed: &UnsealedKeys,
     txn: &mut BarrierTxn,
-    mark: &Mark,
+    mark: &PrefixRevocation,
     all: &[u8],
 ) -> Result<Option<Vec<u8>>> {
-    let (from, to) = (schema::after(&mark.behind), schema::prefix_end(all));
+    let (from, to) = (schema::key_after(&mark.behind), schema::prefix_end(all));
     let page = match core.traffic.in_flight.is_busy() {
         true => core.runtime.limits.leases_marked_busy,
         false => core.runtime.limits.leases_marked_idle,
     };
     let found = core.raft.state().scan(&from, &to, page).await?;
-    let due = if mark.force { Due::Forced } else { Due::Now };
+    let due = if mark.force { DueTime::Forced } else { DueTime::Now };
     for (key, stored) in &found {
         let lease: Lease = codec::decode(key, &unsealed.keyring.open(key, &stored.value)?)?;
-        if let Some(id) = lease::keys::id_of(key)
-            && mark.ends(txn, lease.issued, Some(&lease.mount), id).await?
+        if let Some(id) = lease::keys::parse_id(key)
+            && mark.covers(txn, lease.issued, Some(&lease.mount), id).await?
         {
-            lease::store::end(txn, &lease.mount, id, due);
+            lease::store::request_revocation(txn, &lease.mount, id, due);
         }
     }
     Ok(found
         .last()
-        .filter(|_| marked("leases-of-prefix-second-page", found.len() == page))
+        .filter(|_| mark_if("leases-of-prefix-second-page", found.len() == page))
         .map(|(last, _)| last.to_vec()))
 }
 
 /// Returns a time that no existing token or lease was created after. Tokens are dated by the system clock, leases by a
 /// clock without jumps, so it is the later of the two.
-pub(crate) fn all_until_now(core: &Core) -> UnixTime {
+pub(crate) fn revocation_cutoff(core: &Core) -> UnixTime {
     core.runtime.clock.now().max(core.lease_time())
 }
 
 /// Progress of an unfinished revocation by prefix.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Mark {
+pub(crate) struct PrefixRevocation {
     /// Beginning of the lease ids; it ends with a slash.
     pub(crate) prefix: String,
     /// Tokens and leases that were created later are kept, if their mount is still there.
@@ -525,10 +549,16 @@ pub(crate) struct Mark {
     pub(crate) force: bool,
 }
 
-impl Mark {
+impl PrefixRevocation {
     /// Returns whether the mark ends a token or lease below its prefix, which `mount` has created at `path`. A mount may
     /// create some between the time of the mark and the commit that moves or disables the mount. They end too.
-    async fn ends(&self, txn: &mut BarrierTxn, created: UnixTime, mount: Option<&MountId>, path: &str) -> Result<bool> {
+    async fn covers(
+        &self,
+        txn: &mut BarrierTxn,
+        created: UnixTime,
+        mount: Option<&MountId>,
+        path: &str,
+    ) -> Result<bool> {
         let Some(mount) = mount.filter(|_| created > self.until && !mutant("late-leases-stay")) else {
             return Ok(created <= self.until);
         };
@@ -538,9 +568,9 @@ impl Mark {
     }
 }
 
-impl Record for Mark {
+impl Record for PrefixRevocation {
     const NAME: &'static str = "mark of a revocation by prefix";
-    const ADDED: &'static [Added] = &[Added { empty_bytes: 1, cluster_version: 2 }];
+    const ADDED: &'static [AddedFields] = &[AddedFields { empty_bytes: 1, cluster_version: 2 }];
 
     fn format(&self) -> u8 {
         if self.force { 2 } else { 1 }
@@ -551,7 +581,7 @@ impl Record for Mark {
 pub(crate) const MARKS: &str = "revoke-prefix/";
 
 /// Returns the lease id of a token.
-pub(crate) fn lease_of(path: &str, hash: &[u8]) -> String {
+pub(crate) fn token_lease_id(path: &str, hash: &[u8]) -> String {
     format!("{path}/h{}", hex::encode(hash))
 }
 
@@ -561,7 +591,7 @@ mod tests {
 
     #[test]
     fn leases_of_a_slow_engine_end_together() {
-        let few = |ms| few(Duration::from_millis(ms), 16);
+        let few = |ms| page_size_under_load(Duration::from_millis(ms), 16);
         assert_eq!([few(0), few(3), few(30), few(60_000)], [1, 1, 15, 16]);
     }
 }

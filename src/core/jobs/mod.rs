@@ -18,20 +18,20 @@ use futures_util::future::BoxFuture;
 
 use crate::core::Core;
 use crate::core::jobs::aliases::hash_alias_keys;
-use crate::core::jobs::key_rotation::rotate_if_worn;
-use crate::core::jobs::leases::{end_leases, finish_prefix_revocations};
+use crate::core::jobs::key_rotation::rotate_if_due;
+use crate::core::jobs::leases::{finish_prefix_revocations, revoke_due_leases};
 use crate::core::jobs::mounts::{delete_disabled_mounts, tick_backends, upgrade_mounts};
-use crate::core::jobs::rollback::undo_leftovers;
+use crate::core::jobs::rollback::undo_unfinished_changes;
 use crate::core::jobs::tokens::{expire_tokens, finish_orphaning, finish_revocations, finish_tidying};
-use crate::core::jobs::usage::{count_use, follow_leases};
-use crate::core::jobs::versions::note_version;
-use crate::core::snapshots::schedule::snapshot_regularly;
+use crate::core::jobs::usage::{count_periodically, track_lease_counts};
+use crate::core::jobs::versions::record_version;
+use crate::core::snapshots::schedule::run_schedules;
 use crate::logical::{Error, Result};
 use crate::node::admit::promote_learners;
 use crate::node::autopilot::remove_dead;
-use crate::node::non_voters::keep_non_voters;
+use crate::node::non_voters::restore_non_voters;
 use crate::runtime::failpoint::{mark, mutant};
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 use crate::telemetry::LogThrottle;
 
 /// Pause after a round with work, or with a conflict.
@@ -39,13 +39,13 @@ const SHORT_PAUSE: Duration = Duration::from_millis(10);
 
 /// Result of one round through all jobs.
 #[derive(Default)]
-struct Round {
+struct RoundResult {
     /// Whether a job has more to do.
     busy: bool,
     failures: Vec<Error>,
 }
 
-impl Round {
+impl RoundResult {
     /// Adds the result of one job: whether it has more to do.
     fn add(&mut self, done: Result<bool>) {
         match done {
@@ -62,35 +62,35 @@ impl Round {
 
 /// Runs the jobs until the term ends or the mode of replication changes. A DR secondary looks only after its members:
 /// tokens, leases and accounts in other services belong to the primary.
-pub(crate) async fn work(core: Core, term: u64) {
+pub(crate) async fn run_jobs(core: Core, term: u64) {
     let turn = core.raft.state().site().standing.turn;
-    let jobs: BoxFuture<'_, ()> = match core.replication.serves().await || mutant("secondary-runs-jobs") {
-        true => Box::pin(work_on_all(&core, term)),
-        false => Box::pin(work_through(&core, term, Scope::Members)),
+    let jobs: BoxFuture<'_, ()> = match core.replication.confirm_serving().await || mutant("secondary-runs-jobs") {
+        true => Box::pin(run_all_jobs(&core, term)),
+        false => Box::pin(run_rounds(&core, term, JobScope::Members)),
     };
     tokio::select! {
         biased;
         // A demoted primary closes its sessions with other services.
-        () = core.raft.state().turned(turn) => core.mounts.memory.forget(),
+        () = core.raft.state().wait_for_mode_change(turn) => core.mounts.memory.clear(),
         () = jobs => {}
     }
 }
 
 /// The jobs that run.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Scope {
+enum JobScope {
     All,
     Members,
 }
 
-async fn work_on_all(core: &Core, term: u64) {
+async fn run_all_jobs(core: &Core, term: u64) {
     // The futures are boxed: the compiler cannot prove that all of them in one future are `Send`.
-    let through: BoxFuture<'_, ()> = Box::pin(work_through(core, term, Scope::All));
-    let leases: BoxFuture<'_, ()> = Box::pin(end_leases(core, term));
-    let leftovers: BoxFuture<'_, ()> = Box::pin(undo_leftovers(core, term));
-    let usage: BoxFuture<'_, ()> = Box::pin(count_use(core));
-    let lease_counts: BoxFuture<'_, ()> = Box::pin(follow_leases(core));
-    let snapshots: BoxFuture<'_, ()> = Box::pin(snapshot_regularly(core, term));
+    let through: BoxFuture<'_, ()> = Box::pin(run_rounds(core, term, JobScope::All));
+    let leases: BoxFuture<'_, ()> = Box::pin(revoke_due_leases(core, term));
+    let leftovers: BoxFuture<'_, ()> = Box::pin(undo_unfinished_changes(core, term));
+    let usage: BoxFuture<'_, ()> = Box::pin(count_periodically(core));
+    let lease_counts: BoxFuture<'_, ()> = Box::pin(track_lease_counts(core));
+    let snapshots: BoxFuture<'_, ()> = Box::pin(run_schedules(core, term));
     tokio::select! {
         biased;
         () = through => {}
@@ -102,12 +102,12 @@ async fn work_on_all(core: &Core, term: u64) {
     }
 }
 
-async fn work_through(core: &Core, term: u64, scope: Scope) {
+async fn run_rounds(core: &Core, term: u64, scope: JobScope) {
     let (mut version_noted, throttle) = (false, LogThrottle::default());
     let pause = core.runtime.limits.job_pause;
     while core.node.is_active_in(term) {
-        let mut round = Round::default();
-        if let Err(error) = work_once(core, term, scope, &mut version_noted, &mut round).await {
+        let mut round = RoundResult::default();
+        if let Err(error) = run_round(core, term, scope, &mut version_noted, &mut round).await {
             round.add(Err(error));
         }
         for error in &round.failures {
@@ -119,9 +119,9 @@ async fn work_through(core: &Core, term: u64, scope: Scope) {
             }
         }
         match round {
-            Round { busy: true, .. } => tokio::time::sleep(SHORT_PAUSE).await,
-            Round { failures, .. } if !failures.is_empty() => tokio::time::sleep(pause).await,
-            _ => drop(tokio::time::timeout(pause, core.node.work_came.notified()).await),
+            RoundResult { busy: true, .. } => tokio::time::sleep(SHORT_PAUSE).await,
+            RoundResult { failures, .. } if !failures.is_empty() => tokio::time::sleep(pause).await,
+            _ => drop(tokio::time::timeout(pause, core.node.work_signal.notified()).await),
         }
     }
 }
@@ -129,7 +129,7 @@ async fn work_through(core: &Core, term: u64, scope: Scope) {
 /// Takes a limited number of steps of one job while it has work. Returns whether there was any. The steps take at most a
 /// fifth of the time, so that requests are served first. `step` gets the number of records to process: `page`, or less
 /// if the result does not fit into one log entry.
-async fn steps<F>(core: &Core, term: u64, mut page: usize, step: impl Fn(usize) -> F) -> Result<bool>
+async fn run_steps<F>(core: &Core, term: u64, mut page: usize, step: impl Fn(usize) -> F) -> Result<bool>
 where
     F: Future<Output = Result<bool>>,
 {
@@ -154,50 +154,58 @@ where
 }
 
 /// Takes some steps of each job. The other jobs run even if one fails.
-async fn work_once(core: &Core, term: u64, scope: Scope, version_noted: &mut bool, round: &mut Round) -> Result<()> {
+async fn run_round(
+    core: &Core,
+    term: u64,
+    scope: JobScope,
+    version_noted: &mut bool,
+    round: &mut RoundResult,
+) -> Result<()> {
     let _keys_stay = match scope {
-        Scope::Members => Some(core.replication.keys_stay.lock().await),
-        Scope::All => None,
+        JobScope::Members => Some(core.replication.keys_stay.lock().await),
+        JobScope::All => None,
     };
-    let unsealed = core.node.unsealed().await?;
+    let unsealed = core.node.require_unsealed().await?;
     core.state.linearize().await?;
     if !*version_noted {
-        note_version(core, &unsealed, term).await?;
+        record_version(core, &unsealed, term).await?;
         *version_noted = true;
     }
     let (unsealed, limits) = (&unsealed, core.runtime.limits);
-    if scope == Scope::Members {
-        tend_members(core, unsealed, term, round).await;
+    if scope == JobScope::Members {
+        run_membership_jobs(core, unsealed, term, round).await;
         return Ok(());
     }
-    round.add(core.limits.hand_on_lockouts(unsealed, term).await.map(|()| false));
-    round.add(steps(core, term, limits.revoke_page, |page| expire_tokens(core, unsealed, term, page)).await);
-    round.add(steps(core, term, limits.children_page, |page| finish_revocations(core, unsealed, term, page)).await);
-    round.add(steps(core, term, limits.revoke_page, |page| finish_orphaning(core, unsealed, term, page)).await);
-    round.add(steps(core, term, limits.tidy_page, |page| finish_tidying(core, unsealed, term, page)).await);
-    round
-        .add(steps(core, term, limits.revoke_page, |page| finish_prefix_revocations(core, unsealed, term, page)).await);
-    round.add(steps(core, term, 1, |_| delete_disabled_mounts(core, unsealed, term)).await);
+    round.add(core.limits.sync_lockouts(unsealed, term).await.map(|()| false));
+    round.add(run_steps(core, term, limits.revoke_page, |page| expire_tokens(core, unsealed, term, page)).await);
+    round.add(run_steps(core, term, limits.children_page, |page| finish_revocations(core, unsealed, term, page)).await);
+    round.add(run_steps(core, term, limits.revoke_page, |page| finish_orphaning(core, unsealed, term, page)).await);
+    round.add(run_steps(core, term, limits.tidy_page, |page| finish_tidying(core, unsealed, term, page)).await);
     round.add(
-        steps(core, term, limits.revoke_page, |page| core.access.remove_ended_policies(unsealed, term, page)).await,
+        run_steps(core, term, limits.revoke_page, |page| finish_prefix_revocations(core, unsealed, term, page)).await,
     );
-    round.add(steps(core, term, 1, |_| tick_backends(core, unsealed, term)).await);
-    tend_members(core, unsealed, term, round).await;
-    round.add(rotate_if_worn(core, unsealed, term).await.map(|()| false));
-    round.add(steps(core, term, 1, |_| upgrade_mounts(core, unsealed, term)).await);
-    round.add(steps(core, term, limits.tick_page, |page| hash_alias_keys(core, unsealed, term, page)).await);
+    round.add(run_steps(core, term, 1, |_| delete_disabled_mounts(core, unsealed, term)).await);
+    round.add(
+        run_steps(core, term, limits.revoke_page, |page| core.access.remove_expired_policies(unsealed, term, page))
+            .await,
+    );
+    round.add(run_steps(core, term, 1, |_| tick_backends(core, unsealed, term)).await);
+    run_membership_jobs(core, unsealed, term, round).await;
+    round.add(rotate_if_due(core, unsealed, term).await.map(|()| false));
+    round.add(run_steps(core, term, 1, |_| upgrade_mounts(core, unsealed, term)).await);
+    round.add(run_steps(core, term, limits.tick_page, |page| hash_alias_keys(core, unsealed, term, page)).await);
     Ok(())
 }
 
-async fn tend_members(core: &Core, unsealed: &Unsealed, term: u64, round: &mut Round) {
+async fn run_membership_jobs(core: &Core, unsealed: &UnsealedKeys, term: u64, round: &mut RoundResult) {
     round.add(core.node.finish_removals(unsealed).await);
     round.add(core.node.sign_for_old_clusters(unsealed).await);
     round.add(remove_dead(&core.node, unsealed, term).await);
     round.add(promote_learners(&core.node, unsealed).await);
-    round.add(keep_non_voters(&core.node, unsealed).await);
+    round.add(restore_non_voters(&core.node, unsealed).await);
     // A node takes a new name only while it is alone: other members may know it by the old name, and names must be
     // unique.
     if core.raft.is_alone() && core.raft.outdated_label().is_some() {
-        round.add(core.raft.take_label().await.map(|()| false).map_err(Error::from));
+        round.add(core.raft.update_label().await.map(|()| false).map_err(Error::from));
     }
 }

@@ -9,30 +9,30 @@ use bytes::Bytes;
 
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
-use crate::core::jobs::leases::{has_leases, mark_leases};
+use crate::core::jobs::leases::{expire_mount_leases, has_leases};
 use crate::engines::{kv1, kv2};
 use crate::logical::{Error, Request, Result};
 use crate::mounts::intents::{StoredIntent, encode};
-use crate::mounts::table::{Class, Mount};
+use crate::mounts::table::{Mount, MountClass};
 use crate::mounts::view::MountView;
 use crate::records::schema;
 use crate::runtime::UnixTime;
-use crate::runtime::failpoint::{marked, mutant};
-use crate::state::Unsealed;
-use crate::state::views::Found;
+use crate::runtime::failpoint::{mark_if, mutant};
+use crate::state::UnsealedKeys;
+use crate::state::views::VersionedRecord;
 
 /// Moves a page of objects in each mount that is being upgraded. Returns whether there was such a mount.
-pub(crate) async fn upgrade_mounts(core: &Core, unsealed: &Unsealed, term: u64) -> Result<bool> {
+pub(crate) async fn upgrade_mounts(core: &Core, unsealed: &UnsealedKeys, term: u64) -> Result<bool> {
     let router = core.mounts.table(unsealed).await?;
     let mut busy = false;
-    for found in router.all(Class::Secret).filter(|found| found.record.upgrading) {
+    for found in router.all(MountClass::Secret).filter(|found| found.record.upgrading) {
         upgrade_page(core, unsealed, term, found).await?;
         busy = true;
     }
     Ok(busy)
 }
 
-async fn upgrade_page(core: &Core, unsealed: &Unsealed, term: u64, mount: &Found<Mount>) -> Result<()> {
+async fn upgrade_page(core: &Core, unsealed: &UnsealedKeys, term: u64, mount: &VersionedRecord<Mount>) -> Result<()> {
     let limits = core.runtime.limits;
     let mut txn = begin_upgrade(core, unsealed, term, mount);
     let root = schema::mount_prefix(mount.record.namespace, &mount.record.uuid);
@@ -52,7 +52,7 @@ async fn upgrade_page(core: &Core, unsealed: &Unsealed, term: u64, mount: &Found
         let Some(stored) = core.raft.state().get(key).await? else { continue };
         let is_large = stored.value.len() > limits.upgrade_page_bytes;
         bytes += 4 * key.len() + stored.value.len();
-        if marked("upgrade-second-page", bytes > limits.upgrade_page_bytes && key != &keys[0]) {
+        if mark_if("upgrade-second-page", bytes > limits.upgrade_page_bytes && key != &keys[0]) {
             break;
         }
         let object = Bytes::from_owner(unsealed.keyring.open(key, &stored.value)?);
@@ -69,30 +69,30 @@ async fn upgrade_page(core: &Core, unsealed: &Unsealed, term: u64, mount: &Found
     core.state.commit(txn).await
 }
 
-fn begin_upgrade(core: &Core, unsealed: &Unsealed, term: u64, mount: &Found<Mount>) -> BarrierTxn {
-    let mut txn = core.state.begin_in(unsealed, term);
-    txn.below().expect(&mount.record.key(), mount.revision);
+fn begin_upgrade(core: &Core, unsealed: &UnsealedKeys, term: u64, mount: &VersionedRecord<Mount>) -> BarrierTxn {
+    let mut txn = core.state.begin_in_term(unsealed, term);
+    txn.raw_txn().expect_revision(&mount.record.key(), mount.revision);
     txn
 }
 
 /// Takes one step of the periodic work of each mount where it is due. Returns whether there is more to do.
-pub(crate) async fn tick_backends(core: &Core, unsealed: &Unsealed, term: u64) -> Result<bool> {
+pub(crate) async fn tick_backends(core: &Core, unsealed: &UnsealedKeys, term: u64) -> Result<bool> {
     let router = core.mounts.table(unsealed).await?;
     let now = core.runtime.clock.boot();
     let (mut busy, mut failure) = (false, None);
-    for found in router.all(Class::Secret).chain(router.all(Class::Auth)) {
+    for found in router.all(MountClass::Secret).chain(router.all(MountClass::Auth)) {
         let mount = &found.record;
         let Some(backend) = core.mounts.backend(mount) else { continue };
         if mount.upgrading || !core.mounts.memory.is_tick_due(&mount.uuid, backend.tick_every(), now) {
             continue;
         }
-        let mut txn = core.state.begin_in(unsealed, term);
-        txn.below().expect(&mount.key(), found.revision);
-        let kept = core.mounts.kept(mount);
+        let mut txn = core.state.begin_in_term(unsealed, term);
+        txn.raw_txn().expect_revision(&mount.key(), found.revision);
+        let kept = core.mounts.mount_cache(mount);
         let mut view = MountView::new(&mut txn, mount.namespace, &mount.uuid);
         let request = Request::internal(&mount.path);
-        let due = backend.due(core.mounts.call(&request, mount, "", &mut view, &kept)).await;
-        let more = backend.tick(core.mounts.call(&request, mount, "", &mut view, &kept)).await;
+        let due = backend.due(core.mounts.call_context(&request, mount, "", &mut view, &kept)).await;
+        let more = backend.tick(core.mounts.call_context(&request, mount, "", &mut view, &kept)).await;
         let (due, more) = match (due, more) {
             (Ok(due), Ok(more)) => (due, more),
             // A failure does not stop the work of other mounts.
@@ -105,7 +105,7 @@ pub(crate) async fn tick_backends(core: &Core, unsealed: &Unsealed, term: u64) -
             // Nobody has started this intent. It is stored as given up, so that the rollback job undoes it and thereby
             // finishes it.
             let stored = StoredIntent { intent: encode(&intent)?, late_until: UnixTime(0), given_up: true };
-            txn.put_record(core.mounts.new_key(&mount.uuid), &stored);
+            txn.put_record(core.mounts.new_intent_key(&mount.uuid), &stored);
         }
         if let Err(error) = core.state.commit(txn).await {
             failure = Some(error);
@@ -114,7 +114,7 @@ pub(crate) async fn tick_backends(core: &Core, unsealed: &Unsealed, term: u64) -
         if more {
             busy = true;
         } else {
-            core.mounts.memory.note_tick(mount.uuid, now);
+            core.mounts.memory.record_tick(mount.uuid, now);
         }
     }
     failure.map_or(Ok(busy), Err)
@@ -122,29 +122,29 @@ pub(crate) async fn tick_backends(core: &Core, unsealed: &Unsealed, term: u64) -
 
 /// Deletes a page of data of each disabled mount, so that a large mount does not delay other jobs. The record of the
 /// mount is deleted last.
-pub(crate) async fn delete_disabled_mounts(core: &Core, unsealed: &Unsealed, term: u64) -> Result<bool> {
+pub(crate) async fn delete_disabled_mounts(core: &Core, unsealed: &UnsealedKeys, term: u64) -> Result<bool> {
     // Read before the mounts: if a snapshot is restored in the meantime and brings a mount back, its data must be kept.
     let epoch = core.raft.state().epoch();
     let mounts = core.mounts.disabling_mounts(unsealed).await?;
     let mut busy = false;
     for mount in &mounts {
-        if mark_leases(core, unsealed, term, &mount.uuid).await? {
+        if expire_mount_leases(core, unsealed, term, &mount.uuid).await? {
             busy = true;
             continue;
         }
         // The engine needs the data to revoke its leases, which may take long if a database is down.
         let awaits_leases = has_leases(core, &mount.uuid).await? && !mutant("mount-deleted-before-leases");
-        if marked("disabled-mount-awaits-leases", awaits_leases) || core.mounts.has_intents(&mount.uuid).await? {
+        if mark_if("disabled-mount-awaits-leases", awaits_leases) || core.mounts.has_intents(&mount.uuid).await? {
             continue;
         }
         busy = true;
         crate::runtime::failpoint::panic_at("data of a disabled mount");
         let more = core.state.delete_page(epoch, &schema::mount_prefix(mount.namespace, &mount.uuid)).await?;
-        if marked("mount-data-second-page", more) && !mutant("deletes-one-page") {
+        if mark_if("mount-data-second-page", more) && !mutant("deletes-one-page") {
             continue;
         }
-        let mut txn = core.state.begin_in(unsealed, term);
-        txn.below().bind_to_epoch(epoch);
+        let mut txn = core.state.begin_in_term(unsealed, term);
+        txn.raw_txn().bind_to_epoch(epoch);
         txn.delete(mount.key());
         core.state.commit(txn).await?;
     }

@@ -14,7 +14,7 @@ use crate::runtime::failpoint::{mark, mutant};
 
 /// Undoes unfinished external changes, of this node and of earlier active nodes, as long as this node is active in the
 /// term. Several mounts are processed at the same time: a service that is down does not delay the others.
-pub(crate) async fn undo_leftovers(core: &Core, term: u64) {
+pub(crate) async fn undo_unfinished_changes(core: &Core, term: u64) {
     let mut running: FuturesUnordered<BoxFuture<'_, MountId>> = FuturesUnordered::new();
     let mut busy: Vec<MountId> = Vec::new();
     let limits = core.runtime.limits;
@@ -22,7 +22,7 @@ pub(crate) async fn undo_leftovers(core: &Core, term: u64) {
         match core.raft.state().all_keys(&[Kind::Intent as u8]).await {
             Ok(keys) => {
                 let keys = if mutant("intents-left-behind") { BTreeSet::new() } else { keys.into_iter().collect() };
-                let due = core.mounts.intents.due(&keys, core.runtime.clock.boot());
+                let due = core.mounts.intents.due_by_mount(&keys, core.runtime.clock.boot());
                 for (mount, mut keys) in due {
                     if running.len() < limits.lease_mounts_at_once && !busy.contains(&mount) {
                         busy.push(mount);
@@ -50,15 +50,15 @@ pub(crate) async fn undo_leftovers(core: &Core, term: u64) {
 pub(crate) async fn undo_all(core: &Core, term: u64, keys: &[Bytes]) {
     for key in keys {
         let undone = async {
-            let unsealed = core.node.unsealed().await?;
-            core.mounts.undo(&unsealed, Some(term), key, false).await
+            let unsealed = core.node.require_unsealed().await?;
+            core.mounts.undo_intent(&unsealed, Some(term), key, false).await
         };
         match undone.await {
             Ok(()) => {}
             Err(Error::Conflict) => mark("rollback-conflicts"),
             Err(error) => {
                 tracing::warn!(%error, "rollback of an external change failed, will retry");
-                core.mounts.intents.note_failure(key, core.runtime.clock.boot());
+                core.mounts.intents.record_failure(key, core.runtime.clock.boot());
                 return;
             }
         }

@@ -5,29 +5,29 @@ use bytes::Bytes;
 
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
-use crate::core::jobs::leases::end_leases_of_token;
+use crate::core::jobs::leases::expire_token_leases;
 use crate::engines::cubbyhole;
 use crate::lease;
 use crate::logical::{Error, Result};
 use crate::records::schema::{self, Kind};
-use crate::runtime::failpoint::{marked, mutant};
-use crate::state::Unsealed;
+use crate::runtime::failpoint::{mark_if, mutant};
+use crate::state::UnsealedKeys;
 use crate::token::{Hash, keys};
 use crate::token_store;
 
 /// Deletes a page of expired tokens, in the order in which they expired.
-pub(crate) async fn expire_tokens(core: &Core, unsealed: &Unsealed, term: u64, page: usize) -> Result<bool> {
-    let mut txn = core.state.begin_in(unsealed, term);
+pub(crate) async fn expire_tokens(core: &Core, unsealed: &UnsealedKeys, term: u64, page: usize) -> Result<bool> {
+    let mut txn = core.state.begin_in_term(unsealed, term);
     let now = core.leases.clock.now(&core.runtime.clock);
-    let expired = token_store::expired(&mut txn, now, page as u32).await?;
-    let Some(cubbyholes) = cubbyholes(core, unsealed).await? else { return Ok(false) };
+    let expired = token_store::list_expired(&mut txn, now, page as u32).await?;
+    let Some(cubbyholes) = find_cubbyhole_prefix(core, unsealed).await? else { return Ok(false) };
     txn.fetch(expired.iter().map(|(_, hash)| keys::token(hash)).collect()).await?;
     for (at, hash) in &expired {
         tokio::task::yield_now().await;
         match token_store::get(&mut txn, hash).await? {
             Some(entry) if entry.is_expired(now) => {
                 let mut is_bare = true;
-                for from in cubbyholes.and_children_of(hash) {
+                for from in cubbyholes.dependent_prefixes(hash) {
                     // The ranges join the read set: if a request adds something to them before this commit, the commit
                     // fails.
                     let to = schema::prefix_end(&from);
@@ -36,7 +36,7 @@ pub(crate) async fn expire_tokens(core: &Core, unsealed: &Unsealed, term: u64, p
                         false => txn.scan_keys(&from, &to, 1).await?.is_empty(),
                     };
                 }
-                token_store::revoke_whole(&mut txn, &unsealed.secrets.salt, hash, &entry, is_bare);
+                token_store::revoke_in_background(&mut txn, &unsealed.secrets.salt, hash, &entry, is_bare);
             }
             // The token was deleted or renewed: the index entry is outdated.
             _ => {
@@ -51,28 +51,28 @@ pub(crate) async fn expire_tokens(core: &Core, unsealed: &Unsealed, term: u64, p
 
 /// Continues the revocation of tokens: revokes a page of their children, and deletes the marks of tokens without
 /// children.
-pub(crate) async fn finish_revocations(core: &Core, unsealed: &Unsealed, term: u64, page: usize) -> Result<bool> {
-    let marks = marks(core, &keys::all_revoking()).await?;
-    let Some(cubbyholes) = cubbyholes(core, unsealed).await? else { return Ok(false) };
-    let mut txn = core.state.begin_in(unsealed, term);
+pub(crate) async fn finish_revocations(core: &Core, unsealed: &UnsealedKeys, term: u64, page: usize) -> Result<bool> {
+    let marks = list_marker_keys(core, &keys::revocation_prefix()).await?;
+    let Some(cubbyholes) = find_cubbyhole_prefix(core, unsealed).await? else { return Ok(false) };
+    let mut txn = core.state.begin_in_term(unsealed, term);
     let mut left = page;
     for mark in &marks {
-        let Some(hash) = keys::revoking_of(mark).filter(|_| left > 0) else { break };
+        let Some(hash) = keys::parse_revocation_marker(mark).filter(|_| left > 0) else { break };
         let Some(last) = txn.get(mark).await? else { continue };
-        let all = keys::children(&hash);
+        let all = keys::children_prefix(&hash);
         // Starts after the last child, so that the store need not skip deleted keys each time.
-        let from = if last.is_empty() { all.to_vec() } else { schema::after(&last) };
+        let from = if last.is_empty() { all.to_vec() } else { schema::key_after(&last) };
         if last.is_empty() {
             if !mutant("token-keeps-leases") {
-                end_leases_of_token(core, unsealed, term, &hash).await?;
+                expire_token_leases(core, unsealed, term, &hash).await?;
             }
-            empty(core, cubbyholes.of(&hash)).await?;
+            delete_cubbyhole(core, cubbyholes.for_token(&hash)).await?;
         }
         // The search for children does not join the read set, because then every node would repeat it in `apply`. This
         // is safe: a request that adds a child has the parent in its read set, and the parent is deleted.
         let children = core.raft.state().keys(&from, &schema::prefix_end(&all), left).await?;
-        let hashes: Vec<Hash> = children.iter().filter_map(|key| keys::child_of(key)).collect();
-        let left_behind = hashes.iter().map(|child| cubbyholes.and_children_of(child)).collect();
+        let hashes: Vec<Hash> = children.iter().filter_map(|key| keys::parse_child(key)).collect();
+        let left_behind = hashes.iter().map(|child| cubbyholes.dependent_prefixes(child)).collect();
         let bare = core.raft.state().are_empty(left_behind).await?;
         txn.fetch(hashes.iter().map(keys::token).collect()).await?;
         for (child, is_bare) in hashes.into_iter().zip(bare) {
@@ -80,11 +80,11 @@ pub(crate) async fn finish_revocations(core: &Core, unsealed: &Unsealed, term: u
             // Lets requests run between two tokens, not only after a whole page.
             tokio::task::yield_now().await;
             if let Some(entry) = token_store::get(&mut txn, &child).await? {
-                token_store::revoke_whole(&mut txn, &unsealed.secrets.salt, &child, &entry, is_bare);
+                token_store::revoke_in_background(&mut txn, &unsealed.secrets.salt, &child, &entry, is_bare);
             }
         }
         match children.last() {
-            Some(last) if marked("children-second-page", children.len() == left) => txn.put(mark.clone(), last),
+            Some(last) if mark_if("children-second-page", children.len() == left) => txn.put(mark.clone(), last),
             _ => txn.delete(mark.clone()),
         }
         // A mark without children also costs a step, so it counts as one child.
@@ -95,12 +95,12 @@ pub(crate) async fn finish_revocations(core: &Core, unsealed: &Unsealed, term: u
 }
 
 /// Continues the revocation of tokens whose children stay valid: turns a page of children into orphans.
-pub(crate) async fn finish_orphaning(core: &Core, unsealed: &Unsealed, term: u64, page: usize) -> Result<bool> {
-    let marks = marks(core, &keys::all_orphaning()).await?;
+pub(crate) async fn finish_orphaning(core: &Core, unsealed: &UnsealedKeys, term: u64, page: usize) -> Result<bool> {
+    let marks = list_marker_keys(core, &keys::orphaning_prefix()).await?;
     for mark in &marks {
-        let Some(hash) = keys::orphaning_of(mark) else { continue };
-        let mut txn = core.state.begin_in(unsealed, term);
-        let from = keys::children(&hash);
+        let Some(hash) = keys::parse_orphaning_marker(mark) else { continue };
+        let mut txn = core.state.begin_in_term(unsealed, term);
+        let from = keys::children_prefix(&hash);
         let children = txn.scan_keys(&from, &schema::prefix_end(&from), page as u32).await?;
         token_store::make_orphans(&mut txn, &children).await?;
         if children.len() < page || mutant("orphans-one-page") {
@@ -108,7 +108,7 @@ pub(crate) async fn finish_orphaning(core: &Core, unsealed: &Unsealed, term: u64
             // cubbyhole.
             txn.delete(mark.clone());
             txn.delete(keys::token(&hash));
-            txn.put(keys::revoking(&hash), b"");
+            txn.put(keys::revocation_marker(&hash), b"");
         }
         core.state.commit(txn).await?;
     }
@@ -117,21 +117,21 @@ pub(crate) async fn finish_orphaning(core: &Core, unsealed: &Unsealed, term: u64
 
 /// Checks the next page of the accessor and child indexes, if a client has started a tidy operation. It should never
 /// find anything, because an index entry is written in the same commit as its record.
-pub(crate) async fn finish_tidying(core: &Core, unsealed: &Unsealed, term: u64, page: usize) -> Result<bool> {
-    let mut txn = core.state.begin_in(unsealed, term);
-    let Some(last) = txn.get(&keys::tidying()).await? else { return Ok(false) };
-    let from = if last.is_empty() { vec![Kind::Accessor as u8] } else { schema::after(&last) };
+pub(crate) async fn finish_tidying(core: &Core, unsealed: &UnsealedKeys, term: u64, page: usize) -> Result<bool> {
+    let mut txn = core.state.begin_in_term(unsealed, term);
+    let Some(last) = txn.get(&keys::tidy_marker()).await? else { return Ok(false) };
+    let from = if last.is_empty() { vec![Kind::Accessor as u8] } else { schema::key_after(&last) };
     let found = core.raft.state().scan(&from, &[Kind::TokenExpiry as u8], page).await?;
     let mut removed = 0u32;
     for (key, stored) in &found {
-        removed += u32::from(match keys::child_of(key).filter(|_| key[0] == Kind::TokenChild as u8) {
+        removed += u32::from(match keys::parse_child(key).filter(|_| key[0] == Kind::TokenChild as u8) {
             Some(child) => tidy_child(core, &mut txn, key, &child).await?,
             None => tidy_accessor(core, &mut txn, key, &unsealed.keyring.open(key, &stored.value)?).await?,
         });
     }
     match found.last() {
-        Some((last, _)) if marked("tidy-second-page", found.len() == page) => txn.put(keys::tidying(), last),
-        _ => txn.delete(keys::tidying()),
+        Some((last, _)) if mark_if("tidy-second-page", found.len() == page) => txn.put(keys::tidy_marker(), last),
+        _ => txn.delete(keys::tidy_marker()),
     }
     core.state.commit(txn).await?;
     tracing::info!(looked_at = found.len(), removed, "checked a page of the token indexes for unused entries");
@@ -159,7 +159,7 @@ async fn tidy_child(core: &Core, txn: &mut BarrierTxn, key: &Bytes, child: &Hash
         txn.delete(key.clone());
         return Ok(true);
     }
-    let (token, mark) = (keys::token(&parent), keys::revoking(&parent));
+    let (token, mark) = (keys::token(&parent), keys::revocation_marker(&parent));
     let lost = state.get(&token).await?.is_none()
         && state.get(&mark).await?.is_none()
         && txn.get(&token).await?.is_none()
@@ -170,35 +170,35 @@ async fn tidy_child(core: &Core, txn: &mut BarrierTxn, key: &Bytes, child: &Hash
     Ok(lost)
 }
 
-async fn marks(core: &Core, from: &[u8]) -> Result<Vec<Bytes>> {
+async fn list_marker_keys(core: &Core, from: &[u8]) -> Result<Vec<Bytes>> {
     let found = core.raft.state().scan(from, &schema::prefix_end(from), core.runtime.limits.revoke_page).await?;
     Ok(found.into_iter().map(|(mark, _)| mark).collect())
 }
 
-async fn empty(core: &Core, cubbyhole: Vec<u8>) -> Result<()> {
+async fn delete_cubbyhole(core: &Core, cubbyhole: Vec<u8>) -> Result<()> {
     if core.raft.state().scan(&cubbyhole, &schema::prefix_end(&cubbyhole), 1).await?.is_empty() {
         return Ok(());
     }
     core.state.delete_prefix(cubbyhole).await
 }
 
-async fn cubbyholes(core: &Core, unsealed: &Unsealed) -> Result<Option<Cubbyholes>> {
+async fn find_cubbyhole_prefix(core: &Core, unsealed: &UnsealedKeys) -> Result<Option<CubbyholePrefix>> {
     let router = core.mounts.table(unsealed).await?;
-    let mount = router.at("cubbyhole/").map(|found| &found.record);
-    Ok(mount.map(|mount| Cubbyholes(schema::mount_prefix(mount.namespace, &mount.uuid))))
+    let mount = router.by_path("cubbyhole/").map(|found| &found.record);
+    Ok(mount.map(|mount| CubbyholePrefix(schema::mount_prefix(mount.namespace, &mount.uuid))))
 }
 
 /// Prefix of all cubbyholes.
-struct Cubbyholes(Vec<u8>);
+struct CubbyholePrefix(Vec<u8>);
 
-impl Cubbyholes {
+impl CubbyholePrefix {
     /// Returns the prefix of one token's cubbyhole.
-    fn of(&self, hash: &Hash) -> Vec<u8> {
+    fn for_token(&self, hash: &Hash) -> Vec<u8> {
         [&self.0[..], cubbyhole::prefix(hash).as_bytes()].concat()
     }
 
     /// Returns the prefixes of a token's children, cubbyhole and leases.
-    fn and_children_of(&self, hash: &Hash) -> [Vec<u8>; 3] {
-        [keys::children(hash).to_vec(), self.of(hash), lease::keys::all_of_token(hash).to_vec()]
+    fn dependent_prefixes(&self, hash: &Hash) -> [Vec<u8>; 3] {
+        [keys::children_prefix(hash).to_vec(), self.for_token(hash), lease::keys::token_index_prefix(hash).to_vec()]
     }
 }

@@ -8,13 +8,13 @@ use crate::core::Core;
 use crate::engines::kv2;
 use crate::lease;
 use crate::logical::Result;
-use crate::mounts::table::Class;
-use crate::raft::state::Pages;
+use crate::mounts::table::MountClass;
+use crate::raft::state::PageCursor;
 use crate::raft::state::Pair;
 use crate::records::schema::{self, Kind};
-use crate::request::metrics::life;
+use crate::request::metrics::ttl_label;
 use crate::runtime::UnixTime;
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 use crate::telemetry::Metric;
 use crate::token::{self, Entry};
 
@@ -48,28 +48,28 @@ pub(crate) const FIGURES: &[Metric] = &[
 
 /// Numbers of valid tokens, by the labels of the metrics.
 #[derive(Default)]
-struct Tokens {
+struct TokenCounts {
     all: u64,
     by_policy: BTreeMap<String, u64>,
-    by_life: BTreeMap<&'static str, u64>,
+    by_ttl: BTreeMap<&'static str, u64>,
     /// By the UUID of the auth mount; `None` for tokens that were created with other tokens.
     by_login: BTreeMap<Option<[u8; 16]>, u64>,
 }
 
 /// Numbers of leases by the time step in which they expire.
-struct Ends {
+struct ExpiryHistogram {
     step: i64,
     /// The counted time steps, from the current one to the last one.
     steps: std::ops::Range<i64>,
     counts: BTreeMap<i64, u64>,
 }
 
-impl Ends {
-    fn new(steps: Option<(Duration, u32)>, now: UnixTime) -> Ends {
+impl ExpiryHistogram {
+    fn new(steps: Option<(Duration, u32)>, now: UnixTime) -> ExpiryHistogram {
         let (step, number) = steps.unwrap_or((Duration::MAX, 0));
         let step = i64::try_from(step.as_nanos()).unwrap_or(i64::MAX).max(1);
         let first = now.0.div_euclid(step);
-        Ends { step, steps: first..first + i64::from(number), counts: BTreeMap::new() }
+        ExpiryHistogram { step, steps: first..first + i64::from(number), counts: BTreeMap::new() }
     }
 
     fn add(&mut self, end: Option<UnixTime>) {
@@ -78,14 +78,14 @@ impl Ends {
         }
     }
 
-    fn shown(self) -> impl Iterator<Item = (Vec<String>, f64)> {
+    fn into_samples(self) -> impl Iterator<Item = (Vec<String>, f64)> {
         let step = self.step;
         self.counts.into_iter().map(move |(number, count)| (vec![UnixTime(number * step).rfc3339()], count as f64))
     }
 }
 
 /// Counts at regular times. It never returns.
-pub(crate) async fn count_use(core: &Core) {
+pub(crate) async fn count_periodically(core: &Core) {
     let Some(period) = core.settings.usage_gauge_period else { return std::future::pending().await };
     tokio::time::sleep(FIRST_COUNT.min(period)).await;
     loop {
@@ -97,7 +97,7 @@ pub(crate) async fn count_use(core: &Core) {
 }
 
 /// Counts all leases once, and those that could not be revoked whenever one of them has changed. It never returns.
-pub(crate) async fn follow_leases(core: &Core) {
+pub(crate) async fn track_lease_counts(core: &Core) {
     let mut is_known = false;
     loop {
         let began = tokio::time::Instant::now();
@@ -131,47 +131,48 @@ async fn count_leases(core: &Core, is_known: &mut bool) -> Result<()> {
 
 /// Counts the leases that repeatedly could not be revoked. Only the leases that wait for another attempt are read.
 async fn count_irrevocable(core: &Core) -> Result<usize> {
-    let unsealed = core.node.unsealed().await?;
+    let unsealed = core.node.require_unsealed().await?;
     let mut pages = core.raft.state().pages(&[Kind::LeaseRetry as u8]);
     let mut began = tokio::time::Instant::now();
     let mut count = 0;
     while let Some(page) = pages.keys().await? {
         let mut txn = core.state.begin(&unsealed);
-        let ids: Vec<&str> = page.iter().filter_map(|key| Some(lease::keys::parse_timed(key)?.2)).collect();
-        txn.fetch(ids.iter().map(|id| lease::keys::record(id)).collect()).await?;
+        let ids: Vec<&str> = page.iter().filter_map(|key| Some(lease::keys::parse_schedule_key(key)?.2)).collect();
+        txn.fetch(ids.iter().map(|id| lease::keys::record_key(id)).collect()).await?;
         for id in ids {
             count += usize::from(lease::store::get(&mut txn, id).await?.is_some_and(|lease| lease.is_irrevocable()));
         }
-        began = pause_after(&pages, began).await;
+        began = pause_after_page(&pages, began).await;
     }
     Ok(count)
 }
 
 async fn count_all(core: &Core) -> Result<()> {
-    let unsealed = core.node.unsealed().await?;
+    let unsealed = core.node.require_unsealed().await?;
     let router = core.mounts.table(&unsealed).await?;
     let tokens = count_tokens(core, &unsealed).await?;
     let metrics = &core.metrics;
     metrics.set(Metric::TokenCount, tokens.all as f64);
     metrics.set_all(Metric::TokensByPolicy, tokens.by_policy.into_iter().map(|(name, n)| (vec![name], n as f64)));
-    metrics.set_all(Metric::TokensByTtl, tokens.by_life.into_iter().map(|(life, n)| (vec![life.into()], n as f64)));
+    metrics.set_all(Metric::TokensByTtl, tokens.by_ttl.into_iter().map(|(life, n)| (vec![life.into()], n as f64)));
     let mut by_method: BTreeMap<String, u64> = BTreeMap::new();
     for (login, count) in tokens.by_login {
         let mount = login.and_then(|uuid| router.by_uuid(&uuid));
         *by_method.entry(mount.map_or("token".into(), |mount| mount.record.kind.clone())).or_default() += count;
     }
     metrics.set_all(Metric::TokensByAuth, by_method.into_iter().map(|(name, n)| (vec![name], n as f64)));
-    let mut ends = Ends::new(core.settings.lease_steps, core.runtime.clock.now());
-    let of_token = |key: &[u8]| ends.add(token::keys::expiry_of(key).map(|(at, _)| at));
-    each_below(core, vec![Kind::TokenExpiry as u8], of_token).await?;
-    let of_engine = |key: &[u8]| ends.add(lease::keys::parse_timed(key).and_then(|(_, due, _)| due.at()));
-    each_below(core, vec![Kind::LeaseDue as u8], of_engine).await?;
-    metrics.set_all(Metric::LeasesByEnd, ends.shown());
-    let entities = count(core, Kind::Entity).await? as f64;
+    let mut ends = ExpiryHistogram::new(core.settings.lease_steps, core.runtime.clock.now());
+    let of_token = |key: &[u8]| ends.add(token::keys::parse_expiry(key).map(|(at, _)| at));
+    for_each_key(core, vec![Kind::TokenExpiry as u8], of_token).await?;
+    let of_engine =
+        |key: &[u8]| ends.add(lease::keys::parse_schedule_key(key).and_then(|(_, due, _)| due.expiry_time()));
+    for_each_key(core, vec![Kind::LeaseDue as u8], of_engine).await?;
+    metrics.set_all(Metric::LeasesByEnd, ends.into_samples());
+    let entities = count_keys(core, Kind::Entity).await? as f64;
     metrics.set(Metric::Entities, entities);
     metrics.set(Metric::EntityCount, entities);
     let (mut secrets, mut mounts) = (Vec::new(), BTreeMap::new());
-    for (class, name) in [(Class::Secret, "logical"), (Class::Auth, "auth")] {
+    for (class, name) in [(MountClass::Secret, "logical"), (MountClass::Auth, "auth")] {
         for found in router.all(class) {
             let mount = &found.record;
             *mounts.entry((name, mount.local)).or_insert(0_u64) += 1;
@@ -182,7 +183,7 @@ async fn count_all(core: &Core) -> Result<()> {
             if mount.options.get("version").is_some_and(|version| version == "2") {
                 prefix.extend_from_slice(kv2::METADATA.as_bytes());
             }
-            secrets.push((vec![mount.path.clone()], count_below(core, prefix).await? as f64));
+            secrets.push((vec![mount.path.clone()], count_prefix(core, prefix).await? as f64));
         }
     }
     metrics.set_all(Metric::KvCount, secrets);
@@ -192,62 +193,62 @@ async fn count_all(core: &Core) -> Result<()> {
 }
 
 /// Decrypts and counts all tokens, page by page, on other threads than those that serve requests.
-async fn count_tokens(core: &Core, unsealed: &Unsealed) -> Result<Tokens> {
+async fn count_tokens(core: &Core, unsealed: &UnsealedKeys) -> Result<TokenCounts> {
     let now = core.runtime.clock.now();
-    let mut tokens = Tokens::default();
+    let mut tokens = TokenCounts::default();
     let mut pages = core.raft.state().pages(&[Kind::Token as u8]);
     let mut began = tokio::time::Instant::now();
     while let Some(page) = pages.records().await? {
         let bytes = page.iter().map(|(_, stored)| stored.value.len()).sum();
         let keyring = unsealed.keyring.clone();
-        tokens = core.runtime.offload.compute(bytes, move || tokens.with(&page, &keyring, now)).await?;
-        began = pause_after(&pages, began).await;
+        tokens = core.runtime.offload.compute(bytes, move || tokens.add_page(&page, &keyring, now)).await?;
+        began = pause_after_page(&pages, began).await;
     }
     Ok(tokens)
 }
 
 /// Returns the number of keys of a kind. For accessors, this is the number of service tokens, including expired tokens
 /// that are not deleted yet.
-pub(crate) async fn count(core: &Core, kind: Kind) -> Result<usize> {
-    count_below(core, vec![kind as u8]).await
+pub(crate) async fn count_keys(core: &Core, kind: Kind) -> Result<usize> {
+    count_prefix(core, vec![kind as u8]).await
 }
 
 /// Returns the number of keys with this prefix.
-pub(crate) async fn count_below(core: &Core, prefix: Vec<u8>) -> Result<usize> {
-    each_below(core, prefix, |_| {}).await
+pub(crate) async fn count_prefix(core: &Core, prefix: Vec<u8>) -> Result<usize> {
+    for_each_key(core, prefix, |_| {}).await
 }
 
 /// Calls `show` for each key with this prefix, and returns their number. It takes at most a fifth of the time, so that
 /// requests are served first.
-async fn each_below(core: &Core, prefix: Vec<u8>, mut show: impl FnMut(&[u8])) -> Result<usize> {
+async fn for_each_key(core: &Core, prefix: Vec<u8>, mut show: impl FnMut(&[u8])) -> Result<usize> {
     let mut pages = core.raft.state().pages(&prefix);
     let mut began = tokio::time::Instant::now();
     let mut count = 0;
     while let Some(page) = pages.keys().await? {
         count += page.len();
         page.iter().for_each(|key| show(key));
-        began = pause_after(&pages, began).await;
+        began = pause_after_page(&pages, began).await;
     }
     Ok(count)
 }
 
 /// Leaves four fifths of the time to requests: waits four times as long as the last page took. Returns the time after the pause.
-async fn pause_after(pages: &Pages<'_>, began: tokio::time::Instant) -> tokio::time::Instant {
+async fn pause_after_page(pages: &PageCursor<'_>, began: tokio::time::Instant) -> tokio::time::Instant {
     if !pages.is_at_end() {
         tokio::time::sleep(4 * began.elapsed()).await;
     }
     tokio::time::Instant::now()
 }
 
-impl Tokens {
-    fn with(mut self, page: &[Pair], keyring: &Keyring, now: UnixTime) -> Result<Tokens> {
+impl TokenCounts {
+    fn add_page(mut self, page: &[Pair], keyring: &Keyring, now: UnixTime) -> Result<TokenCounts> {
         for (key, stored) in page {
             let entry = Entry::decode(key, &keyring.open(key, &stored.value)?)?;
             if entry.is_expired(now) || entry.is_used_up() || entry.orphaning {
                 continue;
             }
             self.all += 1;
-            *self.by_life.entry(life(entry.creation_ttl)).or_default() += 1;
+            *self.by_ttl.entry(ttl_label(entry.creation_ttl)).or_default() += 1;
             *self.by_login.entry(entry.login.map(|login| login.mount)).or_default() += 1;
             for policy in entry.policies {
                 *self.by_policy.entry(policy).or_default() += 1;
@@ -264,15 +265,15 @@ mod tests {
     #[test]
     fn leases_are_counted_by_their_end() {
         let at = |minutes: i64| Some(UnixTime(minutes * 60_000_000_000));
-        let mut ends = Ends::new(Some((Duration::from_secs(3600), 2)), UnixTime(30 * 60_000_000_000));
+        let mut ends = ExpiryHistogram::new(Some((Duration::from_secs(3600), 2)), UnixTime(30 * 60_000_000_000));
         // Expired leases, leases that expire after the last step, and leases that never expire are not counted.
         for end in [at(-1), at(31), at(59), at(60), at(120), None] {
             ends.add(end);
         }
-        let shown: Vec<_> = ends.shown().map(|(labels, count)| (labels.concat(), count)).collect();
+        let shown: Vec<_> = ends.into_samples().map(|(labels, count)| (labels.concat(), count)).collect();
         assert_eq!(shown, [("1970-01-01T00:00:00Z".to_string(), 2.0), ("1970-01-01T01:00:00Z".to_string(), 1.0)]);
-        let mut none = Ends::new(None, UnixTime(0));
+        let mut none = ExpiryHistogram::new(None, UnixTime(0));
         none.add(at(1));
-        assert_eq!(none.shown().count(), 0);
+        assert_eq!(none.into_samples().count(), 0);
     }
 }

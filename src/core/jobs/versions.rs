@@ -6,7 +6,7 @@ use crate::core::Core;
 use crate::logical::Result;
 use crate::records::codec::Record;
 use crate::runtime::UnixTime;
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 use crate::state::settings;
 
 pub(crate) const VERSIONS: &str = crate::records::schema::VERSIONS;
@@ -16,29 +16,29 @@ pub(crate) const VERSIONS_MAX: usize = 100;
 
 /// Versions in the order in which they were first active.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Versions(pub(crate) Vec<FirstActive>);
+pub(crate) struct StoredVersions(pub(crate) Vec<VersionEntry>);
 
-impl Record for Versions {
+impl Record for StoredVersions {
     const NAME: &'static str = "setting";
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct FirstActive {
+pub(crate) struct VersionEntry {
     pub(crate) version: String,
     pub(crate) at: UnixTime,
 }
 
 /// Adds this version to the history, unless it is the last one there. Called once a term.
-pub(crate) async fn note_version(core: &Core, unsealed: &Unsealed, term: u64) -> Result<()> {
-    let mut txn = core.state.begin_in(unsealed, term);
-    let Versions(mut versions) = settings::get(&mut txn, VERSIONS).await?.unwrap_or_default();
+pub(crate) async fn record_version(core: &Core, unsealed: &UnsealedKeys, term: u64) -> Result<()> {
+    let mut txn = core.state.begin_in_term(unsealed, term);
+    let StoredVersions(mut versions) = settings::get(&mut txn, VERSIONS).await?.unwrap_or_default();
     if versions.last().is_some_and(|last| last.version == crate::VERSION) {
         return Ok(());
     }
     versions.retain(|known| known.version != crate::VERSION);
-    versions.push(FirstActive { version: crate::VERSION.into(), at: core.runtime.clock.now() });
+    versions.push(VersionEntry { version: crate::VERSION.into(), at: core.runtime.clock.now() });
     let surplus = versions.len().saturating_sub(VERSIONS_MAX);
     versions.drain(..surplus);
-    settings::put(&mut txn, VERSIONS, &Versions(versions));
+    settings::put(&mut txn, VERSIONS, &StoredVersions(versions));
     core.state.commit(txn).await
 }

@@ -7,40 +7,40 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use crate::archive::ArchiveError;
-use crate::archive::pairs::Pairs;
+use crate::archive::pairs::PairReader;
 use crate::core::Core;
 use crate::logical::{Error, Result};
-use crate::mounts::table::{Class, Mount};
-use crate::raft::restore::Staged;
-use crate::raft::snapshot::Contents;
+use crate::mounts::table::{Mount, MountClass};
+use crate::raft::restore::StagedFile;
+use crate::raft::snapshot::CheckpointReader;
 use crate::raft::state::Pair;
 use crate::records::schema::{self, Kind};
-use crate::runtime::disk::{File, Open};
-use crate::state::Unsealed;
+use crate::runtime::disk::{File, FileOptions};
+use crate::state::UnsealedKeys;
 
 /// Bytes of one read.
 const PIECE: usize = 1 << 20;
 
 /// Numbers of keys that the restore would change, of one kind or mount.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-struct Change {
+struct ChangeCounts {
     /// Keys that exist only in the snapshot.
-    back: u64,
+    restored: u64,
     /// Keys with another value in the snapshot.
     changed: u64,
     /// Keys that the snapshot does not have.
-    gone: u64,
+    removed: u64,
 }
 
 /// Reads the keys and values of a received snapshot, in order.
-struct Archived {
+struct ArchiveReader {
     file: File,
     len: u64,
     offset: u64,
-    pairs: Pairs,
+    pairs: PairReader,
 }
 
-impl Archived {
+impl ArchiveReader {
     async fn next(&mut self) -> Result<Option<(Bytes, Bytes)>> {
         loop {
             let malformed = |error: ArchiveError| Error::Internal(error.to_string());
@@ -62,13 +62,13 @@ impl Archived {
 }
 
 /// Reads the keys and values of the present state, in order.
-struct Present {
-    contents: Contents,
+struct StateReader {
+    contents: CheckpointReader,
     page: std::vec::IntoIter<Pair>,
     from: Option<Vec<u8>>,
 }
 
-impl Present {
+impl StateReader {
     async fn next(&mut self) -> Result<Option<Pair>> {
         loop {
             if let Some(pair) = self.page.next() {
@@ -76,7 +76,7 @@ impl Present {
             }
             let Some(from) = self.from.take() else { return Ok(None) };
             let page = self.contents.page(from).await?;
-            self.from = page.last().map(|(key, _)| schema::after(key));
+            self.from = page.last().map(|(key, _)| schema::key_after(key));
             self.page = page.into_iter();
         }
     }
@@ -86,15 +86,20 @@ impl Present {
 ///
 /// # Errors
 /// If one of them cannot be read.
-pub(crate) async fn changes_by(core: &Core, unsealed: &Unsealed, file: &Staged, foreign: bool) -> Result<Value> {
+pub(crate) async fn count_changes(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    file: &StagedFile,
+    foreign: bool,
+) -> Result<Value> {
     let checkpoint = core.raft.checkpoint_now().await.map_err(Error::Unavailable)?;
-    let contents = Contents::open(&core.runtime.offload, checkpoint).await?;
-    let mut now = Present { contents, page: Vec::new().into_iter(), from: Some(Vec::new()) };
-    let opened = core.raft.disk().open(&file.path(core.raft.data_dir()), Open::READ).await?;
-    let mut then = Archived { file: opened, len: file.len, offset: 0, pairs: Pairs::default() };
-    let stays = schema::of_the_cluster(foreign);
+    let contents = CheckpointReader::open(&core.runtime.offload, checkpoint).await?;
+    let mut now = StateReader { contents, page: Vec::new().into_iter(), from: Some(Vec::new()) };
+    let opened = core.raft.disk().open(&file.path(core.raft.data_dir()), FileOptions::READ).await?;
+    let mut then = ArchiveReader { file: opened, len: file.len, offset: 0, pairs: PairReader::default() };
+    let stays = schema::kinds_kept_on_restore(foreign);
     let mut mounts = BTreeMap::new();
-    let mut changes: BTreeMap<Vec<u8>, Change> = BTreeMap::new();
+    let mut changes: BTreeMap<Vec<u8>, ChangeCounts> = BTreeMap::new();
     let (mut present, mut archived) = (now.next().await?, then.next().await?);
     loop {
         let (own, other) = (present.as_ref().map(|(key, _)| key), archived.as_ref().map(|(key, _)| key));
@@ -103,13 +108,13 @@ pub(crate) async fn changes_by(core: &Core, unsealed: &Unsealed, file: &Staged, 
         let before = present.take_if(|_| is_present).map(|(_, found)| found.value);
         let after = archived.take_if(|_| is_archived).map(|(_, value)| value);
         for value in [&before, &after].into_iter().flatten() {
-            note_mount(unsealed, &key, value, &mut mounts);
+            record_mount_path(unsealed, &key, value, &mut mounts);
         }
         if !stays.iter().any(|kind| key.first() == Some(&(*kind as u8))) {
-            let change = changes.entry(schema::family(&key).to_vec()).or_default();
+            let change = changes.entry(schema::kind_prefix(&key).to_vec()).or_default();
             match (before, after) {
-                (None, Some(_)) => change.back += 1,
-                (Some(_), None) => change.gone += 1,
+                (None, Some(_)) => change.restored += 1,
+                (Some(_), None) => change.removed += 1,
                 (before, after) => change.changed += u64::from(before != after),
             }
         }
@@ -120,27 +125,27 @@ pub(crate) async fn changes_by(core: &Core, unsealed: &Unsealed, file: &Staged, 
             archived = then.next().await?;
         }
     }
-    let changes = changes.into_iter().filter(|(_, change)| *change != Change::default());
-    let shown = changes.map(|(group, Change { back, changed, gone })| {
-        json!({ "name": name(&group, &mounts), "back": back, "changed": changed, "gone": gone })
+    let changes = changes.into_iter().filter(|(_, change)| *change != ChangeCounts::default());
+    let shown = changes.map(|(group, ChangeCounts { restored: back, changed, removed: gone })| {
+        json!({ "name": group_name(&group, &mounts), "back": back, "changed": changed, "gone": gone })
     });
     Ok(Value::Array(shown.collect()))
 }
 
 /// Adds the path of a secrets engine to `mounts`, if `key` is its record. The records come before the data of mounts.
 /// Those of another cluster's snapshot cannot be decrypted, and are skipped.
-fn note_mount(unsealed: &Unsealed, key: &Bytes, value: &Bytes, mounts: &mut BTreeMap<[u8; 16], String>) {
+fn record_mount_path(unsealed: &UnsealedKeys, key: &Bytes, value: &Bytes, mounts: &mut BTreeMap<[u8; 16], String>) {
     if key.first() == Some(&(Kind::Mount as u8))
         && let Ok(plain) = unsealed.keyring.open(key, value)
         && let Ok(mount) = Mount::decode(key, &plain)
-        && mount.class == Class::Secret
+        && mount.class == MountClass::Secret
         && let Entry::Vacant(vacant) = mounts.entry(mount.uuid)
     {
         vacant.insert(mount.path);
     }
 }
 
-fn name(group: &[u8], mounts: &BTreeMap<[u8; 16], String>) -> String {
+fn group_name(group: &[u8], mounts: &BTreeMap<[u8; 16], String>) -> String {
     let uuid: Option<[u8; 16]> = group.get(5..21).and_then(|uuid| uuid.try_into().ok());
     match uuid {
         Some(uuid) => mounts.get(&uuid).cloned().unwrap_or_else(|| format!("logical/{}", hex::encode(uuid))),
@@ -155,7 +160,7 @@ fn name(group: &[u8], mounts: &BTreeMap<[u8; 16], String>) -> String {
 mod tests {
     use super::*;
     use crate::core::snapshots::restore::receive_archive;
-    use crate::core::snapshots::testing::{initialized_core, saved};
+    use crate::core::snapshots::testing::{initialized_core, save_snapshot};
 
     #[tokio::test]
     async fn the_changes_of_a_restore_are_counted_by_mount() {
@@ -166,16 +171,16 @@ mod tests {
         txn.put(mount.key(), &mount.encode());
         (0..5).for_each(|name| txn.put(key(name), b"old"));
         core.state.commit(txn).await.unwrap();
-        let archive = saved(&core, &unsealed).await;
+        let archive = save_snapshot(&core, &unsealed).await;
         let received = receive_archive(&core, futures_util::stream::iter([Ok(archive)])).await.unwrap();
-        assert_eq!(changes_by(&core, &unsealed, &received.file, false).await, Ok(json!([])));
+        assert_eq!(count_changes(&core, &unsealed, &received.file, false).await, Ok(json!([])));
 
         let mut txn = core.state.begin(&unsealed);
         txn.delete(key(1));
         [2, 3, 5, 6, 7].into_iter().for_each(|name| txn.put(key(name), b"new"));
         core.state.commit(txn).await.unwrap();
         let expected = json!([{ "name": "secret/", "back": 1, "changed": 2, "gone": 3 }]);
-        assert_eq!(changes_by(&core, &unsealed, &received.file, false).await, Ok(expected));
+        assert_eq!(count_changes(&core, &unsealed, &received.file, false).await, Ok(expected));
         core.raft.stop().await;
     }
 }

@@ -10,9 +10,9 @@ use crate::logical::Result;
 ///
 /// # Errors
 /// If this node is sealed, or its disk has too little space.
-pub(crate) async fn keep_snapshot(core: &Core, path: &Path) -> Result<()> {
+pub(crate) async fn save_failback_snapshot(core: &Core, path: &Path) -> Result<()> {
     let (disk, unfinished) = (core.raft.disk(), path.with_extension("unfinished"));
-    if let Err(error) = write_snapshot(core, &core.node.unsealed().await?, disk, &unfinished).await {
+    if let Err(error) = write_snapshot(core, &core.node.require_unsealed().await?, disk, &unfinished).await {
         // The next attempt overwrites the file if this fails.
         let _ = disk.remove(&unfinished).await;
         return Err(error);

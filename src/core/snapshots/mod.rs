@@ -2,12 +2,12 @@
 //!
 //! It uses `node`, `mounts` and `state`.
 
-pub(crate) mod startup_restore;
 pub(crate) mod changes;
 pub(crate) mod failback;
 pub(crate) mod records;
 pub(crate) mod restore;
 pub(crate) mod save;
 pub(crate) mod schedule;
+pub(crate) mod startup_restore;
 #[cfg(test)]
 mod testing;

@@ -15,7 +15,7 @@ use crate::records::schema;
 use crate::runtime::UnixTime;
 use crate::runtime::failpoint::mutant;
 use crate::secret::Secret;
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 use crate::state::settings;
 
 /// Secret settings, which the API never returns.
@@ -35,9 +35,9 @@ pub(crate) const LOCAL: &str = "local";
 
 /// JSON text, so that new fields can be added.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Text(String);
+pub(crate) struct JsonRecord(String);
 
-impl Record for Text {
+impl Record for JsonRecord {
     const NAME: &'static str = "setting";
 }
 
@@ -66,15 +66,15 @@ pub(crate) struct Schedule {
 }
 
 impl Schedule {
-    pub(crate) fn kind(&self) -> &str {
+    pub(crate) fn storage_kind(&self) -> &str {
         if self.storage_type.is_empty() { LOCAL } else { &self.storage_type }
     }
 
     /// Returns the place and the name prefix of the snapshots. They identify the snapshots of a schedule.
-    pub(crate) fn place(&self) -> [&str; 4] {
+    pub(crate) fn destination(&self) -> [&str; 4] {
         let buckets = ["aws_s3_bucket", "google_gcs_bucket", "azure_container_name"];
         let bucket = buckets.iter().find_map(|name| self.settings.get(*name)).map_or("", String::as_str);
-        [self.kind(), bucket, self.path_prefix.trim_matches('/'), self.file_prefix.as_str()]
+        [self.storage_kind(), bucket, self.path_prefix.trim_matches('/'), self.file_prefix.as_str()]
     }
 
     /// Returns the KMS key that encrypts the snapshots, if one is set.
@@ -87,7 +87,7 @@ impl Schedule {
     ///
     /// # Errors
     /// 400 for a missing or invalid setting.
-    pub(crate) fn store(&self) -> Result<Option<Options>> {
+    pub(crate) fn object_store_options(&self) -> Result<Option<Options>> {
         let text = |name: &str| self.settings.get(name).cloned();
         let needed = |name: &'static str| text(name).ok_or_else(|| Error::field(name, "is needed"));
         let secret = |name: &str| self.settings.get(name).map(|text| Secret::from(text.as_str()));
@@ -97,9 +97,9 @@ impl Schedule {
             let scheme = if flag(without_tls) { "http" } else { "https" };
             text(name).map(|text| if text.contains("://") { text } else { format!("{scheme}://{text}") })
         };
-        Ok(Some(match self.kind() {
+        Ok(Some(match self.storage_kind() {
             "aws-s3" => {
-                aws::check_built().map_err(|error| Error::field("storage_type", &error.to_string()))?;
+                aws::check_supported().map_err(|error| Error::field("storage_type", &error.to_string()))?;
                 let keys = match (secret("aws_access_key_id"), secret("aws_secret_access_key")) {
                     (Some(id), Some(key)) => Some(Keys { id, secret: key, session_token: secret("aws_session_token") }),
                     (None, None) => None,
@@ -201,17 +201,17 @@ const FIRST_RETRY: Duration = Duration::from_secs(60);
 
 impl Status {
     /// Returns the time of the last successful snapshot.
-    pub(crate) fn last_good(&self) -> Option<UnixTime> {
+    pub(crate) fn last_success(&self) -> Option<UnixTime> {
         self.end.or(self.good_before)
     }
 
     /// Returns the result of a failed snapshot after its schedule was written again.
-    fn due_again(self) -> Status {
+    fn with_retry_due(self) -> Status {
         Status { failures: 0, rewritten: true, ..self }
     }
 
     /// Returns the time between the start of this snapshot and the next one.
-    pub(crate) fn pause(&self, interval: Duration) -> Duration {
+    pub(crate) fn delay_until_next(&self, interval: Duration) -> Duration {
         match self.failures {
             _ if self.rewritten => Duration::ZERO,
             0 => interval,
@@ -227,14 +227,14 @@ pub(crate) async fn read<T: serde::de::DeserializeOwned>(
     name: &str,
 ) -> Result<Option<T>> {
     let name = format!("{prefix}{name}");
-    let text: Option<Text> = settings::get(txn, &name).await?;
+    let text: Option<JsonRecord> = settings::get(txn, &name).await?;
     let malformed = |error| Error::Internal(format!("the setting {name:?} cannot be read: {error}"));
-    text.map(|Text(text)| serde_json::from_str(&text).map_err(malformed)).transpose()
+    text.map(|JsonRecord(text)| serde_json::from_str(&text).map_err(malformed)).transpose()
 }
 
 fn write(txn: &mut BarrierTxn, prefix: &str, name: &str, value: &impl Serialize) {
     let text = serde_json::to_string(value).expect("plain fields always encode");
-    settings::put(txn, &format!("{prefix}{name}"), &Text(text));
+    settings::put(txn, &format!("{prefix}{name}"), &JsonRecord(text));
 }
 
 /// Stores a schedule. If its last snapshot has failed, the next one is due at once: the operator has probably removed
@@ -242,7 +242,7 @@ fn write(txn: &mut BarrierTxn, prefix: &str, name: &str, value: &impl Serialize)
 pub(crate) async fn put_schedule(txn: &mut BarrierTxn, name: &str, schedule: &Schedule) -> Result<()> {
     write(txn, CONFIGS, name, schedule);
     if let Some(failed) = read::<Status>(txn, STATUSES, name).await?.filter(|status| !status.error.is_empty()) {
-        write(txn, STATUSES, name, &failed.due_again());
+        write(txn, STATUSES, name, &failed.with_retry_due());
     }
     Ok(())
 }
@@ -254,7 +254,10 @@ pub(crate) async fn schedule_names(core: &Core) -> Result<Vec<String>> {
 }
 
 /// Returns the schedules, each with the result of its last snapshot.
-pub(crate) async fn schedules(core: &Core, unsealed: &Unsealed) -> Result<Vec<(String, Schedule, Option<Status>)>> {
+pub(crate) async fn load_schedules(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+) -> Result<Vec<(String, Schedule, Option<Status>)>> {
     let mut txn = core.state.begin(unsealed);
     let mut found = Vec::new();
     for name in schedule_names(core).await? {
@@ -267,18 +270,18 @@ pub(crate) async fn schedules(core: &Core, unsealed: &Unsealed) -> Result<Vec<(S
 }
 
 /// Stores the result of a snapshot by the schedule `tried`, unless the schedule was deleted.
-pub(crate) async fn note_snapshot(
+pub(crate) async fn store_status(
     core: &Core,
-    unsealed: &Unsealed,
+    unsealed: &UnsealedKeys,
     term: u64,
     (name, tried): (&str, &Schedule),
     status: &Status,
 ) -> Result<()> {
-    let mut txn = core.state.begin_in(unsealed, term);
+    let mut txn = core.state.begin_in_term(unsealed, term);
     if let Some(schedule) = read::<Schedule>(&mut txn, CONFIGS, name).await? {
         // The operator may have corrected the schedule during a slow attempt.
         let is_outdated = schedule != *tried && !status.error.is_empty();
-        write(&mut txn, STATUSES, name, &if is_outdated { status.clone().due_again() } else { status.clone() });
+        write(&mut txn, STATUSES, name, &if is_outdated { status.clone().with_retry_due() } else { status.clone() });
         core.state.commit(txn).await?;
     }
     Ok(())
@@ -296,7 +299,9 @@ mod tests {
             let names = ["azure_container_name", "azure_account_name", "azure_auth_mode", "azure_client_id"];
             let settings = names.into_iter().zip(["c", "a", mode, client_id]).filter(|(_, text)| !text.is_empty());
             let settings = settings.map(|(name, text)| (name.to_string(), text.to_string())).collect();
-            let store = Schedule { storage_type: "azure-blob".into(), settings, ..Schedule::sample() }.store().unwrap();
+            let store = Schedule { storage_type: "azure-blob".into(), settings, ..Schedule::sample() }
+                .object_store_options()
+                .unwrap();
             let Some(Options::Azure(AzureOptions { access: AzureAccess::Tokens { takes_secret, .. }, .. })) = store
             else {
                 panic!("{store:?}")
@@ -308,11 +313,11 @@ mod tests {
     #[test]
     fn failed_snapshots_are_tried_again_before_the_next_interval() {
         let pause = |failures, hours: u64| {
-            Status { failures, ..Status::default() }.pause(Duration::from_secs(hours * 3600)).as_secs() / 60
+            Status { failures, ..Status::default() }.delay_until_next(Duration::from_secs(hours * 3600)).as_secs() / 60
         };
         assert_eq!([0, 1, 2, 3, 4, 9, 40].map(|failures| pause(failures, 4)), [240, 1, 2, 4, 8, 240, 240]);
         // Results that older releases have stored lack the field.
         let old: Status = serde_json::from_str(r#"{"start":1,"end":null,"error":"down","url":""}"#).unwrap();
-        assert_eq!(old.pause(Duration::from_secs(7)), Duration::from_secs(7));
+        assert_eq!(old.delay_until_next(Duration::from_secs(7)), Duration::from_secs(7));
     }
 }

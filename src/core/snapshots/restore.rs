@@ -5,27 +5,27 @@ use bytes::Bytes;
 use futures_util::{Stream, StreamExt};
 use serde_json::{Value, json};
 
-use crate::archive::pairs::{self, Pairs};
-use crate::archive::{ArchiveError, FORMAT, Meta, Part, Reader, WITH_TEXT_KEYS};
+use crate::archive::pairs::{self, PairReader};
+use crate::archive::{ArchiveError, ArchivePart, FORMAT, Meta, Reader, WITH_TEXT_KEYS};
 use crate::core::Core;
 use crate::core::snapshots::save::SUMS_CONTEXT;
 use crate::logical::{Error, Result};
-use crate::raft::restore::{Incoming, Staged};
+use crate::raft::restore::{IncomingFile, StagedFile};
 use crate::raft::{ProposeError, version};
 use crate::records::{key_text, schema};
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 
 /// A received snapshot. Its state is in a file on this node's disk.
-pub(crate) struct Received {
+pub(crate) struct ReceivedSnapshot {
     meta: Meta,
-    pub(crate) file: Staged,
+    pub(crate) file: StagedFile,
     sums: String,
     sealed: Bytes,
 }
 
-impl Received {
+impl ReceivedSnapshot {
     /// Returns whether the keys of this cluster have encrypted the snapshot.
-    pub(crate) fn is_of(&self, unsealed: &Unsealed) -> bool {
+    pub(crate) fn is_from_this_cluster(&self, unsealed: &UnsealedKeys) -> bool {
         let opened = unsealed.keyring.open(SUMS_CONTEXT, &self.sealed);
         opened.is_ok_and(|opened| *opened == *self.sums.as_bytes())
     }
@@ -34,23 +34,23 @@ impl Received {
     ///
     /// # Errors
     /// 503 in that case: a member with an older release would misread the records.
-    pub(crate) async fn expect_version(&self, core: &Core) -> Result<()> {
+    pub(crate) async fn check_version(&self, core: &Core) -> Result<()> {
         let needed = self.meta.holdfast.as_ref().map_or(0, |own| own.cluster_version);
         let version = core.raft.cluster_version();
         if needed <= version {
             return Ok(());
         }
         core.raft.discard(&self.file).await;
-        let remedy = match needed > core.raft.knows() {
+        let remedy = match needed > core.raft.supported_version() {
             true => "upgrade its nodes".into(),
-            false => core.raft.what_raises_to(needed),
+            false => core.raft.upgrade_instructions(needed),
         };
         Err(Error::Unavailable(format!(
             "this snapshot needs version {needed} of the cluster, which has {version}: {remedy}"
         )))
     }
 
-    pub(crate) fn told(&self, seals: bool, changes: Value) -> Value {
+    pub(crate) fn to_json(&self, seals: bool, changes: Value) -> Value {
         let cluster_id = self.meta.holdfast.as_ref().map(|own| own.cluster_id.as_str());
         let Meta { id, index, .. } = &self.meta;
         json!({ "id": id, "index": index, "cluster_id": cluster_id, "seals": seals, "changes": changes })
@@ -59,8 +59,8 @@ impl Received {
 
 /// Checks the state while it is received, so that no node starts to restore an invalid snapshot. Converts the keys to
 /// their stored form, in which the nodes restore them.
-pub(crate) struct Check {
-    pairs: Pairs,
+pub(crate) struct StateValidator {
+    pairs: PairReader,
     has_text_keys: bool,
     /// Last key that was checked.
     last: Vec<u8>,
@@ -69,8 +69,8 @@ pub(crate) struct Check {
     has_seal: bool,
 }
 
-impl Check {
-    pub(crate) fn new(meta: &Meta) -> Result<Check> {
+impl StateValidator {
+    pub(crate) fn new(meta: &Meta) -> Result<StateValidator> {
         let Some(own) = &meta.holdfast else {
             return Err(Error::invalid(
                 "this snapshot is from another server, and Holdfast cannot read it: copy the secrets over the API \
@@ -85,8 +85,8 @@ impl Check {
                 version::KNOWN
             )));
         }
-        Ok(Check {
-            pairs: Pairs::default(),
+        Ok(StateValidator {
+            pairs: PairReader::default(),
             has_text_keys: own.format >= WITH_TEXT_KEYS,
             last: Vec::new(),
             keys: 0,
@@ -96,7 +96,7 @@ impl Check {
     }
 
     /// Takes the next bytes of the archive's state. Returns the complete records in them.
-    pub(crate) fn take(&mut self, bytes: &[u8]) -> std::result::Result<Vec<u8>, ArchiveError> {
+    pub(crate) fn feed(&mut self, bytes: &[u8]) -> std::result::Result<Vec<u8>, ArchiveError> {
         self.pairs.push(bytes);
         let mut records = Vec::with_capacity(bytes.len());
         while let Some((key, value)) = self.pairs.next_pair()? {
@@ -111,7 +111,7 @@ impl Check {
             self.keys += 1;
             // A restore leaves the mode of replication alone. Members with an older release would not know that.
             if key.first() != Some(&(schema::Kind::Replication as u8)) {
-                pairs::put(&mut records, &key, &value);
+                pairs::append_record(&mut records, &key, &value);
             }
             self.last = key;
         }
@@ -132,12 +132,12 @@ impl Check {
     }
 }
 
-pub(crate) fn refused(error: ArchiveError) -> Error {
+pub(crate) fn invalid_archive(error: ArchiveError) -> Error {
     Error::invalid(error.to_string())
 }
 
 /// Replaces the cluster's state by a received snapshot. `foreign` means that the snapshot has other unseal keys.
-pub(crate) async fn restore_archive(core: &Core, file: Staged, foreign: bool) -> Result<()> {
+pub(crate) async fn restore_archive(core: &Core, file: StagedFile, foreign: bool) -> Result<()> {
     tracing::warn!(bytes = file.len, foreign, "restoring a snapshot: it replaces the state of the cluster");
     let restored = core.raft.restore(file, foreign).await;
     if matches!(restored, Err(ProposeError::Refused(_) | ProposeError::NotLeader)) {
@@ -158,42 +158,42 @@ pub(crate) async fn restore_archive(core: &Core, file: Staged, foreign: bool) ->
 pub(crate) async fn receive_archive(
     core: &Core,
     mut upload: impl Stream<Item = Result<Bytes>> + Unpin,
-) -> Result<Received> {
+) -> Result<ReceivedSnapshot> {
     let mut reader = Reader::default();
-    let mut check: Option<Check> = None;
-    let mut incoming: Option<Incoming> = None;
+    let mut check: Option<StateValidator> = None;
+    let mut incoming: Option<IncomingFile> = None;
     let mut known = Meta::default();
     let received = async {
         while let Some(piece) = upload.next().await {
             let piece = piece?;
-            for part in reader.push(&piece).map_err(refused)? {
+            for part in reader.push(&piece).map_err(invalid_archive)? {
                 match part {
-                    Part::Meta(meta) => {
-                        check = Some(Check::new(&meta)?);
+                    ArchivePart::Meta(meta) => {
+                        check = Some(StateValidator::new(&meta)?);
                         let name = core.runtime.entropy.next_u64();
-                        let begun = Incoming::begin(core.raft.disk(), core.raft.data_dir(), name, meta.size).await;
+                        let begun = IncomingFile::begin(core.raft.disk(), core.raft.data_dir(), name, meta.size).await;
                         incoming = Some(begun.map_err(|error| Error::Unavailable(error.to_string()))?);
                         known = *meta;
                     }
-                    Part::State(bytes) => {
+                    ArchivePart::State(bytes) => {
                         let (Some(check), Some(incoming)) = (&mut check, &mut incoming) else {
-                            return Err(refused(ArchiveError::Layout("state.bin before meta.json".into())));
+                            return Err(invalid_archive(ArchiveError::Layout("state.bin before meta.json".into())));
                         };
-                        incoming.write(&check.take(&bytes).map_err(refused)?).await?;
+                        incoming.write(&check.feed(&bytes).map_err(invalid_archive)?).await?;
                     }
                 }
             }
         }
-        let (sums, sealed) = reader.finish().map_err(refused)?;
-        check.take().ok_or_else(|| refused(ArchiveError::Cut))?.finish().map_err(refused)?;
+        let (sums, sealed) = reader.finish().map_err(invalid_archive)?;
+        check.take().ok_or_else(|| invalid_archive(ArchiveError::Cut))?.finish().map_err(invalid_archive)?;
         Ok((sums, sealed))
     };
     let received = received.await;
     match (received, incoming) {
         (Ok((sums, sealed)), Some(incoming)) => {
-            Ok(Received { meta: known, file: incoming.finish().await?, sums, sealed })
+            Ok(ReceivedSnapshot { meta: known, file: incoming.finish().await?, sums, sealed })
         }
-        (Ok(_), None) => Err(refused(ArchiveError::Cut)),
+        (Ok(_), None) => Err(invalid_archive(ArchiveError::Cut)),
         (Err(error), incoming) => {
             if let Some(incoming) = incoming {
                 incoming.discard().await;
@@ -206,30 +206,36 @@ pub(crate) async fn receive_archive(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::archive::Own;
+    use crate::archive::HoldfastMeta;
     use crate::records::schema::Kind;
 
     /// Checks a state with one key of each kind and then `tail`. Its `meta.json` announces `keys` keys.
-    fn check(kinds: &[Kind], tail: &[u8], keys: u64) -> std::result::Result<(), ArchiveError> {
+    fn validate_state(kinds: &[Kind], tail: &[u8], keys: u64) -> std::result::Result<(), ArchiveError> {
         let mut state = Vec::new();
         for kind in kinds {
             let mut text = Vec::new();
-            key_text::put(&mut text, &schema::key(*kind, b""));
-            pairs::put(&mut state, &text, b"value");
+            key_text::append_text(&mut text, &schema::key(*kind, b""));
+            pairs::append_record(&mut state, &text, b"value");
         }
         state.extend_from_slice(tail);
-        let meta = Meta { holdfast: Some(Own { format: FORMAT, keys, ..Own::default() }), ..Meta::default() };
-        let mut check = Check::new(&meta).expect("a known format");
-        check.take(&state)?;
+        let meta = Meta {
+            holdfast: Some(HoldfastMeta { format: FORMAT, keys, ..HoldfastMeta::default() }),
+            ..Meta::default()
+        };
+        let mut check = StateValidator::new(&meta).expect("a known format");
+        check.feed(&state)?;
         check.finish()
     }
 
     #[test]
     fn an_incomplete_state_is_refused() {
         let complete = [Kind::Init, Kind::SealConfig, Kind::Keyring];
-        assert_eq!(check(&complete, b"", 3), Ok(()));
-        assert!(check(&complete, b"", 4).is_err(), "a key is missing");
-        assert!(check(&complete, &[9], 3).is_err(), "the last record is cut off");
-        assert!(check(&[Kind::Init, Kind::Keyring], b"", 2).is_err(), "a state without a seal cannot be unsealed");
+        assert_eq!(validate_state(&complete, b"", 3), Ok(()));
+        assert!(validate_state(&complete, b"", 4).is_err(), "a key is missing");
+        assert!(validate_state(&complete, &[9], 3).is_err(), "the last record is cut off");
+        assert!(
+            validate_state(&[Kind::Init, Kind::Keyring], b"", 2).is_err(),
+            "a state without a seal cannot be unsealed"
+        );
     }
 }

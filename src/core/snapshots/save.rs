@@ -6,14 +6,14 @@ use bytes::Bytes;
 use serde_json::json;
 use tokio::sync::mpsc;
 
-use crate::archive::{FORMAT, Meta, Own, Writer, pairs};
+use crate::archive::{FORMAT, HoldfastMeta, Meta, Writer, pairs};
 use crate::core::Core;
-use crate::logical::{Error, Raw, Response, Result};
-use crate::raft::snapshot::Contents;
-use crate::raft::state::Extent;
+use crate::logical::{Error, RawBody, Response, Result};
+use crate::raft::snapshot::CheckpointReader;
+use crate::raft::state::StateSize;
 use crate::records::{key_text, schema};
 use crate::runtime::Pool;
-use crate::state::Unsealed;
+use crate::state::UnsealedKeys;
 use crate::telemetry::Metric;
 
 /// Context for the encryption of a snapshot's checksums.
@@ -23,9 +23,9 @@ pub(crate) const SUMS_CONTEXT: &[u8] = b"snapshot checksums";
 pub(crate) const PARTS: usize = 4;
 
 /// Returns a snapshot of the state. It contains all writes that were acknowledged before.
-pub(crate) async fn save_archive(core: &Core, unsealed: &Unsealed) -> Result<Response> {
+pub(crate) async fn save_archive(core: &Core, unsealed: &UnsealedKeys) -> Result<Response> {
     let checkpoint = core.raft.checkpoint_now().await.map_err(Error::Unavailable)?;
-    let contents = Contents::open(&core.runtime.offload, checkpoint).await?;
+    let contents = CheckpointReader::open(&core.runtime.offload, checkpoint).await?;
     let (parts, rest) = mpsc::channel(PARTS);
     let (core, unsealed) = (core.clone(), unsealed.clone());
     tokio::spawn(async move {
@@ -37,18 +37,18 @@ pub(crate) async fn save_archive(core: &Core, unsealed: &Unsealed) -> Result<Res
             Ok(()) => core.metrics.set(Metric::SnapshotSent, core.runtime.clock.now().seconds() as f64),
         }
     });
-    let raw = Raw { content_type: "application/gzip", body: Bytes::new(), status: 200 };
+    let raw = RawBody { content_type: "application/gzip", body: Bytes::new(), status: 200 };
     Ok(Response { raw: Some(raw), rest: Some(rest), ..Response::default() })
 }
 
 pub(crate) async fn send_archive(
     core: &Core,
-    unsealed: &Unsealed,
-    contents: Contents,
+    unsealed: &UnsealedKeys,
+    contents: CheckpointReader,
     parts: &mpsc::Sender<Bytes>,
 ) -> io::Result<()> {
     let gone = |_| io::Error::from(io::ErrorKind::BrokenPipe);
-    let extent = contents.extent().await?;
+    let extent = contents.state_size().await?;
     let mut writer = Writer::begin(&archive_meta(core, unsealed, &contents, extent), core.runtime.clock.now());
     let mut length = 0;
     let mut read = contents.write_page(Vec::new(), Vec::new(), put_record).await?;
@@ -60,7 +60,7 @@ pub(crate) async fn send_archive(
         // another thread has freed it.
         writer.reserve(page.len());
         let write = move || {
-            writer.state(&page);
+            writer.write_state(&page);
             let part = writer.take();
             (writer, page, part)
         };
@@ -85,7 +85,7 @@ pub(crate) async fn send_archive(
     }
     if length != extent.bytes {
         // The length is already in the header of the snapshot, so the snapshot is unreadable.
-        contents.forget_extent();
+        contents.reset_state_size();
         let text = format!("the state has {length} bytes, but the snapshot's header says {}", extent.bytes);
         return Err(io::Error::new(io::ErrorKind::InvalidData, text));
     }
@@ -99,11 +99,16 @@ pub(crate) async fn send_archive(
 /// Appends a record with the text of its key.
 fn put_record(page: &mut Vec<u8>, key: &[u8], value: &[u8]) {
     let mut text = Vec::with_capacity(key_text::length(key));
-    key_text::put(&mut text, key);
-    pairs::put(page, &text, value);
+    key_text::append_text(&mut text, key);
+    pairs::append_record(page, &text, value);
 }
 
-pub(crate) fn archive_meta(core: &Core, unsealed: &Unsealed, contents: &Contents, extent: Extent) -> Meta {
+pub(crate) fn archive_meta(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    contents: &CheckpointReader,
+    extent: StateSize,
+) -> Meta {
     let meta = &contents.checkpoint().manifest().meta;
     let (index, term) = meta.applied.as_ref().map_or((0, 0), |id| (id.index, id.leader_id.term));
     let voters: Vec<_> = meta.membership.membership().voter_ids().collect();
@@ -123,7 +128,7 @@ pub(crate) fn archive_meta(core: &Core, unsealed: &Unsealed, contents: &Contents
         configuration: json!({ "Servers": servers }),
         configuration_index: meta.membership.log_id().as_ref().map_or(0, |id| id.index),
         size: extent.bytes,
-        holdfast: Some(Own {
+        holdfast: Some(HoldfastMeta {
             format: FORMAT,
             cluster_version: core.replication.data_version(),
             cluster_id: unsealed.secrets.cluster.cluster_id.clone(),

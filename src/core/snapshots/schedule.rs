@@ -11,15 +11,15 @@ use tokio::sync::mpsc;
 
 use crate::archive::Reader;
 use crate::core::Core;
-use crate::core::snapshots::records::{Schedule, Status, note_snapshot, schedules};
+use crate::core::snapshots::records::{Schedule, Status, load_schedules, store_status};
 use crate::core::snapshots::restore::receive_archive;
 use crate::core::snapshots::save::save_archive;
 use crate::limits::DISK_RESERVE;
 use crate::logical::{Error, Result};
 use crate::object_store::{Store, StoreError};
 use crate::runtime::UnixTime;
-use crate::runtime::disk::{Disk, Open};
-use crate::state::Unsealed;
+use crate::runtime::disk::{Disk, FileOptions};
+use crate::state::UnsealedKeys;
 use crate::telemetry::{LogThrottle, Metric};
 
 /// Time between two checks for due snapshots.
@@ -32,14 +32,14 @@ const OUTGOING: &str = "outgoing";
 const LOOK_BYTES: u64 = 64 << 20;
 
 /// A stored snapshot.
-struct Kept {
+struct StoredSnapshot {
     taken: UnixTime,
     name: String,
     size: u64,
 }
 
 /// Takes snapshots when they are due. It never returns.
-pub(crate) async fn snapshot_regularly(core: &Core, term: u64) {
+pub(crate) async fn run_schedules(core: &Core, term: u64) {
     let (throttle, mut unnoted) = (LogThrottle::default(), BTreeMap::new());
     loop {
         tokio::time::sleep(PAUSE).await;
@@ -57,19 +57,20 @@ async fn take_due_snapshots(
     throttle: &LogThrottle,
     unnoted: &mut BTreeMap<String, Status>,
 ) -> Result<()> {
-    let unsealed = core.node.unsealed().await?;
-    let schedules = schedules(core, &unsealed).await?;
-    gauge_schedules(core, &schedules, unnoted);
+    let unsealed = core.node.require_unsealed().await?;
+    let schedules = load_schedules(core, &unsealed).await?;
+    update_gauges(core, &schedules, unnoted);
     for (name, schedule, before) in schedules {
         let before = match unnoted.remove(&name) {
             Some(status) => {
-                note_or_keep(core, &unsealed, term, (&name, &schedule), status.clone(), unnoted).await;
+                store_or_defer_status(core, &unsealed, term, (&name, &schedule), status.clone(), unnoted).await;
                 Some(status)
             }
             None => before,
         };
         let start = core.runtime.clock.now();
-        if before.as_ref().is_some_and(|before| start.since(before.start) < before.pause(schedule.interval)) {
+        if before.as_ref().is_some_and(|before| start.since(before.start) < before.delay_until_next(schedule.interval))
+        {
             continue;
         }
         let taken = take_snapshot(core, &unsealed, &name, &schedule, start).await;
@@ -83,26 +84,26 @@ async fn take_due_snapshots(
                     tracing::error!(schedule = name, %error, "automated snapshot failed");
                 }
                 // The last successful snapshot still exists.
-                let good_before = before.as_ref().and_then(Status::last_good);
+                let good_before = before.as_ref().and_then(Status::last_success);
                 let before = before.unwrap_or_default();
                 // A refusal counts too: somebody may create the bucket or grant the missing right.
                 let failures = before.failures.saturating_add(1);
                 Status { start, error: error.to_string(), url: before.url, good_before, failures, ..Status::default() }
             }
         };
-        note_or_keep(core, &unsealed, term, (&name, &schedule), status, unnoted).await;
+        store_or_defer_status(core, &unsealed, term, (&name, &schedule), status, unnoted).await;
     }
     Ok(())
 }
 
 /// Updates the metrics of the schedules. The results are stored in the cluster, so a new active node reports them at
 /// once.
-fn gauge_schedules(core: &Core, schedules: &[(String, Schedule, Option<Status>)], unnoted: &BTreeMap<String, Status>) {
+fn update_gauges(core: &Core, schedules: &[(String, Schedule, Option<Status>)], unnoted: &BTreeMap<String, Status>) {
     let (mut failing, mut good) = (Vec::new(), Vec::new());
     for (name, _, noted) in schedules {
         let Some(status) = unnoted.get(name).or(noted.as_ref()) else { continue };
         failing.push((vec![name.clone()], f64::from(u8::from(!status.error.is_empty()))));
-        good.extend(status.last_good().map(|time| (vec![name.clone()], time.seconds() as f64)));
+        good.extend(status.last_success().map(|time| (vec![name.clone()], time.seconds() as f64)));
     }
     let interval = |schedule: &Schedule| schedule.interval.as_secs_f64();
     let intervals = schedules.iter().map(|(name, schedule, _)| (vec![name.clone()], interval(schedule)));
@@ -111,15 +112,15 @@ fn gauge_schedules(core: &Core, schedules: &[(String, Schedule, Option<Status>)]
     core.metrics.set_all(Metric::SnapshotSuccess, good);
 }
 
-async fn note_or_keep(
+async fn store_or_defer_status(
     core: &Core,
-    unsealed: &Unsealed,
+    unsealed: &UnsealedKeys,
     term: u64,
     (name, tried): (&str, &Schedule),
     status: Status,
     unnoted: &mut BTreeMap<String, Status>,
 ) {
-    if let Err(error) = note_snapshot(core, unsealed, term, (name, tried), &status).await {
+    if let Err(error) = store_status(core, unsealed, term, (name, tried), &status).await {
         tracing::debug!(%error, "could not store the result of an automated snapshot, will retry");
         unnoted.insert(name.to_string(), status);
     }
@@ -129,14 +130,14 @@ async fn note_or_keep(
 /// upload failed.
 async fn take_snapshot(
     core: &Core,
-    unsealed: &Unsealed,
+    unsealed: &UnsealedKeys,
     name: &str,
     schedule: &Schedule,
     start: UnixTime,
 ) -> Result<(String, String)> {
     let disk = core.raft.disk();
     let file = format!("{}-{}{ENDING}", schedule.file_prefix, start.0);
-    let (directory, options) = match schedule.store()? {
+    let (directory, options) = match schedule.object_store_options()? {
         None => (PathBuf::from(&schedule.path_prefix), None),
         Some(options) => (core.raft.data_dir().join(OUTGOING), Some(options)),
     };
@@ -145,14 +146,14 @@ async fn take_snapshot(
     let taken = async {
         let size = write_snapshot(core, unsealed, disk, &unfinished).await?;
         if schedule.verify {
-            try_snapshot(core, unsealed, disk, &unfinished).await?;
+            verify_snapshot(core, unsealed, disk, &unfinished).await?;
         }
         match options {
-            None => keep_here(disk, schedule, &unfinished, &file, size, start).await,
+            None => store_locally(disk, schedule, &unfinished, &file, size, start).await,
             Some(options) => {
                 let store = Store::new(&core.runtime, options, core.mounts.environment()).await;
-                let store = store.map_err(store_failed)?;
-                keep_there(&store, schedule, disk, &unfinished, &file, size, start).await
+                let store = store.map_err(object_store_error)?;
+                upload_snapshot(&store, schedule, disk, &unfinished, &file, size, start).await
             }
         }
     };
@@ -171,7 +172,7 @@ pub(crate) async fn check_directory(core: &Core, directory: &str) -> Result<()> 
     let probe = path.join(format!(".probe-{}", core.runtime.entropy.uuid()));
     let tried = async {
         disk.create_dir_all(path).await?;
-        disk.open(&probe, Open::NEW).await?;
+        disk.open(&probe, FileOptions::NEW).await?;
         disk.remove(&probe).await
     };
     tried.await.map_err(|error| {
@@ -187,10 +188,10 @@ pub(crate) async fn check_directory(core: &Core, directory: &str) -> Result<()> 
     })
 }
 
-pub(super) async fn write_snapshot(core: &Core, unsealed: &Unsealed, disk: &Disk, path: &Path) -> Result<u64> {
+pub(super) async fn write_snapshot(core: &Core, unsealed: &UnsealedKeys, disk: &Disk, path: &Path) -> Result<u64> {
     let directory = path.parent().unwrap_or(path);
     disk.create_dir_all(directory).await?;
-    let file = disk.open(path, Open { truncate: true, ..Open::WRITE }).await?;
+    let file = disk.open(path, FileOptions { truncate: true, ..FileOptions::WRITE }).await?;
     let response = save_archive(core, unsealed).await?;
     let mut parts: mpsc::Receiver<bytes::Bytes> =
         response.rest.ok_or_else(|| Error::Internal("an archive without a body".into()))?;
@@ -215,18 +216,18 @@ pub(super) async fn write_snapshot(core: &Core, unsealed: &Unsealed, disk: &Disk
 }
 
 /// Verifies a snapshot: receives it with all checks of a restore, and discards it.
-async fn try_snapshot(core: &Core, unsealed: &Unsealed, disk: &Disk, path: &Path) -> Result<()> {
-    let file = disk.open(path, Open::READ).await?;
-    let received = receive_archive(core, file.pieces().map_err(Error::from)).await?;
+async fn verify_snapshot(core: &Core, unsealed: &UnsealedKeys, disk: &Disk, path: &Path) -> Result<()> {
+    let file = disk.open(path, FileOptions::READ).await?;
+    let received = receive_archive(core, file.into_stream().map_err(Error::from)).await?;
     core.raft.discard(&received.file).await;
-    match received.is_of(unsealed) {
+    match received.is_from_this_cluster(unsealed) {
         true => Ok(()),
         false => Err(Error::Internal("the snapshot cannot be restored: its checksums are wrong".into())),
     }
 }
 
 /// Moves a snapshot to its name in the schedule's directory, and deletes surplus old ones.
-async fn keep_here(
+async fn store_locally(
     disk: &Disk,
     schedule: &Schedule,
     unfinished: &Path,
@@ -240,12 +241,12 @@ async fn keep_here(
         return Err(Error::invalid(format!("the snapshot has {size} bytes, but local_max_space is {max}")));
     }
     let found = disk.list(directory).await?.into_iter().map(|entry| (entry.name, entry.len));
-    let kept = schedule.known(found);
+    let kept = schedule.stored_snapshots(found);
     let path = directory.join(file);
     disk.rename(unfinished, &path).await?;
     disk.sync_dir(directory).await?;
     let mut failed = String::new();
-    for old in schedule.too_many(&kept, max - size, now) {
+    for old in schedule.surplus_snapshots(&kept, max - size, now) {
         if let Err(error) = disk.remove(&directory.join(&old.name)).await {
             failed = format!("{} could not be removed: {error}", old.name);
         }
@@ -254,7 +255,7 @@ async fn keep_here(
 }
 
 /// Uploads a snapshot to an object store, and deletes surplus old ones.
-async fn keep_there(
+async fn upload_snapshot(
     store: &Store,
     schedule: &Schedule,
     disk: &Disk,
@@ -265,8 +266,8 @@ async fn keep_there(
 ) -> Result<(String, String)> {
     let prefix = schedule.folder();
     let name = format!("{prefix}{file}");
-    let opened = disk.open(unfinished, Open::READ).await?;
-    store.put(&name, &opened, size).await.map_err(store_failed)?;
+    let opened = disk.open(unfinished, FileOptions::READ).await?;
+    store.put(&name, &opened, size).await.map_err(object_store_error)?;
     let mut warnings = Vec::new();
     // An object store either replaces an object completely or keeps the old object.
     if schedule.latest
@@ -278,7 +279,7 @@ async fn keep_there(
         let found = store.list(&format!("{prefix}{}-", schedule.file_prefix)).await?;
         let found = found.into_iter().filter(|(known, _)| *known != name);
         let found = found.filter_map(|(known, size)| Some((known.strip_prefix(&prefix)?.to_string(), size)));
-        for old in schedule.too_many(&schedule.known(found), u64::MAX, now) {
+        for old in schedule.surplus_snapshots(&schedule.stored_snapshots(found), u64::MAX, now) {
             store.delete(&format!("{prefix}{}", old.name)).await?;
         }
         Ok::<(), StoreError>(())
@@ -289,8 +290,8 @@ async fn keep_there(
     Ok((store.url(&name), warnings.join("; ")))
 }
 
-fn store_failed(error: StoreError) -> Error {
-    match error.passes() {
+fn object_store_error(error: StoreError) -> Error {
+    match error.is_transient() {
         true => Error::Unavailable(error.to_string()),
         false => Error::invalid(error.to_string()),
     }
@@ -299,20 +300,25 @@ fn store_failed(error: StoreError) -> Error {
 impl Schedule {
     /// Returns the snapshots of this schedule among the files, the newest first. Only names that the schedule itself
     /// creates count.
-    fn known(&self, files: impl Iterator<Item = (String, u64)>) -> Vec<Kept> {
+    fn stored_snapshots(&self, files: impl Iterator<Item = (String, u64)>) -> Vec<StoredSnapshot> {
         let moment = |name: &str| {
             let middle = name.strip_prefix(&self.file_prefix)?.strip_prefix('-')?.strip_suffix(ENDING)?;
             middle.parse().ok().map(UnixTime)
         };
-        let found = files.filter_map(|(name, size)| Some(Kept { taken: moment(&name)?, name, size }));
-        let mut found: Vec<Kept> = found.collect();
+        let found = files.filter_map(|(name, size)| Some(StoredSnapshot { taken: moment(&name)?, name, size }));
+        let mut found: Vec<StoredSnapshot> = found.collect();
         found.sort_by_key(|one| std::cmp::Reverse(one.taken.0));
         found
     }
 
     /// Returns the old snapshots to delete after a new one was stored: beyond the number to keep, too old, or beyond
     /// `room` bytes.
-    fn too_many<'a>(&self, kept: &'a [Kept], room: u64, now: UnixTime) -> impl Iterator<Item = &'a Kept> {
+    fn surplus_snapshots<'a>(
+        &self,
+        kept: &'a [StoredSnapshot],
+        room: u64,
+        now: UnixTime,
+    ) -> impl Iterator<Item = &'a StoredSnapshot> {
         let (retain, days) = (self.retain, self.retain_days);
         let mut sum = 0u64;
         kept.iter()
@@ -345,7 +351,7 @@ const LATEST: &str = "latest.snap";
 mod tests {
     use super::*;
     use crate::core::snapshots::testing::initialized_core;
-    use crate::raft::state::Extent;
+    use crate::raft::state::StateSize;
 
     #[test]
     fn surplus_snapshots_are_deleted() {
@@ -357,8 +363,8 @@ mod tests {
             named.chain([("a-b.snap".to_string(), 1), ("b-1.snap".into(), 1), ("a-1.snap.part".into(), 1)]).collect()
         };
         let goes = |schedule: &Schedule, files: Vec<(String, u64)>, room| -> Vec<i64> {
-            let kept = schedule.known(files.into_iter());
-            schedule.too_many(&kept, room, day(100)).map(|old| old.taken.0 / day(1).0).collect()
+            let kept = schedule.stored_snapshots(files.into_iter());
+            schedule.surplus_snapshots(&kept, room, day(100)).map(|old| old.taken.0 / day(1).0).collect()
         };
         assert_eq!(goes(&schedule, files(&[90, 99, 95, 98]), 1000), [95, 90]);
         assert_eq!(goes(&schedule, files(&[90, 99]), 1000), [0i64; 0]);
@@ -377,7 +383,7 @@ mod tests {
         };
         take(1).await.unwrap();
         // With a wrong size of the state, the archive ends before its checksums.
-        core.raft.checkpoint_now().await.unwrap().counted().learn(Extent { keys: 1, bytes: 1 << 20 });
+        core.raft.checkpoint_now().await.unwrap().size_counter().set_total(StateSize { keys: 1, bytes: 1 << 20 });
         let error = take(2).await.unwrap_err();
         assert!(matches!(&error, Error::Internal(text) if text.contains("cut off")), "{error:?}");
         assert_eq!(files().await, ["vault-snapshot-1.snap"]);

@@ -11,7 +11,7 @@ use crate::barrier::Barrier;
 use crate::core::snapshots::save::save_archive;
 use crate::core::{AuditSettings, Core, Settings};
 use crate::node;
-use crate::state::{Unsealed, testing};
+use crate::state::{UnsealedKeys, testing};
 use crate::telemetry::Metrics;
 
 /// Starts a node that has no data and no cluster.
@@ -35,7 +35,7 @@ pub(super) async fn empty_core() -> Core {
 }
 
 /// Starts a cluster of one node. The node stays sealed: the returned keys decrypt only the records of the test.
-pub(super) async fn initialized_core() -> (Core, Unsealed) {
+pub(super) async fn initialized_core() -> (Core, UnsealedKeys) {
     let core = empty_core().await;
     let request = node::testing::request(&json!({ "secret_shares": 1, "secret_threshold": 1 }));
     node::seal::init::init(&core.node, &request).await.expect("a new cluster");
@@ -44,7 +44,7 @@ pub(super) async fn initialized_core() -> (Core, Unsealed) {
 }
 
 /// Returns a snapshot of the present state.
-pub(super) async fn saved(core: &Core, unsealed: &Unsealed) -> Bytes {
+pub(super) async fn save_snapshot(core: &Core, unsealed: &UnsealedKeys) -> Bytes {
     let mut parts = save_archive(core, unsealed).await.expect("a snapshot").rest.expect("a body");
     let mut archive = Vec::new();
     while let Some(part) = parts.recv().await {

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::sessions::{self, Protocol};
-use super::{mysql, nothing, postgres_url, statements};
+use super::{empty_effect, mysql, postgres_url, statements};
 use crate::backend::{Call, Effect, MountTxn, json, passwords};
 use crate::duration;
 use crate::logical::{Error, Response, Result};
@@ -56,7 +56,7 @@ pub(super) struct Connection {
 /// settings do not conflict.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Root {
+pub(super) struct RootPassword {
     pub password: String,
     /// New password during a rotation. The database has either `password` or this one.
     pub next: Option<String>,
@@ -66,35 +66,35 @@ pub(super) struct Root {
 
 /// A connection with its password, as needed to log in.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(super) struct Opening {
+pub(super) struct ConnectionLogin {
     pub name: String,
     pub connection: Connection,
-    pub root: Root,
+    pub root: RootPassword,
 }
 
 /// Returns the storage key of a connection.
-pub(super) fn key(name: &str) -> String {
+pub(super) fn connection_key(name: &str) -> String {
     format!("{CONFIGS}{name}")
 }
 
 /// Returns the storage key of a connection's password.
-pub(super) fn root_key(name: &str) -> String {
+pub(super) fn root_password_key(name: &str) -> String {
     format!("{ROOTS}{name}")
 }
 
 /// Loads a connection with its password.
-pub(super) async fn load(txn: &mut dyn MountTxn, name: &str) -> Result<Opening> {
-    let connection: Option<Connection> = json::get(txn, &key(name)).await?;
+pub(super) async fn load(txn: &mut dyn MountTxn, name: &str) -> Result<ConnectionLogin> {
+    let connection: Option<Connection> = json::get(txn, &connection_key(name)).await?;
     let missing = || Error::invalid(format!("failed to find entry for connection with name: {name:?}"));
     let connection = connection.ok_or_else(missing)?;
-    let root = json::get(txn, &root_key(name)).await?.unwrap_or_default();
-    Ok(Opening { name: name.to_string(), connection, root })
+    let root = json::get(txn, &root_password_key(name)).await?.unwrap_or_default();
+    Ok(ConnectionLogin { name: name.to_string(), connection, root })
 }
 
 impl Connection {
     /// # Errors
     /// If the role may not use this connection.
-    pub fn check_allows(&self, role: &str) -> Result<()> {
+    pub fn check_role_allowed(&self, role: &str) -> Result<()> {
         match self.allowed_roles.iter().any(|allowed| allowed == "*" || allowed == role) {
             true => Ok(()),
             false => Err(Error::invalid(format!("{role:?} is not an allowed role"))),
@@ -103,13 +103,13 @@ impl Connection {
 
     /// Returns the maximum number of open sessions.
     pub fn sessions_max(&self) -> usize {
-        let asked = self.number("max_open_connections").and_then(|asked| usize::try_from(asked).ok());
+        let asked = self.integer_setting("max_open_connections").and_then(|asked| usize::try_from(asked).ok());
         asked.filter(|asked| *asked > 0).unwrap_or(SESSIONS).min(SESSIONS_MAX)
     }
 
     /// Returns the maximum number of open sessions that are not in use.
     pub fn idle_max(&self) -> usize {
-        match self.number("max_idle_connections") {
+        match self.integer_setting("max_idle_connections") {
             None | Some(0) => self.sessions_max(),
             Some(asked) => usize::try_from(asked).unwrap_or(0),
         }
@@ -124,7 +124,7 @@ impl Connection {
         Some(lifetime).filter(|lifetime| !lifetime.is_zero())
     }
 
-    fn number(&self, field: &str) -> Option<i64> {
+    fn integer_setting(&self, field: &str) -> Option<i64> {
         match self.other.get(field)? {
             Value::String(text) => text.trim().parse().ok(),
             number => number.as_i64(),
@@ -133,7 +133,7 @@ impl Connection {
 
     /// Returns whether a field has a certificate or a key. The connection then needs TLS, whatever its
     /// connection string says.
-    pub fn demands_tls(&self) -> bool {
+    pub fn requires_tls(&self) -> bool {
         [&self.tls_ca, &self.tls_certificate, &self.private_key, &self.tls_certificate_key]
             .iter()
             .any(|text| !text.is_empty())
@@ -141,25 +141,26 @@ impl Connection {
 
     /// Returns a message if the connection string has restrictions that this server cannot keep. Writes refuse them, but
     /// earlier releases stored them.
-    pub fn unsupported(&self) -> Option<String> {
-        let keys = match sessions::kind(&self.kind).ok()?.protocol {
+    pub fn unsupported_options_message(&self) -> Option<String> {
+        let keys = match sessions::find_kind(&self.kind).ok()?.protocol {
             Protocol::Postgres => postgres_url::parse(&self.url).ok()?.unsupported,
-            Protocol::Mysql => mysql::unsupported(&self.url),
+            Protocol::Mysql => mysql::unsupported_parameters(&self.url),
         };
         (!keys.is_empty()).then(|| format!("these parameters are not supported, remove them: {}", keys.join(", ")))
     }
 
     /// Returns whether the connection string contains `{{password}}`, which a rotation needs.
-    pub fn takes_password(&self) -> bool {
+    pub fn has_password_placeholder(&self) -> bool {
         self.url.contains("{{password}}")
     }
 }
 
 pub(super) async fn read(call: Call<'_>, name: &str) -> Result<Response> {
-    let found: Connection = json::get(call.txn, &key(name)).await?.ok_or(Error::Absent)?;
-    let warnings = found.unsupported().map(|message| format!("connection_url: {message}")).into_iter().collect();
+    let found: Connection = json::get(call.txn, &connection_key(name)).await?.ok_or(Error::Absent)?;
+    let warnings =
+        found.unsupported_options_message().map(|message| format!("connection_url: {message}")).into_iter().collect();
     let mut details = found.other;
-    details.insert("connection_url".into(), json!(statements::without_password(&found.url)));
+    details.insert("connection_url".into(), json!(statements::redact_url(&found.url)));
     let texts = [
         ("username", found.username),
         ("tls_ca", found.tls_ca),
@@ -189,8 +190,8 @@ pub(super) async fn read(call: Call<'_>, name: &str) -> Result<Response> {
 
 /// Deletes a connection. Its users stay until their leases end; removing them then needs a connection of the same name.
 pub(super) async fn delete(call: Call<'_>, name: &str) -> Result<Response> {
-    call.txn.delete(&key(name));
-    call.txn.delete(&root_key(name));
+    call.txn.delete(&connection_key(name));
+    call.txn.delete(&root_password_key(name));
     call.kept.forget(name);
     Ok(Response::empty())
 }
@@ -204,10 +205,10 @@ pub(super) async fn reset(call: Call<'_>, name: &str) -> Result<Response> {
 /// Stores a connection. Logs in to the database first, unless `verify_connection` is false.
 pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     let request = call.request;
-    let before: Connection = json::get(call.txn, &key(name)).await?.unwrap_or_default();
-    let mut root: Root = json::get(call.txn, &root_key(name)).await?.unwrap_or_default();
-    let kind = statements::needed(request, "plugin_name", &before.kind)?;
-    let kind = sessions::kind(&kind)?;
+    let before: Connection = json::get(call.txn, &connection_key(name)).await?.unwrap_or_default();
+    let mut root: RootPassword = json::get(call.txn, &root_password_key(name)).await?.unwrap_or_default();
+    let kind = statements::required_text(request, "plugin_name", &before.kind)?;
+    let kind = sessions::find_kind(&kind)?;
     let or = |field: &str, before: String| Ok::<_, Error>(request.text(field)?.unwrap_or(before));
     let mut other = before.other;
     for field in SHOWN_ONLY {
@@ -232,10 +233,11 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
     }
     let connection = Connection {
         kind: kind.name.to_string(),
-        url: statements::needed(request, "connection_url", &before.url)?,
+        url: statements::required_text(request, "connection_url", &before.url)?,
         username: or("username", before.username)?,
         allowed_roles: request.list("allowed_roles")?.unwrap_or(before.allowed_roles),
-        root_rotation: statements::statements(request, "root_rotation_statements")?.unwrap_or(before.root_rotation),
+        root_rotation: statements::parse_statements(request, "root_rotation_statements")?
+            .unwrap_or(before.root_rotation),
         password_policy: or("password_policy", before.password_policy)?,
         username_template: or("username_template", before.username_template)?,
         tls_ca: or("tls_ca", before.tls_ca)?,
@@ -248,29 +250,30 @@ pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Effect> {
         other,
         sends_settings: true,
     };
-    if let Some(message) = connection.unsupported().filter(|_| connection.url != before.url) {
+    if let Some(message) = connection.unsupported_options_message().filter(|_| connection.url != before.url) {
         return Err(Error::field("connection_url", &message));
     }
     // Check the template and the password policy now, not when a client requests credentials.
-    let example = || statements::username(kind, &connection.username_template, call.entropy, "token", "role", call.now);
+    let example =
+        || statements::generate_username(kind, &connection.username_template, call.entropy, "token", "role", call.now);
     if example()? == example()? {
         // If creating a user fails, that user is removed. With equal names, this would remove another client's user.
         return Err(Error::field("username_template", "it makes the same name twice: add {{random 12}} to it"));
     }
-    passwords::make(call.txn, &connection.password_policy, call.entropy).await?;
+    passwords::generate(call.txn, &connection.password_policy, call.entropy).await?;
     if let Some(password) = request.text("password")? {
         // During a rotation, the database may have the next password already.
-        root = Root { password, next: None, former: root.next };
+        root = RootPassword { password, next: None, former: root.next };
     }
     let is_verified = request.flag("verify_connection")?.unwrap_or(true);
-    let opening = Opening { name: name.to_string(), connection, root };
+    let opening = ConnectionLogin { name: name.to_string(), connection, root };
     if is_verified && call.told.is_none() {
-        return Ok(Effect::Ask(super::creds::value(&opening)?));
+        return Ok(Effect::Ask(super::creds::to_json(&opening)?));
     }
-    json::put(call.txn, &key(name), &opening.connection);
-    json::put(call.txn, &root_key(name), &opening.root);
-    match statements::without_password(&opening.connection.url) == opening.connection.url {
-        true => Ok(nothing()),
+    json::put(call.txn, &connection_key(name), &opening.connection);
+    json::put(call.txn, &root_password_key(name), &opening.root);
+    match statements::redact_url(&opening.connection.url) == opening.connection.url {
+        true => Ok(empty_effect()),
         false => Ok(Response::empty().warn(PASSWORD_IN_URL).into()),
     }
 }

@@ -8,16 +8,18 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use super::config::{self, Connection, Root};
+use super::config::{self, Connection, RootPassword};
 use super::role::{self, Role, StaticPassword, StaticRole};
-use super::sessions::{self, Failure, Kind};
+use super::sessions::{self, DatabaseError, DatabaseKind};
 use super::{mysql, statements};
-use crate::backend::{Call, Done, Effect, Intent, NewLease, Outside, Write, json, passwords};
+use crate::backend::{
+    Call, Effect, ExternalContext, ExternalIntent, ExternalResult, NewLease, RecordWrite, json, passwords,
+};
 use crate::logical::{Error, Response, Result};
 use crate::runtime::TaskLock;
 use crate::runtime::UnixTime;
-use crate::runtime::failpoint::marked;
-use crate::token::ttl::lesser;
+use crate::runtime::failpoint::mark_if;
+use crate::token::ttl::min_nonzero;
 
 /// Extra time that a user may log in after the lease ends, because the database's clock may differ.
 const GRACE: Duration = Duration::from_secs(5);
@@ -26,9 +28,9 @@ const GRACE: Duration = Duration::from_secs(5);
 const REST: Duration = Duration::from_secs(300);
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Task {
+pub(super) enum DatabaseTask {
     Create {
-        user: Leased,
+        user: LeasedUser,
         password: String,
         creation: Vec<String>,
         /// TTL of the lease; 0 for the mount's default.
@@ -44,70 +46,80 @@ pub(super) enum Task {
 
 /// A leased user, with all that is needed to renew and to remove it, even if the role was changed or deleted.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Leased {
+pub(super) struct LeasedUser {
     pub database: String,
     pub username: String,
     pub revocation: Vec<String>,
     pub renewal: Vec<String>,
 }
 
-pub(super) fn value<T: Serialize>(of: &T) -> Result<Value> {
+pub(super) fn to_json<T: Serialize>(of: &T) -> Result<Value> {
     serde_json::to_value(of).map_err(|error| Error::Internal(error.to_string()))
 }
 
 /// Reads a value from JSON; the reverse of [`value`].
-pub(super) fn parse<T: DeserializeOwned>(value: &Value) -> Result<T> {
+pub(super) fn from_json<T: DeserializeOwned>(value: &Value) -> Result<T> {
     T::deserialize(value)
         .map_err(|error| Error::Internal(format!("the stored record of a database user is invalid: {error}")))
 }
 
 /// `creds/{name}`: creates a user of a role.
-pub(super) async fn make(call: Call<'_>, name: &str) -> Result<Effect> {
-    let role: Option<Role> = json::get(call.txn, &role::key(name)).await?;
+pub(super) async fn create_user(call: Call<'_>, name: &str) -> Result<Effect> {
+    let role: Option<Role> = json::get(call.txn, &role::role_key(name)).await?;
     let role = role.ok_or_else(|| Error::invalid(format!("unknown role: {name}")))?;
     let connection = config::load(call.txn, &role.database).await?.connection;
-    connection.check_allows(name)?;
+    connection.check_role_allowed(name)?;
     if role.creation.is_empty() {
         return Err(Error::invalid("the role has no creation_statements"));
     }
-    let (kind, template) = (sessions::kind(&connection.kind)?, &connection.username_template);
-    if kind.protocol == sessions::Protocol::Mysql && role.revocation.is_empty() && mysql::names_hosts(&role.creation) {
+    let (kind, template) = (sessions::find_kind(&connection.kind)?, &connection.username_template);
+    if kind.protocol == sessions::Protocol::Mysql
+        && role.revocation.is_empty()
+        && mysql::has_specific_hosts(&role.creation)
+    {
         let text =
             "creation_statements create users for hosts other than '%': add revocation_statements to remove them";
         return Err(Error::invalid(text));
     }
     let display_name = call.caller.map_or("", |caller| caller.display_name.as_str());
     let life = if role.ttl.is_zero() { call.default_lease } else { role.ttl };
-    let life = life.min(lesser(role.max_ttl, call.max_lease));
-    let user = Leased {
-        username: statements::username(kind, template, call.entropy, display_name, name, call.now)?,
+    let life = life.min(min_nonzero(role.max_ttl, call.max_lease));
+    let user = LeasedUser {
+        username: statements::generate_username(kind, template, call.entropy, display_name, name, call.now)?,
         database: role.database,
         revocation: role.revocation,
         renewal: role.renewal,
     };
     let policy = if role.password_policy.is_empty() { connection.password_policy } else { role.password_policy };
-    let password = passwords::make(call.txn, &policy, call.entropy).await?;
+    let password = passwords::generate(call.txn, &policy, call.entropy).await?;
     let (creation, max_ttl, until) = (role.creation, role.max_ttl, call.now.plus(life));
-    Ok(Effect::Act(Intent(value(&Task::Create { user, password, creation, ttl: life, max_ttl, until })?)))
+    Ok(Effect::Act(ExternalIntent(to_json(&DatabaseTask::Create {
+        user,
+        password,
+        creation,
+        ttl: life,
+        max_ttl,
+        until,
+    })?)))
 }
 
 /// `rotate-root/{name}`: stores the new password with the intent, before the database receives it.
 pub(super) async fn rotate_root(call: Call<'_>, name: &str) -> Result<Effect> {
-    let config::Opening { connection, root, .. } = config::load(call.txn, name).await?;
+    let config::ConnectionLogin { connection, root, .. } = config::load(call.txn, name).await?;
     if connection.username.is_empty() {
         return Err(Error::invalid("unable to rotate root credentials: no username in configuration"));
     }
-    if !connection.takes_password() {
+    if !connection.has_password_placeholder() {
         let text =
             "unable to rotate root credentials: connection_url must have {{password}} where the password belongs";
         return Err(Error::invalid(text));
     }
     // Finish a rotation that is under way: the database may have its password already.
     if root.next.is_none() {
-        let next = Some(passwords::make(call.txn, &connection.password_policy, call.entropy).await?);
-        json::put(call.txn, &config::root_key(name), &Root { next, ..root });
+        let next = Some(passwords::generate(call.txn, &connection.password_policy, call.entropy).await?);
+        json::put(call.txn, &config::root_password_key(name), &RootPassword { next, ..root });
     }
-    Ok(Effect::Act(Intent(value(&Task::RotateRoot { database: name.to_string() })?)))
+    Ok(Effect::Act(ExternalIntent(to_json(&DatabaseTask::RotateRoot { database: name.to_string() })?)))
 }
 
 /// `rotate-role/{name}`: changes the password of a static role.
@@ -118,21 +130,21 @@ pub(super) async fn rotate_static(mut call: Call<'_>, name: &str) -> Result<Effe
 }
 
 /// Stores the next password of a static role, unless a rotation is under way.
-pub(super) async fn begin_rotation(call: &mut Call<'_>, name: &str, role: &StaticRole) -> Result<Intent> {
+pub(super) async fn begin_rotation(call: &mut Call<'_>, name: &str, role: &StaticRole) -> Result<ExternalIntent> {
     let held: StaticPassword = json::get(call.txn, &role::password_key(name)).await?.unwrap_or_default();
     if held.next.is_none() {
         let policy = match role.password_policy.as_str() {
             "" => config::load(call.txn, &role.database).await?.connection.password_policy,
             own => own.to_string(),
         };
-        let next = Some(passwords::make(call.txn, &policy, call.entropy).await?);
+        let next = Some(passwords::generate(call.txn, &policy, call.entropy).await?);
         json::put(call.txn, &role::password_key(name), &StaticPassword { next, ..held });
     }
-    Ok(Intent(value(&Task::RotateStatic { role: name.to_string() })?))
+    Ok(ExternalIntent(to_json(&DatabaseTask::RotateStatic { role: name.to_string() })?))
 }
 
 /// Starts the rotation of all static roles whose passwords are due.
-pub(super) async fn due(mut call: Call<'_>) -> Result<Vec<Intent>> {
+pub(super) async fn begin_due_rotations(mut call: Call<'_>) -> Result<Vec<ExternalIntent>> {
     let (mut due, mut after) = (Vec::new(), String::new());
     loop {
         let names = call.txn.list(role::STATIC_ROLES, &after, call.limits.list_page).await?;
@@ -141,7 +153,7 @@ pub(super) async fn due(mut call: Call<'_>) -> Result<Vec<Intent>> {
             let role: Option<StaticRole> = json::get(call.txn, &role::static_key(&name)).await?;
             let held: Option<StaticPassword> = json::get(call.txn, &role::password_key(&name)).await?;
             let (Some(role), Some(held)) = (role, held) else { continue };
-            let is_old = held.rests_until <= call.now && role.is_old(held.rotated, call.now);
+            let is_old = held.rests_until <= call.now && role.is_rotation_due(held.rotated, call.now);
             if held.next.is_some() || !is_old {
                 continue;
             }
@@ -159,7 +171,7 @@ pub(super) async fn due(mut call: Call<'_>) -> Result<Vec<Intent>> {
                 }
                 Err(error) => return Err(error),
             }
-            if marked("static-roles-second-page", due.len() == call.limits.intents_page) {
+            if mark_if("static-roles-second-page", due.len() == call.limits.intents_page) {
                 return Ok(due);
             }
         }
@@ -178,51 +190,54 @@ pub(super) async fn read_static(call: Call<'_>, name: &str) -> Result<Response> 
         "username": role.username,
         "password": held.password,
         "last_vault_rotation": held.rotated.rfc3339(),
-        "ttl": role.left(held.rotated, call.now).as_secs(),
+        "ttl": role.time_until_rotation(held.rotated, call.now).as_secs(),
     });
-    role.show_times(&mut shown);
+    role.add_rotation_to_json(&mut shown);
     Ok(Response::data(shown))
 }
 
-impl Task {
+impl DatabaseTask {
     /// Makes the change in the database. Runs once.
-    pub async fn carry_out(self, outside: &mut Outside<'_>) -> Result<Done> {
+    pub async fn execute(self, outside: &mut ExternalContext<'_>) -> Result<ExternalResult> {
         match self {
-            Task::Create { user, password, creation, ttl, max_ttl, until } => {
+            DatabaseTask::Create { user, password, creation, ttl, max_ttl, until } => {
                 let (name, until) = (user.username.clone(), until.plus(GRACE).rfc3339());
                 let connection = config::load(outside.data, &user.database).await?.connection;
-                let told = told(sessions::kind(&connection.kind)?, &connection, &password);
+                let told = password_literal(sessions::find_kind(&connection.kind)?, &connection, &password);
                 let values = [("name", &*name), ("username", &*name), ("password", &*told), ("expiration", &*until)];
-                let done = sessions::run(outside, &user.database, |_| statements::fill(&creation, &values)).await;
-                done.map_err(|failure| without_password(failure, &told))?;
+                let done = sessions::run_statements(outside, &user.database, |_| {
+                    statements::fill_placeholders(&creation, &values)
+                })
+                .await;
+                done.map_err(|failure| redact_error(failure, &told))?;
                 let data = json!({ "username": name, "password": password }).as_object().cloned();
-                let lease = NewLease { secret: value(&user)?, ttl, max_ttl, renewable: true };
-                Ok(Done { data, lease: Some(lease), ..Done::default() })
+                let lease = NewLease { secret: to_json(&user)?, ttl, max_ttl, renewable: true };
+                Ok(ExternalResult { data, lease: Some(lease), ..ExternalResult::default() })
             }
-            Task::RotateRoot { database } => done(set_root(outside, &database).await),
-            Task::RotateStatic { role } => done(set_static(outside, &role, false).await),
+            DatabaseTask::RotateRoot { database } => finish_rotation(set_root_password(outside, &database).await),
+            DatabaseTask::RotateStatic { role } => finish_rotation(set_static_password(outside, &role, false).await),
         }
     }
 
     /// Makes the database and the stored records agree again. A change of a password is completed, not reverted,
     /// because its statement may still reach the database.
-    pub async fn undo(self, outside: &mut Outside<'_>) -> Result<Vec<Write>> {
+    pub async fn undo(self, outside: &mut ExternalContext<'_>) -> Result<Vec<RecordWrite>> {
         match self {
-            Task::Create { user, .. } => user.revoke(outside).await.map(|()| Vec::new()),
-            Task::RotateRoot { database } => match set_root(outside, &database).await {
+            DatabaseTask::Create { user, .. } => user.revoke(outside).await.map(|()| Vec::new()),
+            DatabaseTask::RotateRoot { database } => match set_root_password(outside, &database).await {
                 Err(error @ Error::Invalid(_)) => {
                     // A deleted connection has no stored password to correct.
-                    if outside.data.get(&config::key(&database)).await?.is_none() {
+                    if outside.data.get(&config::connection_key(&database)).await?.is_none() {
                         return Ok(Vec::new());
                     }
                     tracing::warn!(database, %error, "could not rotate the root password, keeping the one that works");
                     let opening = config::load(outside.data, &database).await?;
-                    let root = sessions::known_root(outside.runtime, opening).await?;
-                    Ok(vec![write(config::root_key(&database), &root)])
+                    let root = sessions::find_working_password(outside.runtime, opening).await?;
+                    Ok(vec![build_write(config::root_password_key(&database), &root)])
                 }
                 done => done,
             },
-            Task::RotateStatic { role } => match set_static(outside, &role, true).await {
+            DatabaseTask::RotateStatic { role } => match set_static_password(outside, &role, true).await {
                 Err(error @ Error::Invalid(_)) => {
                     tracing::warn!(
                         role,
@@ -234,11 +249,14 @@ impl Task {
                         json::get(outside.data, &role::password_key(&role)).await?.unwrap_or_default();
                     // The first change failed, so the role was never usable: delete it.
                     if held.password.is_empty() {
-                        let gone = |key| Write { key, value: None };
+                        let gone = |key| RecordWrite { key, value: None };
                         return Ok(vec![gone(role::static_key(&role)), gone(role::password_key(&role))]);
                     }
                     let rests_until = outside.now.plus(REST);
-                    Ok(vec![write(role::password_key(&role), &StaticPassword { next: None, rests_until, ..held })])
+                    Ok(vec![build_write(
+                        role::password_key(&role),
+                        &StaticPassword { next: None, rests_until, ..held },
+                    )])
                 }
                 done => done,
             },
@@ -247,54 +265,55 @@ impl Task {
 }
 
 /// Keeps a rotation under way if the database was unreachable, so that it is completed later.
-fn done(changed: Result<Vec<Write>>) -> Result<Done> {
+fn finish_rotation(changed: Result<Vec<RecordWrite>>) -> Result<ExternalResult> {
     match changed {
-        Ok(writes) => Ok(Done { writes, ..Done::default() }),
+        Ok(writes) => Ok(ExternalResult { writes, ..ExternalResult::default() }),
         Err(Error::Unavailable(reason)) => Err(Error::Unknown(reason)),
         Err(error) => Err(error),
     }
 }
 
-impl Leased {
+impl LeasedUser {
     /// Removes the user. Succeeds if the user does not exist.
-    pub async fn revoke(&self, outside: &mut Outside<'_>) -> Result<()> {
+    pub async fn revoke(&self, outside: &mut ExternalContext<'_>) -> Result<()> {
         if !self.revocation.is_empty() {
-            match self.run(outside, &self.revocation, |_| "", "").await {
+            match self.run_statements(outside, &self.revocation, |_| "", "").await {
                 // The role's statements report that the user does not exist. Perhaps an earlier attempt removed the
                 // user. The default statement ensures it.
-                Err(Failure::Missing(_)) => {}
+                Err(DatabaseError::Missing(_)) => {}
                 done => return Ok(done?),
             }
         }
-        self.run(outside, &[], |kind| kind.drop_user, "").await?;
+        self.run_statements(outside, &[], |kind| kind.drop_user, "").await?;
         // The user is removed already, so a failure here needs no retry.
-        if let Err(failure) = self.run(outside, &[], |kind| kind.close_sessions, "").await {
+        if let Err(failure) = self.run_statements(outside, &[], |kind| kind.close_sessions, "").await {
             tracing::debug!(?failure, "could not close the sessions of a removed database user");
         }
         Ok(())
     }
 
     /// Extends the time until which the user may log in.
-    pub async fn renew(&self, outside: &mut Outside<'_>, until: UnixTime) -> Result<()> {
-        Ok(self.run(outside, &self.renewal, |kind| kind.renew, &until.plus(GRACE).rfc3339()).await?)
+    pub async fn renew(&self, outside: &mut ExternalContext<'_>, until: UnixTime) -> Result<()> {
+        Ok(self.run_statements(outside, &self.renewal, |kind| kind.renew, &until.plus(GRACE).rfc3339()).await?)
     }
 
     /// Runs the role's own statements, or the default of this kind of database.
-    async fn run(
+    async fn run_statements(
         &self,
-        outside: &mut Outside<'_>,
+        outside: &mut ExternalContext<'_>,
         own: &[String],
-        usual: fn(&Kind) -> &'static str,
+        usual: fn(&DatabaseKind) -> &'static str,
         until: &str,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), DatabaseError> {
         let values = [("name", &*self.username), ("username", &*self.username), ("expiration", until)];
-        sessions::run(outside, &self.database, |kind| statements::fill_or(own, usual(kind), &values)).await
+        sessions::run_statements(outside, &self.database, |kind| statements::fill_or_default(own, usual(kind), &values))
+            .await
     }
 }
 
 /// Returns the password for a statement, between single quotes: as a hash if the connection requires it, otherwise with
 /// escaped characters.
-fn told(kind: &Kind, connection: &Connection, password: &str) -> String {
+fn password_literal(kind: &DatabaseKind, connection: &Connection, password: &str) -> String {
     match connection.hashes_passwords && kind.protocol == sessions::Protocol::Postgres {
         true => scram_sha_256(password.as_bytes()),
         false => (kind.quote)(password),
@@ -302,28 +321,31 @@ fn told(kind: &Kind, connection: &Connection, password: &str) -> String {
 }
 
 /// Changes the password of a connection's user to the stored next password.
-async fn set_root(outside: &mut Outside<'_>, database: &str) -> Result<Vec<Write>> {
+async fn set_root_password(outside: &mut ExternalContext<'_>, database: &str) -> Result<Vec<RecordWrite>> {
     // One change at a time, so that the database and the record end with the same password.
-    let line: Arc<TaskLock> = outside.kept.keep(&format!("line/{database}"));
+    let line: Arc<TaskLock> = outside.kept.get_or_default(&format!("line/{database}"));
     let _turn = line.lock().await;
-    let config::Opening { connection, root, .. } = config::load(outside.data, database).await?;
+    let config::ConnectionLogin { connection, root, .. } = config::load(outside.data, database).await?;
     let Some(next) = root.next else { return Ok(Vec::new()) };
     set_password(outside, database, &connection, &connection.username, &connection.root_rotation, &next).await?;
     outside.kept.forget(database);
-    Ok(vec![write(config::root_key(database), &Root { password: next, next: None, former: Some(root.password) })])
+    Ok(vec![build_write(
+        config::root_password_key(database),
+        &RootPassword { password: next, next: None, former: Some(root.password) },
+    )])
 }
 
 /// Changes the password of a static role to the stored next password. Without one, sets the current password again,
 /// because an older statement may have reached the database late. If the role's window has passed (`is_late`), drops
 /// the next password until the next scheduled time.
-async fn set_static(outside: &mut Outside<'_>, name: &str, is_late: bool) -> Result<Vec<Write>> {
-    let line: Arc<TaskLock> = outside.kept.keep(&format!("line/static/{name}"));
+async fn set_static_password(outside: &mut ExternalContext<'_>, name: &str, is_late: bool) -> Result<Vec<RecordWrite>> {
+    let line: Arc<TaskLock> = outside.kept.get_or_default(&format!("line/static/{name}"));
     let _turn = line.lock().await;
     let role: Option<StaticRole> = json::get(outside.data, &role::static_key(name)).await?;
     let held: Option<StaticPassword> = json::get(outside.data, &role::password_key(name)).await?;
     let (Some(role), Some(mut held)) = (role, held) else { return Ok(Vec::new()) };
     let is_missed = is_late && !role.window.is_zero() && !held.password.is_empty();
-    let is_missed = is_missed && !role.is_old(held.rotated, outside.now);
+    let is_missed = is_missed && !role.is_rotation_due(held.rotated, outside.now);
     // The database may have the new password already, so the old one is set again.
     let gave_up = held.next.take_if(|_| is_missed).is_some();
     let connection = config::load(outside.data, &role.database).await?.connection;
@@ -333,44 +355,47 @@ async fn set_static(outside: &mut Outside<'_>, name: &str, is_late: bool) -> Res
     }
     set_password(outside, &role.database, &connection, &role.username, &role.rotation, password).await?;
     Ok(match held.next {
-        None if gave_up => vec![write(role::password_key(name), &held)],
+        None if gave_up => vec![build_write(role::password_key(name), &held)],
         None => Vec::new(),
         Some(password) => {
             let changed = StaticPassword { password, rotated: outside.now, ..StaticPassword::default() };
-            vec![write(role::password_key(name), &changed)]
+            vec![build_write(role::password_key(name), &changed)]
         }
     })
 }
 
 async fn set_password(
-    outside: &mut Outside<'_>,
+    outside: &mut ExternalContext<'_>,
     database: &str,
     connection: &Connection,
     username: &str,
     own: &[String],
     password: &str,
 ) -> Result<()> {
-    let kind = sessions::kind(&connection.kind)?;
-    let (name, told) = (statements::existing_name(kind, username, own)?, told(kind, connection, password));
+    let kind = sessions::find_kind(&connection.kind)?;
+    let (name, told) = (statements::safe_username(kind, username, own)?, password_literal(kind, connection, password));
     let values = [("name", &*name), ("username", &*name), ("password", &*told)];
-    let done = sessions::run(outside, database, |kind| statements::fill_or(own, kind.set_password, &values)).await;
-    done.map_err(|failure| without_password(failure, &told))
+    let done = sessions::run_statements(outside, database, |kind| {
+        statements::fill_or_default(own, kind.set_password, &values)
+    })
+    .await;
+    done.map_err(|failure| redact_error(failure, &told))
 }
 
 /// Returns the error for a failure of statements with this password. The error goes to the client and into the log.
-fn without_password(failure: Failure, password: &str) -> Error {
-    let hide = |reason: String| statements::without_parts_of(password, &reason);
+fn redact_error(failure: DatabaseError, password: &str) -> Error {
+    let hide = |reason: String| statements::redact_password(password, &reason);
     Error::from(match failure {
-        Failure::Refused(reason) => Failure::Refused(hide(reason)),
-        Failure::Missing(reason) => Failure::Missing(hide(reason)),
-        Failure::Overtaken(reason) => Failure::Overtaken(hide(reason)),
-        Failure::ReadOnly(reason) => Failure::ReadOnly(hide(reason)),
-        Failure::Lost(reason) => Failure::Lost(hide(reason)),
+        DatabaseError::Refused(reason) => DatabaseError::Refused(hide(reason)),
+        DatabaseError::Missing(reason) => DatabaseError::Missing(hide(reason)),
+        DatabaseError::Conflict(reason) => DatabaseError::Conflict(hide(reason)),
+        DatabaseError::ReadOnly(reason) => DatabaseError::ReadOnly(hide(reason)),
+        DatabaseError::ConnectionLost(reason) => DatabaseError::ConnectionLost(hide(reason)),
         // No statement was sent.
-        failure @ (Failure::Login(_) | Failure::Away(_) | Failure::Unasked(_)) => failure,
+        failure @ (DatabaseError::Login(_) | DatabaseError::Unreachable(_) | DatabaseError::NotSent(_)) => failure,
     })
 }
 
-fn write<T: Serialize>(key: String, record: &T) -> Write {
-    Write { key, value: Some(json::encode(record)) }
+fn build_write<T: Serialize>(key: String, record: &T) -> RecordWrite {
+    RecordWrite { key, value: Some(json::encode(record)) }
 }

@@ -13,9 +13,9 @@ mod role;
 mod routes;
 mod schedule;
 mod sessions;
+mod statements;
 #[cfg(test)]
 mod tests;
-mod statements;
 
 use std::time::Duration;
 
@@ -23,10 +23,10 @@ use futures_util::future::BoxFuture;
 use serde_json::Value;
 
 use crate::backend::endpoint::Endpoint;
-use crate::backend::{Backend, Call, Done, Effect, Intent, Outside, Write};
+use crate::backend::{Backend, Call, Effect, ExternalContext, ExternalIntent, ExternalResult, RecordWrite};
 use crate::logical::{Response, Result};
 use crate::runtime::UnixTime;
-use creds::{Leased, Task};
+use creds::{DatabaseTask, LeasedUser};
 
 pub struct Database;
 
@@ -44,19 +44,23 @@ impl Backend for Database {
         routes::ENDPOINTS
     }
 
-    fn ask<'a>(&'a self, question: &'a Value, outside: Outside<'a>) -> BoxFuture<'a, Result<Value>> {
+    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
         Box::pin(async move {
-            sessions::verify(outside.runtime, &creds::parse(question)?).await?;
+            sessions::verify_connection(outside.runtime, &creds::from_json(question)?).await?;
             Ok(Value::Bool(true))
         })
     }
 
-    fn act<'a>(&'a self, intent: &'a Value, mut outside: Outside<'a>) -> BoxFuture<'a, Result<Done>> {
-        Box::pin(async move { creds::parse::<Task>(intent)?.carry_out(&mut outside).await })
+    fn act<'a>(&'a self, intent: &'a Value, mut outside: ExternalContext<'a>) -> BoxFuture<'a, Result<ExternalResult>> {
+        Box::pin(async move { creds::from_json::<DatabaseTask>(intent)?.execute(&mut outside).await })
     }
 
-    fn undo<'a>(&'a self, intent: &'a Value, mut outside: Outside<'a>) -> BoxFuture<'a, Result<Vec<Write>>> {
-        Box::pin(async move { creds::parse::<Task>(intent)?.undo(&mut outside).await })
+    fn undo<'a>(
+        &'a self,
+        intent: &'a Value,
+        mut outside: ExternalContext<'a>,
+    ) -> BoxFuture<'a, Result<Vec<RecordWrite>>> {
+        Box::pin(async move { creds::from_json::<DatabaseTask>(intent)?.undo(&mut outside).await })
     }
 
     /// Returns 5 seconds, the shortest rotation period of a password.
@@ -64,19 +68,24 @@ impl Backend for Database {
         Duration::from_secs(5)
     }
 
-    fn due<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Vec<Intent>>> {
-        Box::pin(creds::due(call))
+    fn due<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<Vec<ExternalIntent>>> {
+        Box::pin(creds::begin_due_rotations(call))
     }
 
-    fn renew<'a>(&'a self, secret: &'a Value, until: UnixTime, mut outside: Outside<'a>) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move { creds::parse::<Leased>(secret)?.renew(&mut outside, until).await })
+    fn renew<'a>(
+        &'a self,
+        secret: &'a Value,
+        until: UnixTime,
+        mut outside: ExternalContext<'a>,
+    ) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move { creds::from_json::<LeasedUser>(secret)?.renew(&mut outside, until).await })
     }
 
-    fn revoke<'a>(&'a self, secret: &'a Value, mut outside: Outside<'a>) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move { creds::parse::<Leased>(secret)?.revoke(&mut outside).await })
+    fn revoke<'a>(&'a self, secret: &'a Value, mut outside: ExternalContext<'a>) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move { creds::from_json::<LeasedUser>(secret)?.revoke(&mut outside).await })
     }
 }
 
-fn nothing() -> Effect {
+fn empty_effect() -> Effect {
     Response::empty().into()
 }

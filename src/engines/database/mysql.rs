@@ -11,13 +11,13 @@ use percent_encoding::percent_decode_str;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::config::Connection;
-use super::sessions::{Failure, Kind, Protocol, tls_files};
+use super::sessions::{DatabaseError, DatabaseKind, Protocol, tls_files};
 use crate::outbound::tls;
 use crate::runtime::{Runtime, Stream};
 
 /// Default statements. Sessions of a removed user keep their rights: MariaDB closes them, MySQL ignores `KILL
 /// USER` as a comment.
-pub(super) const KIND: Kind = Kind {
+pub(super) const KIND: DatabaseKind = DatabaseKind {
     name: "mysql-database-plugin",
     protocol: Protocol::Mysql,
     username: r#"{{printf "v-%s-%s-%s-%s" (.DisplayName | truncate 10) (.RoleName | truncate 10) (random 20) (unix_time) | truncate 32}}"#,
@@ -35,9 +35,9 @@ fn quote(text: &str) -> String {
 }
 
 /// The same defaults under Vault's plugin names for servers with short user names.
-pub(super) const fn with_short_names(name: &'static str) -> Kind {
+pub(super) const fn with_short_names(name: &'static str) -> DatabaseKind {
     let username = r#"{{printf "v-%s-%s" (.RoleName | truncate 4) (random 20) | truncate 16}}"#;
-    Kind { name, username, username_max: 16, ..KIND }
+    DatabaseKind { name, username, username_max: 16, ..KIND }
 }
 
 /// Makes the server give up a statement that waits longer for a lock, such as a backup's, so that it cannot take effect
@@ -66,7 +66,7 @@ pub(super) struct Session {
 
 /// Address and login of a server, from the connection string.
 #[derive(Debug, PartialEq, Eq)]
-struct Place {
+struct ConnectTarget {
     /// `host:port`, or the path of a Unix socket.
     address: String,
     is_socket: bool,
@@ -115,9 +115,9 @@ const OF_CLIENTS: [&str; 25] = [
 
 impl Session {
     /// Connects and logs in.
-    pub async fn open(runtime: &Runtime, connection: &Connection, password: &str) -> Result<Session, Failure> {
+    pub async fn open(runtime: &Runtime, connection: &Connection, password: &str) -> Result<Session, DatabaseError> {
         let opened = async {
-            let place = parse(&connection.url).map_err(Failure::Refused)?;
+            let place = parse_dsn(&connection.url).map_err(DatabaseError::Refused)?;
             let settings = place.settings.clone();
             let mut session = log_in(runtime, connection, place, password).await?;
             session.run(PATIENCE).await?;
@@ -126,24 +126,26 @@ impl Session {
             }
             Ok(session)
         };
-        tokio::time::timeout(OPEN, opened).await.map_err(|_| Failure::Away("no answer within 10 seconds".into()))?
+        tokio::time::timeout(OPEN, opened)
+            .await
+            .map_err(|_| DatabaseError::Unreachable("no answer within 10 seconds".into()))?
     }
 
     /// Returns whether the server still answers.
     pub async fn is_open(&mut self) -> bool {
-        self.ask(&[PING]).await.is_ok_and(|answer| answer.first() == Some(&0))
+        self.send_command(&[PING]).await.is_ok_and(|answer| answer.first() == Some(&0))
     }
 
     /// Runs the statements one by one. If one fails, the earlier ones stay in effect.
-    pub async fn run(&mut self, statements: &str) -> Result<(), Failure> {
-        for (at, statement) in split(statements).into_iter().enumerate() {
-            let answer = self.ask(&[&[QUERY], statement.as_bytes()].concat()).await?;
+    pub async fn run(&mut self, statements: &str) -> Result<(), DatabaseError> {
+        for (at, statement) in split_statements(statements).into_iter().enumerate() {
+            let answer = self.send_command(&[&[QUERY], statement.as_bytes()].concat()).await?;
             match answer.first() {
                 Some(0) => {}
                 Some(0xff) => {
-                    return Err(match refusal(&answer) {
+                    return Err(match parse_error_packet(&answer) {
                         // The server became a replica in between.
-                        Failure::ReadOnly(reason) if at > 0 => Failure::Lost(reason),
+                        DatabaseError::ReadOnly(reason) if at > 0 => DatabaseError::ConnectionLost(reason),
                         failure => failure,
                     });
                 }
@@ -151,9 +153,9 @@ impl Session {
                 _ => {
                     let mut ends = 0;
                     while ends < 2 {
-                        let packet = self.read().await?;
+                        let packet = self.read_packet().await?;
                         if packet.first() == Some(&0xff) {
-                            return Err(refusal(&packet));
+                            return Err(parse_error_packet(&packet));
                         }
                         ends += usize::from(packet.first() == Some(&0xfe) && packet.len() < 9);
                     }
@@ -164,31 +166,32 @@ impl Session {
     }
 
     /// Sends a command and returns the first packet of the answer.
-    async fn ask(&mut self, command: &[u8]) -> Result<Vec<u8>, Failure> {
+    async fn send_command(&mut self, command: &[u8]) -> Result<Vec<u8>, DatabaseError> {
         self.next = 0;
-        self.write(command).await?;
-        self.read().await
+        self.write_packet(command).await?;
+        self.read_packet().await
     }
 
-    async fn write(&mut self, payload: &[u8]) -> Result<(), Failure> {
+    async fn write_packet(&mut self, payload: &[u8]) -> Result<(), DatabaseError> {
         let length = u32::try_from(payload.len()).ok().filter(|length| *length < 1 << 24);
-        let length = length.ok_or_else(|| Failure::Refused("a statement is longer than 16 MiB".into()))?.to_le_bytes();
+        let length =
+            length.ok_or_else(|| DatabaseError::Refused("a statement is longer than 16 MiB".into()))?.to_le_bytes();
         let packet = [&length[..3], &[self.next], payload].concat();
         self.next = self.next.wrapping_add(1);
-        self.stream.write_all(&packet).await.map_err(away)?;
-        self.stream.flush().await.map_err(away)
+        self.stream.write_all(&packet).await.map_err(unreachable_error)?;
+        self.stream.flush().await.map_err(unreachable_error)
     }
 
-    async fn read(&mut self) -> Result<Vec<u8>, Failure> {
+    async fn read_packet(&mut self) -> Result<Vec<u8>, DatabaseError> {
         let mut head = [0; 4];
-        self.stream.read_exact(&mut head).await.map_err(away)?;
+        self.stream.read_exact(&mut head).await.map_err(unreachable_error)?;
         let length = u32::from_le_bytes([head[0], head[1], head[2], 0]) as usize;
         if length > PACKET_MAX {
-            return Err(Failure::Away("the server's answer is longer than 1 MiB".into()));
+            return Err(DatabaseError::Unreachable("the server's answer is longer than 1 MiB".into()));
         }
         self.next = head[3].wrapping_add(1);
         let mut payload = vec![0; length];
-        self.stream.read_exact(&mut payload).await.map_err(away)?;
+        self.stream.read_exact(&mut payload).await.map_err(unreachable_error)?;
         Ok(payload)
     }
 }
@@ -196,9 +199,9 @@ impl Session {
 async fn log_in(
     runtime: &Runtime,
     connection: &Connection,
-    mut place: Place,
+    mut place: ConnectTarget,
     password: &str,
-) -> Result<Session, Failure> {
+) -> Result<Session, DatabaseError> {
     for text in [&mut place.user, &mut place.password] {
         *text = text.replace("{{username}}", &connection.username).replace("{{password}}", password);
     }
@@ -207,13 +210,13 @@ async fn log_in(
         true => runtime.net.connect_unix(place.address.as_ref()).await,
         false => runtime.net.connect(&place.address).await,
     };
-    let stream = stream.map_err(|error| Failure::Away(format!("{}: {error}", place.address)))?;
+    let stream = stream.map_err(|error| DatabaseError::Unreachable(format!("{}: {error}", place.address)))?;
     let mut wire = Session { stream, next: 0 };
-    let hello = wire.read().await?;
+    let hello = wire.read_packet().await?;
     if hello.first() == Some(&0xff) {
-        return Err(refusal(&hello));
+        return Err(parse_error_packet(&hello));
     }
-    let hello: HandshakePacket<'_> = ParseBuf(&hello).parse(()).map_err(away)?;
+    let hello: HandshakePacket<'_> = ParseBuf(&hello).parse(()).map_err(unreachable_error)?;
     let mut flags = CapabilityFlags::CLIENT_PROTOCOL_41
         | CapabilityFlags::CLIENT_SECURE_CONNECTION
         | CapabilityFlags::CLIENT_PLUGIN_AUTH
@@ -223,20 +226,20 @@ async fn log_in(
     let wants_tls = !place.is_socket && wants_tls(connection, &place.tls, can_tls)?;
     if wants_tls {
         flags |= CapabilityFlags::CLIENT_SSL;
-        wire.write(&serialized(&SslRequest::new(flags, PACKET_MAX as u32, COLLATION))).await?;
+        wire.write_packet(&serialize_packet(&SslRequest::new(flags, PACKET_MAX as u32, COLLATION))).await?;
         let mut files = tls_files(connection);
         let trusts_all = matches!(place.tls.as_str(), "skip-verify" | "preferred") && connection.tls_ca.is_empty();
         files.skip_verify |= trusts_all;
-        let config = tls::config(runtime, &files).await.map_err(Failure::Refused)?;
+        let config = tls::build_config(runtime, &files).await.map_err(DatabaseError::Refused)?;
         let host = place.address.rsplit_once(':').map_or("", |(host, _)| host).trim_matches(['[', ']']);
         let name = if connection.tls_server_name.is_empty() { host } else { &connection.tls_server_name };
-        wire.stream = tls::connect(config, name, wire.stream).await.map_err(Failure::Away)?;
+        wire.stream = tls::connect(config, name, wire.stream).await.map_err(DatabaseError::Unreachable)?;
     }
     let (mut plugin, mut nonce) = (hello.auth_plugin().unwrap_or(AuthPlugin::MysqlNativePassword), hello.nonce());
     // The server's default may be another plugin than the user's, for which the server asks next.
-    let proof = prove(&plugin, password, &nonce).or_else(|_| {
+    let proof = scramble_password(&plugin, password, &nonce).or_else(|_| {
         plugin = AuthPlugin::MysqlNativePassword;
-        prove(&plugin, password, &nonce)
+        scramble_password(&plugin, password, &nonce)
     })?;
     let database = Some(place.database.as_bytes()).filter(|name| !name.is_empty());
     let user = Some(place.user.as_bytes());
@@ -250,16 +253,16 @@ async fn log_in(
         None,
         PACKET_MAX as u32,
     );
-    wire.write(&serialized(&answer)).await?;
+    wire.write_packet(&serialize_packet(&answer)).await?;
     loop {
-        let packet = wire.read().await?;
+        let packet = wire.read_packet().await?;
         match packet.first() {
             Some(0) => return Ok(wire),
-            Some(0xff) => return Err(refusal(&packet)),
+            Some(0xff) => return Err(parse_error_packet(&packet)),
             Some(0xfe) => {
-                (plugin, nonce) = wanted(&packet)?;
-                let proof = prove(&plugin, password, &nonce)?;
-                wire.write(&proof).await?;
+                (plugin, nonce) = parse_auth_switch(&packet)?;
+                let proof = scramble_password(&plugin, password, &nonce)?;
+                wire.write_packet(&proof).await?;
             }
             // `caching_sha2_password`: 3 means that the server has the password cached; 4 that it
             // asks for the password.
@@ -267,41 +270,41 @@ async fn log_in(
             Some(1) if packet.get(1) == Some(&4) => {
                 let shown = [password.as_bytes(), &[0]].concat();
                 if wants_tls || place.is_socket {
-                    wire.write(&shown).await?;
+                    wire.write_packet(&shown).await?;
                     continue;
                 }
-                wire.write(&[2]).await?;
-                let key = wire.read().await?;
+                wire.write_packet(&[2]).await?;
+                let key = wire.read_packet().await?;
                 let covered: Vec<u8> = shown.iter().zip(nonce.iter().cycle()).map(|(byte, with)| byte ^ with).collect();
                 let key = key.get(1..).filter(|key| key.starts_with(b"-----BEGIN PUBLIC KEY-----"));
-                let key = key.ok_or_else(|| Failure::Away("the server sent no public key".into()))?;
-                wire.write(&mysql_common::crypto::encrypt(&covered, key)).await?;
+                let key = key.ok_or_else(|| DatabaseError::Unreachable("the server sent no public key".into()))?;
+                wire.write_packet(&mysql_common::crypto::encrypt(&covered, key)).await?;
             }
-            _ => return Err(Failure::Away("the server sent an unknown login message".into())),
+            _ => return Err(DatabaseError::Unreachable("the server sent an unknown login message".into())),
         }
     }
 }
 
 /// Returns whether to start TLS. `tls` is the parameter of the connection string.
-fn wants_tls(connection: &Connection, tls: &str, can_tls: bool) -> Result<bool, Failure> {
-    let may_be_plain = !connection.demands_tls();
+fn wants_tls(connection: &Connection, tls: &str, can_tls: bool) -> Result<bool, DatabaseError> {
+    let may_be_plain = !connection.requires_tls();
     match tls {
         "false" | "0" if may_be_plain => Ok(false),
         "" if may_be_plain && !connection.tls_skip_verify => Ok(false),
         "preferred" if may_be_plain => Ok(can_tls),
         _ if can_tls => Ok(true),
-        _ => Err(Failure::Away("the server does not support TLS".into())),
+        _ => Err(DatabaseError::Unreachable("the server does not support TLS".into())),
     }
 }
 
 /// Returns the parameters of a connection string that restrict the login in a way that is not supported.
-pub(super) fn unsupported(url: &str) -> Vec<&'static str> {
-    parse(url).map(|place| place.unsupported).unwrap_or_default()
+pub(super) fn unsupported_parameters(url: &str) -> Vec<&'static str> {
+    parse_dsn(url).map(|place| place.unsupported).unwrap_or_default()
 }
 
 /// Reads the server's request for another login plugin. Returns the plugin and its nonce.
-fn wanted(packet: &[u8]) -> Result<(AuthPlugin<'static>, Vec<u8>), Failure> {
-    let wanted: AuthSwitchRequest<'_> = ParseBuf(packet).parse(()).map_err(away)?;
+fn parse_auth_switch(packet: &[u8]) -> Result<(AuthPlugin<'static>, Vec<u8>), DatabaseError> {
+    let wanted: AuthSwitchRequest<'_> = ParseBuf(packet).parse(()).map_err(unreachable_error)?;
     let (plugin, mut nonce) = (wanted.auth_plugin().into_owned(), wanted.plugin_data().to_vec());
     if plugin == AuthPlugin::Ed25519 {
         // MariaDB sends 32 random bytes without a terminator. `plugin_data` takes a last zero for one and drops it.
@@ -311,20 +314,20 @@ fn wanted(packet: &[u8]) -> Result<(AuthPlugin<'static>, Vec<u8>), Failure> {
 }
 
 /// Returns the proof of the password for a login plugin.
-fn prove(plugin: &AuthPlugin<'_>, password: &str, nonce: &[u8]) -> Result<Vec<u8>, Failure> {
+fn scramble_password(plugin: &AuthPlugin<'_>, password: &str, nonce: &[u8]) -> Result<Vec<u8>, DatabaseError> {
     match plugin {
         AuthPlugin::MysqlNativePassword | AuthPlugin::CachingSha2Password | AuthPlugin::Ed25519 => {
             Ok(plugin.gen_data(Some(password), nonce).map(|data| data.to_vec()).unwrap_or_default())
         }
         other => {
             let name = String::from_utf8_lossy(other.as_bytes()).into_owned();
-            Err(Failure::Refused(format!("the server requires the login plugin {name}, which is not supported")))
+            Err(DatabaseError::Refused(format!("the server requires the login plugin {name}, which is not supported")))
         }
     }
 }
 
 /// Reads `user:password@tcp(host:port)/database?tls=true`. Kind and address may be missing.
-fn parse(url: &str) -> Result<Place, String> {
+fn parse_dsn(url: &str) -> Result<ConnectTarget, String> {
     let wrong = || "connection_url: expected {{username}}:{{password}}@tcp(HOST:PORT)/".to_string();
     // A password may contain any character, including '@', so the last '@' ends it.
     let (login, rest) = url.rsplit_once('@').ok_or_else(wrong)?;
@@ -361,7 +364,7 @@ fn parse(url: &str) -> Result<Place, String> {
         _ => return Err(wrong()),
     };
     let (user, password, database) = (user.to_string(), password.to_string(), database.to_string());
-    Ok(Place {
+    Ok(ConnectTarget {
         address,
         is_socket: kind == "unix",
         user,
@@ -374,7 +377,7 @@ fn parse(url: &str) -> Result<Place, String> {
 }
 
 /// Splits the text at semicolons outside of quotes.
-fn split(text: &str) -> Vec<&str> {
+fn split_statements(text: &str) -> Vec<&str> {
     let (mut statements, mut begin, mut quote, mut escaped) = (Vec::new(), 0, None, false);
     for (at, c) in text.char_indices() {
         match (quote, c) {
@@ -395,7 +398,7 @@ fn split(text: &str) -> Vec<&str> {
 
 /// Returns whether the statements create users for hosts other than `%`. The default statement does
 /// not remove these users.
-pub(super) fn names_hosts(statements: &[String]) -> bool {
+pub(super) fn has_specific_hosts(statements: &[String]) -> bool {
     let quotes = ['\'', '"', '`'];
     let ends = |c: char| quotes.contains(&c) || c.is_whitespace() || c == ';';
     let behind_names = statements.iter().flat_map(|text| text.split("}}").skip(1));
@@ -403,35 +406,35 @@ pub(super) fn names_hosts(statements: &[String]) -> bool {
     hosts.any(|host| host.trim_start().trim_start_matches(quotes).split(ends).next() != Some("%"))
 }
 
-fn serialized(packet: &impl MySerialize) -> Vec<u8> {
+fn serialize_packet(packet: &impl MySerialize) -> Vec<u8> {
     let mut bytes = Vec::new();
     packet.serialize(&mut bytes);
     bytes
 }
 
-fn refusal(packet: &[u8]) -> Failure {
+fn parse_error_packet(packet: &[u8]) -> DatabaseError {
     let error: std::io::Result<ErrPacket<'_>> = ParseBuf(packet).parse(CapabilityFlags::CLIENT_PROTOCOL_41);
     match error {
         Ok(ErrPacket::Error(error)) => {
             let said = error.message_str().into_owned();
             match error.error_code() {
                 // Access denied to the user or to the database.
-                1045 | 1698 | 1044 => Failure::Login(said),
+                1045 | 1698 | 1044 => DatabaseError::Login(said),
                 // The user does not exist, or lacks the right to revoke.
-                1396 | 1141 | 1269 => Failure::Missing(said),
+                1396 | 1141 | 1269 => DatabaseError::Missing(said),
                 // The server, its option --read-only or the transaction allows no changes.
-                1290 | 1792 | 1836 => Failure::ReadOnly(said),
+                1290 | 1792 | 1836 => DatabaseError::ReadOnly(said),
                 // The server is shutting down, or has too many connections.
-                1053 | 1040 | 1203 => Failure::Away(said),
-                _ => Failure::Refused(said),
+                1053 | 1040 | 1203 => DatabaseError::Unreachable(said),
+                _ => DatabaseError::Refused(said),
             }
         }
-        _ => Failure::Away("the server sent an unknown answer".into()),
+        _ => DatabaseError::Unreachable("the server sent an unknown answer".into()),
     }
 }
 
-fn away(error: std::io::Error) -> Failure {
-    Failure::Away(error.to_string())
+fn unreachable_error(error: std::io::Error) -> DatabaseError {
+    DatabaseError::Unreachable(error.to_string())
 }
 
 #[cfg(test)]
@@ -444,7 +447,7 @@ mod tests {
         // A password of 32 bytes is the seed of a usual key.
         let (password, nonce) = ("0123456789abcdef0123456789abcdef", [7; 32]);
         let expected = SigningKey::from_bytes(password.as_bytes().try_into().unwrap()).sign(&nonce);
-        assert_eq!(prove(&AuthPlugin::Ed25519, password, &nonce).unwrap(), expected.to_bytes());
+        assert_eq!(scramble_password(&AuthPlugin::Ed25519, password, &nonce).unwrap(), expected.to_bytes());
     }
 
     #[test]
@@ -453,11 +456,11 @@ mod tests {
             let mut nonce = [7; 32];
             nonce[31] = last;
             let packet = [b"\xfeclient_ed25519\0", &nonce[..]].concat();
-            assert_eq!(wanted(&packet).unwrap(), (AuthPlugin::Ed25519, nonce.to_vec()));
+            assert_eq!(parse_auth_switch(&packet).unwrap(), (AuthPlugin::Ed25519, nonce.to_vec()));
         }
         // The other plugins' nonces have a terminator.
         let packet = [b"\xfemysql_native_password\0", &[7; 20][..], &[0]].concat();
-        assert_eq!(wanted(&packet).unwrap(), (AuthPlugin::MysqlNativePassword, vec![7; 20]));
+        assert_eq!(parse_auth_switch(&packet).unwrap(), (AuthPlugin::MysqlNativePassword, vec![7; 20]));
     }
 
     #[test]
@@ -471,28 +474,28 @@ mod tests {
                 assert!(wants_tls(connection, tls, false).is_err(), "{tls}");
             }
         }
-        assert_eq!(parse("a:b@tcp(db)/?tls=false&tls=true").unwrap().tls, "true");
+        assert_eq!(parse_dsn("a:b@tcp(db)/?tls=false&tls=true").unwrap().tls, "true");
     }
 
     #[test]
     fn connection_strings_and_statements_are_parsed() {
-        let place = parse("{{username}}:{{password}}@tcp(db:3307)/app?parseTime=true&tls=skip-verify").unwrap();
+        let place = parse_dsn("{{username}}:{{password}}@tcp(db:3307)/app?parseTime=true&tls=skip-verify").unwrap();
         assert_eq!(
             (place.address.as_str(), place.database.as_str(), place.tls.as_str()),
             ("db:3307", "app", "skip-verify")
         );
-        assert_eq!(parse("{{username}}:{{password}}@tcp(db)/").unwrap().address, "db:3306");
-        assert!(parse("{{username}}:{{password}}@unix(/run/mysqld/mysqld.sock)/").unwrap().is_socket);
-        assert_eq!(parse("a:b@(db:3307)/").unwrap().address, "db:3307");
-        assert_eq!(parse("a:b@/app?x=(1)").unwrap().address, "127.0.0.1:3306");
-        let settings = parse("a:b@tcp(db)/?timeout=5s&sql_mode=%27ANSI%27").unwrap().settings;
+        assert_eq!(parse_dsn("{{username}}:{{password}}@tcp(db)/").unwrap().address, "db:3306");
+        assert!(parse_dsn("{{username}}:{{password}}@unix(/run/mysqld/mysqld.sock)/").unwrap().is_socket);
+        assert_eq!(parse_dsn("a:b@(db:3307)/").unwrap().address, "db:3307");
+        assert_eq!(parse_dsn("a:b@/app?x=(1)").unwrap().address, "127.0.0.1:3306");
+        let settings = parse_dsn("a:b@tcp(db)/?timeout=5s&sql_mode=%27ANSI%27").unwrap().settings;
         assert_eq!(settings, [("sql_mode".to_string(), "'ANSI'".to_string())]);
         for wrong in ["", "tcp(db)/", "a:b@db:3306/", "a:b@tcp(db/"] {
-            assert!(parse(wrong).is_err(), "{wrong}");
+            assert!(parse_dsn(wrong).is_err(), "{wrong}");
         }
-        assert_eq!(split("CREATE USER 'a;b'; GRANT x;\n ;"), ["CREATE USER 'a;b'", "GRANT x"]);
+        assert_eq!(split_statements("CREATE USER 'a;b'; GRANT x;\n ;"), ["CREATE USER 'a;b'", "GRANT x"]);
         let packet = [&[0xff][..], &1290_u16.to_le_bytes(), b"#HY000running with the --read-only option"].concat();
-        assert!(matches!(refusal(&packet), Failure::ReadOnly(_)));
-        assert_eq!(split(r"SELECT 'it\'s; one'"), [r"SELECT 'it\'s; one'"]);
+        assert!(matches!(parse_error_packet(&packet), DatabaseError::ReadOnly(_)));
+        assert_eq!(split_statements(r"SELECT 'it\'s; one'"), [r"SELECT 'it\'s; one'"]);
     }
 }

@@ -15,14 +15,14 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use x509_parser::signature_algorithm::SignatureAlgorithm;
 
 use super::config::Connection;
-use super::postgres_url::{Mode, SCRAM, Target, parse};
-use super::sessions::{Failure, Kind, Protocol, tls_files};
+use super::postgres_url::{ConnectTarget, SCRAM, SslMode, parse};
+use super::sessions::{DatabaseError, DatabaseKind, Protocol, tls_files};
 use crate::outbound::{TlsFiles, tls};
 use crate::runtime::{Runtime, Stream};
 
 /// Default statements. Removing a user also revokes its rights and closes its sessions; its tables go
 /// to the connection's user.
-pub(super) const KIND: Kind = Kind {
+pub(super) const KIND: DatabaseKind = DatabaseKind {
     name: "postgresql-database-plugin",
     protocol: Protocol::Postgres,
     username: r#"{{printf "v-%s-%s-%s-%s" (.DisplayName | truncate 8) (.RoleName | truncate 8) (random 20) (unix_time) | truncate 63}}"#,
@@ -68,8 +68,8 @@ pub(super) struct Session {
 
 impl Session {
     /// Connects and logs in to the first host that is up, and that accepts changes if the URL requires it.
-    pub async fn open(runtime: &Runtime, connection: &Connection, password: &str) -> Result<Session, Failure> {
-        let mut target = parse(&connection.url).map_err(Failure::Refused)?;
+    pub async fn open(runtime: &Runtime, connection: &Connection, password: &str) -> Result<Session, DatabaseError> {
+        let mut target = parse(&connection.url).map_err(DatabaseError::Refused)?;
         for text in [&mut target.user, &mut target.password, &mut target.database] {
             *text = text.replace("{{username}}", &connection.username).replace("{{password}}", password);
         }
@@ -79,58 +79,61 @@ impl Session {
         target.settings.entry("application_name".into()).or_insert_with(|| "holdfast".into());
         // Every host has the same share of the time, so that a silent host leaves time for the next one.
         let share = OPEN / u32::try_from(target.hosts.len()).unwrap_or(1).max(1);
-        let mut last = Failure::Away("connection_url has no host".into());
+        let mut last = DatabaseError::Unreachable("connection_url has no host".into());
         for (host, port) in &target.hosts {
-            let opened = tokio::time::timeout(share, Session::at(runtime, connection, &target, host, *port)).await;
-            let silent = |_| Err(Failure::Away(format!("no answer within {} seconds", share.as_secs())));
+            let opened =
+                tokio::time::timeout(share, Session::open_host(runtime, connection, &target, host, *port)).await;
+            let silent = |_| Err(DatabaseError::Unreachable(format!("no answer within {} seconds", share.as_secs())));
             match opened.unwrap_or_else(silent) {
-                Err(failure @ (Failure::Away(_) | Failure::ReadOnly(_))) => last = failure,
+                Err(failure @ (DatabaseError::Unreachable(_) | DatabaseError::ReadOnly(_))) => last = failure,
                 done => return done,
             }
         }
         Err(last)
     }
 
-    async fn at(
+    async fn open_host(
         runtime: &Runtime,
         connection: &Connection,
-        target: &Target,
+        target: &ConnectTarget,
         host: &str,
         port: u16,
-    ) -> Result<Session, Failure> {
+    ) -> Result<Session, DatabaseError> {
         let (stream, certificate) = connect(runtime, connection, target, host, port).await?;
         let binding = match (target.binds_channel, certificate) {
             (false, _) => ChannelBinding::unsupported(),
-            (true, Some(certificate)) => ChannelBinding::tls_server_end_point(end_point(&certificate)),
-            (true, None) => return Err(Failure::Refused("channel_binding=require needs a connection with TLS".into())),
+            (true, Some(certificate)) => ChannelBinding::tls_server_end_point(channel_binding_hash(&certificate)),
+            (true, None) => {
+                return Err(DatabaseError::Refused("channel_binding=require needs a connection with TLS".into()));
+            }
         };
         let mut session = Session { stream, read: BytesMut::new() };
         session.log_in(target, binding).await?;
         if let Some((query, expected)) = target.writable
-            && session.ask(query).await? != expected
+            && session.query_first_value(query).await? != expected
         {
-            return Err(Failure::ReadOnly(format!("{host}:{port} is a replica, or read-only")));
+            return Err(DatabaseError::ReadOnly(format!("{host}:{port} is a replica, or read-only")));
         }
         Ok(session)
     }
 
     /// Returns whether the server still answers.
     pub async fn is_open(&mut self) -> bool {
-        self.ask("").await.is_ok()
+        self.query_first_value("").await.is_ok()
     }
 
     /// Runs the statements in one transaction.
-    pub async fn run(&mut self, statements: &str) -> Result<(), Failure> {
+    pub async fn run(&mut self, statements: &str) -> Result<(), DatabaseError> {
         let statements = format!("{PATIENCE}{statements}");
         let mut attempt = 1;
         loop {
-            let done = self.ask(&statements).await.map(drop);
-            if matches!(done, Err(Failure::Refused(_) | Failure::Missing(_) | Failure::Overtaken(_))) {
+            let done = self.query_first_value(&statements).await.map(drop);
+            if matches!(done, Err(DatabaseError::Refused(_) | DatabaseError::Missing(_) | DatabaseError::Conflict(_))) {
                 // Statements with their own BEGIN leave a failed transaction open, which would
                 // reject all later statements.
-                self.ask("ROLLBACK").await?;
+                self.query_first_value("ROLLBACK").await?;
             }
-            if attempt == ATTEMPTS || !matches!(done, Err(Failure::Overtaken(_))) {
+            if attempt == ATTEMPTS || !matches!(done, Err(DatabaseError::Conflict(_))) {
                 return done;
             }
             attempt += 1;
@@ -138,20 +141,20 @@ impl Session {
     }
 
     /// Runs statements, and returns the first value of their result; empty if there is none.
-    async fn ask(&mut self, statements: &str) -> Result<String, Failure> {
+    async fn query_first_value(&mut self, statements: &str) -> Result<String, DatabaseError> {
         let mut message = BytesMut::new();
-        frontend::query(statements, &mut message).map_err(away)?;
-        self.write(&message).await?;
-        self.until_ready().await
+        frontend::query(statements, &mut message).map_err(unreachable_error)?;
+        self.write_message(&message).await?;
+        self.read_until_ready().await
     }
 
-    async fn log_in(&mut self, target: &Target, binding: ChannelBinding) -> Result<(), Failure> {
+    async fn log_in(&mut self, target: &ConnectTarget, binding: ChannelBinding) -> Result<(), DatabaseError> {
         let mut message = BytesMut::new();
         let database = if target.database.is_empty() { &target.user } else { &target.database };
         let settings = [("user", target.user.as_str()), ("database", database), ("client_encoding", "UTF8")];
         let more = target.settings.iter().map(|(name, value)| (name.as_str(), value.as_str()));
-        frontend::startup_message(settings.into_iter().chain(more), &mut message).map_err(away)?;
-        self.write(&message).await?;
+        frontend::startup_message(settings.into_iter().chain(more), &mut message).map_err(unreachable_error)?;
+        self.write_message(&message).await?;
         let mut scram = ScramSha256::new(target.password.as_bytes(), binding);
         let first = scram.message().to_vec();
         let mechanism = if target.binds_channel { SCRAM_SHA_256_PLUS } else { SCRAM_SHA_256 };
@@ -159,7 +162,7 @@ impl Session {
         let mut complete = "none";
         loop {
             let mut answer = BytesMut::new();
-            let message = self.next().await?;
+            let message = self.read_message().await?;
             let method = match &message {
                 Message::AuthenticationOk => Some(complete),
                 Message::AuthenticationCleartextPassword => Some("password"),
@@ -168,13 +171,13 @@ impl Session {
                 _ => None,
             };
             if let Some(method) = method.filter(|method| !target.allows_method(method)) {
-                return Err(Failure::Refused(format!(
+                return Err(DatabaseError::Refused(format!(
                     "the server uses the login method {method:?}, which require_auth or channel_binding forbids"
                 )));
             }
             complete = method.filter(|method| *method != SCRAM).unwrap_or(complete);
             match message {
-                Message::AuthenticationOk => return self.until_ready().await.map(drop),
+                Message::AuthenticationOk => return self.read_until_ready().await.map(drop),
                 Message::AuthenticationCleartextPassword => {
                     frontend::password_message(target.password.as_bytes(), &mut answer)
                 }
@@ -184,39 +187,48 @@ impl Session {
                 }
                 Message::AuthenticationSasl(_) => frontend::sasl_initial_response(mechanism, &first, &mut answer),
                 Message::AuthenticationSaslContinue(said) => {
-                    scram.update(said.data()).map_err(away)?;
+                    scram.update(said.data()).map_err(unreachable_error)?;
                     frontend::sasl_response(scram.message(), &mut answer)
                 }
                 // The server proves that it knows the password too.
                 Message::AuthenticationSaslFinal(said) => {
-                    scram.finish(said.data()).map_err(away)?;
+                    scram.finish(said.data()).map_err(unreachable_error)?;
                     complete = SCRAM;
                     continue;
                 }
-                Message::ErrorResponse(error) => return Err(refusal(error.fields())),
-                _ => return Err(Failure::Refused("the server requires a login method that is not supported".into())),
+                Message::ErrorResponse(error) => return Err(classify_error(error.fields())),
+                _ => {
+                    return Err(DatabaseError::Refused(
+                        "the server requires a login method that is not supported".into(),
+                    ));
+                }
             }
-            .map_err(away)?;
-            self.write(&answer).await?;
+            .map_err(unreachable_error)?;
+            self.write_message(&answer).await?;
         }
     }
 
     /// Reads messages until the server is ready for the next command. Returns the first error, or the first value of a
     /// result.
-    async fn until_ready(&mut self) -> Result<String, Failure> {
+    async fn read_until_ready(&mut self) -> Result<String, DatabaseError> {
         let mut done = Ok(String::new());
         loop {
-            match self.next().await? {
+            match self.read_message().await? {
                 Message::ReadyForQuery(_) => return done,
                 Message::ErrorResponse(error) if done.is_ok() => {
-                    done = Err(refusal(error.fields()));
+                    done = Err(classify_error(error.fields()));
                     // The server closes the connection after such an error, so no further message follows.
-                    if matches!(done, Err(Failure::Away(_) | Failure::Login(_))) {
+                    if matches!(done, Err(DatabaseError::Unreachable(_) | DatabaseError::Login(_))) {
                         return done;
                     }
                 }
                 Message::DataRow(row) => {
-                    let value = row.ranges().next().map_err(away)?.flatten().and_then(|range| row.buffer().get(range));
+                    let value = row
+                        .ranges()
+                        .next()
+                        .map_err(unreachable_error)?
+                        .flatten()
+                        .and_then(|range| row.buffer().get(range));
                     if let (Ok(first), Some(value)) = (&mut done, value)
                         && first.is_empty()
                     {
@@ -228,29 +240,29 @@ impl Session {
         }
     }
 
-    async fn next(&mut self) -> Result<Message, Failure> {
+    async fn read_message(&mut self) -> Result<Message, DatabaseError> {
         loop {
-            if let Some(message) = Message::parse(&mut self.read).map_err(away)? {
+            if let Some(message) = Message::parse(&mut self.read).map_err(unreachable_error)? {
                 return Ok(message);
             }
             if self.read.len() > ANSWER_MAX {
-                return Err(Failure::Away("the server's answer is longer than 1 MiB".into()));
+                return Err(DatabaseError::Unreachable("the server's answer is longer than 1 MiB".into()));
             }
-            if self.stream.read_buf(&mut self.read).await.map_err(away)? == 0 {
-                return Err(Failure::Away("the server has closed the connection".into()));
+            if self.stream.read_buf(&mut self.read).await.map_err(unreachable_error)? == 0 {
+                return Err(DatabaseError::Unreachable("the server has closed the connection".into()));
             }
         }
     }
 
-    async fn write(&mut self, message: &[u8]) -> Result<(), Failure> {
-        self.stream.write_all(message).await.map_err(away)?;
-        self.stream.flush().await.map_err(away)
+    async fn write_message(&mut self, message: &[u8]) -> Result<(), DatabaseError> {
+        self.stream.write_all(message).await.map_err(unreachable_error)?;
+        self.stream.flush().await.map_err(unreachable_error)
     }
 }
 
 /// Returns the hash of the server's certificate for channel binding: by the hash function of its signature, but at least
 /// SHA-256 (RFC 5929, section 4.1).
-fn end_point(certificate: &[u8]) -> Vec<u8> {
+fn channel_binding_hash(certificate: &[u8]) -> Vec<u8> {
     let hash = X509Certificate::from_der(certificate).ok().map(|(_, read)| {
         match SignatureAlgorithm::try_from(&read.signature_algorithm) {
             Ok(SignatureAlgorithm::RSASSA_PSS(parameters)) => parameters.hash_algorithm_oid().to_id_string(),
@@ -273,11 +285,11 @@ fn end_point(certificate: &[u8]) -> Vec<u8> {
 async fn connect(
     runtime: &Runtime,
     connection: &Connection,
-    target: &Target,
+    target: &ConnectTarget,
     host: &str,
     port: u16,
-) -> Result<(Stream, Option<Vec<u8>>), Failure> {
-    let failed = |address: &str, error: std::io::Error| Failure::Away(format!("{address}: {error}"));
+) -> Result<(Stream, Option<Vec<u8>>), DatabaseError> {
+    let failed = |address: &str, error: std::io::Error| DatabaseError::Unreachable(format!("{address}: {error}"));
     if host.starts_with('/') {
         let path = format!("{host}/.s.PGSQL.{port}");
         return Ok((runtime.net.connect_unix(path.as_ref()).await.map_err(|error| failed(&path, error))?, None));
@@ -285,33 +297,35 @@ async fn connect(
     let is_bare = host.contains(':') && !host.starts_with('[');
     let address = if is_bare { format!("[{host}]:{port}") } else { format!("{host}:{port}") };
     let stream = runtime.net.connect(&address).await.map_err(|error| failed(&address, error))?;
-    encrypt(runtime, connection, target, stream, host).await
+    start_tls(runtime, connection, target, stream, host).await
 }
 
-async fn encrypt(
+async fn start_tls(
     runtime: &Runtime,
     connection: &Connection,
-    target: &Target,
+    target: &ConnectTarget,
     mut stream: Stream,
     host: &str,
-) -> Result<(Stream, Option<Vec<u8>>), Failure> {
-    if target.mode == Mode::Never && !connection.demands_tls() {
+) -> Result<(Stream, Option<Vec<u8>>), DatabaseError> {
+    if target.mode == SslMode::Never && !connection.requires_tls() {
         return Ok((stream, None));
     }
     let mut asked = BytesMut::new();
     frontend::ssl_request(&mut asked);
-    stream.write_all(&asked).await.map_err(away)?;
-    stream.flush().await.map_err(away)?;
-    match stream.read_u8().await.map_err(away)? {
+    stream.write_all(&asked).await.map_err(unreachable_error)?;
+    stream.flush().await.map_err(unreachable_error)?;
+    match stream.read_u8().await.map_err(unreachable_error)? {
         b'S' => {}
-        b'N' if target.mode == Mode::Prefer && !connection.demands_tls() => return Ok((stream, None)),
-        _ => return Err(Failure::Away("the server does not support TLS".into())),
+        b'N' if target.mode == SslMode::Prefer && !connection.requires_tls() => return Ok((stream, None)),
+        _ => return Err(DatabaseError::Unreachable("the server does not support TLS".into())),
     }
-    let config = tls::config(runtime, &files(connection, target)).await.map_err(Failure::Refused)?;
+    let config =
+        tls::build_config(runtime, &tls_files_for(connection, target)).await.map_err(DatabaseError::Refused)?;
     let name = if connection.tls_server_name.is_empty() { host } else { &connection.tls_server_name };
-    let secured = tls::handshake(config, name.trim_matches(['[', ']']), stream).await.map_err(Failure::Away)?;
+    let secured =
+        tls::handshake(config, name.trim_matches(['[', ']']), stream).await.map_err(DatabaseError::Unreachable)?;
     if target.needs_tls13 && !secured.is_tls13 {
-        return Err(Failure::Away(
+        return Err(DatabaseError::Unreachable(
             "the server does not support TLS 1.3, which ssl_min_protocol_version requires".into(),
         ));
     }
@@ -319,10 +333,10 @@ async fn encrypt(
 }
 
 /// Returns the certificates of a connection, and how to verify the server's.
-fn files(connection: &Connection, target: &Target) -> TlsFiles {
+fn tls_files_for(connection: &Connection, target: &ConnectTarget) -> TlsFiles {
     let knows_whom_to_trust = target.ca_cert.is_some() || !connection.tls_ca.is_empty();
-    let is_lax = matches!(target.mode, Mode::Prefer | Mode::Require) && !knows_whom_to_trust;
-    let ignores_name = matches!(target.mode, Mode::Require | Mode::VerifyAuthority);
+    let is_lax = matches!(target.mode, SslMode::Prefer | SslMode::Require) && !knows_whom_to_trust;
+    let ignores_name = matches!(target.mode, SslMode::Require | SslMode::VerifyAuthority);
     TlsFiles {
         ca_cert: target.ca_cert.clone(),
         client_cert: target.client_cert.clone(),
@@ -336,7 +350,7 @@ fn files(connection: &Connection, target: &Target) -> TlsFiles {
 }
 
 /// Classifies an error by the class of its code (PostgreSQL's documentation, "Error Codes").
-fn refusal(mut fields: ErrorFields<'_>) -> Failure {
+fn classify_error(mut fields: ErrorFields<'_>) -> DatabaseError {
     let (mut code, mut said) = (String::new(), String::new());
     while let Ok(Some(field)) = fields.next() {
         let text = || String::from_utf8_lossy(field.value_bytes()).into_owned();
@@ -347,23 +361,23 @@ fn refusal(mut fields: ErrorFields<'_>) -> Failure {
         }
     }
     match code.get(..2) {
-        Some("28") => Failure::Login(said),
+        Some("28") => DatabaseError::Login(said),
         // The server is a replica, or read-only.
-        _ if code == "25006" => Failure::ReadOnly(said),
+        _ if code == "25006" => DatabaseError::ReadOnly(said),
         // The object does not exist: the user, or an object that the user had rights to.
-        _ if code == "42704" => Failure::Missing(said),
+        _ if code == "42704" => DatabaseError::Missing(said),
         // Another transaction changed the same rows; the rights to a table are a row too. "tuple concurrently ..." has
         // no code of its own, so its text is compared.
-        Some("40") => Failure::Overtaken(said),
-        _ if said.starts_with("tuple concurrently ") => Failure::Overtaken(said),
+        Some("40") => DatabaseError::Conflict(said),
+        _ if said.starts_with("tuple concurrently ") => DatabaseError::Conflict(said),
         // The server is starting, stopping or out of resources: temporary.
-        Some("08" | "53" | "57") => Failure::Away(said),
-        _ => Failure::Refused(said),
+        Some("08" | "53" | "57") => DatabaseError::Unreachable(said),
+        _ => DatabaseError::Refused(said),
     }
 }
 
-fn away(error: std::io::Error) -> Failure {
-    Failure::Away(error.to_string())
+fn unreachable_error(error: std::io::Error) -> DatabaseError {
+    DatabaseError::Unreachable(error.to_string())
 }
 
 #[cfg(test)]
@@ -374,9 +388,9 @@ mod tests {
     #[test]
     fn a_server_name_alone_demands_no_verification() {
         let named = Connection { tls_server_name: "db".into(), ..Connection::default() };
-        assert!(!named.demands_tls());
-        assert!(files(&named, &parse("host=db sslmode=require").unwrap()).skip_verify);
-        assert!(!files(&named, &parse("host=db sslmode=verify-full").unwrap()).skip_verify);
+        assert!(!named.requires_tls());
+        assert!(tls_files_for(&named, &parse("host=db sslmode=require").unwrap()).skip_verify);
+        assert!(!tls_files_for(&named, &parse("host=db sslmode=verify-full").unwrap()).skip_verify);
     }
 
     #[test]
@@ -389,7 +403,7 @@ mod tests {
             (own, "host=db sslmode=verify-ca", true),
             (Connection::default(), "host=db sslmode=verify-full sslrootcert=/ca.pem", false),
         ] {
-            let files = files(&connection, &parse(url).unwrap());
+            let files = tls_files_for(&connection, &parse(url).unwrap());
             assert_eq!((files.any_name, files.skip_verify), (any_name, false), "{url}");
         }
     }

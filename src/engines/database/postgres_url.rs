@@ -7,13 +7,13 @@ use percent_encoding::percent_decode_str;
 
 /// Address, login and settings from a connection string. Texts may contain `{{username}}` and `{{password}}`.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Target {
+pub(super) struct ConnectTarget {
     /// Host names, IP addresses or folders of Unix sockets, each with its port.
     pub hosts: Vec<(String, u16)>,
     pub user: String,
     pub password: String,
     pub database: String,
-    pub mode: Mode,
+    pub mode: SslMode,
     /// PEM files: trusted certificates, and the client's certificate and key.
     pub ca_cert: Option<PathBuf>,
     pub client_cert: Option<PathBuf>,
@@ -31,7 +31,7 @@ pub(super) struct Target {
     pub unsupported: Vec<&'static str>,
 }
 
-impl Target {
+impl ConnectTarget {
     /// Returns whether the server may ask for a login method, by its name in `require_auth`.
     pub fn allows_method(&self, method: &str) -> bool {
         let is_listed = self.methods.iter().any(|listed| listed == method);
@@ -44,7 +44,7 @@ pub(super) const SCRAM: &str = "scram-sha-256";
 
 /// Encryption and verification of a connection (`sslmode`).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Mode {
+pub(super) enum SslMode {
     Never,
     /// Encrypts if the server supports it.
     Prefer,
@@ -59,11 +59,11 @@ pub(super) enum Mode {
 ///
 /// # Errors
 /// If the text has neither form. The error contains no values, which may be secret.
-pub(super) fn parse(text: &str) -> Result<Target, String> {
+pub(super) fn parse(text: &str) -> Result<ConnectTarget, String> {
     let url = text.strip_prefix("postgresql://").or(text.strip_prefix("postgres://"));
     let mut words = match url {
-        Some(url) => url_words(url),
-        None => keywords(text).ok_or("connection_url: expected postgresql://... or host=...")?,
+        Some(url) => url_to_keywords(url),
+        None => parse_keywords(text).ok_or("connection_url: expected postgresql://... or host=...")?,
     };
     let mut take = |name: &str| words.remove(name).filter(|value| !value.is_empty());
     let ca_cert = take("sslrootcert");
@@ -72,12 +72,12 @@ pub(super) fn parse(text: &str) -> Result<Target, String> {
     let usual = if take("requiressl").as_deref() == Some("1") { "require" } else { "prefer" };
     let mode = match mode.as_deref().unwrap_or(usual) {
         // Anybody can get a certificate from a public CA, so its name must be right.
-        _ if trusts_system => Mode::Verify,
-        "disable" => Mode::Never,
-        "allow" | "prefer" => Mode::Prefer,
-        "require" => Mode::Require,
-        "verify-ca" => Mode::VerifyAuthority,
-        "verify-full" => Mode::Verify,
+        _ if trusts_system => SslMode::Verify,
+        "disable" => SslMode::Never,
+        "allow" | "prefer" => SslMode::Prefer,
+        "require" => SslMode::Require,
+        "verify-ca" => SslMode::VerifyAuthority,
+        "verify-full" => SslMode::Verify,
         other => return Err(format!("connection_url: unknown sslmode {other:?}")),
     };
     let ports = take("port").unwrap_or_default();
@@ -107,7 +107,7 @@ pub(super) fn parse(text: &str) -> Result<Target, String> {
     let needs_tls13 = is_strictest("ssl_min_protocol_version", "tlsv1.3", &["tlsv1", "tlsv1.1", "tlsv1.2"]);
     let methods = take("require_auth");
     let (database, dbname) = (take("database"), take("dbname"));
-    Ok(Target {
+    Ok(ConnectTarget {
         unsupported,
         methods: methods.iter().flat_map(|list| list.split(',')).map(|method| method.trim().to_string()).collect(),
         binds_channel,
@@ -194,7 +194,7 @@ const HARMLESS: &[&str] = &[
 ];
 
 /// Returns the parts of a URL by the names of the matching keywords.
-fn url_words(url: &str) -> BTreeMap<String, String> {
+fn url_to_keywords(url: &str) -> BTreeMap<String, String> {
     let decoded = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
     let (place, settings) = url.split_once('?').unwrap_or((url, ""));
     let (place, database) = place.split_once('/').unwrap_or((place, ""));
@@ -225,7 +225,7 @@ fn url_words(url: &str) -> BTreeMap<String, String> {
 }
 
 /// Reads `name=value` pairs. A value may be in single quotes, with a backslash before a quote or a backslash.
-fn keywords(text: &str) -> Option<BTreeMap<String, String>> {
+fn parse_keywords(text: &str) -> Option<BTreeMap<String, String>> {
     let mut words = BTreeMap::new();
     let mut rest = text.trim_start();
     while !rest.is_empty() {
@@ -263,13 +263,16 @@ mod tests {
     #[test]
     fn both_forms_give_the_same_target() {
         for (text, mode) in [
-            ("postgresql://{{username}}:{{password}}@db:5433/app?sslmode=verify-full&connect_timeout=5", Mode::Verify),
-            ("postgres://{{username}}:{{password}}@db:5433/app", Mode::Prefer),
-            ("postgres://{{username}}:{{password}}@db:5433/app?sslmode=verify-ca", Mode::VerifyAuthority),
-            ("host=db port=5433 user={{username}} password='{{password}}' dbname=app sslmode=disable", Mode::Never),
+            (
+                "postgresql://{{username}}:{{password}}@db:5433/app?sslmode=verify-full&connect_timeout=5",
+                SslMode::Verify,
+            ),
+            ("postgres://{{username}}:{{password}}@db:5433/app", SslMode::Prefer),
+            ("postgres://{{username}}:{{password}}@db:5433/app?sslmode=verify-ca", SslMode::VerifyAuthority),
+            ("host=db port=5433 user={{username}} password='{{password}}' dbname=app sslmode=disable", SslMode::Never),
             (
                 r"sslmode='require' host = db port=5433 dbname='app' user={{username}} password={{password}}",
-                Mode::Require,
+                SslMode::Require,
             ),
         ] {
             let target = parse(text).unwrap();
@@ -283,7 +286,7 @@ mod tests {
         let of_pgx = "prefer_simple_protocol=true&statement_cache_mode=describe&statement_cache_capacity=0";
         assert_eq!(parse(&format!("postgres://a/app?{of_pgx}")).unwrap().settings, BTreeMap::new());
         let system = parse("host=a sslrootcert=system").unwrap();
-        assert_eq!((system.mode, system.ca_cert), (Mode::Verify, None));
+        assert_eq!((system.mode, system.ca_cert), (SslMode::Verify, None));
         let many = parse("postgres://a,[::1]:6000,%2Frun%2Fpg/x").unwrap().hosts;
         assert_eq!(many, [("a".into(), 5432), ("[::1]".into(), 6000), ("/run/pg".into(), 5432)]);
         assert_eq!(parse(r"host=a password='it\'s a \\'").unwrap().password, r"it's a \");
@@ -295,7 +298,7 @@ mod tests {
     #[test]
     fn restrictions_are_read() {
         let target = parse("host=a database=app requiressl=1 ssl_min_protocol_version=TLSv1.3").unwrap();
-        assert_eq!((target.database.as_str(), target.mode, target.needs_tls13), ("app", Mode::Require, true));
+        assert_eq!((target.database.as_str(), target.mode, target.needs_tls13), ("app", SslMode::Require, true));
         let target = parse("host=a sslcrl=/a gssencmode=require sslcertmode=allow").unwrap();
         assert_eq!((target.unsupported, target.settings.len()), (vec!["gssencmode", "sslcrl"], 0));
         let mistyped = parse("host=a channel_binding=required ssl_min_protocol_version=1.3").unwrap();

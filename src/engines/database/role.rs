@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::schedule::Schedule;
-use super::{config, creds, nothing, sessions, statements};
+use super::{config, creds, empty_effect, sessions, statements};
 use crate::backend::{Call, Effect, json};
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::UnixTime;
@@ -74,31 +74,31 @@ pub(super) struct StaticPassword {
 
 impl StaticRole {
     /// Returns whether a password that was last changed at `rotated` is due for a rotation.
-    pub fn is_old(&self, rotated: UnixTime, now: UnixTime) -> bool {
+    pub fn is_rotation_due(&self, rotated: UnixTime, now: UnixTime) -> bool {
         if self.schedule.is_empty() {
             return rotated.plus(self.period) <= now;
         }
         let window = i64::try_from(self.window.as_nanos()).unwrap_or(i64::MAX);
         let since = if window == 0 { rotated } else { rotated.max(UnixTime(now.0.saturating_sub(window))) };
-        Schedule::parse(&self.schedule).is_ok_and(|schedule| schedule.next(since, now).is_some())
+        Schedule::parse(&self.schedule).is_ok_and(|schedule| schedule.next_time(since, now).is_some())
     }
 
     /// Returns the time until the next rotation.
-    pub fn left(&self, rotated: UnixTime, now: UnixTime) -> Duration {
+    pub fn time_until_rotation(&self, rotated: UnixTime, now: UnixTime) -> Duration {
         // The TTL is 0 while a rotation is due. Otherwise, a client that sleeps for this time would keep the old
         // password for another period.
-        if self.is_old(rotated, now) {
+        if self.is_rotation_due(rotated, now) {
             return Duration::ZERO;
         }
         let next = match self.schedule.as_str() {
             "" => Some(rotated.plus(self.period)),
-            text => Schedule::parse(text).ok().and_then(|schedule| schedule.next(now, now.plus(SCHEDULE_AHEAD))),
+            text => Schedule::parse(text).ok().and_then(|schedule| schedule.next_time(now, now.plus(SCHEDULE_AHEAD))),
         };
         next.map_or(Duration::ZERO, |next| next.since(now))
     }
 
     /// Adds the rotation period, or the schedule and its window, to a response.
-    pub fn show_times(&self, shown: &mut Value) {
+    pub fn add_rotation_to_json(&self, shown: &mut Value) {
         if self.schedule.is_empty() {
             shown["rotation_period"] = json!(self.period.as_secs());
             return;
@@ -110,7 +110,7 @@ impl StaticRole {
     }
 
     /// Reads the rotation period or schedule from a request.
-    fn take_times(&mut self, request: &Request) -> Result<()> {
+    fn apply_rotation_fields(&mut self, request: &Request) -> Result<()> {
         let schedule = request.text("rotation_schedule")?.filter(|text| !text.is_empty());
         let period = request.duration("rotation_period")?.filter(|period| schedule.is_none() || !period.is_zero());
         let window = request.duration("rotation_window")?.filter(|window| !window.is_zero());
@@ -141,7 +141,7 @@ impl StaticRole {
     }
 }
 
-pub(super) fn key(name: &str) -> String {
+pub(super) fn role_key(name: &str) -> String {
     format!("{ROLES}{name}")
 }
 
@@ -154,8 +154,8 @@ pub(super) fn password_key(name: &str) -> String {
 }
 
 pub(super) async fn read(call: Call<'_>, name: &str) -> Result<Response> {
-    let role: Role = json::get(call.txn, &key(name)).await?.ok_or(Error::Absent)?;
-    Ok(with_policy(
+    let role: Role = json::get(call.txn, &role_key(name)).await?.ok_or(Error::Absent)?;
+    Ok(build_role_response(
         &role.password_policy,
         json!({
             "db_name": role.database,
@@ -171,7 +171,7 @@ pub(super) async fn read(call: Call<'_>, name: &str) -> Result<Response> {
 }
 
 /// Returns a role as a response, with its password policy if it has one.
-fn with_policy(policy: &str, mut shown: Value) -> Response {
+fn build_role_response(policy: &str, mut shown: Value) -> Response {
     if !policy.is_empty() {
         shown["credential_config"] = json!({ "password_policy": policy });
     }
@@ -179,26 +179,27 @@ fn with_policy(policy: &str, mut shown: Value) -> Response {
 }
 
 pub(super) async fn delete(call: Call<'_>, name: &str) -> Result<Response> {
-    call.txn.delete(&key(name));
+    call.txn.delete(&role_key(name));
     Ok(Response::empty())
 }
 
 pub(super) async fn write(call: Call<'_>, name: &str) -> Result<Response> {
     let request = call.request;
-    let before: Role = json::get(call.txn, &key(name)).await?.unwrap_or_default();
-    let statements =
-        |field: &str, before: Vec<String>| Ok::<_, Error>(statements::statements(request, field)?.unwrap_or(before));
+    let before: Role = json::get(call.txn, &role_key(name)).await?.unwrap_or_default();
+    let statements = |field: &str, before: Vec<String>| {
+        Ok::<_, Error>(statements::parse_statements(request, field)?.unwrap_or(before))
+    };
     let role = Role {
-        database: statements::needed(request, "db_name", &before.database)?,
+        database: statements::required_text(request, "db_name", &before.database)?,
         creation: statements("creation_statements", before.creation)?,
         revocation: statements("revocation_statements", before.revocation)?,
         renewal: statements("renew_statements", before.renewal)?,
         rollback: statements("rollback_statements", before.rollback)?,
         ttl: request.duration("default_ttl")?.unwrap_or(before.ttl),
         max_ttl: request.duration("max_ttl")?.unwrap_or(before.max_ttl),
-        password_policy: statements::password_policy(request, before.password_policy)?,
+        password_policy: statements::parse_password_policy(request, before.password_policy)?,
     };
-    json::put(call.txn, &key(name), &role);
+    json::put(call.txn, &role_key(name), &role);
     match !role.max_ttl.is_zero() && role.ttl > role.max_ttl {
         true => Ok(Response::empty().warn("default_ttl is longer than max_ttl: leases end after max_ttl")),
         false => Ok(Response::empty()),
@@ -216,8 +217,8 @@ pub(super) async fn read_static(call: Call<'_>, name: &str) -> Result<Response> 
         "last_vault_rotation": held.map(|held| held.rotated.rfc3339()),
         "credential_type": "password",
     });
-    role.show_times(&mut shown);
-    Ok(with_policy(&role.password_policy, shown))
+    role.add_rotation_to_json(&mut shown);
+    Ok(build_role_response(&role.password_policy, shown))
 }
 
 /// Deletes a static role. The user and its password in the database do not change.
@@ -234,24 +235,24 @@ pub(super) async fn write_static(mut call: Call<'_>, name: &str) -> Result<Effec
     let is_new = found.is_none();
     let before = found.unwrap_or_default();
     let mut role = StaticRole {
-        database: statements::needed(request, "db_name", &before.database)?,
-        username: statements::needed(request, "username", &before.username)?,
+        database: statements::required_text(request, "db_name", &before.database)?,
+        username: statements::required_text(request, "username", &before.username)?,
         period: before.period,
         schedule: before.schedule,
         window: before.window,
-        rotation: statements::statements(request, "rotation_statements")?.unwrap_or(before.rotation),
-        password_policy: statements::password_policy(request, before.password_policy)?,
+        rotation: statements::parse_statements(request, "rotation_statements")?.unwrap_or(before.rotation),
+        password_policy: statements::parse_password_policy(request, before.password_policy)?,
     };
     if !is_new && role.username != before.username {
         return Err(Error::invalid("cannot update static account username"));
     }
-    role.take_times(request)?;
+    role.apply_rotation_fields(request)?;
     let connection = config::load(call.txn, &role.database).await?.connection;
-    connection.check_allows(name)?;
-    statements::existing_name(sessions::kind(&connection.kind)?, &role.username, &role.rotation)?;
+    connection.check_role_allowed(name)?;
+    statements::safe_username(sessions::find_kind(&connection.kind)?, &role.username, &role.rotation)?;
     json::put(call.txn, &static_key(name), &role);
     match is_new {
-        false => Ok(nothing()),
+        false => Ok(empty_effect()),
         true => Ok(Effect::Act(creds::begin_rotation(&mut call, name, &role).await?)),
     }
 }

@@ -1,30 +1,35 @@
 use super::{config, creds, role};
 use crate::backend::endpoint::{Endpoint, Serve, serve};
 use crate::backend::fields;
-use crate::logical::endpoint::{Served, delete, list, read, update};
-use crate::logical::route::{Field, Kind};
+use crate::logical::endpoint::{OperationHandler, delete, list, read, update};
+use crate::logical::route::{Field, FieldKind};
 
-const NAME: Field = Field::new("name", Kind::Text, "Name of the connection or role.");
+const NAME: Field = Field::new("name", FieldKind::Text, "Name of the connection or role.");
 const PAGE: &[Field] = &[fields::AFTER, fields::LIMIT];
-const fn names(about: &'static str, serve: Serve) -> [Served<Serve>; 1] {
+const fn list_operations(about: &'static str, serve: Serve) -> [OperationHandler<Serve>; 1] {
     [list(about, serve).answers(&[fields::KEYS])]
 }
-const fn record(about: [&'static str; 3], show: Serve, write: Serve, remove: Serve) -> [Served<Serve>; 3] {
+const fn crud_operations(
+    about: [&'static str; 3],
+    show: Serve,
+    write: Serve,
+    remove: Serve,
+) -> [OperationHandler<Serve>; 3] {
     [read(about[0], show).answers(ANY), update(about[1], write).creates_unless(super::exists), delete(about[2], remove)]
 }
-const fn rotate(serve: Serve) -> [Served<Serve>; 1] {
+const fn rotate_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
     [update("Changes the password of the user.", serve)]
 }
-const ANY: &[Field] = &[Field::new("*", Kind::Any, "The stored settings.")];
+const ANY: &[Field] = &[Field::new("*", FieldKind::Any, "The stored settings.")];
 
-const USERNAME: Field = Field::new("username", Kind::Text, "Name of the database user.");
-const PASSWORD: Field = Field::new("password", Kind::Text, "Password of the database user.");
-const DB_NAME: Field = Field::new("db_name", Kind::Text, "Name of the connection.");
+const USERNAME: Field = Field::new("username", FieldKind::Text, "Name of the database user.");
+const PASSWORD: Field = Field::new("password", FieldKind::Text, "Password of the database user.");
+const DB_NAME: Field = Field::new("db_name", FieldKind::Text, "Name of the connection.");
 const CREDENTIAL_TYPE: Field =
-    Field::new("credential_type", Kind::Text, "`password`, the only supported type.").one_of(&["password"]);
+    Field::new("credential_type", FieldKind::Text, "`password`, the only supported type.").one_of(&["password"]);
 const CREDENTIAL_CONFIG: Field = Field::new(
     "credential_config",
-    Kind::Map,
+    FieldKind::Map,
     "`password_policy`: name of the policy for new passwords; default: the connection's.",
 );
 
@@ -33,84 +38,87 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "config",
         about: "Connections to databases.",
         fields: PAGE,
-        verbs: &names("Lists the names of the connections.", serve!(fields::answer_list, (config::CONFIGS), (""))),
+        verbs: &list_operations(
+            "Lists the names of the connections.",
+            serve!(fields::serve_list, (config::CONFIGS), ("")),
+        ),
     },
     Endpoint {
         path: "config/{name}",
         about: "A connection to a database. Its user must have the right to create users.",
         fields: &[
             NAME,
-            Field::new("plugin_name", Kind::Text, "`postgresql-database-plugin` or `mysql-database-plugin`.").one_of(
-                &[
+            Field::new("plugin_name", FieldKind::Text, "`postgresql-database-plugin` or `mysql-database-plugin`.")
+                .one_of(&[
                     "postgresql-database-plugin",
                     "mysql-database-plugin",
                     "mysql-aurora-database-plugin",
                     "mysql-rds-database-plugin",
                     "mysql-legacy-database-plugin",
-                ],
-            ),
-            Field::new("plugin_version", Kind::Text, "Ignored: there is only one version."),
-            Field::new("connection_url", Kind::Text, "URL or keywords, with `{{username}}` and `{{password}}`."),
+                ]),
+            Field::new("plugin_version", FieldKind::Text, "Ignored: there is only one version."),
+            Field::new("connection_url", FieldKind::Text, "URL or keywords, with `{{username}}` and `{{password}}`."),
             USERNAME,
-            Field::new("password", Kind::Text, "Password of the connection's user.").secret(),
-            Field::new("allowed_roles", Kind::List, "Roles that may use the connection; `*` for all."),
+            Field::new("password", FieldKind::Text, "Password of the connection's user.").secret(),
+            Field::new("allowed_roles", FieldKind::List, "Roles that may use the connection; `*` for all."),
             Field::new(
                 "verify_connection",
-                Kind::Flag,
+                FieldKind::Flag,
                 "Whether to log in to the database before storing; default true.",
             ),
             Field::new(
                 "root_rotation_statements",
-                Kind::List,
+                FieldKind::List,
                 "Statements that change the password of the connection's user.",
             ),
             fields::ROOT_ROTATION[0],
             fields::ROOT_ROTATION[1],
             fields::ROOT_ROTATION[2],
-            Field::new("tls_ca", Kind::Text, "Trusted CA certificates, PEM.").user_data(),
-            Field::new("tls_certificate", Kind::Text, "Client certificate, PEM; may include its private key.").secret(),
-            Field::new("private_key", Kind::Text, "Private key of the client certificate, PEM.").secret(),
-            Field::new("tls_certificate_key", Kind::Text, "Client certificate and private key, PEM.").secret(),
+            Field::new("tls_ca", FieldKind::Text, "Trusted CA certificates, PEM.").user_data(),
+            Field::new("tls_certificate", FieldKind::Text, "Client certificate, PEM; may include its private key.")
+                .secret(),
+            Field::new("private_key", FieldKind::Text, "Private key of the client certificate, PEM.").secret(),
+            Field::new("tls_certificate_key", FieldKind::Text, "Client certificate and private key, PEM.").secret(),
             Field::new(
                 "tls_server_name",
-                Kind::Text,
+                FieldKind::Text,
                 "Expected name in the server's certificate, if that is verified; default: the host name.",
             ),
-            Field::new("tls_skip_verify", Kind::Flag, "Whether to skip the check of the server's certificate."),
-            Field::new("password_policy", Kind::Text, "Name of the password policy for new passwords."),
+            Field::new("tls_skip_verify", FieldKind::Flag, "Whether to skip the check of the server's certificate."),
+            Field::new("password_policy", FieldKind::Text, "Name of the password policy for new passwords."),
             Field::new(
                 "password_authentication",
-                Kind::Text,
+                FieldKind::Text,
                 "`scram-sha-256` to send hashes of passwords to PostgreSQL, or `password`, the default.",
             )
             .one_of(&["password", "scram-sha-256"]),
             Field::new(
                 "username_template",
-                Kind::Text,
+                FieldKind::Text,
                 "Template for names of new users, such as `{{.RoleName}}-{{random 10}}`.",
             ),
             Field::new(
                 "max_open_connections",
-                Kind::Integer,
+                FieldKind::Integer,
                 "Maximum number of open connections, at most 64; default 4.",
             ),
             Field::new(
                 "max_idle_connections",
-                Kind::Integer,
+                FieldKind::Integer,
                 "Maximum number of open connections that are not in use; default max_open_connections, below 0 for none.",
             ),
             Field::new(
                 "max_connection_lifetime",
-                Kind::Text,
+                FieldKind::Text,
                 "How long a connection may be reused, such as `30s`; default: as long as it works.",
             ),
             Field::new(
                 "disable_escaping",
-                Kind::Flag,
+                FieldKind::Flag,
                 "Stored, but has no effect: the values in connection_url are never escaped.",
             ),
         ],
-        verbs: &record(
+        verbs: &crud_operations(
             [
                 "Returns the connection, without passwords.",
                 "Creates the connection, or changes the given fields.",
@@ -125,13 +133,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "config/{name}/rotate-root",
         about: "Changes the password of a connection's user. Afterwards only this server knows the password.",
         fields: &[NAME],
-        verbs: &rotate(serve!(creds::rotate_root, 0)),
+        verbs: &rotate_operations(serve!(creds::rotate_root, 0)),
     },
     Endpoint {
         path: "rotate-root/{name}",
         about: "Changes the password of a connection's user. Afterwards only this server knows the password.",
         fields: &[NAME],
-        verbs: &rotate(serve!(creds::rotate_root, 0)),
+        verbs: &rotate_operations(serve!(creds::rotate_root, 0)),
     },
     Endpoint {
         path: "reset/{name}",
@@ -143,7 +151,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "roles",
         about: "Roles for new database users.",
         fields: PAGE,
-        verbs: &names("Lists the names of the roles.", serve!(fields::answer_list, (role::ROLES), (""))),
+        verbs: &list_operations("Lists the names of the roles.", serve!(fields::serve_list, (role::ROLES), (""))),
     },
     Endpoint {
         path: "roles/{name}",
@@ -153,30 +161,34 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             DB_NAME,
             Field::new(
                 "creation_statements",
-                Kind::List,
+                FieldKind::List,
                 "Statements that create a user, with `{{name}}`, `{{password}}` and `{{expiration}}`.",
             ),
             Field::new(
                 "revocation_statements",
-                Kind::List,
+                FieldKind::List,
                 "Statements that remove the user; the default depends on the database.",
             ),
             Field::new(
                 "renew_statements",
-                Kind::List,
+                FieldKind::List,
                 "Statements that extend the user's expiry; the default depends on the database.",
             ),
             Field::new(
                 "rollback_statements",
-                Kind::List,
+                FieldKind::List,
                 "Stored, but has no effect: after a failure, revocation_statements remove the user.",
             ),
-            Field::new("default_ttl", Kind::Duration, "Duration of a lease; default: the mount's."),
-            Field::new("max_ttl", Kind::Duration, "Maximum duration of a lease, with renewals; default: the mount's."),
+            Field::new("default_ttl", FieldKind::Duration, "Duration of a lease; default: the mount's."),
+            Field::new(
+                "max_ttl",
+                FieldKind::Duration,
+                "Maximum duration of a lease, with renewals; default: the mount's.",
+            ),
             CREDENTIAL_TYPE,
             CREDENTIAL_CONFIG,
         ],
-        verbs: &record(
+        verbs: &crud_operations(
             ["Returns the role.", "Creates the role, or changes the given fields.", "Deletes the role."],
             serve!(role::read, 0),
             serve!(role::write, 0),
@@ -187,13 +199,18 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "creds/{name}",
         about: "Credentials of a new database user.",
         fields: &[NAME],
-        verbs: &[read("Creates a database user with a lease.", serve!(creds::make, 0)).answers(&[USERNAME, PASSWORD])],
+        verbs: &[
+            read("Creates a database user with a lease.", serve!(creds::create_user, 0)).answers(&[USERNAME, PASSWORD])
+        ],
     },
     Endpoint {
         path: "static-roles",
         about: "Static roles: existing database users.",
         fields: PAGE,
-        verbs: &names("Lists the names of the static roles.", serve!(fields::answer_list, (role::STATIC_ROLES), (""))),
+        verbs: &list_operations(
+            "Lists the names of the static roles.",
+            serve!(fields::serve_list, (role::STATIC_ROLES), ("")),
+        ),
     },
     Endpoint {
         path: "static-roles/{name}",
@@ -205,28 +222,28 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             USERNAME,
             Field::new(
                 "rotation_period",
-                Kind::Duration,
+                FieldKind::Duration,
                 "Time between two rotations of the password, at least 5 seconds.",
             ),
             Field::new(
                 "rotation_schedule",
-                Kind::Text,
+                FieldKind::Text,
                 "Instead of rotation_period: a `cron` schedule in UTC, such as `0 3 * * SAT`.",
             ),
             Field::new(
                 "rotation_window",
-                Kind::Duration,
+                FieldKind::Duration,
                 "How long after a scheduled time the rotation may still start, at least an hour; default: any time.",
             ),
             Field::new(
                 "rotation_statements",
-                Kind::List,
+                FieldKind::List,
                 "Statements that change the password, with `{{name}}` and `{{password}}`.",
             ),
             CREDENTIAL_TYPE,
             CREDENTIAL_CONFIG,
         ],
-        verbs: &record(
+        verbs: &crud_operations(
             [
                 "Returns the static role, without its password.",
                 "Creates the static role, or changes the given fields.",
@@ -244,21 +261,21 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         verbs: &[read("Returns the user name and the current password.", serve!(creds::read_static, 0)).answers(&[
             USERNAME,
             PASSWORD,
-            Field::new("last_vault_rotation", Kind::Moment, "Time of the last rotation."),
-            Field::new("rotation_period", Kind::Integer, "Seconds between two rotations."),
-            Field::new("rotation_schedule", Kind::Text, "Rotation schedule, if there is no period."),
+            Field::new("last_vault_rotation", FieldKind::Moment, "Time of the last rotation."),
+            Field::new("rotation_period", FieldKind::Integer, "Seconds between two rotations."),
+            Field::new("rotation_schedule", FieldKind::Text, "Rotation schedule, if there is no period."),
             Field::new(
                 "rotation_window",
-                Kind::Integer,
+                FieldKind::Integer,
                 "Seconds after a scheduled time in which the rotation may start.",
             ),
-            Field::new("ttl", Kind::Integer, "Seconds until the next rotation."),
+            Field::new("ttl", FieldKind::Integer, "Seconds until the next rotation."),
         ])],
     },
     Endpoint {
         path: "rotate-role/{name}",
         about: "Changes the password of a static role now.",
         fields: &[NAME],
-        verbs: &rotate(serve!(creds::rotate_static, 0)),
+        verbs: &rotate_operations(serve!(creds::rotate_static, 0)),
     },
 ];

@@ -37,22 +37,22 @@ impl Schedule {
         };
         let is_any = |text: &str| ["*", "?"].contains(&text);
         let schedule = Schedule {
-            minutes: bits(minutes, 0, 59, &[])?,
-            hours: bits(hours, 0, 23, &[])?,
-            days: bits(days, 1, 31, &[])?,
-            months: bits(months, 1, 12, &MONTHS)?,
-            weekdays: bits(weekdays, 0, 6, &WEEKDAYS)?,
+            minutes: parse_cron_field(minutes, 0, 59, &[])?,
+            hours: parse_cron_field(hours, 0, 23, &[])?,
+            days: parse_cron_field(days, 1, 31, &[])?,
+            months: parse_cron_field(months, 1, 12, &MONTHS)?,
+            weekdays: parse_cron_field(weekdays, 0, 6, &WEEKDAYS)?,
             takes_both: is_any(days) || is_any(weekdays),
         };
         // Two leap years can be 8 years apart.
-        match schedule.next(UnixTime(0), UnixTime(0).plus(Duration::from_secs(9 * 366 * DAY as u64))) {
+        match schedule.next_time(UnixTime(0), UnixTime(0).plus(Duration::from_secs(9 * 366 * DAY as u64))) {
             Some(_) => Ok(schedule),
             None => Err("the schedule matches no day".into()),
         }
     }
 
     /// Returns the first scheduled time after `after`, up to and including `until`.
-    pub fn next(&self, after: UnixTime, until: UnixTime) -> Option<UnixTime> {
+    pub fn next_time(&self, after: UnixTime, until: UnixTime) -> Option<UnixTime> {
         let mut day = after.seconds().div_euclid(DAY);
         let mut date = Offset::UTC.to_datetime(Timestamp::from_second(day * DAY).ok()?).date();
         while day * DAY <= until.seconds() {
@@ -75,7 +75,7 @@ impl Schedule {
 }
 
 /// Returns the values of one part: `*`, numbers or names, ranges, steps, and lists of these.
-fn bits(text: &str, least: u32, most: u32, names: &[&str]) -> Result<u64, String> {
+fn parse_cron_field(text: &str, least: u32, most: u32, names: &[&str]) -> Result<u64, String> {
     let wrong = || format!("{text:?} is not a value from {least} to {most}");
     let value = |text: &str| {
         let named = names.iter().position(|name| text.eq_ignore_ascii_case(name));
@@ -129,8 +129,8 @@ mod tests {
             ("50/5 18 * * *", "2026-12-23T18:50:00Z"),
         ] {
             let schedule_read = Schedule::parse(schedule).unwrap();
-            assert_eq!(schedule_read.next(after, end), Some(time(next)), "{schedule}");
-            assert_eq!(schedule_read.next(after, after), None, "{schedule}");
+            assert_eq!(schedule_read.next_time(after, end), Some(time(next)), "{schedule}");
+            assert_eq!(schedule_read.next_time(after, after), None, "{schedule}");
         }
         for wrong in [
             "",

@@ -5,19 +5,19 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-use super::config::{self, Connection, Opening, Root};
+use super::config::{self, Connection, ConnectionLogin, RootPassword};
 use super::{mysql, postgres};
-use crate::backend::Outside;
+use crate::backend::ExternalContext;
 use crate::logical::{Error, Result};
 use crate::outbound::TlsFiles;
 use crate::runtime::Runtime;
-use crate::runtime::delay::{Wait, delay};
+use crate::runtime::delay::{DelayPoint, delay};
 
 /// Time in which the server of an idle session must answer. A machine that has failed does not close its connections.
 const PING: Duration = Duration::from_secs(2);
 
 /// A kind of database, with its default statements.
-pub(super) struct Kind {
+pub(super) struct DatabaseKind {
     /// Vault's plugin name.
     pub name: &'static str,
     pub protocol: Protocol,
@@ -45,7 +45,7 @@ pub(super) enum Protocol {
     Mysql,
 }
 
-static KINDS: &[Kind] = &[
+static KINDS: &[DatabaseKind] = &[
     postgres::KIND,
     mysql::KIND,
     mysql::with_short_names("mysql-aurora-database-plugin"),
@@ -57,7 +57,7 @@ static KINDS: &[Kind] = &[
 ///
 /// # Errors
 /// If the name is unknown.
-pub(super) fn kind(name: &str) -> Result<&'static Kind> {
+pub(super) fn find_kind(name: &str) -> Result<&'static DatabaseKind> {
     KINDS.iter().find(|kind| kind.name == name).ok_or_else(|| {
         let known: Vec<&str> = KINDS.iter().map(|kind| kind.name).collect();
         Error::field("plugin_name", &format!("unknown plugin {name:?}, expected one of {}", known.join(", ")))
@@ -71,8 +71,8 @@ enum Session {
 }
 
 impl Session {
-    async fn open(runtime: &Runtime, connection: &Connection, password: &str) -> Result<Session, Failure> {
-        match kind(&connection.kind)?.protocol {
+    async fn open(runtime: &Runtime, connection: &Connection, password: &str) -> Result<Session, DatabaseError> {
+        match find_kind(&connection.kind)?.protocol {
             Protocol::Postgres => postgres::Session::open(runtime, connection, password).await.map(Session::Postgres),
             Protocol::Mysql => mysql::Session::open(runtime, connection, password).await.map(Session::Mysql),
         }
@@ -88,7 +88,7 @@ impl Session {
         tokio::time::timeout(PING, answers).await.unwrap_or(false)
     }
 
-    async fn run(&mut self, statements: &str) -> Result<(), Failure> {
+    async fn run(&mut self, statements: &str) -> Result<(), DatabaseError> {
         match self {
             Session::Postgres(session) => session.run(statements).await,
             Session::Mysql(session) => session.run(statements).await,
@@ -97,34 +97,38 @@ impl Session {
 }
 
 /// A session that is not in use.
-struct Idle {
+struct IdleSession {
     session: Session,
     /// Boot time.
     opened: Duration,
 }
 
 /// Sessions of a connection. A session in use is not in here, so that an aborted request also closes its session.
-struct Sessions {
+struct SessionPool {
     /// Settings that the sessions were opened with.
     connection: Connection,
-    idle: Mutex<Vec<Idle>>,
+    idle: Mutex<Vec<IdleSession>>,
     /// One permit per session that may be open.
-    room: Semaphore,
+    permits: Semaphore,
 }
 
-impl Sessions {
-    fn new(connection: Connection) -> Sessions {
+impl SessionPool {
+    fn new(connection: Connection) -> SessionPool {
         let room = Semaphore::new(connection.sessions_max());
-        Sessions { connection, idle: Mutex::default(), room }
+        SessionPool { connection, idle: Mutex::default(), permits: room }
     }
 
     /// Returns an idle session that is still open, or a new one, with the time when it was opened.
-    async fn session(&self, runtime: &Runtime, opening: &Opening) -> Result<(Session, Duration), Failure> {
+    async fn acquire(
+        &self,
+        runtime: &Runtime,
+        opening: &ConnectionLogin,
+    ) -> Result<(Session, Duration), DatabaseError> {
         loop {
             let idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner).pop();
             let now = runtime.clock.boot();
-            let Some(Idle { mut session, opened }) = idle else {
-                return Ok((open(runtime, opening).await?, now));
+            let Some(IdleSession { mut session, opened }) = idle else {
+                return Ok((open_session(runtime, opening).await?, now));
             };
             let is_old = self.connection.lifetime().is_some_and(|lifetime| now.saturating_sub(opened) >= lifetime);
             if is_old {
@@ -139,20 +143,24 @@ impl Sessions {
         }
     }
 
-    async fn run(&self, runtime: &Runtime, opening: &Opening, statements: &str) -> Result<(), Failure> {
-        let closed = |_| Failure::Away("the sessions are closed".into());
-        let _room = self.room.acquire().await.map_err(closed)?;
-        delay(Wait::Lock).await;
+    async fn run(&self, runtime: &Runtime, opening: &ConnectionLogin, statements: &str) -> Result<(), DatabaseError> {
+        let closed = |_| DatabaseError::Unreachable("the sessions are closed".into());
+        let _room = self.permits.acquire().await.map_err(closed)?;
+        delay(DelayPoint::Lock).await;
         let mut is_retry = false;
         loop {
-            let (mut session, opened) = self.session(runtime, opening).await?;
+            let (mut session, opened) = self.acquire(runtime, opening).await?;
             match session.run(statements).await {
                 // The statements were sent, so they may have run, or may still run.
-                Err(Failure::Away(reason) | Failure::Login(reason) | Failure::Lost(reason)) => {
-                    return Err(Failure::Lost(reason));
+                Err(
+                    DatabaseError::Unreachable(reason)
+                    | DatabaseError::Login(reason)
+                    | DatabaseError::ConnectionLost(reason),
+                ) => {
+                    return Err(DatabaseError::ConnectionLost(reason));
                 }
                 // After a failover, the sessions are still with the former primary. A new session may find the new one.
-                Err(failure @ Failure::ReadOnly(_)) => {
+                Err(failure @ DatabaseError::ReadOnly(_)) => {
                     self.idle.lock().unwrap_or_else(PoisonError::into_inner).clear();
                     if std::mem::replace(&mut is_retry, true) {
                         return Err(failure);
@@ -161,7 +169,7 @@ impl Sessions {
                 done => {
                     let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
                     if idle.len() < self.connection.idle_max() {
-                        idle.push(Idle { session, opened });
+                        idle.push(IdleSession { session, opened });
                     }
                     return done;
                 }
@@ -172,7 +180,7 @@ impl Sessions {
 
 /// Reason why a database did not run statements.
 #[derive(Debug)]
-pub(super) enum Failure {
+pub(super) enum DatabaseError {
     /// The database refused the statements; a retry does not help.
     Refused(String),
     /// The database refused the statements because an object is missing, such as the user.
@@ -180,40 +188,42 @@ pub(super) enum Failure {
     /// The server accepts no changes, such as a replica; nothing was done.
     ReadOnly(String),
     /// A concurrent change won and nothing was done; a retry helps.
-    Overtaken(String),
+    Conflict(String),
     /// The database rejected the user or the password.
     Login(String),
     /// The database is unreachable; nothing was done.
-    Away(String),
+    Unreachable(String),
     /// The connection broke while the statements ran, so their result is unknown.
-    Lost(String),
+    ConnectionLost(String),
     /// The request failed before the database was contacted.
-    Unasked(Error),
+    NotSent(Error),
 }
 
-impl From<Error> for Failure {
-    fn from(error: Error) -> Failure {
-        Failure::Unasked(error)
+impl From<Error> for DatabaseError {
+    fn from(error: Error) -> DatabaseError {
+        DatabaseError::NotSent(error)
     }
 }
 
-impl From<Failure> for Error {
-    fn from(failure: Failure) -> Error {
+impl From<DatabaseError> for Error {
+    fn from(failure: DatabaseError) -> Error {
         match failure {
-            Failure::Refused(reason) | Failure::Missing(reason) | Failure::Overtaken(reason) => {
+            DatabaseError::Refused(reason) | DatabaseError::Missing(reason) | DatabaseError::Conflict(reason) => {
                 Error::invalid(format!("the database refused the statements: {reason}"))
             }
-            Failure::Login(reason) => Error::Unavailable(format!("the database rejected the login: {reason}")),
-            Failure::ReadOnly(reason) => Error::Unavailable(format!("the database accepts no changes: {reason}")),
-            Failure::Away(reason) => Error::Unavailable(format!("the database is unreachable: {reason}")),
-            Failure::Lost(reason) => Error::Unknown(format!("the connection to the database was lost: {reason}")),
-            Failure::Unasked(error) => error,
+            DatabaseError::Login(reason) => Error::Unavailable(format!("the database rejected the login: {reason}")),
+            DatabaseError::ReadOnly(reason) => Error::Unavailable(format!("the database accepts no changes: {reason}")),
+            DatabaseError::Unreachable(reason) => Error::Unavailable(format!("the database is unreachable: {reason}")),
+            DatabaseError::ConnectionLost(reason) => {
+                Error::Unknown(format!("the connection to the database was lost: {reason}"))
+            }
+            DatabaseError::NotSent(error) => error,
         }
     }
 }
 
 /// Logs in to the database, to check a connection.
-pub(super) async fn verify(runtime: &Runtime, opening: &Opening) -> Result<()> {
+pub(super) async fn verify_connection(runtime: &Runtime, opening: &ConnectionLogin) -> Result<()> {
     let opened = Session::open(runtime, &opening.connection, &opening.root.password).await;
     opened.map(drop).map_err(|failure| {
         let reason = Error::from(failure);
@@ -222,19 +232,19 @@ pub(super) async fn verify(runtime: &Runtime, opening: &Opening) -> Result<()> {
 }
 
 /// Runs the statements that `statements` returns for this kind of database.
-pub(super) async fn run(
-    outside: &mut Outside<'_>,
+pub(super) async fn run_statements(
+    outside: &mut ExternalContext<'_>,
     database: &str,
-    statements: impl FnOnce(&Kind) -> String,
-) -> Result<(), Failure> {
+    statements: impl FnOnce(&DatabaseKind) -> String,
+) -> Result<(), DatabaseError> {
     let opening = config::load(outside.data, database).await?;
-    let statements = statements(kind(&opening.connection.kind)?);
+    let statements = statements(find_kind(&opening.connection.kind)?);
     if statements.is_empty() {
         return Ok(());
     }
-    let kept = outside.kept.get::<Sessions>(database).filter(|kept| kept.connection == opening.connection);
+    let kept = outside.kept.get::<SessionPool>(database).filter(|kept| kept.connection == opening.connection);
     let sessions = kept.unwrap_or_else(|| {
-        if let Some(reason) = opening.connection.unsupported() {
+        if let Some(reason) = opening.connection.unsupported_options_message() {
             tracing::warn!(
                 mount = outside.mount,
                 database,
@@ -242,7 +252,7 @@ pub(super) async fn run(
                 "cannot keep a restriction in connection_url: connecting without it"
             );
         }
-        let sessions = Arc::new(Sessions::new(opening.connection.clone()));
+        let sessions = Arc::new(SessionPool::new(opening.connection.clone()));
         outside.kept.put(database, Arc::clone(&sessions));
         sessions
     });
@@ -263,28 +273,28 @@ pub(super) fn tls_files(connection: &Connection) -> TlsFiles {
 }
 
 /// After a refused rotation, finds out which password works. An earlier try may have changed it.
-pub(super) async fn known_root(runtime: &Runtime, opening: Opening) -> Result<Root> {
-    let Root { password, next, former } = opening.root;
-    let Some(next) = next else { return Ok(Root { password, next, former }) };
+pub(super) async fn find_working_password(runtime: &Runtime, opening: ConnectionLogin) -> Result<RootPassword> {
+    let RootPassword { password, next, former } = opening.root;
+    let Some(next) = next else { return Ok(RootPassword { password, next, former }) };
     match Session::open(runtime, &opening.connection, &next).await {
-        Ok(_) => Ok(Root { password: next, next: None, former: Some(password) }),
-        Err(Failure::Login(_)) => Ok(Root { password, next: None, former }),
+        Ok(_) => Ok(RootPassword { password: next, next: None, former: Some(password) }),
+        Err(DatabaseError::Login(_)) => Ok(RootPassword { password, next: None, former }),
         Err(failure) => Err(failure.into()),
     }
 }
 
 /// Opens a session. Tries the next and the former password too: during a rotation the database may have the next one,
 /// and a late statement may have restored the former one.
-async fn open(runtime: &Runtime, opening: &Opening) -> Result<Session, Failure> {
-    let Root { password, next, former } = &opening.root;
+async fn open_session(runtime: &Runtime, opening: &ConnectionLogin) -> Result<Session, DatabaseError> {
+    let RootPassword { password, next, former } = &opening.root;
     let mut opened = Session::open(runtime, &opening.connection, password).await;
     for other in [next, former].into_iter().flatten() {
-        if !matches!(opened, Err(Failure::Login(_))) {
+        if !matches!(opened, Err(DatabaseError::Login(_))) {
             break;
         }
         opened = match Session::open(runtime, &opening.connection, other).await {
             // Keep the error of the current password, which should be the right one.
-            Err(Failure::Login(_)) => opened,
+            Err(DatabaseError::Login(_)) => opened,
             other => other,
         };
     }
@@ -304,17 +314,17 @@ mod tests {
     /// A server that speaks as much of PostgreSQL's protocol as a session needs. It counts its connections, and those
     /// below `replicas` are with a replica.
     #[derive(Clone, Default)]
-    struct Server {
+    struct FakePostgres {
         connections: Arc<AtomicUsize>,
         replicas: Arc<AtomicUsize>,
         /// The last startup message.
         startup: Arc<Mutex<Vec<u8>>>,
     }
 
-    impl Server {
+    impl FakePostgres {
         async fn start(&self, runtime: &Runtime) -> u16 {
             let listener = runtime.net.listen("127.0.0.1:0").await.unwrap();
-            let (port, server) = (listener.local().unwrap().port(), self.clone());
+            let (port, server) = (listener.local_addr().unwrap().port(), self.clone());
             tokio::spawn(async move {
                 while let Ok((stream, _)) = listener.accept().await {
                     let number = server.connections.fetch_add(1, SeqCst);
@@ -357,35 +367,35 @@ mod tests {
             Ok(())
         }
 
-        fn opened(&self) -> usize {
+        fn connection_count(&self) -> usize {
             self.connections.load(SeqCst)
         }
     }
 
-    fn opening(url: String, other: serde_json::Value) -> Opening {
+    fn connection_login(url: String, other: serde_json::Value) -> ConnectionLogin {
         let other = other.as_object().unwrap().clone();
         let connection = Connection { kind: postgres::KIND.name.into(), url, other, ..Connection::default() };
-        Opening { name: "main".into(), connection, root: Root::default() }
+        ConnectionLogin { name: "main".into(), connection, root: RootPassword::default() }
     }
 
     #[tokio::test]
     async fn a_session_with_a_replica_is_replaced() {
-        let (runtime, server) = (Runtime::real(), Server::default());
+        let (runtime, server) = (Runtime::real(), FakePostgres::default());
         let port = server.start(&runtime).await;
-        let opening = opening(format!("postgresql://root@127.0.0.1:{port}/app?sslmode=disable"), json!({}));
-        let sessions = Sessions::new(opening.connection.clone());
+        let opening = connection_login(format!("postgresql://root@127.0.0.1:{port}/app?sslmode=disable"), json!({}));
+        let sessions = SessionPool::new(opening.connection.clone());
         sessions.run(&runtime, &opening, "CREATE ROLE a").await.unwrap();
         sessions.run(&runtime, &opening, "CREATE ROLE b").await.unwrap();
-        assert_eq!(server.opened(), 1);
+        assert_eq!(server.connection_count(), 1);
         // The primary became a replica. The name already leads to the new primary.
         server.replicas.store(1, SeqCst);
         sessions.run(&runtime, &opening, "CREATE ROLE c").await.unwrap();
-        assert_eq!(server.opened(), 2);
+        assert_eq!(server.connection_count(), 2);
         // The name still leads to the replica.
         server.replicas.store(usize::MAX, SeqCst);
         let refused = sessions.run(&runtime, &opening, "CREATE ROLE d").await.unwrap_err();
-        assert!(matches!(refused, Failure::ReadOnly(_)), "{refused:?}");
-        server.replicas.store(server.opened(), SeqCst);
+        assert!(matches!(refused, DatabaseError::ReadOnly(_)), "{refused:?}");
+        server.replicas.store(server.connection_count(), SeqCst);
         sessions.run(&runtime, &opening, "CREATE ROLE d").await.unwrap();
     }
 
@@ -397,25 +407,26 @@ mod tests {
             (json!({ "max_connection_lifetime": "1ns" }), 2),
             (json!({ "max_idle_connections": -1 }), 2),
         ] {
-            let (runtime, server) = (Runtime::real(), Server::default());
+            let (runtime, server) = (Runtime::real(), FakePostgres::default());
             let port = server.start(&runtime).await;
-            let opening = opening(format!("postgresql://root@127.0.0.1:{port}/app?sslmode=disable"), settings.clone());
-            let sessions = Sessions::new(opening.connection.clone());
+            let opening =
+                connection_login(format!("postgresql://root@127.0.0.1:{port}/app?sslmode=disable"), settings.clone());
+            let sessions = SessionPool::new(opening.connection.clone());
             sessions.run(&runtime, &opening, "CREATE ROLE a").await.unwrap();
             sessions.run(&runtime, &opening, "CREATE ROLE b").await.unwrap();
-            assert_eq!(server.opened(), opened, "{settings}");
+            assert_eq!(server.connection_count(), opened, "{settings}");
         }
     }
 
     #[tokio::test]
     async fn settings_of_a_new_connection_reach_the_server() {
         for sends_settings in [true, false] {
-            let (runtime, server) = (Runtime::real(), Server::default());
+            let (runtime, server) = (Runtime::real(), FakePostgres::default());
             let port = server.start(&runtime).await;
             let url = format!("postgresql://root@127.0.0.1:{port}/app?sslmode=disable&search_path=app");
-            let mut opening = opening(url, json!({}));
+            let mut opening = connection_login(url, json!({}));
             opening.connection.sends_settings = sends_settings;
-            Sessions::new(opening.connection.clone()).run(&runtime, &opening, "CREATE ROLE a").await.unwrap();
+            SessionPool::new(opening.connection.clone()).run(&runtime, &opening, "CREATE ROLE a").await.unwrap();
             let startup = String::from_utf8_lossy(&server.startup.lock().unwrap()).into_owned();
             assert_eq!(startup.contains("search_path\0app\0"), sends_settings, "{startup}");
             assert!(startup.contains("application_name\0holdfast\0"), "{startup}");
@@ -425,7 +436,7 @@ mod tests {
     /// The server has no TLS, and asks for no password.
     #[tokio::test]
     async fn a_server_that_breaks_a_restriction_is_refused() {
-        let (runtime, server) = (Runtime::real(), Server::default());
+        let (runtime, server) = (Runtime::real(), FakePostgres::default());
         let port = server.start(&runtime).await;
         for (parameters, tls_ca, reason) in [
             ("", "", ""),
@@ -435,23 +446,25 @@ mod tests {
             ("channel_binding=require", "", "needs a connection with TLS"),
             ("require_auth=scram-sha-256", "", "login method \"none\""),
         ] {
-            let mut opening = opening(format!("postgresql://root@127.0.0.1:{port}/app?{parameters}"), json!({}));
+            let mut opening =
+                connection_login(format!("postgresql://root@127.0.0.1:{port}/app?{parameters}"), json!({}));
             opening.connection.tls_ca = tls_ca.into();
-            let refusal = verify(&runtime, &opening).await.err().map(|error| error.to_string()).unwrap_or_default();
+            let refusal =
+                verify_connection(&runtime, &opening).await.err().map(|error| error.to_string()).unwrap_or_default();
             assert!(refusal.contains(reason) && refusal.is_empty() == reason.is_empty(), "{parameters}: {refusal}");
         }
     }
 
     #[tokio::test]
     async fn the_writable_one_of_several_hosts_is_chosen() {
-        let (runtime, server) = (Runtime::real(), Server::default());
+        let (runtime, server) = (Runtime::real(), FakePostgres::default());
         let port = server.start(&runtime).await;
         server.replicas.store(1, SeqCst);
         let hosts = format!("127.0.0.1:{port},127.0.0.1:{port}");
         let url = format!("postgresql://root@{hosts}/app?sslmode=disable&target_session_attrs=read-write");
-        let opening = opening(url, json!({}));
-        let sessions = Sessions::new(opening.connection.clone());
+        let opening = connection_login(url, json!({}));
+        let sessions = SessionPool::new(opening.connection.clone());
         sessions.run(&runtime, &opening, "CREATE ROLE a").await.unwrap();
-        assert_eq!(server.opened(), 2);
+        assert_eq!(server.connection_count(), 2);
     }
 }

@@ -7,8 +7,8 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::Value;
 
-use super::sessions::Kind;
-use crate::engines::template::{self, Values};
+use super::sessions::DatabaseKind;
+use crate::engines::template::{self, TemplateValues};
 use crate::logical::{Error, Request, Result};
 use crate::runtime::{Entropy, UnixTime};
 use crate::text::json::{JsonError, parse_field};
@@ -17,8 +17,8 @@ use crate::text::json::{JsonError, parse_field};
 ///
 /// # Errors
 /// If the template is invalid, or generates a name that the database would truncate or misread.
-pub(super) fn username(
-    kind: &Kind,
+pub(super) fn generate_username(
+    kind: &DatabaseKind,
     template: &str,
     entropy: &Entropy,
     display_name: &str,
@@ -30,7 +30,7 @@ pub(super) fn username(
     let safe = |text: &str| text.replace(|c: char| !c.is_alphanumeric() && !"-_.@ ".contains(c), "-");
     let fields = [("DisplayName", &*safe(display_name)), ("RoleName", &*safe(role))];
     let template = if template.is_empty() { kind.username } else { template };
-    let name = template::name(template, &Values { fields: &fields, entropy, now }).map_err(unfit)?;
+    let name = template::render_name(template, &TemplateValues { fields: &fields, entropy, now }).map_err(unfit)?;
     if name.is_empty() || name.contains(|c: char| c.is_control() || "'\"`\\{};".contains(c)) {
         return Err(unfit(
             "it makes names that are empty, or contain quotes, backslashes, braces or semicolons".into(),
@@ -46,14 +46,14 @@ pub(super) fn username(
 ///
 /// # Errors
 /// If the name could become SQL. It cannot be escaped for own statements, because their quoting is unknown.
-pub(super) fn existing_name(kind: &Kind, name: &str, own: &[String]) -> Result<String> {
+pub(super) fn safe_username(kind: &DatabaseKind, name: &str, own: &[String]) -> Result<String> {
     if name.contains(char::is_control) {
         return Err(Error::field("username", "it contains a control character"));
     }
     if own.is_empty() {
         return Ok((kind.quote_name)(name));
     }
-    let marked = fill(own, &[("name", "\0"), ("username", "\0")]);
+    let marked = fill_placeholders(own, &[("name", "\0"), ("username", "\0")]);
     let is_quoted = marked.match_indices('\0').all(|(at, _)| marked[..at].ends_with(['\'', '"', '`']));
     let is_safe = |c: char| c.is_alphanumeric() || "_-.@$".contains(c) || is_quoted && !"'\"`\\;".contains(c);
     // Two dollar signs can end a quoted block of PostgreSQL.
@@ -68,7 +68,7 @@ pub(super) fn existing_name(kind: &Kind, name: &str, own: &[String]) -> Result<S
 
 /// Hides a password in the error text of a database. The text may quote only a part of a statement, so each run of four
 /// characters of the password is hidden.
-pub(super) fn without_parts_of(password: &str, text: &str) -> String {
+pub(super) fn redact_password(password: &str, text: &str) -> String {
     let (password, text): (Vec<char>, Vec<char>) = (password.chars().collect(), text.chars().collect());
     let length = password.len().clamp(1, 4);
     let parts: BTreeSet<&[char]> = password.windows(length).collect();
@@ -80,7 +80,7 @@ pub(super) fn without_parts_of(password: &str, text: &str) -> String {
 }
 
 /// Joins the statements to one text, with placeholders replaced by their values.
-pub(super) fn fill(statements: &[String], values: &[(&str, &str)]) -> String {
+pub(super) fn fill_placeholders(statements: &[String], values: &[(&str, &str)]) -> String {
     let each = statements.iter().map(|text| text.trim().trim_end_matches(';').trim_end());
     let text: String = each.filter(|text| !text.is_empty()).map(|text| format!("{text};\n")).collect();
     // In a single pass, so that a placeholder within a value stays as it is.
@@ -106,14 +106,18 @@ pub(super) fn fill(statements: &[String], values: &[(&str, &str)]) -> String {
     filled
 }
 
-/// Does the same as [`fill`], but uses the statement `usual` if the list is empty.
-pub(super) fn fill_or(statements: &[String], usual: &str, values: &[(&str, &str)]) -> String {
-    if statements.is_empty() { fill(&[usual.to_string()], values) } else { fill(statements, values) }
+/// Does the same as [`fill_placeholders`], but uses the statement `usual` if the list is empty.
+pub(super) fn fill_or_default(statements: &[String], usual: &str, values: &[(&str, &str)]) -> String {
+    if statements.is_empty() {
+        fill_placeholders(&[usual.to_string()], values)
+    } else {
+        fill_placeholders(statements, values)
+    }
 }
 
 /// Reads statements from a request: a list, or one text that is not split at commas. The text may be a
 /// JSON list or base64.
-pub(super) fn statements(request: &Request, field: &str) -> Result<Option<Vec<String>>> {
+pub(super) fn parse_statements(request: &Request, field: &str) -> Result<Option<Vec<String>>> {
     let Some(Value::String(text)) = request.data.get(field) else { return request.list(field) };
     let decoded = STANDARD.decode(text.trim()).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     let text = decoded.unwrap_or_else(|| text.clone());
@@ -126,13 +130,13 @@ pub(super) fn statements(request: &Request, field: &str) -> Result<Option<Vec<St
 }
 
 /// Returns the text of a required setting: from the request, else the earlier one.
-pub(super) fn needed(request: &Request, field: &str, before: &str) -> Result<String> {
+pub(super) fn required_text(request: &Request, field: &str, before: &str) -> Result<String> {
     let text = request.text(field)?.unwrap_or_else(|| before.to_string());
     if text.is_empty() { Err(Error::invalid(format!("missing {field}"))) } else { Ok(text) }
 }
 
 /// Reads the password policy from the field `credential_config`.
-pub(super) fn password_policy(request: &Request, before: String) -> Result<String> {
+pub(super) fn parse_password_policy(request: &Request, before: String) -> Result<String> {
     if let Some(other) = request.text("credential_type")?.filter(|kind| !matches!(kind.as_str(), "" | "password")) {
         return Err(Error::field("credential_type", &format!("expected password, not {other:?}")));
     }
@@ -150,10 +154,10 @@ pub(super) fn password_policy(request: &Request, before: String) -> Result<Strin
 const SECRET_PARAMETERS: [&str; 4] = ["password", "oauth_client_secret", "scram_client_key", "scram_server_key"];
 
 /// Returns the connection string with its passwords hidden.
-pub(super) fn without_password(url: &str) -> String {
+pub(super) fn redact_url(url: &str) -> String {
     let names = SECRET_PARAMETERS.iter().flat_map(|name| url.match_indices(name).map(|(at, name)| at + name.len()));
-    let mut secrets: Vec<Range<usize>> = names.filter_map(|end| value_after(url, end)).collect();
-    secrets.extend(password_of_login(url));
+    let mut secrets: Vec<Range<usize>> = names.filter_map(|end| parameter_value_range(url, end)).collect();
+    secrets.extend(userinfo_password_range(url));
     secrets.retain(|range| !PLACEHOLDERS.iter().any(|name| url[range.clone()].contains(name)));
     secrets.sort_by_key(|range| range.start);
     let (mut shown, mut end) = (String::new(), 0);
@@ -170,7 +174,7 @@ pub(super) fn without_password(url: &str) -> String {
 const PLACEHOLDERS: [&str; 2] = ["{{password}}", "{{username}}"];
 
 /// Returns the place of the password in `USER:PASSWORD@`. A password may contain `@`, and so may later parameters.
-fn password_of_login(url: &str) -> Option<Range<usize>> {
+fn userinfo_password_range(url: &str) -> Option<Range<usize>> {
     let is_scheme = |(scheme, _): &(&str, &str)| scheme.bytes().all(|byte| byte.is_ascii_alphanumeric());
     let login = url.split_once("://").filter(is_scheme).map_or(0, |(scheme, _)| scheme.len() + 3);
     let begin = login + url[login..].find(':')? + 1;
@@ -180,7 +184,7 @@ fn password_of_login(url: &str) -> Option<Range<usize>> {
 }
 
 /// Returns the place of a parameter's value, if the name of a parameter ends at `end`.
-fn value_after(url: &str, end: usize) -> Option<Range<usize>> {
+fn parameter_value_range(url: &str, end: usize) -> Option<Range<usize>> {
     let value = url[end..].trim_start().strip_prefix('=')?.trim_start();
     let is_of_url = url[..end].trim_end_matches(|c: char| c.is_ascii_lowercase() || c == '_').ends_with(['?', '&']);
     let (is_quoted, mut is_escaped) = (!is_of_url && value.starts_with('\''), false);
@@ -223,15 +227,15 @@ mod tests {
             (r"password='se\' same' password=se{{same host=db", "password=xxxxx password=xxxxx host=db"),
             ("postgresql://db:5432/app?password=se@same&x=1", "postgresql://db:xxxxx&x=1"),
         ] {
-            assert_eq!(without_password(url), shown);
+            assert_eq!(redact_url(url), shown);
         }
     }
 
     #[test]
     fn the_name_of_an_existing_user_stays_a_name() {
         let (postgres, mysql) = (&crate::engines::database::postgres::KIND, &crate::engines::database::mysql::KIND);
-        assert_eq!(existing_name(postgres, "we\"ird", &[]).unwrap(), "we\"\"ird");
-        assert_eq!(existing_name(mysql, r"o'a\", &[]).unwrap(), r"o''a\\");
+        assert_eq!(safe_username(postgres, "we\"ird", &[]).unwrap(), "we\"\"ird");
+        assert_eq!(safe_username(mysql, r"o'a\", &[]).unwrap(), r"o''a\\");
         for (statement, name, is_safe) in [
             ("ALTER ROLE \"{{name}}\"", "app one", true),
             ("ALTER ROLE \"{{name}}\"", "app\" SUPERUSER --", false),
@@ -239,7 +243,7 @@ mod tests {
             ("ALTER ROLE {{ username }}", "app SUPERUSER", false),
             ("DO $$ ALTER ROLE \"{{name}}\" $$", "app$$", false),
         ] {
-            assert_eq!(existing_name(postgres, name, &[statement.into()]).is_ok(), is_safe, "{name}");
+            assert_eq!(safe_username(postgres, name, &[statement.into()]).is_ok(), is_safe, "{name}");
         }
     }
 
@@ -247,6 +251,6 @@ mod tests {
     fn values_are_inserted_in_one_pass() {
         let values = [("name", "a{{password}}"), ("password", "b")];
         let statements = ["X '{{name}}' '{{ password }}' {{other}}".to_string(), " ; ".into(), "Y;".into()];
-        assert_eq!(fill(&statements, &values), "X 'a{{password}}' 'b' {{other}};\nY;\n");
+        assert_eq!(fill_placeholders(&statements, &values), "X 'a{{password}}' 'b' {{other}};\nY;\n");
     }
 }

@@ -1,12 +1,12 @@
 use serde_json::json;
 
 use super::*;
-use crate::backend::testing::Mount;
-use crate::backend::{Intent, json};
+use crate::backend::testing::TestMount;
+use crate::backend::{ExternalIntent, json};
 use crate::logical::{Error, Operation};
 
-fn mount() -> Mount<Database> {
-    let mut mount = Mount::new(Database);
+fn mount() -> TestMount<Database> {
+    let mut mount = TestMount::new(Database);
     let config = json!({
         "plugin_name": "postgresql-database-plugin",
         "connection_url": "postgresql://{{username}}:{{password}}@db/app",
@@ -24,9 +24,9 @@ fn mount() -> Mount<Database> {
     mount
 }
 
-fn task(effect: Effect) -> Task {
+fn task(effect: Effect) -> DatabaseTask {
     match effect {
-        Effect::Act(Intent(intent)) => creds::parse(&intent).unwrap(),
+        Effect::Act(ExternalIntent(intent)) => creds::from_json(&intent).unwrap(),
         other => panic!("not an act: {other:?}"),
     }
 }
@@ -34,17 +34,18 @@ fn task(effect: Effect) -> Task {
 #[test]
 fn only_allowed_roles_create_users() {
     let mut mount = mount();
-    let Task::Create { user, creation, ttl, .. } = task(mount.effect(Operation::Read, "creds/app", json!({})).unwrap())
+    let DatabaseTask::Create { user, creation, ttl, .. } =
+        task(mount.run_for_effect(Operation::Read, "creds/app", json!({})).unwrap())
     else {
         panic!("no user is made");
     };
     assert!(user.username.starts_with("v--app-") && user.username.len() <= 63, "{}", user.username);
     assert_eq!((creation.len(), ttl.as_secs()), (1, 3600), "commas divide no statement");
     mount.update("roles/other", json!({"db_name": "main", "creation_statements": "x"})).unwrap();
-    let refused = mount.effect(Operation::Read, "creds/other", json!({})).unwrap_err();
+    let refused = mount.run_for_effect(Operation::Read, "creds/other", json!({})).unwrap_err();
     assert_eq!(refused, Error::invalid("\"other\" is not an allowed role"));
     assert_eq!(
-        mount.effect(Operation::Read, "creds/none", json!({})).unwrap_err(),
+        mount.run_for_effect(Operation::Read, "creds/none", json!({})).unwrap_err(),
         Error::invalid("unknown role: none")
     );
 }
@@ -52,7 +53,7 @@ fn only_allowed_roles_create_users() {
 #[test]
 fn a_connection_is_verified_before_it_is_stored_and_hides_its_password() {
     let mut mount = mount();
-    let changed = mount.effect(Operation::Update, "config/main", json!({"username": "other"})).unwrap();
+    let changed = mount.run_for_effect(Operation::Update, "config/main", json!({"username": "other"})).unwrap();
     assert!(matches!(changed, Effect::Ask(_)), "{changed:?}");
     let shown = serde_json::to_string(&mount.read("config/main", json!({})).unwrap().data).unwrap();
     assert!(shown.contains("\"root\"") && !shown.contains("sesame"), "{shown}");
@@ -63,24 +64,24 @@ fn a_connection_is_verified_before_it_is_stored_and_hides_its_password() {
 #[test]
 fn a_new_password_is_stored_before_the_database_receives_it() {
     let mut mount = mount();
-    let next = |mount: &Mount<Database>| {
-        let root: config::Root = json::decode("root/main", &mount.stored("root/main").unwrap()).unwrap();
+    let next = |mount: &TestMount<Database>| {
+        let root: config::RootPassword = json::decode("root/main", &mount.stored_value("root/main").unwrap()).unwrap();
         root.next
     };
     assert_eq!(next(&mount), None);
     assert!(matches!(
-        task(mount.effect(Operation::Update, "rotate-root/main", json!({})).unwrap()),
-        Task::RotateRoot { .. }
+        task(mount.run_for_effect(Operation::Update, "rotate-root/main", json!({})).unwrap()),
+        DatabaseTask::RotateRoot { .. }
     ));
     let first = next(&mount);
     assert!(first.is_some());
-    mount.effect(Operation::Update, "config/main/rotate-root", json!({})).unwrap();
+    mount.run_for_effect(Operation::Update, "config/main/rotate-root", json!({})).unwrap();
     assert_eq!(next(&mount), first, "what is under way is finished: the database may know it already");
     let fixed = json!({"connection_url": "postgresql://root:sesame@db/app", "verify_connection": false});
     mount.update("config/main", fixed).unwrap();
     assert!(
         mount
-            .effect(Operation::Update, "rotate-root/main", json!({}))
+            .run_for_effect(Operation::Update, "rotate-root/main", json!({}))
             .unwrap_err()
             .to_string()
             .contains("{{password}}")
@@ -92,19 +93,21 @@ fn a_static_password_is_rotated_after_its_period() {
     let mut mount = mount();
     let role = json!({"db_name": "main", "username": "old", "rotation_period": "1h"});
     assert!(
-        mount.effect(Operation::Update, "static-roles/reader", json!({"db_name": "main", "username": "old"})).is_err()
+        mount
+            .run_for_effect(Operation::Update, "static-roles/reader", json!({"db_name": "main", "username": "old"}))
+            .is_err()
     );
     assert!(matches!(
-        task(mount.effect(Operation::Update, "static-roles/reader", role).unwrap()),
-        Task::RotateStatic { .. }
+        task(mount.run_for_effect(Operation::Update, "static-roles/reader", role).unwrap()),
+        DatabaseTask::RotateStatic { .. }
     ));
     assert!(mount.read("static-creds/reader", json!({})).is_err(), "the database does not know it yet");
     let changed = role::StaticPassword { password: "x".into(), rotated: mount.now, ..Default::default() };
     mount.store("static-passwords/reader", &json::encode(&changed));
-    assert_eq!(mount.due().unwrap().len(), 0);
+    assert_eq!(mount.due_intents().unwrap().len(), 0);
     mount.now = mount.now.plus(Duration::from_secs(3600));
-    assert_eq!(mount.due().unwrap().len(), 1);
-    assert_eq!(mount.due().unwrap().len(), 0, "it is under way");
+    assert_eq!(mount.due_intents().unwrap().len(), 1);
+    assert_eq!(mount.due_intents().unwrap().len(), 0, "it is under way");
     assert_eq!(mount.read("static-creds/reader", json!({})).unwrap().data.unwrap()["password"], "x");
 }
 
@@ -122,11 +125,12 @@ fn a_static_password_is_rotated_by_its_schedule() {
         (json!({"rotation_schedule": "0 3 * * *", "rotation_window": "60s"}), "rotation_window"),
         (json!({"rotation_period": "1h", "rotation_window": "1h"}), "rotation_window"),
     ] {
-        let refused = mount.effect(Operation::Update, "static-roles/reader", role(wrong)).unwrap_err().to_string();
+        let refused =
+            mount.run_for_effect(Operation::Update, "static-roles/reader", role(wrong)).unwrap_err().to_string();
         assert!(refused.contains(field), "{refused}");
     }
     let nightly = role(json!({"rotation_schedule": "0 3 * * *", "rotation_window": "2h"}));
-    mount.effect(Operation::Update, "static-roles/reader", nightly).unwrap();
+    mount.run_for_effect(Operation::Update, "static-roles/reader", nightly).unwrap();
     // 22:13:20 UTC.
     let evening = mount.now;
     let changed = role::StaticPassword { password: "x".into(), rotated: evening, ..Default::default() };
@@ -137,10 +141,10 @@ fn a_static_password_is_rotated_by_its_schedule() {
     // No rotation starts before the scheduled time, and none after the window of that night.
     for hours in [4, 7] {
         mount.now = evening.plus(Duration::from_secs(hours * 3600));
-        assert_eq!(mount.due().unwrap().len(), 0, "{hours}");
+        assert_eq!(mount.due_intents().unwrap().len(), 0, "{hours}");
     }
     mount.now = evening.plus(Duration::from_secs(5 * 3600));
-    assert_eq!(mount.due().unwrap().len(), 1);
+    assert_eq!(mount.due_intents().unwrap().len(), 1);
 }
 
 #[test]
@@ -148,14 +152,14 @@ fn a_static_role_without_its_connection_does_not_block_others() {
     let mut mount = mount();
     for name in ["app", "reader"] {
         let role = json!({"db_name": "main", "username": name, "rotation_period": "1h"});
-        mount.effect(Operation::Update, &format!("static-roles/{name}"), role).unwrap();
+        mount.run_for_effect(Operation::Update, &format!("static-roles/{name}"), role).unwrap();
         let changed = role::StaticPassword { password: "x".into(), rotated: mount.now, ..Default::default() };
         mount.store(&format!("static-passwords/{name}"), &json::encode(&changed));
     }
     let lost = role::StaticRole { database: "gone".into(), ..Default::default() };
     mount.store("static-roles/app", &json::encode(&lost));
     mount.now = mount.now.plus(Duration::from_secs(3600));
-    assert_eq!(mount.due().unwrap().len(), 1);
+    assert_eq!(mount.due_intents().unwrap().len(), 1);
 }
 
 #[test]
@@ -164,7 +168,8 @@ fn names_and_passwords_follow_the_settings() {
     let config = |field: &str, value: &str| json!({ field: value, "verify_connection": false });
     mount.update("config/main", config("username_template", "{{.RoleName | uppercase}}_{{random 8}}")).unwrap();
     mount.update("config/main", config("password_policy", "quotes")).unwrap();
-    let Task::Create { user, password, .. } = task(mount.effect(Operation::Read, "creds/app", json!({})).unwrap())
+    let DatabaseTask::Create { user, password, .. } =
+        task(mount.run_for_effect(Operation::Read, "creds/app", json!({})).unwrap())
     else {
         panic!("no user is made");
     };
@@ -191,11 +196,11 @@ fn names_and_passwords_follow_the_settings() {
         ("'{{name}}'@localhost", true),
     ] {
         let create = format!("CREATE USER {user} IDENTIFIED BY '{{{{password}}}}'");
-        assert_eq!(mysql::names_hosts(&[create]), elsewhere, "{user}");
+        assert_eq!(mysql::has_specific_hosts(&[create]), elsewhere, "{user}");
     }
     // Both databases read the escaped text within single quotes as the original.
-    assert_eq!((sessions::kind("postgresql-database-plugin").unwrap().quote)(r"a'\b"), r"a''\b");
-    assert_eq!((sessions::kind("mysql-database-plugin").unwrap().quote)(r"a'\b"), r"a''\\b");
+    assert_eq!((sessions::find_kind("postgresql-database-plugin").unwrap().quote)(r"a'\b"), r"a''\b");
+    assert_eq!((sessions::find_kind("mysql-database-plugin").unwrap().quote)(r"a'\b"), r"a''\\b");
 }
 
 #[test]

@@ -12,7 +12,7 @@ use crate::logical::{Error, Result};
 /// 400 that lists all violations, in Vault's words.
 pub(super) fn check(custom: &BTreeMap<String, String>) -> Result<()> {
     if custom.len() > KEYS {
-        return refuse(&[format!("payload must contain at most {KEYS} keys, provided {}", custom.len())]);
+        return refuse_if_problems(&[format!("payload must contain at most {KEYS} keys, provided {}", custom.len())]);
     }
     let mut problems = Vec::new();
     for (key, value) in custom {
@@ -32,7 +32,7 @@ pub(super) fn check(custom: &BTreeMap<String, String>) -> Result<()> {
             problems.push(format!("value for key {key:?} contains unprintable characters"));
         }
     }
-    if problems.is_empty() { Ok(()) } else { refuse(&problems) }
+    if problems.is_empty() { Ok(()) } else { refuse_if_problems(&problems) }
 }
 
 /// Applies a JSON merge patch: null removes a key; `None` removes all keys.
@@ -55,7 +55,7 @@ pub(super) fn patch(custom: &mut BTreeMap<String, String>, patch: Option<Map<Str
     check(custom)
 }
 
-fn refuse(problems: &[String]) -> Result<()> {
+fn refuse_if_problems(problems: &[String]) -> Result<()> {
     let noun = if problems.len() == 1 { "error" } else { "errors" };
     let list: String = problems.iter().map(|problem| format!("\t* {PREFIX}: {problem}\n")).collect();
     Err(Error::invalid(format!("{} {noun} occurred:\n{list}\n", problems.len())))
@@ -74,7 +74,7 @@ const VALUE_BYTES: usize = 512;
 mod tests {
     use super::*;
 
-    fn problem(pairs: &[(&str, &str)]) -> String {
+    fn error_message(pairs: &[(&str, &str)]) -> String {
         let custom = pairs.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
         check(&custom).unwrap_err().to_string()
     }
@@ -82,18 +82,18 @@ mod tests {
     #[test]
     fn errors_match_the_api() {
         assert_eq!(
-            problem(&[("", "x")]),
+            error_message(&[("", "x")]),
             "1 error occurred:\n\t* custom_metadata validation failed: length of key \"\" is 0 but must be 0 < len(key) \
              <= 128\n\n"
         );
         assert_eq!(
-            problem(&[("a", "x\u{1}")]),
+            error_message(&[("a", "x\u{1}")]),
             "1 error occurred:\n\t* custom_metadata validation failed: value for key \"a\" contains unprintable \
              characters\n\n"
         );
         let (key, value) = ("k".repeat(130), "v".repeat(520));
         assert_eq!(
-            problem(&[(&key, ""), ("x", &value)]),
+            error_message(&[(&key, ""), ("x", &value)]),
             format!(
                 "3 errors occurred:\n\t* custom_metadata validation failed: length of key \"{key}\" is 130 but must be 0 \
                  < len(key) <= 128\n\t* custom_metadata validation failed: length of value for key \"{key}\" is 0 but \

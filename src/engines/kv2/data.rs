@@ -2,28 +2,28 @@
 
 use serde_json::{Map, Value};
 
-use super::key;
 use super::record::{self, Config, Metadata, Version};
+use super::strip_trailing_slash;
 use super::subkeys::without_values;
 use crate::backend::{Call, fields};
-use crate::logical::request::object;
+use crate::logical::request::as_object;
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::failpoint::mutant;
 
 /// Returns a version. A deleted version is 404, with its metadata.
 pub(super) async fn read(call: Call<'_>, path: &str) -> Result<Response> {
-    let path = key(path);
-    show(call, path, |data| ("data", data)).await
+    let path = strip_trailing_slash(path);
+    read_version(call, path, |data| ("data", data)).await
 }
 
 /// Returns the structure of a version, without its values.
 pub(super) async fn subkeys(call: Call<'_>, path: &str) -> Result<Response> {
-    let path = key(path);
+    let path = strip_trailing_slash(path);
     let depth = match call.request.integer("depth")? {
         None | Some(0) => usize::MAX,
         Some(depth) => usize::try_from(depth).unwrap_or(1),
     };
-    show(call, path, |data| match data {
+    read_version(call, path, |data| match data {
         Value::Object(empty) if empty.is_empty() => ("subkeys", Value::Object(empty)),
         data => ("subkeys", without_values(&data, depth)),
     })
@@ -31,13 +31,13 @@ pub(super) async fn subkeys(call: Call<'_>, path: &str) -> Result<Response> {
 }
 
 pub(super) async fn write(call: Call<'_>, path: &str) -> Result<Response> {
-    let path = fields::writable(path)?;
+    let path = fields::check_write_path(path)?;
     let data = match call.request.data.get("data") {
         None => return Err(Error::invalid("no data provided")),
         Some(Value::Null) => Value::Null,
-        Some(data) => Value::Object(object(data).ok_or_else(|| not_an_object("data"))?.into_owned()),
+        Some(data) => Value::Object(as_object(data).ok_or_else(|| not_object_error("data"))?.into_owned()),
     };
-    let cas = cas(call.request)?;
+    let cas = parse_cas(call.request)?;
     let config = Config::load(call.txn).await?;
     let metadata = Metadata::load(call.txn, path).await?.unwrap_or_else(|| Metadata::new(call.now));
     check_cas(cas, &config, &metadata)?;
@@ -46,13 +46,13 @@ pub(super) async fn write(call: Call<'_>, path: &str) -> Result<Response> {
 
 /// Writes a new version: the latest one with a JSON merge patch (RFC 7396) applied.
 pub(super) async fn patch(call: Call<'_>, path: &str) -> Result<Response> {
-    let path = fields::writable(path)?;
+    let path = fields::check_write_path(path)?;
     let patch = match call.request.data.get("data") {
         None => return Err(Error::invalid("no data provided")),
         Some(Value::Null) => None,
-        Some(patch) => Some(object(patch).ok_or_else(|| not_an_object("data"))?.into_owned()),
+        Some(patch) => Some(as_object(patch).ok_or_else(|| not_object_error("data"))?.into_owned()),
     };
-    let cas = cas(call.request)?;
+    let cas = parse_cas(call.request)?;
     let config = Config::load(call.txn).await?;
     let metadata = Metadata::load(call.txn, path).await?.ok_or(Error::Absent)?;
     let latest = metadata.versions.get(&metadata.current).ok_or(Error::Absent)?;
@@ -63,14 +63,14 @@ pub(super) async fn patch(call: Call<'_>, path: &str) -> Result<Response> {
     }
     let mut data = record::load_data(call.txn, path, metadata.current).await?;
     match patch {
-        Some(patch) => merge(&mut data, patch),
+        Some(patch) => apply_merge_patch(&mut data, patch),
         None => data = Value::Null,
     }
     Ok(add_version(call, path, &config, metadata, &data))
 }
 
 /// Returns the data of a version, as `view` names and changes it, with the version's metadata. Deleted data is null.
-async fn show(
+async fn read_version(
     call: Call<'_>,
     path: &str,
     view: impl FnOnce(Value) -> (&'static str, Value) + Send,
@@ -107,7 +107,7 @@ fn add_version(call: Call<'_>, path: &str, config: &Config, mut metadata: Metada
     metadata.versions.insert(number, version);
     metadata.current = number;
     metadata.updated = call.now;
-    let kept = config.versions_kept(&metadata);
+    let kept = config.versions_to_keep(&metadata);
     while metadata.versions.len() > kept
         && let Some((old, _)) = metadata.versions.pop_first()
     {
@@ -121,8 +121,8 @@ fn add_version(call: Call<'_>, path: &str, config: &Config, mut metadata: Metada
 }
 
 /// Reads the field `options.cas`: the number of the version that must be the latest.
-fn cas(request: &Request) -> Result<Option<i64>> {
-    let Some(options) = request.map("options").map_err(|_| not_an_object("options"))? else { return Ok(None) };
+fn parse_cas(request: &Request) -> Result<Option<i64>> {
+    let Some(options) = request.map("options").map_err(|_| not_object_error("options"))? else { return Ok(None) };
     let parsed = match options.get("cas") {
         None => return Ok(None),
         Some(Value::Null) => Some(0),
@@ -148,7 +148,7 @@ fn check_cas(cas: Option<i64>, config: &Config, metadata: &Metadata) -> Result<(
 }
 
 /// Applies a merge patch (RFC 7396). The recursion is safe: the JSON parser has limited the depth already.
-fn merge(target: &mut Value, patch: Map<String, Value>) {
+fn apply_merge_patch(target: &mut Value, patch: Map<String, Value>) {
     if !target.is_object() {
         *target = Value::Object(Map::new());
     }
@@ -158,7 +158,7 @@ fn merge(target: &mut Value, patch: Map<String, Value>) {
             Value::Null => {
                 target.remove(&key);
             }
-            Value::Object(patch) => merge(target.entry(key).or_insert(Value::Null), patch),
+            Value::Object(patch) => apply_merge_patch(target.entry(key).or_insert(Value::Null), patch),
             value => {
                 target.insert(key, value);
             }
@@ -166,7 +166,7 @@ fn merge(target: &mut Value, patch: Map<String, Value>) {
     }
 }
 
-fn not_an_object(field: &str) -> Error {
+fn not_object_error(field: &str) -> Error {
     Error::invalid(format!("error converting input for field {field:?}: expected an object"))
 }
 
@@ -193,7 +193,7 @@ mod tests {
             (json!({}), json!({"a": {"bb": {"ccc": null}}}), json!({"a": {"bb": {}}})),
         ] {
             let Value::Object(patch) = patch else { panic!("an object") };
-            merge(&mut target, patch);
+            apply_merge_patch(&mut target, patch);
             assert_eq!(target, result);
         }
     }

@@ -3,8 +3,8 @@
 use serde_json::{Map, Value, json};
 
 use super::custom_metadata;
-use super::key;
 use super::record::{self, Config, METADATA, Metadata};
+use super::strip_trailing_slash;
 use crate::backend::{Call, fields};
 use crate::logical::{Error, Request, Response, Result};
 use futures_util::future::BoxFuture;
@@ -19,16 +19,16 @@ pub(super) fn exists(call: Call<'_>) -> BoxFuture<'_, Result<bool>> {
 
 /// Returns the settings, custom metadata and versions of a key.
 pub(super) async fn read(call: Call<'_>, path: &str) -> Result<Response> {
-    let path = key(path);
+    let path = strip_trailing_slash(path);
     let metadata = Metadata::load(call.txn, path).await?.ok_or(Error::Absent)?;
     Ok(Response::data(metadata.to_json()))
 }
 
 /// Changes the settings of a key, or creates the key. Replaces its custom metadata as a whole.
 pub(super) async fn write(call: Call<'_>, path: &str) -> Result<Response> {
-    let path = fields::writable(path)?;
+    let path = fields::check_write_path(path)?;
     let found = Metadata::load(call.txn, path).await?;
-    change(call, path, found, |metadata, request| {
+    apply_settings(call, path, found, |metadata, request| {
         if let Some(replacement) = request.text_map("custom_metadata")? {
             custom_metadata::check(&replacement)?;
             metadata.custom = replacement;
@@ -40,9 +40,9 @@ pub(super) async fn write(call: Call<'_>, path: &str) -> Result<Response> {
 
 /// Changes the settings of an existing key by a merge patch.
 pub(super) async fn patch(call: Call<'_>, path: &str) -> Result<Response> {
-    let path = fields::writable(path)?;
+    let path = fields::check_write_path(path)?;
     let found = Metadata::load(call.txn, path).await?.ok_or(Error::Absent)?;
-    change(call, path, Some(found), |metadata, request| {
+    apply_settings(call, path, Some(found), |metadata, request| {
         // In a merge patch, null resets this setting. In other requests, null leaves it unchanged.
         if request.data.get("delete_version_after") == Some(&Value::Null) {
             metadata.delete_version_after = 0;
@@ -57,7 +57,7 @@ pub(super) async fn patch(call: Call<'_>, path: &str) -> Result<Response> {
 
 /// Deletes a key with all its versions. They cannot be restored.
 pub(super) async fn delete(call: Call<'_>, path: &str) -> Result<Response> {
-    let path = key(path);
+    let path = strip_trailing_slash(path);
     if let Some(metadata) = Metadata::load(call.txn, path).await? {
         for number in metadata.versions.keys() {
             record::delete_data(call.txn, path, *number);
@@ -69,12 +69,12 @@ pub(super) async fn delete(call: Call<'_>, path: &str) -> Result<Response> {
 
 /// Lists keys and folders.
 pub(super) async fn list(call: Call<'_>, folder: &str) -> Result<Response> {
-    fields::answer_list(call, METADATA, folder).await
+    fields::serve_list(call, METADATA, folder).await
 }
 
 /// Lists keys and folders, with the metadata of each key.
 pub(super) async fn list_detailed(call: Call<'_>, folder: &str) -> Result<Response> {
-    let (after, limit) = fields::page(call.request)?;
+    let (after, limit) = fields::parse_page_params(call.request)?;
     let keys = fields::list(call.txn, METADATA, folder, &after, limit).await?;
     let folder = folder.trim_end_matches('/');
     let mut info = Map::new();
@@ -87,7 +87,7 @@ pub(super) async fn list_detailed(call: Call<'_>, folder: &str) -> Result<Respon
 }
 
 /// Applies the settings of the request, then `more`. A request without settings changes nothing.
-async fn change(
+async fn apply_settings(
     call: Call<'_>,
     path: &str,
     found: Option<Metadata>,
@@ -98,25 +98,25 @@ async fn change(
         return Ok(Response::empty());
     }
     let config = Config::load(call.txn).await?;
-    check_cas(record::integer(request, "metadata_cas")?, &config, found.as_ref())?;
+    check_cas(record::parse_integer(request, "metadata_cas")?, &config, found.as_ref())?;
     let mut metadata = found.unwrap_or_else(|| Metadata::new(call.now));
     let mut response = Response::empty();
-    if let Some(max_versions) = record::max_versions(request)? {
+    if let Some(max_versions) = record::parse_max_versions(request)? {
         metadata.max_versions = max_versions;
     }
-    if let Some(cas_required) = record::flag(request, "cas_required")? {
+    if let Some(cas_required) = record::parse_flag(request, "cas_required")? {
         metadata.cas_required = cas_required;
         if config.cas_required && !cas_required {
-            response = response.warn(mandated("cas_required"));
+            response = response.warn(mandated_by_mount_warning("cas_required"));
         }
     }
-    if let Some(required) = record::flag(request, "metadata_cas_required")? {
+    if let Some(required) = record::parse_flag(request, "metadata_cas_required")? {
         metadata.metadata_cas_required = required;
         if config.metadata_cas_required && !required {
-            response = response.warn(mandated("metadata_cas_required"));
+            response = response.warn(mandated_by_mount_warning("metadata_cas_required"));
         }
     }
-    if let Some(seconds) = record::delete_version_after(request)? {
+    if let Some(seconds) = record::parse_delete_version_after(request)? {
         if seconds < 0 {
             return Err(Error::invalid(format!(
                 "error converting input for field \"delete_version_after\": cannot provide negative value '{seconds}'"
@@ -144,7 +144,7 @@ fn check_cas(cas: Option<i64>, config: &Config, found: Option<&Metadata>) -> Res
     Err(Error::invalid(problem))
 }
 
-fn mandated(field: &str) -> String {
+fn mandated_by_mount_warning(field: &str) -> String {
     format!("\"{field}\" set to false, but is mandated by backend config. This value will be ignored.")
 }
 

@@ -30,7 +30,7 @@ impl Backend for Kv2 {
     }
 
     fn unknown_path(&self, path: &str, operation: Operation) -> Result<Response> {
-        Ok(lost(path, operation))
+        Ok(unknown_path_response(path, operation))
     }
 }
 
@@ -39,23 +39,23 @@ async fn read_config(call: Call<'_>) -> Result<Response> {
 }
 
 /// Returns the key of a read or a delete. A key never ends in a slash.
-fn key(path: &str) -> &str {
+fn strip_trailing_slash(path: &str) -> &str {
     path.strip_suffix('/').unwrap_or(path)
 }
 
 /// Changes the given settings of the mount.
 async fn configure(call: Call<'_>) -> Result<Response> {
     let mut config = Config::load(call.txn).await?;
-    if let Some(max_versions) = record::max_versions(call.request)? {
+    if let Some(max_versions) = record::parse_max_versions(call.request)? {
         config.max_versions = max_versions;
     }
-    if let Some(cas_required) = record::flag(call.request, "cas_required")? {
+    if let Some(cas_required) = record::parse_flag(call.request, "cas_required")? {
         config.cas_required = cas_required;
     }
-    if let Some(required) = record::flag(call.request, "metadata_cas_required")? {
+    if let Some(required) = record::parse_flag(call.request, "metadata_cas_required")? {
         config.metadata_cas_required = required;
     }
-    if let Some(seconds) = record::delete_version_after(call.request)? {
+    if let Some(seconds) = record::parse_delete_version_after(call.request)? {
         // Any negative duration stops versions from expiring, for all keys.
         config.delete_version_after = seconds.max(-1);
     }
@@ -64,7 +64,7 @@ async fn configure(call: Call<'_>) -> Result<Response> {
 }
 
 /// Answers a path that no endpoint has, usually a path of KV version 1. Clients show the warning.
-fn lost(path: &str, operation: Operation) -> Response {
+fn unknown_path_response(path: &str, operation: Operation) -> Response {
     let response = Response { absent: true, ..Response::default() };
     if operation != Operation::List && ["data", "metadata", "delete", "undelete", "destroy"].contains(&path) {
         return response.warn("Non-listing operations on the root of a K/V v2 mount are not supported.");

@@ -92,7 +92,7 @@ impl Config {
     }
 
     /// Returns how many versions of this key to keep: the larger of the key's and the mount's number.
-    pub fn versions_kept(&self, metadata: &Metadata) -> usize {
+    pub fn versions_to_keep(&self, metadata: &Metadata) -> usize {
         match self.max_versions.max(metadata.max_versions) {
             0 => VERSIONS_KEPT,
             max => max as usize,
@@ -183,7 +183,7 @@ pub(super) async fn load_data(txn: &mut dyn MountTxn, path: &str, number: u64) -
     let key = data_key(path, number);
     match txn.get(&key).await? {
         Some(bytes) => fields::decode_json(&bytes),
-        None => Err(malformed(&key)),
+        None => Err(malformed_record_error(&key)),
     }
 }
 
@@ -205,30 +205,30 @@ pub(super) fn delete_metadata(txn: &mut dyn MountTxn, path: &str) {
 }
 
 /// Reads the field `max_versions`. Null and the empty text are 0.
-pub(super) fn max_versions(request: &Request) -> Result<Option<u32>> {
+pub(super) fn parse_max_versions(request: &Request) -> Result<Option<u32>> {
     let wrong = || Error::field("max_versions", "expected a whole number that is not negative");
-    integer(request, "max_versions")?.map(|number| u32::try_from(number).map_err(|_| wrong())).transpose()
+    parse_integer(request, "max_versions")?.map(|number| u32::try_from(number).map_err(|_| wrong())).transpose()
 }
 
 /// Reads a boolean setting. Null and the empty text are false.
-pub(super) fn flag(request: &Request, field: &str) -> Result<Option<bool>> {
-    if is_nothing(request, field) { Ok(Some(false)) } else { request.flag(field) }
+pub(super) fn parse_flag(request: &Request, field: &str) -> Result<Option<bool>> {
+    if is_null_or_empty(request, field) { Ok(Some(false)) } else { request.flag(field) }
 }
 
 /// Reads an integer setting. Null and the empty text are 0.
-pub(super) fn integer(request: &Request, field: &str) -> Result<Option<i64>> {
-    if is_nothing(request, field) { Ok(Some(0)) } else { request.integer(field) }
+pub(super) fn parse_integer(request: &Request, field: &str) -> Result<Option<i64>> {
+    if is_null_or_empty(request, field) { Ok(Some(0)) } else { request.integer(field) }
 }
 
 /// Reads the field `delete_version_after`, in seconds. The empty text is 0.
-pub(super) fn delete_version_after(request: &Request) -> Result<Option<i64>> {
-    let seconds = fields::signed_seconds(request, "delete_version_after")?;
+pub(super) fn parse_delete_version_after(request: &Request) -> Result<Option<i64>> {
+    let seconds = fields::parse_signed_seconds(request, "delete_version_after")?;
     let is_empty = request.data.get("delete_version_after").is_some_and(|value| value == "");
     Ok(seconds.or(is_empty.then_some(0)))
 }
 
 /// Returns whether a field is null or an empty text.
-fn is_nothing(request: &Request, field: &str) -> bool {
+fn is_null_or_empty(request: &Request, field: &str) -> bool {
     request.data.get(field).is_some_and(|value| value.is_null() || value == "")
 }
 
@@ -241,14 +241,14 @@ fn data_key(path: &str, number: u64) -> String {
     format!("{DATA}{path}\0{number:016x}")
 }
 
-fn malformed(key: &str) -> Error {
+fn malformed_record_error(key: &str) -> Error {
     Error::Internal(format!("the record {key:?} is missing or of an unknown format"))
 }
 
 fn duration_text(seconds: i64) -> String {
     match u64::try_from(seconds) {
-        Ok(seconds) => crate::duration::go_text(Duration::from_secs(seconds)),
-        Err(_) => format!("-{}", crate::duration::go_text(Duration::from_secs(seconds.unsigned_abs()))),
+        Ok(seconds) => crate::duration::format_like_go(Duration::from_secs(seconds)),
+        Err(_) => format!("-{}", crate::duration::format_like_go(Duration::from_secs(seconds.unsigned_abs()))),
     }
 }
 

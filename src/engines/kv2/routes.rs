@@ -2,7 +2,7 @@ use super::{configure, data, metadata, read_config, versions};
 use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::fields::{AFTER, KEYS, LIMIT};
 use crate::logical::endpoint::{delete, list, patch, read, update};
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, FieldKind};
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -23,10 +23,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "data/{path...}",
         about: "Versions of a secret's data.",
         fields: &[
-            Field::new("data", Kind::Any, "The object to store, or the JSON merge patch.").user_data().required(),
+            Field::new("data", FieldKind::Any, "The object to store, or the JSON merge patch.").user_data().required(),
             Field::new(
                 "options",
-                Kind::Any,
+                FieldKind::Any,
                 "An object with \"cas\": the write succeeds only if \"cas\" is the number of the latest version, or 0 \
                  if there is none.",
             ),
@@ -71,7 +71,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             META_CAS_REQUIRED,
             Field::new(
                 "metadata_cas",
-                Kind::Integer,
+                FieldKind::Integer,
                 "The change succeeds only if the metadata was changed this many times; 0 if it does not exist.",
             ),
             DELETE_AFTER,
@@ -99,7 +99,11 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[AFTER, LIMIT],
         verbs: &[list("Lists secrets and folders, with metadata.", serve!(metadata::list_detailed, 0)).answers(&[
             KEYS,
-            Field::new("key_info", Kind::Any, "The metadata of each secret, by name; an empty object for a folder."),
+            Field::new(
+                "key_info",
+                FieldKind::Any,
+                "The metadata of each secret, by name; an empty object for a folder.",
+            ),
         ])],
     },
     Endpoint {
@@ -107,64 +111,70 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "The structure of a secret, without its values.",
         fields: &[
             VERSION,
-            Field::new("depth", Kind::Integer, "Number of levels to return; 0, the default, returns all."),
+            Field::new("depth", FieldKind::Integer, "Number of levels to return; 0, the default, returns all."),
         ],
         verbs: &[read("Returns a version with null for each value.", serve!(data::subkeys, 0))
-            .answers(&[Field::new("subkeys", Kind::Any, "The object without its values."), VERSION_METADATA])],
+            .answers(&[Field::new("subkeys", FieldKind::Any, "The object without its values."), VERSION_METADATA])],
     },
 ];
 
 const MAX_VERSIONS: Field = Field::new(
     "max_versions",
-    Kind::Integer,
+    FieldKind::Integer,
     "Number of versions to keep: the larger of the mount's and the secret's number, or 10 if both are 0.",
 );
-const CAS_REQUIRED: Field = Field::new("cas_required", Kind::Flag, "Whether each write must give \"cas\".");
-const META_CAS_REQUIRED: Field =
-    Field::new("metadata_cas_required", Kind::Flag, "Whether each change of the metadata must give \"metadata_cas\".");
+const CAS_REQUIRED: Field = Field::new("cas_required", FieldKind::Flag, "Whether each write must give \"cas\".");
+const META_CAS_REQUIRED: Field = Field::new(
+    "metadata_cas_required",
+    FieldKind::Flag,
+    "Whether each change of the metadata must give \"metadata_cas\".",
+);
 const DELETE_AFTER: Field = Field::new(
     "delete_version_after",
-    Kind::Duration,
+    FieldKind::Duration,
     "Time after which a version is deleted: the shorter of the mount's and the secret's time. 0 is never. A negative \
      time of the mount turns this off for all its secrets.",
 );
 const DELETE_AFTER_SHOWN: Field = Field::new(
     "delete_version_after",
-    Kind::Text,
+    FieldKind::Text,
     "Time after which a version is deleted, such as 720h0m0s; 0s is never.",
 );
-const CUSTOM: Field =
-    Field::new("custom_metadata", Kind::Map, "At most 64 pairs of texts. A name has at most 128 bytes, a value 512.");
+const CUSTOM: Field = Field::new(
+    "custom_metadata",
+    FieldKind::Map,
+    "At most 64 pairs of texts. A name has at most 128 bytes, a value 512.",
+);
 const VERSION: Field =
-    Field::new("version", Kind::Integer, "Number of the version to read; 0, the default, is the latest.");
-const VERSIONS: Field = Field::new("versions", Kind::List, "Numbers of the versions.").required();
-const SECRET: Field = Field::new("data", Kind::Any, "The object; null if the version is deleted.");
-const VERSION_METADATA: Field = Field::new("metadata", Kind::Any, "Metadata of this version.");
+    Field::new("version", FieldKind::Integer, "Number of the version to read; 0, the default, is the latest.");
+const VERSIONS: Field = Field::new("versions", FieldKind::List, "Numbers of the versions.").required();
+const SECRET: Field = Field::new("data", FieldKind::Any, "The object; null if the version is deleted.");
+const VERSION_METADATA: Field = Field::new("metadata", FieldKind::Any, "Metadata of this version.");
 
 /// Metadata of a new version.
 const VERSION_ANSWER: &[Field] = &[
     CREATED,
-    Field::new("custom_metadata", Kind::Map, "Custom metadata of the secret, or null."),
+    Field::new("custom_metadata", FieldKind::Map, "Custom metadata of the secret, or null."),
     Field::new(
         "deletion_time",
-        Kind::Text,
+        FieldKind::Text,
         "Time when the version was deleted or will be (RFC 3339); empty for never.",
     ),
-    Field::new("destroyed", Kind::Flag, "Whether the version was destroyed."),
-    Field::new("version", Kind::Integer, "Number of the version."),
+    Field::new("destroyed", FieldKind::Flag, "Whether the version was destroyed."),
+    Field::new("version", FieldKind::Integer, "Number of the version."),
 ];
 
 const METADATA_ANSWER: &[Field] = &[
     CREATED,
-    Field::new("updated_time", Kind::Text, "Time of the last change (RFC 3339)."),
-    Field::new("current_version", Kind::Integer, "Number of the latest version; 0 if there is none."),
+    Field::new("updated_time", FieldKind::Text, "Time of the last change (RFC 3339)."),
+    Field::new("current_version", FieldKind::Integer, "Number of the latest version; 0 if there is none."),
     Field::new(
         "oldest_version",
-        Kind::Integer,
+        FieldKind::Integer,
         "Number of the oldest version; 0 until the limit of versions is reached.",
     ),
-    Field::new("current_metadata_version", Kind::Integer, "Number of changes of the metadata."),
-    Field::new("versions", Kind::Any, "Metadata of each version, by number."),
+    Field::new("current_metadata_version", FieldKind::Integer, "Number of changes of the metadata."),
+    Field::new("versions", FieldKind::Any, "Metadata of each version, by number."),
     MAX_VERSIONS,
     CAS_REQUIRED,
     META_CAS_REQUIRED,
@@ -172,4 +182,4 @@ const METADATA_ANSWER: &[Field] = &[
     CUSTOM,
 ];
 
-const CREATED: Field = Field::new("created_time", Kind::Text, "Creation time (RFC 3339).");
+const CREATED: Field = Field::new("created_time", FieldKind::Text, "Creation time (RFC 3339).");

@@ -5,41 +5,41 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::Kv2;
-use crate::backend::testing::Mount;
+use crate::backend::testing::TestMount;
 use crate::logical::{Error, Operation, Response, Result};
 use crate::runtime::UnixTime;
 
-fn mount() -> Mount<Kv2> {
-    Mount::new(Kv2)
+fn mount() -> TestMount<Kv2> {
+    TestMount::new(Kv2)
 }
 
-fn put(mount: &mut Mount<Kv2>, path: &str, data: Value) -> Value {
-    shown(mount.update(&format!("data/{path}"), json!({ "data": data })))
+fn put(mount: &mut TestMount<Kv2>, path: &str, data: Value) -> Value {
+    response_data(mount.update(&format!("data/{path}"), json!({ "data": data })))
 }
 
-fn shown(response: Result<Response>) -> Value {
+fn response_data(response: Result<Response>) -> Value {
     Value::Object(response.unwrap().data.unwrap())
 }
 
-fn invalid(response: Result<Response>) -> String {
+fn error_message(response: Result<Response>) -> String {
     match response.unwrap_err() {
         Error::Invalid(messages) => messages.join("; "),
         error => panic!("{error}"),
     }
 }
 
-fn time(mount: &Mount<Kv2>) -> String {
+fn current_time_text(mount: &TestMount<Kv2>) -> String {
     mount.now.rfc3339()
 }
 
-fn pass(mount: &mut Mount<Kv2>, seconds: u64) {
+fn advance_clock(mount: &mut TestMount<Kv2>, seconds: u64) {
     mount.now = mount.now.plus(Duration::from_secs(seconds));
 }
 
 #[test]
 fn a_write_adds_a_version_that_can_be_read() {
     let mut mount = mount();
-    let first = time(&mount);
+    let first = current_time_text(&mount);
     let made = json!({
         "created_time": first, "custom_metadata": null, "deletion_time": "", "destroyed": false, "version": 1
     });
@@ -47,24 +47,24 @@ fn a_write_adds_a_version_that_can_be_read() {
     let read = mount.read("data/a", json!({})).unwrap();
     assert!(!read.absent);
     assert_eq!(Value::Object(read.data.unwrap()), json!({"data": {"k": 1}, "metadata": made}));
-    pass(&mut mount, 1);
+    advance_clock(&mut mount, 1);
     put(&mut mount, "a", json!({"k": 2}));
-    assert_eq!(shown(mount.read("data/a", json!({})))["data"], json!({"k": 2}));
-    assert_eq!(shown(mount.read("data/a", json!({"version": "1"})))["data"], json!({"k": 1}));
+    assert_eq!(response_data(mount.read("data/a", json!({})))["data"], json!({"k": 2}));
+    assert_eq!(response_data(mount.read("data/a", json!({"version": "1"})))["data"], json!({"k": 1}));
     for latest in [0, -1] {
-        assert_eq!(shown(mount.read("data/a", json!({"version": latest})))["metadata"]["version"], 2);
+        assert_eq!(response_data(mount.read("data/a", json!({"version": latest})))["metadata"]["version"], 2);
     }
     assert_eq!(mount.read("data/a", json!({"version": 99})).unwrap_err(), Error::Absent);
     assert_eq!(mount.read("data/none", json!({})).unwrap_err(), Error::Absent);
     assert!(mount.read("data/a", json!({"version": "x"})).is_err());
     assert_eq!(
-        shown(mount.read("metadata/a", json!({}))),
+        response_data(mount.read("metadata/a", json!({}))),
         json!({
             "cas_required": false, "created_time": first, "current_metadata_version": 0, "current_version": 2,
             "custom_metadata": null, "delete_version_after": "0s", "max_versions": 0, "metadata_cas_required": false,
-            "oldest_version": 0, "updated_time": time(&mount), "versions": {
+            "oldest_version": 0, "updated_time": current_time_text(&mount), "versions": {
                 "1": {"created_time": first, "deletion_time": "", "destroyed": false},
-                "2": {"created_time": time(&mount), "deletion_time": "", "destroyed": false},
+                "2": {"created_time": current_time_text(&mount), "deletion_time": "", "destroyed": false},
             }
         })
     );
@@ -75,7 +75,7 @@ fn numbers_are_returned_as_sent() {
     let mut mount = mount();
     let data: Value = serde_json::from_str(r#"{"a":1.10,"big":123456789012345678901234567890}"#).unwrap();
     put(&mut mount, "n", data.clone());
-    let read = shown(mount.read("data/n", json!({})));
+    let read = response_data(mount.read("data/n", json!({})));
     assert_eq!(serde_json::to_string(&read["data"]).unwrap(), serde_json::to_string(&data).unwrap());
 }
 
@@ -83,19 +83,19 @@ fn numbers_are_returned_as_sent() {
 fn bad_writes_are_refused() {
     let mut mount = mount();
     for body in [json!({}), json!({"k": "v"}), json!({"options": {"cas": 0}})] {
-        assert_eq!(invalid(mount.update("data/a", body.clone())), "no data provided");
-        assert_eq!(invalid(mount.run(Operation::Patch, "data/a", body)), "no data provided");
+        assert_eq!(error_message(mount.update("data/a", body.clone())), "no data provided");
+        assert_eq!(error_message(mount.run(Operation::Patch, "data/a", body)), "no data provided");
     }
-    assert!(invalid(mount.update("data/a", json!({"data": "text"}))).contains("field \"data\""));
-    assert!(invalid(mount.update("data/a", json!({"data": {}, "options": "x"}))).contains("field \"options\""));
+    assert!(error_message(mount.update("data/a", json!({"data": "text"}))).contains("field \"data\""));
+    assert!(error_message(mount.update("data/a", json!({"data": {}, "options": "x"}))).contains("field \"options\""));
     for path in ["data/", "data/d/"] {
-        let error = invalid(mount.update(path, json!({"data": {}})));
+        let error = error_message(mount.update(path, json!({"data": {}})));
         assert_eq!(error, "cannot write to a path ending in '/'");
     }
     assert!(mount.keys().is_empty());
     let made = mount.update("data/a", json!({"data": null, "zz": 1, "aa": 2})).unwrap();
     assert_eq!(made.warnings, ["Endpoint ignored these unrecognized parameters: [aa zz]"]);
-    assert_eq!(shown(mount.read("data/a", json!({})))["data"], Value::Null);
+    assert_eq!(response_data(mount.read("data/a", json!({})))["data"], Value::Null);
 }
 
 #[test]
@@ -103,19 +103,19 @@ fn check_and_set() {
     let mut mount = mount();
     let mut put = |cas: Value| mount.update("data/a", json!({"data": {}, "options": {"cas": cas}}));
     let mismatch = "check-and-set parameter did not match the current version";
-    assert_eq!(invalid(put(json!(1))), mismatch);
-    assert_eq!(shown(put(json!(0)))["version"], 1);
-    assert_eq!(shown(put(json!("1")))["version"], 2);
+    assert_eq!(error_message(put(json!(1))), mismatch);
+    assert_eq!(response_data(put(json!(0)))["version"], 1);
+    assert_eq!(response_data(put(json!("1")))["version"], 2);
     for wrong in [json!(0), json!(1), json!(-1), json!(null), json!(""), json!(true)] {
-        assert_eq!(invalid(put(wrong)), mismatch);
+        assert_eq!(error_message(put(wrong)), mismatch);
     }
     for unreadable in [json!("x"), json!(1.5), json!([])] {
-        assert_eq!(invalid(put(unreadable)), "error parsing check-and-set parameter");
+        assert_eq!(error_message(put(unreadable)), "error parsing check-and-set parameter");
     }
     mount.update("config", json!({"cas_required": true})).unwrap();
     let required = "check-and-set parameter required for this call";
-    assert_eq!(invalid(mount.update("data/a", json!({"data": {}}))), required);
-    assert_eq!(invalid(mount.run(Operation::Patch, "data/a", json!({"data": {}}))), required);
+    assert_eq!(error_message(mount.update("data/a", json!({"data": {}}))), required);
+    assert_eq!(error_message(mount.run(Operation::Patch, "data/a", json!({"data": {}}))), required);
     let response = mount.update("metadata/a", json!({"cas_required": false})).unwrap();
     assert_eq!(
         response.warnings,
@@ -125,18 +125,18 @@ fn check_and_set() {
     mount.update("config", json!({"cas_required": false})).unwrap();
     mount.update("data/a", json!({"data": {}})).unwrap();
     mount.update("metadata/a", json!({"cas_required": true})).unwrap();
-    assert_eq!(invalid(mount.update("data/a", json!({"data": {}}))), required);
+    assert_eq!(error_message(mount.update("data/a", json!({"data": {}}))), required);
 }
 
 #[test]
 fn a_deleted_version_is_404_with_its_metadata() {
     let mut mount = mount();
-    let made = time(&mount);
+    let made = current_time_text(&mount);
     put(&mut mount, "a", json!({"k": 1}));
-    pass(&mut mount, 5);
-    let deleted = time(&mount);
+    advance_clock(&mut mount, 5);
+    let deleted = current_time_text(&mount);
     mount.run(Operation::Delete, "data/a", json!({})).unwrap();
-    pass(&mut mount, 5);
+    advance_clock(&mut mount, 5);
     mount.run(Operation::Delete, "data/a", json!({})).unwrap(); // changes nothing
     let expected = json!({
         "created_time": made, "custom_metadata": null, "deletion_time": deleted, "destroyed": false, "version": 1
@@ -154,7 +154,7 @@ fn a_deleted_version_is_404_with_its_metadata() {
     assert_eq!(mount.list("metadata/", json!({})).unwrap(), ["a"]);
 
     mount.update("undelete/a", json!({"versions": [1, 7]})).unwrap();
-    assert_eq!(shown(mount.read("data/a", json!({})))["data"], json!({"k": 1}));
+    assert_eq!(response_data(mount.read("data/a", json!({})))["data"], json!({"k": 1}));
     mount.run(Operation::Delete, "data/none", json!({})).unwrap();
 }
 
@@ -170,9 +170,9 @@ fn versions_are_deleted_and_destroyed_one_by_one() {
     mount.update("undelete/a", json!({"versions": ["3", -1, 0]})).unwrap();
     mount.update("destroy/a", json!({"versions": [4, 99]})).unwrap();
     mount.update("undelete/a", json!({"versions": [4]})).unwrap();
-    let absent = |mount: &mut Mount<Kv2>, n: u64| mount.read("data/a", json!({"version": n})).unwrap().absent;
+    let absent = |mount: &mut TestMount<Kv2>, n: u64| mount.read("data/a", json!({"version": n})).unwrap().absent;
     assert_eq!([1, 2, 3, 4].map(|n| absent(&mut mount, n)), [true, true, false, true]);
-    let metadata = shown(mount.read("metadata/a", json!({})));
+    let metadata = response_data(mount.read("metadata/a", json!({})));
     assert_eq!(metadata["versions"]["4"]["destroyed"], true);
     assert_ne!(metadata["versions"]["4"]["deletion_time"], "");
     assert_eq!(mount.keys().iter().filter(|key| key.starts_with("versions/")).count(), 3);
@@ -183,7 +183,7 @@ fn versions_are_deleted_and_destroyed_one_by_one() {
         ("destroy/a", "no version number provided"),
     ] {
         for body in [json!({}), json!({"versions": []}), json!({"versions": null})] {
-            assert_eq!(invalid(mount.update(path, body)), error);
+            assert_eq!(error_message(mount.update(path, body)), error);
         }
         assert!(mount.update(path, json!({"versions": ["x"]})).is_err());
         assert!(mount.update(path, json!({"versions": {"a": 1}})).is_err());
@@ -200,15 +200,15 @@ fn a_patch_is_a_new_version() {
     assert_eq!(mount.run(Operation::Patch, "data/p", json!({"data": {}})).unwrap_err(), Error::Absent);
     put(&mut mount, "p", json!({"a": {"b": 1, "c": [1, 2]}, "z": null}));
     let patch = json!({"data": {"a": {"b": null, "d": 2}}, "options": {"cas": 1}});
-    assert_eq!(shown(mount.run(Operation::Patch, "data/p", patch.clone()))["version"], 2);
+    assert_eq!(response_data(mount.run(Operation::Patch, "data/p", patch.clone()))["version"], 2);
     assert_eq!(
-        invalid(mount.run(Operation::Patch, "data/p", patch)),
+        error_message(mount.run(Operation::Patch, "data/p", patch)),
         "check-and-set parameter did not match the current version"
     );
-    let read = shown(mount.read("data/p", json!({})));
+    let read = response_data(mount.read("data/p", json!({})));
     assert_eq!(read["data"], json!({"a": {"c": [1, 2], "d": 2}, "z": null}));
-    assert_eq!(shown(mount.run(Operation::Patch, "data/p", json!({"data": null})))["version"], 3);
-    assert_eq!(shown(mount.read("data/p", json!({})))["data"], Value::Null);
+    assert_eq!(response_data(mount.run(Operation::Patch, "data/p", json!({"data": null})))["version"], 3);
+    assert_eq!(response_data(mount.read("data/p", json!({})))["data"], Value::Null);
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn oldest_versions_above_the_limit_are_removed() {
     for n in 1..=12 {
         put(&mut mount, "a", json!({ "n": n }));
     }
-    let metadata = shown(mount.read("metadata/a", json!({})));
+    let metadata = response_data(mount.read("metadata/a", json!({})));
     assert_eq!((&metadata["oldest_version"], &metadata["current_version"]), (&json!(3), &json!(12)));
     assert_eq!(mount.read("data/a", json!({"version": 2})).unwrap_err(), Error::Absent);
     assert_eq!(mount.keys().iter().filter(|key| key.starts_with("versions/")).count(), 10);
@@ -225,12 +225,12 @@ fn oldest_versions_above_the_limit_are_removed() {
     // The larger of the key's and the mount's number applies.
     mount.update("config", json!({"max_versions": 3})).unwrap();
     mount.update("metadata/a", json!({"max_versions": 2})).unwrap();
-    assert_eq!(shown(mount.read("metadata/a", json!({})))["oldest_version"], 3);
+    assert_eq!(response_data(mount.read("metadata/a", json!({})))["oldest_version"], 3);
     put(&mut mount, "a", json!({}));
-    assert_eq!(shown(mount.read("metadata/a", json!({})))["oldest_version"], 11);
+    assert_eq!(response_data(mount.read("metadata/a", json!({})))["oldest_version"], 11);
     mount.update("config", json!({"max_versions": 0})).unwrap();
     put(&mut mount, "a", json!({}));
-    assert_eq!(shown(mount.read("metadata/a", json!({})))["oldest_version"], 13);
+    assert_eq!(response_data(mount.read("metadata/a", json!({})))["oldest_version"], 13);
     assert_eq!(mount.keys().iter().filter(|key| key.starts_with("versions/")).count(), 2);
 }
 
@@ -239,20 +239,20 @@ fn versions_expire() {
     let mut mount = mount();
     mount.update("config", json!({"delete_version_after": "1h"})).unwrap();
     mount.update("metadata/a", json!({"delete_version_after": "30m"})).unwrap();
-    let until = |mount: &Mount<Kv2>, seconds| mount.now.plus(Duration::from_secs(seconds)).rfc3339();
+    let until = |mount: &TestMount<Kv2>, seconds| mount.now.plus(Duration::from_secs(seconds)).rfc3339();
     assert_eq!(put(&mut mount, "a", json!({"k": 1}))["deletion_time"], until(&mount, 1800));
     assert_eq!(put(&mut mount, "b", json!({}))["deletion_time"], until(&mount, 3600));
-    pass(&mut mount, 1799);
+    advance_clock(&mut mount, 1799);
     assert!(!mount.read("data/a", json!({})).unwrap().absent);
-    pass(&mut mount, 1);
+    advance_clock(&mut mount, 1);
     assert!(mount.read("data/a", json!({})).unwrap().absent);
     mount.update("undelete/a", json!({"versions": [1]})).unwrap();
-    assert_eq!(shown(mount.read("data/a", json!({})))["metadata"]["deletion_time"], until(&mount, 1800));
+    assert_eq!(response_data(mount.read("data/a", json!({})))["metadata"]["deletion_time"], until(&mount, 1800));
     mount.update("config", json!({"delete_version_after": "-5s"})).unwrap();
-    assert_eq!(shown(mount.read("config", json!({})))["delete_version_after"], "-1s");
+    assert_eq!(response_data(mount.read("config", json!({})))["delete_version_after"], "-1s");
     assert_eq!(put(&mut mount, "a", json!({}))["deletion_time"], "");
     assert_eq!(
-        invalid(mount.update("metadata/a", json!({"delete_version_after": "-5s"}))),
+        error_message(mount.update("metadata/a", json!({"delete_version_after": "-5s"}))),
         "error converting input for field \"delete_version_after\": cannot provide negative value '-5'"
     );
 }
@@ -263,12 +263,12 @@ fn settings_of_the_mount() {
     let default = json!({
         "cas_required": false, "delete_version_after": "0s", "max_versions": 0, "metadata_cas_required": false
     });
-    assert_eq!(shown(mount.read("config", json!({}))), default);
+    assert_eq!(response_data(mount.read("config", json!({}))), default);
     assert!(mount.update("config", json!({})).unwrap().data.is_none());
     mount.update("config", json!({"max_versions": "3", "cas_required": true})).unwrap();
     mount.update("config", json!({"delete_version_after": "90061.5s", "metadata_cas_required": "true"})).unwrap();
     assert_eq!(
-        shown(mount.read("config", json!({}))),
+        response_data(mount.read("config", json!({}))),
         json!({"cas_required": true, "delete_version_after": "25h1m1s", "max_versions": 3,
                "metadata_cas_required": true})
     );
@@ -298,9 +298,9 @@ fn metadata_is_written_and_patched() {
     assert_eq!(mount.read("data/m", json!({})).unwrap_err(), Error::Absent);
     assert_eq!(put(&mut mount, "m", json!({}))["custom_metadata"], json!({"a": "1", "b": "x"}));
 
-    let patch = |mount: &mut Mount<Kv2>, body| {
+    let patch = |mount: &mut TestMount<Kv2>, body| {
         mount.run(Operation::Patch, "metadata/m", body).unwrap();
-        shown(mount.read("metadata/m", json!({})))
+        response_data(mount.read("metadata/m", json!({})))
     };
     let patched = patch(&mut mount, json!({"custom_metadata": {"a": null, "n": "new"}}));
     assert_eq!(patched["custom_metadata"], json!({"b": "x", "n": "new"}));
@@ -324,20 +324,20 @@ fn metadata_is_written_and_patched() {
 fn metadata_has_its_own_check_and_set() {
     let mut mount = mount();
     let create = json!({"metadata_cas": 1, "max_versions": 8});
-    assert_eq!(invalid(mount.update("metadata/m", create)), "metadata_cas must be 0 when creating new metadata");
+    assert_eq!(error_message(mount.update("metadata/m", create)), "metadata_cas must be 0 when creating new metadata");
     mount.update("metadata/m", json!({"metadata_cas": 0, "metadata_cas_required": true})).unwrap();
     for operation in [Operation::Update, Operation::Patch] {
         assert_eq!(
-            invalid(mount.run(operation, "metadata/m", json!({"max_versions": 8}))),
+            error_message(mount.run(operation, "metadata/m", json!({"max_versions": 8}))),
             "metadata check-and-set parameter required for this call"
         );
         assert_eq!(
-            invalid(mount.run(operation, "metadata/m", json!({"max_versions": 8, "metadata_cas": 7}))),
+            error_message(mount.run(operation, "metadata/m", json!({"max_versions": 8, "metadata_cas": 7}))),
             "metadata check-and-set parameter does not match the current version"
         );
     }
     mount.update("metadata/m", json!({"max_versions": 8, "metadata_cas": 1})).unwrap();
-    assert_eq!(shown(mount.read("metadata/m", json!({})))["current_metadata_version"], 2);
+    assert_eq!(response_data(mount.read("metadata/m", json!({})))["current_metadata_version"], 2);
 }
 
 #[test]
@@ -356,7 +356,7 @@ fn lists_keys_and_folders() {
     assert_eq!(mount.list("metadata/l", json!({"after": "zzz"})).unwrap_err(), Error::Absent);
     assert_eq!(mount.list("metadata/l/a", json!({})).unwrap_err(), Error::Absent);
     assert_eq!(mount.list("data/l", json!({})).unwrap_err(), Error::Unsupported);
-    let detailed = shown(mount.run(Operation::List, "detailed-metadata/l", json!({})));
+    let detailed = response_data(mount.run(Operation::List, "detailed-metadata/l", json!({})));
     assert_eq!(detailed["key_info"]["c/"], json!({}));
     assert_eq!(detailed["key_info"]["e"]["current_version"], 1);
 }

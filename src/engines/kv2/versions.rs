@@ -4,35 +4,35 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-use super::key;
 use super::record::{self, Config, Metadata, Version};
+use super::strip_trailing_slash;
 use crate::backend::{Call, fields};
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::UnixTime;
 
 /// Marks the latest version as deleted.
 pub(super) async fn delete_latest(call: Call<'_>, path: &str) -> Result<Response> {
-    let path = key(path);
+    let path = strip_trailing_slash(path);
     let Some(metadata) = Metadata::load(call.txn, path).await? else { return Ok(Response::empty()) };
     let latest = BTreeSet::from([metadata.current]);
-    Ok(change(call, path, metadata, &latest, mark_deleted))
+    Ok(update_versions(call, path, metadata, &latest, mark_deleted))
 }
 
 /// Marks versions as deleted.
 pub(super) async fn delete(call: Call<'_>, path: &str) -> Result<Response> {
-    let path = fields::writable(path)?;
-    let numbers = numbers(call.request, "No version number provided")?;
+    let path = fields::check_write_path(path)?;
+    let numbers = parse_version_numbers(call.request, "No version number provided")?;
     let Some(metadata) = Metadata::load(call.txn, path).await? else { return Ok(Response::empty()) };
-    Ok(change(call, path, metadata, &numbers, mark_deleted))
+    Ok(update_versions(call, path, metadata, &numbers, mark_deleted))
 }
 
 /// Restores deleted versions. Their time to live starts again.
 pub(super) async fn undelete(call: Call<'_>, path: &str) -> Result<Response> {
-    let path = fields::writable(path)?;
-    let numbers = numbers(call.request, "No version number provided")?;
+    let path = fields::check_write_path(path)?;
+    let numbers = parse_version_numbers(call.request, "No version number provided")?;
     let Some(metadata) = Metadata::load(call.txn, path).await? else { return Ok(Response::empty()) };
     let after = Config::load(call.txn).await?.delete_after(&metadata);
-    Ok(change(call, path, metadata, &numbers, |version, now| {
+    Ok(update_versions(call, path, metadata, &numbers, |version, now| {
         if !version.destroyed {
             version.deleted = after.map(|after| now.plus(after));
         }
@@ -41,17 +41,17 @@ pub(super) async fn undelete(call: Call<'_>, path: &str) -> Result<Response> {
 
 /// Removes the data of versions. They cannot be restored.
 pub(super) async fn destroy(call: Call<'_>, path: &str) -> Result<Response> {
-    let path = fields::writable(path)?;
-    let numbers = numbers(call.request, "no version number provided")?;
+    let path = fields::check_write_path(path)?;
+    let numbers = parse_version_numbers(call.request, "no version number provided")?;
     let Some(metadata) = Metadata::load(call.txn, path).await? else { return Ok(Response::empty()) };
     for number in numbers.iter().filter(|number| metadata.versions.contains_key(number)) {
         record::delete_data(call.txn, path, *number);
     }
-    Ok(change(call, path, metadata, &numbers, |version, _| version.destroyed = true))
+    Ok(update_versions(call, path, metadata, &numbers, |version, _| version.destroyed = true))
 }
 
 /// Changes the given versions, and ignores numbers of versions that do not exist.
-fn change(
+fn update_versions(
     call: Call<'_>,
     path: &str,
     mut metadata: Metadata,
@@ -74,7 +74,7 @@ fn mark_deleted(version: &mut Version, now: UnixTime) {
 }
 
 /// Reads the field `versions`: an array, a text with commas, or one number. Ignores negative numbers.
-fn numbers(request: &Request, if_none: &str) -> Result<BTreeSet<u64>> {
+fn parse_version_numbers(request: &Request, if_none: &str) -> Result<BTreeSet<u64>> {
     let wrong = || Error::field("versions", "expected a list of version numbers");
     let numbers: Vec<i64> = match request.data.get("versions") {
         Some(Value::Number(number)) => vec![number.as_i64().ok_or_else(wrong)?],

@@ -9,8 +9,8 @@ use x509_cert::Certificate;
 use x509_cert::der::{Decode, Encode};
 use x509_cert::ext::pkix::NameConstraints;
 
-use super::certificate::{Urls, key_id, serial_text, unwritable};
-use super::key_pair::{Form, Pair};
+use super::certificate::{Urls, encoding_error, key_id, serial_text};
+use super::key_pair::{PkiKeyPair, RsaSignatureForm};
 use crate::backend::{MountTxn, json};
 use crate::engines::transit::pem_text;
 use crate::limits;
@@ -62,7 +62,7 @@ pub(super) struct Issuer {
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Key {
     pub name: String,
-    pub pair: Pair,
+    pub pair: PkiKeyPair,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -133,12 +133,12 @@ impl Issuer {
     }
 
     /// Returns the signature form for CRLs. Only RSA keys have a choice.
-    pub fn list_form(&self) -> Form {
+    pub fn crl_signature_form(&self) -> RsaSignatureForm {
         let bits = [384_u32, 512].into_iter().find(|bits| self.list_algorithm.contains(&bits.to_string())).unwrap_or(0);
-        Form { bits, pss: self.list_algorithm.ends_with("PSS") }
+        RsaSignatureForm { bits, pss: self.list_algorithm.ends_with("PSS") }
     }
 
-    pub fn may(&self, usage: &str) -> bool {
+    pub fn allows_usage(&self, usage: &str) -> bool {
         self.usage.iter().any(|known| known == usage)
     }
 }
@@ -182,10 +182,10 @@ impl Authority {
     }
 
     /// Adds a key, unless it exists already. Returns its id.
-    pub fn add_key(&mut self, id: String, name: &str, pair: Pair) -> Result<String> {
-        let public = pair.public()?;
+    pub fn add_key(&mut self, id: String, name: &str, pair: PkiKeyPair) -> Result<String> {
+        let public = pair.public_key_info()?;
         for (known, key) in &self.keys {
-            if key.pair.public()? == public {
+            if key.pair.public_key_info()? == public {
                 return Ok(known.clone());
             }
         }
@@ -204,7 +204,7 @@ impl Authority {
         let public = &certificate.tbs_certificate.subject_public_key_info;
         let mut own = "";
         for (known, key) in &self.keys {
-            if key.pair.public()? == *public {
+            if key.pair.public_key_info()? == *public {
                 own = known;
             }
         }
@@ -258,7 +258,10 @@ impl Authority {
             for above in self.issuers.values() {
                 let candidate = above.certificate()?.tbs_certificate;
                 let is_new = chain.iter().all(|known| known.certificate != above.certificate);
-                if is_new && candidate.subject == own.issuer && own.issuer != own.subject && names_key(&own, &candidate)
+                if is_new
+                    && candidate.subject == own.issuer
+                    && own.issuer != own.subject
+                    && matches_authority_key_id(&own, &candidate)
                 {
                     next = Some(above);
                     break;
@@ -269,7 +272,7 @@ impl Authority {
     }
 
     /// Returns the name constraints of an issuer and of those above it, as far as they are stored here.
-    pub fn constraints_of(&self, id: &str) -> Result<Vec<NameConstraints>> {
+    pub fn name_constraints(&self, id: &str) -> Result<Vec<NameConstraints>> {
         let mut found = Vec::new();
         for issuer in self.chain(id)? {
             let own = issuer.certificate()?.tbs_certificate.get::<NameConstraints>().ok().flatten();
@@ -280,11 +283,11 @@ impl Authority {
 
     /// Returns the id of an issuer's CRLs, which depends on its name and key. An issuer that was renewed with the same
     /// key continues the CRLs of its predecessor, because clients cannot tell them apart.
-    pub fn lists_of(&self, id: &str) -> Result<String> {
+    pub fn crl_id(&self, id: &str) -> Result<String> {
         let Some(issuer) = self.issuers.get(id) else { return Ok(id.to_string()) };
         let own = issuer.certificate()?.tbs_certificate;
-        let name = own.subject.to_der().map_err(unwritable)?;
-        let key = own.subject_public_key_info.to_der().map_err(unwritable)?;
+        let name = own.subject.to_der().map_err(encoding_error)?;
+        let key = own.subject_public_key_info.to_der().map_err(encoding_error)?;
         Ok(blake3::hash(&[name, key].concat()).to_string())
     }
 
@@ -293,7 +296,7 @@ impl Authority {
     ///
     /// # Errors
     /// 400 if a placeholder in the URLs has no value.
-    pub fn urls_of(&self, id: &str, issuer: Option<&Issuer>) -> Result<Urls> {
+    pub fn issuer_urls(&self, id: &str, issuer: Option<&Issuer>) -> Result<Urls> {
         let own = issuer.and_then(|issuer| Some((issuer.urls.as_ref()?, issuer.url_templates)));
         let (urls, are_templates) = own.unwrap_or((&self.urls, self.url_templates));
         if !are_templates {
@@ -328,7 +331,7 @@ impl Authority {
 }
 
 /// Returns whether the certificate's authority key id, if present, is that of the candidate.
-fn names_key(own: &x509_cert::TbsCertificate, candidate: &x509_cert::TbsCertificate) -> bool {
+fn matches_authority_key_id(own: &x509_cert::TbsCertificate, candidate: &x509_cert::TbsCertificate) -> bool {
     let named = own.get::<x509_cert::ext::pkix::AuthorityKeyIdentifier>().ok().flatten();
     let named = named.and_then(|(_, named)| named.key_identifier);
     named.is_none_or(|named| named.as_bytes() == subject_key_id(candidate))
@@ -343,7 +346,7 @@ pub(super) fn subject_key_id(certificate: &x509_cert::TbsCertificate) -> Vec<u8>
 }
 
 /// Returns the serial number of a certificate in the API's format.
-pub(super) fn serial(certificate: &Certificate) -> String {
+pub(super) fn format_serial(certificate: &Certificate) -> String {
     serial_text(certificate.tbs_certificate.serial_number.as_bytes())
 }
 

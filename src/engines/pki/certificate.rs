@@ -26,7 +26,7 @@ use x509_cert::spki::SubjectPublicKeyInfoOwned;
 use x509_cert::time::{Time, Validity};
 
 use super::constraints::Constraints;
-use super::key_pair::{Form, Pair};
+use super::key_pair::{PkiKeyPair, RsaSignatureForm};
 use crate::logical::{Error, Result};
 use crate::runtime::{Entropy, UnixTime};
 
@@ -57,15 +57,15 @@ pub(super) struct AltNames {
 
 /// Content of a certificate, except for its issuer.
 #[derive(Clone, Debug)]
-pub(super) struct Content {
+pub(super) struct CertificateContent {
     pub subject: Name,
     pub names: AltNames,
     pub public: SubjectPublicKeyInfoOwned,
-    pub life: Span,
+    pub life: ValidityPeriod,
     pub usages: FlagSet<KeyUsages>,
     pub extended: Vec<ObjectIdentifier>,
     pub policies: Vec<PolicyInformation>,
-    pub authority: Authority,
+    pub authority: CaConstraint,
     /// Names for which a CA may issue certificates.
     pub constraints: Constraints,
     /// Id of the key, if the request chooses it.
@@ -77,13 +77,13 @@ pub(super) struct Content {
 
 /// Whether a certificate belongs to a CA (basic constraints).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Authority {
+pub(super) enum CaConstraint {
     /// Not a CA: the certificate has no basic constraints.
-    No,
+    Absent,
     /// Not a CA: the basic constraints say so.
-    SaysNo,
+    NotCa,
     /// A CA, with at most this many intermediate CAs below it; `None` for any number.
-    Yes(Option<u8>),
+    Ca(Option<u8>),
 }
 
 /// URLs in a certificate, for its issuer, CRLs and OCSP.
@@ -103,12 +103,12 @@ pub(super) struct Urls {
 pub(super) struct Signer<'a> {
     pub name: &'a Name,
     pub key_id: &'a [u8],
-    pub pair: &'a Pair,
-    pub form: Form,
+    pub pair: &'a PkiKeyPair,
+    pub form: RsaSignatureForm,
 }
 
 impl Subject {
-    pub fn name(&self) -> Result<Name> {
+    pub fn to_name(&self) -> Result<Name> {
         let most = crate::limits::SUBJECT_VALUES;
         if self.0.iter().map(|(_, values)| values.len()).sum::<usize>() > most {
             return Err(Error::invalid(format!("the subject has more than {most} values")));
@@ -135,7 +135,7 @@ impl Subject {
 ///
 /// # Errors
 /// 400 if a value cannot be encoded.
-pub(super) fn issue(content: &Content, signer: &Signer<'_>, entropy: &Entropy) -> Result<Certificate> {
+pub(super) fn issue(content: &CertificateContent, signer: &Signer<'_>, entropy: &Entropy) -> Result<Certificate> {
     let mut serial: [u8; 20] = entropy.bytes();
     // The first bits make the number positive and of full length.
     serial[0] = serial[0] & 0x7f | 0x40;
@@ -145,14 +145,17 @@ pub(super) fn issue(content: &Content, signer: &Signer<'_>, entropy: &Entropy) -
         serial_number: SerialNumber::new(&serial).map_err(|_| Error::Internal("a serial number is too long".into()))?,
         signature: algorithm.clone(),
         issuer: signer.name.clone(),
-        validity: Validity { not_before: second(content.life.from)?, not_after: second(content.life.to)? },
+        validity: Validity {
+            not_before: encode_unix_seconds(content.life.from)?,
+            not_after: encode_unix_seconds(content.life.to)?,
+        },
         subject: content.subject.clone(),
         subject_public_key_info: content.public.clone(),
         issuer_unique_id: None,
         subject_unique_id: None,
-        extensions: Some(extensions(content, signer)?),
+        extensions: Some(build_extensions(content, signer)?),
     };
-    let text = tbs_certificate.to_der().map_err(unwritable)?;
+    let text = tbs_certificate.to_der().map_err(encoding_error)?;
     Ok(Certificate {
         signature: signer.pair.sign(&text, signer.form)?,
         tbs_certificate,
@@ -160,34 +163,36 @@ pub(super) fn issue(content: &Content, signer: &Signer<'_>, entropy: &Entropy) -
     })
 }
 
-fn extensions(content: &Content, signer: &Signer<'_>) -> Result<Vec<Extension>> {
-    let mut made = vec![extension(&KeyUsage(content.usages), true)?];
+fn build_extensions(content: &CertificateContent, signer: &Signer<'_>) -> Result<Vec<Extension>> {
+    let mut made = vec![encode_extension(&KeyUsage(content.usages), true)?];
     if !content.extended.is_empty() {
-        made.push(extension(&ExtendedKeyUsage(content.extended.clone()), false)?);
+        made.push(encode_extension(&ExtendedKeyUsage(content.extended.clone()), false)?);
     }
     match content.authority {
-        Authority::No => {}
-        Authority::SaysNo => made.push(extension(&BasicConstraints { ca: false, path_len_constraint: None }, true)?),
-        Authority::Yes(length) => {
-            made.push(extension(&BasicConstraints { ca: true, path_len_constraint: length }, true)?);
+        CaConstraint::Absent => {}
+        CaConstraint::NotCa => {
+            made.push(encode_extension(&BasicConstraints { ca: false, path_len_constraint: None }, true)?)
+        }
+        CaConstraint::Ca(length) => {
+            made.push(encode_extension(&BasicConstraints { ca: true, path_len_constraint: length }, true)?);
         }
     }
-    made.push(extension(
-        &SubjectKeyIdentifier(octets(&content.key_id.clone().unwrap_or_else(|| key_id(&content.public)))?),
+    made.push(encode_extension(
+        &SubjectKeyIdentifier(encode_octets(&content.key_id.clone().unwrap_or_else(|| key_id(&content.public)))?),
         false,
     )?);
-    made.push(key_of_issuer(signer.key_id)?);
-    made.extend(access(&content.urls)?);
-    let names = alt_names(&content.names)?;
+    made.push(authority_key_id_extension(signer.key_id)?);
+    made.extend(authority_info_extension(&content.urls)?);
+    let names = encode_alt_names(&content.names)?;
     if !names.is_empty() {
         // Without a subject, the alternative names must be critical (RFC 5280, section 4.2.1.6).
-        made.push(extension(&SubjectAltName(names), content.subject.is_empty())?);
+        made.push(encode_extension(&SubjectAltName(names), content.subject.is_empty())?);
     }
     if !content.policies.is_empty() {
-        made.push(extension(&CertificatePolicies(content.policies.clone()), false)?);
+        made.push(encode_extension(&CertificatePolicies(content.policies.clone()), false)?);
     }
-    made.extend(content.constraints.extension()?);
-    made.extend(lists(&content.urls)?);
+    made.extend(content.constraints.to_extension()?);
+    made.extend(crl_url_extensions(&content.urls)?);
     for more in &content.more {
         if made.iter().all(|own| own.extn_id != more.extn_id) {
             made.push(more.clone());
@@ -201,44 +206,44 @@ pub(super) const OF_ISSUER: [ObjectIdentifier; 4] =
     [AuthorityKeyIdentifier::OID, AuthorityInfoAccessSyntax::OID, CrlDistributionPoints::OID, FreshestCrl::OID];
 
 /// Returns the extensions that describe the issuer.
-pub(super) fn of_issuer(urls: &Urls, key_id: &[u8]) -> Result<Vec<Extension>> {
-    let mut made = vec![key_of_issuer(key_id)?];
-    made.extend(access(urls)?);
-    made.extend(lists(urls)?);
+pub(super) fn issuer_extensions(urls: &Urls, key_id: &[u8]) -> Result<Vec<Extension>> {
+    let mut made = vec![authority_key_id_extension(key_id)?];
+    made.extend(authority_info_extension(urls)?);
+    made.extend(crl_url_extensions(urls)?);
     Ok(made)
 }
 
-fn key_of_issuer(key_id: &[u8]) -> Result<Extension> {
-    let key = AuthorityKeyIdentifier { key_identifier: Some(octets(key_id)?), ..Default::default() };
-    extension(&key, false)
+fn authority_key_id_extension(key_id: &[u8]) -> Result<Extension> {
+    let key = AuthorityKeyIdentifier { key_identifier: Some(encode_octets(key_id)?), ..Default::default() };
+    encode_extension(&key, false)
 }
 
 /// Returns the extension with the URLs of the issuer's certificate and of OCSP.
-fn access(urls: &Urls) -> Result<Option<Extension>> {
+fn authority_info_extension(urls: &Urls) -> Result<Option<Extension>> {
     let access = |method: &'static str, urls: &[String]| {
         let access_method = ObjectIdentifier::new_unwrap(method);
-        let described = |url: &String| Ok(AccessDescription { access_method, access_location: uri(url)? });
+        let described = |url: &String| Ok(AccessDescription { access_method, access_location: encode_uri(url)? });
         urls.iter().map(described).collect::<Result<Vec<_>>>()
     };
     let known = [access("1.3.6.1.5.5.7.48.1", &urls.ocsp)?, access("1.3.6.1.5.5.7.48.2", &urls.issuing)?].concat();
     if known.is_empty() {
         return Ok(None);
     }
-    extension(&AuthorityInfoAccessSyntax(known), false).map(Some)
+    encode_extension(&AuthorityInfoAccessSyntax(known), false).map(Some)
 }
 
 /// Returns the extensions with the URLs of the CRLs.
-fn lists(urls: &Urls) -> Result<Vec<Extension>> {
+fn crl_url_extensions(urls: &Urls) -> Result<Vec<Extension>> {
     let point = |url: &String| {
-        let name = DistributionPointName::FullName(vec![uri(url)?]);
+        let name = DistributionPointName::FullName(vec![encode_uri(url)?]);
         Ok(DistributionPoint { distribution_point: Some(name), reasons: None, crl_issuer: None })
     };
     let mut made = Vec::new();
     if !urls.crl.is_empty() {
-        made.push(extension(&CrlDistributionPoints(urls.crl.iter().map(point).collect::<Result<_>>()?), false)?);
+        made.push(encode_extension(&CrlDistributionPoints(urls.crl.iter().map(point).collect::<Result<_>>()?), false)?);
     }
     if !urls.delta_crl.is_empty() {
-        made.push(extension(&FreshestCrl(urls.delta_crl.iter().map(point).collect::<Result<_>>()?), false)?);
+        made.push(encode_extension(&FreshestCrl(urls.delta_crl.iter().map(point).collect::<Result<_>>()?), false)?);
     }
     Ok(made)
 }
@@ -248,30 +253,30 @@ pub(super) fn key_id(public: &SubjectPublicKeyInfoOwned) -> Vec<u8> {
     Sha1::digest(public.subject_public_key.raw_bytes()).to_vec()
 }
 
-pub(super) fn extension<T: Encode + AssociatedOid>(value: &T, critical: bool) -> Result<Extension> {
-    Ok(Extension { extn_id: T::OID, critical, extn_value: octets(&value.to_der().map_err(unwritable)?)? })
+pub(super) fn encode_extension<T: Encode + AssociatedOid>(value: &T, critical: bool) -> Result<Extension> {
+    Ok(Extension { extn_id: T::OID, critical, extn_value: encode_octets(&value.to_der().map_err(encoding_error)?)? })
 }
 
-pub(super) fn alt_names(names: &AltNames) -> Result<Vec<GeneralName>> {
+pub(super) fn encode_alt_names(names: &AltNames) -> Result<Vec<GeneralName>> {
     let mut made = Vec::new();
     for name in &names.dns {
-        made.push(GeneralName::DnsName(ia5(name)?));
+        made.push(GeneralName::DnsName(encode_ia5(name)?));
     }
     for name in &names.emails {
-        made.push(GeneralName::Rfc822Name(ia5(name)?));
+        made.push(GeneralName::Rfc822Name(encode_ia5(name)?));
     }
     for address in &names.addresses {
         let bytes = match address {
             IpAddr::V4(address) => address.octets().to_vec(),
             IpAddr::V6(address) => address.octets().to_vec(),
         };
-        made.push(GeneralName::IpAddress(octets(&bytes)?));
+        made.push(GeneralName::IpAddress(encode_octets(&bytes)?));
     }
     for name in &names.uris {
-        made.push(uri(name)?);
+        made.push(encode_uri(name)?);
     }
     for (oid, text) in &names.others {
-        let value = Any::from(Utf8StringRef::new(text).map_err(unwritable)?);
+        let value = Any::from(Utf8StringRef::new(text).map_err(encoding_error)?);
         made.push(GeneralName::OtherName(OtherName { type_id: *oid, value }));
     }
     Ok(made)
@@ -279,27 +284,27 @@ pub(super) fn alt_names(names: &AltNames) -> Result<Vec<GeneralName>> {
 
 /// Validity of a certificate, in seconds since 1970. Its end may be as late as 9999, which [`UnixTime`] cannot hold.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Span {
+pub(super) struct ValidityPeriod {
     pub from: i64,
     pub to: i64,
 }
 
-pub(super) fn time(moment: UnixTime) -> Result<Time> {
-    second(moment.seconds())
+pub(super) fn encode_time(moment: UnixTime) -> Result<Time> {
+    encode_unix_seconds(moment.seconds())
 }
 
 /// Formats a second as RFC 3339.
-pub(super) fn second_text(second: i64) -> String {
+pub(super) fn format_unix_seconds(second: i64) -> String {
     DateTime::from_unix_duration(Duration::from_secs(u64::try_from(second).unwrap_or(0)))
         .map_or_else(|_| String::new(), |date| date.to_string())
 }
 
 /// Encodes a time in the format that its year requires (RFC 5280, section 4.1.2.5).
-fn second(second: i64) -> Result<Time> {
+fn encode_unix_seconds(second: i64) -> Result<Time> {
     let since = Duration::from_secs(u64::try_from(second).unwrap_or(0));
-    let date = DateTime::from_unix_duration(since).map_err(unwritable)?;
+    let date = DateTime::from_unix_duration(since).map_err(encoding_error)?;
     match date.year() {
-        ..2050 => Ok(Time::UtcTime(UtcTime::from_date_time(date).map_err(unwritable)?)),
+        ..2050 => Ok(Time::UtcTime(UtcTime::from_date_time(date).map_err(encoding_error)?)),
         _ => Ok(Time::GeneralTime(GeneralizedTime::from_date_time(date))),
     }
 }
@@ -311,20 +316,20 @@ pub(super) fn serial_text(serial: &[u8]) -> String {
     serial.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().join(":")
 }
 
-fn uri(text: &str) -> Result<GeneralName> {
-    ia5(text).map(GeneralName::UniformResourceIdentifier)
+fn encode_uri(text: &str) -> Result<GeneralName> {
+    encode_ia5(text).map(GeneralName::UniformResourceIdentifier)
 }
 
-pub(super) fn ia5(text: &str) -> Result<Ia5String> {
+pub(super) fn encode_ia5(text: &str) -> Result<Ia5String> {
     Ia5String::new(text).map_err(|_| {
         Error::invalid(format!("{text:?} has characters that are not allowed in this part of a certificate"))
     })
 }
 
-pub(super) fn octets(bytes: &[u8]) -> Result<OctetString> {
-    OctetString::new(bytes).map_err(unwritable)
+pub(super) fn encode_octets(bytes: &[u8]) -> Result<OctetString> {
+    OctetString::new(bytes).map_err(encoding_error)
 }
 
-pub(super) fn unwritable(error: x509_cert::der::Error) -> Error {
+pub(super) fn encoding_error(error: x509_cert::der::Error) -> Error {
     Error::invalid(format!("could not encode the certificate: {error}"))
 }

@@ -3,7 +3,7 @@
 use serde_json::{Map, Value, json};
 
 use super::authority::Authority;
-use super::issuers::urls;
+use super::issuers::update_urls;
 use super::role::merge;
 use crate::backend::Call;
 use crate::limits;
@@ -43,7 +43,7 @@ pub(super) async fn serve(call: Call<'_>, what: &str) -> Result<Response> {
             }
             "urls" => {
                 authority.url_templates = request.flag("enable_templating")?.unwrap_or(authority.url_templates);
-                authority.urls = urls(request, authority.urls.clone(), authority.url_templates)?;
+                authority.urls = update_urls(request, authority.urls.clone(), authority.url_templates)?;
             }
             "cluster" => {
                 let url = |field: &str| match request.text(field)? {

@@ -11,8 +11,8 @@ use x509_cert::ext::pkix::constraints::name::GeneralSubtree;
 use x509_cert::ext::pkix::name::GeneralName;
 use x509_cert::ext::pkix::{NameConstraints, SubjectAltName};
 
-use super::certificate::{AltNames, Content, alt_names, extension, ia5, octets};
-use super::names::ascii;
+use super::certificate::{AltNames, CertificateContent, encode_alt_names, encode_extension, encode_ia5, encode_octets};
+use super::names::to_ascii;
 use crate::logical::{Error, Request, Result};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,18 +21,22 @@ pub(super) struct Constraints {
     pub excluded: Vec<GeneralSubtree>,
 }
 
-type Read = fn(&str) -> Result<GeneralName>;
+type NameParser = fn(&str) -> Result<GeneralName>;
 
 /// Ends of the fields' names, such as `permitted_dns_domains` and `excluded_dns_domains`.
-const FIELDS: [(&str, Read); 4] =
-    [("dns_domains", domain), ("email_addresses", mailbox), ("ip_ranges", range), ("uri_domains", uri)];
+const FIELDS: [(&str, NameParser); 4] = [
+    ("dns_domains", parse_domain),
+    ("email_addresses", parse_mailbox),
+    ("ip_ranges", parse_ip_range),
+    ("uri_domains", parse_uri),
+];
 
 impl Constraints {
     /// Reads the constraints of a request.
     ///
     /// # Errors
     /// 400 if a name is invalid.
-    pub fn read(request: &Request) -> Result<Constraints> {
+    pub fn from_request(request: &Request) -> Result<Constraints> {
         let all = |front: &str| {
             let mut found = Vec::new();
             for (end, read) in FIELDS {
@@ -51,8 +55,8 @@ impl Constraints {
     ///
     /// # Errors
     /// 400 if no name of some kind stays allowed.
-    pub fn with(self, asked: NameConstraints) -> Result<Constraints> {
-        let permitted = common(self.permitted, asked.permitted_subtrees.unwrap_or_default())?;
+    pub fn merge_csr_constraints(self, asked: NameConstraints) -> Result<Constraints> {
+        let permitted = intersect_subtrees(self.permitted, asked.permitted_subtrees.unwrap_or_default())?;
         let mut excluded = asked.excluded_subtrees.unwrap_or_default();
         for other in self.excluded {
             if !excluded.contains(&other) {
@@ -62,12 +66,12 @@ impl Constraints {
         Ok(Constraints { permitted, excluded })
     }
 
-    pub fn extension(&self) -> Result<Option<Extension>> {
+    pub fn to_extension(&self) -> Result<Option<Extension>> {
         let listed = |names: &[GeneralSubtree]| (!names.is_empty()).then(|| names.to_vec());
         let (permitted_subtrees, excluded_subtrees) = (listed(&self.permitted), listed(&self.excluded));
         match permitted_subtrees.is_none() && excluded_subtrees.is_none() {
             true => Ok(None),
-            false => extension(&NameConstraints { permitted_subtrees, excluded_subtrees }, true).map(Some),
+            false => encode_extension(&NameConstraints { permitted_subtrees, excluded_subtrees }, true).map(Some),
         }
     }
 }
@@ -78,21 +82,21 @@ pub(super) fn subtree(base: GeneralName) -> GeneralSubtree {
 
 /// Reads a domain. With a dot in front, it stands only for the names below it. Other texts, such as `*.example.com`, are
 /// accepted because release d7c4f37 accepts them.
-pub(super) fn domain(text: &str) -> Result<GeneralName> {
-    Ok(GeneralName::DnsName(ia5(&ascii(text))?))
+pub(super) fn parse_domain(text: &str) -> Result<GeneralName> {
+    Ok(GeneralName::DnsName(encode_ia5(&to_ascii(text))?))
 }
 
 /// Reads an email address, a host with such addresses, or a domain with such hosts, which has a dot in front.
-fn mailbox(text: &str) -> Result<GeneralName> {
-    Ok(GeneralName::Rfc822Name(ia5(&ascii(text))?))
+fn parse_mailbox(text: &str) -> Result<GeneralName> {
+    Ok(GeneralName::Rfc822Name(encode_ia5(&to_ascii(text))?))
 }
 
-fn uri(text: &str) -> Result<GeneralName> {
-    Ok(GeneralName::UniformResourceIdentifier(ia5(&ascii(text))?))
+fn parse_uri(text: &str) -> Result<GeneralName> {
+    Ok(GeneralName::UniformResourceIdentifier(encode_ia5(&to_ascii(text))?))
 }
 
 /// Reads a block such as `10.0.0.0/8`. A certificate has it as address and mask.
-fn range(text: &str) -> Result<GeneralName> {
+fn parse_ip_range(text: &str) -> Result<GeneralName> {
     let wrong = || Error::invalid("expected a block of addresses such as 10.0.0.0/8");
     let (address, bits) = text.split_once('/').ok_or_else(wrong)?;
     let address = match address.parse::<IpAddr>().map_err(|_| wrong())? {
@@ -103,11 +107,11 @@ fn range(text: &str) -> Result<GeneralName> {
     let byte = |at: usize| (0..8).filter(|bit| at * 8 + bit < bits).map(|bit| 0x80_u8 >> bit).sum();
     let mask: Vec<u8> = (0..address.len()).map(byte).collect();
     let network = address.iter().zip(&mask).map(|(byte, mask)| byte & mask);
-    Ok(GeneralName::IpAddress(octets(&network.chain(mask.iter().copied()).collect::<Vec<u8>>())?))
+    Ok(GeneralName::IpAddress(encode_octets(&network.chain(mask.iter().copied()).collect::<Vec<u8>>())?))
 }
 
 /// Returns the names that both lists permit.
-fn common(one: Vec<GeneralSubtree>, other: Vec<GeneralSubtree>) -> Result<Vec<GeneralSubtree>> {
+fn intersect_subtrees(one: Vec<GeneralSubtree>, other: Vec<GeneralSubtree>) -> Result<Vec<GeneralSubtree>> {
     let is_alike = |one: &GeneralSubtree, other: &GeneralSubtree| discriminant(&one.base) == discriminant(&other.base);
     // A kind of names that only one list restricts keeps the restrictions of that list.
     let alone = |own: &[GeneralSubtree], others: &[GeneralSubtree]| {
@@ -132,7 +136,10 @@ fn common(one: Vec<GeneralSubtree>, other: Vec<GeneralSubtree>) -> Result<Vec<Ge
 /// Leaves out the host names and email addresses that the constraints of the CAs above forbid, for example a common name
 /// such as `TeamCA`: because of them, clients would refuse the new CA and all certificates below it. Returns a warning
 /// with these names.
-pub(super) fn leave_out_forbidden(content: &mut Content, above: &[NameConstraints]) -> Result<Option<String>> {
+pub(super) fn remove_forbidden_names(
+    content: &mut CertificateContent,
+    above: &[NameConstraints],
+) -> Result<Option<String>> {
     if above.is_empty() {
         return Ok(None);
     }
@@ -140,7 +147,7 @@ pub(super) fn leave_out_forbidden(content: &mut Content, above: &[NameConstraint
     let copied = content.more.iter().find(|more| more.extn_id == SubjectAltName::OID);
     let names = match copied.map(|copied| SubjectAltName::from_der(copied.extn_value.as_bytes())) {
         Some(names) => names.map_err(|_| Error::invalid("the alternative names of the CSR are invalid"))?.0,
-        None => alt_names(&content.names)?,
+        None => encode_alt_names(&content.names)?,
     };
     let (mut kept, mut forbidden) = (Vec::new(), Vec::new());
     for name in names {
@@ -159,7 +166,7 @@ pub(super) fn leave_out_forbidden(content: &mut Content, above: &[NameConstraint
     content.names = AltNames::default();
     content.more.retain(|more| more.extn_id != SubjectAltName::OID);
     if !kept.is_empty() {
-        content.more.push(extension(&SubjectAltName(kept), content.subject.is_empty())?);
+        content.more.push(encode_extension(&SubjectAltName(kept), content.subject.is_empty())?);
     }
     Ok(Some(format!(
         "The certificate does not have these alternative names, because the name constraints of its issuers forbid \
@@ -217,7 +224,7 @@ mod tests {
 
     fn permitted(kind: &str, names: &[&str]) -> Constraints {
         let body = json!({ format!("permitted_{kind}"): names });
-        Constraints::read(&request(Update, "", body)).expect("names")
+        Constraints::from_request(&request(Update, "", body)).expect("names")
     }
 
     #[test]
@@ -240,7 +247,7 @@ mod tests {
         for (kind, asked, own, common) in all {
             let asked = permitted(kind, asked).permitted;
             let asked = NameConstraints { permitted_subtrees: Some(asked), excluded_subtrees: None };
-            let found = permitted(kind, own).with(asked).ok().map(|found| found.permitted);
+            let found = permitted(kind, own).merge_csr_constraints(asked).ok().map(|found| found.permitted);
             assert_eq!(found, Some(permitted(kind, common).permitted).filter(|_| !common.is_empty()), "{kind} {own:?}");
         }
     }
@@ -251,7 +258,7 @@ mod tests {
             permitted_subtrees: Some(permitted("ip_ranges", &["10.0.0.0/8"]).permitted),
             excluded_subtrees: Some(permitted("dns_domains", &["bad.org"]).permitted),
         };
-        let found = permitted("dns_domains", &["a.org"]).with(asked).expect("constraints");
+        let found = permitted("dns_domains", &["a.org"]).merge_csr_constraints(asked).expect("constraints");
         assert_eq!((found.permitted.len(), found.excluded.len()), (2, 1));
     }
 
@@ -264,15 +271,15 @@ mod tests {
         for (name, is_permitted) in
             [("a.org", true), ("c.A.org", true), ("x.a.org", false), ("b.org", false), ("c.b.org", true), ("a", false)]
         {
-            assert_eq!(permits(&limits, &domain(name).expect("a name")), is_permitted, "{name}");
+            assert_eq!(permits(&limits, &parse_domain(name).expect("a name")), is_permitted, "{name}");
         }
-        assert!(permits(&limits, &mailbox("ann@c.org").expect("a mailbox")));
+        assert!(permits(&limits, &parse_mailbox("ann@c.org").expect("a mailbox")));
         let limits = NameConstraints {
             permitted_subtrees: Some(permitted("email_addresses", &["a.org"]).permitted),
             excluded_subtrees: None,
         };
-        assert!(permits(&limits, &mailbox("ann@a.org").expect("a mailbox")));
-        assert!(!permits(&limits, &mailbox("ann@c.org").expect("a mailbox")));
+        assert!(permits(&limits, &parse_mailbox("ann@a.org").expect("a mailbox")));
+        assert!(!permits(&limits, &parse_mailbox("ann@c.org").expect("a mailbox")));
     }
 
     #[test]
@@ -290,7 +297,8 @@ mod tests {
         for (field, name) in
             [("permitted_ip_ranges", "10.0.0.1"), ("excluded_ip_ranges", "10.0.0.1/33"), ("excluded_ip_ranges", "a/8")]
         {
-            let error = Constraints::read(&request(Update, "", json!({ field: name }))).unwrap_err().to_string();
+            let error =
+                Constraints::from_request(&request(Update, "", json!({ field: name }))).unwrap_err().to_string();
             assert!(error.contains(field) && error.contains(name), "{error}");
         }
     }

@@ -16,16 +16,16 @@ use x509_cert::ext::pkix::BasicConstraints;
 use x509_cert::serial_number::SerialNumber;
 
 use super::authority::{Authority, subject_key_id};
-use super::certificate::{OF_ISSUER, octets, of_issuer, time, unwritable};
+use super::certificate::{OF_ISSUER, encode_octets, encode_time, encoding_error, issuer_extensions};
 use super::crl;
-use super::issuers::signing;
-use super::key_pair::{self, Form, unframed};
+use super::issuers::find_signing_issuer;
+use super::key_pair::{self, RsaSignatureForm, pem_body};
 use crate::backend::{Call, der};
 use crate::engines::transit::pem_text;
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::{Pool, UnixTime};
 
-pub(super) async fn sign_self_issued_by_default(mut call: Call<'_>) -> Result<Response> {
+pub(super) async fn sign_self_issued_with_default(mut call: Call<'_>) -> Result<Response> {
     super::issuers::check_default_issuer(&mut call).await?;
     sign_self_issued(call, "default").await
 }
@@ -45,7 +45,7 @@ pub(super) async fn sign_self_issued(call: Call<'_>, reference: &str) -> Result<
         return Err(Error::invalid("given certificate is not self-issued"));
     }
     let authority = Authority::load(call.txn).await?;
-    let (id, issuer, key) = signing(&authority, reference)?;
+    let (id, issuer, key) = find_signing_issuer(&authority, reference)?;
     let own = issuer.certificate()?.tbs_certificate;
     let kinds = [&content, &own].map(|certificate| certificate.subject_public_key_info.algorithm.oid);
     if request.flag("require_matching_certificate_algorithms")? == Some(true) && kinds[0] != kinds[1] {
@@ -54,18 +54,18 @@ pub(super) async fn sign_self_issued(call: Call<'_>, reference: &str) -> Result<
             "the keys of the certificate and of the issuer are of different types",
         ));
     }
-    let form = Form::default();
+    let form = RsaSignatureForm::default();
     content.issuer = own.subject.clone();
     content.signature = key.pair.algorithm(form)?;
     let mut extensions = content.extensions.take().unwrap_or_default();
     extensions.retain(|extension| !OF_ISSUER.contains(&extension.extn_id));
-    extensions.extend(of_issuer(&authority.urls_of(id, Some(issuer))?, &subject_key_id(&own))?);
+    extensions.extend(issuer_extensions(&authority.issuer_urls(id, Some(issuer))?, &subject_key_id(&own))?);
     content.extensions = Some(extensions);
     let pair = key.pair.clone();
     let sign = move || {
-        let text = content.to_der().map_err(unwritable)?;
+        let text = content.to_der().map_err(encoding_error)?;
         let (signature, signature_algorithm) = (pair.sign(&text, form)?, content.signature.clone());
-        Certificate { tbs_certificate: content, signature_algorithm, signature }.to_der().map_err(unwritable)
+        Certificate { tbs_certificate: content, signature_algorithm, signature }.to_der().map_err(encoding_error)
     };
     let signed = if key.pair.kind.is_rsa() { call.offload.run(Pool::Compute, sign).await } else { sign() }?;
     Ok(Response::data(json!({
@@ -75,7 +75,7 @@ pub(super) async fn sign_self_issued(call: Call<'_>, reference: &str) -> Result<
 }
 
 /// Merges several CRLs of the same issuer.
-pub(super) async fn resign_lists(call: Call<'_>, reference: &str) -> Result<Response> {
+pub(super) async fn resign_crls(call: Call<'_>, reference: &str) -> Result<Response> {
     let authority = Authority::load(call.txn).await?;
     let own = authority.issuer(reference)?.1.certificate()?.tbs_certificate.subject_public_key_info;
     let mut revoked: BTreeMap<Vec<u8>, RevokedCert> = BTreeMap::new();
@@ -85,7 +85,7 @@ pub(super) async fn resign_lists(call: Call<'_>, reference: &str) -> Result<Resp
         let own = own.clone();
         let read = move || {
             let list = der::decode_crl(pem::parse(text).map_err(|_| unfit())?.contents()).map_err(|_| unfit())?;
-            let signed = list.tbs_cert_list.to_der().map_err(unwritable)?;
+            let signed = list.tbs_cert_list.to_der().map_err(encoding_error)?;
             match key_pair::is_signed(&own, list.signature_algorithm.oid, &signed, list.signature.raw_bytes()) {
                 true => Ok(list),
                 false => Err(Error::invalid(format!("CRL index: {number} was not signed by requested issuer"))),
@@ -102,7 +102,7 @@ pub(super) async fn resign_lists(call: Call<'_>, reference: &str) -> Result<Resp
             }
         }
     }
-    let response = sign_list(&call, &authority, reference, revoked.into_values().collect(), Vec::new())?;
+    let response = sign_crl(&call, &authority, reference, revoked.into_values().collect(), Vec::new())?;
     Ok(match has_other_times {
         true => response.warn("The CRLs have different revocation times for some certificates: the first one is used."),
         false => response,
@@ -110,10 +110,12 @@ pub(super) async fn resign_lists(call: Call<'_>, reference: &str) -> Result<Resp
 }
 
 /// Signs a CRL with the revocations of the request.
-pub(super) async fn sign_given_list(call: Call<'_>, reference: &str) -> Result<Response> {
+pub(super) async fn sign_requested_crl(call: Call<'_>, reference: &str) -> Result<Response> {
     let authority = Authority::load(call.txn).await?;
     let (mut revoked, mut seen) = (Vec::new(), BTreeSet::new());
-    for (number, entry) in objects(call.request.data.get("revoked_certs"), "revoked_certs")?.iter().enumerate() {
+    for (number, entry) in
+        parse_object_list(call.request.data.get("revoked_certs"), "revoked_certs")?.iter().enumerate()
+    {
         let wrong = |what: &str| Error::field("revoked_certs", &format!("entry {number}: {what}"));
         let serial = entry.get("serial_number").and_then(Value::as_str).unwrap_or_default();
         let serial = hex::decode(serial.replace([':', '.', '-', ' '], "")).ok().filter(|serial| !serial.is_empty());
@@ -121,20 +123,20 @@ pub(super) async fn sign_given_list(call: Call<'_>, reference: &str) -> Result<R
         if !seen.insert(serial.clone()) {
             return Err(wrong("duplicate serial_number"));
         }
-        let when = entry.get("revocation_time").and_then(moment);
+        let when = entry.get("revocation_time").and_then(parse_time);
         let when = when.ok_or_else(|| wrong("expected a revocation_time such as 2026-01-01T00:00:00Z"))?;
-        let more = extensions(entry.get("extensions"))?;
+        let more = parse_extensions(entry.get("extensions"))?;
         revoked.push(RevokedCert {
-            serial_number: SerialNumber::new(&serial).map_err(unwritable)?,
-            revocation_date: time(when)?,
+            serial_number: SerialNumber::new(&serial).map_err(encoding_error)?,
+            revocation_date: encode_time(when)?,
             crl_entry_extensions: (!more.is_empty()).then_some(more),
         });
     }
-    let more = extensions(call.request.data.get("extensions"))?;
-    sign_list(&call, &authority, reference, revoked, more)
+    let more = parse_extensions(call.request.data.get("extensions"))?;
+    sign_crl(&call, &authority, reference, revoked, more)
 }
 
-fn sign_list(
+fn sign_crl(
     call: &Call<'_>,
     authority: &Authority,
     reference: &str,
@@ -160,18 +162,18 @@ fn sign_list(
         return Err(Error::invalid("next_update parameter must be greater than 0"));
     }
     let (id, issuer) = authority.issuer(reference)?;
-    let content = crl::Content { number, base, revoked, now: call.now, next: call.now.plus(life), more };
+    let content = crl::CrlContent { number, base, revoked, now: call.now, next: call.now.plus(life), more };
     let text = pem_text("X509 CRL", &crl::sign(authority, id, issuer, content)?);
-    Ok(Response::data(json!({ "crl": if form == "der" { unframed(&text) } else { text } })))
+    Ok(Response::data(json!({ "crl": if form == "der" { pem_body(&text) } else { text } })))
 }
 
 /// Reads the field `extensions` of a CRL or of an entry: objects with an id and a base64 value.
-fn extensions(given: Option<&Value>) -> Result<Vec<Extension>> {
+fn parse_extensions(given: Option<&Value>) -> Result<Vec<Extension>> {
     const FIELD: &str = "extensions";
     // This server adds these itself: authority key id, CRL number, and delta CRL indicator.
     const RESERVED: [&str; 3] = ["2.5.29.35", "2.5.29.20", "2.5.29.27"];
     let mut made: Vec<Extension> = Vec::new();
-    for entry in objects(given, FIELD)? {
+    for entry in parse_object_list(given, FIELD)? {
         let text = |name: &str| entry.get(name).and_then(Value::as_str).unwrap_or_default();
         let id = ObjectIdentifier::new(text("id"));
         let id = id.map_err(|_| Error::field(FIELD, "expected an id such as 1.2.3.4"))?;
@@ -183,12 +185,12 @@ fn extensions(given: Option<&Value>) -> Result<Vec<Extension>> {
             Some(Value::Bool(critical)) => *critical,
             _ => crate::flag::parse(text("critical")).unwrap_or(false),
         };
-        made.push(Extension { extn_id: id, critical, extn_value: octets(&value)? });
+        made.push(Extension { extn_id: id, critical, extn_value: encode_octets(&value)? });
     }
     Ok(made)
 }
 
-fn objects(given: Option<&Value>, field: &str) -> Result<Vec<Map<String, Value>>> {
+fn parse_object_list(given: Option<&Value>, field: &str) -> Result<Vec<Map<String, Value>>> {
     let wrong = || Error::field(field, "expected a list of objects");
     match given {
         None | Some(Value::Null) => Ok(Vec::new()),
@@ -200,7 +202,7 @@ fn objects(given: Option<&Value>, field: &str) -> Result<Vec<Map<String, Value>>
 }
 
 /// Reads a time from a text, or from seconds since 1970.
-fn moment(value: &Value) -> Option<UnixTime> {
+fn parse_time(value: &Value) -> Option<UnixTime> {
     let seconds = match value {
         Value::String(text) => match UnixTime::parse_rfc3339(text) {
             Some(moment) => return Some(moment),

@@ -8,7 +8,7 @@ use x509_cert::ext::Extension;
 use x509_cert::ext::pkix::{AuthorityKeyIdentifier, BasicConstraints, KeyUsage, NameConstraints, SubjectKeyIdentifier};
 use x509_cert::request::{CertReq, ExtensionReq};
 
-use super::certificate::{AltNames, Authority, Content};
+use super::certificate::{AltNames, CaConstraint, CertificateContent};
 use crate::logical::{Error, Result};
 
 /// Returns the extensions that a CSR requests.
@@ -36,20 +36,21 @@ pub(super) fn extensions(csr: &CertReq) -> Result<Vec<Extension>> {
 ///
 /// # Errors
 /// 400 if an extension is invalid, or if the limits contradict each other.
-pub(super) fn apply(csr: &CertReq, content: &mut Content) -> Result<()> {
+pub(super) fn copy_to_certificate(csr: &CertReq, content: &mut CertificateContent) -> Result<()> {
     content.subject = csr.info.subject.clone();
     let mut taken = Vec::new();
     for asked in extensions(csr)? {
         match asked.extn_id {
-            KeyUsage::OID => content.usages |= read::<KeyUsage>(&asked)?.0,
+            KeyUsage::OID => content.usages |= decode_extension::<KeyUsage>(&asked)?.0,
             BasicConstraints::OID => {
-                let asked = read::<BasicConstraints>(&asked)?.path_len_constraint;
-                if let Authority::Yes(own) = content.authority {
-                    content.authority = Authority::Yes(own.into_iter().chain(asked).min());
+                let asked = decode_extension::<BasicConstraints>(&asked)?.path_len_constraint;
+                if let CaConstraint::Ca(own) = content.authority {
+                    content.authority = CaConstraint::Ca(own.into_iter().chain(asked).min());
                 }
             }
             NameConstraints::OID => {
-                content.constraints = std::mem::take(&mut content.constraints).with(read(&asked)?)?;
+                content.constraints =
+                    std::mem::take(&mut content.constraints).merge_csr_constraints(decode_extension(&asked)?)?;
             }
             // These describe the keys of the certificate and its issuer, which the server knows.
             SubjectKeyIdentifier::OID | AuthorityKeyIdentifier::OID => {}
@@ -62,7 +63,7 @@ pub(super) fn apply(csr: &CertReq, content: &mut Content) -> Result<()> {
     Ok(())
 }
 
-fn read<'a, T: Decode<'a>>(extension: &'a Extension) -> Result<T> {
+fn decode_extension<'a, T: Decode<'a>>(extension: &'a Extension) -> Result<T> {
     let wrong = |_| Error::invalid(format!("extension {} of the CSR is invalid", extension.extn_id));
     T::from_der(extension.extn_value.as_bytes()).map_err(wrong)
 }

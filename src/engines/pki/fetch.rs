@@ -3,34 +3,34 @@
 use serde_json::json;
 
 use super::authority::{Authority, Issuer};
-use super::crl::{self, Which};
+use super::crl::{self, CrlKind};
 use super::issuers::authority_key_id;
 use super::store;
 use crate::backend::Call;
 use crate::engines::transit::pem_text;
-use crate::logical::{Error, Raw, Response, Result};
+use crate::logical::{Error, RawBody, Response, Result};
 
 const DER: &str = "application/pkix-cert";
 const PEM: &str = "application/pem-certificate-chain";
 
-fn file(content_type: &'static str, body: Vec<u8>, status: u16) -> Response {
-    Response { raw: Some(Raw { content_type, body: body.into(), status }), ..Response::default() }
+fn file_response(content_type: &'static str, body: Vec<u8>, status: u16) -> Response {
+    Response { raw: Some(RawBody { content_type, body: body.into(), status }), ..Response::default() }
 }
 
 /// Returns the issuer's certificate as a file.
-fn file_of(issuer: &Issuer, in_pem: bool) -> Response {
+fn issuer_file_response(issuer: &Issuer, in_pem: bool) -> Response {
     match in_pem {
-        true => file(PEM, issuer.pem().into_bytes(), 200),
-        false => file(DER, issuer.der(), 200),
+        true => file_response(PEM, issuer.pem().into_bytes(), 200),
+        false => file_response(DER, issuer.der(), 200),
     }
 }
 
 /// Returns the default issuer's certificate as a file; empty if there is none.
-pub(super) async fn default_file(call: Call<'_>, in_pem: bool) -> Result<Response> {
+pub(super) async fn default_issuer_file(call: Call<'_>, in_pem: bool) -> Result<Response> {
     let authority = Authority::load(call.txn).await?;
     match authority.default_issuer.is_empty() {
-        true => Ok(file(if in_pem { PEM } else { DER }, Vec::new(), 204)),
-        false => Ok(file_of(authority.issuer("default")?.1, in_pem)),
+        true => Ok(file_response(if in_pem { PEM } else { DER }, Vec::new(), 204)),
+        false => Ok(issuer_file_response(authority.issuer("default")?.1, in_pem)),
     }
 }
 
@@ -38,8 +38,8 @@ pub(super) async fn default_file(call: Call<'_>, in_pem: bool) -> Result<Respons
 pub(super) async fn chain_file(call: Call<'_>) -> Result<Response> {
     let authority = Authority::load(call.txn).await?;
     match authority.default_issuer.is_empty() {
-        true => Ok(file(PEM, Vec::new(), 204)),
-        false => Ok(file(PEM, default_chain(&authority)?.into_bytes(), 200)),
+        true => Ok(file_response(PEM, Vec::new(), 204)),
+        false => Ok(file_response(PEM, default_chain(&authority)?.into_bytes(), 200)),
     }
 }
 
@@ -50,10 +50,10 @@ fn default_chain(authority: &Authority) -> Result<String> {
 }
 
 pub(super) async fn issuer_file(call: Call<'_>, reference: &str, in_pem: bool) -> Result<Response> {
-    Ok(file_of(Authority::load(call.txn).await?.issuer(reference)?.1, in_pem))
+    Ok(issuer_file_response(Authority::load(call.txn).await?.issuer(reference)?.1, in_pem))
 }
 
-pub(super) async fn issuer(call: Call<'_>, reference: &str) -> Result<Response> {
+pub(super) async fn read_issuer(call: Call<'_>, reference: &str) -> Result<Response> {
     let authority = Authority::load(call.txn).await?;
     let (id, issuer) = authority.issuer(reference)?;
     let chain: Vec<String> = authority.chain(id)?.iter().map(|issuer| format!("{}\n", issuer.pem())).collect();
@@ -63,29 +63,29 @@ pub(super) async fn issuer(call: Call<'_>, reference: &str) -> Result<Response> 
 }
 
 /// Rebuilds the CRLs of all issuers that may sign CRLs.
-pub(super) async fn rotate_lists(mut call: Call<'_>, which: Which) -> Result<Response> {
+pub(super) async fn rotate_crls(mut call: Call<'_>, which: CrlKind) -> Result<Response> {
     let authority = Authority::load(call.txn).await?;
-    let signs = |issuer: &&Issuer| issuer.may("crl-signing") && authority.keys.contains_key(&issuer.key);
+    let signs = |issuer: &&Issuer| issuer.allows_usage("crl-signing") && authority.keys.contains_key(&issuer.key);
     for (id, _) in authority.issuers.iter().filter(|(_, issuer)| signs(issuer)) {
-        crl::current(&mut call, id, which, true).await?;
+        crl::load_or_rebuild(&mut call, id, which, true).await?;
     }
     let response = Response::data(json!({ "success": true }));
-    Ok(match which == Which::Delta && !authority.crl.enable_delta {
+    Ok(match which == CrlKind::Delta && !authority.crl.enable_delta {
         true => response.warn("enable_delta in config/crl is off, so certificates have no URL of the delta CRL"),
         false => response,
     })
 }
 
-pub(super) async fn list(mut call: Call<'_>, issuer: &str, which: Which) -> Result<Response> {
-    let der = crl::current(&mut call, issuer, which, false).await?;
+pub(super) async fn read_crl(mut call: Call<'_>, issuer: &str, which: CrlKind) -> Result<Response> {
+    let der = crl::load_or_rebuild(&mut call, issuer, which, false).await?;
     Ok(Response::data(json!({ "crl": pem_text("X509 CRL", &der) })))
 }
 
-pub(super) async fn list_file(mut call: Call<'_>, issuer: &str, which: Which, in_pem: bool) -> Result<Response> {
-    let der = crl::current(&mut call, issuer, which, false).await?;
+pub(super) async fn read_crl_file(mut call: Call<'_>, issuer: &str, which: CrlKind, in_pem: bool) -> Result<Response> {
+    let der = crl::load_or_rebuild(&mut call, issuer, which, false).await?;
     Ok(match in_pem {
-        true => file("application/x-pem-file", pem_text("X509 CRL", &der).trim_end().into(), 200),
-        false => file("application/pkix-crl", der, 200),
+        true => file_response("application/x-pem-file", pem_text("X509 CRL", &der).trim_end().into(), 200),
+        false => file_response("application/pkix-crl", der, 200),
     })
 }
 
@@ -93,16 +93,16 @@ pub(super) async fn list_file(mut call: Call<'_>, issuer: &str, which: Which, in
 pub(super) async fn certificate_file(call: Call<'_>, serial: &str, in_pem: bool) -> Result<Response> {
     let der = match serial {
         "ca" => Authority::load(call.txn).await?.issuer("default")?.1.der(),
-        serial => store::get(call.txn, &store::number(serial)).await?.ok_or(Error::Absent)?.der(),
+        serial => store::get(call.txn, &store::normalize_serial(serial)).await?.ok_or(Error::Absent)?.der(),
     };
     Ok(match in_pem {
-        true => file(PEM, pem_text("CERTIFICATE", &der).trim_end().into(), 200),
-        false => file(DER, der, 200),
+        true => file_response(PEM, pem_text("CERTIFICATE", &der).trim_end().into(), 200),
+        false => file_response(DER, der, 200),
     })
 }
 
 /// Returns a certificate by its serial number, or one of the named texts: `ca`, `ca_chain`, `crl` or `delta-crl`.
-pub(super) async fn certificate(mut call: Call<'_>, serial: &str) -> Result<Response> {
+pub(super) async fn read_certificate(mut call: Call<'_>, serial: &str) -> Result<Response> {
     let mut key_id = String::new();
     let text = match serial {
         "ca" => {
@@ -113,8 +113,8 @@ pub(super) async fn certificate(mut call: Call<'_>, serial: &str) -> Result<Resp
         }
         "ca_chain" => default_chain(&Authority::load(call.txn).await?)?,
         "crl" | "delta-crl" => {
-            let which = if serial == "crl" { Which::Complete } else { Which::Delta };
-            let der = crl::current(&mut call, "default", which, false).await?;
+            let which = if serial == "crl" { CrlKind::Complete } else { CrlKind::Delta };
+            let der = crl::load_or_rebuild(&mut call, "default", which, false).await?;
             pem_text("X509 CRL", &der).trim_end().to_string()
         }
         serial => return store::read(call, serial).await,

@@ -2,14 +2,14 @@
 //! by Punycode (RFC 3492).
 
 /// Returns a host name or an email address with the ASCII form of each label: `xn--bcher-kva` for `bücher`.
-pub(super) fn ascii(name: &str) -> String {
+pub(super) fn to_ascii(name: &str) -> String {
     if name.is_ascii() {
         return name.to_string();
     }
     let (user, host) = name.rsplit_once('@').map_or((None, name), |(user, host)| (Some(user), host));
     let host = host.split('.').map(|label| match label.is_ascii() || label.chars().count() > LABEL_MAX {
         true => label.to_string(),
-        false => format!("xn--{}", encode(&label.to_lowercase())),
+        false => format!("xn--{}", encode_punycode(&label.to_lowercase())),
     });
     let host = host.collect::<Vec<_>>().join(".");
     user.map(|user| format!("{user}@{host}")).unwrap_or(host)
@@ -22,7 +22,7 @@ const BASE: u32 = 36;
 const DIGIT_MAX: u32 = 26;
 
 /// Encodes a label (RFC 3492, section 6.3). The numbers fit, because the label is short.
-fn encode(label: &str) -> String {
+fn encode_punycode(label: &str) -> String {
     let all: Vec<u32> = label.chars().map(u32::from).collect();
     let mut text: String = label.chars().filter(char::is_ascii).collect();
     let mut written = text.len() as u32;
@@ -38,8 +38,8 @@ fn encode(label: &str) -> String {
                 delta += 1;
             }
             if *found == letter {
-                push(&mut text, delta, bias);
-                bias = adapted(delta, written + 1, written == plain);
+                push_number(&mut text, delta, bias);
+                bias = adapt_bias(delta, written + 1, written == plain);
                 (delta, written) = (0, written + 1);
             }
         }
@@ -50,7 +50,7 @@ fn encode(label: &str) -> String {
 }
 
 /// Writes a number with digits of variable weight.
-fn push(text: &mut String, mut number: u32, bias: u32) {
+fn push_number(text: &mut String, mut number: u32, bias: u32) {
     let digit = |value: u32| char::from_digit(if value < 26 { value + 10 } else { value - 26 }, BASE).unwrap_or('0');
     for step in (BASE..).step_by(BASE as usize) {
         let threshold = step.saturating_sub(bias).clamp(1, DIGIT_MAX);
@@ -64,7 +64,7 @@ fn push(text: &mut String, mut number: u32, bias: u32) {
 }
 
 /// Returns the bias for the next number (RFC 3492, section 6.1).
-fn adapted(delta: u32, written: u32, is_first: bool) -> u32 {
+fn adapt_bias(delta: u32, written: u32, is_first: bool) -> u32 {
     let mut delta = if is_first { delta / 700 } else { delta / 2 };
     delta += delta / written;
     let mut steps = 0;
@@ -92,7 +92,7 @@ mod tests {
             ("3年b組金八先生", "xn--3b-ww4c5e180e575a65lsy2b"),
             ("a.Example", "a.Example"),
         ] {
-            assert_eq!(ascii(name), expected);
+            assert_eq!(to_ascii(name), expected);
         }
     }
 }

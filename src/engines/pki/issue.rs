@@ -12,31 +12,36 @@ use x509_cert::request::CertReq;
 use x509_cert::spki::SubjectPublicKeyInfoOwned;
 
 use super::authority::Authority;
-use super::certificate::{AltNames, Authority as Kind, COMMON_NAME, Content, SERIAL, Span, unwritable};
+use super::certificate::{
+    AltNames, COMMON_NAME, CaConstraint as Kind, CertificateContent, SERIAL, ValidityPeriod, encoding_error,
+};
 use super::constraints::Constraints;
-use super::issuers::{add_private, made, shown, signed, signing, within};
-use super::key_pair::{self, Form, Pair};
 use super::csr_extensions::extensions;
+use super::issuers::{
+    add_private_key, certificate_to_json, find_signing_issuer, generate_key_pair, limit_to_issuer_validity,
+    sign_certificate,
+};
+use super::key_pair::{self, PkiKeyPair, RsaSignatureForm};
 use super::role::{Role, merge};
-use super::subject::{self, Bounds, span};
-use super::{names, policy, request_csr, store};
+use super::subject::{self, ValidityBounds, requested_validity};
+use super::{names, parse_csr_field, policy, store};
 use crate::backend::{Call, NewLease, json};
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::UnixTime;
 
 /// Source of the certificate's public key.
-enum Public {
+enum PublicKeySource {
     /// A new key pair.
-    New(Pair),
-    Asked(Box<CertReq>),
+    New(PkiKeyPair),
+    Csr(Box<CertReq>),
 }
 
 /// The response, and the lease of the certificate if the role creates leases.
-pub(super) type Issued = (Response, Option<NewLease>);
+pub(super) type IssueResult = (Response, Option<NewLease>);
 
 /// Adds the lease if the role wants one. The lease ends with the certificate; if it ends earlier, for example with the
 /// client's token, the certificate is revoked.
-fn leased(role: &Role, response: Response, now: UnixTime) -> Issued {
+fn attach_lease(role: &Role, response: Response, now: UnixTime) -> IssueResult {
     let lease = response.data.as_ref().filter(|_| role.generate_lease).map(|data| {
         let end = UnixTime(data["expiration"].as_i64().unwrap_or(0).saturating_mul(1_000_000_000));
         let secret = json!({ "serial_number": data["serial_number"] });
@@ -46,8 +51,8 @@ fn leased(role: &Role, response: Response, now: UnixTime) -> Issued {
 }
 
 /// Creates a key pair and a certificate.
-pub(super) async fn issue(mut call: Call<'_>, role: &str, issuer: Option<&str>) -> Result<Issued> {
-    let role = load(&mut call, role).await?;
+pub(super) async fn issue(mut call: Call<'_>, role: &str, issuer: Option<&str>) -> Result<IssueResult> {
+    let role = load_role(&mut call, role).await?;
     let request = call.request;
     let kind = match role.key_type.as_str() {
         "any" => request.text("key_type")?.filter(|kind| !kind.is_empty()).ok_or_else(|| {
@@ -56,47 +61,49 @@ pub(super) async fn issue(mut call: Call<'_>, role: &str, issuer: Option<&str>) 
         kind => kind.to_string(),
     };
     let bits = if role.key_type == "any" { request.integer("key_bits")?.unwrap_or(0) } else { role.key_bits };
-    let pair = made(&mut call, key_pair::kind(&kind, bits)?).await?;
-    leaf(call, &role, issuer, Public::New(pair)).await
+    let pair = generate_key_pair(&mut call, key_pair::parse_key_kind(&kind, bits)?).await?;
+    issue_leaf(call, &role, issuer, PublicKeySource::New(pair)).await
 }
 
 /// Creates a certificate from a CSR.
-pub(super) async fn sign(mut call: Call<'_>, role: &str, issuer: Option<&str>) -> Result<Issued> {
-    let role = load(&mut call, role).await?;
-    let csr = request_csr(call.request, call.offload).await?;
+pub(super) async fn sign(mut call: Call<'_>, role: &str, issuer: Option<&str>) -> Result<IssueResult> {
+    let role = load_role(&mut call, role).await?;
+    let csr = parse_csr_field(call.request, call.offload).await?;
     check_key(&role, &csr.info.public_key)?;
-    leaf(call, &role, issuer, Public::Asked(Box::new(csr))).await
+    issue_leaf(call, &role, issuer, PublicKeySource::Csr(Box::new(csr))).await
 }
 
 /// Creates a certificate with all names and extensions of a CSR, but never for a CA.
-pub(super) async fn sign_verbatim(mut call: Call<'_>, role: Option<&str>, issuer: Option<&str>) -> Result<Issued> {
+pub(super) async fn sign_verbatim(mut call: Call<'_>, role: Option<&str>, issuer: Option<&str>) -> Result<IssueResult> {
     let (request, now) = (call.request, call.now);
     // A right on a role is no right on other issuers than the role's.
     let asked = request.text("issuer_ref")?.filter(|reference| !reference.is_empty() && role.is_none());
     let issuer = issuer.or(asked.as_deref());
     let role = match role {
-        Some(role) => load(&mut call, role).await?,
+        Some(role) => load_role(&mut call, role).await?,
         None => Role { server_flag: false, client_flag: false, ..Role::default() },
     };
-    let role = Role { ttl: role.ttl, max_ttl: role.max_ttl, ..open(request, role)? };
-    let csr = request_csr(request, call.offload).await?;
+    let role = Role { ttl: role.ttl, max_ttl: role.max_ttl, ..unrestricted_role(request, role)? };
+    let csr = parse_csr_field(request, call.offload).await?;
     let extensions = extensions(&csr)?;
     let known = ["2.5.29.19", "2.5.29.15", "2.5.29.14", "2.5.29.35"];
     let more = extensions.into_iter().filter(|extension| !known.contains(&extension.extn_id.to_string().as_str()));
-    let content = Verbatim { subject: csr.info.subject.clone(), more: more.collect() };
-    let public = Public::Asked(Box::new(csr));
-    let response = finish(call, Wanted { role: &role, issuer, public, verbatim: Some(content), cuts: false }).await?;
-    Ok(leased(&role, response, now))
+    let content = VerbatimParts { subject: csr.info.subject.clone(), more: more.collect() };
+    let public = PublicKeySource::Csr(Box::new(csr));
+    let response =
+        build_certificate(call, IssueParams { role: &role, issuer, public, verbatim: Some(content), truncates: false })
+            .await?;
+    Ok(attach_lease(&role, response, now))
 }
 
 /// Parts that `sign-verbatim` copies from the CSR.
-struct Verbatim {
+struct VerbatimParts {
     subject: x509_cert::name::Name,
     more: Vec<Extension>,
 }
 
 /// Returns a role that allows every name, with the key usages of the request.
-fn open(request: &Request, role: Role) -> Result<Role> {
+fn unrestricted_role(request: &Request, role: Role) -> Result<Role> {
     let mut fields = Map::new();
     for (name, value) in [
         ("key_usage", json!(role.key_usage)),
@@ -131,7 +138,7 @@ fn open(request: &Request, role: Role) -> Result<Role> {
 
 /// Creates a certificate for a CSR whose names are proven (ACME). Its end is limited to the issuer's. Only the role and
 /// `fields` set options, because ACME clients have no token.
-pub(super) async fn for_shown_names(
+pub(super) async fn issue_for_acme(
     call: &mut Call<'_>,
     role: &Role,
     issuer: &str,
@@ -141,34 +148,40 @@ pub(super) async fn for_shown_names(
     check_key(role, &csr.info.public_key)?;
     let request = Request { data: fields, ..call.request.clone() };
     let call = Call { request: &request, txn: &mut *call.txn, params: Vec::new(), ..*call };
-    let wanted =
-        Wanted { role, issuer: Some(issuer), public: Public::Asked(Box::new(csr)), verbatim: None, cuts: true };
-    let made = finish(call, wanted).await?.data;
+    let wanted = IssueParams {
+        role,
+        issuer: Some(issuer),
+        public: PublicKeySource::Csr(Box::new(csr)),
+        verbatim: None,
+        truncates: true,
+    };
+    let made = build_certificate(call, wanted).await?.data;
     made.ok_or_else(|| Error::Internal("a certificate was issued without response data".into()))
 }
 
-async fn leaf(call: Call<'_>, role: &Role, issuer: Option<&str>, public: Public) -> Result<Issued> {
+async fn issue_leaf(call: Call<'_>, role: &Role, issuer: Option<&str>, public: PublicKeySource) -> Result<IssueResult> {
     let now = call.now;
-    let response = finish(call, Wanted { role, issuer, public, verbatim: None, cuts: false }).await?;
-    Ok(leased(role, response, now))
+    let response =
+        build_certificate(call, IssueParams { role, issuer, public, verbatim: None, truncates: false }).await?;
+    Ok(attach_lease(role, response, now))
 }
 
-struct Wanted<'a> {
+struct IssueParams<'a> {
     role: &'a Role,
     /// Issuer instead of the role's.
     issuer: Option<&'a str>,
-    public: Public,
-    verbatim: Option<Verbatim>,
+    public: PublicKeySource,
+    verbatim: Option<VerbatimParts>,
     /// Whether to always shorten the certificate to the end of its issuer.
-    cuts: bool,
+    truncates: bool,
 }
 
-async fn finish(mut call: Call<'_>, wanted: Wanted<'_>) -> Result<Response> {
-    let Wanted { role, issuer, public, verbatim, cuts } = wanted;
+async fn build_certificate(mut call: Call<'_>, wanted: IssueParams<'_>) -> Result<Response> {
+    let IssueParams { role, issuer, public, verbatim, truncates: cuts } = wanted;
     let request = call.request;
     let authority = Authority::load(call.txn).await?;
-    let (id, issuer, key) = signing(&authority, issuer.unwrap_or(&role.issuer_ref))?;
-    let bounds = Bounds {
+    let (id, issuer, key) = find_signing_issuer(&authority, issuer.unwrap_or(&role.issuer_ref))?;
+    let bounds = ValidityBounds {
         default: if role.ttl > 0 { Duration::from_secs(role.ttl) } else { call.default_lease },
         longest: if role.max_ttl > 0 { Duration::from_secs(role.max_ttl) } else { call.max_lease },
         before: Duration::from_secs(role.not_before_duration),
@@ -178,22 +191,22 @@ async fn finish(mut call: Call<'_>, wanted: Wanted<'_>) -> Result<Response> {
             return Err(Error::invalid(format!("the role does not permit requests to set {field}")));
         }
     }
-    let (mut life, mut warning) = span(request, &bounds, &role.not_after, call.now)?;
+    let (mut life, mut warning) = requested_validity(request, &bounds, &role.not_after, call.now)?;
     let longest_lease = call.now.plus(call.max_lease).seconds();
     if role.generate_lease && life.to > longest_lease {
         // The certificate is revoked when its lease ends, so a later end date would be misleading.
         life.to = longest_lease;
         warning = Some("The certificate ends with its lease, after the mount's max_lease_ttl.".into());
     }
-    let fixed = subject::moment("not_before", &role.not_before).ok();
+    let fixed = subject::parse_time("not_before", &role.not_before).ok();
     // A request may begin later than the role says, but not earlier.
     let is_asked = request.text("not_before")?.is_some_and(|text| !text.is_empty());
     let fixed = fixed.filter(|fixed| !is_asked || *fixed > life.from);
-    let life = Span { from: fixed.unwrap_or(life.from), ..life };
-    let life = within(issuer, life, cuts)?;
+    let life = ValidityPeriod { from: fixed.unwrap_or(life.from), ..life };
+    let life = limit_to_issuer_validity(issuer, life, cuts)?;
     let csr = match &public {
-        Public::Asked(csr) => Some(csr),
-        Public::New(_) => None,
+        PublicKeySource::Csr(csr) => Some(csr),
+        PublicKeySource::New(_) => None,
     };
     let given = request.text("common_name")?.unwrap_or_default();
     let common_name = match csr {
@@ -207,14 +220,14 @@ async fn finish(mut call: Call<'_>, wanted: Wanted<'_>) -> Result<Response> {
         ));
     }
     let is_excluded = request.flag("exclude_cn_from_sans")?.unwrap_or(false);
-    let own = if is_excluded { None } else { names::also_alternative(role, &common_name) };
+    let own = if is_excluded { None } else { names::common_name_as_alt_name(role, &common_name) };
     let alternatives = match csr {
-        Some(csr) if role.use_csr_sans && verbatim.is_none() => of_csr(csr, own)?,
+        Some(csr) if role.use_csr_sans && verbatim.is_none() => csr_alt_names(csr, own)?,
         _ if verbatim.is_some() => AltNames::default(),
-        _ => subject::alt_names(request, own)?,
+        _ => subject::parse_alt_names(request, own)?,
     };
     let allows_serial =
-        |serial: &String| role.allowed_serial_numbers.iter().any(|allowed| names::glob(allowed, serial));
+        |serial: &String| role.allowed_serial_numbers.iter().any(|allowed| names::matches_glob(allowed, serial));
     let serial = match request.text("serial_number")?.filter(|serial| !serial.is_empty()) {
         Some(serial) if !allows_serial(&serial) => {
             return Err(Error::invalid(format!("serial_number {serial} not allowed by this role")));
@@ -227,37 +240,40 @@ async fn finish(mut call: Call<'_>, wanted: Wanted<'_>) -> Result<Response> {
             .filter(allows_serial),
     };
     let user_ids = request.list("user_ids")?.unwrap_or_default();
-    if let Some(id) = user_ids.iter().find(|id| !role.allowed_user_ids.iter().any(|pattern| names::glob(pattern, id))) {
+    if let Some(id) =
+        user_ids.iter().find(|id| !role.allowed_user_ids.iter().any(|pattern| names::matches_glob(pattern, id)))
+    {
         return Err(Error::invalid(format!("user_id {id} is not allowed by this role")));
     }
     let public_key = match &public {
-        Public::New(pair) => pair.public()?,
-        Public::Asked(csr) => csr.info.public_key.clone(),
+        PublicKeySource::New(pair) => pair.public_key_info()?,
+        PublicKeySource::Csr(csr) => csr.info.public_key.clone(),
     };
     let is_verbatim = verbatim.is_some();
     let (subject, more) = match verbatim {
         Some(verbatim) => (verbatim.subject, verbatim.more),
-        None => (subject::of_leaf(role, &common_name, serial, user_ids).name()?, Vec::new()),
+        None => (subject::leaf_subject(role, &common_name, serial, user_ids).to_name()?, Vec::new()),
     };
-    let content = Content {
+    let content = CertificateContent {
         subject,
         names: alternatives,
         public: public_key,
         life,
-        usages: subject::key_usages(&role.key_usage),
+        usages: subject::parse_key_usages(&role.key_usage),
         extended: subject::extended_usages(role)?,
-        policies: policy::of(&role.policy_identifiers)?,
-        authority: if role.basic_constraints_valid_for_non_ca { Kind::SaysNo } else { Kind::No },
+        policies: policy::encode_policies(&role.policy_identifiers)?,
+        authority: if role.basic_constraints_valid_for_non_ca { Kind::NotCa } else { Kind::Absent },
         constraints: Constraints::default(),
         key_id: None,
-        urls: authority.urls_of(id, Some(issuer))?,
+        urls: authority.issuer_urls(id, Some(issuer))?,
         more,
     };
     let asked = if is_verbatim { request.integer("signature_bits")? } else { None }.unwrap_or(role.signature_bits);
     let bits = u32::try_from(asked).map_err(|_| Error::invalid("unsupported signature_bits"))?;
-    let certificate = signed(&mut call, issuer, key, content, Form { bits, pss: role.use_pss }).await?;
-    names::check(role, &certificate.to_der().map_err(unwritable)?)?;
-    let mut answer = shown(request, &certificate, &authority.chain(id)?)?;
+    let certificate =
+        sign_certificate(&mut call, issuer, key, content, RsaSignatureForm { bits, pss: role.use_pss }).await?;
+    names::check(role, &certificate.to_der().map_err(encoding_error)?)?;
+    let mut answer = certificate_to_json(request, &certificate, &authority.chain(id)?)?;
     if request.flag("remove_roots_from_chain")?.unwrap_or(false) {
         let rooted = authority.chain(id)?;
         let kept = rooted.iter().filter(|issuer| {
@@ -266,8 +282,8 @@ async fn finish(mut call: Call<'_>, wanted: Wanted<'_>) -> Result<Response> {
         answer.insert("ca_chain".into(), json!(kept.map(|issuer| issuer.pem()).collect::<Vec<_>>()));
     }
     answer.insert("not_before".into(), json!(life.from));
-    if let Public::New(pair) = &public {
-        add_private(&mut answer, request, pair)?;
+    if let PublicKeySource::New(pair) = &public {
+        add_private_key(&mut answer, request, pair)?;
     }
     if !role.no_store {
         store::put(call.txn, &certificate, id, None)?;
@@ -279,16 +295,16 @@ async fn finish(mut call: Call<'_>, wanted: Wanted<'_>) -> Result<Response> {
     })
 }
 
-async fn load(call: &mut Call<'_>, name: &str) -> Result<Role> {
+async fn load_role(call: &mut Call<'_>, name: &str) -> Result<Role> {
     let role: Option<Role> = json::get(call.txn, &super::role_path(name)).await?;
     let role = role.ok_or_else(|| Error::invalid(format!("unknown role: {name}")))?;
-    Ok(role.for_caller(call))
+    Ok(role.fill_templates(call))
 }
 
 /// # Errors
 /// 400 if the role does not allow the CSR's key.
 fn check_key(role: &Role, public: &SubjectPublicKeyInfoOwned) -> Result<()> {
-    let (kind, bits) = describe(public);
+    let (kind, bits) = key_type_and_bits(public);
     if !["rsa", "ec", "ed25519"].contains(&kind) || kind == "rsa" && bits < 2048 {
         return Err(Error::invalid("the type or length of the CSR's key is not supported"));
     }
@@ -305,7 +321,7 @@ fn check_key(role: &Role, public: &SubjectPublicKeyInfoOwned) -> Result<()> {
 }
 
 /// Returns the type and length of a public key.
-pub(super) fn describe(public: &SubjectPublicKeyInfoOwned) -> (&'static str, i64) {
+pub(super) fn key_type_and_bits(public: &SubjectPublicKeyInfoOwned) -> (&'static str, i64) {
     let oid = public.algorithm.oid.to_string();
     match oid.as_str() {
         "1.2.840.113549.1.1.1" => {
@@ -347,7 +363,7 @@ fn subject_part(csr: &CertReq, oid: ObjectIdentifier) -> Option<String> {
 }
 
 /// Returns the alternative names of a CSR. `own` is the common name, if it belongs to them.
-pub(super) fn of_csr(csr: &CertReq, own: Option<String>) -> Result<AltNames> {
+pub(super) fn csr_alt_names(csr: &CertReq, own: Option<String>) -> Result<AltNames> {
     use x509_cert::der::Decode;
     use x509_cert::der::oid::AssociatedOid;
     let mut found = AltNames::default();
@@ -358,7 +374,7 @@ pub(super) fn of_csr(csr: &CertReq, own: Option<String>) -> Result<AltNames> {
         let names = SubjectAltName::from_der(extension.extn_value.as_bytes());
         let names = names.map_err(|_| Error::invalid("the CSR's subject alternative names are invalid"))?.0;
         if names.len() > crate::limits::ALT_NAMES {
-            return Err(Error::field("csr", &subject::too_many_names()));
+            return Err(Error::field("csr", &subject::too_many_names_message()));
         }
         for name in names {
             match name {
@@ -380,7 +396,7 @@ pub(super) fn of_csr(csr: &CertReq, own: Option<String>) -> Result<AltNames> {
             }
         }
     }
-    subject::remove_repeated(&mut found.dns);
-    subject::remove_repeated(&mut found.emails);
+    subject::remove_duplicates(&mut found.dns);
+    subject::remove_duplicates(&mut found.emails);
     Ok(found)
 }

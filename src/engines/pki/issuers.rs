@@ -9,16 +9,16 @@ use x509_cert::der::{Decode, Encode};
 use x509_cert::ext::pkix::{AuthorityKeyIdentifier, BasicConstraints, KeyUsage, KeyUsages, SubjectAltName};
 use x509_cert::request::{CertReq, CertReqInfo, ExtensionReq};
 
-use super::authority::{Authority, Issuer, Key, USAGES, serial, subject_key_id};
+use super::authority::{Authority, Issuer, Key, USAGES, format_serial, subject_key_id};
 use super::certificate::{
-    Authority as Kind, Content, Signer, Span, Urls, alt_names, extension, issue, key_id, second_text, serial_text,
-    unwritable,
+    CaConstraint as Kind, CertificateContent, Signer, Urls, ValidityPeriod, encode_alt_names, encode_extension,
+    encoding_error, format_unix_seconds, issue, key_id, serial_text,
 };
-use super::constraints::{Constraints, leave_out_forbidden};
-use super::key_pair::{self, Form, Pair, kind_name, unframed};
+use super::constraints::{Constraints, remove_forbidden_names};
+use super::key_pair::{self, PkiKeyPair, RsaSignatureForm, kind_name, pem_body};
 use super::role::Role;
-use super::subject::{self, Bounds, span};
-use super::{crl, names, request_csr, csr_extensions, store};
+use super::subject::{self, ValidityBounds, requested_validity};
+use super::{crl, csr_extensions, names, parse_csr_field, store};
 use crate::backend::Call;
 use crate::engines::transit::pem_text;
 use crate::logical::{Error, Request, Response, Result};
@@ -30,22 +30,26 @@ pub(super) async fn generate_root(mut call: Call<'_>, exported: &str) -> Result<
     let mut authority = Authority::load(call.txn).await?;
     let name = request.text("issuer_name")?.unwrap_or_default();
     authority.check_issuer_name(&name, "")?;
-    let (key_id_here, pair) = new_key(&mut call, &mut authority, exported).await?;
-    let bounds = Bounds { default: call.default_lease, longest: call.max_lease, before: before(request)? };
-    let (life, warning) = span(request, &bounds, "", call.now)?;
+    let (key_id_here, pair) = find_or_generate_key(&mut call, &mut authority, exported).await?;
+    let bounds = ValidityBounds {
+        default: call.default_lease,
+        longest: call.max_lease,
+        before: parse_not_before_duration(request)?,
+    };
+    let (life, warning) = requested_validity(request, &bounds, "", call.now)?;
     let id = call.entropy.uuid();
-    let urls = authority.urls_of(&id, None)?;
+    let urls = authority.issuer_urls(&id, None)?;
     let has_urls = urls != Urls::default();
-    let content = of_authority(request, pair.public()?, life, urls)?;
+    let content = build_ca_content(request, pair.public_key_info()?, life, urls)?;
     let own_id = key_id(&content.public);
-    let signer = Signer { name: &content.subject, key_id: &own_id, pair: &pair, form: form(request)? };
+    let signer = Signer { name: &content.subject, key_id: &own_id, pair: &pair, form: parse_signature_form(request)? };
     let certificate = issue(&content, &signer, call.entropy)?;
     let (id, _) = authority.add_issuer(id, &name, &certificate)?;
-    let mut answer = shown(request, &certificate, &[&authority.issuers[&id]])?;
+    let mut answer = certificate_to_json(request, &certificate, &[&authority.issuers[&id]])?;
     answer.remove("ca_chain");
     answer.insert("issuer_id".into(), json!(id));
     answer.insert("issuer_name".into(), json!(name));
-    describe_key(&mut answer, request, &authority, &key_id_here, exported == "exported")?;
+    add_key_fields(&mut answer, request, &authority, &key_id_here, exported == "exported")?;
     authority.store(call.txn);
     store::put(call.txn, &certificate, &id, None)?;
     let mut response = Response { data: Some(answer), ..Response::default() };
@@ -53,43 +57,43 @@ pub(super) async fn generate_root(mut call: Call<'_>, exported: &str) -> Result<
         response =
             response.warn("Certificates will have no URLs of their issuer and its CRL: set these URLs in config/urls.");
     }
-    Ok(warning.into_iter().chain(ignored_usages(request)?).fold(response, Response::warn))
+    Ok(warning.into_iter().chain(ignored_usages_warning(request)?).fold(response, Response::warn))
 }
 
 /// Creates a key and a CSR, for an intermediate CA that another CA signs.
 pub(super) async fn generate_intermediate(mut call: Call<'_>, exported: &str) -> Result<Response> {
     let request = call.request;
     let mut authority = Authority::load(call.txn).await?;
-    let (id, pair) = new_key(&mut call, &mut authority, exported).await?;
+    let (id, pair) = find_or_generate_key(&mut call, &mut authority, exported).await?;
     let mut asked = Vec::new();
-    let names = alt_names(&subject::alt_names(request, common_name(request)?)?)?;
+    let names = encode_alt_names(&subject::parse_alt_names(request, common_name(request)?)?)?;
     if !names.is_empty() {
-        asked.push(extension(&SubjectAltName(names), false)?);
+        asked.push(encode_extension(&SubjectAltName(names), false)?);
     }
     if request.flag("add_basic_constraints")?.unwrap_or(false) {
-        asked.push(extension(&BasicConstraints { ca: true, path_len_constraint: None }, true)?);
+        asked.push(encode_extension(&BasicConstraints { ca: true, path_len_constraint: None }, true)?);
     }
-    let usages = subject::key_usages(&request.list("key_usage")?.unwrap_or_default());
+    let usages = subject::parse_key_usages(&request.list("key_usage")?.unwrap_or_default());
     if !usages.is_empty() {
-        asked.push(extension(&KeyUsage(usages), true)?);
+        asked.push(encode_extension(&KeyUsage(usages), true)?);
     }
     let mut attributes = SetOfVec::new();
     if !asked.is_empty() {
-        attributes.insert(ExtensionReq(asked).try_into().map_err(unwritable)?).map_err(unwritable)?;
+        attributes.insert(ExtensionReq(asked).try_into().map_err(encoding_error)?).map_err(encoding_error)?;
     }
     let info = CertReqInfo {
         version: x509_cert::request::Version::V1,
-        subject: subject::of_authority(request)?.name()?,
-        public_key: pair.public()?,
+        subject: subject::ca_subject(request)?.to_name()?,
+        public_key: pair.public_key_info()?,
         attributes,
     };
-    let form = form(request)?;
-    let text = info.to_der().map_err(unwritable)?;
+    let form = parse_signature_form(request)?;
+    let text = info.to_der().map_err(encoding_error)?;
     let csr = CertReq { info, algorithm: pair.algorithm(form)?, signature: pair.sign(&text, form)? };
-    let csr = pem_text("CERTIFICATE REQUEST", &csr.to_der().map_err(unwritable)?);
-    let csr = if format(request)? == "der" { unframed(&csr) } else { csr.trim_end().to_string() };
+    let csr = pem_text("CERTIFICATE REQUEST", &csr.to_der().map_err(encoding_error)?);
+    let csr = if parse_format(request)? == "der" { pem_body(&csr) } else { csr.trim_end().to_string() };
     let mut answer = Map::from_iter([("csr".to_string(), json!(csr))]);
-    describe_key(&mut answer, request, &authority, &id, exported == "exported")?;
+    add_key_fields(&mut answer, request, &authority, &id, exported == "exported")?;
     if answer["key_name"] == "" {
         answer.remove("key_name");
     }
@@ -113,7 +117,7 @@ pub(super) async fn import(call: Call<'_>, text: &str, with_keys: bool) -> Resul
             ));
         }
         let count = authority.keys.len();
-        let id = authority.add_key(call.entropy.uuid(), "", Pair::read(block, call.entropy, call.now)?)?;
+        let id = authority.add_key(call.entropy.uuid(), "", PkiKeyPair::from_pem(block, call.entropy, call.now)?)?;
         if authority.keys.len() > count {
             keys.push(id);
         }
@@ -131,9 +135,9 @@ pub(super) async fn import(call: Call<'_>, text: &str, with_keys: bool) -> Resul
     }
     authority.store(call.txn);
     Ok(Response::data(json!({
-        "imported_issuers": nothing_as_null(&issuers),
-        "imported_keys": nothing_as_null(&keys),
-        "existing_issuers": nothing_as_null(&known),
+        "imported_issuers": list_or_null(&issuers),
+        "imported_keys": list_or_null(&keys),
+        "existing_issuers": list_or_null(&known),
         "existing_keys": null,
         "mapping": mapping,
     })))
@@ -149,7 +153,7 @@ pub(super) async fn check_default_issuer(call: &mut Call<'_>) -> Result<()> {
     }
 }
 
-pub(super) async fn sign_intermediate_by_default(mut call: Call<'_>) -> Result<Response> {
+pub(super) async fn sign_intermediate_with_default(mut call: Call<'_>) -> Result<Response> {
     check_default_issuer(&mut call).await?;
     sign_intermediate(call, "default").await
 }
@@ -158,26 +162,31 @@ pub(super) async fn sign_intermediate_by_default(mut call: Call<'_>) -> Result<R
 pub(super) async fn sign_intermediate(mut call: Call<'_>, reference: &str) -> Result<Response> {
     let request = call.request;
     let authority = Authority::load(call.txn).await?;
-    let csr = request_csr(request, call.offload).await?;
-    let (id, issuer, key) = signing(&authority, reference)?;
-    let bounds = Bounds { default: call.default_lease, longest: call.max_lease, before: before(request)? };
-    let (life, warning) = span(request, &bounds, "", call.now)?;
+    let csr = parse_csr_field(request, call.offload).await?;
+    let (id, issuer, key) = find_signing_issuer(&authority, reference)?;
+    let bounds = ValidityBounds {
+        default: call.default_lease,
+        longest: call.max_lease,
+        before: parse_not_before_duration(request)?,
+    };
+    let (life, warning) = requested_validity(request, &bounds, "", call.now)?;
     // The rule of the issuer is for certificates that do not belong to a CA, unless the request says otherwise.
     let is_strict = request.flag("enforce_leaf_not_after_behavior")?.unwrap_or(false);
     let until = life.to;
-    let life = within(issuer, life, !is_strict)?;
-    let mut content = of_authority(request, csr.info.public_key.clone(), life, authority.urls_of(id, Some(issuer))?)?;
+    let life = limit_to_issuer_validity(issuer, life, !is_strict)?;
+    let mut content =
+        build_ca_content(request, csr.info.public_key.clone(), life, authority.issuer_urls(id, Some(issuer))?)?;
     if request.flag("use_csr_values")?.unwrap_or(false) {
-        csr_extensions::apply(&csr, &mut content)?;
+        csr_extensions::copy_to_certificate(&csr, &mut content)?;
     }
-    content.key_id = request.text("skid")?.filter(|id| !id.is_empty()).map(|id| key_id_of(&id)).transpose()?;
-    let forbidden = leave_out_forbidden(&mut content, &authority.constraints_of(id)?)?;
-    let certificate = signed(&mut call, issuer, key, content, form(request)?).await?;
-    let answer = shown(request, &certificate, &authority.chain(id)?)?;
+    content.key_id = request.text("skid")?.filter(|id| !id.is_empty()).map(|id| parse_key_id(&id)).transpose()?;
+    let forbidden = remove_forbidden_names(&mut content, &authority.name_constraints(id)?)?;
+    let certificate = sign_certificate(&mut call, issuer, key, content, parse_signature_form(request)?).await?;
+    let answer = certificate_to_json(request, &certificate, &authority.chain(id)?)?;
     store::put(call.txn, &certificate, id, None)?;
     let shortened =
         (life.to < until).then(|| "The certificate ends with its issuer, earlier than requested.".to_string());
-    let warnings = warning.into_iter().chain(shortened).chain(forbidden).chain(ignored_usages(request)?);
+    let warnings = warning.into_iter().chain(shortened).chain(forbidden).chain(ignored_usages_warning(request)?);
     Ok(warnings.fold(Response { data: Some(answer), ..Response::default() }, Response::warn))
 }
 
@@ -189,7 +198,7 @@ pub(super) async fn list(call: Call<'_>) -> Result<Response> {
             "is_default": *id == authority.default_issuer,
             "issuer_name": issuer.name,
             "key_id": issuer.key,
-            "serial_number": serial(&issuer.certificate()?),
+            "serial_number": format_serial(&issuer.certificate()?),
         });
         info.insert(id.clone(), shown);
     }
@@ -213,10 +222,10 @@ pub(super) async fn list_keys(call: Call<'_>) -> Result<Response> {
 
 pub(super) async fn read(call: Call<'_>, reference: &str) -> Result<Response> {
     let authority = Authority::load(call.txn).await?;
-    show(&authority, reference)
+    issuer_response(&authority, reference)
 }
 
-fn show(authority: &Authority, reference: &str) -> Result<Response> {
+fn issuer_response(authority: &Authority, reference: &str) -> Result<Response> {
     let (id, issuer) = authority.issuer(reference)?;
     let chain: Vec<String> = authority.chain(id)?.iter().map(|issuer| format!("{}\n", issuer.pem())).collect();
     let urls = issuer.urls.clone().unwrap_or_default();
@@ -227,7 +236,7 @@ fn show(authority: &Authority, reference: &str) -> Result<Response> {
         "issuer_name": issuer.name,
         "key_id": issuer.key,
         "certificate": format!("{}\n", issuer.pem()),
-        "manual_chain": nothing_as_null(&issuer.manual_chain),
+        "manual_chain": list_or_null(&issuer.manual_chain),
         "ca_chain": chain,
         "leaf_not_after_behavior": issuer.leaf_not_after,
         "usage": usage.join(","),
@@ -260,8 +269,8 @@ pub(super) async fn update(call: Call<'_>, reference: &str, is_patch: bool) -> R
     if let Some(other) = usage.iter().flatten().find(|usage| !USAGES.contains(&usage.as_str())) {
         return Err(Error::invalid(format!("unable to parse specified usages: unknown usage {other}")));
     }
-    let chain = manual_chain(request, &authority, &id)?;
-    let algorithm = list_algorithm(request, &authority, &id)?;
+    let chain = parse_manual_chain(request, &authority, &id)?;
+    let algorithm = parse_crl_algorithm(request, &authority, &id)?;
     let issuer = authority.issuers.get_mut(&id).ok_or(Error::Absent)?;
     if chain.is_some() || !is_patch {
         issuer.manual_chain = chain.unwrap_or_default();
@@ -281,15 +290,16 @@ pub(super) async fn update(call: Call<'_>, reference: &str, is_patch: bool) -> R
     if let Some(are_templates) = request.flag("enable_aia_url_templating")?.or((!is_patch).then_some(false)) {
         issuer.url_templates = are_templates;
     }
-    let urls = urls(request, issuer.urls.clone().filter(|_| is_patch).unwrap_or_default(), issuer.url_templates)?;
+    let urls =
+        update_urls(request, issuer.urls.clone().filter(|_| is_patch).unwrap_or_default(), issuer.url_templates)?;
     issuer.urls = (urls != Urls::default()).then_some(urls);
-    let response = show(&authority, &id)?;
+    let response = issuer_response(&authority, &id)?;
     authority.store(call.txn);
     Ok(response)
 }
 
 /// Reads the field `manual_chain` and returns the ids of its issuers.
-fn manual_chain(request: &Request, authority: &Authority, own: &str) -> Result<Option<Vec<String>>> {
+fn parse_manual_chain(request: &Request, authority: &Authority, own: &str) -> Result<Option<Vec<String>>> {
     let Some(references) = request.list("manual_chain")? else { return Ok(None) };
     let ids = references.iter().map(|reference| Ok(authority.issuer(reference)?.0.to_string()));
     let ids = ids.collect::<Result<Vec<String>>>()?;
@@ -300,7 +310,7 @@ fn manual_chain(request: &Request, authority: &Authority, own: &str) -> Result<O
 }
 
 /// Reads the signature algorithm for CRLs, by Go's names; empty for the default of the key.
-fn list_algorithm(request: &Request, authority: &Authority, own: &str) -> Result<Option<String>> {
+fn parse_crl_algorithm(request: &Request, authority: &Authority, own: &str) -> Result<Option<String>> {
     const FIELD: &str = "revocation_signature_algorithm";
     const RSA: [&str; 6] =
         ["SHA256WithRSA", "SHA384WithRSA", "SHA512WithRSA", "SHA256WithRSAPSS", "SHA384WithRSAPSS", "SHA512WithRSAPSS"];
@@ -359,10 +369,17 @@ pub(super) async fn revoke(call: Call<'_>, reference: &str) -> Result<Response> 
         Some(when) => UnixTime(when.saturating_mul(1_000_000_000)),
         None => {
             for (above, candidate) in &authority.issuers {
-                if *above != id && crl::is_by(&certificate, candidate)? {
+                if *above != id && crl::is_issued_by(&certificate, candidate)? {
                     let end = certificate.tbs_certificate.validity.not_after.to_unix_duration().as_secs();
                     let end = i64::try_from(end).unwrap_or(i64::MAX);
-                    crl::add(call.txn, &authority.lists_of(above)?, &serial(&certificate), call.now, end).await?;
+                    crl::add_revocation(
+                        call.txn,
+                        &authority.crl_id(above)?,
+                        &format_serial(&certificate),
+                        call.now,
+                        end,
+                    )
+                    .await?;
                     is_listed = true;
                 }
             }
@@ -374,7 +391,7 @@ pub(super) async fn revoke(call: Call<'_>, reference: &str) -> Result<Response> 
         issuer.usage.retain(|usage| usage != "issuing-certificates");
     }
     authority.store(call.txn);
-    let mut response = show(&authority, &id)?;
+    let mut response = issuer_response(&authority, &id)?;
     if let Some(data) = &mut response.data {
         data.insert("revocation_time".into(), json!(when.seconds()));
         data.insert("revocation_time_rfc3339".into(), json!(when.rfc3339()));
@@ -395,7 +412,7 @@ pub(super) async fn import_key(call: Call<'_>) -> Result<Response> {
     let block = pem::parse(text).map_err(|_| Error::field("pem_bundle", "expected a private key in PEM"))?;
     let mut authority = Authority::load(call.txn).await?;
     let name = request.text("key_name")?.unwrap_or_default();
-    let pair = Pair::read(&block, call.entropy, call.now)?;
+    let pair = PkiKeyPair::from_pem(&block, call.entropy, call.now)?;
     let count = authority.keys.len();
     let id = authority.add_key(call.entropy.uuid(), "", pair)?;
     let is_new = authority.keys.len() > count;
@@ -421,7 +438,7 @@ pub(super) async fn read_key(call: Call<'_>, reference: &str) -> Result<Response
         "key_id": id,
         "key_name": key.name,
         "key_type": kind_name(key.pair.kind),
-        "subject_key_id": serial_text(&key_id(&key.pair.public()?)),
+        "subject_key_id": serial_text(&key_id(&key.pair.public_key_info()?)),
     })))
 }
 
@@ -456,25 +473,29 @@ pub(super) async fn delete_key(call: Call<'_>, reference: &str) -> Result<Respon
 /// Creates a key without an issuer.
 pub(super) async fn generate_key(mut call: Call<'_>, is_exported: bool) -> Result<Response> {
     let mut authority = Authority::load(call.txn).await?;
-    let (id, pair) = new_key(&mut call, &mut authority, if is_exported { "exported" } else { "internal" }).await?;
+    let (id, pair) =
+        find_or_generate_key(&mut call, &mut authority, if is_exported { "exported" } else { "internal" }).await?;
     let mut answer = Map::from_iter([
         ("key_id".to_string(), json!(id)),
         ("key_name".to_string(), json!(authority.keys[&id].name)),
         ("key_type".to_string(), json!(kind_name(pair.kind))),
     ]);
     if is_exported {
-        answer.insert("private_key".into(), json!(pair.private_text(false, false)?));
+        answer.insert("private_key".into(), json!(pair.export_private_key(false, false)?));
     }
     authority.store(call.txn);
     Ok(Response { data: Some(answer), ..Response::default() })
 }
 
 /// Finds an issuer that may issue certificates, and its private key.
-pub(super) fn signing<'a>(authority: &'a Authority, reference: &str) -> Result<(&'a str, &'a Issuer, &'a Key)> {
+pub(super) fn find_signing_issuer<'a>(
+    authority: &'a Authority,
+    reference: &str,
+) -> Result<(&'a str, &'a Issuer, &'a Key)> {
     let (id, issuer) = authority.issuer(reference)?;
     let missing = || Error::invalid(format!("the issuer {id} cannot sign: its private key is not stored here"));
     let key = authority.keys.get(&issuer.key).ok_or_else(missing)?;
-    if !issuer.may("issuing-certificates") || issuer.revoked.is_some() {
+    if !issuer.allows_usage("issuing-certificates") || issuer.revoked.is_some() {
         return Err(Error::invalid(format!(
             "the issuer {id} may not issue certificates: its usage lacks issuing-certificates"
         )));
@@ -484,30 +505,30 @@ pub(super) fn signing<'a>(authority: &'a Authority, reference: &str) -> Result<(
 
 /// Checks the lifetime of a certificate against the end of its issuer. Shortens or refuses it, as the issuer's setting
 /// says; always shortens it if `cuts`.
-pub(super) fn within(issuer: &Issuer, life: Span, cuts: bool) -> Result<Span> {
+pub(super) fn limit_to_issuer_validity(issuer: &Issuer, life: ValidityPeriod, cuts: bool) -> Result<ValidityPeriod> {
     let end = issuer.certificate()?.tbs_certificate.validity.not_after.to_unix_duration();
     let end = i64::try_from(end.as_secs()).unwrap_or(i64::MAX);
     match issuer.leaf_not_after.as_str() {
         _ if life.to <= end => Ok(life),
         "permit" if !cuts => Ok(life),
-        _ if cuts => Ok(Span { to: end, ..life }),
-        "truncate" => Ok(Span { to: end, ..life }),
+        _ if cuts => Ok(ValidityPeriod { to: end, ..life }),
+        "truncate" => Ok(ValidityPeriod { to: end, ..life }),
         _ => Err(Error::invalid(format!(
             "cannot satisfy request, as TTL would result in notAfter of {} that is beyond the expiration of the CA \
              certificate at {}",
-            second_text(life.to),
-            second_text(end)
+            format_unix_seconds(life.to),
+            format_unix_seconds(end)
         ))),
     }
 }
 
 /// Signs a certificate. RSA signatures are computed on another thread, because they are slow.
-pub(super) async fn signed(
+pub(super) async fn sign_certificate(
     call: &mut Call<'_>,
     issuer: &Issuer,
     key: &Key,
-    content: Content,
-    form: Form,
+    content: CertificateContent,
+    form: RsaSignatureForm,
 ) -> Result<Certificate> {
     let (name, pair) = (issuer.certificate()?.tbs_certificate, key.pair.clone());
     let entropy = call.entropy.clone();
@@ -519,13 +540,17 @@ pub(super) async fn signed(
 }
 
 /// Returns the response fields of a certificate and its chain.
-pub(super) fn shown(request: &Request, certificate: &Certificate, chain: &[&Issuer]) -> Result<Map<String, Value>> {
-    let der = certificate.to_der().map_err(unwritable)?;
+pub(super) fn certificate_to_json(
+    request: &Request,
+    certificate: &Certificate,
+    chain: &[&Issuer],
+) -> Result<Map<String, Value>> {
+    let der = certificate.to_der().map_err(encoding_error)?;
     let write = |der: &[u8], is_der: bool| {
         let text = pem_text("CERTIFICATE", der);
-        if is_der { unframed(&text) } else { text.trim_end().to_string() }
+        if is_der { pem_body(&text) } else { text.trim_end().to_string() }
     };
-    let is_der = format(request)? == "der";
+    let is_der = parse_format(request)? == "der";
     let validity = &certificate.tbs_certificate.validity;
     let issuing = chain.first().map(|issuer| write(&issuer.der(), is_der)).unwrap_or_default();
     let chain: Vec<String> = chain.iter().map(|issuer| write(&issuer.der(), is_der)).collect();
@@ -533,7 +558,7 @@ pub(super) fn shown(request: &Request, certificate: &Certificate, chain: &[&Issu
         ("certificate".to_string(), json!(write(&der, is_der))),
         ("issuing_ca".to_string(), json!(issuing)),
         ("ca_chain".to_string(), json!(chain)),
-        ("serial_number".to_string(), json!(serial(certificate))),
+        ("serial_number".to_string(), json!(format_serial(certificate))),
         ("expiration".to_string(), json!(validity.not_after.to_unix_duration().as_secs())),
         ("authority_key_id".to_string(), json!(authority_key_id(&der))),
     ]))
@@ -547,7 +572,7 @@ pub(super) fn authority_key_id(certificate: &[u8]) -> String {
     id.map(|id| serial_text(id.as_bytes())).unwrap_or_default()
 }
 
-pub(super) fn format(request: &Request) -> Result<String> {
+pub(super) fn parse_format(request: &Request) -> Result<String> {
     let format = request.text("format")?.unwrap_or_else(|| "pem".into());
     match ["pem", "der", "pem_bundle"].contains(&format.as_str()) {
         true => Ok(format),
@@ -556,7 +581,7 @@ pub(super) fn format(request: &Request) -> Result<String> {
 }
 
 /// Adds the fields of a key to a response, with its private key if it is exported.
-fn describe_key(
+fn add_key_fields(
     answer: &mut Map<String, Value>,
     request: &Request,
     authority: &Authority,
@@ -567,19 +592,19 @@ fn describe_key(
     answer.insert("key_id".into(), json!(id));
     answer.insert("key_name".into(), json!(key.name));
     if is_exported {
-        add_private(answer, request, &key.pair)?;
+        add_private_key(answer, request, &key.pair)?;
     }
     Ok(())
 }
 
 /// Adds a private key to a response, in the requested format.
-pub(super) fn add_private(answer: &mut Map<String, Value>, request: &Request, pair: &Pair) -> Result<()> {
+pub(super) fn add_private_key(answer: &mut Map<String, Value>, request: &Request, pair: &PkiKeyPair) -> Result<()> {
     let form = request.text("private_key_format")?.unwrap_or_else(|| "der".into());
     if !["der", "pkcs8", ""].contains(&form.as_str()) {
         return Err(Error::invalid("the \"private_key_format\" path parameter must be \"der\" or \"pkcs8\""));
     }
-    let format = format(request)?;
-    let text = pair.private_text(form == "pkcs8", format == "der")?;
+    let format = parse_format(request)?;
+    let text = pair.export_private_key(form == "pkcs8", format == "der")?;
     if format == "pem_bundle" {
         let parts = [&json!(text), &answer["certificate"], &answer["issuing_ca"]];
         let bundle: Vec<&str> = parts.iter().filter_map(|part| part.as_str()).collect();
@@ -592,7 +617,11 @@ pub(super) fn add_private(answer: &mut Map<String, Value>, request: &Request, pa
 }
 
 /// Returns the key for a new CA: a new one, or an existing one.
-async fn new_key(call: &mut Call<'_>, authority: &mut Authority, exported: &str) -> Result<(String, Pair)> {
+async fn find_or_generate_key(
+    call: &mut Call<'_>,
+    authority: &mut Authority,
+    exported: &str,
+) -> Result<(String, PkiKeyPair)> {
     let request = call.request;
     match exported {
         "existing" => {
@@ -609,42 +638,45 @@ async fn new_key(call: &mut Call<'_>, authority: &mut Authority, exported: &str)
     let name = request.text("key_name")?.unwrap_or_default();
     authority.check_key_name(&name, "")?;
     let kind = request.text("key_type")?.unwrap_or_else(|| "rsa".into());
-    let kind = key_pair::kind(&kind, request.integer("key_bits")?.unwrap_or(0))?;
-    let pair = made(call, kind).await?;
+    let kind = key_pair::parse_key_kind(&kind, request.integer("key_bits")?.unwrap_or(0))?;
+    let pair = generate_key_pair(call, kind).await?;
     Ok((authority.add_key(call.entropy.uuid(), &name, pair.clone())?, pair))
 }
 
 /// Creates a key. RSA keys can take seconds, so they are created on another thread.
-pub(super) async fn made(call: &mut Call<'_>, kind: crate::engines::transit::Kind) -> Result<Pair> {
+pub(super) async fn generate_key_pair(
+    call: &mut Call<'_>,
+    kind: crate::engines::transit::KeyKind,
+) -> Result<PkiKeyPair> {
     let (entropy, now) = (call.entropy.clone(), call.now);
-    let make = move || Pair::generate(kind, &entropy, now);
+    let make = move || PkiKeyPair::generate(kind, &entropy, now);
     if kind.is_rsa() { call.offload.run(Pool::Compute, make).await } else { make() }
 }
 
 /// Returns the content of a CA certificate.
-fn of_authority(
+fn build_ca_content(
     request: &Request,
     public: x509_cert::spki::SubjectPublicKeyInfoOwned,
-    life: Span,
+    life: ValidityPeriod,
     urls: Urls,
-) -> Result<Content> {
+) -> Result<CertificateContent> {
     let length = match request.integer("max_path_length")? {
         None | Some(..0) => None,
         Some(length) => {
             Some(u8::try_from(length).map_err(|_| Error::field("max_path_length", "expected at most 255"))?)
         }
     };
-    let usages = subject::key_usages(&request.list("key_usage")?.unwrap_or_default());
-    Ok(Content {
-        subject: subject::of_authority(request)?.name()?,
-        names: subject::alt_names(request, common_name(request)?)?,
+    let usages = subject::parse_key_usages(&request.list("key_usage")?.unwrap_or_default());
+    Ok(CertificateContent {
+        subject: subject::ca_subject(request)?.to_name()?,
+        names: subject::parse_alt_names(request, common_name(request)?)?,
         public,
         life,
         usages: KeyUsages::KeyCertSign | KeyUsages::CRLSign | usages & KeyUsages::DigitalSignature,
         extended: Vec::new(),
         policies: Vec::new(),
-        authority: Kind::Yes(length),
-        constraints: Constraints::read(request)?,
+        authority: Kind::Ca(length),
+        constraints: Constraints::from_request(request)?,
         key_id: None,
         urls,
         more: Vec::new(),
@@ -655,11 +687,11 @@ fn of_authority(
 fn common_name(request: &Request) -> Result<Option<String>> {
     let is_excluded = request.flag("exclude_cn_from_sans")?.unwrap_or(false);
     let name = request.text("common_name")?.filter(|_| !is_excluded).unwrap_or_default();
-    Ok(names::also_alternative(&Role::default(), &name))
+    Ok(names::common_name_as_alt_name(&Role::default(), &name))
 }
 
 /// Returns a warning if the request names key usages that a CA cannot have.
-fn ignored_usages(request: &Request) -> Result<Option<String>> {
+fn ignored_usages_warning(request: &Request) -> Result<Option<String>> {
     const OF_AUTHORITIES: [&str; 3] = ["digitalsignature", "certsign", "crlsign"];
     let given = request.list("key_usage")?.unwrap_or_default();
     let is_ignored =
@@ -670,24 +702,24 @@ fn ignored_usages(request: &Request) -> Result<Option<String>> {
 }
 
 /// Reads the id of a key: hexadecimal digits, with or without colons.
-fn key_id_of(text: &str) -> Result<Vec<u8>> {
+fn parse_key_id(text: &str) -> Result<Vec<u8>> {
     let digits: String = text.chars().filter(|c| !":- ".contains(*c)).collect();
     hex::decode(digits).map_err(|_| Error::field("skid", "expected hexadecimal digits"))
 }
 
-fn before(request: &Request) -> Result<Duration> {
+fn parse_not_before_duration(request: &Request) -> Result<Duration> {
     Ok(request.duration("not_before_duration")?.unwrap_or(Duration::from_secs(30)))
 }
 
 /// Reads the requested signature form.
-fn form(request: &Request) -> Result<Form> {
+fn parse_signature_form(request: &Request) -> Result<RsaSignatureForm> {
     let bits = request.integer("signature_bits")?.unwrap_or(0);
     let bits = u32::try_from(bits).map_err(|_| Error::invalid("unsupported signature_bits"))?;
-    Ok(Form { bits, pss: request.flag("use_pss")?.unwrap_or(false) })
+    Ok(RsaSignatureForm { bits, pss: request.flag("use_pss")?.unwrap_or(false) })
 }
 
 /// Returns the URLs after the request's changes.
-pub(super) fn urls(request: &Request, own: Urls, are_templates: bool) -> Result<Urls> {
+pub(super) fn update_urls(request: &Request, own: Urls, are_templates: bool) -> Result<Urls> {
     let list = |field: &str, own: Vec<String>| Ok::<_, Error>(request.list(field)?.unwrap_or(own));
     let urls = Urls {
         issuing: list("issuing_certificates", own.issuing)?,
@@ -703,17 +735,17 @@ pub(super) fn urls(request: &Request, own: Urls, are_templates: bool) -> Result<
     Ok(urls)
 }
 
-fn nothing_as_null(list: &[String]) -> Value {
+fn list_or_null(list: &[String]) -> Value {
     if list.is_empty() { Value::Null } else { json!(list) }
 }
 
 /// Returns Go's name of a key's signature algorithm.
-fn signature_name(pair: &Pair) -> &'static str {
+fn signature_name(pair: &PkiKeyPair) -> &'static str {
     match pair.kind {
         kind if kind.is_rsa() => "SHA256WithRSA",
-        crate::engines::transit::Kind::Ed25519 => "Ed25519",
-        crate::engines::transit::Kind::P384 => "ECDSAWithSHA384",
-        crate::engines::transit::Kind::P521 => "ECDSAWithSHA512",
+        crate::engines::transit::KeyKind::Ed25519 => "Ed25519",
+        crate::engines::transit::KeyKind::P384 => "ECDSAWithSHA384",
+        crate::engines::transit::KeyKind::P521 => "ECDSAWithSHA512",
         _ => "ECDSAWithSHA256",
     }
 }

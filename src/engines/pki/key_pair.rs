@@ -14,19 +14,19 @@ pub(super) use crate::backend::signature::is_signed;
 use crate::backend::signature::{
     ECDSA_SHA256, ECDSA_SHA384, ECDSA_SHA512, ED25519, RSA_PSS, RSA_SHA256, RSA_SHA384, RSA_SHA512,
 };
-use crate::engines::transit::{Kind, Version, pem_text, read_pem};
+use crate::engines::transit::{KeyKind, KeyVersion, pem_text, read_pem};
 use crate::logical::{Error, Result};
 use crate::runtime::{Entropy, UnixTime};
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Pair {
-    pub kind: Kind,
-    version: Version,
+pub(super) struct PkiKeyPair {
+    pub kind: KeyKind,
+    version: KeyVersion,
 }
 
 /// Signature form of an RSA key. Other keys have a single form.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Form {
+pub(super) struct RsaSignatureForm {
     /// Bits of the hash; 0 for the default.
     pub bits: u32,
     /// Whether to use PSS instead of PKCS #1 v1.5.
@@ -34,63 +34,63 @@ pub(super) struct Form {
 }
 
 /// Returns the key type for the API's names.
-pub(super) fn kind(kind: &str, bits: i64) -> Result<Kind> {
+pub(super) fn parse_key_kind(kind: &str, bits: i64) -> Result<KeyKind> {
     let unsupported = |what: &str| Err(Error::invalid(format!("unsupported bit length for {what} key: {bits}")));
     match (kind, bits) {
-        ("rsa" | "", 0 | 2048) => Ok(Kind::Rsa2048),
-        ("rsa" | "", 3072) => Ok(Kind::Rsa3072),
-        ("rsa" | "", 4096) => Ok(Kind::Rsa4096),
+        ("rsa" | "", 0 | 2048) => Ok(KeyKind::Rsa2048),
+        ("rsa" | "", 3072) => Ok(KeyKind::Rsa3072),
+        ("rsa" | "", 4096) => Ok(KeyKind::Rsa4096),
         ("rsa" | "", _) => unsupported("RSA"),
-        ("ec", 0 | 256) => Ok(Kind::P256),
-        ("ec", 384) => Ok(Kind::P384),
-        ("ec", 521) => Ok(Kind::P521),
+        ("ec", 0 | 256) => Ok(KeyKind::P256),
+        ("ec", 384) => Ok(KeyKind::P384),
+        ("ec", 521) => Ok(KeyKind::P521),
         ("ec", _) => unsupported("EC"),
-        ("ed25519", _) => Ok(Kind::Ed25519),
+        ("ed25519", _) => Ok(KeyKind::Ed25519),
         _ => Err(Error::invalid(format!("unknown key type {kind}"))),
     }
 }
 
 /// Returns the name of a key type, without its length.
-pub(super) fn kind_name(kind: Kind) -> &'static str {
+pub(super) fn kind_name(kind: KeyKind) -> &'static str {
     match kind {
-        Kind::Ed25519 => "ed25519",
+        KeyKind::Ed25519 => "ed25519",
         _ if kind.is_rsa() => "rsa",
         _ => "ec",
     }
 }
 
 /// Returns the length of a key type; 0 if it has a single length.
-pub(super) fn bits(kind: Kind) -> u32 {
+pub(super) fn key_bits(kind: KeyKind) -> u32 {
     match kind {
-        Kind::Rsa2048 => 2048,
-        Kind::Rsa3072 => 3072,
-        Kind::Rsa4096 => 4096,
-        Kind::P256 => 256,
-        Kind::P384 => 384,
-        Kind::P521 => 521,
+        KeyKind::Rsa2048 => 2048,
+        KeyKind::Rsa3072 => 3072,
+        KeyKind::Rsa4096 => 4096,
+        KeyKind::P256 => 256,
+        KeyKind::P384 => 384,
+        KeyKind::P521 => 521,
         _ => 0,
     }
 }
 
-impl Pair {
+impl PkiKeyPair {
     /// Creates a key pair. RSA can take seconds.
-    pub fn generate(kind: Kind, entropy: &Entropy, now: UnixTime) -> Result<Pair> {
-        Ok(Pair { kind, version: Version::generate(kind, 0, entropy, now)? })
+    pub fn generate(kind: KeyKind, entropy: &Entropy, now: UnixTime) -> Result<PkiKeyPair> {
+        Ok(PkiKeyPair { kind, version: KeyVersion::generate(kind, 0, entropy, now)? })
     }
 
     /// Reads a private key in any PEM format.
     ///
     /// # Errors
     /// 400 if the key type is not supported.
-    pub fn read(block: &pem::Pem, entropy: &Entropy, now: UnixTime) -> Result<Pair> {
-        read_pem(block, entropy, now).map(|(kind, version)| Pair { kind, version })
+    pub fn from_pem(block: &pem::Pem, entropy: &Entropy, now: UnixTime) -> Result<PkiKeyPair> {
+        read_pem(block, entropy, now).map(|(kind, version)| PkiKeyPair { kind, version })
     }
 
     /// Returns the public key in the format of certificates.
-    pub fn public(&self) -> Result<SubjectPublicKeyInfoOwned> {
+    pub fn public_key_info(&self) -> Result<SubjectPublicKeyInfoOwned> {
         let unread = |_| Error::Internal("the public key is invalid".into());
         match self.kind {
-            Kind::Ed25519 => Ok(SubjectPublicKeyInfoOwned {
+            KeyKind::Ed25519 => Ok(SubjectPublicKeyInfoOwned {
                 algorithm: AlgorithmIdentifierOwned { oid: ED25519, parameters: None },
                 subject_public_key: BitString::from_bytes(&self.version.public).map_err(unread)?,
             }),
@@ -99,50 +99,50 @@ impl Pair {
     }
 
     /// Returns the private key in PEM, or in base64 of DER; in PKCS #8 or in the older format of its type.
-    pub fn private_text(&self, pkcs8: bool, der: bool) -> Result<String> {
-        let text = match pkcs8 || self.kind == Kind::Ed25519 {
-            true => pem_text("PRIVATE KEY", self.version.for_import(self.kind).danger_expose()),
-            false => self.version.private_text(self.kind)?,
+    pub fn export_private_key(&self, pkcs8: bool, der: bool) -> Result<String> {
+        let text = match pkcs8 || self.kind == KeyKind::Ed25519 {
+            true => pem_text("PRIVATE KEY", self.version.to_import_format(self.kind).danger_expose()),
+            false => self.version.export_private_key(self.kind)?,
         };
-        Ok(if der { unframed(&text) } else { text.trim_end().to_string() })
+        Ok(if der { pem_body(&text) } else { text.trim_end().to_string() })
     }
 
     /// Returns the signature algorithm.
-    pub fn algorithm(&self, form: Form) -> Result<AlgorithmIdentifierOwned> {
+    pub fn algorithm(&self, form: RsaSignatureForm) -> Result<AlgorithmIdentifierOwned> {
         let bits = form.bits;
         let oid = match (self.kind, bits) {
-            (Kind::Ed25519, _) => ED25519,
-            (Kind::P256, _) => ECDSA_SHA256,
-            (Kind::P384, _) => ECDSA_SHA384,
-            (Kind::P521, _) => ECDSA_SHA512,
+            (KeyKind::Ed25519, _) => ED25519,
+            (KeyKind::P256, _) => ECDSA_SHA256,
+            (KeyKind::P384, _) => ECDSA_SHA384,
+            (KeyKind::P521, _) => ECDSA_SHA512,
             (_, 0 | 256) => RSA_SHA256,
             (_, 384) => RSA_SHA384,
             (_, 512) => RSA_SHA512,
             _ => return Err(Error::invalid(format!("unsupported signature_bits: {bits}"))),
         };
         if form.pss && self.kind.is_rsa() {
-            return pss(bits);
+            return pss_algorithm_id(bits);
         }
         let parameters = self.kind.is_rsa().then(|| Any::from(Null));
         Ok(AlgorithmIdentifierOwned { oid, parameters })
     }
 
-    /// Signs with the algorithm from [`Pair::algorithm`].
-    pub fn sign(&self, text: &[u8], form: Form) -> Result<BitString> {
+    /// Signs with the algorithm from [`PkiKeyPair::algorithm`].
+    pub fn sign(&self, text: &[u8], form: RsaSignatureForm) -> Result<BitString> {
         if form.pss && self.kind.is_rsa() {
             return self.sign_by_pss(text, form.bits);
         }
         let algorithm = match (self.kind, form.bits) {
-            (Kind::Ed25519, _) => &rcgen::PKCS_ED25519,
-            (Kind::P256, _) => &rcgen::PKCS_ECDSA_P256_SHA256,
-            (Kind::P384, _) => &rcgen::PKCS_ECDSA_P384_SHA384,
-            (Kind::P521, _) => &rcgen::PKCS_ECDSA_P521_SHA512,
+            (KeyKind::Ed25519, _) => &rcgen::PKCS_ED25519,
+            (KeyKind::P256, _) => &rcgen::PKCS_ECDSA_P256_SHA256,
+            (KeyKind::P384, _) => &rcgen::PKCS_ECDSA_P384_SHA384,
+            (KeyKind::P521, _) => &rcgen::PKCS_ECDSA_P521_SHA512,
             (_, 384) => &rcgen::PKCS_RSA_SHA384,
             (_, 512) => &rcgen::PKCS_RSA_SHA512,
             _ => &rcgen::PKCS_RSA_SHA256,
         };
         let failed = || Error::Internal("could not create the signature".into());
-        let private = self.version.for_import(self.kind);
+        let private = self.version.to_import_format(self.kind);
         let private = PrivatePkcs8KeyDer::from(private.danger_expose());
         let pair = KeyPair::from_pkcs8_der_and_sign_algo(&private, algorithm).map_err(|_| failed())?;
         BitString::from_bytes(&pair.sign(text).map_err(|_| failed())?).map_err(|_| failed())
@@ -162,7 +162,7 @@ impl Pair {
             _ => &digest::SHA256,
         };
         let failed = || Error::Internal("could not create the signature".into());
-        let private = self.version.for_import(self.kind);
+        let private = self.version.to_import_format(self.kind);
         let pair = RsaKeyPair::from_pkcs8(private.danger_expose()).map_err(|_| failed())?;
         let mut signature = vec![0; pair.public_modulus_len()];
         pair.sign_digest(encoding, &digest::digest(hash, text), &mut signature).map_err(|_| failed())?;
@@ -172,7 +172,7 @@ impl Pair {
 
 /// Returns the algorithm identifier of PSS signatures. Its parameters name the hash twice (RFC 4055, section 3.1). The
 /// salt is as long as the hash.
-fn pss(bits: u32) -> Result<AlgorithmIdentifierOwned> {
+fn pss_algorithm_id(bits: u32) -> Result<AlgorithmIdentifierOwned> {
     let (oid, salt_len) = match bits {
         384 => (SHA384, 48),
         512 => (SHA512, 64),
@@ -187,7 +187,7 @@ fn pss(bits: u32) -> Result<AlgorithmIdentifierOwned> {
 }
 
 /// Returns the base64 content of a PEM text as one line.
-pub(super) fn unframed(text: &str) -> String {
+pub(super) fn pem_body(text: &str) -> String {
     text.lines().filter(|line| !line.starts_with("-----")).collect()
 }
 

@@ -7,18 +7,18 @@ mod config;
 mod constraints;
 mod crl;
 mod cross_sign;
+mod csr_extensions;
+mod fetch;
 mod idna;
 mod issue;
 mod issuers;
+mod key_pair;
 mod names;
 mod ocsp;
-mod key_pair;
 mod policy;
-mod csr_extensions;
 mod role;
 mod routes;
 mod setting_fields;
-mod fetch;
 mod store;
 mod subject;
 mod tidy;
@@ -30,7 +30,7 @@ use x509_cert::request::CertReq;
 
 use self::role::Role;
 use crate::backend::endpoint::Endpoint;
-use crate::backend::{Backend, Call, Outside, der, fields, json, tools};
+use crate::backend::{Backend, Call, ExternalContext, der, fields, json, tools};
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::Offload;
 
@@ -45,16 +45,16 @@ impl Backend for Pki {
         routes::ENDPOINTS
     }
 
-    fn ask<'a>(&'a self, question: &'a Value, outside: Outside<'a>) -> BoxFuture<'a, Result<Value>> {
-        Box::pin(acme::ask(question, outside))
+    fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
+        Box::pin(acme::validate(question, outside))
     }
 
     fn ended<'a>(&'a self, secret: &'a Value, call: Call<'a>) -> BoxFuture<'a, Result<()>> {
-        Box::pin(store::end_leased(secret, call))
+        Box::pin(store::revoke_leased(secret, call))
     }
 
     fn tick<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
-        Box::pin(tidy::step(call))
+        Box::pin(tidy::run_step(call))
     }
 }
 
@@ -65,7 +65,7 @@ async fn import(call: Call<'_>, field: &'static str, with_keys: bool) -> Result<
 }
 
 /// Returns or changes the settings that the path names.
-async fn settings(call: Call<'_>, what: &str) -> Result<Response> {
+async fn serve_settings(call: Call<'_>, what: &str) -> Result<Response> {
     match what {
         "acme" => acme::config(call).await,
         "auto-tidy" => tidy::configure(call).await,
@@ -74,17 +74,17 @@ async fn settings(call: Call<'_>, what: &str) -> Result<Response> {
     }
 }
 
-async fn answer_ocsp(call: Call<'_>) -> Result<Response> {
+async fn serve_ocsp(call: Call<'_>) -> Result<Response> {
     let request = call.request.text("req")?.unwrap_or_default();
-    ocsp::answer(call, tools::base64(&request)?).await
+    ocsp::serve_request(call, tools::decode_base64(&request)?).await
 }
 
-async fn answer_ocsp_in_path(call: Call<'_>, request: &str) -> Result<Response> {
-    ocsp::answer(call, tools::base64(request).unwrap_or_default()).await
+async fn serve_ocsp_in_path(call: Call<'_>, request: &str) -> Result<Response> {
+    ocsp::serve_request(call, tools::decode_base64(request).unwrap_or_default()).await
 }
 
 async fn list_roles(call: Call<'_>) -> Result<Response> {
-    fields::answer_list(call, ROLES, "").await
+    fields::serve_list(call, ROLES, "").await
 }
 
 async fn read_role(call: Call<'_>, name: &str) -> Result<Response> {
@@ -93,7 +93,7 @@ async fn read_role(call: Call<'_>, name: &str) -> Result<Response> {
 }
 
 async fn write_role(call: Call<'_>, name: &str) -> Result<Response> {
-    let role = Role::default().changed(call.request)?;
+    let role = Role::default().with_request_fields(call.request)?;
     json::put(call.txn, &role_path(name), &role);
     Ok(Response::data(role.to_json()))
 }
@@ -101,7 +101,7 @@ async fn write_role(call: Call<'_>, name: &str) -> Result<Response> {
 async fn patch_role(call: Call<'_>, name: &str) -> Result<Response> {
     let found: Option<Role> = json::get(call.txn, &role_path(name)).await?;
     let own = found.ok_or_else(|| Error::invalid("unable to fetch role entry to patch"))?;
-    let role = own.changed(call.request)?;
+    let role = own.with_request_fields(call.request)?;
     json::put(call.txn, &role_path(name), &role);
     Ok(Response::data(role.to_json()))
 }
@@ -112,15 +112,15 @@ async fn delete_role(call: Call<'_>, name: &str) -> Result<Response> {
 }
 
 /// Reads the field `csr`. Its signature proves that the client has the private key.
-async fn request_csr(request: &Request, offload: &Offload) -> Result<CertReq> {
+async fn parse_csr_field(request: &Request, offload: &Offload) -> Result<CertReq> {
     let text =
         request.text("csr")?.filter(|text| !text.is_empty()).ok_or_else(|| Error::invalid("\"csr\" is empty"))?;
     let block = pem::parse(text).map_err(|_| Error::invalid("csr contains no data"))?;
-    checked_csr(block.into_contents(), offload).await
+    verify_csr(block.into_contents(), offload).await
 }
 
 /// Parses a CSR in DER, and checks its signature.
-async fn checked_csr(bytes: Vec<u8>, offload: &Offload) -> Result<CertReq> {
+async fn verify_csr(bytes: Vec<u8>, offload: &Offload) -> Result<CertReq> {
     let cost = bytes.len() * der::COST_PER_BYTE;
     let check = move || {
         let unread = |why| Error::invalid(format!("certificate request could not be parsed: {why}"));

@@ -8,7 +8,7 @@ use x509_cert::der::asn1::ContextSpecific;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-pub(super) use super::idna::ascii;
+pub(super) use super::idna::to_ascii;
 use super::role::Role;
 use crate::cidr;
 use crate::logical::{Error, Result};
@@ -31,7 +31,7 @@ pub(super) fn check(role: &Role, der: &[u8]) -> Result<()> {
     }
     for extension in certificate.extensions() {
         let ParsedExtension::SubjectAlternativeName(names) = extension.parsed_extension() else { continue };
-        names.general_names.iter().try_for_each(|name| check_alternative(role, name))?;
+        names.general_names.iter().try_for_each(|name| check_alt_name(role, name))?;
     }
     Ok(())
 }
@@ -46,19 +46,19 @@ fn allows_common_name(role: &Role, name: &str) -> bool {
 /// # Errors
 /// 400 if the role does not allow this host name.
 pub(super) fn allows_name(role: &Role, name: &str) -> Result<()> {
-    check_alternative(role, &GeneralName::DNSName(name))
+    check_alt_name(role, &GeneralName::DNSName(name))
 }
 
 /// # Errors
 /// 400 if the role does not allow this address.
 pub(super) fn allows_address(role: &Role, address: IpAddr) -> Result<()> {
     match address {
-        IpAddr::V4(address) => check_alternative(role, &GeneralName::IPAddress(&address.octets())),
-        IpAddr::V6(address) => check_alternative(role, &GeneralName::IPAddress(&address.octets())),
+        IpAddr::V4(address) => check_alt_name(role, &GeneralName::IPAddress(&address.octets())),
+        IpAddr::V6(address) => check_alt_name(role, &GeneralName::IPAddress(&address.octets())),
     }
 }
 
-fn check_alternative(role: &Role, name: &GeneralName<'_>) -> Result<()> {
+fn check_alt_name(role: &Role, name: &GeneralName<'_>) -> Result<()> {
     let refuse = |text: String| Err(Error::invalid(text));
     match name {
         // With `@`, only the end of the name would be compared with the role's domains.
@@ -68,7 +68,7 @@ fn check_alternative(role: &Role, name: &GeneralName<'_>) -> Result<()> {
         GeneralName::RFC822Name(name) if !allows(role, name) => {
             refuse(format!("email address {name} not allowed by this role"))
         }
-        GeneralName::URI(name) if !role.allowed_uri_sans.iter().any(|pattern| glob(pattern, name)) => {
+        GeneralName::URI(name) if !role.allowed_uri_sans.iter().any(|pattern| matches_glob(pattern, name)) => {
             refuse("URI Subject Alternative Names were provided via the API, but not allowed by this role".to_string())
         }
         GeneralName::IPAddress(bytes) => {
@@ -83,7 +83,7 @@ fn check_alternative(role: &Role, name: &GeneralName<'_>) -> Result<()> {
                 ));
             }
             let ranges = &role.allowed_ip_sans_cidr;
-            match ranges.is_empty() || ranges.iter().any(|range| cidr::holds(range, address)) {
+            match ranges.is_empty() || ranges.iter().any(|range| cidr::block_contains(range, address)) {
                 true => Ok(()),
                 false => refuse(format!("IP Subject Alternative Name {address} not allowed by this role")),
             }
@@ -96,7 +96,7 @@ fn check_alternative(role: &Role, name: &GeneralName<'_>) -> Result<()> {
             let allowed = |entry: &String| match entry.split_once(';') {
                 None => entry == "*" || *entry == oid,
                 Some((known, rule)) => {
-                    known == oid && rule.split_once(':').is_some_and(|(_, pattern)| glob(pattern, &text))
+                    known == oid && rule.split_once(':').is_some_and(|(_, pattern)| matches_glob(pattern, &text))
                 }
             };
             match role.allowed_other_sans.iter().any(allowed) {
@@ -110,7 +110,7 @@ fn check_alternative(role: &Role, name: &GeneralName<'_>) -> Result<()> {
 
 /// Returns whether a role allows a host name or email address.
 fn allows(role: &Role, name: &str) -> bool {
-    let name = ascii(name).to_ascii_lowercase();
+    let name = to_ascii(name).to_ascii_lowercase();
     let (is_mail, host) = match name.split_once('@') {
         Some((user, host)) if !user.is_empty() => (true, host),
         _ => (false, name.as_str()),
@@ -143,17 +143,17 @@ fn allows(role: &Role, name: &str) -> bool {
     if !role.display_name.is_empty() && local(&role.display_name) {
         return true;
     }
-    role.allowed_domains.iter().map(|domain| ascii(domain).to_ascii_lowercase()).any(|domain| {
+    role.allowed_domains.iter().map(|domain| to_ascii(domain).to_ascii_lowercase()).any(|domain| {
         let is_bare = role.allow_bare_domains && (host == domain || name == domain);
         // A pattern for some hosts allows no mailboxes at them, and its `*` does not stand for `@`.
-        let is_match = || glob(&domain, &name) && (domain.contains('@') || glob(&domain, host));
+        let is_match = || matches_glob(&domain, &name) && (domain.contains('@') || matches_glob(&domain, host));
         is_bare || below(&domain) || role.allow_glob_domains && domain.contains('*') && is_match()
     })
 }
 
 /// Returns the common name in ASCII if it also becomes an alternative name: an email address or a host name.
-pub(super) fn also_alternative(role: &Role, common_name: &str) -> Option<String> {
-    let name = ascii(common_name);
+pub(super) fn common_name_as_alt_name(role: &Role, common_name: &str) -> Option<String> {
+    let name = to_ascii(common_name);
     let host = name.strip_prefix("*.").unwrap_or(&name);
     // `_` is not allowed in host names, but certificates for such hosts need the name. A role that allows the common name
     // only as such still issues the certificate.
@@ -171,7 +171,7 @@ pub(super) fn is_host(name: &str) -> bool {
 }
 
 /// Returns whether the text matches the pattern, in which `*` matches any text.
-pub(super) fn glob(pattern: &str, text: &str) -> bool {
+pub(super) fn matches_glob(pattern: &str, text: &str) -> bool {
     let mut parts = pattern.split('*');
     let first = parts.next().unwrap_or_default();
     let Some(mut rest) = text.strip_prefix(first) else { return false };
@@ -205,7 +205,7 @@ mod tests {
             ("bücher.example.com", true),
             ("", false),
         ] {
-            assert_eq!(also_alternative(&role, name).is_some(), is_one, "{name}");
+            assert_eq!(common_name_as_alt_name(&role, name).is_some(), is_one, "{name}");
         }
     }
 

@@ -12,16 +12,16 @@ use x509_ocsp::{
 };
 
 use super::authority::Authority;
-use super::certificate::{extension, key_id, octets, serial_text, unwritable};
-use super::key_pair::Form;
+use super::certificate::{encode_extension, encode_octets, encoding_error, key_id, serial_text};
+use super::key_pair::RsaSignatureForm;
 use super::{crl, store};
 use crate::backend::{Call, der};
 use crate::limits;
-use crate::logical::{Error, Raw, Response, Result};
+use crate::logical::{Error, RawBody, Response, Result};
 use crate::runtime::{Pool, UnixTime};
 
 /// Answers an OCSP request in DER. Errors are OCSP responses too, with status 200.
-pub(super) async fn answer(mut call: Call<'_>, request: Vec<u8>) -> Result<Response> {
+pub(super) async fn serve_request(mut call: Call<'_>, request: Vec<u8>) -> Result<Response> {
     let parsed = match request.len() {
         bytes if bytes > limits::OCSP_BYTES => None,
         bytes => {
@@ -30,24 +30,24 @@ pub(super) async fn answer(mut call: Call<'_>, request: Vec<u8>) -> Result<Respo
     };
     let answer = match parsed {
         Some(request) if request.tbs_request.request_list.len() <= limits::OCSP_CERTIFICATES => {
-            respond(&mut call, request).await?
+            build_response(&mut call, request).await?
         }
         _ => OcspResponse::malformed_request(),
     };
-    let body = answer.to_der().map_err(unwritable)?.into();
-    let raw = Raw { content_type: "application/ocsp-response", body, status: 200 };
+    let body = answer.to_der().map_err(encoding_error)?.into();
+    let raw = RawBody { content_type: "application/ocsp-response", body, status: 200 };
     Ok(Response { raw: Some(raw), ..Response::default() })
 }
 
-async fn respond(call: &mut Call<'_>, request: OcspRequest) -> Result<OcspResponse> {
+async fn build_response(call: &mut Call<'_>, request: OcspRequest) -> Result<OcspResponse> {
     let authority = Authority::load(call.txn).await?;
     if authority.crl.ocsp_disable {
         return Ok(OcspResponse::unauthorized());
     }
     let life = crate::duration::parse(&authority.crl.ocsp_expiry).unwrap_or(Duration::from_secs(12 * 3600));
     // Without a lifetime, newer information is always available (RFC 6960, section 2.4).
-    let next = (!life.is_zero()).then(|| time(call.now.plus(life))).transpose()?;
-    let now = time(call.now)?;
+    let next = (!life.is_zero()).then(|| encode_time(call.now.plus(life))).transpose()?;
+    let now = encode_time(call.now)?;
     let issuers = authority.issuers.iter().map(|(id, issuer)| Ok((id, issuer, name_and_key(&issuer.certificate()?)?)));
     let issuers = issuers.collect::<Result<Vec<_>>>()?;
     let (mut responses, mut signer) = (Vec::new(), None);
@@ -55,9 +55,9 @@ async fn respond(call: &mut Call<'_>, request: OcspRequest) -> Result<OcspRespon
         // A renewed issuer with the same key also answers for its predecessor.
         let (mut found, mut same) = (None, Vec::new());
         for &(id, issuer, (ref name, ref key)) in &issuers {
-            if is_of(&asked.req_cert, name, key) {
+            if matches_issuer(&asked.req_cert, name, key) {
                 same.push(id);
-                found = if issuer.may("ocsp-signing") { Some(id) } else { found };
+                found = if issuer.allows_usage("ocsp-signing") { Some(id) } else { found };
             }
         }
         // A response has a single signature, so all certificates in a request must have the same issuer.
@@ -67,10 +67,12 @@ async fn respond(call: &mut Call<'_>, request: OcspRequest) -> Result<OcspRespon
         signer = Some(id);
         let serial = serial_text(asked.req_cert.serial_number.as_bytes());
         let stored = store::get(call.txn, &serial).await?;
-        let own = stored.as_ref().map(|stored| stored.issuer_in(&authority)).transpose()?;
+        let own = stored.as_ref().map(|stored| stored.find_issuer_id(&authority)).transpose()?;
         let is_other = own.is_some_and(|own| !same.iter().any(|id| *id == own));
-        let cert_status = match crl::revoked(call.txn, &authority, &authority.lists_of(id)?, &serial).await? {
-            Some(when) => CertStatus::Revoked(RevokedInfo { revocation_time: time(when)?, revocation_reason: None }),
+        let cert_status = match crl::revocation_time(call.txn, &authority, &authority.crl_id(id)?, &serial).await? {
+            Some(when) => {
+                CertStatus::Revoked(RevokedInfo { revocation_time: encode_time(when)?, revocation_reason: None })
+            }
             None if is_other => CertStatus::Unknown(Null),
             // Roles with `no_store` issue certificates that are not stored, and so do other servers with the same key.
             None => CertStatus::good(),
@@ -87,21 +89,22 @@ async fn respond(call: &mut Call<'_>, request: OcspRequest) -> Result<OcspRespon
     let Some((issuer, key)) = issuer.and_then(|issuer| Some((issuer, authority.keys.get(&issuer.key)?))) else {
         return Ok(OcspResponse::unauthorized());
     };
-    let nonce = request.nonce().map(|nonce| extension(&nonce, false)).transpose()?;
+    let nonce = request.nonce().map(|nonce| encode_extension(&nonce, false)).transpose()?;
     let own = issuer.certificate()?.tbs_certificate.subject_public_key_info;
     let tbs_response_data = ResponseData {
         version: Version::V1,
-        responder_id: ResponderId::ByKey(octets(&key_id(&own))?),
+        responder_id: ResponderId::ByKey(encode_octets(&key_id(&own))?),
         produced_at: now,
         responses,
         response_extensions: nonce.map(|nonce| vec![nonce]),
     };
     let pair = key.pair.clone();
     let sign = move || {
-        let text = tbs_response_data.to_der().map_err(unwritable)?;
-        let (signature_algorithm, signature) = (pair.algorithm(Form::default())?, pair.sign(&text, Form::default())?);
+        let text = tbs_response_data.to_der().map_err(encoding_error)?;
+        let (signature_algorithm, signature) =
+            (pair.algorithm(RsaSignatureForm::default())?, pair.sign(&text, RsaSignatureForm::default())?);
         let signed = BasicOcspResponse { tbs_response_data, signature_algorithm, signature, certs: None };
-        OcspResponse::successful(signed).map_err(unwritable)
+        OcspResponse::successful(signed).map_err(encoding_error)
     };
     if key.pair.kind.is_rsa() { call.offload.run(Pool::Compute, sign).await } else { sign() }
 }
@@ -109,11 +112,14 @@ async fn respond(call: &mut Call<'_>, request: OcspRequest) -> Result<OcspRespon
 /// Returns the parts of an issuer by whose hashes a request names it.
 fn name_and_key(issuer: &x509_cert::Certificate) -> Result<(Vec<u8>, Vec<u8>)> {
     let tbs = &issuer.tbs_certificate;
-    Ok((tbs.subject.to_der().map_err(unwritable)?, tbs.subject_public_key_info.subject_public_key.raw_bytes().to_vec()))
+    Ok((
+        tbs.subject.to_der().map_err(encoding_error)?,
+        tbs.subject_public_key_info.subject_public_key.raw_bytes().to_vec(),
+    ))
 }
 
 /// Returns whether the request is about a certificate of the issuer with this name and key.
-fn is_of(asked: &CertId, name: &[u8], key: &[u8]) -> bool {
+fn matches_issuer(asked: &CertId, name: &[u8], key: &[u8]) -> bool {
     let hash: fn(&[u8]) -> Vec<u8> = match asked.hash_algorithm.oid.to_string().as_str() {
         "1.3.14.3.2.26" => |bytes| Sha1::digest(bytes).to_vec(),
         "2.16.840.1.101.3.4.2.1" => |bytes| Sha256::digest(bytes).to_vec(),
@@ -124,7 +130,7 @@ fn is_of(asked: &CertId, name: &[u8], key: &[u8]) -> bool {
     asked.issuer_name_hash.as_bytes() == hash(name) && asked.issuer_key_hash.as_bytes() == hash(key)
 }
 
-fn time(moment: UnixTime) -> Result<OcspGeneralizedTime> {
+fn encode_time(moment: UnixTime) -> Result<OcspGeneralizedTime> {
     let since = Duration::from_secs(u64::try_from(moment.seconds()).unwrap_or(0));
     let date = DateTime::from_unix_duration(since).map_err(|_| Error::Internal("could not encode a time".into()))?;
     Ok(OcspGeneralizedTime(GeneralizedTime::from_date_time(date)))

@@ -7,7 +7,7 @@ use x509_cert::der::Any;
 use x509_cert::der::asn1::{Ia5String, ObjectIdentifier};
 use x509_cert::ext::pkix::certpolicy::{DisplayText, PolicyInformation, PolicyQualifierInfo, UserNotice};
 
-use super::certificate::unwritable;
+use super::certificate::encoding_error;
 use crate::logical::{Error, Request, Result};
 
 pub(super) const FIELD: &str = "policy_identifiers";
@@ -27,10 +27,12 @@ struct Policy {
 ///
 /// # Errors
 /// 400 if an entry is invalid.
-pub(super) fn read(request: &Request) -> Result<Option<Vec<String>>> {
+pub(super) fn parse_policies(request: &Request) -> Result<Option<Vec<String>>> {
     let as_one = request.data.get(FIELD).and_then(Value::as_str).map(str::trim);
     let entries = match (as_one.filter(|text| text.starts_with(['[', '{'])), request.data.get(FIELD)) {
-        (Some(text), _) => listed(crate::text::json::parse_field(text).map_err(|error| wrong(&error.to_string()))?),
+        (Some(text), _) => {
+            into_list(crate::text::json::parse_field(text).map_err(|error| invalid_policy(&error.to_string()))?)
+        }
         (None, Some(Value::Array(entries))) if entries.iter().any(Value::is_object) => entries.clone(),
         _ => match request.list(FIELD)? {
             Some(entries) => entries.into_iter().map(Value::String).collect(),
@@ -38,62 +40,64 @@ pub(super) fn read(request: &Request) -> Result<Option<Vec<String>>> {
         },
     };
     let entries = entries.into_iter().map(|entry| match entry {
-        Value::String(text) => entry_of(&text).map(|_| text),
+        Value::String(text) => parse_entry(&text).map(|_| text),
         entry => {
-            let policy = Policy::deserialize(entry).map_err(|error| wrong(&error.to_string()))?;
-            information(&policy)?;
-            serde_json::to_string(&policy).map_err(|error| wrong(&error.to_string()))
+            let policy = Policy::deserialize(entry).map_err(|error| invalid_policy(&error.to_string()))?;
+            encode_policy(&policy)?;
+            serde_json::to_string(&policy).map_err(|error| invalid_policy(&error.to_string()))
         }
     });
     entries.collect::<Result<_>>().map(Some)
 }
 
 /// Returns the policies for a certificate.
-pub(super) fn of(entries: &[String]) -> Result<Vec<PolicyInformation>> {
+pub(super) fn encode_policies(entries: &[String]) -> Result<Vec<PolicyInformation>> {
     // Earlier releases divided JSON at its commas.
     if entries.first().is_some_and(|first| first.starts_with('[')) {
-        let whole = serde_json::from_str(&entries.join(",")).map_err(|error| wrong(&error.to_string()))?;
-        return listed(whole).iter().map(|entry| entry_of(&entry.to_string())).collect();
+        let whole = serde_json::from_str(&entries.join(",")).map_err(|error| invalid_policy(&error.to_string()))?;
+        return into_list(whole).iter().map(|entry| parse_entry(&entry.to_string())).collect();
     }
-    entries.iter().map(|entry| entry_of(entry)).collect()
+    entries.iter().map(|entry| parse_entry(entry)).collect()
 }
 
-fn listed(value: Value) -> Vec<Value> {
+fn into_list(value: Value) -> Vec<Value> {
     match value {
         Value::Array(entries) => entries,
         entry => vec![entry],
     }
 }
 
-fn entry_of(text: &str) -> Result<PolicyInformation> {
+fn parse_entry(text: &str) -> Result<PolicyInformation> {
     match text.starts_with('{') {
-        true => information(&crate::text::json::parse_field(text).map_err(|error| wrong(&error.to_string()))?),
-        false => information(&Policy { oid: text.into(), cps: String::new(), notice: String::new() }),
+        true => {
+            encode_policy(&crate::text::json::parse_field(text).map_err(|error| invalid_policy(&error.to_string()))?)
+        }
+        false => encode_policy(&Policy { oid: text.into(), cps: String::new(), notice: String::new() }),
     }
 }
 
-fn information(policy: &Policy) -> Result<PolicyInformation> {
+fn encode_policy(policy: &Policy) -> Result<PolicyInformation> {
     let policy_identifier = policy.oid.trim().parse();
     let policy_identifier =
-        policy_identifier.map_err(|_| wrong(&format!("{:?} is no object identifier", policy.oid)))?;
+        policy_identifier.map_err(|_| invalid_policy(&format!("{:?} is no object identifier", policy.oid)))?;
     let mut qualifiers = Vec::new();
     if !policy.cps.is_empty() {
-        let url = Ia5String::new(&policy.cps).map_err(|_| wrong(&format!("{:?} is no URL", policy.cps)))?;
+        let url = Ia5String::new(&policy.cps).map_err(|_| invalid_policy(&format!("{:?} is no URL", policy.cps)))?;
         qualifiers.push(PolicyQualifierInfo {
             policy_qualifier_id: CPS,
-            qualifier: Some(Any::encode_from(&url).map_err(unwritable)?),
+            qualifier: Some(Any::encode_from(&url).map_err(encoding_error)?),
         });
     }
     if !policy.notice.is_empty() {
         let notice =
             UserNotice { notice_ref: None, explicit_text: Some(DisplayText::Utf8String(policy.notice.clone())) };
-        let qualifier = Some(Any::encode_from(&notice).map_err(unwritable)?);
+        let qualifier = Some(Any::encode_from(&notice).map_err(encoding_error)?);
         qualifiers.push(PolicyQualifierInfo { policy_qualifier_id: NOTICE, qualifier });
     }
     Ok(PolicyInformation { policy_identifier, policy_qualifiers: (!qualifiers.is_empty()).then_some(qualifiers) })
 }
 
-fn wrong(why: &str) -> Error {
+fn invalid_policy(why: &str) -> Error {
     Error::field(
         FIELD,
         &format!("expected object identifiers, or [{{\"oid\": OID, \"cps\": URL, \"notice\": TEXT}}]: {why}"),
@@ -113,7 +117,7 @@ mod tests {
 
     #[test]
     fn policies_may_be_json() {
-        let read = |given: Value| read(&request(Update, "", json!({ FIELD: given })));
+        let read = |given: Value| parse_policies(&request(Update, "", json!({ FIELD: given })));
         let full = r#"{"oid":"1.3.6.1.4.1.7.8","cps":"https://example.com/cps","notice":"for tests, only"}"#;
         for (given, entries) in [
             (json!("1.2.3,1.2.4"), vec!["1.2.3", "1.2.4"]),
@@ -128,11 +132,11 @@ mod tests {
         for given in [json!("1.x"), json!("[{\"oid\": \"1.x\"}]"), json!("[{\"oid\""), json!("[{\"cps\": \"x\"}]")] {
             assert!(read(given.clone()).is_err(), "{given}");
         }
-        let found = of(&[full.to_string(), "1.2.3".to_string()]).expect("policies");
+        let found = encode_policies(&[full.to_string(), "1.2.3".to_string()]).expect("policies");
         assert_eq!(found[0].policy_qualifiers.as_ref().map(Vec::len), Some(2));
         assert_eq!(found[1].policy_qualifiers, None);
         // Roles that an earlier release stored.
         let divided = [r#"[{"oid":"1.2.3""#, r#""cps":"https://example.com"}]"#].map(String::from);
-        assert_eq!(of(&divided).expect("policies")[0].policy_qualifiers.as_ref().map(Vec::len), Some(1));
+        assert_eq!(encode_policies(&divided).expect("policies")[0].policy_qualifiers.as_ref().map(Vec::len), Some(1));
     }
 }

@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use super::{key_pair, policy, subject};
 use crate::backend::Call;
 use crate::logical::{Error, Request, Result};
-use crate::policy::template::{self, Allowed};
+use crate::policy::template::{self, AllowedChars};
 
 /// A role. The fields have the names of the API.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -65,7 +65,7 @@ pub(super) struct Role {
     pub use_csr_common_name: bool,
     pub use_csr_sans: bool,
     pub use_pss: bool,
-    /// The client's display name, if the role allows it as a name; see [`Role::for_caller`].
+    /// The client's display name, if the role allows it as a name; see [`Role::fill_templates`].
     #[serde(skip)]
     pub display_name: String,
 }
@@ -149,7 +149,7 @@ impl Role {
     ///
     /// # Errors
     /// 400 if a field is invalid, or if the fields contradict each other.
-    pub fn changed(&self, request: &Request) -> Result<Role> {
+    pub fn with_request_fields(&self, request: &Request) -> Result<Role> {
         let Value::Object(mut fields) = self.to_json() else {
             return Err(Error::Internal("the role is not an object".into()));
         };
@@ -160,7 +160,7 @@ impl Role {
             return Err(Error::invalid("\"ttl\" value must be less than \"max_ttl\" value"));
         }
         if role.key_type != "any" {
-            role.key_bits = key_pair::bits(key_pair::kind(&role.key_type, role.key_bits)?).into();
+            role.key_bits = key_pair::key_bits(key_pair::parse_key_kind(&role.key_type, role.key_bits)?).into();
         }
         match role.serial_number_source.as_str() {
             "json-csr" | "json" => {}
@@ -178,15 +178,15 @@ impl Role {
         role.generate_lease &= !role.no_store;
         for (field, text) in [("not_after", &role.not_after), ("not_before", &role.not_before)] {
             if !text.is_empty() {
-                subject::moment(field, text)?;
+                subject::parse_time(field, text)?;
             }
         }
         Ok(role)
     }
 
     /// Fills the role's templates for a client. A template without a value for this client allows nothing.
-    pub fn for_caller(mut self, call: &Call<'_>) -> Role {
-        let all = Allowed { slashes: true, wildcards: true };
+    pub fn fill_templates(mut self, call: &Call<'_>) -> Role {
+        let all = AllowedChars { slashes: true, wildcards: true };
         let globs = self.allow_globs_in_identity_templates;
         let value = |name: &str| (call.identity)(name).filter(|value| globs || !value.contains('*'));
         let fill = |texts: &[String]| {
@@ -217,7 +217,7 @@ pub(super) fn merge(fields: &mut Map<String, Value>, request: &Request) -> Resul
             continue;
         }
         let given = match value {
-            _ if name == policy::FIELD => policy::read(request)?.map(|policies| json!(policies)),
+            _ if name == policy::FIELD => policy::parse_policies(request)?.map(|policies| json!(policies)),
             _ if TIMES.contains(&name.as_str()) => request.duration(name)?.map(|time| json!(time.as_secs())),
             Value::Bool(_) => request.flag(name)?.map(|flag| json!(flag)),
             Value::Number(_) => request.integer(name)?.map(|number| json!(number)),

@@ -1,12 +1,12 @@
 //! API paths of PKI.
 
 use super::authority::USAGES;
-use super::crl::Which;
-use super::{acme, config, cross_sign, issue, issuers, setting_fields, fetch, store, tidy};
+use super::crl::CrlKind;
+use super::{acme, config, cross_sign, fetch, issue, issuers, setting_fields, store, tidy};
 use crate::backend::endpoint::{Endpoint, Serve, serve};
 use crate::backend::fields::{AFTER, KEYS as NAMES, LIMIT};
-use crate::logical::endpoint::{Served, delete, list, patch, read, update};
-use crate::logical::route::{Field, Kind, joined};
+use crate::logical::endpoint::{OperationHandler, delete, list, patch, read, update};
+use crate::logical::route::{Field, FieldKind, joined};
 
 pub(super) static ENDPOINTS: &[Endpoint] = &acme::with_endpoints::<{ OWN.len() + acme::COUNT }>(OWN);
 
@@ -18,8 +18,8 @@ macro_rules! settings {
             about: $about,
             fields: $fields,
             verbs: &[
-                read("Returns the settings.", serve!(super::settings, ($what))).answers(ANY),
-                update("Changes the given settings.", serve!(super::settings, ($what))).answers(ANY),
+                read("Returns the settings.", serve!(super::serve_settings, ($what))).answers(ANY),
+                update("Changes the given settings.", serve!(super::serve_settings, ($what))).answers(ANY),
             ],
         }
     };
@@ -31,85 +31,112 @@ const OWN: &[Endpoint] = &[
         path: "root/generate/{exported}",
         about: ROOT,
         fields: AUTHORITY,
-        verbs: &answers("Creates a root CA.", serve!(issuers::generate_root, 0)),
+        verbs: &update_operations("Creates a root CA.", serve!(issuers::generate_root, 0)),
     },
     Endpoint {
         path: "root/rotate/{exported}",
         about: ROOT,
         fields: AUTHORITY,
-        verbs: &answers("Creates a root CA.", serve!(issuers::generate_root, 0)),
+        verbs: &update_operations("Creates a root CA.", serve!(issuers::generate_root, 0)),
     },
     Endpoint {
         path: "issuers/generate/root/{exported}",
         about: ROOT,
         fields: AUTHORITY,
-        verbs: &answers("Creates a root CA.", serve!(issuers::generate_root, 0)),
+        verbs: &update_operations("Creates a root CA.", serve!(issuers::generate_root, 0)),
     },
     Endpoint {
         path: "intermediate/generate/{exported}",
         about: INTERMEDIATE,
         fields: AUTHORITY,
-        verbs: &answers("Creates a key and a CSR for an intermediate CA.", serve!(issuers::generate_intermediate, 0)),
+        verbs: &update_operations(
+            "Creates a key and a CSR for an intermediate CA.",
+            serve!(issuers::generate_intermediate, 0),
+        ),
     },
     Endpoint {
         path: "issuers/generate/intermediate/{exported}",
         about: INTERMEDIATE,
         fields: AUTHORITY,
-        verbs: &answers("Creates a key and a CSR for an intermediate CA.", serve!(issuers::generate_intermediate, 0)),
+        verbs: &update_operations(
+            "Creates a key and a CSR for an intermediate CA.",
+            serve!(issuers::generate_intermediate, 0),
+        ),
     },
     Endpoint {
         path: "intermediate/set-signed",
         about: "Imports the certificate that another CA signed for an intermediate CA.",
-        fields: &[Field::new("certificate", Kind::Text, "The certificate and its chain, PEM.").required().user_data()],
-        verbs: &answers("Imports the CA certificates.", serve!(super::import, ("certificate"), (false))),
+        fields: &[Field::new("certificate", FieldKind::Text, "The certificate and its chain, PEM.")
+            .required()
+            .user_data()],
+        verbs: &update_operations("Imports the CA certificates.", serve!(super::import, ("certificate"), (false))),
     },
     Endpoint {
         path: "issuers/import/cert",
         about: "Imports CA certificates.",
         fields: &[BUNDLE],
-        verbs: &answers("Imports the CA certificates.", serve!(super::import, ("pem_bundle"), (false))),
+        verbs: &update_operations("Imports the CA certificates.", serve!(super::import, ("pem_bundle"), (false))),
     },
     Endpoint {
         path: "issuers/import/bundle",
         about: "Imports CA certificates with their private keys.",
         fields: &[BUNDLE],
-        verbs: &answers("Imports the CA certificates and private keys.", serve!(super::import, ("pem_bundle"), (true))),
+        verbs: &update_operations(
+            "Imports the CA certificates and private keys.",
+            serve!(super::import, ("pem_bundle"), (true)),
+        ),
     },
     Endpoint {
         path: "config/ca",
         about: "Imports CA certificates with their private keys.",
         fields: &[BUNDLE],
-        verbs: &answers("Imports the CA certificates and private keys.", serve!(super::import, ("pem_bundle"), (true))),
+        verbs: &update_operations(
+            "Imports the CA certificates and private keys.",
+            serve!(super::import, ("pem_bundle"), (true)),
+        ),
     },
     Endpoint {
         path: "root/sign-intermediate",
         about: SIGNS_AUTHORITY,
         fields: joined![SIGNING_AUTHORITY, &[ONLY_DEFAULT_ISSUER]],
-        verbs: &answers("Issues the certificate of an intermediate CA.", serve!(issuers::sign_intermediate_by_default)),
+        verbs: &update_operations(
+            "Issues the certificate of an intermediate CA.",
+            serve!(issuers::sign_intermediate_with_default),
+        ),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/sign-intermediate",
         about: SIGNS_AUTHORITY,
         fields: SIGNING_AUTHORITY,
-        verbs: &answers("Issues the certificate of an intermediate CA.", serve!(issuers::sign_intermediate, 0)),
+        verbs: &update_operations(
+            "Issues the certificate of an intermediate CA.",
+            serve!(issuers::sign_intermediate, 0),
+        ),
     },
     Endpoint {
         path: "root/sign-self-issued",
         about: SIGNS_ROOT,
         fields: joined![SIGNING_ROOT, &[ONLY_DEFAULT_ISSUER]],
-        verbs: &[answers("Cross-signs a root certificate.", serve!(cross_sign::sign_self_issued_by_default))[0].sudo()],
+        verbs: &[update_operations(
+            "Cross-signs a root certificate.",
+            serve!(cross_sign::sign_self_issued_with_default),
+        )[0]
+        .sudo()],
     },
     Endpoint {
         path: "issuer/{issuer_ref}/sign-self-issued",
         about: SIGNS_ROOT,
         fields: SIGNING_ROOT,
-        verbs: &answers("Cross-signs a root certificate.", serve!(cross_sign::sign_self_issued, 0)),
+        verbs: &update_operations("Cross-signs a root certificate.", serve!(cross_sign::sign_self_issued, 0)),
     },
     Endpoint {
         path: "intermediate/cross-sign",
         about: CROSS,
         fields: AUTHORITY,
-        verbs: &answers("Creates a CSR for an existing key.", serve!(issuers::generate_intermediate, ("existing"))),
+        verbs: &update_operations(
+            "Creates a CSR for an existing key.",
+            serve!(issuers::generate_intermediate, ("existing")),
+        ),
     },
     Endpoint {
         path: "root",
@@ -120,7 +147,7 @@ const OWN: &[Endpoint] = &[
     Endpoint {
         path: "root/replace",
         about: "Changes the default issuer.",
-        fields: &[Field::new("default", Kind::Text, "Id or name of the new default issuer; default `next`.")],
+        fields: &[Field::new("default", FieldKind::Text, "Id or name of the new default issuer; default `next`.")],
         verbs: &[update("Sets the default issuer.", serve!(config::replace_root)).answers(ANY)],
     },
     Endpoint {
@@ -139,13 +166,16 @@ const OWN: &[Endpoint] = &[
         path: "keys/generate/internal",
         about: "Creates a private key without an issuer.",
         fields: &[KEY_NAME, KEY_TYPE, KEY_BITS],
-        verbs: &answers("Creates a key and keeps its private part secret.", serve!(issuers::generate_key, (false))),
+        verbs: &update_operations(
+            "Creates a key and keeps its private part secret.",
+            serve!(issuers::generate_key, (false)),
+        ),
     },
     Endpoint {
         path: "keys/generate/exported",
         about: "Creates a private key without an issuer, and returns it.",
         fields: &[KEY_NAME, KEY_TYPE, KEY_BITS],
-        verbs: &answers(
+        verbs: &update_operations(
             "Creates a key and returns its private part. It is not shown again.",
             serve!(issuers::generate_key, (true)),
         ),
@@ -154,7 +184,7 @@ const OWN: &[Endpoint] = &[
         path: "keys/import",
         about: "Imports a private key without a certificate.",
         fields: &[BUNDLE, KEY_NAME],
-        verbs: &answers("Imports the private key.", serve!(issuers::import_key)),
+        verbs: &update_operations("Imports the private key.", serve!(issuers::import_key)),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/revoke",
@@ -166,12 +196,12 @@ const OWN: &[Endpoint] = &[
         path: "issuer/{issuer_ref}/json",
         about: "The certificate of an issuer.",
         fields: &[],
-        verbs: &[read("Returns the certificate and its chain.", serve!(fetch::issuer, 0))
+        verbs: &[read("Returns the certificate and its chain.", serve!(fetch::read_issuer, 0))
             .answers(&[
-                Field::new("certificate", Kind::Text, "The certificate, PEM."),
-                Field::new("ca_chain", Kind::List, "The certificate and its chain, PEM."),
-                Field::new("issuer_id", Kind::Text, "Id of the issuer."),
-                Field::new("issuer_name", Kind::Text, "Name of the issuer."),
+                Field::new("certificate", FieldKind::Text, "The certificate, PEM."),
+                Field::new("ca_chain", FieldKind::List, "The certificate and its chain, PEM."),
+                Field::new("issuer_id", FieldKind::Text, "Id of the issuer."),
+                Field::new("issuer_name", FieldKind::Text, "Name of the issuer."),
             ])
             .open()],
     },
@@ -179,37 +209,37 @@ const OWN: &[Endpoint] = &[
         path: "issuer/{issuer_ref}/crl",
         about: REVOKED,
         fields: &[],
-        verbs: &list_shown(serve!(fetch::list, 0, (Which::Complete))),
+        verbs: &read_crl_operations(serve!(fetch::read_crl, 0, (CrlKind::Complete))),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/crl/delta",
         about: REVOKED_SINCE,
         fields: &[],
-        verbs: &list_shown(serve!(fetch::list, 0, (Which::Delta))),
+        verbs: &read_crl_operations(serve!(fetch::read_crl, 0, (CrlKind::Delta))),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/crl/delta/der",
         about: REVOKED_SINCE,
         fields: &[],
-        verbs: &crl_file(CRL_DER, serve!(fetch::list_file, 0, (Which::Delta), (false))),
+        verbs: &crl_file_operations(CRL_DER, serve!(fetch::read_crl_file, 0, (CrlKind::Delta), (false))),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/crl/delta/pem",
         about: REVOKED_SINCE,
         fields: &[],
-        verbs: &crl_file(CRL_PEM, serve!(fetch::list_file, 0, (Which::Delta), (true))),
+        verbs: &crl_file_operations(CRL_PEM, serve!(fetch::read_crl_file, 0, (CrlKind::Delta), (true))),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/resign-crls",
         about: "Merges several CRLs of this issuer, which other servers made, into one.",
         fields: &[
-            Field::new("crls", Kind::List, "The CRLs, each in PEM.").user_data(),
+            Field::new("crls", FieldKind::List, "The CRLs, each in PEM.").user_data(),
             NUMBER,
             BASE,
             NEXT,
             LIST_FORMAT,
         ],
-        verbs: &signs_list(serve!(cross_sign::resign_lists, 0)),
+        verbs: &sign_crl_operations(serve!(cross_sign::resign_crls, 0)),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/sign-revocation-list",
@@ -217,96 +247,102 @@ const OWN: &[Endpoint] = &[
         fields: &[
             Field::new(
                 "revoked_certs",
-                Kind::Any,
+                FieldKind::Any,
                 "Objects with serial_number, revocation_time and optional extensions.",
             )
             .user_data(),
-            Field::new("extensions", Kind::Any, "Objects with id, critical, and value in base64."),
+            Field::new("extensions", FieldKind::Any, "Objects with id, critical, and value in base64."),
             NUMBER,
             BASE,
             NEXT,
             LIST_FORMAT,
         ],
-        verbs: &signs_list(serve!(cross_sign::sign_given_list, 0)),
+        verbs: &sign_crl_operations(serve!(cross_sign::sign_requested_crl, 0)),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/issue/{role}",
         about: ISSUE,
         fields: ISSUING,
-        verbs: &answers("Creates a key and issues its certificate.", serve!(issue::issue, 1, [0])),
+        verbs: &update_operations("Creates a key and issues its certificate.", serve!(issue::issue, 1, [0])),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/sign/{role}",
         about: SIGN,
         fields: SIGNING,
-        verbs: &answers("Issues a certificate for a CSR.", serve!(issue::sign, 1, [0])),
+        verbs: &update_operations("Issues a certificate for a CSR.", serve!(issue::sign, 1, [0])),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/sign-verbatim",
         about: VERBATIM,
         fields: SIGNING,
-        verbs: &answers("Issues a certificate for a CSR, with all its names.", serve!(issue::sign_verbatim, [1], [0])),
+        verbs: &update_operations(
+            "Issues a certificate for a CSR, with all its names.",
+            serve!(issue::sign_verbatim, [1], [0]),
+        ),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/sign-verbatim/{role}",
         about: VERBATIM,
         fields: SIGNING,
-        verbs: &answers("Issues a certificate for a CSR, with all its names.", serve!(issue::sign_verbatim, [1], [0])),
+        verbs: &update_operations(
+            "Issues a certificate for a CSR, with all its names.",
+            serve!(issue::sign_verbatim, [1], [0]),
+        ),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/der",
         about: "The certificate of an issuer.",
         fields: &[],
-        verbs: &file(DER, serve!(fetch::issuer_file, 0, (false))),
+        verbs: &certificate_file_operations(DER, serve!(fetch::issuer_file, 0, (false))),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/pem",
         about: "The certificate of an issuer.",
         fields: &[],
-        verbs: &file(PEM, serve!(fetch::issuer_file, 0, (true))),
+        verbs: &certificate_file_operations(PEM, serve!(fetch::issuer_file, 0, (true))),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/crl/der",
         about: REVOKED,
         fields: &[],
-        verbs: &crl_file(CRL_DER, serve!(fetch::list_file, 0, (Which::Complete), (false))),
+        verbs: &crl_file_operations(CRL_DER, serve!(fetch::read_crl_file, 0, (CrlKind::Complete), (false))),
     },
     Endpoint {
         path: "issuer/{issuer_ref}/crl/pem",
         about: REVOKED,
         fields: &[],
-        verbs: &crl_file(CRL_PEM, serve!(fetch::list_file, 0, (Which::Complete), (true))),
+        verbs: &crl_file_operations(CRL_PEM, serve!(fetch::read_crl_file, 0, (CrlKind::Complete), (true))),
     },
     Endpoint {
         path: "issuer/{issuer_ref}",
         about: "An issuer, by its id, by its name, or as `default`.",
         fields: &[
-            Field::new("issuer_name", Kind::Text, "Name of the issuer."),
+            Field::new("issuer_name", FieldKind::Text, "Name of the issuer."),
             Field::new(
                 "leaf_not_after_behavior",
-                Kind::Text,
+                FieldKind::Text,
                 "What to do if a certificate would outlive the issuer: err, truncate or permit.",
             )
             .one_of(&["err", "truncate", "permit"]),
             Field::new(
                 "usage",
-                Kind::List,
+                FieldKind::List,
                 "Allowed uses: read-only, issuing-certificates, crl-signing, ocsp-signing.",
             )
             .one_of(&USAGES),
             Field::new(
                 "manual_chain",
-                Kind::List,
+                FieldKind::List,
                 "Issuers in the returned CA chain, starting with this one; by default found automatically.",
             ),
             Field::new(
                 "revocation_signature_algorithm",
-                Kind::Text,
+                FieldKind::Text,
                 "Signature algorithm for CRLs. RSA keys have a choice, such as SHA512WithRSAPSS.",
             ),
             Field::new(
                 "enable_aia_url_templating",
-                Kind::Flag,
+                FieldKind::Flag,
                 "Whether the URLs contain placeholders such as {{issuer_id}}.",
             ),
             ISSUING_URLS,
@@ -371,19 +407,19 @@ const OWN: &[Endpoint] = &[
         path: "issue/{role}",
         about: ISSUE,
         fields: ISSUING,
-        verbs: &answers("Creates a key and issues its certificate.", serve!(issue::issue, 0, (None))),
+        verbs: &update_operations("Creates a key and issues its certificate.", serve!(issue::issue, 0, (None))),
     },
     Endpoint {
         path: "sign/{role}",
         about: SIGN,
         fields: SIGNING,
-        verbs: &answers("Issues a certificate for a CSR.", serve!(issue::sign, 0, (None))),
+        verbs: &update_operations("Issues a certificate for a CSR.", serve!(issue::sign, 0, (None))),
     },
     Endpoint {
         path: "sign-verbatim",
         about: VERBATIM,
         fields: SIGNING,
-        verbs: &answers(
+        verbs: &update_operations(
             "Issues a certificate for a CSR, with all its names.",
             serve!(issue::sign_verbatim, [0], (None)),
         ),
@@ -392,7 +428,7 @@ const OWN: &[Endpoint] = &[
         path: "sign-verbatim/{role}",
         about: VERBATIM,
         fields: SIGNING,
-        verbs: &answers(
+        verbs: &update_operations(
             "Issues a certificate for a CSR, with all its names.",
             serve!(issue::sign_verbatim, [0], (None)),
         ),
@@ -422,17 +458,17 @@ const OWN: &[Endpoint] = &[
         path: "cert/{serial}",
         about: "A certificate by its serial number, or `ca`, `ca_chain` or `crl`.",
         fields: &[],
-        verbs: &[read("Returns the certificate.", serve!(fetch::certificate, 0))
+        verbs: &[read("Returns the certificate.", serve!(fetch::read_certificate, 0))
             .answers(&[
-                Field::new("certificate", Kind::Text, "The certificate, PEM."),
+                Field::new("certificate", FieldKind::Text, "The certificate, PEM."),
                 Field::new(
                     "revocation_time",
-                    Kind::Integer,
+                    FieldKind::Integer,
                     "Revocation time, in seconds since 1970; 0 if not revoked.",
                 ),
-                Field::new("revocation_time_rfc3339", Kind::Text, "Revocation time (RFC 3339)."),
-                Field::new("issuer_id", Kind::Text, "Id of the issuer, if the certificate is revoked."),
-                Field::new("authority_key_id", Kind::Text, "Id of the issuer's key, in hexadecimal digits."),
+                Field::new("revocation_time_rfc3339", FieldKind::Text, "Revocation time (RFC 3339)."),
+                Field::new("issuer_id", FieldKind::Text, "Id of the issuer, if the certificate is revoked."),
+                Field::new("authority_key_id", FieldKind::Text, "Id of the issuer's key, in hexadecimal digits."),
             ])
             .open()],
     },
@@ -440,94 +476,94 @@ const OWN: &[Endpoint] = &[
         path: "cert/{serial}/raw",
         about: "A certificate by its serial number.",
         fields: &[],
-        verbs: &file(DER, serve!(fetch::certificate_file, 0, (false))),
+        verbs: &certificate_file_operations(DER, serve!(fetch::certificate_file, 0, (false))),
     },
     Endpoint {
         path: "cert/{serial}/raw/pem",
         about: "A certificate by its serial number.",
         fields: &[],
-        verbs: &file(PEM, serve!(fetch::certificate_file, 0, (true))),
+        verbs: &certificate_file_operations(PEM, serve!(fetch::certificate_file, 0, (true))),
     },
     Endpoint {
         path: "ca",
         about: "The certificate of the default issuer.",
         fields: &[],
-        verbs: &file(DER, serve!(fetch::default_file, (false))),
+        verbs: &certificate_file_operations(DER, serve!(fetch::default_issuer_file, (false))),
     },
     Endpoint {
         path: "ca/pem",
         about: "The certificate of the default issuer.",
         fields: &[],
-        verbs: &file(PEM, serve!(fetch::default_file, (true))),
+        verbs: &certificate_file_operations(PEM, serve!(fetch::default_issuer_file, (true))),
     },
     Endpoint {
         path: "ca_chain",
         about: "The certificate of the default issuer, with its chain.",
         fields: &[],
-        verbs: &file(PEM, serve!(fetch::chain_file)),
+        verbs: &certificate_file_operations(PEM, serve!(fetch::chain_file)),
     },
     Endpoint {
         path: "crl",
         about: REVOKED,
         fields: &[],
-        verbs: &crl_file(CRL_DER, serve!(fetch::list_file, ("default"), (Which::Complete), (false))),
+        verbs: &crl_file_operations(CRL_DER, serve!(fetch::read_crl_file, ("default"), (CrlKind::Complete), (false))),
     },
     Endpoint {
         path: "crl/pem",
         about: REVOKED,
         fields: &[],
-        verbs: &crl_file(CRL_PEM, serve!(fetch::list_file, ("default"), (Which::Complete), (true))),
+        verbs: &crl_file_operations(CRL_PEM, serve!(fetch::read_crl_file, ("default"), (CrlKind::Complete), (true))),
     },
     Endpoint {
         path: "crl/delta",
         about: REVOKED_SINCE,
         fields: &[],
-        verbs: &crl_file(CRL_DER, serve!(fetch::list_file, ("default"), (Which::Delta), (false))),
+        verbs: &crl_file_operations(CRL_DER, serve!(fetch::read_crl_file, ("default"), (CrlKind::Delta), (false))),
     },
     Endpoint {
         path: "crl/delta/pem",
         about: REVOKED_SINCE,
         fields: &[],
-        verbs: &crl_file(CRL_PEM, serve!(fetch::list_file, ("default"), (Which::Delta), (true))),
+        verbs: &crl_file_operations(CRL_PEM, serve!(fetch::read_crl_file, ("default"), (CrlKind::Delta), (true))),
     },
     Endpoint {
         path: "crl/rotate",
         about: REVOKED,
         fields: &[],
-        verbs: &rotates(serve!(fetch::rotate_lists, (Which::Complete))),
+        verbs: &rotate_crl_operations(serve!(fetch::rotate_crls, (CrlKind::Complete))),
     },
     Endpoint {
         path: "crl/rotate-delta",
         about: REVOKED_SINCE,
         fields: &[],
-        verbs: &rotates(serve!(fetch::rotate_lists, (Which::Delta))),
+        verbs: &rotate_crl_operations(serve!(fetch::rotate_crls, (CrlKind::Delta))),
     },
     Endpoint {
         path: "revoke",
         about: "Revokes a certificate.",
         fields: &[
-            Field::new("serial_number", Kind::Text, "Serial number of the certificate."),
-            Field::new("certificate", Kind::Text, "The certificate in PEM, instead of the serial number."),
+            Field::new("serial_number", FieldKind::Text, "Serial number of the certificate."),
+            Field::new("certificate", FieldKind::Text, "The certificate in PEM, instead of the serial number."),
         ],
-        verbs: &revokes(serve!(store::revoke, (false))),
+        verbs: &revoke_operations(serve!(store::revoke, (false))),
     },
     Endpoint {
         path: "revoke-with-key",
         about: "Revokes a certificate, if the client has its private key.",
         fields: &[
-            Field::new("serial_number", Kind::Text, "Serial number of the certificate."),
-            Field::new("certificate", Kind::Text, "The certificate in PEM, instead of the serial number."),
-            Field::new("private_key", Kind::Text, "Private key of the certificate, PEM.").required().secret(),
+            Field::new("serial_number", FieldKind::Text, "Serial number of the certificate."),
+            Field::new("certificate", FieldKind::Text, "The certificate in PEM, instead of the serial number."),
+            Field::new("private_key", FieldKind::Text, "Private key of the certificate, PEM.").required().secret(),
         ],
-        verbs: &revokes(serve!(store::revoke, (true))),
+        verbs: &revoke_operations(serve!(store::revoke, (true))),
     },
     Endpoint {
         path: "ocsp",
         about: OCSP,
-        fields: &[Field::new("req", Kind::Text, "The OCSP request in base64, if the body is JSON.")],
+        fields: &[Field::new("req", FieldKind::Text, "The OCSP request in base64, if the body is JSON.")],
         verbs: &[update(
             "Answers an OCSP request in DER, sent as application/ocsp-request.",
-            serve!(super::answer_ocsp),
+            serve!(super::serve_ocsp),
         )
         .open()
         .file(OCSP_ANSWER)],
@@ -536,7 +572,7 @@ const OWN: &[Endpoint] = &[
         path: "ocsp/{req...}",
         about: OCSP,
         fields: &[],
-        verbs: &[read("Answers an OCSP request in base64.", serve!(super::answer_ocsp_in_path, 0))
+        verbs: &[read("Answers an OCSP request in base64.", serve!(super::serve_ocsp_in_path, 0))
             .open()
             .file(OCSP_ANSWER)],
     },
@@ -545,11 +581,11 @@ const OWN: &[Endpoint] = &[
         about: "Removes expired certificates and revocations.",
         fields: joined![
             setting_fields::TIDY,
-            &[Field::new("tidy_revocation_list", Kind::Flag, "Old name of tidy_revoked_certs.")]
+            &[Field::new("tidy_revocation_list", FieldKind::Flag, "Old name of tidy_revoked_certs.")]
         ],
         verbs: &[update("Starts to remove expired certificates in the background.", serve!(tidy::begin))
             .frees_space()
-            .begins()],
+            .runs_in_background()],
     },
     Endpoint {
         path: "tidy-status",
@@ -565,19 +601,19 @@ const OWN: &[Endpoint] = &[
     },
 ];
 
-const fn file(media: &'static str, serve: Serve) -> [Served<Serve>; 1] {
+const fn certificate_file_operations(media: &'static str, serve: Serve) -> [OperationHandler<Serve>; 1] {
     // Without an issuer, the answer is empty.
-    [read("Returns the certificate as a file.", serve).open().file(media).or_nothing()]
+    [read("Returns the certificate as a file.", serve).open().file(media).may_be_empty()]
 }
-const fn crl_file(media: &'static str, serve: Serve) -> [Served<Serve>; 1] {
-    [read("Returns the CRL as a file.", serve).open().file(media).or_nothing()]
+const fn crl_file_operations(media: &'static str, serve: Serve) -> [OperationHandler<Serve>; 1] {
+    [read("Returns the CRL as a file.", serve).open().file(media).may_be_empty()]
 }
 const DER: &str = "application/pkix-cert";
 const PEM: &str = "application/pem-certificate-chain";
 const CRL_DER: &str = "application/pkix-crl";
 const CRL_PEM: &str = "application/x-pem-file";
 
-const fn answers(about: &'static str, serve: Serve) -> [Served<Serve>; 1] {
+const fn update_operations(about: &'static str, serve: Serve) -> [OperationHandler<Serve>; 1] {
     [update(about, serve).answers(ANY)]
 }
 
@@ -597,100 +633,103 @@ const REVOKED_SINCE: &str = "Certificates that were revoked since the last compl
 const SIGNS_ROOT: &str =
     "Cross-signs the root certificate of another CA, so that clients that trust this issuer also trust that root.";
 
-const ANY: &[Field] = &[Field::new("*", Kind::Any, "All fields of the result.")];
+const ANY: &[Field] = &[Field::new("*", FieldKind::Any, "All fields of the result.")];
 
-const fn list_shown(serve: Serve) -> [Served<Serve>; 1] {
+const fn read_crl_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
     [read("Returns the CRL.", serve).answers(CRL).open()]
 }
-const CRL: &[Field] = &[Field::new("crl", Kind::Text, "The CRL, PEM.")];
-const fn signs_list(serve: Serve) -> [Served<Serve>; 1] {
+const CRL: &[Field] = &[Field::new("crl", FieldKind::Text, "The CRL, PEM.")];
+const fn sign_crl_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
     [update("Signs the CRL and returns it. It is not stored.", serve).answers(SIGNED_LIST)]
 }
-const SIGNED_LIST: &[Field] = &[Field::new("crl", Kind::Text, "The signed CRL.")];
-const fn rotates(serve: Serve) -> [Served<Serve>; 1] {
+const SIGNED_LIST: &[Field] = &[Field::new("crl", FieldKind::Text, "The signed CRL.")];
+const fn rotate_crl_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
     [read("Rebuilds the CRLs of all issuers.", serve).answers(ROTATED)]
 }
-const ROTATED: &[Field] = &[Field::new("success", Kind::Flag, "Always true.")];
-const fn revokes(serve: Serve) -> [Served<Serve>; 1] {
+const ROTATED: &[Field] = &[Field::new("success", FieldKind::Flag, "Always true.")];
+const fn revoke_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
     [update("Revokes the certificate.", serve).answers(REVOCATION).frees_space()]
 }
 const REVOCATION: &[Field] = &[
-    Field::new("revocation_time", Kind::Integer, "Revocation time, in seconds since 1970."),
-    Field::new("revocation_time_rfc3339", Kind::Text, "Revocation time (RFC 3339)."),
-    Field::new("state", Kind::Text, "Always `revoked`."),
+    Field::new("revocation_time", FieldKind::Integer, "Revocation time, in seconds since 1970."),
+    Field::new("revocation_time_rfc3339", FieldKind::Text, "Revocation time (RFC 3339)."),
+    Field::new("state", FieldKind::Text, "Always `revoked`."),
 ];
 
-const INFO: Field = Field::new("key_info", Kind::Any, "Details of each entry.");
+const INFO: Field = Field::new("key_info", FieldKind::Any, "Details of each entry.");
 const BUNDLE: Field =
-    Field::new("pem_bundle", Kind::Text, "Certificates or keys, PEM, one after the other.").user_data().required();
-const KEY_NAME: Field = Field::new("key_name", Kind::Text, "Name of the key.");
-const KEY_TYPE: Field = Field::new("key_type", Kind::Text, "Type of the key: rsa (the default), ec or ed25519.")
+    Field::new("pem_bundle", FieldKind::Text, "Certificates or keys, PEM, one after the other.").user_data().required();
+const KEY_NAME: Field = Field::new("key_name", FieldKind::Text, "Name of the key.");
+const KEY_TYPE: Field = Field::new("key_type", FieldKind::Text, "Type of the key: rsa (the default), ec or ed25519.")
     .one_of(&["rsa", "ec", "ed25519"]);
-const KEY_BITS: Field = Field::new("key_bits", Kind::Integer, "2048, 3072 or 4096 for rsa; 256, 384 or 521 for ec.");
+const KEY_BITS: Field =
+    Field::new("key_bits", FieldKind::Integer, "2048, 3072 or 4096 for rsa; 256, 384 or 521 for ec.");
 const ISSUING_URLS: Field =
-    Field::new("issuing_certificates", Kind::List, "URLs of the issuer's certificate, stored in certificates.");
-const CRL_URLS: Field = Field::new("crl_distribution_points", Kind::List, "URLs of the CRL.");
-const DELTA_URLS: Field = Field::new("delta_crl_distribution_points", Kind::List, "URLs of the delta CRL.");
-const OCSP_URLS: Field = Field::new("ocsp_servers", Kind::List, "URLs of the OCSP server.");
-const COMMON_NAME: Field = Field::new("common_name", Kind::Text, "Common name of the subject.");
-const ALT_NAMES: Field = Field::new("alt_names", Kind::List, "More host names and email addresses.");
-const IP_SANS: Field = Field::new("ip_sans", Kind::List, "IP addresses in the certificate.");
-const URI_SANS: Field = Field::new("uri_sans", Kind::List, "URIs in the certificate.");
-const OTHER_SANS: Field = Field::new("other_sans", Kind::List, "Other names: OID;UTF8:TEXT.");
-const TTL: Field = Field::new("ttl", Kind::Duration, "Validity; at most what the role and mount allow.");
-const NOT_AFTER: Field = Field::new("not_after", Kind::Text, "End time (RFC 3339), instead of ttl.");
-const NOT_BEFORE: Field = Field::new("not_before", Kind::Text, "Start time (RFC 3339).");
+    Field::new("issuing_certificates", FieldKind::List, "URLs of the issuer's certificate, stored in certificates.");
+const CRL_URLS: Field = Field::new("crl_distribution_points", FieldKind::List, "URLs of the CRL.");
+const DELTA_URLS: Field = Field::new("delta_crl_distribution_points", FieldKind::List, "URLs of the delta CRL.");
+const OCSP_URLS: Field = Field::new("ocsp_servers", FieldKind::List, "URLs of the OCSP server.");
+const COMMON_NAME: Field = Field::new("common_name", FieldKind::Text, "Common name of the subject.");
+const ALT_NAMES: Field = Field::new("alt_names", FieldKind::List, "More host names and email addresses.");
+const IP_SANS: Field = Field::new("ip_sans", FieldKind::List, "IP addresses in the certificate.");
+const URI_SANS: Field = Field::new("uri_sans", FieldKind::List, "URIs in the certificate.");
+const OTHER_SANS: Field = Field::new("other_sans", FieldKind::List, "Other names: OID;UTF8:TEXT.");
+const TTL: Field = Field::new("ttl", FieldKind::Duration, "Validity; at most what the role and mount allow.");
+const NOT_AFTER: Field = Field::new("not_after", FieldKind::Text, "End time (RFC 3339), instead of ttl.");
+const NOT_BEFORE: Field = Field::new("not_before", FieldKind::Text, "Start time (RFC 3339).");
 const FORMAT: Field =
-    Field::new("format", Kind::Text, "Format of the certificate: pem (the default), der or pem_bundle.").one_of(&[
-        "pem",
-        "der",
-        "pem_bundle",
-    ]);
+    Field::new("format", FieldKind::Text, "Format of the certificate: pem (the default), der or pem_bundle.")
+        .one_of(&["pem", "der", "pem_bundle"]);
 const PRIVATE_FORMAT: Field =
-    Field::new("private_key_format", Kind::Text, "Format of the private key: der (the default) or pkcs8.")
+    Field::new("private_key_format", FieldKind::Text, "Format of the private key: der (the default) or pkcs8.")
         .one_of(&["der", "pkcs8"]);
-const EXCLUDE: Field =
-    Field::new("exclude_cn_from_sans", Kind::Flag, "Whether to leave the common name out of the alternative names.");
-const SERIAL: Field = Field::new("serial_number", Kind::Text, "Serial number of the subject, not of the certificate.");
-const USER_IDS: Field = Field::new("user_ids", Kind::List, "User ids of the subject.");
+const EXCLUDE: Field = Field::new(
+    "exclude_cn_from_sans",
+    FieldKind::Flag,
+    "Whether to leave the common name out of the alternative names.",
+);
+const SERIAL: Field =
+    Field::new("serial_number", FieldKind::Text, "Serial number of the subject, not of the certificate.");
+const USER_IDS: Field = Field::new("user_ids", FieldKind::List, "User ids of the subject.");
 const WITHOUT_ROOTS: Field =
-    Field::new("remove_roots_from_chain", Kind::Flag, "Whether to leave root certificates out of the chain.");
-const CSR: Field = Field::new("csr", Kind::Text, "The CSR, PEM.").required();
-const ISSUER_REF: Field = Field::new("issuer_ref", Kind::Text, "Issuer that signs, if the path has none.");
+    Field::new("remove_roots_from_chain", FieldKind::Flag, "Whether to leave root certificates out of the chain.");
+const CSR: Field = Field::new("csr", FieldKind::Text, "The CSR, PEM.").required();
+const ISSUER_REF: Field = Field::new("issuer_ref", FieldKind::Text, "Issuer that signs, if the path has none.");
 const ONLY_DEFAULT_ISSUER: Field =
-    Field::new("issuer_ref", Kind::Text, "Must name the default issuer. Other issuers sign below `issuer/NAME/`.");
+    Field::new("issuer_ref", FieldKind::Text, "Must name the default issuer. Other issuers sign below `issuer/NAME/`.");
 const SIGNATURE_BITS: Field =
-    Field::new("signature_bits", Kind::Integer, "Bits of the hash, with RSA: 256, 384 or 512.");
-const USE_PSS: Field = Field::new("use_pss", Kind::Flag, "Whether an RSA key signs with PSS instead of PKCS #1 v1.5.");
+    Field::new("signature_bits", FieldKind::Integer, "Bits of the hash, with RSA: 256, 384 or 512.");
+const USE_PSS: Field =
+    Field::new("use_pss", FieldKind::Flag, "Whether an RSA key signs with PSS instead of PKCS #1 v1.5.");
 
 const DNS_DOMAINS: Field =
-    Field::new("permitted_dns_domains", Kind::List, "Domains for which the CA may issue; default: all.");
+    Field::new("permitted_dns_domains", FieldKind::List, "Domains for which the CA may issue; default: all.");
 const EMAIL_ADDRESSES: Field = Field::new(
     "permitted_email_addresses",
-    Kind::List,
+    FieldKind::List,
     "Email addresses, or their hosts, for which the CA may issue; default: all.",
 );
 const IP_RANGES: Field = Field::new(
     "permitted_ip_ranges",
-    Kind::List,
+    FieldKind::List,
     "Blocks of IP addresses for which the CA may issue, such as 10.0.0.0/8; default: all.",
 );
 const URI_DOMAINS: Field =
-    Field::new("permitted_uri_domains", Kind::List, "Hosts of URIs for which the CA may issue; default: all.");
+    Field::new("permitted_uri_domains", FieldKind::List, "Hosts of URIs for which the CA may issue; default: all.");
 const NOT_DNS_DOMAINS: Field =
-    Field::new("excluded_dns_domains", Kind::List, "Domains for which the CA must not issue.");
+    Field::new("excluded_dns_domains", FieldKind::List, "Domains for which the CA must not issue.");
 const NOT_EMAIL_ADDRESSES: Field = Field::new(
     "excluded_email_addresses",
-    Kind::List,
+    FieldKind::List,
     "Email addresses, or their hosts, for which the CA must not issue.",
 );
 const NOT_IP_RANGES: Field =
-    Field::new("excluded_ip_ranges", Kind::List, "Blocks of IP addresses for which the CA must not issue.");
+    Field::new("excluded_ip_ranges", FieldKind::List, "Blocks of IP addresses for which the CA must not issue.");
 const NOT_URI_DOMAINS: Field =
-    Field::new("excluded_uri_domains", Kind::List, "Hosts of URIs for which the CA must not issue.");
+    Field::new("excluded_uri_domains", FieldKind::List, "Hosts of URIs for which the CA must not issue.");
 const CA_USAGE: Field = Field::new(
     "key_usage",
-    Kind::List,
+    FieldKind::List,
     "Uses of the key besides CertSign and CRLSign: DigitalSignature, or for a CSR any.",
 );
 
@@ -712,14 +751,14 @@ const AUTHORITY: &[Field] = &[
     KEY_BITS,
     SIGNATURE_BITS,
     USE_PSS,
-    Field::new("issuer_name", Kind::Text, "Name of the issuer."),
+    Field::new("issuer_name", FieldKind::Text, "Name of the issuer."),
     Field::new(
         "add_basic_constraints",
-        Kind::Flag,
+        FieldKind::Flag,
         "For a CSR: whether to request a CA certificate in it, as Microsoft's CA requires.",
     ),
-    Field::new("key_ref", Kind::Text, "Id or name of the key for `existing`, or `default`."),
-    Field::new("max_path_length", Kind::Integer, "Maximum number of CAs below this one; default: no limit."),
+    Field::new("key_ref", FieldKind::Text, "Id or name of the key for `existing`, or `default`."),
+    Field::new("max_path_length", FieldKind::Integer, "Maximum number of CAs below this one; default: no limit."),
     DNS_DOMAINS,
     EMAIL_ADDRESSES,
     IP_RANGES,
@@ -729,46 +768,47 @@ const AUTHORITY: &[Field] = &[
     NOT_IP_RANGES,
     NOT_URI_DOMAINS,
     CA_USAGE,
-    Field::new("not_before_duration", Kind::Duration, "How long before now the validity starts; default 30s."),
-    Field::new("country", Kind::List, "Countries of the subject."),
-    Field::new("organization", Kind::List, "Organizations of the subject."),
-    Field::new("ou", Kind::List, "Organizational units of the subject."),
-    Field::new("locality", Kind::List, "Cities of the subject."),
-    Field::new("province", Kind::List, "States or provinces of the subject."),
-    Field::new("street_address", Kind::List, "Street addresses of the subject."),
-    Field::new("postal_code", Kind::List, "Postal codes of the subject."),
+    Field::new("not_before_duration", FieldKind::Duration, "How long before now the validity starts; default 30s."),
+    Field::new("country", FieldKind::List, "Countries of the subject."),
+    Field::new("organization", FieldKind::List, "Organizations of the subject."),
+    Field::new("ou", FieldKind::List, "Organizational units of the subject."),
+    Field::new("locality", FieldKind::List, "Cities of the subject."),
+    Field::new("province", FieldKind::List, "States or provinces of the subject."),
+    Field::new("street_address", FieldKind::List, "Street addresses of the subject."),
+    Field::new("postal_code", FieldKind::List, "Postal codes of the subject."),
 ];
 
 const SIGNING_ROOT: &[Field] = &[
-    Field::new("certificate", Kind::Text, "The root certificate, PEM.").required(),
+    Field::new("certificate", FieldKind::Text, "The root certificate, PEM.").required(),
     Field::new(
         "require_matching_certificate_algorithms",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether the keys of root and issuer must have the same type.",
     ),
 ];
-const NUMBER: Field = Field::new("crl_number", Kind::Integer, "Number of the CRL.");
+const NUMBER: Field = Field::new("crl_number", FieldKind::Integer, "Number of the CRL.");
 const BASE: Field = Field::new(
     "delta_crl_base_number",
-    Kind::Integer,
+    FieldKind::Integer,
     "Number of the CRL that this delta CRL extends; -1, the default, for a complete CRL.",
 );
-const NEXT: Field = Field::new("next_update", Kind::Duration, "Validity of the CRL; default 72 hours.");
+const NEXT: Field = Field::new("next_update", FieldKind::Duration, "Validity of the CRL; default 72 hours.");
 const LIST_FORMAT: Field =
-    Field::new("format", Kind::Text, "Format of the CRL: pem (the default), or der in base64.").one_of(&["pem", "der"]);
+    Field::new("format", FieldKind::Text, "Format of the CRL: pem (the default), or der in base64.")
+        .one_of(&["pem", "der"]);
 const SIGNING_AUTHORITY: &[Field] = &[
     CSR,
     Field::new(
         "use_csr_values",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether to copy the subject, names, key usages and extensions of the CSR, such as its name constraints.",
     ),
     Field::new(
         "enforce_leaf_not_after_behavior",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether leaf_not_after_behavior of the issuer applies. By default the certificate ends with its issuer.",
     ),
-    Field::new("skid", Kind::Text, "Id of the certificate's key, in hexadecimal digits; by default its hash."),
+    Field::new("skid", FieldKind::Text, "Id of the certificate's key, in hexadecimal digits; by default its hash."),
     COMMON_NAME,
     ALT_NAMES,
     IP_SANS,
@@ -782,7 +822,7 @@ const SIGNING_AUTHORITY: &[Field] = &[
     SERIAL,
     SIGNATURE_BITS,
     USE_PSS,
-    Field::new("max_path_length", Kind::Integer, "Maximum number of CAs below this one; default: no limit."),
+    Field::new("max_path_length", FieldKind::Integer, "Maximum number of CAs below this one; default: no limit."),
     DNS_DOMAINS,
     EMAIL_ADDRESSES,
     IP_RANGES,
@@ -792,14 +832,14 @@ const SIGNING_AUTHORITY: &[Field] = &[
     NOT_IP_RANGES,
     NOT_URI_DOMAINS,
     CA_USAGE,
-    Field::new("not_before_duration", Kind::Duration, "How long before now the validity starts; default 30s."),
-    Field::new("country", Kind::List, "Countries of the subject."),
-    Field::new("organization", Kind::List, "Organizations of the subject."),
-    Field::new("ou", Kind::List, "Organizational units of the subject."),
-    Field::new("locality", Kind::List, "Cities of the subject."),
-    Field::new("province", Kind::List, "States or provinces of the subject."),
-    Field::new("street_address", Kind::List, "Street addresses of the subject."),
-    Field::new("postal_code", Kind::List, "Postal codes of the subject."),
+    Field::new("not_before_duration", FieldKind::Duration, "How long before now the validity starts; default 30s."),
+    Field::new("country", FieldKind::List, "Countries of the subject."),
+    Field::new("organization", FieldKind::List, "Organizations of the subject."),
+    Field::new("ou", FieldKind::List, "Organizational units of the subject."),
+    Field::new("locality", FieldKind::List, "Cities of the subject."),
+    Field::new("province", FieldKind::List, "States or provinces of the subject."),
+    Field::new("street_address", FieldKind::List, "Street addresses of the subject."),
+    Field::new("postal_code", FieldKind::List, "Postal codes of the subject."),
 ];
 
 const ISSUING: &[Field] = &[
@@ -840,12 +880,12 @@ const SIGNING: &[Field] = &[
     ISSUER_REF,
     SIGNATURE_BITS,
     USE_PSS,
-    Field::new("key_usage", Kind::List, "For sign-verbatim: allowed uses of the key."),
-    Field::new("ext_key_usage", Kind::List, "For sign-verbatim: allowed uses of the certificate."),
-    Field::new("ext_key_usage_oids", Kind::List, "For sign-verbatim: allowed uses, as object identifiers."),
+    Field::new("key_usage", FieldKind::List, "For sign-verbatim: allowed uses of the key."),
+    Field::new("ext_key_usage", FieldKind::List, "For sign-verbatim: allowed uses of the certificate."),
+    Field::new("ext_key_usage_oids", FieldKind::List, "For sign-verbatim: allowed uses, as object identifiers."),
     Field::new(
         "basic_constraints_valid_for_non_ca",
-        Kind::Flag,
+        FieldKind::Flag,
         "For sign-verbatim: whether the certificate states that it is no CA.",
     ),
 ];

@@ -9,8 +9,8 @@ use x509_cert::der::flagset::FlagSet;
 use x509_cert::ext::pkix::KeyUsages;
 
 use super::certificate::{
-    AltNames, COMMON_NAME, COUNTRY, LOCALITY, ORGANIZATION, POSTAL_CODE, PROVINCE, SERIAL, STREET, Span, Subject, UNIT,
-    USER_ID,
+    AltNames, COMMON_NAME, COUNTRY, LOCALITY, ORGANIZATION, POSTAL_CODE, PROVINCE, SERIAL, STREET, Subject, UNIT,
+    USER_ID, ValidityPeriod,
 };
 use super::names;
 use super::role::Role;
@@ -19,7 +19,7 @@ use crate::logical::{Error, Request, Result};
 use crate::runtime::UnixTime;
 
 /// Returns the subject of a CA, from the request alone.
-pub(super) fn of_authority(request: &Request) -> Result<Subject> {
+pub(super) fn ca_subject(request: &Request) -> Result<Subject> {
     let list = |field: &str| Ok::<_, Error>(request.list(field)?.unwrap_or_default());
     let text = |field: &str| Ok::<_, Error>(request.text(field)?.filter(|text| !text.is_empty()).into_iter().collect());
     Ok(Subject(vec![
@@ -36,7 +36,7 @@ pub(super) fn of_authority(request: &Request) -> Result<Subject> {
 }
 
 /// Returns the subject of a certificate, from its role.
-pub(super) fn of_leaf(role: &Role, common_name: &str, serial: Option<String>, user_ids: Vec<String>) -> Subject {
+pub(super) fn leaf_subject(role: &Role, common_name: &str, serial: Option<String>, user_ids: Vec<String>) -> Subject {
     Subject(vec![
         (COUNTRY, role.country.clone()),
         (ORGANIZATION, role.organization.clone()),
@@ -53,21 +53,21 @@ pub(super) fn of_leaf(role: &Role, common_name: &str, serial: Option<String>, us
 
 /// Returns the alternative names of a request: `alt_names`, `ip_sans`, `uri_sans` and `other_sans`. `own` is the common
 /// name, if it belongs to them.
-pub(super) fn alt_names(request: &Request, own: Option<String>) -> Result<AltNames> {
+pub(super) fn parse_alt_names(request: &Request, own: Option<String>) -> Result<AltNames> {
     let list = |field: &str| Ok::<_, Error>(request.list(field)?.unwrap_or_default());
     let mut names = 0;
     for field in ["alt_names", "ip_sans", "uri_sans", "other_sans"] {
         names += list(field)?.len();
         if names > limits::ALT_NAMES {
-            return Err(Error::field(field, &too_many_names()));
+            return Err(Error::field(field, &too_many_names_message()));
         }
     }
     let mut found = AltNames { uris: list("uri_sans")?, ..AltNames::default() };
-    for name in own.into_iter().chain(list("alt_names")?.iter().map(|name| names::ascii(name))) {
+    for name in own.into_iter().chain(list("alt_names")?.iter().map(|name| names::to_ascii(name))) {
         if name.contains('@') { found.emails.push(name) } else { found.dns.push(name) }
     }
-    remove_repeated(&mut found.dns);
-    remove_repeated(&mut found.emails);
+    remove_duplicates(&mut found.dns);
+    remove_duplicates(&mut found.emails);
     for text in list("ip_sans")? {
         let address =
             text.parse().map_err(|_| Error::invalid(format!("the value {text:?} is not a valid IP address")))?;
@@ -85,18 +85,18 @@ pub(super) fn alt_names(request: &Request, own: Option<String>) -> Result<AltNam
     Ok(found)
 }
 
-pub(super) fn too_many_names() -> String {
+pub(super) fn too_many_names_message() -> String {
     format!("a certificate may have at most {} alternative names", limits::ALT_NAMES)
 }
 
 /// Keeps the first of equal values, and their order.
-pub(super) fn remove_repeated<T: Clone + Ord>(values: &mut Vec<T>) {
+pub(super) fn remove_duplicates<T: Clone + Ord>(values: &mut Vec<T>) {
     let mut seen = BTreeSet::new();
     values.retain(|value| seen.insert(value.clone()));
 }
 
 /// Reads key usages by Go's names, in any case, with or without their prefix.
-pub(super) fn key_usages(names: &[String]) -> FlagSet<KeyUsages> {
+pub(super) fn parse_key_usages(names: &[String]) -> FlagSet<KeyUsages> {
     let mut usages = FlagSet::default();
     for name in names {
         let name = name.to_ascii_lowercase();
@@ -149,12 +149,12 @@ pub(super) fn extended_usages(role: &Role) -> Result<Vec<ObjectIdentifier>> {
         let oid = oid.parse().map_err(|_| Error::invalid(format!("{oid:?} is not an object identifier")))?;
         usages.push(oid);
     }
-    remove_repeated(&mut usages);
+    remove_duplicates(&mut usages);
     Ok(usages)
 }
 
 /// Limits for the validity of a certificate.
-pub(super) struct Bounds {
+pub(super) struct ValidityBounds {
     pub default: Duration,
     pub longest: Duration,
     /// How long before now the validity starts.
@@ -162,33 +162,38 @@ pub(super) struct Bounds {
 }
 
 /// Returns the requested validity, shortened to the limits, and a warning if it was shortened.
-pub(super) fn span(request: &Request, bounds: &Bounds, fixed: &str, now: UnixTime) -> Result<(Span, Option<String>)> {
+pub(super) fn requested_validity(
+    request: &Request,
+    bounds: &ValidityBounds,
+    fixed: &str,
+    now: UnixTime,
+) -> Result<(ValidityPeriod, Option<String>)> {
     let from = match request.text("not_before")?.filter(|text| !text.is_empty()) {
-        Some(text) => moment("not_before", &text)?,
+        Some(text) => parse_time("not_before", &text)?,
         None => now.seconds().saturating_sub(i64::try_from(bounds.before.as_secs()).unwrap_or(0)),
     };
     let asked = request.text("not_after")?.unwrap_or_default();
-    let read = |text: &str| (!text.is_empty()).then(|| moment("not_after", text)).transpose();
+    let read = |text: &str| (!text.is_empty()).then(|| parse_time("not_after", text)).transpose();
     let (asked, fixed) = (read(&asked)?, read(fixed)?);
     if let Some(to) = asked.into_iter().chain(fixed).min() {
         let warning = (asked > Some(to)).then(|| "not_after is later than the role's, so the role's is used".into());
         return if to > from {
-            Ok((Span { from, to }, warning))
+            Ok((ValidityPeriod { from, to }, warning))
         } else {
             Err(Error::invalid("not_after is before not_before"))
         };
     }
     let ttl = request.duration("ttl")?.filter(|ttl| !ttl.is_zero()).unwrap_or(bounds.default);
     let cut = ttl.min(bounds.longest);
-    let text = |time| crate::duration::go_text(time);
+    let text = |time| crate::duration::format_like_go(time);
     let warning = (ttl > cut).then(|| {
         format!("TTL \"{}\" is longer than permitted maxTTL \"{}\", so maxTTL is being used", text(ttl), text(cut))
     });
-    Ok((Span { from, to: now.plus(cut).seconds() }, warning))
+    Ok((ValidityPeriod { from, to: now.plus(cut).seconds() }, warning))
 }
 
 /// Reads a time, in seconds since 1970.
-pub(super) fn moment(field: &str, text: &str) -> Result<i64> {
+pub(super) fn parse_time(field: &str, text: &str) -> Result<i64> {
     // 9999-12-31T23:59:59Z, for certificates without an end, is too late for most types of times.
     let late = || i64::try_from(text.parse::<DateTime>().ok()?.unix_duration().as_secs()).ok();
     let read = UnixTime::parse_rfc3339(text).map(UnixTime::seconds).or_else(late);

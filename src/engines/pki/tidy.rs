@@ -44,10 +44,10 @@ const OF_AUTO: [&str; 4] =
 /// State of the running or last tidy run.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-struct Run {
+struct TidyRun {
     options: Options,
     /// Parts that are not finished, and the last name that was checked in the first of them.
-    left: Vec<Part>,
+    left: Vec<TidyPart>,
     after: String,
     started: Option<UnixTime>,
     finished: Option<UnixTime>,
@@ -59,7 +59,7 @@ struct Run {
 
 /// A kind of record to tidy.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-enum Part {
+enum TidyPart {
     Certificates,
     Revoked,
     Issuers,
@@ -94,17 +94,17 @@ impl Default for Options {
 
 impl Options {
     /// Returns the parts to tidy. Ignores flags for data that only older servers left behind.
-    fn parts(&self) -> Vec<Part> {
+    fn parts(&self) -> Vec<TidyPart> {
         let parts = [
-            (self.tidy_cert_store, Part::Certificates),
-            (self.tidy_revoked_certs, Part::Revoked),
-            (self.tidy_expired_issuers, Part::Issuers),
-            (self.tidy_acme, Part::Acme),
+            (self.tidy_cert_store, TidyPart::Certificates),
+            (self.tidy_revoked_certs, TidyPart::Revoked),
+            (self.tidy_expired_issuers, TidyPart::Issuers),
+            (self.tidy_acme, TidyPart::Acme),
         ];
         parts.into_iter().filter(|(asked, _)| *asked).map(|(_, part)| part).collect()
     }
 
-    fn asks_for_nothing(&self) -> bool {
+    fn selects_nothing(&self) -> bool {
         let of_others =
             self.tidy_invalid_certs || self.tidy_move_legacy_ca_bundle || self.tidy_revoked_cert_issuer_associations;
         self.parts().is_empty() && !of_others
@@ -112,7 +112,7 @@ impl Options {
 }
 
 /// Returns the options with the fields of the request.
-fn changed(own: &Options, request: &Request) -> Result<Options> {
+fn update_options(own: &Options, request: &Request) -> Result<Options> {
     let unread = |error: serde_json::Error| Error::invalid(format!("invalid settings: {error}"));
     let Value::Object(mut fields) = serde_json::to_value(own).map_err(unread)? else {
         return Err(Error::Internal("the settings are not an object".into()));
@@ -133,16 +133,16 @@ fn changed(own: &Options, request: &Request) -> Result<Options> {
 
 pub(super) async fn begin(mut call: Call<'_>) -> Result<Response> {
     let request = call.request;
-    let mut options = changed(&Options::default(), request)?;
+    let mut options = update_options(&Options::default(), request)?;
     options.tidy_revoked_certs |= request.flag("tidy_revocation_list")?.unwrap_or(false);
     let accepted = |text: &str| Ok(Response { accepted: true, ..Response::empty() }.warn(text));
-    if options.asks_for_nothing() {
+    if options.selects_nothing() {
         return accepted(&format!("Manual tidy requested but no tidy operations were set. {NOTHING}"));
     }
-    if running(call.txn).await?.is_some() {
+    if load_active_run(call.txn).await?.is_some() {
         return accepted("Tidy operation already in progress.");
     }
-    let mut run = Run::new(options, call.now);
+    let mut run = TidyRun::new(options, call.now);
     // Finish small parts, of one page, at once.
     for _ in 0..run.left.len() {
         if !run.advance(&mut call).await? {
@@ -153,33 +153,33 @@ pub(super) async fn begin(mut call: Call<'_>) -> Result<Response> {
     accepted("Tidy operation successfully started. It runs in the background; read tidy-status for its state.")
 }
 
-impl Run {
-    fn new(options: Options, now: UnixTime) -> Run {
+impl TidyRun {
+    fn new(options: Options, now: UnixTime) -> TidyRun {
         let left = options.parts();
         let finished = left.is_empty().then_some(now);
-        Run { left, options, started: Some(now), finished, ..Run::default() }
+        TidyRun { left, options, started: Some(now), finished, ..TidyRun::default() }
     }
 
     /// Tidies one page. Returns whether this finished a part.
     async fn advance(&mut self, call: &mut Call<'_>) -> Result<bool> {
         let Some(part) = self.left.first().copied() else { return Ok(true) };
         let buffer = Duration::from_secs(match part {
-            Part::Certificates => self.options.safety_buffer,
-            Part::Revoked => self.options.revoked_safety_buffer,
-            Part::Issuers => self.options.issuer_safety_buffer,
-            Part::Acme => self.options.acme_account_safety_buffer,
+            TidyPart::Certificates => self.options.safety_buffer,
+            TidyPart::Revoked => self.options.revoked_safety_buffer,
+            TidyPart::Issuers => self.options.issuer_safety_buffer,
+            TidyPart::Acme => self.options.acme_account_safety_buffer,
         });
         let (removed, next) = match part {
-            Part::Certificates => crl::tidy(call, store::CERTS, &self.after, buffer).await?,
-            Part::Revoked => crl::tidy(call, crl::REVOKED, &self.after, buffer).await?,
-            Part::Issuers => (remove_issuers(call, buffer).await?, None),
-            Part::Acme => acme::tidy(call, &self.after, buffer).await?,
+            TidyPart::Certificates => crl::tidy(call, store::CERTS, &self.after, buffer).await?,
+            TidyPart::Revoked => crl::tidy(call, crl::REVOKED, &self.after, buffer).await?,
+            TidyPart::Issuers => (remove_issuers(call, buffer).await?, None),
+            TidyPart::Acme => acme::tidy(call, &self.after, buffer).await?,
         };
         match part {
-            Part::Certificates => self.certificates += removed,
-            Part::Revoked => self.revoked += removed,
-            Part::Acme => self.accounts += removed,
-            Part::Issuers => {}
+            TidyPart::Certificates => self.certificates += removed,
+            TidyPart::Revoked => self.revoked += removed,
+            TidyPart::Acme => self.accounts += removed,
+            TidyPart::Issuers => {}
         }
         let ended = next.is_none();
         if ended {
@@ -193,30 +193,30 @@ impl Run {
     }
 }
 
-async fn running(txn: &mut dyn MountTxn) -> Result<Option<Run>> {
-    let run: Option<Run> = json::get(txn, RUN).await?;
+async fn load_active_run(txn: &mut dyn MountTxn) -> Result<Option<TidyRun>> {
+    let run: Option<TidyRun> = json::get(txn, RUN).await?;
     Ok(run.filter(|run| run.finished.is_none()))
 }
 
 /// Cancels the running tidy run.
 pub(super) async fn cancel(call: Call<'_>) -> Result<Response> {
-    match running(call.txn).await? {
+    match load_active_run(call.txn).await? {
         None => Ok(Response::empty().warn("Tidy operation cannot be cancelled as none is currently running.")),
         Some(run) => {
-            let run = Run { finished: Some(call.now), is_cancelled: true, ..run };
+            let run = TidyRun { finished: Some(call.now), is_cancelled: true, ..run };
             json::put(call.txn, RUN, &run);
-            Ok(Response::data(shown(&run)))
+            Ok(Response::data(run_to_json(&run)))
         }
     }
 }
 
 /// Returns the state of the last tidy run.
 pub(super) async fn status(call: Call<'_>) -> Result<Response> {
-    let run: Option<Run> = json::get(call.txn, RUN).await?;
+    let run: Option<TidyRun> = json::get(call.txn, RUN).await?;
     Ok(Response::data(match run {
-        Some(run) => shown(&run),
+        Some(run) => run_to_json(&run),
         None => {
-            let Value::Object(known) = shown(&Run::default()) else { return Err(Error::Unsupported) };
+            let Value::Object(known) = run_to_json(&TidyRun::default()) else { return Err(Error::Unsupported) };
             let nothing = known.into_iter().map(|(name, _)| (name, Value::Null));
             let mut shown: Map<String, Value> = nothing.collect();
             shown.insert("state".into(), json!("Inactive"));
@@ -225,7 +225,7 @@ pub(super) async fn status(call: Call<'_>) -> Result<Response> {
     }))
 }
 
-fn shown(run: &Run) -> Value {
+fn run_to_json(run: &TidyRun) -> Value {
     let state = match run.finished {
         Some(_) if run.is_cancelled => "Cancelled",
         Some(_) => "Finished",
@@ -253,11 +253,11 @@ fn shown(run: &Run) -> Value {
 pub(super) async fn configure(call: Call<'_>) -> Result<Response> {
     let mut auto: Options = json::get(call.txn, AUTO).await?.unwrap_or_default();
     if call.request.operation != Operation::Read {
-        auto = changed(&auto, call.request)?;
+        auto = update_options(&auto, call.request)?;
         if auto.maintain_stored_certificate_counts || auto.publish_stored_certificate_count_metrics {
             return Err(Error::invalid("counts of stored certificates are not supported yet"));
         }
-        if auto.enabled && auto.asks_for_nothing() {
+        if auto.enabled && auto.selects_nothing() {
             return Err(Error::invalid(format!("Auto-tidy enabled but no tidy operations were requested. {NOTHING}")));
         }
         json::put(call.txn, AUTO, &auto);
@@ -266,8 +266,8 @@ pub(super) async fn configure(call: Call<'_>) -> Result<Response> {
 }
 
 /// Tidies the next page of the current run, or starts a run that is due. Returns whether more work is left.
-pub(super) async fn step(mut call: Call<'_>) -> Result<bool> {
-    let last: Option<Run> = json::get(call.txn, RUN).await?;
+pub(super) async fn run_step(mut call: Call<'_>) -> Result<bool> {
+    let last: Option<TidyRun> = json::get(call.txn, RUN).await?;
     let mut run = match last {
         Some(run) if run.finished.is_none() => run,
         last => {
@@ -277,7 +277,7 @@ pub(super) async fn step(mut call: Call<'_>) -> Result<bool> {
             if !auto.enabled || finished.is_some_and(|when| call.now.since(when) < pause) {
                 return Ok(false);
             }
-            Run::new(auto, call.now)
+            TidyRun::new(auto, call.now)
         }
     };
     run.advance(&mut call).await?;

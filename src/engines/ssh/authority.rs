@@ -11,7 +11,7 @@ use x509_parser::public_key::PublicKey as Parsed;
 use x509_parser::x509::SubjectPublicKeyInfo;
 
 use crate::backend::{MountTxn, json};
-use crate::engines::transit::{Kind, Version, signing_pair};
+use crate::engines::transit::{KeyKind, KeyVersion, signing_pair};
 use crate::logical::{Error, Result};
 
 /// Issuers of the mount, and the id of the default one.
@@ -25,13 +25,13 @@ pub(super) struct Authority {
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Issuer {
     pub name: String,
-    pub kind: Kind,
-    pub version: Version,
+    pub kind: KeyKind,
+    pub version: KeyVersion,
 }
 
 /// A key in the form that `ssh_key` signs with.
 pub(super) struct Signer {
-    kind: Kind,
+    kind: KeyKind,
     public: KeyData,
     pair: rcgen::KeyPair,
     /// Hash of RSA signatures.
@@ -66,42 +66,42 @@ impl Authority {
 
 impl Issuer {
     /// Returns the public key as one line, with a line end.
-    pub fn public_text(&self) -> Result<String> {
-        line(public(self.kind, &self.version)?)
+    pub fn public_key_line(&self) -> Result<String> {
+        format_public_key(public_key_data(self.kind, &self.version)?)
     }
 
     /// Returns the key for signing. Only RSA keys have a choice of the hash.
     pub fn signer(&self, hash: HashAlg) -> Result<Signer> {
         let pair = signing_pair(self.kind, &self.version, hash == HashAlg::Sha512)?;
-        Ok(Signer { kind: self.kind, public: public(self.kind, &self.version)?, pair, hash })
+        Ok(Signer { kind: self.kind, public: public_key_data(self.kind, &self.version)?, pair, hash })
     }
 }
 
 /// Formats a public key as one line, with a line end.
-pub(super) fn line(key: KeyData) -> Result<String> {
+pub(super) fn format_public_key(key: KeyData) -> Result<String> {
     let text = PublicKey::new(key, "").to_openssh();
-    text.map(|text| format!("{}\n", text.trim_end())).map_err(|_| unwritable())
+    text.map(|text| format!("{}\n", text.trim_end())).map_err(|_| encoding_error())
 }
 
 /// Returns the public part of a key.
-pub(super) fn public(kind: Kind, version: &Version) -> Result<KeyData> {
-    if kind == Kind::Ed25519 {
-        let bytes = <[u8; 32]>::try_from(version.public.as_slice()).map_err(|_| unwritable())?;
+pub(super) fn public_key_data(kind: KeyKind, version: &KeyVersion) -> Result<KeyData> {
+    if kind == KeyKind::Ed25519 {
+        let bytes = <[u8; 32]>::try_from(version.public.as_slice()).map_err(|_| encoding_error())?;
         return Ok(KeyData::Ed25519(Ed25519PublicKey(bytes)));
     }
-    let (_, info) = SubjectPublicKeyInfo::from_der(&version.public).map_err(|_| unwritable())?;
-    match info.parsed().map_err(|_| unwritable())? {
+    let (_, info) = SubjectPublicKeyInfo::from_der(&version.public).map_err(|_| encoding_error())?;
+    match info.parsed().map_err(|_| encoding_error())? {
         Parsed::RSA(key) => {
             let number = |bytes: &[u8]| {
                 let start = bytes.iter().position(|byte| *byte != 0).unwrap_or(bytes.len());
-                Mpint::from_positive_bytes(&bytes[start..]).map_err(|_| unwritable())
+                Mpint::from_positive_bytes(&bytes[start..]).map_err(|_| encoding_error())
             };
             Ok(KeyData::Rsa(RsaPublicKey { e: number(key.exponent)?, n: number(key.modulus)? }))
         }
         Parsed::EC(point) => {
-            EcdsaPublicKey::from_sec1_bytes(point.data()).map(KeyData::Ecdsa).map_err(|_| unwritable())
+            EcdsaPublicKey::from_sec1_bytes(point.data()).map(KeyData::Ecdsa).map_err(|_| encoding_error())
         }
-        _ => Err(unwritable()),
+        _ => Err(encoding_error()),
     }
 }
 
@@ -109,16 +109,19 @@ impl signature::Signer<Signature> for Signer {
     fn try_sign(&self, text: &[u8]) -> Result<Signature, signature::Error> {
         let signed = self.pair.sign(text).map_err(|_| signature::Error::new())?;
         let (algorithm, bytes) = match self.kind {
-            Kind::Ed25519 => (Algorithm::Ed25519, signed),
-            Kind::P256 => {
-                (Algorithm::Ecdsa { curve: EcdsaCurve::NistP256 }, numbers(&signed).ok_or_else(signature::Error::new)?)
-            }
-            Kind::P384 => {
-                (Algorithm::Ecdsa { curve: EcdsaCurve::NistP384 }, numbers(&signed).ok_or_else(signature::Error::new)?)
-            }
-            Kind::P521 => {
-                (Algorithm::Ecdsa { curve: EcdsaCurve::NistP521 }, numbers(&signed).ok_or_else(signature::Error::new)?)
-            }
+            KeyKind::Ed25519 => (Algorithm::Ed25519, signed),
+            KeyKind::P256 => (
+                Algorithm::Ecdsa { curve: EcdsaCurve::NistP256 },
+                encode_ecdsa_signature(&signed).ok_or_else(signature::Error::new)?,
+            ),
+            KeyKind::P384 => (
+                Algorithm::Ecdsa { curve: EcdsaCurve::NistP384 },
+                encode_ecdsa_signature(&signed).ok_or_else(signature::Error::new)?,
+            ),
+            KeyKind::P521 => (
+                Algorithm::Ecdsa { curve: EcdsaCurve::NistP521 },
+                encode_ecdsa_signature(&signed).ok_or_else(signature::Error::new)?,
+            ),
             _ => (Algorithm::Rsa { hash: Some(self.hash) }, signed),
         };
         Signature::new(algorithm, bytes).map_err(|_| signature::Error::new())
@@ -132,7 +135,7 @@ impl From<&Signer> for KeyData {
 }
 
 /// Encodes the two numbers of an ECDSA signature for SSH (RFC 5656, section 3.1.2): each with its length in front.
-fn numbers(der: &[u8]) -> Option<Vec<u8>> {
+fn encode_ecdsa_signature(der: &[u8]) -> Option<Vec<u8>> {
     use pkcs8::der::Decode;
     use pkcs8::der::asn1::{SequenceOf, UintRef};
     let numbers = SequenceOf::<UintRef<'_>, 2>::from_der(der).ok()?;
@@ -148,7 +151,7 @@ fn numbers(der: &[u8]) -> Option<Vec<u8>> {
     Some(written)
 }
 
-fn unwritable() -> Error {
+fn encoding_error() -> Error {
     Error::Internal("could not encode a key in the OpenSSH format".into())
 }
 

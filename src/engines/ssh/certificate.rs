@@ -9,18 +9,18 @@ use ssh_key::private::{Ed25519Keypair, Ed25519PrivateKey, KeypairData, RsaKeypai
 use ssh_key::public::{Ed25519PublicKey, KeyData};
 use ssh_key::{EcdsaCurve, HashAlg, LineEnding, PrivateKey, PublicKey};
 
-use super::authority::{Authority, public};
-use super::role::{Role, texts};
-use super::{ROLES, kind, made};
+use super::authority::{Authority, public_key_data};
+use super::role::{Role, parse_string_map};
+use super::{ROLES, generate_key, parse_key_kind};
 use crate::backend::{Call, json, rsa};
-use crate::engines::transit::{Kind, Version, ecdsa_private, read_pem};
+use crate::engines::transit::{KeyKind, KeyVersion, encode_ecdsa_private, read_pem};
 use crate::logical::{Error, Response, Result};
 use crate::runtime::Pool;
 use crate::secret::Secret;
 
 /// Issues a certificate for the client's public key.
 pub(super) async fn sign(mut call: Call<'_>, role: &str) -> Result<Response> {
-    let role = load(&mut call, role).await?;
+    let role = load_role(&mut call, role).await?;
     let text = call.request.text("public_key")?.filter(|text| !text.is_empty());
     let text = text.ok_or_else(|| Error::invalid("missing public_key"))?;
     let key = PublicKey::from_openssh(text.trim());
@@ -31,19 +31,19 @@ pub(super) async fn sign(mut call: Call<'_>, role: &str) -> Result<Response> {
 
 /// Creates a key and issues its certificate.
 pub(super) async fn issue(mut call: Call<'_>, role: &str) -> Result<Response> {
-    let role = load(&mut call, role).await?;
+    let role = load_role(&mut call, role).await?;
     let kind = match call.request.text("key_type")?.as_deref() {
-        None | Some("rsa") if call.request.integer("key_bits")?.unwrap_or(0) == 0 => Kind::Rsa2048,
-        _ => kind(call.request, "rsa")?,
+        None | Some("rsa") if call.request.integer("key_bits")?.unwrap_or(0) == 0 => KeyKind::Rsa2048,
+        _ => parse_key_kind(call.request, "rsa")?,
     };
-    let version = made(&mut call, kind).await?;
-    let key = public(kind, &version)?;
+    let version = generate_key(&mut call, kind).await?;
+    let key = public_key_data(kind, &version)?;
     check_key(&role, &key)?;
     let mut answer = certify(&mut call, &role, key).await?;
-    answer.insert("private_key".into(), json!(private_text(kind, &version)?));
+    answer.insert("private_key".into(), json!(export_private_key(kind, &version)?));
     let name = if kind.is_rsa() {
         "rsa"
-    } else if kind == Kind::Ed25519 {
+    } else if kind == KeyKind::Ed25519 {
         "ed25519"
     } else {
         "ec"
@@ -52,11 +52,11 @@ pub(super) async fn issue(mut call: Call<'_>, role: &str) -> Result<Response> {
     Ok(Response { data: Some(answer), ..Response::default() })
 }
 
-async fn load(call: &mut Call<'_>, name: &str) -> Result<Role> {
+async fn load_role(call: &mut Call<'_>, name: &str) -> Result<Role> {
     let role: Option<Role> = json::get(call.txn, &format!("{ROLES}{name}")).await?;
     let role = role.ok_or_else(|| Error::invalid(format!("Unknown role: {name}")))?;
     match role.key_type.as_str() {
-        "ca" => Ok(role.for_caller(call)),
+        "ca" => Ok(role.fill_templates(call)),
         _ => Err(Error::invalid(format!("role key type '{}' not allowed to sign keys", role.key_type))),
     }
 }
@@ -108,10 +108,10 @@ async fn certify(call: &mut Call<'_>, role: &Role, key: KeyData) -> Result<Map<S
         let name = if is_host { "host" } else { "user" };
         return Err(Error::invalid(format!("cert_type '{name}' is not allowed by role")));
     }
-    let principals = principals(request.list("valid_principals")?.unwrap_or_default(), role, is_host)?;
-    let options = allowed(
+    let principals = resolve_principals(request.list("valid_principals")?.unwrap_or_default(), role, is_host)?;
+    let options = resolve_options(
         "critical options",
-        texts(request, "critical_options")?,
+        parse_string_map(request, "critical_options")?,
         &role.default_critical_options,
         &role.allowed_critical_options,
         true,
@@ -119,9 +119,9 @@ async fn certify(call: &mut Call<'_>, role: &Role, key: KeyData) -> Result<Map<S
     // Only user certificates have extensions.
     let extensions = match is_host {
         true => BTreeMap::new(),
-        false => allowed(
+        false => resolve_options(
             "extensions",
-            texts(request, "extensions")?,
+            parse_string_map(request, "extensions")?,
             &role.default_extensions,
             &role.allowed_extensions,
             false,
@@ -183,7 +183,7 @@ async fn certify(call: &mut Call<'_>, role: &Role, key: KeyData) -> Result<Map<S
 }
 
 /// Returns the users or hosts for which a certificate is valid.
-fn principals(asked: Vec<String>, role: &Role, is_host: bool) -> Result<Vec<String>> {
+fn resolve_principals(asked: Vec<String>, role: &Role, is_host: bool) -> Result<Vec<String>> {
     let asked = if asked.is_empty() && !is_host { role.default_users() } else { asked };
     // A certificate without principals is valid for all users or hosts.
     if asked.is_empty() && !role.allow_empty_principals {
@@ -197,7 +197,7 @@ fn principals(asked: Vec<String>, role: &Role, is_host: bool) -> Result<Vec<Stri
 }
 
 /// Returns the requested options if the role allows them, or the role's defaults if none are requested.
-fn allowed(
+fn resolve_options(
     what: &str,
     asked: Option<BTreeMap<String, String>>,
     usual: &BTreeMap<String, String>,
@@ -215,9 +215,9 @@ fn allowed(
 }
 
 /// Returns a private key in a format that OpenSSH reads.
-fn private_text(kind: Kind, version: &Version) -> Result<String> {
-    if kind != Kind::Ed25519 {
-        return Ok(format!("{}\n", version.private_text(kind)?.trim_end()));
+fn export_private_key(kind: KeyKind, version: &KeyVersion) -> Result<String> {
+    if kind != KeyKind::Ed25519 {
+        return Ok(format!("{}\n", version.export_private_key(kind)?.trim_end()));
     }
     let unwritable = || Error::Internal("could not encode a private key".into());
     let bytes = version.private.danger_expose().first_chunk::<32>().ok_or_else(unwritable)?;
@@ -228,7 +228,7 @@ fn private_text(kind: Kind, version: &Version) -> Result<String> {
 }
 
 /// Reads an issuer's private key, in any PEM format or in the OpenSSH format.
-pub(super) fn read_private(call: &Call<'_>, text: &str) -> Result<(Kind, Version)> {
+pub(super) fn parse_private_key(call: &Call<'_>, text: &str) -> Result<(KeyKind, KeyVersion)> {
     let Ok(key) = PrivateKey::from_openssh(text) else {
         let block = pem::parse(text).map_err(|_| Error::invalid("failed to parse private_key: it is not PEM"))?;
         return read_pem(&block, call.entropy, call.now);
@@ -236,34 +236,34 @@ pub(super) fn read_private(call: &Call<'_>, text: &str) -> Result<(Kind, Version
     let invalid = || Error::invalid("private_key: the key is encrypted, invalid, or of a type that is not supported");
     let (kind, private) = match key.key_data() {
         KeypairData::Ed25519(pair) => {
-            (Kind::Ed25519, Secret::new([pair.private.as_ref(), pair.public.0.as_slice()].concat()))
+            (KeyKind::Ed25519, Secret::new([pair.private.as_ref(), pair.public.0.as_slice()].concat()))
         }
         KeypairData::Ecdsa(pair) => {
             let kind = match pair.curve() {
-                EcdsaCurve::NistP256 => Kind::P256,
-                EcdsaCurve::NistP384 => Kind::P384,
-                EcdsaCurve::NistP521 => Kind::P521,
+                EcdsaCurve::NistP256 => KeyKind::P256,
+                EcdsaCurve::NistP384 => KeyKind::P384,
+                EcdsaCurve::NistP521 => KeyKind::P521,
             };
-            (kind, ecdsa_private(kind, pair.private_key_bytes(), pair.public_key_bytes()).ok_or_else(invalid)?)
+            (kind, encode_ecdsa_private(kind, pair.private_key_bytes(), pair.public_key_bytes()).ok_or_else(invalid)?)
         }
         KeypairData::Rsa(pair) => {
-            let der = rsa_private(pair).ok_or_else(invalid)?;
+            let der = rsa_to_pkcs1(pair).ok_or_else(invalid)?;
             return read_pem(&pem::Pem::new("RSA PRIVATE KEY", der.as_slice()), call.entropy, call.now);
         }
         _ => return Err(invalid()),
     };
-    Ok((kind, Version::from_private(kind, private, call.entropy, call.now)?))
+    Ok((kind, KeyVersion::from_private(kind, private, call.entropy, call.now)?))
 }
 
 /// Encodes an RSA key as PKCS #1.
-fn rsa_private(pair: &RsaKeypair) -> Option<zeroize::Zeroizing<Vec<u8>>> {
+fn rsa_to_pkcs1(pair: &RsaKeypair) -> Option<zeroize::Zeroizing<Vec<u8>>> {
     let (public, private) = (&pair.public, &pair.private);
-    let key = rsa::Numbers {
+    let key = rsa::RsaComponents {
         modulus: public.n.as_positive_bytes()?,
         public_exponent: public.e.as_positive_bytes()?,
         private_exponent: private.d.as_positive_bytes()?,
         primes: [private.p.as_positive_bytes()?, private.q.as_positive_bytes()?],
         coefficient: private.iqmp.as_positive_bytes()?,
     };
-    key.pkcs1()
+    key.to_pkcs1()
 }

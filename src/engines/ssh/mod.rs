@@ -11,11 +11,11 @@ use serde_json::{Map, Value, json};
 
 use self::authority::{Authority, Issuer};
 use self::role::Role;
-use super::transit::{Kind, Version};
+use super::transit::{KeyKind, KeyVersion};
 use crate::backend::endpoint::Endpoint;
 use crate::backend::{Backend, Call, Effect, fields, json};
 use crate::limits;
-use crate::logical::{Error, Raw, Request, Response, Result};
+use crate::logical::{Error, RawBody, Request, Response, Result};
 use crate::runtime::Pool;
 
 pub struct Ssh;
@@ -30,7 +30,7 @@ impl Backend for Ssh {
     }
 
     fn ended<'a>(&'a self, secret: &'a Value, call: Call<'a>) -> BoxFuture<'a, Result<()>> {
-        otp::end(secret, call.txn);
+        otp::revoke(secret, call.txn);
         Box::pin(std::future::ready(Ok(())))
     }
 
@@ -41,13 +41,13 @@ impl Backend for Ssh {
 
 async fn set_ca(call: Call<'_>) -> Result<Response> {
     let name = call.request.text("issuer_name")?.unwrap_or_default();
-    add(call, &name, true).await
+    add_issuer(call, &name, true).await
 }
 
 async fn import(call: Call<'_>, name: Option<&str>) -> Result<Response> {
     let in_body = call.request.text("issuer_name")?.unwrap_or_default();
     let is_default = call.request.flag("set_default")?.unwrap_or(false);
-    add(call, name.unwrap_or(&in_body), is_default).await
+    add_issuer(call, name.unwrap_or(&in_body), is_default).await
 }
 
 /// Does nothing. Older Vault servers have host keys to remove, from a feature that no longer exists.
@@ -55,13 +55,13 @@ async fn tidy_keys(_: Call<'_>) -> Result<Response> {
     Ok(Response::data(json!({ "message": "There are no host keys to remove." })))
 }
 
-async fn lend_password(call: Call<'_>, role: &str) -> Result<Effect> {
+async fn issue_otp(call: Call<'_>, role: &str) -> Result<Effect> {
     let (response, lease) = otp::create(call, role).await?;
     Ok(Effect::Lease(response, lease))
 }
 
 /// Adds an issuer, with a new or a given key.
-async fn add(mut call: Call<'_>, name: &str, is_default: bool) -> Result<Response> {
+async fn add_issuer(mut call: Call<'_>, name: &str, is_default: bool) -> Result<Response> {
     let request = call.request;
     let mut authority = Authority::load(call.txn).await?;
     check_name(&authority, name, "")?;
@@ -70,8 +70,8 @@ async fn add(mut call: Call<'_>, name: &str, is_default: bool) -> Result<Respons
     let makes = request.flag("generate_signing_key")?.unwrap_or(private.is_none() && public.is_none());
     let (kind, version) = match (makes, private, public) {
         (true, None, None) => {
-            let kind = kind(request, "ssh-rsa")?;
-            (kind, made(&mut call, kind).await?)
+            let kind = parse_key_kind(request, "ssh-rsa")?;
+            (kind, generate_key(&mut call, kind).await?)
         }
         (true, _, _) => {
             return Err(Error::invalid(
@@ -81,8 +81,8 @@ async fn add(mut call: Call<'_>, name: &str, is_default: bool) -> Result<Respons
         (false, _, None) => return Err(Error::invalid("missing public_key")),
         (false, None, _) => return Err(Error::invalid("missing private_key")),
         (false, Some(private), Some(public)) => {
-            let (kind, version) = certificate::read_private(&call, &private)?;
-            let own = authority::line(authority::public(kind, &version)?)?;
+            let (kind, version) = certificate::parse_private_key(&call, &private)?;
+            let own = authority::format_public_key(authority::public_key_data(kind, &version)?)?;
             let same = |text: &str| text.split_whitespace().take(2).map(String::from).collect::<Vec<_>>();
             if same(&own) != same(&public) {
                 return Err(Error::invalid("public_key does not belong to private_key"));
@@ -99,21 +99,21 @@ async fn add(mut call: Call<'_>, name: &str, is_default: bool) -> Result<Respons
         authority.default = id.clone();
     }
     authority.store(call.txn);
-    shown(&authority, &id)
+    issuer_response(&authority, &id)
 }
 
 /// Returns the requested key type. Accepts the names of OpenSSH and of PKI.
-pub(super) fn kind(request: &Request, default: &str) -> Result<Kind> {
+pub(super) fn parse_key_kind(request: &Request, default: &str) -> Result<KeyKind> {
     let name = request.text("key_type")?.unwrap_or_else(|| default.into());
     let bits = request.integer("key_bits")?.unwrap_or(0);
     Ok(match (name.as_str(), bits) {
-        ("ssh-rsa" | "rsa", 2048) => Kind::Rsa2048,
-        ("ssh-rsa" | "rsa", 3072) => Kind::Rsa3072,
-        ("ssh-rsa" | "rsa", 0 | 4096) => Kind::Rsa4096,
-        ("ec" | "ecdsa-sha2-nistp256", 0 | 256) => Kind::P256,
-        ("ec", 384) | ("ecdsa-sha2-nistp384", _) => Kind::P384,
-        ("ec", 521) | ("ecdsa-sha2-nistp521", _) => Kind::P521,
-        ("ed25519" | "ssh-ed25519", _) => Kind::Ed25519,
+        ("ssh-rsa" | "rsa", 2048) => KeyKind::Rsa2048,
+        ("ssh-rsa" | "rsa", 3072) => KeyKind::Rsa3072,
+        ("ssh-rsa" | "rsa", 0 | 4096) => KeyKind::Rsa4096,
+        ("ec" | "ecdsa-sha2-nistp256", 0 | 256) => KeyKind::P256,
+        ("ec", 384) | ("ecdsa-sha2-nistp384", _) => KeyKind::P384,
+        ("ec", 521) | ("ecdsa-sha2-nistp521", _) => KeyKind::P521,
+        ("ed25519" | "ssh-ed25519", _) => KeyKind::Ed25519,
         ("ssh-rsa" | "rsa" | "ec" | "ecdsa-sha2-nistp256", _) => {
             return Err(Error::invalid(format!("unsupported key_bits {bits} for key type {name}")));
         }
@@ -122,38 +122,38 @@ pub(super) fn kind(request: &Request, default: &str) -> Result<Kind> {
 }
 
 /// Creates a key. RSA keys can take seconds, so they are created on another thread.
-pub(super) async fn made(call: &mut Call<'_>, kind: Kind) -> Result<Version> {
+pub(super) async fn generate_key(call: &mut Call<'_>, kind: KeyKind) -> Result<KeyVersion> {
     let (entropy, now) = (call.entropy.clone(), call.now);
-    let make = move || Version::generate(kind, 0, &entropy, now);
+    let make = move || KeyVersion::generate(kind, 0, &entropy, now);
     if kind.is_rsa() { call.offload.run(Pool::Compute, make).await } else { make() }
 }
 
-fn shown(authority: &Authority, reference: &str) -> Result<Response> {
+fn issuer_response(authority: &Authority, reference: &str) -> Result<Response> {
     let (id, issuer) = authority.issuer(reference)?;
-    Ok(Response::data(json!({ "issuer_id": id, "issuer_name": issuer.name, "public_key": issuer.public_text()? })))
+    Ok(Response::data(json!({ "issuer_id": id, "issuer_name": issuer.name, "public_key": issuer.public_key_line()? })))
 }
 
-async fn show(call: Call<'_>, reference: &str) -> Result<Response> {
-    shown(&Authority::load(call.txn).await?, reference)
+async fn read_issuer(call: Call<'_>, reference: &str) -> Result<Response> {
+    issuer_response(&Authority::load(call.txn).await?, reference)
 }
 
-async fn public_key(call: Call<'_>, reference: &str) -> Result<Response> {
+async fn read_public_key(call: Call<'_>, reference: &str) -> Result<Response> {
     let authority = Authority::load(call.txn).await?;
     if reference == "default" && authority.default.is_empty() {
         return Err(Error::Absent);
     }
-    let body = authority.issuer(reference)?.1.public_text()?.into_bytes().into();
-    Ok(Response { raw: Some(Raw { content_type: "text/plain", body, status: 200 }), ..Response::default() })
+    let body = authority.issuer(reference)?.1.public_key_line()?.into_bytes().into();
+    Ok(Response { raw: Some(RawBody { content_type: "text/plain", body, status: 200 }), ..Response::default() })
 }
 
-async fn list(call: Call<'_>) -> Result<Response> {
+async fn list_issuers(call: Call<'_>) -> Result<Response> {
     let authority = Authority::load(call.txn).await?;
     let mut info = Map::new();
     for (id, issuer) in &authority.issuers {
         let shown = json!({
             "is_default": *id == authority.default,
             "issuer_name": issuer.name,
-            "public_key": issuer.public_text()?,
+            "public_key": issuer.public_key_line()?,
         });
         info.insert(id.clone(), shown);
     }
@@ -163,17 +163,17 @@ async fn list(call: Call<'_>) -> Result<Response> {
     Ok(Response::data(json!({ "keys": info.keys().collect::<Vec<_>>(), "key_info": info })))
 }
 
-async fn rename(call: Call<'_>, reference: &str) -> Result<Response> {
+async fn rename_issuer(call: Call<'_>, reference: &str) -> Result<Response> {
     let mut authority = Authority::load(call.txn).await?;
     let id = authority.issuer(reference)?.0.to_string();
     let name = call.request.text("issuer_name")?.unwrap_or_default();
     check_name(&authority, &name, &id)?;
     authority.issuers.get_mut(&id).ok_or(Error::Absent)?.name = name;
     authority.store(call.txn);
-    shown(&authority, &id)
+    issuer_response(&authority, &id)
 }
 
-async fn delete(call: Call<'_>, reference: &str) -> Result<Response> {
+async fn delete_issuer(call: Call<'_>, reference: &str) -> Result<Response> {
     let mut authority = Authority::load(call.txn).await?;
     let id = authority.issuer(reference)?.0.to_string();
     authority.issuers.remove(&id);
@@ -187,13 +187,13 @@ async fn delete(call: Call<'_>, reference: &str) -> Result<Response> {
     Ok(if was_default { Response::empty().warn(text) } else { Response::empty() })
 }
 
-async fn delete_all(call: Call<'_>) -> Result<Response> {
+async fn delete_all_issuers(call: Call<'_>) -> Result<Response> {
     let count = Authority::load(call.txn).await?.issuers.len();
     Authority::default().store(call.txn);
     Ok(Response::empty().warn(format!("Deleted {count} issuers, including default issuer if configured.")))
 }
 
-async fn default_issuer(call: Call<'_>, write: bool) -> Result<Response> {
+async fn serve_default_issuer(call: Call<'_>, write: bool) -> Result<Response> {
     let mut authority = Authority::load(call.txn).await?;
     let before = authority.default.clone();
     if write {
@@ -224,12 +224,12 @@ async fn read_role(call: Call<'_>, name: &str) -> Result<Response> {
 }
 
 async fn write_role(call: Call<'_>, name: &str) -> Result<Response> {
-    json::put(call.txn, &format!("{ROLES}{name}"), &Role::read(call.request)?);
+    json::put(call.txn, &format!("{ROLES}{name}"), &Role::from_request(call.request)?);
     Ok(Response::empty())
 }
 
 async fn delete_role(call: Call<'_>, name: &str) -> Result<Response> {
-    otp::forget_role(call.txn, name).await?;
+    otp::remove_zero_address_role(call.txn, name).await?;
     call.txn.delete(&format!("{ROLES}{name}"));
     Ok(Response::empty())
 }

@@ -33,7 +33,7 @@ pub(super) async fn create(call: Call<'_>, name: &str) -> Result<(Response, NewL
     let address: IpAddr = ip.parse().map_err(|_| Error::invalid(format!("Invalid IP {ip:?}")))?;
     let role: Option<Role> = json::get(call.txn, &format!("{ROLES}{name}")).await?;
     let role = role.ok_or_else(|| Error::invalid(format!("Role {name:?} not found")))?;
-    if !serves(&role, address, for_all_hosts(call.txn).await?.iter().any(|known| known == name)) {
+    if !allows_address(&role, address, zero_address_roles(call.txn).await?.iter().any(|known| known == name)) {
         return Err(Error::invalid("Error validating IP: IP does not belong to role"));
     }
     let username = request.text("username")?.filter(|user| !user.is_empty());
@@ -45,7 +45,7 @@ pub(super) async fn create(call: Call<'_>, name: &str) -> Result<(Response, NewL
     let until = call.now.plus(call.default_lease);
     json::put(
         call.txn,
-        &path(&password),
+        &storage_key(&password),
         &Password { username: username.clone(), ip: ip.clone(), role: name.into(), until },
     );
     let lease = NewLease {
@@ -59,25 +59,25 @@ pub(super) async fn create(call: Call<'_>, name: &str) -> Result<(Response, NewL
 }
 
 /// Deletes the password of a lease that ended. Does nothing if the password was used.
-pub(super) fn end(secret: &Value, txn: &mut dyn MountTxn) {
+pub(super) fn revoke(secret: &Value, txn: &mut dyn MountTxn) {
     if let Some(hash) = secret[LEASED].as_str() {
         txn.delete(&format!("{PASSWORDS}{hash}"));
     }
 }
 
 /// Returns the roles that create passwords for all hosts, regardless of their address ranges.
-async fn for_all_hosts(txn: &mut dyn MountTxn) -> Result<Vec<String>> {
+async fn zero_address_roles(txn: &mut dyn MountTxn) -> Result<Vec<String>> {
     Ok(json::get(txn, FOR_ALL).await?.unwrap_or_default())
 }
 
-pub(super) async fn read_for_all(call: Call<'_>) -> Result<Response> {
+pub(super) async fn read_zero_address(call: Call<'_>) -> Result<Response> {
     match json::get::<Vec<String>>(call.txn, FOR_ALL).await? {
         Some(roles) => Ok(Response::data(json!({ "roles": roles }))),
         None => Err(Error::Absent),
     }
 }
 
-pub(super) async fn write_for_all(call: Call<'_>) -> Result<Response> {
+pub(super) async fn write_zero_address(call: Call<'_>) -> Result<Response> {
     let roles = call.request.list("roles")?.unwrap_or_default();
     if roles.is_empty() {
         return Err(Error::invalid("Missing roles"));
@@ -91,14 +91,14 @@ pub(super) async fn write_for_all(call: Call<'_>) -> Result<Response> {
     Ok(Response::empty())
 }
 
-pub(super) async fn delete_for_all(call: Call<'_>) -> Result<Response> {
+pub(super) async fn delete_zero_address(call: Call<'_>) -> Result<Response> {
     call.txn.delete(FOR_ALL);
     Ok(Response::empty())
 }
 
 /// Removes a deleted role from `config/zeroaddress`, so that a later role of the same name does not get its rights.
-pub(super) async fn forget_role(txn: &mut dyn MountTxn, name: &str) -> Result<()> {
-    let mut roles = for_all_hosts(txn).await?;
+pub(super) async fn remove_zero_address_role(txn: &mut dyn MountTxn, name: &str) -> Result<()> {
+    let mut roles = zero_address_roles(txn).await?;
     if roles.iter().any(|known| known == name) {
         roles.retain(|known| known != name);
         json::put(txn, FOR_ALL, &roles);
@@ -110,11 +110,11 @@ pub(super) async fn forget_role(txn: &mut dyn MountTxn, name: &str) -> Result<()
 pub(super) async fn lookup(call: Call<'_>) -> Result<Response> {
     let ip = call.request.text("ip")?.filter(|ip| !ip.is_empty()).ok_or_else(|| Error::invalid("Missing ip"))?;
     let address: IpAddr = ip.parse().map_err(|_| Error::invalid(format!("Invalid IP {ip:?}")))?;
-    let for_all = for_all_hosts(call.txn).await?;
+    let for_all = zero_address_roles(call.txn).await?;
     let mut serving = Vec::new();
     for name in fields::list(call.txn, ROLES, "", "", limits::LIST_PAGE).await.unwrap_or_default() {
         let role: Option<Role> = json::get(call.txn, &format!("{ROLES}{name}")).await?;
-        if role.is_some_and(|role| serves(&role, address, for_all.contains(&name))) {
+        if role.is_some_and(|role| allows_address(&role, address, for_all.contains(&name))) {
             serving.push(name);
         }
     }
@@ -129,11 +129,11 @@ pub(super) async fn verify(call: Call<'_>) -> Result<Response> {
         return Ok(Response::data(json!({ "message": "verify-echo-response" })));
     }
     let missing = || Error::invalid("OTP not found");
-    let found: Password = json::get(call.txn, &path(&password)).await?.ok_or_else(missing)?;
+    let found: Password = json::get(call.txn, &storage_key(&password)).await?.ok_or_else(missing)?;
     if found.until <= call.now {
         return Err(missing());
     }
-    call.txn.delete(&path(&password));
+    call.txn.delete(&storage_key(&password));
     Ok(Response::data(json!({ "ip": found.ip, "username": found.username, "role_name": found.role })))
 }
 
@@ -161,13 +161,13 @@ pub(super) async fn tidy(call: Call<'_>) -> Result<bool> {
 }
 
 /// Returns whether a role creates passwords for a host.
-fn serves(role: &Role, address: IpAddr, for_all: bool) -> bool {
-    let within = |list: &str| list.split(',').any(|range| cidr::holds(range.trim(), address));
+fn allows_address(role: &Role, address: IpAddr, for_all: bool) -> bool {
+    let within = |list: &str| list.split(',').any(|range| cidr::block_contains(range.trim(), address));
     role.key_type == "otp" && (for_all || within(&role.cidr_list) && !within(&role.exclude_cidr_list))
 }
 
 /// Returns the storage key of a password. It contains a hash, because storage keys are not encrypted.
-fn path(password: &str) -> String {
+fn storage_key(password: &str) -> String {
     format!("{PASSWORDS}{}", hash(password))
 }
 

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::backend::Call;
 use crate::logical::{Error, Request, Result};
-use crate::policy::template::{self, Allowed};
+use crate::policy::template::{self, AllowedChars};
 
 /// A role. The fields have the names of the API.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -56,7 +56,7 @@ impl Role {
     ///
     /// # Errors
     /// 400 if a field is invalid, or if the fields contradict each other.
-    pub fn read(request: &Request) -> Result<Role> {
+    pub fn from_request(request: &Request) -> Result<Role> {
         let text = |field: &str| Ok::<_, Error>(request.text(field)?.unwrap_or_default());
         let listed = |field: &str| Ok::<_, Error>(request.list(field)?.unwrap_or_default().join(","));
         let flag = |field: &str| Ok::<_, Error>(request.flag(field)?.unwrap_or(false));
@@ -86,10 +86,10 @@ impl Role {
             allowed_domains: listed("allowed_domains")?,
             allowed_domains_template: flag("allowed_domains_template")?,
             allowed_extensions: listed("allowed_extensions")?,
-            allowed_user_key_lengths: key_lengths(request)?,
+            allowed_user_key_lengths: parse_key_lengths(request)?,
             allowed_users_template: flag("allowed_users_template")?,
-            default_critical_options: texts(request, "default_critical_options")?.unwrap_or_default(),
-            default_extensions: texts(request, "default_extensions")?.unwrap_or_default(),
+            default_critical_options: parse_string_map(request, "default_critical_options")?.unwrap_or_default(),
+            default_extensions: parse_string_map(request, "default_extensions")?.unwrap_or_default(),
             default_extensions_template: flag("default_extensions_template")?,
             default_user_template: flag("default_user_template")?,
             issuer_ref: request.text("issuer_ref")?.unwrap_or_else(|| "default".into()),
@@ -134,8 +134,8 @@ impl Role {
     }
 
     /// Fills the role's templates for a client. A template without a value for this client allows nothing.
-    pub fn for_caller(mut self, call: &Call<'_>) -> Role {
-        let all = Allowed { slashes: true, wildcards: true };
+    pub fn fill_templates(mut self, call: &Call<'_>) -> Role {
+        let all = AllowedChars { slashes: true, wildcards: true };
         // A value with commas or wildcards stands for several names, so the role must allow it.
         let (commas, wildcards) = (self.allow_commas_in_identity_templates, self.allow_wildcards_in_identity_templates);
         let fits = |value: &String| (commas || !value.contains(',')) && (wildcards || !value.contains('*'));
@@ -184,18 +184,18 @@ impl Role {
 }
 
 /// Reads a field with an object of strings.
-pub(super) fn texts(request: &Request, field: &str) -> Result<Option<BTreeMap<String, String>>> {
-    merged(request, field).text_map(field)
+pub(super) fn parse_string_map(request: &Request, field: &str) -> Result<Option<BTreeMap<String, String>>> {
+    isolate_map_field(request, field).text_map(field)
 }
 
 /// Returns a request with only this field. A list of objects, also as JSON text, becomes one object with the pairs of
 /// all.
-fn merged(request: &Request, field: &str) -> Request {
-    let data = given(request, field).map(|given| (field.to_string(), given)).into_iter().collect();
+fn isolate_map_field(request: &Request, field: &str) -> Request {
+    let data = merged_field_value(request, field).map(|given| (field.to_string(), given)).into_iter().collect();
     Request { data, ..Request::internal("") }
 }
 
-fn given(request: &Request, field: &str) -> Option<Value> {
+fn merged_field_value(request: &Request, field: &str) -> Option<Value> {
     let given = request.data.get(field).filter(|given| !given.is_null())?;
     let read = given.as_str().and_then(|text| crate::text::json::parse_field(text).ok());
     let given = read.filter(|read: &Value| read.is_object() || read.is_array()).unwrap_or_else(|| given.clone());
@@ -209,7 +209,7 @@ fn given(request: &Request, field: &str) -> Option<Value> {
 }
 
 /// Reads the field `allowed_user_key_lengths`: key types, each with a length or a list of lengths.
-fn key_lengths(request: &Request) -> Result<BTreeMap<String, Vec<i64>>> {
+fn parse_key_lengths(request: &Request) -> Result<BTreeMap<String, Vec<i64>>> {
     const FIELD: &str = "allowed_user_key_lengths";
     let wrong = || Error::field(FIELD, "expected key types with their lengths, such as {\"rsa\": [3072, 4096]}");
     let length = |value: &Value| match value {
@@ -220,6 +220,6 @@ fn key_lengths(request: &Request) -> Result<BTreeMap<String, Vec<i64>>> {
         Value::Array(values) => values.iter().map(length).collect::<Option<Vec<i64>>>(),
         value => length(value).map(|length| vec![length]),
     };
-    let types = merged(request, FIELD).map(FIELD).map_err(|_| wrong())?.unwrap_or_default();
+    let types = isolate_map_field(request, FIELD).map(FIELD).map_err(|_| wrong())?.unwrap_or_default();
     types.iter().map(|(name, value)| Ok((name.clone(), lengths(value).ok_or_else(wrong)?))).collect()
 }

@@ -3,8 +3,8 @@
 use super::{certificate, otp};
 use crate::backend::endpoint::{Endpoint, Serve, serve};
 use crate::backend::fields::KEYS as NAMES;
-use crate::logical::endpoint::{Served, delete, list, read, update};
-use crate::logical::route::{Field, Kind, joined};
+use crate::logical::endpoint::{OperationHandler, delete, list, read, update};
+use crate::logical::route::{Field, FieldKind, joined};
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -18,16 +18,17 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             ]
         ],
         verbs: &[
-            read("Returns the public key of the default issuer.", serve!(super::show, ("default"))).answers(ISSUER),
+            read("Returns the public key of the default issuer.", serve!(super::read_issuer, ("default")))
+                .answers(ISSUER),
             update("Creates or imports the key of the default issuer.", serve!(super::set_ca)).answers(ISSUER),
-            delete("Deletes all issuers.", serve!(super::delete_all)),
+            delete("Deletes all issuers.", serve!(super::delete_all_issuers)),
         ],
     },
     Endpoint {
         path: "issuers",
         about: "Issuers: the keys that sign certificates.",
         fields: &[],
-        verbs: &[list("Lists the issuers.", serve!(super::list)).answers(&[NAMES, INFO])],
+        verbs: &[list("Lists the issuers.", serve!(super::list_issuers)).answers(&[NAMES, INFO])],
     },
     Endpoint { path: "issuers/import", about: "Adds an issuer.", fields: KEY, verbs: ADDS },
     Endpoint { path: "issuers/import/{issuer_name}", about: "Adds an issuer with a name.", fields: KEY, verbs: ADDS },
@@ -35,31 +36,32 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "issuer/{issuer_ref}/public_key",
         about: "The public key of an issuer.",
         fields: &[],
-        verbs: &file(serve!(super::public_key, 0)),
+        verbs: &public_key_operations(serve!(super::read_public_key, 0)),
     },
     Endpoint {
         path: "issuer/{issuer_ref}",
         about: "An issuer, by its id, by its name, or as `default`.",
         fields: &[NAME],
         verbs: &[
-            read("Returns the public key of the issuer.", serve!(super::show, 0)).answers(ISSUER),
-            update("Changes the name of the issuer.", serve!(super::rename, 0)).answers(ISSUER),
-            delete("Deletes the issuer.", serve!(super::delete, 0)),
+            read("Returns the public key of the issuer.", serve!(super::read_issuer, 0)).answers(ISSUER),
+            update("Changes the name of the issuer.", serve!(super::rename_issuer, 0)).answers(ISSUER),
+            delete("Deletes the issuer.", serve!(super::delete_issuer, 0)),
         ],
     },
     Endpoint {
         path: "public_key",
         about: "The public key of the default issuer.",
         fields: &[],
-        verbs: &file(serve!(super::public_key, ("default"))),
+        verbs: &public_key_operations(serve!(super::read_public_key, ("default"))),
     },
     Endpoint {
         path: "config/issuers",
         about: "The default issuer.",
         fields: &[DEFAULT.required()],
         verbs: &[
-            read("Returns the id of the default issuer.", serve!(super::default_issuer, (false))).answers(&[DEFAULT]),
-            update("Changes the default issuer.", serve!(super::default_issuer, (true))).answers(&[DEFAULT]),
+            read("Returns the id of the default issuer.", serve!(super::serve_default_issuer, (false)))
+                .answers(&[DEFAULT]),
+            update("Changes the default issuer.", serve!(super::serve_default_issuer, (true))).answers(&[DEFAULT]),
         ],
     },
     Endpoint {
@@ -67,9 +69,9 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Roles that create passwords for all hosts, regardless of their address ranges.",
         fields: &[ROLES.required()],
         verbs: &[
-            read("Returns the names of the roles.", serve!(otp::read_for_all)).answers(&[ROLES]),
-            update("Replaces the list of roles.", serve!(otp::write_for_all)),
-            delete("Clears the list of roles.", serve!(otp::delete_for_all)),
+            read("Returns the names of the roles.", serve!(otp::read_zero_address)).answers(&[ROLES]),
+            update("Replaces the list of roles.", serve!(otp::write_zero_address)),
+            delete("Clears the list of roles.", serve!(otp::delete_zero_address)),
         ],
     },
     Endpoint {
@@ -77,7 +79,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Host keys from old versions of Vault. This server has none.",
         fields: &[],
         verbs: &[delete("Does nothing: this server stores no host keys.", serve!(super::tidy_keys))
-            .answers(&[Field::new("message", Kind::Text, "States that there was nothing to remove.")])],
+            .answers(&[Field::new("message", FieldKind::Text, "States that there was nothing to remove.")])],
     },
     Endpoint {
         path: "roles",
@@ -92,7 +94,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         verbs: &[
             read("Returns the role.", serve!(super::read_role, 0)).answers(&[Field::new(
                 "*",
-                Kind::Any,
+                FieldKind::Any,
                 "The rules of the role.",
             )]),
             update("Creates or replaces the role.", serve!(super::write_role, 0)),
@@ -103,7 +105,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "sign/{role}",
         about: "Issues a certificate for the client's public key.",
         fields: &[
-            Field::new("public_key", Kind::Text, "The public key, one line in the OpenSSH format.").required(),
+            Field::new("public_key", FieldKind::Text, "The public key, one line in the OpenSSH format.").required(),
             TYPE,
             ID,
             PRINCIPALS,
@@ -123,12 +125,12 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "creds/{role}",
         about: "One-time passwords for a login on a host.",
         fields: &[IP.required(), USER],
-        verbs: &[update("Creates a one-time password with a lease.", serve!(super::lend_password, 0)).answers(&[
-            Field::new("key", Kind::Text, "The one-time password."),
-            Field::new("key_type", Kind::Text, "Always `otp`."),
+        verbs: &[update("Creates a one-time password with a lease.", serve!(super::issue_otp, 0)).answers(&[
+            Field::new("key", FieldKind::Text, "The one-time password."),
+            Field::new("key_type", FieldKind::Text, "Always `otp`."),
             IP,
             USER,
-            Field::new("port", Kind::Integer, "Port of the host's SSH server."),
+            Field::new("port", FieldKind::Integer, "Port of the host's SSH server."),
         ])],
     },
     Endpoint {
@@ -140,119 +142,140 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "verify",
         about: "Checks a one-time password. Used by hosts, without a token.",
-        fields: &[Field::new("otp", Kind::Text, "The one-time password.").required().secret()],
+        fields: &[Field::new("otp", FieldKind::Text, "The one-time password.").required().secret()],
         verbs: &[update("Returns the user of the password, and deletes the password.", serve!(otp::verify))
             .answers(&[
                 IP,
                 USER,
-                Field::new("role_name", Kind::Text, "The role that created the password."),
-                Field::new("message", Kind::Text, "`verify-echo-response`, if the password is `verify-echo-request`."),
+                Field::new("role_name", FieldKind::Text, "The role that created the password."),
+                Field::new(
+                    "message",
+                    FieldKind::Text,
+                    "`verify-echo-response`, if the password is `verify-echo-request`.",
+                ),
             ])
             .open()],
     },
 ];
 
 const ISSUER: &[Field] = &[
-    Field::new("issuer_id", Kind::Text, "Id of the issuer."),
+    Field::new("issuer_id", FieldKind::Text, "Id of the issuer."),
     NAME,
-    Field::new("public_key", Kind::Text, "The public key, one line in the OpenSSH format."),
+    Field::new("public_key", FieldKind::Text, "The public key, one line in the OpenSSH format."),
 ];
-const ADDS: &[Served<Serve>] =
+const ADDS: &[OperationHandler<Serve>] =
     &[update("Creates or imports the key of the issuer.", serve!(super::import, [0])).answers(ISSUER)];
-const fn file(serve: Serve) -> [Served<Serve>; 1] {
+const fn public_key_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
     [read("Returns the public key as a file.", serve).open().file("text/plain")]
 }
 const SIGNED: &[Field] = &[
-    Field::new("signed_key", Kind::Text, "The certificate, one line in the OpenSSH format."),
-    Field::new("serial_number", Kind::Text, "Serial number of the certificate."),
-    Field::new("issuer_id", Kind::Text, "Id of the issuer that signed the certificate."),
-    Field::new("private_key", Kind::Text, "The private key, if it is new."),
-    Field::new("private_key_type", Kind::Text, "Type of the private key."),
+    Field::new("signed_key", FieldKind::Text, "The certificate, one line in the OpenSSH format."),
+    Field::new("serial_number", FieldKind::Text, "Serial number of the certificate."),
+    Field::new("issuer_id", FieldKind::Text, "Id of the issuer that signed the certificate."),
+    Field::new("private_key", FieldKind::Text, "The private key, if it is new."),
+    Field::new("private_key_type", FieldKind::Text, "Type of the private key."),
 ];
 const KEY: &[Field] = &[
-    Field::new("generate_signing_key", Kind::Flag, "Whether to create the key; default true, unless a key is given."),
-    Field::new("private_key", Kind::Text, "Private key to import.").secret(),
-    Field::new("public_key", Kind::Text, "Public key to import."),
+    Field::new(
+        "generate_signing_key",
+        FieldKind::Flag,
+        "Whether to create the key; default true, unless a key is given.",
+    ),
+    Field::new("private_key", FieldKind::Text, "Private key to import.").secret(),
+    Field::new("public_key", FieldKind::Text, "Public key to import."),
     KEY_TYPE,
     KEY_BITS,
     NAME,
-    Field::new("set_default", Kind::Flag, "Whether to make this issuer the default."),
+    Field::new("set_default", FieldKind::Flag, "Whether to make this issuer the default."),
 ];
 
-const INFO: Field = Field::new("key_info", Kind::Any, "Details of each entry.");
-const NAME: Field = Field::new("issuer_name", Kind::Text, "Name of the issuer.");
-const DEFAULT: Field = Field::new("default", Kind::Text, "Id or name of the default issuer.");
-const KEY_TYPE: Field = Field::new("key_type", Kind::Text, "Type of the key: ssh-rsa (the default), ec or ed25519.");
-const KEY_BITS: Field = Field::new("key_bits", Kind::Integer, "Length of the key, for RSA and EC.");
-const TYPE: Field = Field::new("cert_type", Kind::Text, "Type of the certificate: user (the default) or host.")
+const INFO: Field = Field::new("key_info", FieldKind::Any, "Details of each entry.");
+const NAME: Field = Field::new("issuer_name", FieldKind::Text, "Name of the issuer.");
+const DEFAULT: Field = Field::new("default", FieldKind::Text, "Id or name of the default issuer.");
+const KEY_TYPE: Field =
+    Field::new("key_type", FieldKind::Text, "Type of the key: ssh-rsa (the default), ec or ed25519.");
+const KEY_BITS: Field = Field::new("key_bits", FieldKind::Integer, "Length of the key, for RSA and EC.");
+const TYPE: Field = Field::new("cert_type", FieldKind::Text, "Type of the certificate: user (the default) or host.")
     .one_of(&["user", "host"]);
 const ID: Field =
-    Field::new("key_id", Kind::Text, "Name of the certificate in the host's log, if the role allows setting it.");
+    Field::new("key_id", FieldKind::Text, "Name of the certificate in the host's log, if the role allows setting it.");
 const PRINCIPALS: Field =
-    Field::new("valid_principals", Kind::List, "Users or hosts for which the certificate is valid.");
-const TTL: Field = Field::new("ttl", Kind::Duration, "Validity of the certificate.");
+    Field::new("valid_principals", FieldKind::List, "Users or hosts for which the certificate is valid.");
+const TTL: Field = Field::new("ttl", FieldKind::Duration, "Validity of the certificate.");
 const OPTIONS: Field =
-    Field::new("critical_options", Kind::Map, "Restrictions for the login, such as `force-command`.");
-const EXTENSIONS: Field = Field::new("extensions", Kind::Map, "Permissions for the login, such as `permit-pty`.");
-const ROLES: Field = Field::new("roles", Kind::List, "Names of roles.");
-const IP: Field = Field::new("ip", Kind::Text, "IP address of the host.");
-const USER: Field = Field::new("username", Kind::Text, "User on the host; default: the role's default user.");
+    Field::new("critical_options", FieldKind::Map, "Restrictions for the login, such as `force-command`.");
+const EXTENSIONS: Field = Field::new("extensions", FieldKind::Map, "Permissions for the login, such as `permit-pty`.");
+const ROLES: Field = Field::new("roles", FieldKind::List, "Names of roles.");
+const IP: Field = Field::new("ip", FieldKind::Text, "IP address of the host.");
+const USER: Field = Field::new("username", FieldKind::Text, "User on the host; default: the role's default user.");
 
 const NO_MANAGED_KEYS: &str = "is not supported: the server keeps the key itself";
 
 const ROLE: &[Field] = &[
     Field::new(
         "key_type",
-        Kind::Text,
+        FieldKind::Text,
         "`ca` for certificates, or `otp` for one-time passwords. Each write needs this.",
     ),
-    Field::new("default_user", Kind::Text, "User if the client names none."),
+    Field::new("default_user", FieldKind::Text, "User if the client names none."),
     Field::new(
         "default_user_template",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether default_user contains templates of the client's identity.",
     ),
-    Field::new("allowed_users", Kind::List, "Users that a client may name; `*` for all."),
+    Field::new("allowed_users", FieldKind::List, "Users that a client may name; `*` for all."),
     Field::new(
         "allowed_users_template",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether allowed_users contains templates of the client's identity.",
     ),
-    Field::new("cidr_list", Kind::List, "For `otp`: blocks of the addresses of hosts."),
-    Field::new("exclude_cidr_list", Kind::List, "For `otp`: blocks that are left out of cidr_list."),
-    Field::new("port", Kind::Integer, "For `otp`: port of the hosts; default 22."),
-    Field::new("algorithm_signer", Kind::Text, "Signature algorithm of an RSA issuer."),
-    Field::new("allow_user_certificates", Kind::Flag, "Whether the role signs certificates of users."),
-    Field::new("allow_host_certificates", Kind::Flag, "Whether the role signs certificates of hosts."),
-    Field::new("allowed_domains", Kind::List, "Domains of hosts; `*` for all."),
+    Field::new("cidr_list", FieldKind::List, "For `otp`: blocks of the addresses of hosts."),
+    Field::new("exclude_cidr_list", FieldKind::List, "For `otp`: blocks that are left out of cidr_list."),
+    Field::new("port", FieldKind::Integer, "For `otp`: port of the hosts; default 22."),
+    Field::new("algorithm_signer", FieldKind::Text, "Signature algorithm of an RSA issuer."),
+    Field::new("allow_user_certificates", FieldKind::Flag, "Whether the role signs certificates of users."),
+    Field::new("allow_host_certificates", FieldKind::Flag, "Whether the role signs certificates of hosts."),
+    Field::new("allowed_domains", FieldKind::List, "Domains of hosts; `*` for all."),
     Field::new(
         "allowed_domains_template",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether allowed_domains contains templates of the client's identity.",
     ),
-    Field::new("allow_bare_domains", Kind::Flag, "Whether a host may have the name of an allowed domain itself."),
-    Field::new("allow_subdomains", Kind::Flag, "Whether a host may have a name below an allowed domain."),
+    Field::new("allow_bare_domains", FieldKind::Flag, "Whether a host may have the name of an allowed domain itself."),
+    Field::new("allow_subdomains", FieldKind::Flag, "Whether a host may have a name below an allowed domain."),
     Field::new(
         "allow_empty_principals",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether a certificate may have no names, which makes it valid for all.",
     ),
-    Field::new("allow_user_key_ids", Kind::Flag, "Whether a client may choose the key id."),
-    Field::new("key_id_format", Kind::Text, "Template for the key id."),
-    Field::new("allow_commas_in_identity_templates", Kind::Flag, "Whether the value of a template may contain commas."),
-    Field::new("allow_wildcards_in_identity_templates", Kind::Flag, "Whether the value of a template may contain `*`."),
-    Field::new("allowed_critical_options", Kind::List, "Critical options that a client may set."),
-    Field::new("allowed_extensions", Kind::List, "Extensions that a client may set; `*` for all."),
-    Field::new("allowed_user_key_lengths", Kind::Any, "Allowed key types, each with a length or a list of lengths."),
-    Field::new("default_critical_options", Kind::Map, "Critical options if the client sets none."),
-    Field::new("default_extensions", Kind::Map, "Extensions if the client sets none."),
+    Field::new("allow_user_key_ids", FieldKind::Flag, "Whether a client may choose the key id."),
+    Field::new("key_id_format", FieldKind::Text, "Template for the key id."),
+    Field::new(
+        "allow_commas_in_identity_templates",
+        FieldKind::Flag,
+        "Whether the value of a template may contain commas.",
+    ),
+    Field::new(
+        "allow_wildcards_in_identity_templates",
+        FieldKind::Flag,
+        "Whether the value of a template may contain `*`.",
+    ),
+    Field::new("allowed_critical_options", FieldKind::List, "Critical options that a client may set."),
+    Field::new("allowed_extensions", FieldKind::List, "Extensions that a client may set; `*` for all."),
+    Field::new(
+        "allowed_user_key_lengths",
+        FieldKind::Any,
+        "Allowed key types, each with a length or a list of lengths.",
+    ),
+    Field::new("default_critical_options", FieldKind::Map, "Critical options if the client sets none."),
+    Field::new("default_extensions", FieldKind::Map, "Extensions if the client sets none."),
     Field::new(
         "default_extensions_template",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether default_extensions contains templates of the client's identity.",
     ),
-    Field::new("issuer_ref", Kind::Text, "Issuer that signs; by default the mount's default issuer."),
-    Field::new("ttl", Kind::Duration, "Validity if the client sets none; by default that of the mount."),
-    Field::new("max_ttl", Kind::Duration, "Maximum validity; by default that of the mount."),
-    Field::new("not_before_duration", Kind::Duration, "How long before now the validity starts; default 30s."),
+    Field::new("issuer_ref", FieldKind::Text, "Issuer that signs; by default the mount's default issuer."),
+    Field::new("ttl", FieldKind::Duration, "Validity if the client sets none; by default that of the mount."),
+    Field::new("max_ttl", FieldKind::Duration, "Maximum validity; by default that of the mount."),
+    Field::new("not_before_duration", FieldKind::Duration, "How long before now the validity starts; default 30s."),
 ];

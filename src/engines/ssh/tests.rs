@@ -2,25 +2,25 @@ use serde_json::{Value, json};
 use ssh_key::Certificate;
 
 use super::*;
-use crate::backend::testing::Mount;
+use crate::backend::testing::TestMount;
 use crate::logical::Operation::{Delete, Update};
 
 const KEY: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIPtchD9+Qp3XGGdXnwQ0aRBuRyCNVa+TV7bsvcWihkq6 user@host";
 
-fn data(result: Result<Response>) -> Value {
+fn response_data(result: Result<Response>) -> Value {
     Value::Object(result.expect("an answer").data.expect("data"))
 }
 
-fn refused(result: Result<Response>) -> String {
+fn error_message(result: Result<Response>) -> String {
     result.expect_err("an error").to_string()
 }
 
 #[test]
 fn the_role_limits_the_principals_of_a_certificate() {
-    let mut mount = Mount::new(Ssh);
-    assert!(refused(mount.read("config/ca", json!({}))).contains("haven't been configured"));
+    let mut mount = TestMount::new(Ssh);
+    assert!(error_message(mount.read("config/ca", json!({}))).contains("haven't been configured"));
     for kind in ["ed25519", "ec", "ssh-rsa"] {
-        data(
+        response_data(
             mount
                 .update("config/ca", json!({ "key_type": kind, "key_bits": if kind == "ssh-rsa" { 2048 } else { 0 } })),
         );
@@ -29,7 +29,7 @@ fn the_role_limits_the_principals_of_a_certificate() {
             "default_extensions": { "permit-pty": "" }, "ttl": "30m", "max_ttl": "1h",
         });
         mount.update("roles/r", role).expect("a role");
-        let signed = data(mount.update("sign/r", json!({ "public_key": KEY })));
+        let signed = response_data(mount.update("sign/r", json!({ "public_key": KEY })));
         let certificate =
             Certificate::from_openssh(signed["signed_key"].as_str().expect("text")).expect("a certificate");
         assert_eq!(certificate.valid_principals(), ["ubuntu"]);
@@ -47,10 +47,10 @@ fn the_role_limits_the_principals_of_a_certificate() {
     ] {
         let mut body = body;
         body["public_key"] = json!(KEY);
-        assert_eq!(refused(mount.update("sign/r", body)), error);
+        assert_eq!(error_message(mount.update("sign/r", body)), error);
     }
     assert!(mount.update("sign/r", json!({ "public_key": "x" })).is_err());
-    let made = data(mount.update("issue/r", json!({ "key_type": "ed25519" })));
+    let made = response_data(mount.update("issue/r", json!({ "key_type": "ed25519" })));
     let key = ssh_key::PrivateKey::from_openssh(made["private_key"].as_str().expect("text")).expect("a key");
     let certificate = Certificate::from_openssh(made["signed_key"].as_str().expect("text")).expect("a certificate");
     assert_eq!(certificate.public_key(), key.public_key().key_data());
@@ -58,7 +58,7 @@ fn the_role_limits_the_principals_of_a_certificate() {
     mount
         .update("roles/open", json!({ "key_type": "ca", "allow_user_certificates": true, "allowed_users": "*" }))
         .expect("a role");
-    assert!(refused(mount.update("sign/open", json!({ "public_key": KEY }))).contains("empty valid principals"));
+    assert!(error_message(mount.update("sign/open", json!({ "public_key": KEY }))).contains("empty valid principals"));
 }
 
 /// Keys by `ssh-keygen -t ecdsa -b 521`, for this test only.
@@ -79,11 +79,11 @@ const ECDSA: [&str; 2] = [
 ];
 
 /// Returns a new RSA key in the format of `ssh-keygen -t rsa`.
-fn rsa() -> [String; 2] {
+fn generate_rsa_key() -> [String; 2] {
     use pkcs8::der::Decode;
     use ssh_key::private::{KeypairData, RsaKeypair, RsaPrivateKey};
     let (entropy, now) = (crate::runtime::Entropy::seeded_u64(7), crate::runtime::UnixTime(0));
-    let made = Version::generate(Kind::Rsa2048, 0, &entropy, now).expect("a key");
+    let made = KeyVersion::generate(KeyKind::Rsa2048, 0, &entropy, now).expect("a key");
     let info = pkcs8::PrivateKeyInfo::try_from(made.private.danger_expose()).expect("PKCS #8");
     let key = pkcs1::RsaPrivateKey::from_der(info.private_key).expect("PKCS #1");
     let number = |number: pkcs8::der::asn1::UintRef<'_>| {
@@ -105,7 +105,7 @@ fn rsa() -> [String; 2] {
 
 #[test]
 fn keys_by_ssh_keygen_become_issuers() {
-    let mut mount = Mount::new(Ssh);
+    let mut mount = TestMount::new(Ssh);
     let role = |algorithm: &str| {
         json!({
             "key_type": "ca", "allow_user_certificates": true, "default_user": "ubuntu, ec2-user",
@@ -115,22 +115,24 @@ fn keys_by_ssh_keygen_become_issuers() {
     };
     assert!(mount.update("roles/r", role("rsa-sha1")).is_err());
     mount.update("roles/r", role("rsa-sha2-512")).expect("a role");
-    assert_eq!(data(mount.read("roles/r", json!({})))["algorithm_signer"], "rsa-sha2-512");
-    for ([private, public], algorithm) in [(ECDSA.map(String::from), "ecdsa-sha2-nistp521"), (rsa(), "rsa-sha2-512")] {
-        data(mount.update("config/ca", json!({ "private_key": private, "public_key": public })));
-        let signed = data(mount.update("sign/r", json!({ "public_key": KEY })));
+    assert_eq!(response_data(mount.read("roles/r", json!({})))["algorithm_signer"], "rsa-sha2-512");
+    for ([private, public], algorithm) in
+        [(ECDSA.map(String::from), "ecdsa-sha2-nistp521"), (generate_rsa_key(), "rsa-sha2-512")]
+    {
+        response_data(mount.update("config/ca", json!({ "private_key": private, "public_key": public })));
+        let signed = response_data(mount.update("sign/r", json!({ "public_key": KEY })));
         let signed = Certificate::from_openssh(signed["signed_key"].as_str().expect("text")).expect("a certificate");
         assert_eq!(signed.signature().algorithm().as_str(), algorithm);
         assert_eq!(signed.valid_principals(), ["ubuntu", "ec2-user"]);
         assert_eq!(signed.extensions().len(), 2);
     }
     let one = json!({ "public_key": KEY, "valid_principals": "ec2-user" });
-    data(mount.update("sign/r", one));
+    response_data(mount.update("sign/r", one));
 }
 
 /// Creates a password for a host. Returns the response and the data of its lease.
-fn password(mount: &mut Mount<Ssh>, ip: &str) -> (Map<String, Value>, Value) {
-    match mount.effect(Update, "creds/o", json!({ "ip": ip })) {
+fn create_otp(mount: &mut TestMount<Ssh>, ip: &str) -> (Map<String, Value>, Value) {
+    match mount.run_for_effect(Update, "creds/o", json!({ "ip": ip })) {
         Ok(Effect::Lease(response, lease)) => (response.data.expect("data"), lease.secret),
         other => panic!("{other:?}"),
     }
@@ -138,55 +140,55 @@ fn password(mount: &mut Mount<Ssh>, ip: &str) -> (Map<String, Value>, Value) {
 
 #[test]
 fn a_password_is_valid_once() {
-    let mut mount = Mount::new(Ssh);
+    let mut mount = TestMount::new(Ssh);
     let role = json!({ "key_type": "otp", "default_user": "ubuntu", "cidr_list": "10.0.0.0/8", "exclude_cidr_list": "10.9.0.0/16" });
     mount.update("roles/o", role).expect("a role");
-    let (made, _) = password(&mut mount, "10.1.2.3");
+    let (made, _) = create_otp(&mut mount, "10.1.2.3");
     assert!(!mount.keys().iter().any(|key| key.contains(made["key"].as_str().expect("text"))));
-    assert_eq!(data(mount.update("verify", json!({ "otp": made["key"] })))["username"], "ubuntu");
-    assert_eq!(refused(mount.update("verify", json!({ "otp": made["key"] }))), "OTP not found");
+    assert_eq!(response_data(mount.update("verify", json!({ "otp": made["key"] })))["username"], "ubuntu");
+    assert_eq!(error_message(mount.update("verify", json!({ "otp": made["key"] }))), "OTP not found");
     for ip in ["11.1.2.3", "10.9.0.1"] {
-        let refusal = mount.effect(Update, "creds/o", json!({ "ip": ip })).expect_err("a refusal").to_string();
+        let refusal = mount.run_for_effect(Update, "creds/o", json!({ "ip": ip })).expect_err("a refusal").to_string();
         assert!(refusal.contains("does not belong to role"), "{refusal}");
     }
-    assert_eq!(data(mount.update("lookup", json!({ "ip": "10.1.2.3" })))["roles"], json!(["o"]));
-    let (revoked, secret) = password(&mut mount, "10.1.2.3");
-    mount.ended(&secret).expect("ended");
-    assert_eq!(refused(mount.update("verify", json!({ "otp": revoked["key"] }))), "OTP not found");
-    let (late, _) = password(&mut mount, "10.1.2.3");
+    assert_eq!(response_data(mount.update("lookup", json!({ "ip": "10.1.2.3" })))["roles"], json!(["o"]));
+    let (revoked, secret) = create_otp(&mut mount, "10.1.2.3");
+    mount.end_lease(&secret).expect("ended");
+    assert_eq!(error_message(mount.update("verify", json!({ "otp": revoked["key"] }))), "OTP not found");
+    let (late, _) = create_otp(&mut mount, "10.1.2.3");
     mount.now = mount.now.plus(std::time::Duration::from_secs(2_764_801));
-    assert_eq!(refused(mount.update("verify", json!({ "otp": late["key"] }))), "OTP not found");
+    assert_eq!(error_message(mount.update("verify", json!({ "otp": late["key"] }))), "OTP not found");
     while mount.tick().expect("a step") {}
     assert!(!mount.keys().iter().any(|key| key.starts_with("otp/")));
 }
 
 #[test]
 fn a_password_is_for_the_first_default_user() {
-    let mut mount = Mount::new(Ssh);
+    let mut mount = TestMount::new(Ssh);
     let role = json!({ "key_type": "otp", "default_user": "ubuntu, ec2-user", "cidr_list": "10.0.0.0/8" });
     mount.update("roles/o", role).expect("a role");
-    assert_eq!(password(&mut mount, "10.1.2.3").0["username"], "ubuntu");
+    assert_eq!(create_otp(&mut mount, "10.1.2.3").0["username"], "ubuntu");
 }
 
 #[test]
 fn roles_in_zeroaddress_create_passwords_for_all_hosts() {
-    let mut mount = Mount::new(Ssh);
+    let mut mount = TestMount::new(Ssh);
     let role = json!({ "key_type": "otp", "default_user": "ubuntu", "cidr_list": "10.0.0.0/8" });
     mount.update("roles/o", role.clone()).expect("a role");
-    assert!(refused(mount.update("config/zeroaddress", json!({ "roles": "o,p" }))).contains("does not exist"));
+    assert!(error_message(mount.update("config/zeroaddress", json!({ "roles": "o,p" }))).contains("does not exist"));
     mount.update("config/zeroaddress", json!({ "roles": "o" })).expect("a list");
-    password(&mut mount, "192.0.2.1");
-    assert_eq!(data(mount.update("lookup", json!({ "ip": "192.0.2.1" })))["roles"], json!(["o"]));
+    create_otp(&mut mount, "192.0.2.1");
+    assert_eq!(response_data(mount.update("lookup", json!({ "ip": "192.0.2.1" })))["roles"], json!(["o"]));
     // A later role of the same name does not get this right.
     mount.run(Delete, "roles/o", json!({})).expect("removed");
     mount.update("roles/o", role).expect("a role");
-    assert!(mount.effect(Update, "creds/o", json!({ "ip": "192.0.2.1" })).is_err());
+    assert!(mount.run_for_effect(Update, "creds/o", json!({ "ip": "192.0.2.1" })).is_err());
 }
 
 #[test]
 fn templates_of_a_role_are_filled_for_the_client() {
-    let mut mount = Mount::new(Ssh);
-    data(mount.update("config/ca", json!({ "key_type": "ed25519" })));
+    let mut mount = TestMount::new(Ssh);
+    response_data(mount.update("config/ca", json!({ "key_type": "ed25519" })));
     let role = |more: Value| {
         let mut role = json!({ "key_type": "ca", "allow_user_certificates": true });
         role.as_object_mut().expect("an object").extend(more.as_object().expect("an object").clone());
@@ -199,13 +201,13 @@ fn templates_of_a_role_are_filled_for_the_client() {
     });
     mount.update("roles/own", role(templates)).expect("a role");
     let mut sign = |names: &str| mount.update("sign/own", json!({ "public_key": KEY, "valid_principals": names }));
-    let signed = data(sign(""));
+    let signed = response_data(sign(""));
     let certificate = Certificate::from_openssh(signed["signed_key"].as_str().expect("text")).expect("a certificate");
     assert_eq!(certificate.valid_principals(), ["ann"]);
     assert_eq!(certificate.extensions().get("login@example.com").map(String::as_str), Some("ann"));
-    data(sign("ann-admin"));
+    response_data(sign("ann-admin"));
     for name in ["bob", "{{identity.entity.id}}"] {
-        assert!(refused(sign(name)).contains("not a valid value"), "{name}");
+        assert!(error_message(sign(name)).contains("not a valid value"), "{name}");
     }
     for (lengths, is_taken) in [
         (json!({ "rsa": [3072, 4096] }), false),
@@ -223,7 +225,7 @@ fn templates_of_a_role_are_filled_for_the_client() {
     }
     // The same rules apply to keys that the server creates.
     assert!(mount.update("issue/own", json!({ "key_type": "ed25519" })).is_ok());
-    assert!(refused(mount.update("issue/own", json!({ "key_type": "ec" }))).contains("is not allowed"));
+    assert!(error_message(mount.update("issue/own", json!({ "key_type": "ec" }))).contains("is not allowed"));
     assert!(mount.update("roles/own", role(json!({ "allowed_user_key_lengths": "rsa" }))).is_err());
     // A client without a value for the user's template gets no certificate for all users.
     for value in ["none", "space", "comma"] {
@@ -232,7 +234,7 @@ fn templates_of_a_role_are_filled_for_the_client() {
             "allow_empty_principals": true, "allow_commas_in_identity_templates": true,
         });
         mount.update("roles/own", role(nobody)).expect("a role");
-        let refusal = refused(mount.update("sign/own", json!({ "public_key": KEY })));
+        let refusal = error_message(mount.update("sign/own", json!({ "public_key": KEY })));
         assert!(refusal.contains("empty valid principals"), "{value}: {refusal}");
     }
 }

@@ -95,12 +95,12 @@ impl Key {
     }
 
     /// Returns the number of the period at a given time.
-    pub fn step(&self, now: UnixTime) -> u64 {
+    pub fn time_step(&self, now: UnixTime) -> u64 {
         u64::try_from(now.seconds()).unwrap_or(0) / self.period.max(1)
     }
 
     /// Returns the end of a period, in seconds since 1970.
-    pub fn end(&self, step: u64) -> u64 {
+    pub fn step_end(&self, step: u64) -> u64 {
         (step + 1) * self.period
     }
 
@@ -113,10 +113,11 @@ impl Key {
     }
 
     /// Returns the period to which a code belongs, if the code is valid now.
-    pub fn matching(&self, code: &str, now: UnixTime) -> Option<u64> {
-        let present = self.step(now);
+    pub fn find_matching_step(&self, code: &str, now: UnixTime) -> Option<u64> {
+        let present = self.time_step(now);
         let secret = Secret::from(code);
-        (present.saturating_sub(self.skew)..=present + self.skew).find(|step| secret.same(self.code(*step).as_bytes()))
+        (present.saturating_sub(self.skew)..=present + self.skew)
+            .find(|step| secret.constant_time_eq(self.code(*step).as_bytes()))
     }
 
     /// Returns the URL for authenticator apps.
@@ -132,14 +133,14 @@ impl Key {
             self.digits,
             utf8_percent_encode(&self.issuer, QUERY),
             self.period,
-            write_base32(self.secret().danger_expose()),
+            encode_base32(self.secret().danger_expose()),
         )
     }
 }
 
 /// Settings of a key from a URL.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Described {
+pub(crate) struct OtpauthUrl {
     pub issuer: String,
     pub account: String,
     pub secret: Option<String>,
@@ -148,17 +149,17 @@ pub(crate) struct Described {
     pub algorithm: Option<String>,
 }
 
-impl Described {
+impl OtpauthUrl {
     /// # Errors
     /// 400 if a number in the URL is invalid.
-    pub fn read(url: &str) -> Result<Described> {
+    pub fn parse(url: &str) -> Result<OtpauthUrl> {
         let decode = |text: &str| percent_decode_str(text).decode_utf8_lossy().into_owned();
         let (front, query) = url.split_once('?').unwrap_or((url, ""));
         let label =
             front.strip_prefix("otpauth://").and_then(|rest| rest.split_once('/')).map_or("", |(_, label)| label);
         let label = decode(label);
         let (issuer, account) = label.split_once(':').unwrap_or(("", &label));
-        let mut found = Described { issuer: issuer.into(), account: account.into(), ..Described::default() };
+        let mut found = OtpauthUrl { issuer: issuer.into(), account: account.into(), ..OtpauthUrl::default() };
         for (name, value) in query.split('&').filter_map(|pair| pair.split_once('=')) {
             let value = decode(&value.replace('+', " "));
             let number = || {
@@ -181,7 +182,7 @@ impl Described {
 const BASE32: &[u8; 32] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 
 /// Encodes base32 without padding (RFC 4648), the format that apps show.
-fn write_base32(bytes: &[u8]) -> String {
+fn encode_base32(bytes: &[u8]) -> String {
     let bits: Vec<u8> = bytes.iter().flat_map(|byte| (0..8).rev().map(move |bit| byte >> bit & 1)).collect();
     let letter = |five: &[u8]| (0..5).fold(0, |sum, at| sum << 1 | usize::from(five.get(at).copied().unwrap_or(0)));
     bits.chunks(5).map(|five| char::from(BASE32[letter(five)])).collect()
@@ -191,7 +192,7 @@ fn write_base32(bytes: &[u8]) -> String {
 ///
 /// # Errors
 /// 400 with the position of the first invalid character.
-pub(crate) fn read_base32(text: &str) -> Result<Secret> {
+pub(crate) fn decode_base32(text: &str) -> Result<Secret> {
     let mut bits = Vec::new();
     for (at, letter) in text.trim().trim_end_matches('=').bytes().enumerate() {
         let value = BASE32.iter().position(|known| *known == letter.to_ascii_uppercase());
@@ -228,20 +229,24 @@ mod tests {
     #[test]
     fn base32_matches_the_rfc() {
         for (text, encoded) in [("", ""), ("f", "MY"), ("fo", "MZXQ"), ("foo", "MZXW6"), ("foobar", "MZXW6YTBOI")] {
-            assert_eq!(write_base32(text.as_bytes()), encoded);
-            assert!(read_base32(&format!("{}===", encoded.to_lowercase())).expect("bytes").same(text.as_bytes()));
+            assert_eq!(encode_base32(text.as_bytes()), encoded);
+            assert!(
+                decode_base32(&format!("{}===", encoded.to_lowercase()))
+                    .expect("bytes")
+                    .constant_time_eq(text.as_bytes())
+            );
         }
-        assert!(read_base32("MY1").is_err());
+        assert!(decode_base32("MY1").is_err());
     }
 
     #[test]
     fn a_url_describes_a_key() {
         let url =
             "otpauth://totp/Google:test@gmail.com?secret=MZXW6&issuer=Go%20ogle&digits=8&period=60&algorithm=SHA512";
-        let found = Described::read(url).expect("a description");
+        let found = OtpauthUrl::parse(url).expect("a description");
         assert_eq!((found.issuer.as_str(), found.account.as_str()), ("Go ogle", "test@gmail.com"));
         assert_eq!((found.digits, found.period), (Some(8), Some(Duration::from_secs(60))));
-        assert!(Described::read("otpauth://totp/a:b?digits=x").is_err());
+        assert!(OtpauthUrl::parse("otpauth://totp/a:b?digits=x").is_err());
         let key = Key { issuer: "Va ult".into(), account: "u@x".into(), ..Key::new(&Secret::from("foo")) };
         let url = "otpauth://totp/Va%20ult:u@x?algorithm=SHA1&digits=6&issuer=Va%20ult&period=30&secret=MZXW6";
         assert_eq!(key.url(), url);

@@ -5,12 +5,12 @@ pub(crate) mod qr;
 
 use serde_json::{Value, json};
 
-use self::key::{Algorithm, Described, Key, read_base32};
+use self::key::{Algorithm, Key, OtpauthUrl, decode_base32};
 use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::fields::{self, AFTER, KEYS as NAMES, LIMIT};
 use crate::backend::{Backend, Call, json};
 use crate::logical::endpoint::{delete, list, read, update};
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Request, Response, Result};
 use crate::secret::Secret;
 
@@ -19,7 +19,7 @@ pub struct Totp;
 impl Backend for Totp {
     fn find(&self, path: &str) -> Option<&'static Endpoint> {
         let (endpoint, params) = Endpoint::find(ENDPOINTS.iter(), path)?;
-        params.iter().all(|name| is_name(name)).then_some(endpoint)
+        params.iter().all(|name| is_valid_name(name)).then_some(endpoint)
     }
 
     fn about(&self) -> &'static str {
@@ -32,7 +32,7 @@ impl Backend for Totp {
 }
 
 /// Creates a key, or imports one.
-async fn create(call: Call<'_>, name: &str) -> Result<Response> {
+async fn create_key(call: Call<'_>, name: &str) -> Result<Response> {
     let request = call.request;
     let text = |field: &str| Ok::<_, Error>(request.text(field)?.unwrap_or_default());
     let (given, url) = (text("key")?, text("url")?);
@@ -53,7 +53,7 @@ async fn create(call: Call<'_>, name: &str) -> Result<Response> {
         }
         false => None,
     };
-    let described = if url.is_empty() { Described::default() } else { Described::read(&url)? };
+    let described = if url.is_empty() { OtpauthUrl::default() } else { OtpauthUrl::parse(&url)? };
     let secret = match secret {
         Some(secret) => secret,
         None => {
@@ -61,7 +61,7 @@ async fn create(call: Call<'_>, name: &str) -> Result<Response> {
             if given.is_empty() {
                 return Err(Error::invalid("the key value is required"));
             }
-            read_base32(&given)?
+            decode_base32(&given)?
         }
     };
     let key = Key {
@@ -89,13 +89,13 @@ async fn create(call: Call<'_>, name: &str) -> Result<Response> {
         },
         ..Key::new(&secret)
     };
-    let answer = if is_own { shown_once(request, &key)? } else { None };
-    call.txn.put(&path(name), &zeroize::Zeroizing::new(json::encode(&key)));
+    let answer = if is_own { export_new_key(request, &key)? } else { None };
+    call.txn.put(&storage_key(name), &zeroize::Zeroizing::new(json::encode(&key)));
     Ok(answer.map_or_else(Response::empty, Response::data))
 }
 
 /// Returns the URL and QR code of a new key. Its secret is not shown again.
-fn shown_once(request: &Request, key: &Key) -> Result<Option<Value>> {
+fn export_new_key(request: &Request, key: &Key) -> Result<Option<Value>> {
     if key.account.is_empty() {
         return Err(Error::invalid("the account_name value is required for generated keys"));
     }
@@ -113,50 +113,52 @@ fn shown_once(request: &Request, key: &Key) -> Result<Option<Value>> {
     let url = key.url();
     Ok(Some(match size {
         0 => json!({ "url": url }),
-        _ => json!({ "barcode": qr::draw(&url, size)?, "url": url }),
+        _ => json!({ "barcode": qr::render_png(&url, size)?, "url": url }),
     }))
 }
 
 /// Returns the current code.
-async fn generate(call: Call<'_>, name: &str) -> Result<Response> {
+async fn generate_code(call: Call<'_>, name: &str) -> Result<Response> {
     let now = call.now;
-    let key = load(call, name).await?.ok_or_else(|| unknown(name))?;
-    let step = key.step(now);
+    let key = load_key(call, name).await?.ok_or_else(|| unknown_key_error(name))?;
+    let step = key.time_step(now);
     Ok(Response::data(json!({
         "code": key.code(step),
         "generated": now.seconds(),
-        "expire_time": key.end(step),
+        "expire_time": key.step_end(step),
         "period": format!("{}s", key.period),
     })))
 }
 
 /// Checks a code. A valid code is accepted once.
-async fn check(call: Call<'_>, name: &str) -> Result<Response> {
+async fn validate_code(call: Call<'_>, name: &str) -> Result<Response> {
     let code = call.request.text("code")?.filter(|code| !code.is_empty());
     let code = code.ok_or_else(|| Error::invalid("the code value is required"))?;
-    let mut key: Key = json::get(call.txn, &path(name)).await?.ok_or_else(|| unknown(name))?;
-    let Some(step) = key.matching(&code, call.now) else { return Ok(Response::data(json!({ "valid": false }))) };
+    let mut key: Key = json::get(call.txn, &storage_key(name)).await?.ok_or_else(|| unknown_key_error(name))?;
+    let Some(step) = key.find_matching_step(&code, call.now) else {
+        return Ok(Response::data(json!({ "valid": false })));
+    };
     if key.used.contains(&step) {
         return Err(Error::invalid("code already used; wait until the next time period"));
     }
-    let oldest = key.step(call.now).saturating_sub(key.skew);
+    let oldest = key.time_step(call.now).saturating_sub(key.skew);
     key.used.retain(|used| *used >= oldest);
     key.used.push(step);
-    call.txn.put(&path(name), &zeroize::Zeroizing::new(json::encode(&key)));
+    call.txn.put(&storage_key(name), &zeroize::Zeroizing::new(json::encode(&key)));
     Ok(Response::data(json!({ "valid": true })))
 }
 
 async fn list_keys(call: Call<'_>) -> Result<Response> {
-    fields::answer_list(call, FOLDER, "").await
+    fields::serve_list(call, FOLDER, "").await
 }
 
-async fn remove(call: Call<'_>, name: &str) -> Result<Response> {
-    call.txn.delete(&path(name));
+async fn delete_key(call: Call<'_>, name: &str) -> Result<Response> {
+    call.txn.delete(&storage_key(name));
     Ok(Response::empty())
 }
 
-async fn show(call: Call<'_>, name: &str) -> Result<Response> {
-    let key = load(call, name).await?.ok_or(Error::Absent)?;
+async fn read_key(call: Call<'_>, name: &str) -> Result<Response> {
+    let key = load_key(call, name).await?.ok_or(Error::Absent)?;
     Ok(Response::data(json!({
         "account_name": key.account,
         "algorithm": key.algorithm.name(),
@@ -166,20 +168,20 @@ async fn show(call: Call<'_>, name: &str) -> Result<Response> {
     })))
 }
 
-async fn load(call: Call<'_>, name: &str) -> Result<Option<Key>> {
-    json::get(call.txn, &path(name)).await
+async fn load_key(call: Call<'_>, name: &str) -> Result<Option<Key>> {
+    json::get(call.txn, &storage_key(name)).await
 }
 
-fn unknown(name: &str) -> Error {
+fn unknown_key_error(name: &str) -> Error {
     Error::invalid(format!("unknown key: {name}"))
 }
 
-fn path(name: &str) -> String {
+fn storage_key(name: &str) -> String {
     format!("{FOLDER}{name}")
 }
 
 /// Returns whether the text is a valid name: letters, digits and `_`. In the middle, `-`, `.` and `@` are allowed too.
-fn is_name(name: &str) -> bool {
+fn is_valid_name(name: &str) -> bool {
     let word = |c: char| c.is_ascii_alphanumeric() || c == '_';
     name.starts_with(word) && name.ends_with(word) && name.chars().all(|c| word(c) || "-.@".contains(c))
 }
@@ -200,14 +202,14 @@ static ENDPOINTS: &[Endpoint] = &[
         path: "keys/{name}",
         about: "A key for one-time passwords.",
         fields: &[
-            Field::new("generate", Kind::Flag, "Whether to create the key here."),
-            Field::new("exported", Kind::Flag, "Whether to return a new key; default true."),
-            Field::new("key_size", Kind::Integer, "Size of a new key in bytes; default 20."),
-            Field::new("qr_size", Kind::Integer, "Width of the QR code in pixels; default 200; 0 for no QR code."),
-            Field::new("key", Kind::Text, "An existing key, base32.").secret(),
+            Field::new("generate", FieldKind::Flag, "Whether to create the key here."),
+            Field::new("exported", FieldKind::Flag, "Whether to return a new key; default true."),
+            Field::new("key_size", FieldKind::Integer, "Size of a new key in bytes; default 20."),
+            Field::new("qr_size", FieldKind::Integer, "Width of the QR code in pixels; default 200; 0 for no QR code."),
+            Field::new("key", FieldKind::Text, "An existing key, base32.").secret(),
             Field::new(
                 "url",
-                Kind::Text,
+                FieldKind::Text,
                 "An otpauth:// URL with an existing key. Its settings override the other fields.",
             )
             .secret(),
@@ -218,64 +220,65 @@ static ENDPOINTS: &[Endpoint] = &[
             PERIOD,
             Field::new(
                 "skew",
-                Kind::Integer,
+                FieldKind::Integer,
                 "Whether the codes before and after the current one are valid too: 1 or 0.",
             ),
         ],
         verbs: &[
-            read("Returns the settings of the key, without its secret.", serve!(show, 0))
+            read("Returns the settings of the key, without its secret.", serve!(read_key, 0))
                 .answers(&[ACCOUNT, ISSUER, ALGORITHM, DIGITS, PERIOD]),
-            update("Imports a key, or creates one and returns it. It is not shown again.", serve!(create, 0))
+            update("Imports a key, or creates one and returns it. It is not shown again.", serve!(create_key, 0))
                 .answers(&[
-                    Field::new("url", Kind::Text, "URL for authenticator apps."),
-                    Field::new("barcode", Kind::Text, "The URL as a QR code: a PNG in base64."),
+                    Field::new("url", FieldKind::Text, "URL for authenticator apps."),
+                    Field::new("barcode", FieldKind::Text, "The URL as a QR code: a PNG in base64."),
                 ])
-                .or_nothing(),
-            delete("Deletes the key.", serve!(remove, 0)),
+                .may_be_empty(),
+            delete("Deletes the key.", serve!(delete_key, 0)),
         ],
     },
     Endpoint {
         path: "code/{name}",
         about: "One-time passwords of a key.",
-        fields: &[Field::new("code", Kind::Text, "The code to check.").required()],
+        fields: &[Field::new("code", FieldKind::Text, "The code to check.").required()],
         verbs: &[
-            read("Returns the current code.", serve!(generate, 0)).answers(&[
-                Field::new("code", Kind::Text, "The code."),
-                Field::new("generated", Kind::Integer, "Time when the code was created, in seconds since 1970."),
-                Field::new("expire_time", Kind::Integer, "Time when the code expires, in seconds since 1970."),
-                Field::new("period", Kind::Text, "Time for which a code is valid."),
+            read("Returns the current code.", serve!(generate_code, 0)).answers(&[
+                Field::new("code", FieldKind::Text, "The code."),
+                Field::new("generated", FieldKind::Integer, "Time when the code was created, in seconds since 1970."),
+                Field::new("expire_time", FieldKind::Integer, "Time when the code expires, in seconds since 1970."),
+                Field::new("period", FieldKind::Text, "Time for which a code is valid."),
             ]),
-            update("Checks a code. Each code is accepted once.", serve!(check, 0)).answers(&[Field::new(
+            update("Checks a code. Each code is accepted once.", serve!(validate_code, 0)).answers(&[Field::new(
                 "valid",
-                Kind::Flag,
+                FieldKind::Flag,
                 "Whether the code is valid.",
             )]),
         ],
     },
 ];
 
-const ACCOUNT: Field = Field::new("account_name", Kind::Text, "Account to which the key belongs.");
-const ISSUER: Field = Field::new("issuer", Kind::Text, "Service that asks for the codes.");
-const ALGORITHM: Field = Field::new("algorithm", Kind::Text, "Hash algorithm: SHA1 (the default), SHA256 or SHA512.")
-    .one_of(&["SHA1", "SHA256", "SHA512"]);
-const DIGITS: Field = Field::new("digits", Kind::Integer, "Number of digits in a code: 6 (the default) or 8.");
-const PERIOD: Field = Field::new("period", Kind::Duration, "Time for which a code is valid; default 30 seconds.");
+const ACCOUNT: Field = Field::new("account_name", FieldKind::Text, "Account to which the key belongs.");
+const ISSUER: Field = Field::new("issuer", FieldKind::Text, "Service that asks for the codes.");
+const ALGORITHM: Field =
+    Field::new("algorithm", FieldKind::Text, "Hash algorithm: SHA1 (the default), SHA256 or SHA512.")
+        .one_of(&["SHA1", "SHA256", "SHA512"]);
+const DIGITS: Field = Field::new("digits", FieldKind::Integer, "Number of digits in a code: 6 (the default) or 8.");
+const PERIOD: Field = Field::new("period", FieldKind::Duration, "Time for which a code is valid; default 30 seconds.");
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::backend::testing::Mount;
+    use crate::backend::testing::TestMount;
 
     #[test]
     fn a_code_is_valid_once_and_for_its_period() {
-        let mut mount = Mount::new(Totp);
+        let mut mount = TestMount::new(Totp);
         let body = json!({ "generate": true, "issuer": "Vault", "account_name": "u@x" });
         let made = mount.update("keys/a", body).expect("an answer").data.expect("data");
         assert!(made["barcode"].as_str().expect("text").starts_with("iVBORw0KGgo"));
-        let code = |mount: &mut Mount<Totp>| {
+        let code = |mount: &mut TestMount<Totp>| {
             mount.read("code/a", json!({})).expect("a code").data.expect("data")["code"].clone()
         };
-        let check = |mount: &mut Mount<Totp>, code: &Value| mount.update("code/a", json!({ "code": code }));
+        let check = |mount: &mut TestMount<Totp>, code: &Value| mount.update("code/a", json!({ "code": code }));
         let first = code(&mut mount);
         assert_eq!(check(&mut mount, &first).expect("an answer").data.expect("data")["valid"], true);
         assert!(check(&mut mount, &first).expect_err("used").to_string().contains("already used"));

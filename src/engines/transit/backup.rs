@@ -11,11 +11,11 @@ use pkcs8::der::asn1::UintRef;
 use pkcs8::der::{Decode, Encode};
 use serde_json::{Value, json};
 
+use super::key::{BackupInfo, Key, is_valid_name, storage_key};
 use super::key_cache;
-use super::key::{Key, Moment, is_name, path};
-use super::kind::Kind;
-use super::version::{Version, ecdsa_private, pem_text, signing_curve};
-use crate::backend::tools::base64;
+use super::kind::KeyKind;
+use super::version::{KeyVersion, encode_ecdsa_private, pem_text, signing_curve};
+use crate::backend::tools::decode_base64;
 use crate::backend::{Call, rsa};
 use crate::logical::{Error, Response, Result};
 use crate::runtime::UnixTime;
@@ -31,18 +31,18 @@ pub(super) async fn backup(mut call: Call<'_>, name: &str) -> Result<Response> {
     };
     let found = key_cache::load(&mut call, name).await?;
     let mut key = Key::clone(&*found.ok_or_else(|| Error::invalid(format!("key {name:?} not found")))?);
-    key.usable()?;
+    key.check_usable()?;
     if !key.exportable {
         return Err(Error::invalid("exporting is disallowed on the policy"));
     }
     if !key.plaintext_backup {
         return Err(Error::invalid("plaintext backup is disallowed on the policy"));
     }
-    key.backed_up = Some(Moment { time: call.now, version: key.latest });
+    key.backed_up = Some(BackupInfo { time: call.now, version: key.latest });
     key.store(call.txn, name);
-    let text = zeroize::Zeroizing::new(write(&key, name, for_openbao)?.to_string());
+    let text = zeroize::Zeroizing::new(encode_backup(&key, name, for_openbao)?.to_string());
     let response = Response::data(json!({ "backup": STANDARD.encode(&*text) }));
-    if key.kind != Kind::Hmac || !target.is_empty() {
+    if key.kind != KeyKind::Hmac || !target.is_empty() {
         return Ok(response);
     }
     Ok(response.warn(
@@ -55,26 +55,26 @@ pub(super) async fn backup(mut call: Call<'_>, name: &str) -> Result<Response> {
 pub(super) async fn restore(call: Call<'_>, name: Option<&str>) -> Result<Response> {
     let text = call.request.text("backup")?.filter(|text| !text.is_empty());
     let text = text.ok_or_else(|| Error::invalid("'backup' must be supplied"))?;
-    let text = zeroize::Zeroizing::new(base64(&text)?);
+    let text = zeroize::Zeroizing::new(decode_base64(&text)?);
     let backup = crate::text::json::parse(&text);
     let backup = backup.map_err(|error| Error::invalid(format!("invalid backup: {error}")))?;
-    let (own, mut key) = read(&backup)?;
+    let (own, mut key) = decode_backup(&backup)?;
     let name = name.unwrap_or(&own);
-    if !is_name(name) {
+    if !is_valid_name(name) {
         return Err(Error::invalid(format!("{name:?} is not a valid key name")));
     }
-    if !call.request.flag("force")?.unwrap_or(false) && call.txn.get(&path(name)).await?.is_some() {
+    if !call.request.flag("force")?.unwrap_or(false) && call.txn.get(&storage_key(name)).await?.is_some() {
         return Err(Error::invalid(format!("key {name:?} already exists")));
     }
-    key.restored = Some(Moment { time: call.now, version: key.latest });
+    key.restored = Some(BackupInfo { time: call.now, version: key.latest });
     key.store(call.txn, name);
     Ok(Response::empty())
 }
 
-fn write(key: &Key, name: &str, for_openbao: bool) -> Result<Value> {
-    let versions = key.versions.iter().map(|(number, version)| Ok((*number, write_version(key, version)?)));
+fn encode_backup(key: &Key, name: &str, for_openbao: bool) -> Result<Value> {
+    let versions = key.versions.iter().map(|(number, version)| Ok((*number, encode_version(key, version)?)));
     let versions = versions.collect::<Result<BTreeMap<u32, Value>>>()?;
-    let moment = |moment: Option<Moment>| match moment {
+    let moment = |moment: Option<BackupInfo>| match moment {
         Some(moment) => json!({ "time": moment.time.rfc3339(), "version": moment.version }),
         None => Value::Null,
     };
@@ -101,7 +101,7 @@ fn write(key: &Key, name: &str, for_openbao: bool) -> Result<Value> {
             "archive_min_version": key.min_available,
             "min_available_version": key.min_available,
             "deletion_allowed": key.deletable,
-            "type": key.kind.number(for_openbao),
+            "type": key.kind.backup_number(for_openbao),
             "backup_info": moment(key.backed_up),
             "restore_info": moment(key.restored),
             "allow_plaintext_backup": key.plaintext_backup,
@@ -117,16 +117,16 @@ fn write(key: &Key, name: &str, for_openbao: bool) -> Result<Value> {
     }))
 }
 
-fn write_version(key: &Key, version: &Version) -> Result<Value> {
+fn encode_version(key: &Key, version: &KeyVersion) -> Result<Value> {
     let unread = || Error::Internal(format!("a stored key of type {} is invalid", key.kind.name()));
     let mut shown = json!({
         "key": null,
         "hmac_key": STANDARD.encode(version.hmac.danger_expose()),
         "time": version.created.rfc3339(),
         "creation_time": version.created.seconds(),
-        "public_key": version.public_text(key.kind),
+        "public_key": version.export_public_key(key.kind),
         "convergent_version": if key.convergent { CONVERGENT } else { 0 },
-        "certificate_chain": certificates(&version.certificates),
+        "certificate_chain": pem_to_der_list(&version.certificates),
         "external_key_ref": "",
         "ec_x": null, "ec_y": null, "ec_d": null, "rsa_key": null, "rsa_public_key": null,
     });
@@ -136,13 +136,13 @@ fn write_version(key: &Key, version: &Version) -> Result<Value> {
         let point = pair.public_key().as_ref();
         let (x, y) = point[1..].split_at(point.len() / 2);
         let secret: EcPrivateKeyBin<'_> = pair.private_key().as_be_bytes().map_err(|_| unread())?;
-        shown["ec_x"] = number(x);
-        shown["ec_y"] = number(y);
-        shown["ec_d"] = number(secret.as_ref());
+        shown["ec_x"] = big_number_to_json(x);
+        shown["ec_y"] = big_number_to_json(y);
+        shown["ec_d"] = big_number_to_json(secret.as_ref());
     } else if key.kind.is_rsa() && !private.is_empty() {
         let info = pkcs8::PrivateKeyInfo::try_from(private).map_err(|_| unread())?;
         let rsa = pkcs1::RsaPrivateKey::from_der(info.private_key).map_err(|_| unread())?;
-        let show = |part: UintRef<'_>| number(part.as_bytes());
+        let show = |part: UintRef<'_>| big_number_to_json(part.as_bytes());
         shown["rsa_public_key"] = json!({ "N": show(rsa.modulus), "E": show(rsa.public_exponent) });
         shown["rsa_key"] = json!({
             "N": show(rsa.modulus),
@@ -160,14 +160,14 @@ fn write_version(key: &Key, version: &Version) -> Result<Value> {
 }
 
 /// Returns the name and the key of a backup.
-fn read(backup: &Value) -> Result<(String, Key)> {
+fn decode_backup(backup: &Value) -> Result<(String, Key)> {
     let policy = &backup["policy"];
     let unsigned = |field: &str| policy[field].as_u64().unwrap_or(0);
     let version = |field: &str| {
         u32::try_from(unsigned(field)).map_err(|_| Error::invalid(format!("the backup has an invalid {field:?}")))
     };
     let flag = |field: &str| policy[field].as_bool().unwrap_or(false);
-    let kind = policy["type"].as_u64().and_then(|number| Kind::from_number(number, unsigned("key_size")));
+    let kind = policy["type"].as_u64().and_then(|number| KeyKind::from_backup_number(number, unsigned("key_size")));
     let kind = kind.ok_or_else(|| Error::invalid("the key type of the backup is unknown"))?;
     let name = policy["name"].as_str().unwrap_or_default().to_string();
     let latest = version("latest_version")?;
@@ -189,7 +189,7 @@ fn read(backup: &Value) -> Result<(String, Key)> {
         if flag("convergent_encryption") && text["convergent_version"].as_u64() != Some(u64::from(CONVERGENT)) {
             return Err(Error::invalid("convergent encryption of versions 1 and 2 is not supported"));
         }
-        let read = read_version(kind, text);
+        let read = decode_version(kind, text);
         versions.insert(number, read.ok_or_else(|| Error::invalid(format!("version {number} is invalid")))?);
     }
     let first = versions.values().next().cloned().ok_or_else(|| Error::invalid("the backup has no key"))?;
@@ -206,77 +206,77 @@ fn read(backup: &Value) -> Result<(String, Key)> {
         rotates_after: unsigned("auto_rotate_period") / 1_000_000_000,
         imported: flag("Imported").then(|| flag("AllowImportedKeyRotation")),
         soft_deleted: flag("soft_deleted"),
-        backed_up: moment(&policy["backup_info"]),
+        backed_up: decode_backup_info(&policy["backup_info"]),
         ..Key::new(kind, flag("derived"), flag("convergent_encryption"), first)?
     };
     Ok((name, key))
 }
 
-fn moment(text: &Value) -> Option<Moment> {
+fn decode_backup_info(text: &Value) -> Option<BackupInfo> {
     let version = u32::try_from(text["version"].as_u64()?).ok()?;
-    Some(Moment { time: UnixTime::parse_rfc3339(text["time"].as_str()?)?, version })
+    Some(BackupInfo { time: UnixTime::parse_rfc3339(text["time"].as_str()?)?, version })
 }
 
-fn read_version(kind: Kind, text: &Value) -> Option<Version> {
+fn decode_version(kind: KeyKind, text: &Value) -> Option<KeyVersion> {
     let bytes = |field: &str| STANDARD.decode(text[field].as_str()?).ok();
     let created = UnixTime::parse_rfc3339(text["time"].as_str()?)?;
     let hmac = Secret::new(bytes("hmac_key")?);
-    let private = if kind.signs() && ["key", "ec_d", "rsa_key"].iter().all(|field| text[*field].is_null()) {
+    let private = if kind.can_sign() && ["key", "ec_d", "rsa_key"].iter().all(|field| text[*field].is_null()) {
         Secret::default()
     } else if kind.is_ecdsa() {
         let length = match kind {
-            Kind::P256 => 32,
-            Kind::P384 => 48,
+            KeyKind::P256 => 32,
+            KeyKind::P384 => 48,
             _ => 66,
         };
-        let (x, y) = (unsigned(&text["ec_x"], length)?, unsigned(&text["ec_y"], length)?);
+        let (x, y) = (big_number_from_json(&text["ec_x"], length)?, big_number_from_json(&text["ec_y"], length)?);
         let point = [&[4], x.as_slice(), y.as_slice()].concat();
-        let secret = unsigned(&text["ec_d"], length)?;
-        ecdsa_private(kind, &secret, &point)?
+        let secret = big_number_from_json(&text["ec_d"], length)?;
+        encode_ecdsa_private(kind, &secret, &point)?
     } else if kind.is_rsa() {
-        rsa_private(&text["rsa_key"])?
+        rsa_to_pkcs8(&text["rsa_key"])?
     } else {
         Secret::new(bytes("key")?)
     };
     let chain = text["certificate_chain"].as_array().map(Vec::as_slice).unwrap_or_default();
     let chain = chain.iter().map(|der| Some(pem_text("CERTIFICATE", &STANDARD.decode(der.as_str()?).ok()?)));
     let certificates = chain.collect::<Option<String>>()?;
-    if !private.is_empty() || !kind.signs() {
-        return Some(Version { hmac, certificates, ..Version::with_private(kind, private, created)? });
+    if !private.is_empty() || !kind.can_sign() {
+        return Some(KeyVersion { hmac, certificates, ..KeyVersion::with_private(kind, private, created)? });
     }
     // Only the public key was imported.
     let public = text["public_key"].as_str().filter(|public| !public.is_empty())?;
     let public = match kind {
-        Kind::Ed25519 => STANDARD.decode(public).ok()?,
+        KeyKind::Ed25519 => STANDARD.decode(public).ok()?,
         _ => pem::parse(public).ok()?.into_contents(),
     };
     let (read, checks) = Default::default();
-    Some(Version { created, private, public, hmac, certificates, read, checks })
+    Some(KeyVersion { created, private, public, hmac, certificates, parsed_private: read, parsed_public: checks })
 }
 
 /// Encodes the numbers of an RSA key as PKCS #8.
-fn rsa_private(numbers: &Value) -> Option<Secret> {
-    let read = |number: &Value| unsigned(number, 0);
+fn rsa_to_pkcs8(numbers: &Value) -> Option<Secret> {
+    let read = |number: &Value| big_number_from_json(number, 0);
     let (modulus, public, private) = (read(&numbers["N"])?, read(&numbers["E"])?, read(&numbers["D"])?);
     let (first, second) = (read(&numbers["Primes"][0])?, read(&numbers["Primes"][1])?);
-    let key = rsa::Numbers {
+    let key = rsa::RsaComponents {
         modulus: &modulus,
         public_exponent: &public,
         private_exponent: &private,
         primes: [&first, &second],
         coefficient: &read(&numbers["Precomputed"]["Qinv"])?,
     };
-    Some(Secret::new(pkcs8::PrivateKeyInfo::new(pkcs1::ALGORITHM_ID, &key.pkcs1()?).to_der().ok()?))
+    Some(Secret::new(pkcs8::PrivateKeyInfo::new(pkcs1::ALGORITHM_ID, &key.to_pkcs1()?).to_der().ok()?))
 }
 
 /// Encodes a number of any length as JSON.
-fn number(bytes: &[u8]) -> Value {
+fn big_number_to_json(bytes: &[u8]) -> Value {
     let text = BigUint::from_bytes_be(bytes).to_string();
     text.parse().map_or(Value::Null, Value::Number)
 }
 
 /// Returns the bytes of a number, padded with leading zeros to `length`.
-fn unsigned(number: &Value, length: usize) -> Option<zeroize::Zeroizing<Vec<u8>>> {
+fn big_number_from_json(number: &Value, length: usize) -> Option<zeroize::Zeroizing<Vec<u8>>> {
     let Value::Number(number) = number else { return None };
     // Limit the length, because parsing time grows with its square. A modulus of 8192 bits has 2467 digits.
     let text = Some(number.to_string()).filter(|text| text.len() <= 2500)?;
@@ -286,7 +286,7 @@ fn unsigned(number: &Value, length: usize) -> Option<zeroize::Zeroizing<Vec<u8>>
 }
 
 /// Converts PEM certificates to a list of their DER.
-fn certificates(text: &str) -> Value {
+fn pem_to_der_list(text: &str) -> Value {
     let blocks = pem::parse_many(text).unwrap_or_default();
     match blocks.is_empty() {
         true => Value::Null,

@@ -5,16 +5,16 @@ use rustls::pki_types::PrivatePkcs8KeyDer;
 use serde_json::json;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::key_cache;
 use super::key::Key;
-use super::kind::Kind;
-use super::version::{Version, pem_text};
+use super::key_cache;
+use super::kind::KeyKind;
+use super::version::{KeyVersion, pem_text};
 use crate::backend::Call;
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::Pool;
 
 /// Creates a CSR, with the names and extensions of a template if one is given.
-pub(super) async fn request(mut call: Call<'_>, name: &str) -> Result<Response> {
+pub(super) async fn create_csr(mut call: Call<'_>, name: &str) -> Result<Response> {
     let key = signing_key(&mut call, name).await?;
     let template = call.request.text("csr")?.filter(|text| !text.is_empty());
     let params = match template {
@@ -31,7 +31,7 @@ pub(super) async fn request(mut call: Call<'_>, name: &str) -> Result<Response> 
         }
     };
     let failed = |why: String| Error::invalid(format!("could not create the csr: {why}"));
-    let number = asked(call.request, &key)?;
+    let number = requested_version(call.request, &key)?;
     let version = key.versions.get(&number).ok_or_else(|| failed("no such key version".into()))?.clone();
     let kind = key.kind;
     let make = move || {
@@ -44,7 +44,7 @@ pub(super) async fn request(mut call: Call<'_>, name: &str) -> Result<Response> 
 }
 
 /// Stores a certificate chain with a version of the key. The key's own certificate is first.
-pub(super) async fn set(mut call: Call<'_>, name: &str) -> Result<Response> {
+pub(super) async fn set_certificate(mut call: Call<'_>, name: &str) -> Result<Response> {
     let mut key = Key::clone(&*signing_key(&mut call, name).await?);
     let text = call.request.text("certificate_chain")?.unwrap_or_default();
     let unread = || Error::invalid("could not decode a PEM block in the certificate chain");
@@ -66,12 +66,12 @@ pub(super) async fn set(mut call: Call<'_>, name: &str) -> Result<Response> {
     if chain[0].is_ca() {
         return Err(failed("certificate in the first element is not a valid leaf certificate"));
     }
-    let number = asked(call.request, &key)?;
+    let number = requested_version(call.request, &key)?;
     let kind = key.kind;
     let version = key.versions.get_mut(&number).ok_or_else(|| failed("no such key version"))?;
     let public = chain[0].public_key();
     let is_own = match kind {
-        Kind::Ed25519 => *public.subject_public_key.data == *version.public,
+        KeyKind::Ed25519 => *public.subject_public_key.data == *version.public,
         _ => public.raw == version.public,
     };
     if !is_own {
@@ -85,19 +85,19 @@ pub(super) async fn set(mut call: Call<'_>, name: &str) -> Result<Response> {
 
 /// Returns a version of the key in the form that signs certificates and CSRs. `is_long` makes an RSA key sign with SHA-512
 /// instead of SHA-256.
-pub(in crate::engines) fn signing_pair(kind: Kind, version: &Version, is_long: bool) -> Result<KeyPair> {
+pub(in crate::engines) fn signing_pair(kind: KeyKind, version: &KeyVersion, is_long: bool) -> Result<KeyPair> {
     let algorithm: &'static SignatureAlgorithm = match kind {
-        Kind::Ed25519 => &rcgen::PKCS_ED25519,
-        Kind::P256 => &rcgen::PKCS_ECDSA_P256_SHA256,
-        Kind::P384 => &rcgen::PKCS_ECDSA_P384_SHA384,
-        Kind::P521 => &rcgen::PKCS_ECDSA_P521_SHA512,
+        KeyKind::Ed25519 => &rcgen::PKCS_ED25519,
+        KeyKind::P256 => &rcgen::PKCS_ECDSA_P256_SHA256,
+        KeyKind::P384 => &rcgen::PKCS_ECDSA_P384_SHA384,
+        KeyKind::P521 => &rcgen::PKCS_ECDSA_P521_SHA512,
         _ if is_long => &rcgen::PKCS_RSA_SHA512,
         _ => &rcgen::PKCS_RSA_SHA256,
     };
     if version.private.is_empty() {
         return Err(Error::invalid("could not create the csr: only the public key of this version is stored"));
     }
-    let private = version.for_import(kind);
+    let private = version.to_import_format(kind);
     let pair = KeyPair::from_pkcs8_der_and_sign_algo(&PrivatePkcs8KeyDer::from(private.danger_expose()), algorithm);
     pair.map_err(|_| Error::Internal(format!("a stored key of type {} is invalid", kind.name())))
 }
@@ -105,8 +105,8 @@ pub(in crate::engines) fn signing_pair(kind: Kind, version: &Version, is_long: b
 async fn signing_key(call: &mut Call<'_>, name: &str) -> Result<std::sync::Arc<Key>> {
     let missing = || Error::invalid(format!("key with provided name '{name}' not found"));
     let key = key_cache::load(call, name).await?.ok_or_else(missing)?;
-    key.usable()?;
-    if !key.kind.signs() {
+    key.check_usable()?;
+    if !key.kind.can_sign() {
         return Err(Error::invalid(format!("key type '{}' does not support signing", key.kind.name())));
     }
     if key.derived {
@@ -118,7 +118,7 @@ async fn signing_key(call: &mut Call<'_>, name: &str) -> Result<std::sync::Arc<K
 }
 
 /// Returns the version number from the request; by default the latest.
-fn asked(request: &Request, key: &Key) -> Result<u32> {
+fn requested_version(request: &Request, key: &Key) -> Result<u32> {
     Ok(match request.integer("version")? {
         None | Some(0) => key.latest,
         Some(number) => u32::try_from(number).unwrap_or(u32::MAX),

@@ -9,15 +9,15 @@ use hkdf::Hkdf;
 use sha2::Sha256;
 
 use super::hash::Hash;
-use super::kind::Kind;
-use super::version::{Pair, Version};
+use super::kind::KeyKind;
+use super::version::{KeyVersion, ParsedKeyPair};
 use crate::logical::{Error, Result};
 use crate::runtime::Entropy;
 use crate::secret::Secret;
 
 /// Parameters of an encryption or decryption.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Use<'a> {
+pub(super) struct CipherParams<'a> {
     /// Context from which the key is derived; `None` uses the stored key.
     pub context: Option<&'a [u8]>,
     /// Whether the nonce is derived from the text, so that equal texts give equal ciphertexts.
@@ -30,11 +30,17 @@ pub(super) struct Use<'a> {
 ///
 /// # Errors
 /// 400 if the text is too long for an RSA key.
-pub(super) fn seal(kind: Kind, version: &Version, how: Use<'_>, text: &[u8], entropy: &Entropy) -> Result<Vec<u8>> {
+pub(super) fn encrypt(
+    kind: KeyKind,
+    version: &KeyVersion,
+    how: CipherParams<'_>,
+    text: &[u8],
+    entropy: &Entropy,
+) -> Result<Vec<u8>> {
     if kind.is_rsa() {
-        return seal_rsa(version, text);
+        return encrypt_rsa(version, text);
     }
-    let (key, for_nonce) = keys(kind, version, how);
+    let (key, for_nonce) = derive_cipher_keys(kind, version, how);
     let mut nonce = vec![0; nonce_len(kind)];
     match for_nonce {
         Some(secret) => {
@@ -47,10 +53,10 @@ pub(super) fn seal(kind: Kind, version: &Version, how: Use<'_>, text: &[u8], ent
     let key = key.danger_expose();
     let payload = Payload { msg: text, aad: how.associated };
     let sealed = match kind {
-        Kind::Aes128 => seal_with::<Aes128Gcm>(key, &nonce, payload),
-        Kind::Aes256 => seal_with::<Aes256Gcm>(key, &nonce, payload),
-        Kind::ChaCha20 => seal_with::<ChaCha20Poly1305>(key, &nonce, payload),
-        Kind::XChaCha20 => seal_with::<XChaCha20Poly1305>(key, &nonce, payload),
+        KeyKind::Aes128 => encrypt_aead::<Aes128Gcm>(key, &nonce, payload),
+        KeyKind::Aes256 => encrypt_aead::<Aes256Gcm>(key, &nonce, payload),
+        KeyKind::ChaCha20 => encrypt_aead::<ChaCha20Poly1305>(key, &nonce, payload),
+        KeyKind::XChaCha20 => encrypt_aead::<XChaCha20Poly1305>(key, &nonce, payload),
         _ => None,
     };
     let sealed = sealed.ok_or_else(|| Error::Internal("could not encrypt a text".into()))?;
@@ -61,23 +67,23 @@ pub(super) fn seal(kind: Kind, version: &Version, how: Use<'_>, text: &[u8], ent
 /// Decrypts a ciphertext.
 ///
 /// # Errors
-/// 400 if [`seal`] did not create it with this key, context and associated data.
-pub(super) fn open(kind: Kind, version: &Version, how: Use<'_>, sealed: &[u8]) -> Result<Secret> {
+/// 400 if [`encrypt`] did not create it with this key, context and associated data.
+pub(super) fn decrypt(kind: KeyKind, version: &KeyVersion, how: CipherParams<'_>, sealed: &[u8]) -> Result<Secret> {
     if kind.is_rsa() {
-        return open_rsa(kind, version, sealed);
+        return decrypt_rsa(kind, version, sealed);
     }
     if sealed.len() < nonce_len(kind) {
         return Err(Error::invalid("invalid ciphertext length"));
     }
-    let (key, _) = keys(kind, version, how);
+    let (key, _) = derive_cipher_keys(kind, version, how);
     let (nonce, text) = sealed.split_at(nonce_len(kind));
     let key = key.danger_expose();
     let payload = Payload { msg: text, aad: how.associated };
     let opened = match kind {
-        Kind::Aes128 => open_with::<Aes128Gcm>(key, nonce, payload),
-        Kind::Aes256 => open_with::<Aes256Gcm>(key, nonce, payload),
-        Kind::ChaCha20 => open_with::<ChaCha20Poly1305>(key, nonce, payload),
-        Kind::XChaCha20 => open_with::<XChaCha20Poly1305>(key, nonce, payload),
+        KeyKind::Aes128 => decrypt_aead::<Aes128Gcm>(key, nonce, payload),
+        KeyKind::Aes256 => decrypt_aead::<Aes256Gcm>(key, nonce, payload),
+        KeyKind::ChaCha20 => decrypt_aead::<ChaCha20Poly1305>(key, nonce, payload),
+        KeyKind::XChaCha20 => decrypt_aead::<XChaCha20Poly1305>(key, nonce, payload),
         _ => None,
     };
     opened.map(Secret::new).ok_or_else(|| Error::invalid("cipher: message authentication failed"))
@@ -85,7 +91,7 @@ pub(super) fn open(kind: Kind, version: &Version, how: Use<'_>, sealed: &[u8]) -
 
 /// Returns the encryption key, and for convergent encryption the key for nonces. Both are derived from the stored key
 /// by HKDF-SHA-256, with the context as its info.
-fn keys(kind: Kind, version: &Version, how: Use<'_>) -> (Secret, Option<Secret>) {
+fn derive_cipher_keys(kind: KeyKind, version: &KeyVersion, how: CipherParams<'_>) -> (Secret, Option<Secret>) {
     let Some(context) = how.context else { return (version.private.clone(), None) };
     let length = kind.key_len();
     let derived = derive(&version.private, context, if how.convergent { length + 32 } else { length });
@@ -101,19 +107,19 @@ pub(super) fn derive(key: &Secret, context: &[u8], length: usize) -> Secret {
     Secret::new(derived)
 }
 
-fn nonce_len(kind: Kind) -> usize {
-    if kind == Kind::XChaCha20 { 24 } else { 12 }
+fn nonce_len(kind: KeyKind) -> usize {
+    if kind == KeyKind::XChaCha20 { 24 } else { 12 }
 }
 
-fn seal_with<C: Aead + KeyInit>(key: &[u8], nonce: &[u8], payload: Payload<'_, '_>) -> Option<Vec<u8>> {
+fn encrypt_aead<C: Aead + KeyInit>(key: &[u8], nonce: &[u8], payload: Payload<'_, '_>) -> Option<Vec<u8>> {
     C::new_from_slice(key).ok()?.encrypt(Nonce::<C>::from_slice(nonce), payload).ok()
 }
 
-fn open_with<C: Aead + KeyInit>(key: &[u8], nonce: &[u8], payload: Payload<'_, '_>) -> Option<Vec<u8>> {
+fn decrypt_aead<C: Aead + KeyInit>(key: &[u8], nonce: &[u8], payload: Payload<'_, '_>) -> Option<Vec<u8>> {
     C::new_from_slice(key).ok()?.decrypt(Nonce::<C>::from_slice(nonce), payload).ok()
 }
 
-fn seal_rsa(version: &Version, text: &[u8]) -> Result<Vec<u8>> {
+fn encrypt_rsa(version: &KeyVersion, text: &[u8]) -> Result<Vec<u8>> {
     let unread = |_| Error::Internal("a stored public RSA key is invalid".into());
     let key = PublicEncryptingKey::from_der(&version.public).map_err(unread)?;
     let key = OaepPublicEncryptingKey::new(key)
@@ -129,11 +135,11 @@ fn seal_rsa(version: &Version, text: &[u8]) -> Result<Vec<u8>> {
     Ok(sealed)
 }
 
-fn open_rsa(kind: Kind, version: &Version, sealed: &[u8]) -> Result<Secret> {
+fn decrypt_rsa(kind: KeyKind, version: &KeyVersion, sealed: &[u8]) -> Result<Secret> {
     if version.private.is_empty() {
         return Err(Error::invalid("cannot decrypt: only the public key of this version was imported"));
     }
-    let Some(Pair::Rsa(pair)) = version.pair(kind) else {
+    let Some(ParsedKeyPair::Rsa(pair)) = version.parsed_key_pair(kind) else {
         return Err(Error::Internal("a stored private RSA key is invalid".into()));
     };
     let key = &pair.1;

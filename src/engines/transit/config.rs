@@ -22,21 +22,21 @@ impl Config {
         Ok(json::get(txn, CONFIG).await?.unwrap_or_default())
     }
 
-    pub fn keys_json(&self) -> Response {
+    pub fn keys_response(&self) -> Response {
         Response::data(json!({ "disable_upsert": self.disable_upsert }))
     }
 
-    pub fn cache_json(&self) -> Response {
+    pub fn cache_response(&self) -> Response {
         Response::data(json!({ "size": self.cache_size }))
     }
 }
 
 pub(super) async fn read_keys(call: Call<'_>) -> Result<Response> {
-    Ok(Config::load(call.txn).await?.keys_json())
+    Ok(Config::load(call.txn).await?.keys_response())
 }
 
 pub(super) async fn read_cache(call: Call<'_>) -> Result<Response> {
-    Ok(Config::load(call.txn).await?.cache_json())
+    Ok(Config::load(call.txn).await?.cache_response())
 }
 
 /// Changes the settings for all keys.
@@ -44,7 +44,7 @@ pub(super) async fn set_keys(call: Call<'_>) -> Result<Response> {
     let mut config = Config::load(call.txn).await?;
     config.disable_upsert = call.request.flag("disable_upsert")?.unwrap_or(false);
     json::put(call.txn, CONFIG, &config);
-    Ok(config.keys_json())
+    Ok(config.keys_response())
 }
 
 /// Changes the stored size of the cache: 0, or at least 10.
@@ -55,7 +55,7 @@ pub(super) async fn set_cache(call: Call<'_>) -> Result<Response> {
         _ => return Err(Error::invalid("size must be 0 or a value greater or equal to 10")),
     };
     json::put(call.txn, CONFIG, &config);
-    Ok(config.cache_json())
+    Ok(config.cache_response())
 }
 
 const CONFIG: &str = "config";

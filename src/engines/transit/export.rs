@@ -8,10 +8,10 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::json;
 
-use super::key_cache;
 use super::key::Key;
-use super::kind::Kind;
-use super::version::Version;
+use super::key_cache;
+use super::kind::KeyKind;
+use super::version::KeyVersion;
 use crate::backend::Call;
 use crate::logical::{Error, Response, Result};
 use crate::runtime::Entropy;
@@ -23,34 +23,35 @@ pub(super) async fn export(mut call: Call<'_>, what: &str, name: &str, asked: Op
         return Err(Error::invalid(format!("invalid export type: {what}")));
     }
     let key = key_cache::load(&mut call, name).await?.ok_or(Error::Absent)?;
-    key.usable()?;
+    key.check_usable()?;
     let kind = key.kind;
     if !key.exportable && !["public-key", "certificate-chain"].contains(&what) {
         return Err(Error::invalid("private key material is not exportable"));
     }
     match what {
-        "encryption-key" if !kind.encrypts() => return Err(Error::invalid("encryption not supported for the key")),
-        "signing-key" if !kind.signs() => return Err(Error::invalid("signing not supported for the key")),
-        "public-key" if !kind.signs() => {
+        "encryption-key" if !kind.can_encrypt() => return Err(Error::invalid("encryption not supported for the key")),
+        "signing-key" if !kind.can_sign() => return Err(Error::invalid("signing not supported for the key")),
+        "public-key" if !kind.can_sign() => {
             return Err(Error::invalid(format!("unknown key type {} for export type public-key", kind.name())));
         }
-        "certificate-chain" if !kind.signs() => {
+        "certificate-chain" if !kind.can_sign() => {
             return Err(Error::invalid("certificate chain not supported for keys that do not support signing"));
         }
         _ => {}
     }
-    let text = |version: &Version| match what {
+    let text = |version: &KeyVersion| match what {
         "hmac-key" => Ok(STANDARD.encode(version.hmac.danger_expose())),
         // Vault omits the final line end only for ECDSA keys.
-        "public-key" if kind.is_ecdsa() => Ok(version.public_text(kind).trim_end().to_string()),
-        "public-key" => Ok(version.public_text(kind)),
+        "public-key" if kind.is_ecdsa() => Ok(version.export_public_key(kind).trim_end().to_string()),
+        "public-key" => Ok(version.export_public_key(kind)),
         "certificate-chain" if version.certificates.is_empty() => {
             Err(Error::invalid("selected key version does not have a certificate chain imported"))
         }
         "certificate-chain" => Ok(version.certificates.clone()),
-        _ => version.private_text(kind),
+        _ => version.export_private_key(kind),
     };
-    let shown = chosen(&key, asked)?.into_iter().map(|(number, version)| Ok((number.to_string(), text(version)?)));
+    let shown =
+        select_versions(&key, asked)?.into_iter().map(|(number, version)| Ok((number.to_string(), text(version)?)));
     let shown = shown.collect::<Result<BTreeMap<_, _>>>()?;
     Ok(Response::data(json!({ "name": name, "type": kind.name(), "keys": shown })))
 }
@@ -60,7 +61,7 @@ pub(super) async fn export_wrapped(mut call: Call<'_>, to: &str, name: &str, ask
     let missing = |what: &str| Error::invalid(format!("no such {what}"));
     let target = key_cache::load(&mut call, to).await?.ok_or_else(|| missing("destination key to export to"))?;
     let key = key_cache::load(&mut call, name).await?.ok_or_else(|| missing("source key for export"))?;
-    key.usable()?;
+    key.check_usable()?;
     if !target.kind.is_rsa() {
         return Err(Error::invalid("the destination key must be an RSA key"));
     }
@@ -69,14 +70,14 @@ pub(super) async fn export_wrapped(mut call: Call<'_>, to: &str, name: &str, ask
     }
     let latest = target.versions.get(&target.latest).ok_or_else(|| missing("destination key to export to"))?;
     let mut shown = BTreeMap::new();
-    for (number, version) in chosen(&key, asked)? {
-        shown.insert(number.to_string(), STANDARD.encode(wrap(latest, key.kind, version, call.entropy)?));
+    for (number, version) in select_versions(&key, asked)? {
+        shown.insert(number.to_string(), STANDARD.encode(wrap_version(latest, key.kind, version, call.entropy)?));
     }
     Ok(Response::data(json!({ "name": name, "type": key.kind.name(), "keys": shown })))
 }
 
 /// Returns the versions that the path names: all that may still decrypt, `latest`, or a single number.
-fn chosen<'a>(key: &'a Key, asked: Option<&str>) -> Result<Vec<(u32, &'a Version)>> {
+fn select_versions<'a>(key: &'a Key, asked: Option<&str>) -> Result<Vec<(u32, &'a KeyVersion)>> {
     let missing = || Error::invalid("version does not exist or cannot be found");
     let number = match asked {
         None => {
@@ -92,17 +93,17 @@ fn chosen<'a>(key: &'a Key, asked: Option<&str>) -> Result<Vec<(u32, &'a Version
 }
 
 /// Wraps a version in the format that `import` accepts.
-fn wrap(target: &Version, kind: Kind, version: &Version, entropy: &Entropy) -> Result<Vec<u8>> {
+fn wrap_version(target: &KeyVersion, kind: KeyKind, version: &KeyVersion, entropy: &Entropy) -> Result<Vec<u8>> {
     if version.private.is_empty() {
         return Err(Error::invalid("only the public key of a version is stored"));
     }
-    let wrapped = wrapped_for(&target.public, version.for_import(kind).danger_expose(), entropy);
+    let wrapped = wrap_key(&target.public, version.to_import_format(kind).danger_expose(), entropy);
     wrapped.ok_or_else(|| Error::Internal("could not wrap a key".into()))
 }
 
 /// Wraps a key in the format that `import` accepts: an AES key encrypted by RSA, and the key wrapped by that AES key
 /// (RFC 5649). Returns `None` if `public` is not an RSA key in DER.
-pub(crate) fn wrapped_for(public: &[u8], key: &[u8], entropy: &Entropy) -> Option<Vec<u8>> {
+pub(crate) fn wrap_key(public: &[u8], key: &[u8], entropy: &Entropy) -> Option<Vec<u8>> {
     let between = zeroize::Zeroizing::new(entropy.bytes::<32>());
     let public = OaepPublicEncryptingKey::new(PublicEncryptingKey::from_der(public).ok()?).ok()?;
     let mut wrapped = vec![0; public.ciphertext_size()];

@@ -83,7 +83,7 @@ impl Hash {
     ///
     /// # Errors
     /// 400 for [`Hash::None`].
-    pub fn is_hmac(self, key: &[u8], data: &[u8], tag: &[u8]) -> Result<bool> {
+    pub fn verify_hmac(self, key: &[u8], data: &[u8], tag: &[u8]) -> Result<bool> {
         Ok(self.hmac(key, data)?.ct_eq(tag).into())
     }
 }
@@ -114,8 +114,8 @@ mod tests {
             let hash = Hash::from_name(name).unwrap();
             let tag = hash.hmac(key, data).unwrap();
             assert_eq!(hex::encode(&tag), expected, "{name}");
-            assert!(hash.is_hmac(key, data, &tag).unwrap());
-            assert!(!hash.is_hmac(key, b"else", &tag).unwrap());
+            assert!(hash.verify_hmac(key, data, &tag).unwrap());
+            assert!(!hash.verify_hmac(key, b"else", &tag).unwrap());
         }
         assert!(Hash::None.hmac(key, data).is_err());
         assert!(Hash::from_name("md5").is_err());

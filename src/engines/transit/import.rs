@@ -10,10 +10,10 @@ use aws_lc_rs::rsa::{
 use serde_json::json;
 
 use super::key::{Key, Purpose};
-use super::kind::Kind;
-use super::version::Version;
+use super::kind::KeyKind;
+use super::version::KeyVersion;
 use super::{cipher, key_cache, keys};
-use crate::backend::tools::base64;
+use crate::backend::tools::decode_base64;
 use crate::backend::{Call, json};
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::Pool;
@@ -21,15 +21,15 @@ use crate::secret::Secret;
 
 /// Returns the public key for wrapping keys to import. Creates it on the first request.
 pub(super) async fn wrapping_key(mut call: Call<'_>) -> Result<Response> {
-    let key = own_key(&mut call).await?;
-    Ok(Response::data(json!({ "public_key": key.public_text(Kind::Rsa4096) })))
+    let key = load_wrapping_key(&mut call).await?;
+    Ok(Response::data(json!({ "public_key": key.export_public_key(KeyKind::Rsa4096) })))
 }
 
 pub(super) async fn import(mut call: Call<'_>, name: &str) -> Result<Response> {
     let request = call.request;
     let kind = match request.text("type")? {
-        None => Kind::Aes256,
-        Some(text) => Kind::from_name(&text).ok_or_else(|| Error::invalid(format!("unknown key type: {text}")))?,
+        None => KeyKind::Aes256,
+        Some(text) => KeyKind::from_name(&text).ok_or_else(|| Error::invalid(format!("unknown key type: {text}")))?,
     };
     hash_function(request)?;
     if key_cache::load(&mut call, name).await?.is_some() {
@@ -39,16 +39,16 @@ pub(super) async fn import(mut call: Call<'_>, name: &str) -> Result<Response> {
     }
     let flag = |field| Ok::<_, Error>(request.flag(field)?.unwrap_or(false));
     let (derived, rotatable) = (flag("derived")?, flag("allow_rotation")?);
-    let rotates_after = keys::rotation(request)?.unwrap_or(0);
+    let rotates_after = keys::parse_rotation_period(request)?.unwrap_or(0);
     if rotates_after > 0 && !rotatable {
         return Err(Error::invalid("allow_rotation must be set to true if auto-rotation is enabled"));
     }
-    let first = taken_in(&mut call, kind).await?;
+    let first = read_imported_version(&mut call, kind).await?;
     let key = Key {
         exportable: flag("exportable")?,
         plaintext_backup: flag("allow_plaintext_backup")?,
         rotates_after,
-        size: if kind == Kind::Hmac { first.private.len() } else { 0 },
+        size: if kind == KeyKind::Hmac { first.private.len() } else { 0 },
         imported: Some(rotatable),
         ..Key::new(kind, derived, false, first)?
     };
@@ -63,13 +63,13 @@ pub(super) async fn import_version(mut call: Call<'_>, name: &str) -> Result<Res
     let missing =
         || Error::invalid(format!("no key found with name {name}; to import a new key, use the import/ endpoint"));
     let mut key = Key::clone(&*found.ok_or_else(missing)?);
-    key.usable()?;
+    key.check_usable()?;
     if key.imported.is_none() {
         return Err(Error::invalid("the import_version endpoint can only be used with an imported key"));
     }
-    let version = taken_in(&mut call, key.kind).await?;
+    let version = read_imported_version(&mut call, key.kind).await?;
     match call.request.integer("version")? {
-        None => key.add(version),
+        None => key.add_version(version),
         Some(number) => {
             let known = u32::try_from(number).ok().and_then(|number| key.versions.get_mut(&number));
             let known = known.ok_or_else(|| Error::invalid(format!("key version {number} does not exist")))?;
@@ -93,7 +93,7 @@ pub(super) async fn derive_key(mut call: Call<'_>, name: &str) -> Result<Respons
         None | Some("ecdh") => {}
         Some(other) => return Err(Error::invalid(format!("key derivation algorithm {other} not supported"))),
     }
-    let kind = keys::kind(request, "derived_key_type")?;
+    let kind = keys::parse_key_kind(request, "derived_key_type")?;
     if !kind.is_aead() {
         return Err(Error::invalid(format!("unknown key type {}", kind.name())));
     }
@@ -101,17 +101,17 @@ pub(super) async fn derive_key(mut call: Call<'_>, name: &str) -> Result<Respons
     let peer = peer.ok_or_else(|| Error::invalid("peer public key not provided"))?;
     let base = key_cache::load(&mut call, &request.text("base_key_name")?.unwrap_or_default()).await?;
     let base = base.ok_or_else(|| Error::invalid("specified base key not found"))?;
-    base.usable()?;
+    base.check_usable()?;
     let curve = match base.kind {
-        Kind::P256 => &ECDH_P256,
-        Kind::P384 => &ECDH_P384,
-        Kind::P521 => &ECDH_P521,
+        KeyKind::P256 => &ECDH_P256,
+        KeyKind::P384 => &ECDH_P384,
+        KeyKind::P521 => &ECDH_P521,
         other => return Err(Error::invalid(format!("base key type {} does not support key agreement", other.name()))),
     };
     if key_cache::load(&mut call, name).await?.is_some() {
         return Err(Error::invalid(format!("key {name:?} already exists")));
     }
-    let (_, version) = base.for_new(request.integer("base_key_version")?.unwrap_or(0), Purpose::Encryption)?;
+    let (_, version) = base.select_version(request.integer("base_key_version")?.unwrap_or(0), Purpose::Encryption)?;
     let peer =
         pem::parse(peer).map_err(|_| Error::invalid("failed to parse supplied peer public key: it is not PEM"))?;
     let own = PrivateKey::from_private_key_der(curve, version.private.danger_expose());
@@ -122,14 +122,14 @@ pub(super) async fn derive_key(mut call: Call<'_>, name: &str) -> Result<Respons
     };
     let agreed = |shared: &[u8]| Ok(cipher::derive(&Secret::new(shared.to_vec()), b"", kind.key_len()));
     let shared = agreement::agree(&own, UnparsedPublicKey::new(curve, peer.contents()), wrong(), agreed)?;
-    let first = Version::from_private(kind, shared, call.entropy, call.now)?;
+    let first = KeyVersion::from_private(kind, shared, call.entropy, call.now)?;
     let key = Key { imported: Some(false), ..Key::new(kind, false, false, first)? };
     key.store(call.txn, name);
     Ok(Response::empty())
 }
 
 /// Reads the key of the request: a wrapped key, or only a public key.
-async fn taken_in(call: &mut Call<'_>, kind: Kind) -> Result<Version> {
+async fn read_imported_version(call: &mut Call<'_>, kind: KeyKind) -> Result<KeyVersion> {
     let request = call.request;
     let wrapped = request.text("ciphertext")?.filter(|text| !text.is_empty());
     let public = request.text("public_key")?.filter(|text| !text.is_empty());
@@ -139,11 +139,11 @@ async fn taken_in(call: &mut Call<'_>, kind: Kind) -> Result<Version> {
     };
     match (wrapped, public) {
         (Some(wrapped), None) => {
-            let key = unwrapped(call, &base64(&wrapped)?).await?;
-            Version::import(kind, key, call.entropy, call.now).map_err(importing)
+            let key = unwrap_key(call, &decode_base64(&wrapped)?).await?;
+            KeyVersion::import(kind, key, call.entropy, call.now).map_err(importing)
         }
-        (None, Some(public)) if kind.signs() => {
-            Version::from_public(kind, &public, call.entropy, call.now).map_err(importing)
+        (None, Some(public)) if kind.can_sign() => {
+            KeyVersion::from_public(kind, &public, call.entropy, call.now).map_err(importing)
         }
         (Some(_), Some(_)) => {
             Err(Error::invalid("only one of the following fields, ciphertext and public_key, can be set"))
@@ -152,13 +152,13 @@ async fn taken_in(call: &mut Call<'_>, kind: Kind) -> Result<Version> {
     }
 }
 
-/// Unwraps a key to import: an AES key encrypted for [`own_key`], and the key wrapped by that AES key (RFC 5649).
-async fn unwrapped(call: &mut Call<'_>, wrapped: &[u8]) -> Result<Secret> {
+/// Unwraps a key to import: an AES key encrypted for [`load_wrapping_key`], and the key wrapped by that AES key (RFC 5649).
+async fn unwrap_key(call: &mut Call<'_>, wrapped: &[u8]) -> Result<Secret> {
     const OUTER: usize = 512;
     if wrapped.len() <= OUTER {
         return Err(Error::invalid("provided ciphertext is too short"));
     }
-    let (own, hash) = (own_key(call).await?, hash_function(call.request)?);
+    let (own, hash) = (load_wrapping_key(call).await?, hash_function(call.request)?);
     let wrapped = wrapped.to_vec();
     let unwrap = move || {
         let failed = |_| Error::invalid("could not decrypt the key: wrap it for the wrapping_key of this mount");
@@ -177,11 +177,11 @@ async fn unwrapped(call: &mut Call<'_>, wrapped: &[u8]) -> Result<Secret> {
 }
 
 /// Returns the mount's wrapping key.
-async fn own_key(call: &mut Call<'_>) -> Result<Version> {
+async fn load_wrapping_key(call: &mut Call<'_>) -> Result<KeyVersion> {
     if let Some(key) = json::get(call.txn, WRAPPING_KEY).await? {
         return Ok(key);
     }
-    let key = keys::generate(call, Kind::Rsa4096, 0).await?;
+    let key = keys::generate_version(call, KeyKind::Rsa4096, 0).await?;
     call.txn.put(WRAPPING_KEY, &zeroize::Zeroizing::new(json::encode(&key)));
     Ok(key)
 }

@@ -3,11 +3,11 @@
 use serde_json::{Map, Value, json};
 
 use super::key::Key;
-use super::kind::Kind;
+use super::kind::KeyKind;
 use super::routes::UNSUPPORTED_IN_ITEMS;
-use crate::backend::tools::base64;
+use crate::backend::tools::decode_base64;
 use crate::limits;
-use crate::logical::request::object;
+use crate::logical::request::as_object;
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::{Offload, Pool};
 
@@ -23,14 +23,14 @@ pub(super) struct Items {
 pub(super) struct Item(Map<String, Value>);
 
 /// Result of an item.
-pub(super) type Answer = Result<Map<String, Value>>;
+pub(super) type ItemResult = Result<Map<String, Value>>;
 
 impl Items {
     /// Reads the field `batch_input`, or else the request itself as a single item.
     ///
     /// # Errors
     /// 400 if the batch is empty, too long or not a list of objects, or if an item asks for what is not supported.
-    pub fn of(request: &Request, kind: Kind) -> Result<Items> {
+    pub fn from_request(request: &Request, kind: KeyKind) -> Result<Items> {
         let batch = match request.data.get("batch_input") {
             None | Some(Value::Null) => {
                 return Ok(Items { items: vec![Item(request.data.clone())], is_batch: false, partial: None });
@@ -47,7 +47,7 @@ impl Items {
             }
             _ => {}
         }
-        let read = |(number, item)| match object(item) {
+        let read = |(number, item)| match as_object(item) {
             Some(item) => Ok(Item(item.into_owned())),
             None => Err(Error::invalid(format!("failed to parse batch input: [{number}] expected an object"))),
         };
@@ -78,19 +78,19 @@ impl Items {
     ///
     /// # Errors
     /// The error of the only item, if the request has no batch.
-    pub async fn answer(
+    pub async fn process(
         self,
         beside: usize,
         offload: &Offload,
         blank: Value,
         fails: bool,
-        work: impl Fn(&Item) -> Answer + Send + 'static,
+        work: impl Fn(&Item) -> ItemResult + Send + 'static,
     ) -> Result<Response> {
         let Items { items, is_batch, partial } = self;
-        let cost = move |item: &Item| item.bytes() + beside;
+        let cost = move |item: &Item| item.size_in_bytes() + beside;
         let done = match Offload::is_short(items.iter().map(cost).sum()) {
             true => items.iter().map(|item| (item.reference(), work(item))).collect(),
-            false => in_slices(items, offload, cost, work).await,
+            false => process_in_chunks(items, offload, cost, work).await,
         };
         if !is_batch {
             let only = done.into_iter().next().map(|(_, answer)| answer);
@@ -119,12 +119,12 @@ impl Items {
 }
 
 /// Processes items on the pool, in short jobs, so that the jobs of other requests do not wait for a whole batch.
-async fn in_slices(
+async fn process_in_chunks(
     items: Vec<Item>,
     offload: &Offload,
     cost: impl Fn(&Item) -> usize + Copy + Send + 'static,
-    mut work: impl Fn(&Item) -> Answer + Send + 'static,
-) -> Vec<(String, Answer)> {
+    mut work: impl Fn(&Item) -> ItemResult + Send + 'static,
+) -> Vec<(String, ItemResult)> {
     let mut done = Vec::with_capacity(items.len());
     let mut rest = items.into_iter();
     while !rest.as_slice().is_empty() {
@@ -163,8 +163,8 @@ impl Item {
     ///
     /// # Errors
     /// 400 if the field is not base64.
-    pub fn bytes_of(&self, field: &str) -> Result<Option<Vec<u8>>> {
-        self.text(field)?.map(base64).transpose()
+    pub fn base64_field(&self, field: &str) -> Result<Option<Vec<u8>>> {
+        self.text(field)?.map(decode_base64).transpose()
     }
 
     /// Returns the decoded field `input`.
@@ -173,7 +173,7 @@ impl Item {
     /// 400 if the field is not base64.
     pub fn input(&self) -> Result<Option<Vec<u8>>> {
         let wrong = |error| Error::invalid(format!("unable to decode input as base64: {error}"));
-        self.text("input")?.map(base64).transpose().map_err(wrong)
+        self.text("input")?.map(decode_base64).transpose().map_err(wrong)
     }
 
     /// Returns the context for key derivation.
@@ -181,7 +181,7 @@ impl Item {
     /// # Errors
     /// 400 if the key requires a context and none is given.
     pub fn context(&self, key: &Key) -> Result<Option<Vec<u8>>> {
-        let context = self.bytes_of("context")?;
+        let context = self.base64_field("context")?;
         match key.derived {
             true => context.filter(|context| !context.is_empty()).map(Some).ok_or_else(missing_context),
             false => Ok(None),
@@ -206,7 +206,7 @@ impl Item {
         self.text("reference").ok().flatten().unwrap_or_default().to_string()
     }
 
-    fn bytes(&self) -> usize {
+    fn size_in_bytes(&self) -> usize {
         self.0.values().map(|value| value.as_str().map_or(8, str::len)).sum()
     }
 }
@@ -243,7 +243,7 @@ mod tests {
         let offload = Offload::new(Counter(Arc::clone(&jobs)));
         let items = (0..100).map(|number| Item(Map::from_iter([("reference".into(), json!(number.to_string()))])));
         let items = Items { items: items.collect(), is_batch: true, partial: None };
-        let answer = items.answer(limits::TRANSIT_SLICE / 10, &offload, json!({}), true, |_| Ok(Map::new()));
+        let answer = items.process(limits::TRANSIT_SLICE / 10, &offload, json!({}), true, |_| Ok(Map::new()));
         let data = answer.now_or_never().unwrap().unwrap().data.unwrap();
         let expected: Vec<_> = (0..100).map(|number| json!({ "reference": number.to_string() })).collect();
         assert_eq!((&data["batch_results"], jobs.load(Ordering::Relaxed)), (&json!(expected), 10));

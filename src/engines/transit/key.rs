@@ -6,9 +6,9 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::kind::Kind;
+use super::kind::KeyKind;
 use super::signature;
-use super::version::Version;
+use super::version::KeyVersion;
 use crate::backend::{MountTxn, json};
 use crate::logical::{Error, Result};
 use crate::runtime::UnixTime;
@@ -16,8 +16,8 @@ use crate::runtime::UnixTime;
 /// A key with all its versions. Stored as JSON, so that a later release can add settings.
 #[derive(Clone, Serialize, Deserialize)]
 pub(super) struct Key {
-    pub kind: Kind,
-    pub versions: BTreeMap<u32, Version>,
+    pub kind: KeyKind,
+    pub versions: BTreeMap<u32, KeyVersion>,
     pub latest: u32,
     /// Oldest version that may decrypt and verify.
     pub min_decryption: u32,
@@ -48,14 +48,14 @@ pub(super) struct Key {
     #[serde(default)]
     pub soft_deleted: bool,
     #[serde(default)]
-    pub backed_up: Option<Moment>,
+    pub backed_up: Option<BackupInfo>,
     #[serde(default)]
-    pub restored: Option<Moment>,
+    pub restored: Option<BackupInfo>,
 }
 
 /// Time of a backup or restore, and the latest version at that time.
 #[derive(Clone, Copy, Serialize, Deserialize)]
-pub(super) struct Moment {
+pub(super) struct BackupInfo {
     pub time: UnixTime,
     pub version: u32,
 }
@@ -72,8 +72,8 @@ impl Key {
     ///
     /// # Errors
     /// 400 if a derived key is requested, and the type does not support derivation.
-    pub fn new(kind: Kind, derived: bool, convergent: bool, first: Version) -> Result<Key> {
-        if (derived || convergent) && !kind.derives() {
+    pub fn new(kind: KeyKind, derived: bool, convergent: bool, first: KeyVersion) -> Result<Key> {
+        if (derived || convergent) && !kind.can_derive() {
             let text =
                 format!("key derivation and convergent encryption not supported for keys of type {}", kind.name());
             return Err(Error::invalid(text));
@@ -108,16 +108,16 @@ impl Key {
     }
 
     pub fn store(&self, txn: &mut dyn MountTxn, name: &str) {
-        txn.put(&path(name), &zeroize::Zeroizing::new(json::encode(self)));
+        txn.put(&storage_key(name), &zeroize::Zeroizing::new(json::encode(self)));
     }
 
     pub fn delete(txn: &mut dyn MountTxn, name: &str) {
-        txn.delete(&path(name));
+        txn.delete(&storage_key(name));
     }
 
     /// # Errors
     /// 400 if the key is soft-deleted.
-    pub fn usable(&self) -> Result<&Key> {
+    pub fn check_usable(&self) -> Result<&Key> {
         match self.soft_deleted {
             true => Err(Error::invalid("refusing to use soft-deleted key")),
             false => Ok(self),
@@ -128,7 +128,7 @@ impl Key {
     ///
     /// # Errors
     /// 400 if the version does not exist or must not be used.
-    pub fn for_new(&self, asked: i64, purpose: Purpose) -> Result<(u32, &Version)> {
+    pub fn select_version(&self, asked: i64, purpose: Purpose) -> Result<(u32, &KeyVersion)> {
         let what = if purpose == Purpose::Encryption { "encryption" } else { "signing" };
         let refuse = |why: &str| Err(Error::invalid(format!("requested version for {what} is {why}")));
         let number = match asked {
@@ -145,13 +145,13 @@ impl Key {
     }
 
     /// Adds a version and makes it the latest.
-    pub fn add(&mut self, version: Version) {
+    pub fn add_version(&mut self, version: KeyVersion) {
         self.latest += 1;
         self.versions.insert(self.latest, version);
     }
 
     /// Returns whether an automatic rotation is due.
-    pub fn is_due(&self, now: UnixTime) -> bool {
+    pub fn is_rotation_due(&self, now: UnixTime) -> bool {
         let age = self.versions.get(&self.latest).map(|latest| now.since(latest.created));
         let may = !self.soft_deleted && self.imported != Some(false) && self.rotates_after > 0;
         may && age.is_some_and(|age| age >= Duration::from_secs(self.rotates_after))
@@ -173,12 +173,12 @@ impl Key {
             "min_decryption_version": self.min_decryption,
             "min_encryption_version": self.min_encryption,
             "soft_deleted": self.soft_deleted,
-            "supports_decryption": self.kind.encrypts(),
-            "supports_derivation": self.kind.derives(),
-            "supports_encryption": self.kind.encrypts(),
-            "supports_signing": self.kind.signs(),
+            "supports_decryption": self.kind.can_encrypt(),
+            "supports_derivation": self.kind.can_derive(),
+            "supports_encryption": self.kind.can_encrypt(),
+            "supports_signing": self.kind.can_sign(),
         });
-        let moment = |moment: Moment| json!({ "time": moment.time.rfc3339(), "version": moment.version });
+        let moment = |moment: BackupInfo| json!({ "time": moment.time.rfc3339(), "version": moment.version });
         if let Some(rotatable) = self.imported {
             shown["imported_key_allow_rotation"] = json!(rotatable);
         }
@@ -197,7 +197,7 @@ impl Key {
             }
         }
         match self.kind {
-            Kind::Hmac => shown["key_size"] = json!(self.size),
+            KeyKind::Hmac => shown["key_size"] = json!(self.size),
             _ => shown["keys"] = Value::Object(self.versions_json(context)?),
         }
         Ok(shown)
@@ -206,18 +206,18 @@ impl Key {
     fn versions_json(&self, context: Option<&[u8]>) -> Result<Map<String, Value>> {
         let mut shown = Map::new();
         for (number, version) in self.versions.range(self.min_decryption..) {
-            let value = match self.kind.signs() {
+            let value = match self.kind.can_sign() {
                 false => json!(version.created.seconds()),
                 true => json!({
                     "name": self.kind.version_name(),
                     "creation_time": version.created.rfc3339(),
                     "certificate_chain": version.certificates,
                     "public_key": match (self.derived, context) {
-                        (false, _) => version.public_text(self.kind),
+                        (false, _) => version.export_public_key(self.kind),
                         (true, None) => String::new(),
                         (true, Some(context)) => {
-                            let public = signature::derived_public(version, context)?;
-                            Version { public, ..version.clone() }.public_text(self.kind)
+                            let public = signature::derive_public_key(version, context)?;
+                            KeyVersion { public, ..version.clone() }.export_public_key(self.kind)
                         }
                     },
                 }),
@@ -229,12 +229,12 @@ impl Key {
 }
 
 /// Returns the storage key of a key's record.
-pub(super) fn path(name: &str) -> String {
+pub(super) fn storage_key(name: &str) -> String {
     format!("{KEYS}{name}")
 }
 
 /// Returns whether the text is a valid key name: letters, digits and `_`. In the middle, `-` and `.` are allowed too.
-pub(super) fn is_name(name: &str) -> bool {
+pub(super) fn is_valid_name(name: &str) -> bool {
     let word = |c: char| c.is_ascii_alphanumeric() || c == '_';
     name.starts_with(word) && name.ends_with(word) && name.chars().all(|c| word(c) || c == '-' || c == '.')
 }

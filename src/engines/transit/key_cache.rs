@@ -6,27 +6,27 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 
-use super::key::{Key, path};
+use super::key::{Key, storage_key};
 use crate::backend::Call;
 use crate::limits;
 use crate::logical::Result;
 
 /// Stored record of a key, and the decoded key.
-type Known = (Bytes, Arc<Key>);
+type CachedKey = (Bytes, Arc<Key>);
 
 /// Cached keys by name.
 #[derive(Default)]
-struct Keys(Mutex<BTreeMap<String, Known>>);
+struct KeyCache(Mutex<BTreeMap<String, CachedKey>>);
 
 /// Loads a key by its name.
 ///
 /// # Errors
 /// If the store fails or the record is invalid.
 pub(super) async fn load(call: &mut Call<'_>, name: &str) -> Result<Option<Arc<Key>>> {
-    let path = path(name);
+    let path = storage_key(name);
     let Some(record) = call.txn.get(&path).await? else { return Ok(None) };
-    let keys = call.kept.get::<Keys>(KEYS).unwrap_or_else(|| {
-        let keys = Arc::new(Keys::default());
+    let keys = call.kept.get::<KeyCache>(KEYS).unwrap_or_else(|| {
+        let keys = Arc::new(KeyCache::default());
         call.kept.put(KEYS, Arc::clone(&keys));
         keys
     });

@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use super::key_cache;
 use super::key::{self, Key};
-use super::kind::Kind;
-use super::version::Version;
-use crate::backend::tools::base64;
+use super::key_cache;
+use super::kind::KeyKind;
+use super::version::KeyVersion;
+use crate::backend::tools::decode_base64;
 use crate::backend::{Call, fields};
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::Pool;
-use crate::runtime::failpoint::marked;
+use crate::runtime::failpoint::mark_if;
 use futures_util::future::BoxFuture;
 
 /// Returns whether the key exists. A caller who may only use keys must not create one by an encryption.
@@ -18,7 +18,7 @@ pub(super) fn exists(call: Call<'_>) -> BoxFuture<'_, Result<bool>> {
     Box::pin(async move {
         let name = call.params.first().copied().unwrap_or_default();
         // An invalid name is refused by the encryption itself.
-        Ok(!key::is_name(name) || call.txn.get(&key::path(name)).await?.is_some())
+        Ok(!key::is_valid_name(name) || call.txn.get(&key::storage_key(name)).await?.is_some())
     })
 }
 
@@ -29,13 +29,13 @@ pub(super) async fn create(mut call: Call<'_>, name: &str) -> Result<Response> {
     }
     let request = call.request;
     let flag = |field| Ok::<_, Error>(request.flag(field)?.unwrap_or(false));
-    let kind = kind(request, "type")?;
+    let kind = parse_key_kind(request, "type")?;
     let size = match request.integer("key_size")?.unwrap_or(0) {
-        0 if kind == Kind::Hmac => {
+        0 if kind == KeyKind::Hmac => {
             return Err(Error::invalid("invalid key size for HMAC key, must be between 32 and 512 bytes"));
         }
         0 => 0,
-        _ if kind != Kind::Hmac => {
+        _ if kind != KeyKind::Hmac => {
             return Err(Error::invalid(format!("key_size is not valid for algorithm {}", kind.name())));
         }
         size => usize::try_from(size)
@@ -47,8 +47,8 @@ pub(super) async fn create(mut call: Call<'_>, name: &str) -> Result<Response> {
     if convergent && !derived {
         return Err(Error::invalid("convergent encryption requires derivation to be enabled"));
     }
-    let rotates_after = rotation(request)?.unwrap_or(0);
-    let first = generate(&mut call, kind, size).await?;
+    let rotates_after = parse_rotation_period(request)?.unwrap_or(0);
+    let first = generate_version(&mut call, kind, size).await?;
     let key = Key {
         exportable: flag("exportable")?,
         plaintext_backup: flag("allow_plaintext_backup")?,
@@ -63,13 +63,13 @@ pub(super) async fn create(mut call: Call<'_>, name: &str) -> Result<Response> {
 pub(super) async fn read(mut call: Call<'_>, name: &str) -> Result<Response> {
     let key = key_cache::load(&mut call, name).await?.ok_or(Error::Absent)?;
     let context = call.request.text("context")?.filter(|context| !context.is_empty());
-    let context = context.map(|context| base64(&context)).transpose();
+    let context = context.map(|context| decode_base64(&context)).transpose();
     let context = context.map_err(|_| Error::invalid("failed to base64-decode context"))?;
     Ok(Response::data(key.to_json(name, context.as_deref())?))
 }
 
 pub(super) async fn list(call: Call<'_>) -> Result<Response> {
-    fields::answer_list(call, key::KEYS, "").await
+    fields::serve_list(call, key::KEYS, "").await
 }
 
 /// Deletes a key with all its versions, if its settings allow it.
@@ -98,7 +98,7 @@ pub(super) async fn mark_deleted(mut call: Call<'_>, name: &str, deleted: bool) 
 /// Changes the given settings.
 pub(super) async fn configure(mut call: Call<'_>, name: &str) -> Result<Response> {
     let missing = || Error::invalid(format!("no existing key named {name} could be found"));
-    let mut key = changed(&mut call, name, missing).await?;
+    let mut key = load_for_update(&mut call, name, missing).await?;
     let (request, latest) = (call.request, key.latest);
     let version = |field: &str, what: &str| match request.integer(field)? {
         None => Ok(None),
@@ -135,7 +135,7 @@ pub(super) async fn configure(mut call: Call<'_>, name: &str) -> Result<Response
     // These permissions cannot be withdrawn, because somebody may have used them already.
     key.exportable |= request.flag("exportable")?.unwrap_or(false);
     key.plaintext_backup |= request.flag("allow_plaintext_backup")?.unwrap_or(false);
-    if let Some(seconds) = rotation(request)? {
+    if let Some(seconds) = parse_rotation_period(request)? {
         key.rotates_after = seconds;
     }
     key.store(call.txn, name);
@@ -148,12 +148,12 @@ pub(super) async fn configure(mut call: Call<'_>, name: &str) -> Result<Response
 
 /// Creates a new version of a key.
 pub(super) async fn rotate(mut call: Call<'_>, name: &str) -> Result<Response> {
-    let mut key = changed(&mut call, name, || Error::invalid("key not found")).await?;
-    key.usable()?;
+    let mut key = load_for_update(&mut call, name, || Error::invalid("key not found")).await?;
+    key.check_usable()?;
     if key.imported == Some(false) {
         return Err(Error::invalid(format!("imported key {name} does not allow rotation within Vault")));
     }
-    key.add(generate(&mut call, key.kind, key.size).await?);
+    key.add_version(generate_version(&mut call, key.kind, key.size).await?);
     // After a rotation, the key counts as created by this server.
     key.imported = None;
     key.store(call.txn, name);
@@ -162,7 +162,7 @@ pub(super) async fn rotate(mut call: Call<'_>, name: &str) -> Result<Response> {
 
 /// Deletes old versions of a key.
 pub(super) async fn trim(mut call: Call<'_>, name: &str) -> Result<Response> {
-    let mut key = changed(&mut call, name, || Error::invalid("invalid key name")).await?;
+    let mut key = load_for_update(&mut call, name, || Error::invalid("invalid key name")).await?;
     let asked = call.request.integer("min_available_version")?;
     let asked = asked.ok_or_else(|| Error::invalid("missing min_available_version"))?;
     let refuse = |why: &str| Err(Error::invalid(format!("minimum available version cannot be {why}")));
@@ -184,22 +184,22 @@ pub(super) async fn trim(mut call: Call<'_>, name: &str) -> Result<Response> {
 
 /// Rotates a key that is due. Each call checks one page of keys and rotates at most one. The position is kept in
 /// memory, so a new active node starts from the first key.
-pub(super) async fn rotate_due(mut call: Call<'_>) -> Result<bool> {
+pub(super) async fn rotate_if_due(mut call: Call<'_>) -> Result<bool> {
     let after = call.kept.get::<String>(CURSOR);
     let after = after.as_deref().map_or("", String::as_str);
     let names = call.txn.list(key::KEYS, after, call.limits.tick_page).await?;
     for name in &names {
         let Some(found) = key_cache::load(&mut call, name).await? else { continue };
-        if found.is_due(call.now) {
+        if found.is_rotation_due(call.now) {
             let mut key = Key::clone(&found);
-            key.add(generate(&mut call, key.kind, key.size).await?);
+            key.add_version(generate_version(&mut call, key.kind, key.size).await?);
             key.imported = None;
             key.store(call.txn, name);
             call.kept.put(CURSOR, Arc::new(name.clone()));
             return Ok(true);
         }
     }
-    marked("transit-keys-second-page", names.len() == call.limits.tick_page);
+    mark_if("transit-keys-second-page", names.len() == call.limits.tick_page);
     match names.into_iter().nth(call.limits.tick_page - 1) {
         Some(last) => {
             call.kept.put(CURSOR, Arc::new(last));
@@ -213,20 +213,20 @@ pub(super) async fn rotate_due(mut call: Call<'_>) -> Result<bool> {
 }
 
 /// Creates a version. RSA keys can take seconds, so they are created on another thread.
-pub(super) async fn generate(call: &mut Call<'_>, kind: Kind, size: usize) -> Result<Version> {
+pub(super) async fn generate_version(call: &mut Call<'_>, kind: KeyKind, size: usize) -> Result<KeyVersion> {
     let (entropy, now) = (call.entropy.clone(), call.now);
-    let make = move || Version::generate(kind, size, &entropy, now);
+    let make = move || KeyVersion::generate(kind, size, &entropy, now);
     if kind.is_rsa() { call.offload.run(Pool::Compute, make).await } else { make() }
 }
 
 /// Returns the key type that a field names.
-pub(super) fn kind(request: &Request, field: &str) -> Result<Kind> {
-    let name = request.text(field)?.unwrap_or_else(|| Kind::Aes256.name().into());
-    Kind::from_name(&name).ok_or_else(|| Error::invalid(format!("unknown key type {name}")))
+pub(super) fn parse_key_kind(request: &Request, field: &str) -> Result<KeyKind> {
+    let name = request.text(field)?.unwrap_or_else(|| KeyKind::Aes256.name().into());
+    KeyKind::from_name(&name).ok_or_else(|| Error::invalid(format!("unknown key type {name}")))
 }
 
 /// Reads the field `auto_rotate_period`, in seconds.
-pub(super) fn rotation(request: &Request) -> Result<Option<u64>> {
+pub(super) fn parse_rotation_period(request: &Request) -> Result<Option<u64>> {
     let Some(period) = request.duration("auto_rotate_period")? else { return Ok(None) };
     match period.as_secs() {
         1..3600 => Err(Error::invalid("auto rotate period must be 0 to disable or at least an hour")),
@@ -235,7 +235,7 @@ pub(super) fn rotation(request: &Request) -> Result<Option<u64>> {
 }
 
 /// Returns a copy of a key to change.
-async fn changed(call: &mut Call<'_>, name: &str, missing: impl FnOnce() -> Error) -> Result<Key> {
+async fn load_for_update(call: &mut Call<'_>, name: &str, missing: impl FnOnce() -> Error) -> Result<Key> {
     Ok(Key::clone(&*key_cache::load(call, name).await?.ok_or_else(missing)?))
 }
 

@@ -9,15 +9,15 @@ mod export;
 mod hash;
 mod import;
 mod items;
-mod key_cache;
 mod key;
+mod key_cache;
 mod keys;
 mod kind;
 mod routes;
 mod signature;
 mod signing;
-mod versioned_text;
 mod version;
+mod versioned_text;
 
 use futures_util::future::BoxFuture;
 
@@ -27,9 +27,9 @@ use crate::backend::{Backend, Call};
 use crate::logical::{Response, Result, pattern};
 
 pub(super) use certificates::signing_pair;
-pub(crate) use export::wrapped_for;
-pub(super) use kind::Kind;
-pub(super) use version::{Version, ecdsa_private, pem_text, read_pem};
+pub(crate) use export::wrap_key;
+pub(super) use kind::KeyKind;
+pub(super) use version::{KeyVersion, encode_ecdsa_private, pem_text, read_pem};
 
 pub struct Transit;
 
@@ -37,10 +37,10 @@ impl Backend for Transit {
     fn find(&self, path: &str) -> Option<&'static Endpoint> {
         let (endpoint, params) = Endpoint::find(routes::ENDPOINTS.iter(), path)?;
         // Paths with an invalid key name do not exist.
-        let mut named = pattern::names(endpoint.path).zip(&params);
+        let mut named = pattern::param_names(endpoint.path).zip(&params);
         let is_key =
             |name: &str| ["name", "source", "destination"].contains(&name) && !endpoint.path.starts_with("random/");
-        named.all(|(name, value)| !is_key(name) || key::is_name(value)).then_some(endpoint)
+        named.all(|(name, value)| !is_key(name) || key::is_valid_name(value)).then_some(endpoint)
     }
 
     fn about(&self) -> &'static str {
@@ -52,7 +52,7 @@ impl Backend for Transit {
     }
 
     fn tick<'a>(&'a self, call: Call<'a>) -> BoxFuture<'a, Result<bool>> {
-        Box::pin(keys::rotate_due(call))
+        Box::pin(keys::rotate_if_due(call))
     }
 }
 
@@ -66,6 +66,6 @@ async fn random(call: Call<'_>, first: Option<&str>, second: Option<&str>) -> Re
 }
 
 #[cfg(test)]
-mod tests;
-#[cfg(test)]
 mod test_vectors;
+#[cfg(test)]
+mod tests;

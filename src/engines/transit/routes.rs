@@ -4,8 +4,8 @@ use super::{backup, certificates, config, data, export, import, keys, signing};
 use crate::backend::endpoint::{Endpoint, Serve, serve};
 use crate::backend::fields::{AFTER, KEYS as NAMES, LIMIT};
 use crate::backend::tools;
-use crate::logical::endpoint::{Served, delete, list, read, update};
-use crate::logical::route::{Field, Kind};
+use crate::logical::endpoint::{OperationHandler, delete, list, read, update};
+use crate::logical::route::{Field, FieldKind};
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
@@ -21,14 +21,14 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             TYPE,
             Field::new(
                 "derived",
-                Kind::Flag,
+                FieldKind::Flag,
                 "Whether each use needs a context, from which the actual key is derived.",
             ),
             CONVERGENT,
             EXPORTABLE,
             PLAINTEXT_BACKUP,
             ROTATION,
-            Field::new("key_size", Kind::Integer, "Size of an HMAC key in bytes, 32 to 512."),
+            Field::new("key_size", FieldKind::Integer, "Size of an HMAC key in bytes, 32 to 512."),
             CONTEXT,
         ],
         verbs: &[
@@ -41,13 +41,13 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "keys/{name}/config",
         about: "Settings of a key.",
         fields: &[
-            Field::new("min_decryption_version", Kind::Integer, "Oldest version that may decrypt and verify."),
+            Field::new("min_decryption_version", FieldKind::Integer, "Oldest version that may decrypt and verify."),
             Field::new(
                 "min_encryption_version",
-                Kind::Integer,
+                FieldKind::Integer,
                 "Oldest version that may encrypt and sign; 0 allows only the latest.",
             ),
-            Field::new("deletion_allowed", Kind::Flag, "Whether the key may be deleted."),
+            Field::new("deletion_allowed", FieldKind::Flag, "Whether the key may be deleted."),
             EXPORTABLE,
             PLAINTEXT_BACKUP,
             ROTATION,
@@ -64,7 +64,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     Endpoint {
         path: "keys/{name}/trim",
         about: "Deletes old versions of a key.",
-        fields: &[Field::new("min_available_version", Kind::Integer, "Oldest version to keep.").required()],
+        fields: &[Field::new("min_available_version", FieldKind::Integer, "Oldest version to keep.").required()],
         verbs: &[update("Deletes old versions of the key.", serve!(keys::trim, 0)).answers(SHOWN)],
     },
     Endpoint {
@@ -75,10 +75,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             WRAPPED,
             HASH_FUNCTION,
             PUBLIC_KEY,
-            Field::new("allow_rotation", Kind::Flag, "Whether this server may rotate the key."),
+            Field::new("allow_rotation", FieldKind::Flag, "Whether this server may rotate the key."),
             Field::new(
                 "derived",
-                Kind::Flag,
+                FieldKind::Flag,
                 "Whether each use needs a context, from which the actual key is derived.",
             ),
             EXPORTABLE,
@@ -95,7 +95,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             WRAPPED,
             HASH_FUNCTION,
             PUBLIC_KEY,
-            Field::new("version", Kind::Integer, "Number of an existing version whose private key is imported."),
+            Field::new("version", FieldKind::Integer, "Number of an existing version whose private key is imported."),
         ],
         verbs: &[update("Imports a version of the key.", serve!(import::import_version, 0))],
     },
@@ -119,29 +119,33 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "keys/{name}/csr",
         about: "Creates a CSR for a signing key.",
         fields: &[
-            Field::new("csr", Kind::Text, "A CSR in PEM, whose names and extensions are copied."),
-            Field::new("version", Kind::Integer, "Version of the key; default: the latest."),
+            Field::new("csr", FieldKind::Text, "A CSR in PEM, whose names and extensions are copied."),
+            Field::new("version", FieldKind::Integer, "Version of the key; default: the latest."),
         ],
         verbs: &[
-            update("Creates a CSR for the key.", serve!(certificates::request, 0)).answers(&[NAME, KIND, CSR_TEXT])
+            update("Creates a CSR for the key.", serve!(certificates::create_csr, 0)).answers(&[NAME, KIND, CSR_TEXT])
         ],
     },
     Endpoint {
         path: "keys/{name}/set-certificate",
         about: "Stores the certificate of a signing key.",
-        fields: &[CHAIN.required(), Field::new("version", Kind::Integer, "Version of the key; default: the latest.")],
-        verbs: &[update("Stores the certificate chain of the key.", serve!(certificates::set, 0))
+        fields: &[
+            CHAIN.required(),
+            Field::new("version", FieldKind::Integer, "Version of the key; default: the latest."),
+        ],
+        verbs: &[update("Stores the certificate chain of the key.", serve!(certificates::set_certificate, 0))
             .answers(&[NAME, KIND, CHAIN])],
     },
     Endpoint {
         path: "derive-key/{name}",
         about: "Creates a key by key agreement with another party (ECDH).",
         fields: &[
-            Field::new("base_key_name", Kind::Text, "Name of the own ECDSA key.").required(),
-            Field::new("base_key_version", Kind::Integer, "Version of the own key; 0 for the latest."),
-            Field::new("peer_public_key", Kind::Text, "Public key of the other party, PEM.").required(),
-            Field::new("derived_key_type", Kind::Text, "Type of the new key, which must be a cipher.").one_of(CIPHERS),
-            Field::new("key_derivation_algorithm", Kind::Text, "`ecdh`, the only supported algorithm.")
+            Field::new("base_key_name", FieldKind::Text, "Name of the own ECDSA key.").required(),
+            Field::new("base_key_version", FieldKind::Integer, "Version of the own key; 0 for the latest."),
+            Field::new("peer_public_key", FieldKind::Text, "Public key of the other party, PEM.").required(),
+            Field::new("derived_key_type", FieldKind::Text, "Type of the new key, which must be a cipher.")
+                .one_of(CIPHERS),
+            Field::new("key_derivation_algorithm", FieldKind::Text, "`ecdh`, the only supported algorithm.")
                 .one_of(&["ecdh"]),
         ],
         verbs: &[update("Creates the key from the keys of both parties.", serve!(import::derive_key, 0))],
@@ -152,7 +156,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         fields: &[],
         verbs: &[read("Returns the wrapping key.", serve!(import::wrapping_key)).answers(&[Field::new(
             "public_key",
-            Kind::Text,
+            FieldKind::Text,
             "The public key, PEM.",
         )])],
     },
@@ -160,35 +164,35 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         path: "export/{type}/{name}",
         about: "Exports all versions of a key.",
         fields: &[],
-        verbs: &exports(serve!(export::export, 0, 1, [2])),
+        verbs: &export_operations(serve!(export::export, 0, 1, [2])),
     },
     Endpoint {
         path: "export/{type}/{name}/{version}",
         about: "Exports one version of a key.",
         fields: &[],
-        verbs: &exports(serve!(export::export, 0, 1, [2])),
+        verbs: &export_operations(serve!(export::export, 0, 1, [2])),
     },
     Endpoint {
         path: "byok-export/{destination}/{source}",
         about: "Exports all versions of a key, encrypted for the import of another server.",
         fields: &[],
-        verbs: &exports(serve!(export::export_wrapped, 0, 1, [2])),
+        verbs: &export_operations(serve!(export::export_wrapped, 0, 1, [2])),
     },
     Endpoint {
         path: "byok-export/{destination}/{source}/{version}",
         about: "Exports one version of a key, encrypted for the import of another server.",
         fields: &[],
-        verbs: &exports(serve!(export::export_wrapped, 0, 1, [2])),
+        verbs: &export_operations(serve!(export::export_wrapped, 0, 1, [2])),
     },
     Endpoint {
         path: "encrypt/{name}",
         about: "Encrypts texts with a key.",
         fields: &[
-            Field::new("plaintext", Kind::Text, "Text to encrypt, base64.").user_data().secret(),
+            Field::new("plaintext", FieldKind::Text, "Text to encrypt, base64.").user_data().secret(),
             CONTEXT,
             ASSOCIATED,
             VERSION,
-            Field::new("type", Kind::Text, "Type of the key, if it is created.").one_of(CIPHERS),
+            Field::new("type", FieldKind::Text, "Type of the key, if it is created.").one_of(CIPHERS),
             CONVERGENT,
             BATCH,
             PARTIAL,
@@ -204,7 +208,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Decrypts ciphertexts with a key.",
         fields: &[CIPHERTEXT, CONTEXT, ASSOCIATED, BATCH, PARTIAL, PADDING],
         verbs: &[update("Decrypts the text.", serve!(data::decrypt, 0))
-            .answers(&[Field::new("plaintext", Kind::Text, "The text, base64."), RESULTS])
+            .answers(&[Field::new("plaintext", FieldKind::Text, "The text, base64."), RESULTS])
             .any_node()],
     },
     Endpoint {
@@ -225,14 +229,14 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             CONTEXT,
             ASSOCIATED,
             VERSION,
-            Field::new("bits", Kind::Integer, "Length of the data key: 128, 256 (the default) or 512."),
+            Field::new("bits", FieldKind::Integer, "Length of the data key: 128, 256 (the default) or 512."),
             PADDING,
         ],
         verbs: &[update(
             "Returns a new data key, encrypted; with `plaintext` also unencrypted.",
             serve!(data::data_key, 0, 1),
         )
-        .answers(&[CIPHERTEXT, KEY_VERSION, Field::new("plaintext", Kind::Text, "The data key, base64.")])
+        .answers(&[CIPHERTEXT, KEY_VERSION, Field::new("plaintext", FieldKind::Text, "The data key, base64.")])
         .any_node()],
     },
     Endpoint { path: "sign/{name}", about: "Signs inputs with a key.", fields: SIGNING, verbs: SIGNS },
@@ -296,7 +300,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Backup of a key with all its versions.",
         fields: &[Field::new(
             "target",
-            Kind::Text,
+            FieldKind::Text,
             "Server that will restore an HMAC key: `vault` (the default) or `openbao`. Holdfast reads both.",
         )
         .one_of(&["vault", "openbao"])],
@@ -334,24 +338,24 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
     },
 ];
 
-const HASHES: &[Served<Serve>] =
+const HASHES: &[OperationHandler<Serve>] =
     &[update("Returns the hash of the input.", serve!(super::hash, [0])).answers(tools::SUM)];
-const DRAWS: &[Served<Serve>] =
+const DRAWS: &[OperationHandler<Serve>] =
     &[update("Returns random bytes.", serve!(super::random, [0], [1])).answers(tools::RANDOM)];
-const fn exports(serve: Serve) -> [Served<Serve>; 1] {
+const fn export_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
     [read("Returns the versions of the key, if its settings allow it.", serve).answers(EXPORTED)]
 }
 const EXPORTED: &[Field] = &[
-    Field::new("name", Kind::Text, "Name of the key."),
-    Field::new("type", Kind::Text, "Type of the key."),
-    Field::new("keys", Kind::Map, "The key of each version, by number."),
+    Field::new("name", FieldKind::Text, "Name of the key."),
+    Field::new("type", FieldKind::Text, "Type of the key."),
+    Field::new("keys", FieldKind::Map, "The key of each version, by number."),
 ];
 const CIPHERTEXTS: &[Field] = &[CIPHERTEXT, KEY_VERSION, RESULTS];
-const SIGNS: &[Served<Serve>] = &[update("Signs the input.", serve!(signing::sign, 0, [1]))
+const SIGNS: &[OperationHandler<Serve>] = &[update("Signs the input.", serve!(signing::sign, 0, [1]))
     .answers(&[
-        Field::new("signature", Kind::Text, "The signature, with the version of the key in front."),
+        Field::new("signature", FieldKind::Text, "The signature, with the version of the key in front."),
         KEY_VERSION,
-        Field::new("public_key", Kind::Text, "Public key, if the key is derived."),
+        Field::new("public_key", FieldKind::Text, "Public key, if the key is derived."),
         RESULTS,
     ])
     .any_node()];
@@ -368,13 +372,13 @@ const SIGNING: &[Field] = &[
     SALT,
     SIGNATURE_CONTEXT,
 ];
-const VERIFIES: &[Served<Serve>] = &[update("Checks signatures or HMACs.", serve!(signing::verify, 0, [1]))
-    .answers(&[Field::new("valid", Kind::Flag, "Whether the signature or HMAC is valid for this input."), RESULTS])
+const VERIFIES: &[OperationHandler<Serve>] = &[update("Checks signatures or HMACs.", serve!(signing::verify, 0, [1]))
+    .answers(&[Field::new("valid", FieldKind::Flag, "Whether the signature or HMAC is valid for this input."), RESULTS])
     .any_node()];
 const VERIFYING: &[Field] = &[
     INPUT,
-    Field::new("signature", Kind::Text, "A signature from `sign`."),
-    Field::new("hmac", Kind::Text, "An HMAC from `hmac`, instead of a signature."),
+    Field::new("signature", FieldKind::Text, "A signature from `sign`."),
+    Field::new("hmac", FieldKind::Text, "An HMAC from `hmac`, instead of a signature."),
     CONTEXT,
     BATCH,
     HASH_ALGORITHM,
@@ -385,17 +389,17 @@ const VERIFYING: &[Field] = &[
     SALT,
     SIGNATURE_CONTEXT,
 ];
-const HMACS: &[Served<Serve>] = &[update("Returns the HMAC of the input.", serve!(signing::hmac, 0, [1]))
-    .answers(&[Field::new("hmac", Kind::Text, "The HMAC, with the version of the key in front."), RESULTS])
+const HMACS: &[OperationHandler<Serve>] = &[update("Returns the HMAC of the input.", serve!(signing::hmac, 0, [1]))
+    .answers(&[Field::new("hmac", FieldKind::Text, "The HMAC, with the version of the key in front."), RESULTS])
     .any_node()];
 const HMACING: &[Field] = &[INPUT, OLD_ALGORITHM, VERSION, BATCH];
 
 const SHOWN: &[Field] = &[
-    Field::new("name", Kind::Text, "Name of the key."),
-    Field::new("type", Kind::Text, "Type of the key."),
-    Field::new("keys", Kind::Any, "Creation time and public key of each version, by number."),
-    Field::new("latest_version", Kind::Integer, "The latest version, which is used by default."),
-    Field::new("*", Kind::Any, "Settings of the key."),
+    Field::new("name", FieldKind::Text, "Name of the key."),
+    Field::new("type", FieldKind::Text, "Type of the key."),
+    Field::new("keys", FieldKind::Any, "Creation time and public key of each version, by number."),
+    Field::new("latest_version", FieldKind::Integer, "The latest version, which is used by default."),
+    Field::new("*", FieldKind::Any, "Settings of the key."),
 ];
 
 const CIPHERS: &[&str] = &["aes128-gcm96", "aes256-gcm96", "chacha20-poly1305", "xchacha20-poly1305"];
@@ -417,52 +421,65 @@ const HASH_NAMES: &[&str] =
     &["none", "sha1", "sha2-224", "sha2-256", "sha2-384", "sha2-512", "sha3-224", "sha3-256", "sha3-384", "sha3-512"];
 const TYPE: Field = Field::new(
     "type",
-    Kind::Text,
+    FieldKind::Text,
     "Type of the key: aes128-gcm96, aes256-gcm96 (the default), chacha20-poly1305, xchacha20-poly1305, ed25519, \
      ecdsa-p256, ecdsa-p384, ecdsa-p521, rsa-2048, rsa-3072, rsa-4096 or hmac.",
 )
 .one_of(TYPES);
 const CONVERGENT: Field = Field::new(
     "convergent_encryption",
-    Kind::Flag,
+    FieldKind::Flag,
     "Whether equal texts with equal contexts give equal ciphertexts; the key must be derived.",
 );
 const EXPORTABLE: Field =
-    Field::new("exportable", Kind::Flag, "Whether the key may be exported. Cannot be turned off again.");
-const PLAINTEXT_BACKUP: Field =
-    Field::new("allow_plaintext_backup", Kind::Flag, "Whether the key may be backed up. Cannot be turned off again.");
+    Field::new("exportable", FieldKind::Flag, "Whether the key may be exported. Cannot be turned off again.");
+const PLAINTEXT_BACKUP: Field = Field::new(
+    "allow_plaintext_backup",
+    FieldKind::Flag,
+    "Whether the key may be backed up. Cannot be turned off again.",
+);
 const ROTATION: Field = Field::new(
     "auto_rotate_period",
-    Kind::Duration,
+    FieldKind::Duration,
     "Time between automatic rotations, at least an hour; 0 for never.",
 );
 const WRAPPED: Field = Field::new(
     "ciphertext",
-    Kind::Text,
+    FieldKind::Text,
     "The wrapped key, base64: an AES-256 key encrypted for `wrapping_key` with RSA-OAEP, then the key wrapped with \
      that AES key (RFC 5649). Asymmetric keys must be in PKCS #8.",
 )
 .user_data();
-const HASH_FUNCTION: Field =
-    Field::new("hash_function", Kind::Text, "Hash function of RSA-OAEP: SHA1, SHA256 (the default), SHA384 or SHA512.")
-        .one_of(&["SHA1", "SHA256", "SHA384", "SHA512"]);
-const PUBLIC_KEY: Field =
-    Field::new("public_key", Kind::Text, "Public key in PEM, instead of `ciphertext`. It can only verify and encrypt.");
-const CONTEXT: Field = Field::new("context", Kind::Text, "Context for key derivation, base64.").user_data();
-const ASSOCIATED: Field =
-    Field::new("associated_data", Kind::Text, "Data that is not encrypted, but required again for decryption; base64.")
-        .user_data();
-const VERSION: Field = Field::new("key_version", Kind::Integer, "Version of the key; 0, the default, is the latest.");
-const KEY_VERSION: Field = Field::new("key_version", Kind::Integer, "Version of the key that was used.");
+const HASH_FUNCTION: Field = Field::new(
+    "hash_function",
+    FieldKind::Text,
+    "Hash function of RSA-OAEP: SHA1, SHA256 (the default), SHA384 or SHA512.",
+)
+.one_of(&["SHA1", "SHA256", "SHA384", "SHA512"]);
+const PUBLIC_KEY: Field = Field::new(
+    "public_key",
+    FieldKind::Text,
+    "Public key in PEM, instead of `ciphertext`. It can only verify and encrypt.",
+);
+const CONTEXT: Field = Field::new("context", FieldKind::Text, "Context for key derivation, base64.").user_data();
+const ASSOCIATED: Field = Field::new(
+    "associated_data",
+    FieldKind::Text,
+    "Data that is not encrypted, but required again for decryption; base64.",
+)
+.user_data();
+const VERSION: Field =
+    Field::new("key_version", FieldKind::Integer, "Version of the key; 0, the default, is the latest.");
+const KEY_VERSION: Field = Field::new("key_version", FieldKind::Integer, "Version of the key that was used.");
 const CIPHERTEXT: Field =
-    Field::new("ciphertext", Kind::Text, "The ciphertext, with the version of the key in front.").user_data();
+    Field::new("ciphertext", FieldKind::Text, "The ciphertext, with the version of the key in front.").user_data();
 const BATCH: Field = Field::new(
     "batch_input",
-    Kind::Any,
+    FieldKind::Any,
     "Several inputs: a list of objects with these fields. The result of each returns its field `reference`.",
 )
 .user_data();
-const PADDING: Field = Field::unsupported("padding_scheme", "only oaep is supported").unless("oaep");
+const PADDING: Field = Field::unsupported("padding_scheme", "only oaep is supported").allow_default("oaep");
 const SIGNATURE_CONTEXT: Field = Field::unsupported("signature_context", "Ed25519ctx and Ed25519ph are not supported");
 const DECRYPT_PADDING: Field = Field { name: "decrypt_padding_scheme", ..PADDING };
 const ENCRYPT_PADDING: Field = Field { name: "encrypt_padding_scheme", ..PADDING };
@@ -472,42 +489,48 @@ pub(super) const UNSUPPORTED_IN_ITEMS: [Field; 4] = [PADDING, DECRYPT_PADDING, E
 
 const PARTIAL: Field = Field::new(
     "partial_failure_response_code",
-    Kind::Integer,
+    FieldKind::Integer,
     "HTTP status if only some items of a batch failed; default 400.",
 );
-const RESULTS: Field = Field::new("batch_results", Kind::Any, "Results of a batch, in the order of its items.");
-const INPUT: Field = Field::new("input", Kind::Text, "The input, base64.").user_data();
+const RESULTS: Field = Field::new("batch_results", FieldKind::Any, "Results of a batch, in the order of its items.");
+const INPUT: Field = Field::new("input", FieldKind::Text, "The input, base64.").user_data();
 const HASH_ALGORITHM: Field = Field::new(
     "hash_algorithm",
-    Kind::Text,
+    FieldKind::Text,
     "sha1, sha2-224 to sha2-512, sha3-224 to sha3-512, or none; default sha2-256. RSA supports sha2-256 to \
      sha2-512.",
 )
 .one_of(HASH_NAMES);
-const OLD_ALGORITHM: Field = Field::new("algorithm", Kind::Text, "Old name of hash_algorithm.").one_of(HASH_NAMES);
-const PREHASHED: Field = Field::new("prehashed", Kind::Flag, "Whether the input is already a hash.");
+const OLD_ALGORITHM: Field = Field::new("algorithm", FieldKind::Text, "Old name of hash_algorithm.").one_of(HASH_NAMES);
+const PREHASHED: Field = Field::new("prehashed", FieldKind::Flag, "Whether the input is already a hash.");
 const SIGNATURE_ALGORITHM: Field =
-    Field::new("signature_algorithm", Kind::Text, "Padding of RSA signatures: `pss` (the default) or `pkcs1v15`.")
+    Field::new("signature_algorithm", FieldKind::Text, "Padding of RSA signatures: `pss` (the default) or `pkcs1v15`.")
         .one_of(&["pss", "pkcs1v15"]);
 const MARSHALING: Field = Field::new(
     "marshaling_algorithm",
-    Kind::Text,
+    FieldKind::Text,
     "Format of the signature: `asn1` (the default) or `jws` (JSON Web Signature).",
 )
 .one_of(&["asn1", "jws"]);
-const SALT: Field =
-    Field::new("salt_length", Kind::Text, "Salt length of PSS: `auto` (the default), `hash` or a number of bytes.");
-const NAME: Field = Field::new("name", Kind::Text, "Name of the key.");
-const KIND: Field = Field::new("type", Kind::Text, "Type of the key.");
-const CSR_TEXT: Field = Field::new("csr", Kind::Text, "The CSR, PEM.");
-const CHAIN: Field =
-    Field::new("certificate_chain", Kind::Text, "Certificate chain in PEM, starting with the key's own certificate.")
-        .user_data();
-const BACKED_UP: Field = Field::new("backup", Kind::Text, "The backup text.").user_data().secret();
-const FORCE: Field = Field::new("force", Kind::Flag, "Whether to replace an existing key of that name.");
+const SALT: Field = Field::new(
+    "salt_length",
+    FieldKind::Text,
+    "Salt length of PSS: `auto` (the default), `hash` or a number of bytes.",
+);
+const NAME: Field = Field::new("name", FieldKind::Text, "Name of the key.");
+const KIND: Field = Field::new("type", FieldKind::Text, "Type of the key.");
+const CSR_TEXT: Field = Field::new("csr", FieldKind::Text, "The CSR, PEM.");
+const CHAIN: Field = Field::new(
+    "certificate_chain",
+    FieldKind::Text,
+    "Certificate chain in PEM, starting with the key's own certificate.",
+)
+.user_data();
+const BACKED_UP: Field = Field::new("backup", FieldKind::Text, "The backup text.").user_data().secret();
+const FORCE: Field = Field::new("force", FieldKind::Flag, "Whether to replace an existing key of that name.");
 const UPSERT: Field = Field::new(
     "disable_upsert",
-    Kind::Flag,
+    FieldKind::Flag,
     "Whether encrypting with a missing key fails, instead of creating the key.",
 );
-const SIZE: Field = Field::new("size", Kind::Integer, "Number of keys, at least 10; 0 for no limit.");
+const SIZE: Field = Field::new("size", FieldKind::Integer, "Number of keys, at least 10; 0 for no limit.");

@@ -1,22 +1,22 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::backend::testing::Mount;
+use crate::backend::testing::TestMount;
 use crate::logical::{Error, Operation};
 
 /// "plain text" and "my context" in base64.
 const TEXT: &str = "cGxhaW4gdGV4dA==";
 const CONTEXT: &str = "bXkgY29udGV4dA==";
 
-fn mount() -> Mount<Transit> {
-    Mount::new(Transit)
+fn mount() -> TestMount<Transit> {
+    TestMount::new(Transit)
 }
 
-fn data(result: Result<Response>) -> Value {
+fn response_data(result: Result<Response>) -> Value {
     Value::Object(result.expect("an answer").data.expect("data"))
 }
 
-fn refused(result: Result<Response>) -> String {
+fn error_message(result: Result<Response>) -> String {
     result.expect_err("an error").to_string()
 }
 
@@ -27,22 +27,23 @@ fn every_cipher_decrypts_its_text_and_refuses_changed_ones() {
         for (derived, convergent) in [(false, false), (true, false), (true, true)] {
             let name = format!("{kind}-{derived}-{convergent}");
             let settings = json!({ "type": kind, "derived": derived, "convergent_encryption": convergent });
-            data(mount.update(&format!("keys/{name}"), settings));
+            response_data(mount.update(&format!("keys/{name}"), settings));
             let body = json!({ "plaintext": TEXT, "context": CONTEXT, "associated_data": "YWFk" });
-            let mut encrypt = || data(mount.update(&format!("encrypt/{name}"), body.clone()))["ciphertext"].clone();
+            let mut encrypt =
+                || response_data(mount.update(&format!("encrypt/{name}"), body.clone()))["ciphertext"].clone();
             let (first, second) = (encrypt(), encrypt());
             assert_eq!(first == second, convergent, "{name}");
             let mut open = |ciphertext: &Value, context: &str, associated: &str| {
                 let body = json!({ "ciphertext": ciphertext, "context": context, "associated_data": associated });
                 mount.update(&format!("decrypt/{name}"), body)
             };
-            assert_eq!(data(open(&first, CONTEXT, "YWFk"))["plaintext"], TEXT);
-            assert_eq!(refused(open(&first, CONTEXT, "")), "cipher: message authentication failed");
+            assert_eq!(response_data(open(&first, CONTEXT, "YWFk"))["plaintext"], TEXT);
+            assert_eq!(error_message(open(&first, CONTEXT, "")), "cipher: message authentication failed");
             assert_eq!(open(&first, "b3RoZXI=", "YWFk").is_err(), derived);
             let text = first.as_str().expect("text");
             let (front, _) = text.split_at(text.len() - 8);
             assert_eq!(
-                refused(open(&json!(format!("{front}AAAAAAAA")), CONTEXT, "YWFk")),
+                error_message(open(&json!(format!("{front}AAAAAAAA")), CONTEXT, "YWFk")),
                 "cipher: message authentication failed"
             );
         }
@@ -99,12 +100,12 @@ fn reads_texts_of_the_peer() {
     for (at, (_, _, convergent, sealed)) in ciphers.iter().enumerate() {
         let ciphertext = format!("vault:v1:{sealed}");
         let body = json!({ "ciphertext": ciphertext, "context": CONTEXT, "associated_data": "YWFk" });
-        assert_eq!(data(mount.update(&format!("decrypt/k{at}"), body))["plaintext"], TEXT, "{at}");
+        assert_eq!(response_data(mount.update(&format!("decrypt/k{at}"), body))["plaintext"], TEXT, "{at}");
         let body = json!({ "plaintext": TEXT, "context": CONTEXT, "associated_data": "YWFk" });
-        let again = data(mount.update(&format!("encrypt/k{at}"), body))["ciphertext"].clone();
+        let again = response_data(mount.update(&format!("encrypt/k{at}"), body))["ciphertext"].clone();
         assert_eq!(again == ciphertext.as_str(), *convergent, "{at}");
     }
-    let signed = data(mount.update("sign/ed", json!({ "input": TEXT, "context": CONTEXT })));
+    let signed = response_data(mount.update("sign/ed", json!({ "input": TEXT, "context": CONTEXT })));
     assert_eq!(signed["public_key"], "FMPHyQpP9MSwYkgdmL1RN2IrZkaNx/RWwzTE4J0s34M=");
     let signature = "vault:v1:yHvzpBeSCIW3eM6wpJrMaUBMNzY/Wn5mBbaHvVzVDYjUhiw+kIyxYur8CCa5fQXl3rc3X50YVbwIiPwsxhB2Aw==";
     assert_eq!(signed["signature"], signature);
@@ -129,63 +130,76 @@ fn signatures_of_every_form_are_verified() {
             ],
         ),
     ] {
-        data(mount.update(&format!("keys/{kind}"), json!({ "type": kind })));
+        response_data(mount.update(&format!("keys/{kind}"), json!({ "type": kind })));
         for mut form in forms {
             form["input"] = json!(TEXT);
-            let signature = data(mount.update(&format!("sign/{kind}"), form.clone()))["signature"].clone();
+            let signature = response_data(mount.update(&format!("sign/{kind}"), form.clone()))["signature"].clone();
             form["signature"] = signature;
-            assert_eq!(data(mount.update(&format!("verify/{kind}"), form.clone()))["valid"], true, "{kind} {form}");
+            assert_eq!(
+                response_data(mount.update(&format!("verify/{kind}"), form.clone()))["valid"],
+                true,
+                "{kind} {form}"
+            );
             form["input"] = json!("b3RoZXI=");
-            assert_eq!(data(mount.update(&format!("verify/{kind}"), form.clone()))["valid"], false, "{kind} {form}");
+            assert_eq!(
+                response_data(mount.update(&format!("verify/{kind}"), form.clone()))["valid"],
+                false,
+                "{kind} {form}"
+            );
         }
     }
     // A signature with the usual shorter salt is valid without a given length.
-    let signed = data(mount.update("sign/rsa-2048", json!({ "input": TEXT, "salt_length": "hash" })));
+    let signed = response_data(mount.update("sign/rsa-2048", json!({ "input": TEXT, "salt_length": "hash" })));
     let body = json!({ "input": TEXT, "signature": signed["signature"] });
-    assert_eq!(data(mount.update("verify/rsa-2048", body))["valid"], true);
+    assert_eq!(response_data(mount.update("verify/rsa-2048", body))["valid"], true);
     // -1 stands for the length of the hash.
-    let signed = data(mount.update("sign/rsa-2048", json!({ "input": TEXT, "salt_length": "-1" })));
+    let signed = response_data(mount.update("sign/rsa-2048", json!({ "input": TEXT, "salt_length": "-1" })));
     let body = json!({ "input": TEXT, "signature": signed["signature"], "salt_length": "hash" });
-    assert_eq!(data(mount.update("verify/rsa-2048", body))["valid"], true);
+    assert_eq!(response_data(mount.update("verify/rsa-2048", body))["valid"], true);
     let wrong = json!({ "input": TEXT, "salt_length": 500 });
-    assert_eq!(refused(mount.update("sign/rsa-2048", wrong)), "requested salt length 500 is invalid");
-    assert!(refused(mount.update("sign/rsa-2048/sha1", json!({ "input": TEXT }))).contains("sha2-256"));
+    assert_eq!(error_message(mount.update("sign/rsa-2048", wrong)), "requested salt length 500 is invalid");
+    assert!(error_message(mount.update("sign/rsa-2048/sha1", json!({ "input": TEXT }))).contains("sha2-256"));
     let body = json!({ "input": TEXT, "signature": "vault:v1:eHg=" });
-    assert_eq!(refused(mount.update("verify/ecdsa-p256", body)), "supplied signature is invalid");
+    assert_eq!(error_message(mount.update("verify/ecdsa-p256", body)), "supplied signature is invalid");
 }
 
 #[test]
 fn versions_are_added_and_removed() {
     let mut mount = mount();
-    let encrypt = |mount: &mut Mount<Transit>, body: Value| mount.update("encrypt/k", body);
-    let first = data(encrypt(&mut mount, json!({ "plaintext": TEXT })));
+    let encrypt = |mount: &mut TestMount<Transit>, body: Value| mount.update("encrypt/k", body);
+    let first = response_data(encrypt(&mut mount, json!({ "plaintext": TEXT })));
     assert_eq!(first["key_version"], 1);
     for latest in 2..=3 {
-        assert_eq!(data(mount.update("keys/k/rotate", json!({})))["latest_version"], latest);
+        assert_eq!(response_data(mount.update("keys/k/rotate", json!({})))["latest_version"], latest);
     }
-    let second = data(mount.update("rewrap/k", json!({ "ciphertext": first["ciphertext"] })));
+    let second = response_data(mount.update("rewrap/k", json!({ "ciphertext": first["ciphertext"] })));
     assert!(second["ciphertext"].as_str().expect("text").starts_with("vault:v3:"));
-    assert_eq!(data(encrypt(&mut mount, json!({ "plaintext": TEXT, "key_version": 2 })))["key_version"], 2);
+    assert_eq!(response_data(encrypt(&mut mount, json!({ "plaintext": TEXT, "key_version": 2 })))["key_version"], 2);
     assert!(
-        refused(encrypt(&mut mount, json!({ "plaintext": TEXT, "key_version": 4 }))).contains("higher than the latest")
+        error_message(encrypt(&mut mount, json!({ "plaintext": TEXT, "key_version": 4 })))
+            .contains("higher than the latest")
     );
-    data(mount.update("keys/k/config", json!({ "min_decryption_version": 3, "min_encryption_version": 3 })));
-    assert!(refused(mount.update("decrypt/k", json!({ "ciphertext": first["ciphertext"] }))).contains("too old"));
+    response_data(mount.update("keys/k/config", json!({ "min_decryption_version": 3, "min_encryption_version": 3 })));
+    assert!(error_message(mount.update("decrypt/k", json!({ "ciphertext": first["ciphertext"] }))).contains("too old"));
     assert!(
-        refused(encrypt(&mut mount, json!({ "plaintext": TEXT, "key_version": 2 }))).contains("less than the minimum")
+        error_message(encrypt(&mut mount, json!({ "plaintext": TEXT, "key_version": 2 })))
+            .contains("less than the minimum")
     );
-    data(mount.update("keys/k/trim", json!({ "min_available_version": 3 })));
+    response_data(mount.update("keys/k/trim", json!({ "min_available_version": 3 })));
     assert!(mount.update("keys/k/config", json!({ "min_decryption_version": 1 })).is_err());
-    assert_eq!(data(mount.update("decrypt/k", json!({ "ciphertext": second["ciphertext"] })))["plaintext"], TEXT);
+    assert_eq!(
+        response_data(mount.update("decrypt/k", json!({ "ciphertext": second["ciphertext"] })))["plaintext"],
+        TEXT
+    );
 
-    assert!(refused(mount.run(Operation::Delete, "keys/k", json!({}))).contains("deletion is not allowed"));
-    data(mount.run(Operation::Delete, "keys/k/soft-delete", json!({})));
-    assert_eq!(refused(encrypt(&mut mount, json!({ "plaintext": TEXT }))), "refusing to use soft-deleted key");
-    data(mount.update("keys/k/soft-delete-restore", json!({})));
-    data(mount.update("keys/k/config", json!({ "deletion_allowed": true })));
+    assert!(error_message(mount.run(Operation::Delete, "keys/k", json!({}))).contains("deletion is not allowed"));
+    response_data(mount.run(Operation::Delete, "keys/k/soft-delete", json!({})));
+    assert_eq!(error_message(encrypt(&mut mount, json!({ "plaintext": TEXT }))), "refusing to use soft-deleted key");
+    response_data(mount.update("keys/k/soft-delete-restore", json!({})));
+    response_data(mount.update("keys/k/config", json!({ "deletion_allowed": true })));
     mount.run(Operation::Delete, "keys/k", json!({})).expect("deleted");
     assert_eq!(
-        refused(mount.update("decrypt/k", json!({ "ciphertext": second["ciphertext"] }))),
+        error_message(mount.update("decrypt/k", json!({ "ciphertext": second["ciphertext"] }))),
         "encryption key not found"
     );
 }
@@ -193,11 +207,11 @@ fn versions_are_added_and_removed() {
 #[test]
 fn keys_rotate_when_due() {
     let mut mount = mount();
-    let latest = |mount: &mut Mount<Transit>, name: &str| {
-        data(mount.read(&format!("keys/{name}"), json!({})))["latest_version"].clone()
+    let latest = |mount: &mut TestMount<Transit>, name: &str| {
+        response_data(mount.read(&format!("keys/{name}"), json!({})))["latest_version"].clone()
     };
-    data(mount.update("keys/often", json!({ "auto_rotate_period": "1h" })));
-    data(mount.update("keys/never", json!({})));
+    response_data(mount.update("keys/often", json!({ "auto_rotate_period": "1h" })));
+    response_data(mount.update("keys/never", json!({})));
     assert!(!mount.tick().expect("a step"));
     mount.now = mount.now.plus(std::time::Duration::from_secs(3600));
     while mount.tick().expect("a step") {}
@@ -208,19 +222,19 @@ fn keys_rotate_when_due() {
 fn an_item_of_a_batch_cannot_choose_another_padding() {
     let mut mount = mount();
     let body = |padding: &str| json!({ "batch_input": [{ "plaintext": TEXT, "padding_scheme": padding }] });
-    data(mount.update("encrypt/k", body("oaep")));
-    assert!(refused(mount.update("encrypt/k", body("pkcs1v15"))).contains("padding_scheme"));
+    response_data(mount.update("encrypt/k", body("oaep")));
+    assert!(error_message(mount.update("encrypt/k", body("pkcs1v15"))).contains("padding_scheme"));
 }
 
 #[test]
 fn a_signature_context_is_refused() {
     let mut mount = mount();
-    data(mount.update("keys/ed", json!({ "type": "ed25519" })));
-    let signature = data(mount.update("sign/ed", json!({ "input": TEXT })))["signature"].clone();
+    response_data(mount.update("keys/ed", json!({ "type": "ed25519" })));
+    let signature = response_data(mount.update("sign/ed", json!({ "input": TEXT })))["signature"].clone();
     let item = json!({ "input": TEXT, "signature": signature, "signature_context": TEXT });
     for path in ["sign/ed", "verify/ed"] {
         for body in [item.clone(), json!({ "batch_input": [item] })] {
-            assert!(refused(mount.update(path, body)).contains("signature_context"), "{path}");
+            assert!(error_message(mount.update(path, body)).contains("signature_context"), "{path}");
         }
     }
 }
@@ -239,69 +253,77 @@ fn a_batch_reports_failed_items() {
     let response = mount.update("decrypt/k", body).expect("an answer");
     assert_eq!(response.partial, Some(207));
     assert_eq!(response.data.expect("data")["batch_results"][0]["plaintext"], TEXT);
-    assert_eq!(refused(mount.update("encrypt/k", json!({ "batch_input": [] }))), "missing batch input to process");
+    assert_eq!(
+        error_message(mount.update("encrypt/k", json!({ "batch_input": [] }))),
+        "missing batch input to process"
+    );
     let many = vec![json!({ "input": TEXT }); crate::limits::TRANSIT_RSA_BATCH + 1];
-    data(mount.update("keys/rsa", json!({ "type": "rsa-2048" })));
-    assert!(refused(mount.update("sign/rsa", json!({ "batch_input": many }))).contains("at most"));
+    response_data(mount.update("keys/rsa", json!({ "type": "rsa-2048" })));
+    assert!(error_message(mount.update("sign/rsa", json!({ "batch_input": many }))).contains("at most"));
 }
 
 #[test]
 fn a_key_moves_by_backup_and_by_wrapped_export() {
     let (mut from, mut to) = (mount(), mount());
-    let wrapping = data(to.read("wrapping_key", json!({})));
+    let wrapping = response_data(to.read("wrapping_key", json!({})));
     // Import the other mount's wrapping key, to wrap keys for it.
     let mut body = json!({ "type": "rsa-4096", "public_key": wrapping["public_key"] });
     (body["exportable"], body["allow_plaintext_backup"]) = (json!(true), json!(true));
     from.update("keys/target/import", body).expect("imported");
     // A key with only a public key can be restored too.
-    let backup = data(from.read("backup/target", json!({})));
+    let backup = response_data(from.read("backup/target", json!({})));
     from.update("restore/target-again", backup).expect("restored");
-    let again = data(from.read("keys/target-again", json!({})))["keys"]["1"]["public_key"].clone();
+    let again = response_data(from.read("keys/target-again", json!({})))["keys"]["1"]["public_key"].clone();
     assert_eq!(again, wrapping["public_key"]);
     for kind in ["aes256-gcm96", "hmac", "ed25519", "ecdsa-p256", "ecdsa-p521", "rsa-2048"] {
         let settings = json!({
             "type": kind, "exportable": true, "allow_plaintext_backup": true, "key_size": if kind == "hmac" { 32 } else { 0 },
         });
-        data(from.update(&format!("keys/{kind}"), settings));
-        let shown = data(from.read(&format!("keys/{kind}"), json!({})));
-        let backup = data(from.read(&format!("backup/{kind}"), json!({})));
+        response_data(from.update(&format!("keys/{kind}"), settings));
+        let shown = response_data(from.read(&format!("keys/{kind}"), json!({})));
+        let backup = response_data(from.read(&format!("backup/{kind}"), json!({})));
         to.update(&format!("restore/{kind}"), backup).expect("restored");
-        let restored = data(to.read(&format!("keys/{kind}"), json!({})));
+        let restored = response_data(to.read(&format!("keys/{kind}"), json!({})));
         assert_eq!(restored["keys"], shown["keys"], "{kind}");
-        assert!(to.update(&format!("restore/{kind}"), data(from.read(&format!("backup/{kind}"), json!({})))).is_err());
+        assert!(
+            to.update(&format!("restore/{kind}"), response_data(from.read(&format!("backup/{kind}"), json!({}))))
+                .is_err()
+        );
 
-        let wrapped = data(from.read(&format!("byok-export/target/{kind}"), json!({})))["keys"]["1"].clone();
+        let wrapped = response_data(from.read(&format!("byok-export/target/{kind}"), json!({})))["keys"]["1"].clone();
         let body = json!({ "type": kind, "ciphertext": wrapped });
         to.update(&format!("keys/{kind}-imported/import"), body).expect("imported");
-        let imported = data(to.read(&format!("keys/{kind}-imported"), json!({})));
+        let imported = response_data(to.read(&format!("keys/{kind}-imported"), json!({})));
         assert_eq!(imported["keys"]["1"]["public_key"], shown["keys"]["1"]["public_key"], "{kind}");
         assert_eq!(imported["imported_key"], true);
         assert!(
-            refused(to.update(&format!("keys/{kind}-imported/rotate"), json!({}))).contains("does not allow rotation")
+            error_message(to.update(&format!("keys/{kind}-imported/rotate"), json!({})))
+                .contains("does not allow rotation")
         );
     }
 }
 
-fn opened(backup: &Value) -> Value {
-    let text = crate::backend::tools::base64(backup.as_str().expect("text")).expect("base64");
+fn decode_backup(backup: &Value) -> Value {
+    let text = crate::backend::tools::decode_base64(backup.as_str().expect("text")).expect("base64");
     serde_json::from_slice(&text).expect("JSON")
 }
 
-fn closed(backup: &Value) -> Value {
+fn encode_backup(backup: &Value) -> Value {
     json!({ "backup": base64::Engine::encode(&base64::engine::general_purpose::STANDARD, backup.to_string()) })
 }
 
 #[test]
 fn a_backup_of_a_trimmed_key_keeps_each_version_under_its_number() {
     let mut mount = mount();
-    data(mount.update("keys/k", json!({ "exportable": true, "allow_plaintext_backup": true })));
+    response_data(mount.update("keys/k", json!({ "exportable": true, "allow_plaintext_backup": true })));
     for _ in 2..=4 {
-        data(mount.update("keys/k/rotate", json!({})));
+        response_data(mount.update("keys/k/rotate", json!({})));
     }
-    let text = data(mount.update("encrypt/k", json!({ "plaintext": TEXT, "key_version": 2 })))["ciphertext"].clone();
-    data(mount.update("keys/k/config", json!({ "min_decryption_version": 3, "min_encryption_version": 3 })));
-    data(mount.update("keys/k/trim", json!({ "min_available_version": 2 })));
-    let backup = opened(&data(mount.read("backup/k", json!({})))["backup"]);
+    let text =
+        response_data(mount.update("encrypt/k", json!({ "plaintext": TEXT, "key_version": 2 })))["ciphertext"].clone();
+    response_data(mount.update("keys/k/config", json!({ "min_decryption_version": 3, "min_encryption_version": 3 })));
+    response_data(mount.update("keys/k/trim", json!({ "min_available_version": 2 })));
+    let backup = decode_backup(&response_data(mount.read("backup/k", json!({})))["backup"]);
     // OpenBao counts the archived versions from `archive_min_version`.
     let archived = backup["archived_keys"]["keys"].as_array().expect("a list").clone();
     assert_eq!((archived.len(), &backup["policy"]["archive_min_version"]), (3, &json!(2)));
@@ -310,10 +332,10 @@ fn a_backup_of_a_trimmed_key_keeps_each_version_under_its_number() {
     let mut old = backup.clone();
     old["archived_keys"]["keys"] = [vec![json!({}); 2], archived].concat().into();
     for (name, backup) in [("new", backup), ("old", old)] {
-        mount.update(&format!("restore/{name}"), closed(&backup)).expect("restored");
-        data(mount.update(&format!("keys/{name}/config"), json!({ "min_decryption_version": 2 })));
+        mount.update(&format!("restore/{name}"), encode_backup(&backup)).expect("restored");
+        response_data(mount.update(&format!("keys/{name}/config"), json!({ "min_decryption_version": 2 })));
         let read = mount.update(&format!("decrypt/{name}"), json!({ "ciphertext": text }));
-        assert_eq!(data(read)["plaintext"], TEXT, "{name}");
+        assert_eq!(response_data(read)["plaintext"], TEXT, "{name}");
     }
 }
 
@@ -321,15 +343,15 @@ fn a_backup_of_a_trimmed_key_keeps_each_version_under_its_number() {
 fn an_hmac_key_has_the_number_of_its_target() {
     let mut mount = mount();
     let settings = json!({ "type": "hmac", "key_size": 32, "exportable": true, "allow_plaintext_backup": true });
-    data(mount.update("keys/k", settings));
+    response_data(mount.update("keys/k", settings));
     for (asked, number) in [(json!({}), 11), (json!({ "target": "openbao" }), 10)] {
-        let backup = opened(&data(mount.read("backup/k", asked))["backup"]);
+        let backup = decode_backup(&response_data(mount.read("backup/k", asked))["backup"]);
         assert_eq!(backup["policy"]["type"], number);
         let moved = format!("moved-{number}");
-        mount.update(&format!("restore/{moved}"), closed(&backup)).expect("restored");
-        assert_eq!(data(mount.read(&format!("keys/{moved}"), json!({})))["type"], "hmac");
+        mount.update(&format!("restore/{moved}"), encode_backup(&backup)).expect("restored");
+        assert_eq!(response_data(mount.read(&format!("keys/{moved}"), json!({})))["type"], "hmac");
         let [own, moved] =
-            ["k", &moved].map(|name| data(mount.update(&format!("hmac/{name}"), json!({ "input": TEXT }))));
+            ["k", &moved].map(|name| response_data(mount.update(&format!("hmac/{name}"), json!({ "input": TEXT }))));
         assert_eq!(own, moved);
     }
     assert!(mount.read("backup/k", json!({})).expect("a backup").warnings[0].contains("target=openbao"));
@@ -342,10 +364,12 @@ fn names_and_types_are_checked() {
     for path in ["keys/a b", "keys/-a", "keys/a/b", "nothing"] {
         assert!(matches!(mount.update(path, json!({})), Err(Error::NoRoute(_))), "{path}");
     }
-    assert_eq!(refused(mount.update("keys/a", json!({ "type": "x" }))), "unknown key type x");
-    assert!(refused(mount.update("keys/a", json!({ "type": "rsa-2048", "derived": true }))).contains("not supported"));
+    assert_eq!(error_message(mount.update("keys/a", json!({ "type": "x" }))), "unknown key type x");
+    assert!(
+        error_message(mount.update("keys/a", json!({ "type": "rsa-2048", "derived": true }))).contains("not supported")
+    );
     assert_eq!(
-        refused(mount.update("decrypt/a", json!({ "ciphertext": "vault:v1:eHg=" }))),
+        error_message(mount.update("decrypt/a", json!({ "ciphertext": "vault:v1:eHg=" }))),
         "encryption key not found"
     );
     assert_eq!(mount.exists("encrypt/a"), Some(false));

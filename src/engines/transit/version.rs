@@ -19,13 +19,13 @@ use ed25519_dalek::SigningKey;
 use pkcs8::der::Encode;
 use serde::{Deserialize, Serialize};
 
-use super::kind::Kind;
+use super::kind::KeyKind;
 use crate::logical::{Error, Result};
 use crate::runtime::{Entropy, UnixTime};
 use crate::secret::Secret;
 
 #[derive(Clone, Serialize, Deserialize)]
-pub(in crate::engines) struct Version {
+pub(in crate::engines) struct KeyVersion {
     pub created: UnixTime,
     /// Private key: raw bytes for ciphers and HMAC, seed and public key for Ed25519, PKCS #8 for RSA and ECDSA. Empty
     /// if only the public key is known.
@@ -42,27 +42,27 @@ pub(in crate::engines) struct Version {
     pub certificates: String,
     /// Parsed private key, cached because parsing takes longer than signing.
     #[serde(skip)]
-    pub(super) read: Arc<OnceLock<Pair>>,
+    pub(super) parsed_private: Arc<OnceLock<ParsedKeyPair>>,
     /// Parsed public keys, one for each algorithm that checked signatures.
     #[serde(skip)]
-    pub(super) checks: Arc<Mutex<Vec<Arc<ParsedPublicKey>>>>,
+    pub(super) parsed_public: Arc<Mutex<Vec<Arc<ParsedPublicKey>>>>,
 }
 
 /// Maximum number of cached public keys: one for each algorithm that may check an RSA signature of unknown form.
 const CHECKS_KEPT: usize = 8;
 
-pub(super) enum Pair {
+pub(super) enum ParsedKeyPair {
     Ed25519(Box<SigningKey>),
     Ecdsa(EcdsaKeyPair),
     Rsa(Box<(RsaKeyPair, OaepPrivateDecryptingKey)>),
 }
 
-impl Version {
+impl KeyVersion {
     /// Creates a version; `size` is the size of an HMAC key in bytes.
-    pub fn generate(kind: Kind, size: usize, entropy: &Entropy, now: UnixTime) -> Result<Version> {
+    pub fn generate(kind: KeyKind, size: usize, entropy: &Entropy, now: UnixTime) -> Result<KeyVersion> {
         let failed = |_| Error::Internal(format!("could not create a key of type {}", kind.name()));
         let private = match kind {
-            Kind::Ed25519 => Secret::new(SigningKey::from_bytes(&entropy.bytes()).to_keypair_bytes().to_vec()),
+            KeyKind::Ed25519 => Secret::new(SigningKey::from_bytes(&entropy.bytes()).to_keypair_bytes().to_vec()),
             _ if kind.is_ecdsa() => {
                 let pair = EcdsaKeyPair::generate(signing_curve(kind)).map_err(failed)?;
                 Secret::new(pair.to_pkcs8v1().map_err(failed)?.as_ref().to_vec())
@@ -73,41 +73,41 @@ impl Version {
                 Secret::new(der.as_ref().to_vec())
             }
             _ => {
-                let mut key = vec![0; if kind == Kind::Hmac { size } else { kind.key_len() }];
+                let mut key = vec![0; if kind == KeyKind::Hmac { size } else { kind.key_len() }];
                 entropy.fill(&mut key);
                 Secret::new(key)
             }
         };
-        Version::from_private(kind, private, entropy, now)
+        KeyVersion::from_private(kind, private, entropy, now)
     }
 
-    /// Creates a version from a private key in the format of [`Version::private`].
+    /// Creates a version from a private key in the format of [`KeyVersion::private`].
     ///
     /// # Errors
     /// 400 if the key does not have this type.
-    pub fn from_private(kind: Kind, private: Secret, entropy: &Entropy, now: UnixTime) -> Result<Version> {
-        let made = Version::with_private(kind, private, now);
+    pub fn from_private(kind: KeyKind, private: Secret, entropy: &Entropy, now: UnixTime) -> Result<KeyVersion> {
+        let made = KeyVersion::with_private(kind, private, now);
         let made = made.ok_or_else(|| Error::invalid(format!("the key is not of type {}", kind.name())))?;
         match kind {
-            Kind::Hmac => Ok(Version { hmac: made.private.clone(), ..made }),
-            _ => Ok(Version { hmac: Secret::new(entropy.bytes::<32>().to_vec()), ..made }),
+            KeyKind::Hmac => Ok(KeyVersion { hmac: made.private.clone(), ..made }),
+            _ => Ok(KeyVersion { hmac: Secret::new(entropy.bytes::<32>().to_vec()), ..made }),
         }
     }
 
     /// Creates a version without a key for HMACs. Returns `None` if the private key does not have this type.
-    pub fn with_private(kind: Kind, private: Secret, created: UnixTime) -> Option<Version> {
-        let public = public_half(kind, &private)?;
+    pub fn with_private(kind: KeyKind, private: Secret, created: UnixTime) -> Option<KeyVersion> {
+        let public = derive_public_key(kind, &private)?;
         let (hmac, certificates, read, checks) = Default::default();
-        Some(Version { created, private, public, hmac, certificates, read, checks })
+        Some(KeyVersion { created, private, public, hmac, certificates, parsed_private: read, parsed_public: checks })
     }
 
     /// Imports a key: raw bytes for ciphers and HMAC, else PKCS #8.
     ///
     /// # Errors
     /// 400 if the key does not have this type.
-    pub fn import(kind: Kind, key: Secret, entropy: &Entropy, now: UnixTime) -> Result<Version> {
+    pub fn import(kind: KeyKind, key: Secret, entropy: &Entropy, now: UnixTime) -> Result<KeyVersion> {
         let private = match kind {
-            Kind::Ed25519 => {
+            KeyKind::Ed25519 => {
                 let wrong = || Error::invalid("error parsing asymmetric key: it is not an Ed25519 key in PKCS #8");
                 let info = pkcs8::PrivateKeyInfo::try_from(key.danger_expose()).map_err(|_| wrong())?;
                 // RFC 8410 nests the seed in two octet strings.
@@ -120,55 +120,66 @@ impl Version {
             let text = format!("invalid key size {} bytes for key type {}", private.len(), kind.name());
             return Err(Error::invalid(text));
         }
-        Version::from_private(kind, private, entropy, now)
+        KeyVersion::from_private(kind, private, entropy, now)
     }
 
     /// Imports a public key in PEM.
     ///
     /// # Errors
     /// 400 if the key does not have this type.
-    pub fn from_public(kind: Kind, text: &str, entropy: &Entropy, now: UnixTime) -> Result<Version> {
+    pub fn from_public(kind: KeyKind, text: &str, entropy: &Entropy, now: UnixTime) -> Result<KeyVersion> {
         let wrong = || Error::invalid(format!("error parsing public key: it is not a key of type {}", kind.name()));
         let block = pem::parse(text).map_err(|_| Error::invalid("error parsing public key: it is not PEM"))?;
         let info = block.into_contents();
         let public = match kind {
-            Kind::Ed25519 => {
+            KeyKind::Ed25519 => {
                 let key = pkcs8::SubjectPublicKeyInfoRef::try_from(info.as_slice()).map_err(|_| wrong())?;
                 key.subject_public_key.as_bytes().filter(|key| key.len() == 32).ok_or_else(wrong)?.to_vec()
             }
             _ => {
-                let key = UnparsedPublicKey::new(verification(kind).ok_or_else(wrong)?, &info).parse();
+                let key = UnparsedPublicKey::new(verification_algorithm(kind).ok_or_else(wrong)?, &info).parse();
                 key.map_err(|_| wrong())?;
                 info
             }
         };
         let hmac = Secret::new(entropy.bytes::<32>().to_vec());
         let (private, certificates, read, checks) = Default::default();
-        Ok(Version { created: now, private, public, hmac, certificates, read, checks })
+        Ok(KeyVersion {
+            created: now,
+            private,
+            public,
+            hmac,
+            certificates,
+            parsed_private: read,
+            parsed_public: checks,
+        })
     }
 
     /// Returns the parsed private key; `None` if it is invalid, or if the type has none.
-    pub(super) fn pair(&self, kind: Kind) -> Option<&Pair> {
-        if let Some(pair) = self.read.get() {
+    pub(super) fn parsed_key_pair(&self, kind: KeyKind) -> Option<&ParsedKeyPair> {
+        if let Some(pair) = self.parsed_private.get() {
             return Some(pair);
         }
         let private = self.private.danger_expose();
-        let pair = if kind == Kind::Ed25519 {
-            Pair::Ed25519(Box::new(SigningKey::from_bytes(private.first_chunk()?)))
+        let pair = if kind == KeyKind::Ed25519 {
+            ParsedKeyPair::Ed25519(Box::new(SigningKey::from_bytes(private.first_chunk()?)))
         } else if kind.is_ecdsa() {
-            Pair::Ecdsa(EcdsaKeyPair::from_pkcs8(signing_curve(kind), private).ok()?)
+            ParsedKeyPair::Ecdsa(EcdsaKeyPair::from_pkcs8(signing_curve(kind), private).ok()?)
         } else if kind.is_rsa() {
             let decrypting = OaepPrivateDecryptingKey::new(PrivateDecryptingKey::from_pkcs8(private).ok()?).ok()?;
-            Pair::Rsa(Box::new((RsaKeyPair::from_pkcs8(private).ok()?, decrypting)))
+            ParsedKeyPair::Rsa(Box::new((RsaKeyPair::from_pkcs8(private).ok()?, decrypting)))
         } else {
             return None;
         };
-        Some(self.read.get_or_init(|| pair))
+        Some(self.parsed_private.get_or_init(|| pair))
     }
 
     /// Returns the parsed public key for an algorithm; `None` if it is invalid.
-    pub(super) fn check(&self, algorithm: &'static dyn VerificationAlgorithm) -> Option<Arc<ParsedPublicKey>> {
-        let mut kept = self.checks.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(super) fn parsed_public_key(
+        &self,
+        algorithm: &'static dyn VerificationAlgorithm,
+    ) -> Option<Arc<ParsedPublicKey>> {
+        let mut kept = self.parsed_public.lock().unwrap_or_else(PoisonError::into_inner);
         // The same algorithm may have two addresses. This only costs a second parse.
         if let Some(known) = kept.iter().find(|known| std::ptr::addr_eq(known.algorithm(), algorithm)) {
             return Some(Arc::clone(known));
@@ -181,9 +192,9 @@ impl Version {
     }
 
     /// Returns the private key in the format for import: raw bytes, or PKCS #8.
-    pub fn for_import(&self, kind: Kind) -> Secret {
+    pub fn to_import_format(&self, kind: KeyKind) -> Secret {
         match kind {
-            Kind::Ed25519 => {
+            KeyKind::Ed25519 => {
                 // RFC 8410: an Ed25519 key in PKCS #8 is a fixed prefix followed by the seed.
                 const FRONT: [u8; 16] = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
                 Secret::new([&FRONT, &self.private.danger_expose()[..32]].concat())
@@ -196,7 +207,7 @@ impl Version {
     ///
     /// # Errors
     /// 400 if the private key is unknown.
-    pub fn private_text(&self, kind: Kind) -> Result<String> {
+    pub fn export_private_key(&self, kind: KeyKind) -> Result<String> {
         if self.private.is_empty() {
             return Err(Error::invalid("the private key of this version is unknown: only the public key was imported"));
         }
@@ -215,17 +226,17 @@ impl Version {
     }
 
     /// Returns the public key as text: base64 for Ed25519, else PEM; empty if there is none.
-    pub fn public_text(&self, kind: Kind) -> String {
+    pub fn export_public_key(&self, kind: KeyKind) -> String {
         match kind {
-            Kind::Ed25519 => STANDARD.encode(&self.public),
+            KeyKind::Ed25519 => STANDARD.encode(&self.public),
             _ if self.public.is_empty() => String::new(),
             _ => pem_text("PUBLIC KEY", &self.public),
         }
     }
 }
 
-/// Returns an ECDSA key in the format of [`Version::private`], from its private number and its public point.
-pub(in crate::engines) fn ecdsa_private(kind: Kind, number: &[u8], point: &[u8]) -> Option<Secret> {
+/// Returns an ECDSA key in the format of [`KeyVersion::private`], from its private number and its public point.
+pub(in crate::engines) fn encode_ecdsa_private(kind: KeyKind, number: &[u8], point: &[u8]) -> Option<Secret> {
     let pair = EcdsaKeyPair::from_private_key_and_public_key(signing_curve(kind), number, point).ok()?;
     Some(Secret::new(pair.to_pkcs8v1().ok()?.as_ref().to_vec()))
 }
@@ -234,8 +245,12 @@ pub(in crate::engines) fn ecdsa_private(kind: Kind, number: &[u8], point: &[u8])
 ///
 /// # Errors
 /// 400 if the key is invalid or of another type.
-pub(in crate::engines) fn read_pem(block: &pem::Pem, entropy: &Entropy, now: UnixTime) -> Result<(Kind, Version)> {
-    let curves = [Kind::P256, Kind::P384, Kind::P521].into_iter();
+pub(in crate::engines) fn read_pem(
+    block: &pem::Pem,
+    entropy: &Entropy,
+    now: UnixTime,
+) -> Result<(KeyKind, KeyVersion)> {
+    let curves = [KeyKind::P256, KeyKind::P384, KeyKind::P521].into_iter();
     let pkcs8 = match block.tag() {
         "RSA PRIVATE KEY" => pkcs8::PrivateKeyInfo::new(pkcs1::ALGORITHM_ID, block.contents()).to_der().ok(),
         "EC PRIVATE KEY" => curves.map(signing_curve).find_map(|curve| {
@@ -245,24 +260,24 @@ pub(in crate::engines) fn read_pem(block: &pem::Pem, entropy: &Entropy, now: Uni
         _ => Some(block.contents().to_vec()),
     };
     let pkcs8 = Secret::new(pkcs8.ok_or_else(|| Error::invalid("unable to parse the private key"))?);
-    let rsa = [Kind::Rsa2048, Kind::Rsa3072, Kind::Rsa4096, Kind::OtherRsa];
-    let mut kinds = rsa.into_iter().chain([Kind::P256, Kind::P384, Kind::P521, Kind::Ed25519]);
-    let read = |kind| Some((kind, Version::import(kind, pkcs8.clone(), entropy, now).ok()?));
+    let rsa = [KeyKind::Rsa2048, KeyKind::Rsa3072, KeyKind::Rsa4096, KeyKind::OtherRsa];
+    let mut kinds = rsa.into_iter().chain([KeyKind::P256, KeyKind::P384, KeyKind::P521, KeyKind::Ed25519]);
+    let read = |kind| Some((kind, KeyVersion::import(kind, pkcs8.clone(), entropy, now).ok()?));
     let found = kinds.find_map(read);
     found.ok_or_else(|| Error::invalid("unsupported type of private key, expected RSA, ECDSA or Ed25519"))
 }
 
 /// Returns the public key of a private key; `None` if the key does not have this type.
-fn public_half(kind: Kind, private: &Secret) -> Option<Vec<u8>> {
+fn derive_public_key(kind: KeyKind, private: &Secret) -> Option<Vec<u8>> {
     let private = private.danger_expose();
-    if kind == Kind::Ed25519 {
+    if kind == KeyKind::Ed25519 {
         let pair = SigningKey::from_keypair_bytes(private.try_into().ok()?).ok()?;
         return Some(pair.verifying_key().to_bytes().to_vec());
     }
     let der: PublicKeyX509Der<'_> = if kind.is_ecdsa() {
         EcdsaKeyPair::from_pkcs8(signing_curve(kind), private).ok()?.public_key().as_der().ok()?
     } else if kind.is_rsa() {
-        let fits = |pair: &RsaKeyPair| kind == Kind::OtherRsa || pair.public_modulus_len() == rsa_size(kind).len();
+        let fits = |pair: &RsaKeyPair| kind == KeyKind::OtherRsa || pair.public_modulus_len() == rsa_size(kind).len();
         RsaKeyPair::from_pkcs8(private).ok().filter(fits)?.public_key().as_der().ok()?
     } else {
         return (!private.is_empty()).then(Vec::new);
@@ -271,11 +286,11 @@ fn public_half(kind: Kind, private: &Secret) -> Option<Vec<u8>> {
 }
 
 /// Returns the aws-lc algorithm that parses public keys of this type, if aws-lc checks its signatures.
-fn verification(kind: Kind) -> Option<&'static dyn VerificationAlgorithm> {
+fn verification_algorithm(kind: KeyKind) -> Option<&'static dyn VerificationAlgorithm> {
     match kind {
-        Kind::P256 => Some(&ECDSA_P256_SHA256_ASN1),
-        Kind::P384 => Some(&ECDSA_P384_SHA384_ASN1),
-        Kind::P521 => Some(&ECDSA_P521_SHA512_ASN1),
+        KeyKind::P256 => Some(&ECDSA_P256_SHA256_ASN1),
+        KeyKind::P384 => Some(&ECDSA_P384_SHA384_ASN1),
+        KeyKind::P521 => Some(&ECDSA_P521_SHA512_ASN1),
         _ if kind.is_rsa() => Some(&RSA_PKCS1_2048_8192_SHA256),
         _ => None,
     }
@@ -283,19 +298,19 @@ fn verification(kind: Kind) -> Option<&'static dyn VerificationAlgorithm> {
 
 /// # Panics
 /// If the type is not ECDSA, which is a bug in the caller.
-pub(super) fn signing_curve(kind: Kind) -> &'static EcdsaSigningAlgorithm {
+pub(super) fn signing_curve(kind: KeyKind) -> &'static EcdsaSigningAlgorithm {
     match kind {
-        Kind::P256 => &ECDSA_P256_SHA256_ASN1_SIGNING,
-        Kind::P384 => &ECDSA_P384_SHA384_ASN1_SIGNING,
-        Kind::P521 => &ECDSA_P521_SHA512_ASN1_SIGNING,
+        KeyKind::P256 => &ECDSA_P256_SHA256_ASN1_SIGNING,
+        KeyKind::P384 => &ECDSA_P384_SHA384_ASN1_SIGNING,
+        KeyKind::P521 => &ECDSA_P521_SHA512_ASN1_SIGNING,
         _ => panic!("{} has no curve", kind.name()),
     }
 }
 
-fn rsa_size(kind: Kind) -> KeySize {
+fn rsa_size(kind: KeyKind) -> KeySize {
     match kind {
-        Kind::Rsa2048 => KeySize::Rsa2048,
-        Kind::Rsa3072 => KeySize::Rsa3072,
+        KeyKind::Rsa2048 => KeySize::Rsa2048,
+        KeyKind::Rsa3072 => KeySize::Rsa3072,
         _ => KeySize::Rsa4096,
     }
 }

@@ -1,21 +1,21 @@
 //! `vault:v3:...`: the format of ciphertexts, signatures and HMACs, with the version of the key.
 
 use super::key::Key;
-use super::version::Version;
+use super::version::KeyVersion;
 use crate::logical::{Error, Result};
 
 const PREFIX: &str = "vault:v";
 
 /// Kind of text that a request contains, for error messages.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum What {
+pub(super) enum TextKind {
     Ciphertext,
     Signature,
     Hmac,
 }
 
 /// Formats a text with the version of its key.
-pub(super) fn write(version: u32, base64: &str) -> String {
+pub(super) fn encode(version: u32, base64: &str) -> String {
     format!("{PREFIX}{version}:{base64}")
 }
 
@@ -23,14 +23,14 @@ pub(super) fn write(version: u32, base64: &str) -> String {
 ///
 /// # Errors
 /// 400 if the format is wrong, or if the version is too new or no longer allowed.
-pub(super) fn read<'a>(what: What, key: &'a Key, text: &'a str) -> Result<(u32, &'a Version, &'a str)> {
+pub(super) fn decode<'a>(what: TextKind, key: &'a Key, text: &'a str) -> Result<(u32, &'a KeyVersion, &'a str)> {
     let name = match what {
-        What::Ciphertext => "ciphertext",
-        What::Signature => "signature",
-        What::Hmac => "HMAC",
+        TextKind::Ciphertext => "ciphertext",
+        TextKind::Signature => "signature",
+        TextKind::Hmac => "HMAC",
     };
     let rest = text.strip_prefix(PREFIX).ok_or_else(|| match what {
-        What::Hmac => Error::invalid("invalid HMAC to verify: no prefix"),
+        TextKind::Hmac => Error::invalid("invalid HMAC to verify: no prefix"),
         _ => Error::invalid(format!("invalid {name}: no prefix")),
     })?;
     let (number, base64) =
@@ -38,7 +38,7 @@ pub(super) fn read<'a>(what: What, key: &'a Key, text: &'a str) -> Result<(u32, 
     let number: i64 =
         number.parse().map_err(|_| Error::invalid(format!("invalid {name}: version number could not be decoded")))?;
     // The first release of Vault counted versions from 0.
-    let number = if number == 0 && matches!(what, What::Ciphertext) { 1 } else { number };
+    let number = if number == 0 && matches!(what, TextKind::Ciphertext) { 1 } else { number };
     if number > i64::from(key.latest) {
         return Err(Error::invalid(format!("invalid {name}: version is too new")));
     }

@@ -6,13 +6,13 @@ use crate::logical::{Error, Result};
 use crate::node::Node;
 use crate::records::plain;
 use crate::records::schema::{self, Kind};
-use crate::runtime::failpoint::marked;
+use crate::runtime::failpoint::mark_if;
 use crate::state::Secrets;
 
 impl Node {
     /// Returns the root keys that `held` decrypts: first that of the state, then the one that a primary has handed over.
     pub(crate) async fn root_keys(&self, held: &Keyring) -> Result<Vec<RootKey>> {
-        let own = self.state.plain::<plain::RootKey>(Kind::RootKey).await?;
+        let own = self.state.read_plain::<plain::RootKey>(Kind::RootKey).await?;
         let handed = self.raft.state().site().record::<plain::RootKey>(schema::HANDED_ROOT_KEY)?;
         Ok(own.iter().chain(&handed).filter_map(|stored| RootKey::unwrap_under(held, stored).ok()).collect())
     }
@@ -25,7 +25,7 @@ impl Node {
             let epoch = self.raft.state().epoch();
             match self.read_keys().await {
                 // The records may be of two states.
-                _ if marked("state-copied-while-keys-load", self.raft.state().is_replaced_since(epoch)) => {
+                _ if mark_if("state-copied-while-keys-load", self.raft.state().is_replaced_since(epoch)) => {
                     tokio::task::yield_now().await
                 }
                 Ok(Some((keyring, secrets))) => {
@@ -35,7 +35,7 @@ impl Node {
                 }
                 Ok(None) => {
                     tracing::warn!("sealing this node: it cannot decrypt the new keyring");
-                    self.drop_keys("the state was replaced by one with other keys");
+                    self.seal_locally("the state was replaced by one with other keys");
                     return Ok(());
                 }
                 Err(Error::Sealed) => return Ok(()),
@@ -46,7 +46,7 @@ impl Node {
 
     async fn read_keys(&self) -> Result<Option<(Keyring, Secrets)>> {
         let roots = self.root_keys(&*self.barrier.keyring()?).await?;
-        let (stored, cluster) = (self.state.plain(Kind::Keyring).await?, self.state.plain(Kind::Init).await?);
+        let (stored, cluster) = (self.state.read_plain(Kind::Keyring).await?, self.state.read_plain(Kind::Init).await?);
         let (Some(stored), Some(cluster)) = (stored, cluster) else { return Ok(None) };
         let Some(keyring) = roots.iter().find_map(|root| Keyring::decrypt(root, &stored).ok()) else { return Ok(None) };
         let secrets = self.load_secrets(&keyring, cluster).await?;

@@ -7,12 +7,12 @@ use tokio::time::Instant;
 
 use crate::logical::{Error, Result};
 use crate::node::Node;
-use crate::node::seal::auto_unseal::Asking;
+use crate::node::seal::auto_unseal::KmsFetch;
 use crate::node::seal::auto_unseal::fetch_key::{
-    ask_for_seal_key, note_standing_seal, sealed_on_purpose, take_kms_answer,
+    handle_kms_result, record_startup_seal, required_operator_action, start_key_fetch,
 };
-use crate::node::seal::state::{Action, Event, Facts, KeySource, Life};
-use crate::node::seal::unseal::open_seal;
+use crate::node::seal::state::{KeySource, SealAction, SealConditions, SealEvent, SealState};
+use crate::node::seal::unseal::try_unseal;
 use crate::node::seal::{commit_pending_seal, pending_seal};
 use crate::records::plain;
 use crate::records::schema::Kind;
@@ -26,88 +26,89 @@ const RETRY: Duration = Duration::from_millis(100);
 const REMOVED_CHECK: Duration = Duration::from_millis(200);
 
 /// Runs until the node stops: applies seal records, asks the KMS for the key, and unseals the node as soon as possible.
-pub async fn follow_seal(node: Node) {
-    note_standing_seal(&node).await;
-    let (mut life, mut asking, mut leader) = (Life::default(), Asking::default(), node.raft.changes());
+pub async fn run_seal_driver(node: Node) {
+    record_startup_seal(&node).await;
+    let (mut life, mut asking, mut leader) = (SealState::default(), KmsFetch::default(), node.raft.changes());
     loop {
         if node.is_self_removed() {
-            node.leave();
+            node.wipe_after_removal();
             tokio::time::sleep(REMOVED_CHECK).await;
             continue;
         }
-        let must_retry = follow_life(&node, &mut life, &mut asking).await.unwrap_or_else(|error| {
+        let must_retry = run_actions(&node, &mut life, &mut asking).await.unwrap_or_else(|error| {
             tracing::warn!(%error, "seal: could not read the records of the seal, will retry");
             true
         });
         // Only this task unseals the node, so an unsealed node never takes an answer of the KMS. It would keep the key,
         // and unseal itself again after an operator's seal.
-        if life == Life::Open || node.secrets_now().is_some() {
-            asking = Asking::default();
+        if life == SealState::Open || node.cached_secrets().is_some() {
+            asking = KmsFetch::default();
         }
-        let pause = asking.pause();
+        let pause = asking.paused_until();
         tokio::select! {
             biased;
-            () = node.unsealing.changed() => {}
-            () = node.seals.retry_asked() => asking.end_pause(),
-            answer = asking.answer() => take_kms_answer(&node, answer, &mut asking),
+            () = node.unsealing.wait_for_change() => {}
+            () = node.seals.wait_for_retry() => asking.end_pause(),
+            answer = asking.wait_for_key() => handle_kms_result(&node, answer, &mut asking),
             () = leader.changed() => {}
             () = tokio::time::sleep_until(pause.unwrap_or_else(Instant::now)), if pause.is_some() => asking.end_pause(),
             () = tokio::time::sleep(RETRY), if must_retry => {}
-            () = until_removed(&node) => {}
+            () = wait_until_removed(&node) => {}
         }
     }
 }
 
 /// Carries out actions until nothing is left before the next event. Returns whether a failed attempt must be repeated,
 /// because no event reports that a leader is available again.
-async fn follow_life(node: &Node, life: &mut Life, asking: &mut Asking) -> Result<bool> {
+async fn run_actions(node: &Node, life: &mut SealState, asking: &mut KmsFetch) -> Result<bool> {
     node.refresh_keys().await?;
-    let mut event = Some(Event::Changed(seal_facts(node, asking.is_due()).await?));
+    let mut event = Some(SealEvent::Changed(read_seal_conditions(node, asking.is_due()).await?));
     let mut must_retry = false;
     while let Some(happened) = event {
-        let (next, action) = life.next(happened);
+        let (next, action) = life.transition(happened);
         *life = next;
-        node.unsealing.set_life(next);
-        must_retry = matches!(happened, Event::NoLeader | Event::NotOpened) || action == Some(Action::CommitSeal);
+        node.unsealing.set_seal_state(next);
+        must_retry =
+            matches!(happened, SealEvent::NoLeader | SealEvent::NotOpened) || action == Some(SealAction::CommitSeal);
         event = match action {
-            Some(action) => carry_out(node, action, asking).await?,
+            Some(action) => run_action(node, action, asking).await?,
             None => None,
         };
     }
     Ok(must_retry)
 }
 
-async fn carry_out(node: &Node, action: Action, asking: &mut Asking) -> Result<Option<Event>> {
+async fn run_action(node: &Node, action: SealAction, asking: &mut KmsFetch) -> Result<Option<SealEvent>> {
     Ok(match action {
-        Action::CommitSeal => {
+        SealAction::CommitSeal => {
             commit_pending_seal(node).await;
             None
         }
-        Action::Join => match node.join_with_shares() {
+        SealAction::Join => match node.join_with_shares() {
             Ok(()) => None,
             // The shares were wrong. They and the challenge were deleted.
             Err(error) => {
                 refuse_shares(node, error);
-                Some(Event::Changed(seal_facts(node, asking.is_due()).await?))
+                Some(SealEvent::Changed(read_seal_conditions(node, asking.is_due()).await?))
             }
         },
-        Action::CatchUp => Some(match node.raft.read_index().await {
-            Ok(_) => Event::CaughtUp(seal_facts(node, asking.is_due()).await?),
+        SealAction::CatchUp => Some(match node.raft.read_index().await {
+            Ok(_) => SealEvent::CaughtUp(read_seal_conditions(node, asking.is_due()).await?),
             Err(_) => {
-                node.seals.forget_failure();
-                Event::NoLeader
+                node.seals.clear_failure();
+                SealEvent::NoLeader
             }
         }),
-        Action::AskKms => {
-            ask_for_seal_key(node, asking);
+        SealAction::AskKms => {
+            start_key_fetch(node, asking);
             None
         }
-        Action::Open => Some(match open_seal(node).await {
-            Ok(true) => Event::Opened,
-            Ok(false) => Event::NotOpened,
+        SealAction::Open => Some(match try_unseal(node).await {
+            Ok(true) => SealEvent::Opened,
+            Ok(false) => SealEvent::NotOpened,
             Err(error) => {
                 refuse_shares(node, error);
-                Event::NotOpened
+                SealEvent::NotOpened
             }
         }),
     })
@@ -116,33 +117,33 @@ async fn carry_out(node: &Node, action: Action, asking: &mut Asking) -> Result<O
 /// Stores the reason for the client that entered the last share.
 fn refuse_shares(node: &Node, error: Error) {
     tracing::warn!(%error, "unseal failed: the pending shares were rejected");
-    node.seals.refuse(Some(error));
+    node.seals.set_refusal(Some(error));
 }
 
-async fn seal_facts(node: &Node, may_ask_kms: bool) -> Result<Facts> {
-    if node.secrets_now().is_some() {
+async fn read_seal_conditions(node: &Node, may_ask_kms: bool) -> Result<SealConditions> {
+    if node.cached_secrets().is_some() {
         if !matches!(pending_seal(node).await, Ok(Some(_))) {
-            node.seals.note_operator_wait(None);
-            node.seals.forget_failure();
-            return Ok(Facts { is_open: true, ..Facts::default() });
+            node.seals.set_operator_action(None);
+            node.seals.clear_failure();
+            return Ok(SealConditions { is_open: true, ..SealConditions::default() });
         }
         // An operator sealed the cluster while this node was being unsealed.
         mark("sealed-during-unseal");
-        node.drop_keys("a seal of the cluster waits for a quorum");
+        node.seal_locally("a seal of the cluster waits for a quorum");
     }
     let has_pending_seal = pending_seal(node).await?.is_some();
     let held = node.unsealing.held_key();
     let Some(config) = node.seal_config().await? else {
-        return Ok(Facts { has_pending_seal, has_key: held.is_some(), ..Facts::default() });
+        return Ok(SealConditions { has_pending_seal, has_key: held.is_some(), ..SealConditions::default() });
     };
-    let is_member = node.state.plain::<plain::Init>(Kind::Init).await?.is_some();
-    let facts = Facts { has_config: true, is_member, has_pending_seal, ..Facts::default() };
+    let is_member = node.state.read_plain::<plain::Init>(Kind::Init).await?.is_some();
+    let facts = SealConditions { has_config: true, is_member, has_pending_seal, ..SealConditions::default() };
     let has_shares = node.unsealing.has_enough_shares(&config);
-    let Some(auto) = AutoSeal::of(&config)? else {
-        node.seals.note_operator_wait(None);
+    let Some(auto) = AutoSeal::from_config(&config)? else {
+        node.seals.set_operator_action(None);
         let has_key =
-            held.is_some() || has_shares || node.seals.recovery().is_some_and(|key| key.verify(&config).is_ok());
-        return Ok(Facts { has_key, ..facts });
+            held.is_some() || has_shares || node.seals.recovery_key().is_some_and(|key| key.verify(&config).is_ok());
+        return Ok(SealConditions { has_key, ..facts });
     };
     let has_held = held.is_some_and(|held| held.check_key() == auto.check_key);
     if !has_held {
@@ -152,18 +153,18 @@ async fn seal_facts(node: &Node, may_ask_kms: bool) -> Result<Facts> {
     // Recovery shares lift a deliberate seal. The key itself comes from the KMS.
     let lifts = is_member
         && (has_shares && config.threshold > 0
-            || node.seals.recovery().is_some() && node.seal_record().await?.is_some());
-    let operators_first = sealed_on_purpose(node, &config).await?;
-    node.seals.note_operator_wait(operators_first);
+            || node.seals.recovery_key().is_some() && node.seal_record().await?.is_some());
+    let operators_first = required_operator_action(node, &config).await?;
+    node.seals.set_operator_action(operators_first);
     let source = match operators_first {
         Some(_) => KeySource::Operators,
         None if may_ask_kms => KeySource::Kms,
         None => KeySource::KmsLater,
     };
-    Ok(Facts { has_key: has_held || lifts, source, ..facts })
+    Ok(SealConditions { has_key: has_held || lifts, source, ..facts })
 }
 
-async fn until_removed(node: &Node) {
+async fn wait_until_removed(node: &Node) {
     while !node.is_self_removed() {
         tokio::time::sleep(REMOVED_CHECK).await;
     }

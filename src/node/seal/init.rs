@@ -10,9 +10,9 @@ use serde_json::json;
 use crate::barrier::BarrierTxn;
 use crate::barrier::Txn;
 use crate::logical::{Error, Request, Response, Result};
-use crate::mounts::table::{Class, Mount};
+use crate::mounts::table::{Mount, MountClass};
 use crate::node::Node;
-use crate::node::seal::bare;
+use crate::node::seal::bare_response;
 use crate::policy::builtin;
 use crate::records::schema::{self, Kind};
 use crate::records::{codec, plain};
@@ -20,10 +20,10 @@ use crate::runtime::TaskLock;
 use crate::runtime::failpoint::mark;
 use crate::runtime::{Pool, UnixTime};
 use crate::seal::auto::SealKeyCopy;
-use crate::seal::init::{AutoInit, share_texts};
-use crate::seal::kms::Remedy;
+use crate::seal::init::{AutoInitParams, encode_shares};
+use crate::seal::kms::RetryClass;
 use crate::seal::pgp::{PgpError, Recipient, Recipients};
-use crate::seal::{self, Params, SealKey};
+use crate::seal::{self, SealKey, ShareParams};
 use crate::token::{self, Salt};
 use crate::token_store;
 
@@ -33,10 +33,10 @@ pub(crate) const INIT_WAIT: Duration = Duration::from_secs(10);
 /// Lock for the check of PGP keys. Any client can send keys that take seconds to check, so they are checked one at a
 /// time: other work needs the same threads.
 #[derive(Default)]
-pub(crate) struct PgpChecks(TaskLock);
+pub(crate) struct PgpCheckLock(TaskLock);
 
 /// Returns the record of a new root token.
-pub(crate) fn root_entry(accessor: String, now: UnixTime) -> token::Entry {
+pub(crate) fn root_token_entry(accessor: String, now: UnixTime) -> token::Entry {
     token::Entry {
         accessor,
         policies: vec!["root".into()],
@@ -53,8 +53,8 @@ pub(crate) async fn init(node: &Node, request: &Request) -> Result<Response> {
     let seals = node.seals.enabled();
     // `None`: a KMS unseals the cluster, and there are no recovery shares.
     let params = match seals.first() {
-        Some(seal) => Params::parse_recovery(&request.data, seal.kind.name())?,
-        None => Some(Params::parse(&request.data)?),
+        Some(seal) => ShareParams::parse_recovery(&request.data, seal.kind.name())?,
+        None => Some(ShareParams::parse(&request.data)?),
     };
     if node.seal_config().await?.is_some() || node.raft.identity().cluster().is_some() {
         return Err(Error::invalid("Vault is already initialized"));
@@ -69,7 +69,7 @@ pub(crate) async fn init(node: &Node, request: &Request) -> Result<Response> {
     let holders = holders.map_err(|error| Error::invalid(format!("invalid seal configuration: {error}")))?;
     let root_holder = pgp_recipient(node, request.text("root_token_pgp_key")?).await?;
     // The KMS is asked before the cluster is created. If the KMS refuses, there is no incomplete cluster.
-    let copies = first_copies(node, &seals).await?;
+    let copies = initial_key_copies(node, &seals).await?;
     // Shares that were entered to join another cluster do not belong to this one.
     node.unsealing.drop_shares();
     node.raft.initialize(&node.raft.transport().advertised()).await.map_err(Error::Unavailable)?;
@@ -78,23 +78,23 @@ pub(crate) async fn init(node: &Node, request: &Request) -> Result<Response> {
     let made = match (copies, params) {
         (Some((cluster_id, key, copies)), recovery) => {
             let shares_open = node.seals.has_shares();
-            let auto = AutoInit { cluster_id, key, copies, recovery, shares_open };
+            let auto = AutoInitParams { cluster_id, key, copies, recovery, shares_open };
             seal::init::init_auto(auto, name, now, entropy)
         }
         (None, Some(params)) => seal::init(params, name, now, entropy),
         (None, None) => return Err(Error::Internal("a cluster without shares and without a KMS".into())),
     };
-    let (keys, keys_base64) = share_texts(&holders.hand_out(&made.shares, &node.runtime.entropy)?);
+    let (keys, keys_base64) = encode_shares(&holders.encrypt_shares(&made.shares, &node.runtime.entropy)?);
     crate::runtime::delay::hold_point("init").await;
     let root_token = commit_init(node, &made, root_holder.as_ref()).await?;
     // The shares exist only in this response, so they are returned even if the disk fails. The unseal writes the
     // identity again.
-    if let Err(error) = node.enter_own_cluster(&made.record, &made.cluster_key).await {
+    if let Err(error) = node.join_own_cluster(&made.record, &made.cluster_key).await {
         tracing::warn!(%error, "could not write the identity of this node, will retry at the unseal");
     }
     tracing::info!("security barrier initialized, vault is sealed");
     if seals.is_empty() {
-        return Ok(bare(json!({ "keys": keys, "keys_base64": keys_base64, "root_token": root_token })));
+        return Ok(bare_response(json!({ "keys": keys, "keys_base64": keys_base64, "root_token": root_token })));
     }
     node.seals.wake();
     let none: [&str; 0] = [];
@@ -103,11 +103,11 @@ pub(crate) async fn init(node: &Node, request: &Request) -> Result<Response> {
         answer["recovery_keys"] = json!(keys);
         answer["recovery_keys_base64"] = json!(keys_base64);
     }
-    Ok(bare(answer))
+    Ok(bare_response(answer))
 }
 
 /// Creates the id of the new cluster and its seal key, with a copy encrypted by each seal in the configuration.
-pub(crate) async fn first_copies(
+pub(crate) async fn initial_key_copies(
     node: &Node,
     seals: &[crate::node::seal::auto_unseal::Seal],
 ) -> Result<Option<(String, SealKey, Vec<SealKeyCopy>)>> {
@@ -117,13 +117,13 @@ pub(crate) async fn first_copies(
     let (cluster_id, key) = (node.runtime.entropy.uuid(), SealKey::generate(&node.runtime.entropy));
     let mut copies = Vec::new();
     for seal in seals {
-        let copy = seal.copy(&key, &cluster_id).await;
+        let copy = seal.wrap_seal_key(&key, &cluster_id).await;
         copies.push(copy.map_err(|error| {
             let text = format!("the cluster was not initialized, because seal {:?} does not work: {error}", seal.name);
             // Clients repeat the request automatically after a 503.
             match error.remedy {
-                Remedy::Wait => Error::Unavailable(text),
-                Remedy::Person | Remedy::Configuration => Error::invalid(text),
+                RetryClass::Wait => Error::Unavailable(text),
+                RetryClass::Person | RetryClass::Configuration => Error::invalid(text),
             }
         })?);
     }
@@ -133,7 +133,7 @@ pub(crate) async fn first_copies(
 pub(crate) async fn wait_for_leadership(node: &Node) -> Result<()> {
     let mut changes = node.raft.changes();
     let lead = async {
-        while node.raft.leading().is_none() {
+        while node.raft.leader_term().is_none() {
             changes.changed().await;
         }
     };
@@ -145,7 +145,7 @@ pub(crate) async fn wait_for_leadership(node: &Node) -> Result<()> {
 pub(crate) async fn pgp_recipients(
     node: &Node,
     keys: Option<Vec<String>>,
-    params: Params,
+    params: ShareParams,
 ) -> Result<Recipients, PgpError> {
     let Some(keys) = keys.filter(|keys| !keys.is_empty()) else { return Ok(Recipients::default()) };
     let _one_at_a_time = node.pgp_checks.0.lock().await;
@@ -162,31 +162,35 @@ pub(crate) async fn pgp_recipient(node: &Node, key: Option<String>) -> Result<Op
 }
 
 /// Commits all first records of the cluster at once. Returns the root token, encrypted if it has a holder.
-pub(crate) async fn commit_init(node: &Node, made: &seal::Init, root_holder: Option<&Recipient>) -> Result<String> {
+pub(crate) async fn commit_init(
+    node: &Node,
+    made: &seal::InitResult,
+    root_holder: Option<&Recipient>,
+) -> Result<String> {
     let entropy = &node.runtime.entropy;
     let now = node.runtime.clock.now();
     let txn = Txn::new(node.raft.state().clone());
     let mut txn = BarrierTxn::new(txn, Arc::clone(&made.keyring), entropy.clone());
     made.write(&mut txn);
     // There are no other nodes yet, so the cluster starts with the newest version that this node knows.
-    let version = plain::ClusterVersion(node.raft.knows());
-    txn.below().put_plain(schema::key(Kind::ClusterVersion, b""), codec::encode(&version));
+    let version = plain::ClusterVersion(node.raft.supported_version());
+    txn.raw_txn().put_plain(schema::key(Kind::ClusterVersion, b""), codec::encode(&version));
     let salt = Salt(entropy.bytes());
     txn.put(schema::key(Kind::ClusterSecret, schema::TOKEN_SALT), &seal::init::encode(&salt.0));
     txn.put(schema::key(Kind::ClusterSecret, schema::COOKIE_KEY), &seal::init::encode(&entropy.bytes()));
     txn.put(
         crate::state::policies::key("default"),
-        &crate::state::policies::Stored::new("default", builtin::DEFAULT_TEXT, now).encode(),
+        &crate::state::policies::StoredPolicy::new("default", builtin::DEFAULT_TEXT, now).encode(),
     );
-    for mount in first_mounts(node) {
+    for mount in initial_mounts(node) {
         txn.put(mount.key(), &mount.encode());
     }
-    let root_token = token::id::service(entropy);
+    let root_token = token::id::new_service_id(entropy);
     let shown = match root_holder {
         Some(holder) => STANDARD.encode(holder.encrypt(root_token.as_bytes(), entropy)?),
         None => root_token.clone(),
     };
-    let entry = root_entry(token::id::accessor(entropy), now);
+    let entry = root_token_entry(token::id::new_accessor(entropy), now);
     token_store::create(&mut txn, &salt, &salt.hash(&root_token), &entry);
     match node.state.commit(txn).await {
         Err(Error::Conflict) => {
@@ -198,7 +202,7 @@ pub(crate) async fn commit_init(node: &Node, made: &seal::Init, root_holder: Opt
     }
 }
 
-pub(crate) fn first_mounts(node: &Node) -> Vec<Mount> {
+pub(crate) fn initial_mounts(node: &Node) -> Vec<Mount> {
     let entropy = &node.runtime.entropy;
     let mount = |class, path: &str, kind: &str, description: &str| Mount {
         uuid: entropy.bytes(),
@@ -207,8 +211,8 @@ pub(crate) fn first_mounts(node: &Node) -> Vec<Mount> {
         kind: kind.into(),
         description: description.into(),
         accessor: match class {
-            Class::Secret => format!("{kind}_{}", hex::encode(entropy.bytes::<4>())),
-            Class::Auth => format!("auth_{kind}_{}", hex::encode(entropy.bytes::<4>())),
+            MountClass::Secret => format!("{kind}_{}", hex::encode(entropy.bytes::<4>())),
+            MountClass::Auth => format!("auth_{kind}_{}", hex::encode(entropy.bytes::<4>())),
         },
         local: kind == "cubbyhole",
         seal_wrap: kind == "system",
@@ -216,9 +220,9 @@ pub(crate) fn first_mounts(node: &Node) -> Vec<Mount> {
         ..Mount::default()
     };
     vec![
-        mount(Class::Secret, "cubbyhole/", "cubbyhole", "per-token private secret storage"),
-        mount(Class::Secret, "identity/", "identity", "identity store"),
-        mount(Class::Secret, "sys/", "system", "system endpoints used for control, policy and debugging"),
-        mount(Class::Auth, "auth/token/", "token", "token based credentials"),
+        mount(MountClass::Secret, "cubbyhole/", "cubbyhole", "per-token private secret storage"),
+        mount(MountClass::Secret, "identity/", "identity", "identity store"),
+        mount(MountClass::Secret, "sys/", "system", "system endpoints used for control, policy and debugging"),
+        mount(MountClass::Auth, "auth/token/", "token", "token based credentials"),
     ]
 }

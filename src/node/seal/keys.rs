@@ -9,9 +9,9 @@ use crate::node::Node;
 use crate::records::plain;
 use crate::records::schema::{self, Kind};
 use crate::runtime::TaskLock;
-use crate::runtime::failpoint::marked;
+use crate::runtime::failpoint::mark_if;
 use crate::seal::{self, ChallengeKey, ClusterKey};
-use crate::state::{Secrets, Unsealed};
+use crate::state::{Secrets, UnsealedKeys};
 use crate::telemetry::Metric;
 use crate::token::Salt;
 
@@ -61,20 +61,20 @@ impl Keys {
     /// stored.
     pub(super) fn replace(&self, secrets: Secrets) -> bool {
         let mut held = self.secrets.write().unwrap_or_else(PoisonError::into_inner);
-        let is_unsealed = !marked("sealed-while-keys-load", held.is_none());
+        let is_unsealed = !mark_if("sealed-while-keys-load", held.is_none());
         if is_unsealed {
             *held = Some(Arc::new(secrets));
         }
         is_unsealed
     }
 
-    fn forget(&self) {
+    fn clear(&self) {
         *self.secrets.write().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
     /// Returns the number to pass to [`Keys::set_checked`] after a check, or `None` if there was no write since the
     /// last check.
-    fn unchecked(&self) -> Option<u64> {
+    fn unchecked_writes(&self) -> Option<u64> {
         let written = self.written.load(Ordering::SeqCst);
         (self.checked.load(Ordering::SeqCst) < written).then_some(written)
     }
@@ -86,7 +86,7 @@ impl Keys {
 
 impl Node {
     /// Returns the secrets without a check for newer ones, or `None` on a sealed node.
-    pub(crate) fn secrets_now(&self) -> Option<Arc<Secrets>> {
+    pub(crate) fn cached_secrets(&self) -> Option<Arc<Secrets>> {
         self.keys.secrets()
     }
 
@@ -94,65 +94,67 @@ impl Node {
     ///
     /// # Errors
     /// [`Error::Sealed`].
-    pub(crate) async fn unsealed(&self) -> Result<Unsealed> {
+    pub(crate) async fn require_unsealed(&self) -> Result<UnsealedKeys> {
         self.refresh_keys().await?;
-        let secrets = self.secrets_now().ok_or(Error::Sealed)?;
-        Ok(Unsealed { keyring: self.barrier.keyring()?, secrets })
+        let secrets = self.cached_secrets().ok_or(Error::Sealed)?;
+        Ok(UnsealedKeys { keyring: self.barrier.keyring()?, secrets })
     }
 
     /// Seals this node or updates its keys, if a seal record or new keys were applied since the last check.
     pub(crate) async fn refresh_keys(&self) -> Result<()> {
-        let Some(written) = self.keys.unchecked() else { return Ok(()) };
+        let Some(written) = self.keys.unchecked_writes() else { return Ok(()) };
         if crate::runtime::failpoint::mutant("keys-checked-too-early") {
             self.keys.set_checked(written);
         }
         // Set only after the check, so that other requests wait for it and none continues with old keys.
-        self.look_at_keys().await?;
+        self.check_keys().await?;
         self.keys.set_checked(written);
         Ok(())
     }
 
-    pub(crate) async fn look_at_keys(&self) -> Result<()> {
-        if self.secrets_now().is_none() {
+    pub(crate) async fn check_keys(&self) -> Result<()> {
+        if self.cached_secrets().is_none() {
             return Ok(());
         }
         if self.seal_record().await?.is_some() {
-            self.drop_keys("the cluster was sealed");
+            self.seal_locally("the cluster was sealed");
             return Ok(());
         }
         if self.raft.state().site().standing.turn != 0 {
             return Box::pin(self.load_copied_keys()).await;
         }
-        let (keyring, root) =
-            (self.state.plain::<plain::Keyring>(Kind::Keyring).await?, self.state.plain(Kind::RootKey).await?);
+        let (keyring, root) = (
+            self.state.read_plain::<plain::Keyring>(Kind::Keyring).await?,
+            self.state.read_plain(Kind::RootKey).await?,
+        );
         crate::runtime::delay::hold_point("keyring-read").await;
         if let (Some(keyring), Some(root)) = (keyring, root)
             && self.barrier.keyring()?.active() != keyring.active
-            && let Err(error) = self.barrier.follow(&keyring, &root)
+            && let Err(error) = self.barrier.reload_keyring(&keyring, &root)
         {
             tracing::warn!(%error, "sealing this node: it cannot decrypt the new keyring");
-            self.drop_keys("the keyring was replaced");
+            self.seal_locally("the keyring was replaced");
         }
-        self.look_at_seal().await
+        self.reload_secrets().await
     }
 
     /// Loads the new secrets after the seal key was replaced.
-    pub(crate) async fn look_at_seal(&self) -> Result<()> {
+    pub(crate) async fn reload_secrets(&self) -> Result<()> {
         let (Some(held), Some(config)) =
-            (self.secrets_now(), self.state.plain::<plain::SealConfig>(Kind::SealConfig).await?)
+            (self.cached_secrets(), self.state.read_plain::<plain::SealConfig>(Kind::SealConfig).await?)
         else {
             return Ok(());
         };
-        if held.check_key == seal::auto::opened_by(&config)? {
+        if held.check_key == seal::auto::seal_check_key(&config)? {
             return Ok(());
         }
-        let cluster = self.state.plain::<plain::Init>(Kind::Init).await?.unwrap_or_else(|| held.cluster.clone());
+        let cluster = self.state.read_plain::<plain::Init>(Kind::Init).await?.unwrap_or_else(|| held.cluster.clone());
         let secrets = match self.load_secrets(&*self.barrier.keyring()?, cluster).await {
             Ok(secrets) => secrets,
             // A snapshot of another cluster has replaced the whole state with its keys.
             Err(error) if self.raft.state().epoch() > 0 => {
                 tracing::warn!(%error, "sealing this node: a restored snapshot has other unseal keys");
-                self.drop_keys("the state was replaced by one with other keys");
+                self.seal_locally("the state was replaced by one with other keys");
                 return Ok(());
             }
             Err(error) => return Err(error),
@@ -165,9 +167,9 @@ impl Node {
     }
 
     /// Seals this node: deletes all keys from memory.
-    pub(crate) fn drop_keys(&self, why: &str) {
+    pub(crate) fn seal_locally(&self, why: &str) {
         let began = self.runtime.clock.boot();
-        self.forget_keys();
+        self.wipe_keys();
         // Dashboards read this time under three names.
         for figure in [Metric::PreSeal, Metric::Seal, Metric::SealInternal] {
             self.metrics.observe(figure, self.runtime.clock.boot().saturating_sub(began));
@@ -178,22 +180,22 @@ impl Node {
     }
 
     /// Deletes all keys, and all cached data that was decrypted with them.
-    pub(crate) fn forget_keys(&self) {
+    pub(crate) fn wipe_keys(&self) {
         self.barrier.seal();
-        self.seals.seal();
-        self.keys.forget();
-        let _ = self.role.end();
-        self.above.forget_decrypted();
+        self.seals.clear_share_keys();
+        self.keys.clear();
+        let _ = self.role.clear_active();
+        self.hooks.clear_decrypted_caches();
         self.mounts.on_write(None);
     }
 
     pub(crate) async fn seal_record(&self) -> Result<Option<plain::SealRecord>> {
-        self.state.plain(Kind::SealRecord).await
+        self.state.read_plain(Kind::SealRecord).await
     }
 
     /// Returns the configuration of the seal, from the state or from the challenge of a cluster to join.
     pub(crate) async fn seal_config(&self) -> Result<Option<plain::SealConfig>> {
-        match self.state.plain(Kind::SealConfig).await? {
+        match self.state.read_plain(Kind::SealConfig).await? {
             Some(config) => Ok(Some(config)),
             None => Ok(self.joining_seal_config()),
         }
@@ -201,7 +203,7 @@ impl Node {
 
     pub(crate) async fn load_secrets(&self, keyring: &Keyring, cluster: plain::Init) -> Result<Secrets> {
         // Read first: if the seal is replaced while the other records are read, the next check notices it.
-        let config = self.state.plain::<plain::SealConfig>(Kind::SealConfig).await?;
+        let config = self.state.read_plain::<plain::SealConfig>(Kind::SealConfig).await?;
         let config = config.ok_or_else(|| Error::Internal("the seal's record is missing".into()))?;
         let read = async |name: &[u8]| {
             let key = schema::key(Kind::ClusterSecret, name);
@@ -219,12 +221,12 @@ impl Node {
             cookie_key: *read(schema::COOKIE_KEY).await?.danger_expose(),
             salt: Salt(*read(schema::TOKEN_SALT).await?.danger_expose()),
             cluster,
-            check_key: seal::auto::opened_by(&config)?,
+            check_key: seal::auto::seal_check_key(&config)?,
         })
     }
 
     /// Unseals the node with a keyring, and with the secrets that were decrypted by it.
-    pub(crate) fn take_keys(&self, keyring: Keyring, secrets: Secrets) {
+    pub(crate) fn install_keys(&self, keyring: Keyring, secrets: Secrets) {
         self.barrier.unseal(keyring);
         self.metrics.set_cluster(&secrets.cluster.cluster_name);
         self.keys.unseal(secrets);

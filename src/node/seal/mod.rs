@@ -16,10 +16,10 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::logical::{Error, Raw, Request, Response, Result};
+use crate::logical::{Error, RawBody, Request, Response, Result};
 use crate::node::Node;
 use crate::node::admit::propose_at_leader;
-use crate::raft::command::Body;
+use crate::raft::command::CommandBody;
 use crate::raft::transport::REMOVED;
 
 /// File in the data directory with the id of a seal that is not committed yet.
@@ -34,32 +34,32 @@ const PAUSE: Duration = Duration::from_millis(10);
 /// Serves `PUT sys/seal`: seals the whole cluster, or with `scope=node` only this node.
 pub(crate) async fn seal_cluster(node: &Node, request: &Request) -> Result<Response> {
     if request.text("scope")?.as_deref() == Some("node") {
-        node.seals.hold_back();
-        node.drop_keys("an operator sealed this node");
+        node.seals.suspend_auto_unseal();
+        node.seal_locally("an operator sealed this node");
         return Ok(Response::empty());
     }
     let id = node.runtime.entropy.bytes();
     match tokio::time::timeout(SEAL_WAIT, propose_seal(node, id)).await {
         Ok(Ok(())) => {
             node.runtime.trace.event("seal", format_args!("committed"));
-            node.drop_keys("an operator sealed the cluster");
-            Ok(unconfirmed_answer(wait_for_confirmations(node).await))
+            node.seal_locally("an operator sealed the cluster");
+            Ok(unconfirmed_response(wait_for_confirmations(node).await))
         }
         Ok(Err(_)) | Err(_) => {
             // The keys are deleted first, so that they are gone even if the disk fails.
-            node.drop_keys("an operator sealed the cluster, which has no quorum");
-            if let Err(error) = remember_pending_seal(node, &id).await {
+            node.seal_locally("an operator sealed the cluster, which has no quorum");
+            if let Err(error) = store_pending_seal(node, &id).await {
                 // The file is not needed if the seal is committed after all.
                 tokio::time::timeout(3 * SEAL_WAIT, propose_until_sealed(node, id)).await.map_err(|_| error)?;
-                return Ok(unconfirmed_answer(wait_for_confirmations(node).await));
+                return Ok(unconfirmed_response(wait_for_confirmations(node).await));
             }
             // A KMS or shares may have unsealed this node again before the file existed. A later unseal finds the file.
             let _no_unseal = node.unsealing.opening.lock().await;
-            if crate::runtime::point::marked("unsealed-before-seal-is-stored", node.secrets_now().is_some()) {
-                node.drop_keys("a seal of the cluster waits for a quorum");
+            if crate::runtime::failpoint::mark_if("unsealed-before-seal-is-stored", node.cached_secrets().is_some()) {
+                node.seal_locally("a seal of the cluster waits for a quorum");
             }
             node.unsealing.wake();
-            Ok(unconfirmed_answer(unconfirmed(node)))
+            Ok(unconfirmed_response(unconfirmed_members(node)))
         }
     }
 }
@@ -67,7 +67,7 @@ pub(crate) async fn seal_cluster(node: &Node, request: &Request) -> Result<Respo
 /// Commits a seal record. Succeeds too if the cluster is already sealed by another one.
 pub(crate) async fn propose_seal(node: &Node, id: [u8; 16]) -> Result<()> {
     crate::runtime::delay::hold_point("seal").await;
-    match propose_at_leader(node, Body::Seal { epoch: node.raft.state().epoch(), id }).await {
+    match propose_at_leader(node, CommandBody::Seal { epoch: node.raft.state().epoch(), id }).await {
         // A conflict means success only if there is a seal record.
         Err(Error::Conflict) if matches!(node.seal_record().await, Ok(Some(_))) => Ok(()),
         proposed => proposed,
@@ -96,7 +96,7 @@ async fn wait_for_record(node: &Node, id: [u8; 16]) {
 }
 
 /// Stores a seal that could not be committed on disk, so that it stays after a restart.
-async fn remember_pending_seal(node: &Node, id: &[u8; 16]) -> Result<()> {
+async fn store_pending_seal(node: &Node, id: &[u8; 16]) -> Result<()> {
     let path = node.raft.data_dir().join(PENDING_SEAL);
     crate::runtime::delay::hold_point("pending-seal").await;
     let written = node.raft.disk().replace(&path, bytes::Bytes::copy_from_slice(id)).await;
@@ -117,7 +117,7 @@ pub(crate) async fn pending_seal(node: &Node) -> Result<Option<[u8; 16]>> {
 /// Commits a seal that waited for a quorum.
 pub(crate) async fn commit_pending_seal(node: &Node) {
     let Ok(Some(id)) = pending_seal(node).await else { return };
-    let proposed = propose_at_leader(node, Body::Seal { epoch: node.raft.state().epoch(), id }).await;
+    let proposed = propose_at_leader(node, CommandBody::Seal { epoch: node.raft.state().epoch(), id }).await;
     // Another seal record has the same effect.
     if proposed.is_err() && !matches!(node.seal_record().await, Ok(Some(_))) {
         return;
@@ -134,7 +134,7 @@ pub(crate) async fn commit_pending_seal(node: &Node) {
 async fn wait_for_confirmations(node: &Node) -> Vec<String> {
     let deadline = tokio::time::Instant::now() + SEAL_WAIT;
     loop {
-        let unconfirmed = unconfirmed(node);
+        let unconfirmed = unconfirmed_members(node);
         if unconfirmed.is_empty() || tokio::time::Instant::now() >= deadline {
             return unconfirmed;
         }
@@ -143,7 +143,7 @@ async fn wait_for_confirmations(node: &Node) -> Vec<String> {
 }
 
 /// Returns the names of members that have not confirmed that they are sealed.
-fn unconfirmed(node: &Node) -> Vec<String> {
+fn unconfirmed_members(node: &Node) -> Vec<String> {
     let own = node.raft.identity().incarnation();
     let peers = node.raft.transport().peers();
     let confirmed = |id| peers.iter().any(|peer| peer.incarnation == id && peer.is_sealed());
@@ -151,7 +151,7 @@ fn unconfirmed(node: &Node) -> Vec<String> {
     others.filter(|member| !confirmed(member.incarnation)).map(|member| member.label).collect()
 }
 
-fn unconfirmed_answer(unconfirmed: Vec<String>) -> Response {
+fn unconfirmed_response(unconfirmed: Vec<String>) -> Response {
     match unconfirmed.is_empty() {
         true => Response::empty(),
         false => Response::empty().warn(format!("not confirmed sealed yet: {}", unconfirmed.join(", "))),
@@ -161,7 +161,7 @@ fn unconfirmed_answer(unconfirmed: Vec<String>) -> Response {
 /// Serves `GET sys/seal-status`.
 pub(crate) async fn seal_status(node: &Node, pending: Vec<String>) -> Result<Response> {
     let config = node.seal_config().await?;
-    let unsealed = node.secrets_now();
+    let unsealed = node.cached_secrets();
     let (progress, nonce) = node.unsealing.progress();
     let (kind, recovers, migrates) = node.seal_kind(config.as_ref())?;
     let mut status = json!({
@@ -186,7 +186,7 @@ pub(crate) async fn seal_status(node: &Node, pending: Vec<String>) -> Result<Res
     if recovers {
         status["recovery_seal_type"] = json!("shamir");
     }
-    node.explain_wait(&mut status);
+    node.add_sealed_reason(&mut status);
     if node.is_self_removed() {
         status["removed_from_cluster"] = json!(true);
         status["warnings"] = json!([REMOVED]);
@@ -194,13 +194,13 @@ pub(crate) async fn seal_status(node: &Node, pending: Vec<String>) -> Result<Res
         status["warnings"] = json!(pending);
         status["pending"] = json!(true);
     }
-    Ok(bare(status))
+    Ok(bare_response(status))
 }
 
 /// Returns a response that has only this body, without the usual envelope.
-pub(crate) fn bare(body: Value) -> Response {
+pub(crate) fn bare_response(body: Value) -> Response {
     let mut bytes = body.to_string().into_bytes();
     bytes.push(b'\n');
-    let raw = Raw { content_type: "application/json", body: bytes.into(), status: 200 };
+    let raw = RawBody { content_type: "application/json", body: bytes.into(), status: 200 };
     Response { raw: Some(raw), ..Response::default() }
 }

@@ -3,12 +3,12 @@
 
 /// The state of this node's seal.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Life {
+pub(crate) enum SealState {
     /// The node has no cluster, and no challenge from a cluster that it could join.
     #[default]
     NoCluster,
     /// The node is sealed and has no key.
-    Sealed(WaitsFor),
+    Sealed(WaitReason),
     /// The node has a seal key or enough shares. They are pending until it has joined the cluster, or has caught up
     /// with a leader.
     KeyHeld,
@@ -20,7 +20,7 @@ pub(crate) enum Life {
 
 /// Reason why a node is still sealed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum WaitsFor {
+pub(crate) enum WaitReason {
     /// Operators must enter shares, or lift a deliberate seal.
     Shares,
     /// A KMS that decrypts the seal key.
@@ -31,7 +31,7 @@ pub(crate) enum WaitsFor {
 
 /// Facts that decide about the next state.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Facts {
+pub(crate) struct SealConditions {
     /// Whether the node is unsealed.
     pub(super) is_open: bool,
     /// Whether the node knows the configuration of the cluster's seal.
@@ -60,11 +60,11 @@ pub(crate) enum KeySource {
 
 /// An event that may change the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Event {
+pub(crate) enum SealEvent {
     /// Shares, records, the leader or the configuration have changed.
-    Changed(Facts),
+    Changed(SealConditions),
     /// The node has applied a new read index. The facts were read after that.
-    CaughtUp(Facts),
+    CaughtUp(SealConditions),
     /// No leader gave a read index.
     NoLeader,
     /// The node was unsealed.
@@ -75,7 +75,7 @@ pub(crate) enum Event {
 
 /// Next action of the driver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Action {
+pub(crate) enum SealAction {
     /// Commits the record of a seal that had no quorum.
     CommitSeal,
     /// Gives the key to the task that joins a cluster.
@@ -88,56 +88,62 @@ pub(crate) enum Action {
     Open,
 }
 
-impl Life {
+impl SealState {
     /// Returns the state after `event`, and the next action.
-    pub(super) fn next(self, event: Event) -> (Life, Option<Action>) {
+    pub(super) fn transition(self, event: SealEvent) -> (SealState, Option<SealAction>) {
         match event {
-            Event::Changed(facts) | Event::CaughtUp(facts) if facts.is_open => (Life::Open, None),
-            Event::Changed(facts) | Event::CaughtUp(facts) if facts.has_pending_seal => {
-                (Life::Sealed(WaitsFor::Leader), Some(Action::CommitSeal))
+            SealEvent::Changed(facts) | SealEvent::CaughtUp(facts) if facts.is_open => (SealState::Open, None),
+            SealEvent::Changed(facts) | SealEvent::CaughtUp(facts) if facts.has_pending_seal => {
+                (SealState::Sealed(WaitReason::Leader), Some(SealAction::CommitSeal))
             }
             // A node that was admitted keeps the key until it has received the cluster's records.
-            Event::Changed(facts) | Event::CaughtUp(facts) if !facts.has_config => match facts.has_key {
-                true => (Life::KeyHeld, None),
-                false => (Life::NoCluster, None),
+            SealEvent::Changed(facts) | SealEvent::CaughtUp(facts) if !facts.has_config => match facts.has_key {
+                true => (SealState::KeyHeld, None),
+                false => (SealState::NoCluster, None),
             },
-            Event::Changed(facts) if facts.is_member => match facts {
-                Facts { has_key: true, .. } => (Life::KeyHeld, Some(Action::CatchUp)),
+            SealEvent::Changed(facts) if facts.is_member => match facts {
+                SealConditions { has_key: true, .. } => (SealState::KeyHeld, Some(SealAction::CatchUp)),
                 // The node's records may be older than the last change of the seal key, and the KMS would refuse them.
-                Facts { source: KeySource::Kms, .. } => (Life::Sealed(WaitsFor::Leader), Some(Action::CatchUp)),
-                _ => (Life::waiting(facts), None),
+                SealConditions { source: KeySource::Kms, .. } => {
+                    (SealState::Sealed(WaitReason::Leader), Some(SealAction::CatchUp))
+                }
+                _ => (SealState::from_conditions(facts), None),
             },
-            Event::CaughtUp(facts) if facts.is_member && facts.has_key => (Life::Opening, Some(Action::Open)),
-            Event::Changed(facts) | Event::CaughtUp(facts) => match facts {
-                Facts { has_key: true, .. } => (Life::KeyHeld, Some(Action::Join)),
-                Facts { source: KeySource::Kms, .. } => (Life::Sealed(WaitsFor::Kms), Some(Action::AskKms)),
-                _ => (Life::waiting(facts), None),
+            SealEvent::CaughtUp(facts) if facts.is_member && facts.has_key => {
+                (SealState::Opening, Some(SealAction::Open))
+            }
+            SealEvent::Changed(facts) | SealEvent::CaughtUp(facts) => match facts {
+                SealConditions { has_key: true, .. } => (SealState::KeyHeld, Some(SealAction::Join)),
+                SealConditions { source: KeySource::Kms, .. } => {
+                    (SealState::Sealed(WaitReason::Kms), Some(SealAction::AskKms))
+                }
+                _ => (SealState::from_conditions(facts), None),
             },
-            Event::NoLeader => (self, None),
-            Event::Opened => (Life::Open, None),
-            Event::NotOpened => (Life::Sealed(WaitsFor::Leader), None),
+            SealEvent::NoLeader => (self, None),
+            SealEvent::Opened => (SealState::Open, None),
+            SealEvent::NotOpened => (SealState::Sealed(WaitReason::Leader), None),
         }
     }
 
-    fn waiting(facts: Facts) -> Life {
+    fn from_conditions(facts: SealConditions) -> SealState {
         match facts.source {
-            KeySource::Operators => Life::Sealed(WaitsFor::Shares),
-            KeySource::Kms | KeySource::KmsLater => Life::Sealed(WaitsFor::Kms),
+            KeySource::Operators => SealState::Sealed(WaitReason::Shares),
+            KeySource::Kms | KeySource::KmsLater => SealState::Sealed(WaitReason::Kms),
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Event::{CaughtUp, Changed, NoLeader, NotOpened, Opened};
+    use super::SealEvent::{CaughtUp, Changed, NoLeader, NotOpened, Opened};
     use super::*;
 
-    const LEADER: Life = Life::Sealed(WaitsFor::Leader);
-    const KMS: Life = Life::Sealed(WaitsFor::Kms);
-    const SHARES: Life = Life::Sealed(WaitsFor::Shares);
+    const LEADER: SealState = SealState::Sealed(WaitReason::Leader);
+    const KMS: SealState = SealState::Sealed(WaitReason::Kms);
+    const SHARES: SealState = SealState::Sealed(WaitReason::Shares);
 
     /// A sealed member of a cluster with unseal shares.
-    const MEMBER: Facts = Facts {
+    const MEMBER: SealConditions = SealConditions {
         is_open: false,
         has_config: true,
         is_member: true,
@@ -147,12 +153,12 @@ mod tests {
     };
 
     /// A sealed member of a cluster with a KMS.
-    const KMS_MEMBER: Facts = Facts { source: KeySource::Kms, ..MEMBER };
+    const KMS_MEMBER: SealConditions = SealConditions { source: KeySource::Kms, ..MEMBER };
 
-    fn assert_moves(moves: &[(Event, Life, Option<Action>)]) {
-        let mut life = Life::default();
+    fn assert_transitions(moves: &[(SealEvent, SealState, Option<SealAction>)]) {
+        let mut life = SealState::default();
         for (step, (event, state, action)) in moves.iter().enumerate() {
-            let next = life.next(*event);
+            let next = life.transition(*event);
             assert_eq!(next, (*state, *action), "step {step}: {event:?} in {life:?}");
             life = next.0;
         }
@@ -160,52 +166,52 @@ mod tests {
 
     #[test]
     fn shares_open_a_member() {
-        let with_key = Facts { has_key: true, ..MEMBER };
-        assert_moves(&[
+        let with_key = SealConditions { has_key: true, ..MEMBER };
+        assert_transitions(&[
             (Changed(MEMBER), SHARES, None),
-            (Changed(with_key), Life::KeyHeld, Some(Action::CatchUp)),
-            (NoLeader, Life::KeyHeld, None),
-            (Changed(with_key), Life::KeyHeld, Some(Action::CatchUp)),
-            (CaughtUp(with_key), Life::Opening, Some(Action::Open)),
-            (Opened, Life::Open, None),
-            (Changed(Facts { is_open: true, ..MEMBER }), Life::Open, None),
+            (Changed(with_key), SealState::KeyHeld, Some(SealAction::CatchUp)),
+            (NoLeader, SealState::KeyHeld, None),
+            (Changed(with_key), SealState::KeyHeld, Some(SealAction::CatchUp)),
+            (CaughtUp(with_key), SealState::Opening, Some(SealAction::Open)),
+            (Opened, SealState::Open, None),
+            (Changed(SealConditions { is_open: true, ..MEMBER }), SealState::Open, None),
             (Changed(MEMBER), SHARES, None),
         ]);
     }
 
     #[test]
     fn a_kms_opens_a_member() {
-        let asked = Facts { source: KeySource::KmsLater, ..KMS_MEMBER };
-        let with_key = Facts { has_key: true, ..KMS_MEMBER };
-        assert_moves(&[
-            (Changed(KMS_MEMBER), LEADER, Some(Action::CatchUp)),
+        let asked = SealConditions { source: KeySource::KmsLater, ..KMS_MEMBER };
+        let with_key = SealConditions { has_key: true, ..KMS_MEMBER };
+        assert_transitions(&[
+            (Changed(KMS_MEMBER), LEADER, Some(SealAction::CatchUp)),
             (NoLeader, LEADER, None),
-            (Changed(KMS_MEMBER), LEADER, Some(Action::CatchUp)),
-            (CaughtUp(KMS_MEMBER), KMS, Some(Action::AskKms)),
+            (Changed(KMS_MEMBER), LEADER, Some(SealAction::CatchUp)),
+            (CaughtUp(KMS_MEMBER), KMS, Some(SealAction::AskKms)),
             (Changed(asked), KMS, None),
-            (Changed(with_key), Life::KeyHeld, Some(Action::CatchUp)),
-            (CaughtUp(with_key), Life::Opening, Some(Action::Open)),
+            (Changed(with_key), SealState::KeyHeld, Some(SealAction::CatchUp)),
+            (CaughtUp(with_key), SealState::Opening, Some(SealAction::Open)),
             (NotOpened, LEADER, None),
             // The seal key was replaced in the meantime.
-            (Changed(KMS_MEMBER), LEADER, Some(Action::CatchUp)),
+            (Changed(KMS_MEMBER), LEADER, Some(SealAction::CatchUp)),
         ]);
     }
 
     #[test]
     fn a_key_lets_a_node_join_first() {
-        let challenged = Facts { is_member: false, ..MEMBER };
-        let granted = Facts { has_key: true, ..Facts::default() };
-        assert_moves(&[
-            (Changed(Facts::default()), Life::NoCluster, None),
+        let challenged = SealConditions { is_member: false, ..MEMBER };
+        let granted = SealConditions { has_key: true, ..SealConditions::default() };
+        assert_transitions(&[
+            (Changed(SealConditions::default()), SealState::NoCluster, None),
             (Changed(challenged), SHARES, None),
-            (Changed(Facts { has_key: true, ..challenged }), Life::KeyHeld, Some(Action::Join)),
-            (Changed(granted), Life::KeyHeld, None),
-            (Changed(Facts { has_key: true, ..MEMBER }), Life::KeyHeld, Some(Action::CatchUp)),
+            (Changed(SealConditions { has_key: true, ..challenged }), SealState::KeyHeld, Some(SealAction::Join)),
+            (Changed(granted), SealState::KeyHeld, None),
+            (Changed(SealConditions { has_key: true, ..MEMBER }), SealState::KeyHeld, Some(SealAction::CatchUp)),
         ]);
-        let challenged = Facts { is_member: false, ..KMS_MEMBER };
-        assert_moves(&[
-            (Changed(challenged), KMS, Some(Action::AskKms)),
-            (Changed(Facts { has_key: true, ..challenged }), Life::KeyHeld, Some(Action::Join)),
+        let challenged = SealConditions { is_member: false, ..KMS_MEMBER };
+        assert_transitions(&[
+            (Changed(challenged), KMS, Some(SealAction::AskKms)),
+            (Changed(SealConditions { has_key: true, ..challenged }), SealState::KeyHeld, Some(SealAction::Join)),
         ]);
     }
 
@@ -215,7 +221,7 @@ mod tests {
         for bits in 0..1_u8 << 5 {
             let is = |bit: u8| bits & 1 << bit != 0;
             let sources = [KeySource::Operators, KeySource::Kms, KeySource::KmsLater];
-            let facts = sources.map(|source| Facts {
+            let facts = sources.map(|source| SealConditions {
                 is_open: is(0),
                 has_config: is(1),
                 is_member: is(2),
@@ -223,14 +229,15 @@ mod tests {
                 has_key: is(4),
                 source,
             });
-            let lives = [Life::NoCluster, SHARES, KMS, LEADER, Life::KeyHeld, Life::Opening, Life::Open];
+            let lives =
+                [SealState::NoCluster, SHARES, KMS, LEADER, SealState::KeyHeld, SealState::Opening, SealState::Open];
             for (life, facts) in lives.into_iter().flat_map(|life| facts.map(|facts| (life, facts))) {
-                let (state, action) = life.next(Changed(facts));
-                assert_ne!(action, Some(Action::Open), "without a read index: {life:?}, {facts:?}");
-                assert_eq!(state == Life::Open, facts.is_open, "{life:?}, {facts:?}");
-                let (_, action) = life.next(CaughtUp(facts));
+                let (state, action) = life.transition(Changed(facts));
+                assert_ne!(action, Some(SealAction::Open), "without a read index: {life:?}, {facts:?}");
+                assert_eq!(state == SealState::Open, facts.is_open, "{life:?}, {facts:?}");
+                let (_, action) = life.transition(CaughtUp(facts));
                 let may_open = facts.has_config && facts.is_member && facts.has_key && !facts.has_pending_seal;
-                assert_eq!(action == Some(Action::Open), may_open && !facts.is_open, "{life:?}, {facts:?}");
+                assert_eq!(action == Some(SealAction::Open), may_open && !facts.is_open, "{life:?}, {facts:?}");
             }
         }
     }

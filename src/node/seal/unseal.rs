@@ -12,14 +12,14 @@ use crate::logical::{Error, Request, Response, Result};
 use crate::node::Node;
 use crate::node::admit::propose_at_leader;
 use crate::node::seal::auto_unseal::Migration;
-use crate::node::seal::state::Life;
+use crate::node::seal::state::SealState;
 use crate::node::seal::{pending_seal, seal_status};
-use crate::raft::command::Body;
+use crate::raft::command::CommandBody;
 use crate::raft::transport::REMOVED;
 use crate::raft::types::LogId;
 use crate::records::schema::{self, Kind};
 use crate::records::{codec, plain};
-use crate::runtime::failpoint::{mark, marked};
+use crate::runtime::failpoint::{mark, mark_if};
 use crate::runtime::{Entropy, TaskLock};
 use crate::seal::auto::AutoSeal;
 use crate::seal::{SealKey, UnsealProgress};
@@ -28,7 +28,7 @@ use crate::telemetry::Metric;
 /// Log position of this node at the time when its shares were complete. The shares may lift only a seal that the node
 /// knew by then. Otherwise pending shares could undo an emergency seal that came after them.
 #[derive(Clone, Copy, Default)]
-struct Known {
+struct SharesPosition {
     /// End of the node's log.
     log: Option<LogId>,
     /// Log index up to which a leader had reported entries as committed.
@@ -37,20 +37,20 @@ struct Known {
 
 /// Shares and the seal key from them, until the node is unsealed.
 #[derive(Default)]
-pub(crate) struct Unsealing {
+pub(crate) struct UnsealState {
     shares: Mutex<UnsealProgress>,
     /// A valid seal key that is pending (protocol.md, section 5).
     held: Mutex<Option<Arc<SealKey>>>,
-    known: Mutex<Known>,
+    position: Mutex<SharesPosition>,
     /// State of the seal, as set by its driver.
-    life: watch::Sender<Life>,
+    seal_state: watch::Sender<SealState>,
     /// Wakes the driver.
     changed: Notify,
     /// Locked while an unseal checks for a pending seal and takes the keys.
     pub(super) opening: TaskLock,
 }
 
-impl Unsealing {
+impl UnsealState {
     /// Wakes the driver after a write to a record that concerns the seal.
     pub(crate) fn on_write(&self, key: Option<&[u8]>) {
         let kinds = [Kind::Init, Kind::SealConfig, Kind::Keyring, Kind::SealRecord].map(|kind| kind as u8);
@@ -64,13 +64,13 @@ impl Unsealing {
         self.changed.notify_one();
     }
 
-    pub(crate) async fn changed(&self) {
+    pub(crate) async fn wait_for_change(&self) {
         self.changed.notified().await;
     }
 
     /// Notifies waiting clients of a new state, or of a step without a new state.
-    pub(crate) fn set_life(&self, life: Life) {
-        self.life.send_replace(life);
+    pub(crate) fn set_seal_state(&self, life: SealState) {
+        self.seal_state.send_replace(life);
     }
 
     fn shares(&self) -> MutexGuard<'_, UnsealProgress> {
@@ -90,7 +90,7 @@ impl Unsealing {
     /// # Errors
     /// If the text cannot be a share.
     fn add_share_for(&self, config: &plain::SealConfig, share: &str, entropy: &Entropy) -> Result<bool> {
-        let is_auto = AutoSeal::of(config)?.is_some();
+        let is_auto = AutoSeal::from_config(config)?.is_some();
         // The shares are locked until the old key is deleted, because the driver may use them at any moment.
         let mut shares = self.shares();
         shares.add(share, entropy)?;
@@ -116,7 +116,7 @@ impl Unsealing {
     /// # Errors
     /// If the shares are wrong. They are then deleted.
     pub(crate) fn combine_shares(&self, config: &plain::SealConfig) -> Result<Option<SealKey>> {
-        Ok(self.shares().resolve(config)?)
+        Ok(self.shares().combine(config)?)
     }
 
     pub(crate) fn drop_shares(&self) {
@@ -135,12 +135,12 @@ impl Unsealing {
         *self.held.lock().unwrap_or_else(PoisonError::into_inner) = None;
     }
 
-    fn known(&self) -> Known {
-        *self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn shares_position(&self) -> SharesPosition {
+        *self.position.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn note_known(&self, known: Known) {
-        *self.known.lock().unwrap_or_else(PoisonError::into_inner) = known;
+    fn set_shares_position(&self, known: SharesPosition) {
+        *self.position.lock().unwrap_or_else(PoisonError::into_inner) = known;
     }
 }
 
@@ -166,7 +166,7 @@ pub(crate) async fn unseal(node: &Node, request: &Request) -> Result<Response> {
         return Err(Error::invalid(REMOVED));
     }
     if request.flag("reset")?.unwrap_or(false) {
-        if node.secrets_now().is_some() {
+        if node.cached_secrets().is_some() {
             return Err(Error::invalid("vault is unsealed"));
         }
         node.unsealing.drop_shares();
@@ -176,9 +176,9 @@ pub(crate) async fn unseal(node: &Node, request: &Request) -> Result<Response> {
     }
     let migrates = request.flag("migrate")?.unwrap_or(false);
     let mut migration = node.migration().await?;
-    if migration.is_some() && !migrates && node.secrets_now().is_none() {
+    if migration.is_some() && !migrates && node.cached_secrets().is_none() {
         // If the node was stopped while the seal was changed, it must first learn of the change.
-        let _ = tokio::time::timeout(HEAR_WAIT, until_told(node)).await;
+        let _ = tokio::time::timeout(HEAR_WAIT, wait_for_catch_up(node)).await;
         migration = node.migration().await?;
     }
     if migrates && migration.is_none() && !node.seals.may_have_migrated() {
@@ -189,13 +189,13 @@ pub(crate) async fn unseal(node: &Node, request: &Request) -> Result<Response> {
         return Err(Error::invalid("'key' must be specified in request body as JSON, or 'reset' set to true"));
     }
     let Some(config) = node.seal_config().await? else {
-        return keep_early_share(node, &share).await;
+        return store_early_share(node, &share).await;
     };
-    if node.secrets_now().is_some() {
+    if node.cached_secrets().is_some() {
         return match (migration, migrates) {
             (Some(Migration::ToShares), true) => take_shares_for_migration(node, &share, &config).await,
             _ => {
-                UnsealProgress::read(&share)?;
+                UnsealProgress::decode_share(&share)?;
                 seal_status(node, Vec::new()).await
             }
         };
@@ -206,21 +206,21 @@ pub(crate) async fn unseal(node: &Node, request: &Request) -> Result<Response> {
         return Err(Error::invalid(text));
     }
     if migrates && migration.is_some() {
-        node.seals.migrate();
+        node.seals.expect_migration();
     }
     if pending_seal(node).await?.is_some() {
         let text = "this node was sealed and waits for a quorum to seal the others: enter the shares after that";
         return Err(Error::Unavailable(text.into()));
     }
-    node.seals.refuse(None);
+    node.seals.set_refusal(None);
     if !node.unsealing.add_share_for(&config, &share, &node.runtime.entropy)? {
         return seal_status(node, Vec::new()).await;
     }
-    note_known(node).await;
+    record_shares_position(node).await;
     node.unsealing.wake();
-    match tokio::time::timeout(UNSEAL_WAIT, until_unsealed(node)).await {
+    match tokio::time::timeout(UNSEAL_WAIT, wait_until_unsealed(node)).await {
         Ok(Ok(())) => {
-            until_active(node).await;
+            wait_until_active(node).await;
             match migrates {
                 true => status_after_migration(node).await,
                 false => seal_status(node, Vec::new()).await,
@@ -228,7 +228,7 @@ pub(crate) async fn unseal(node: &Node, request: &Request) -> Result<Response> {
         }
         Ok(Err(error)) => Err(error),
         Err(_) => {
-            let pending = match (node.state.plain::<plain::Init>(Kind::Init).await?, node.seals.why_sealed()) {
+            let pending = match (node.state.read_plain::<plain::Init>(Kind::Init).await?, node.seals.sealed_reason()) {
                 (None, _) => TO_BE_ADMITTED.to_string(),
                 (Some(_), Some(why)) => format!("the unseal is pending: this node {why}"),
                 (Some(_), None) => "the unseal is pending: this node must first find a leader and catch up".into(),
@@ -240,7 +240,7 @@ pub(crate) async fn unseal(node: &Node, request: &Request) -> Result<Response> {
 
 /// Keeps a share on a node that will join a cluster but has not found one yet. It replaces a pending key, like any
 /// share. The answer waits a moment for the cluster, so that it can contain the number of shares that are needed.
-async fn keep_early_share(node: &Node, share: &str) -> Result<Response> {
+async fn store_early_share(node: &Node, share: &str) -> Result<Response> {
     if !node.expects_to_join() {
         return Err(Error::invalid("Vault is not initialized"));
     }
@@ -248,7 +248,7 @@ async fn keep_early_share(node: &Node, share: &str) -> Result<Response> {
     node.unsealing.add_share(share, &node.runtime.entropy)?;
     node.joining.wake();
     let _ = tokio::time::timeout(HEAR_WAIT, async {
-        while node.joining_seal_config().is_none() && !node.belongs() {
+        while node.joining_seal_config().is_none() && !node.is_in_cluster() {
             tokio::time::sleep(limits::ACTIVE_POLL).await;
         }
     })
@@ -257,15 +257,15 @@ async fn keep_early_share(node: &Node, share: &str) -> Result<Response> {
 }
 
 /// Stores the log position of this node when its shares are complete.
-async fn note_known(node: &Node) {
+async fn record_shares_position(node: &Node) {
     let log = node.raft.log_end();
-    node.unsealing.note_known(Known { log, committed: 0 });
+    node.unsealing.set_shares_position(SharesPosition { log, committed: 0 });
     if let Ok(Ok(committed)) = tokio::time::timeout(KNOWN_WAIT, node.raft.read_index()).await {
-        node.unsealing.note_known(Known { log, committed });
+        node.unsealing.set_shares_position(SharesPosition { log, committed });
     }
 }
 
-/// Deletes the key from earlier shares. A key from a KMS stays, as in [`Unsealing::add_share_for`].
+/// Deletes the key from earlier shares. A key from a KMS stays, as in [`UnsealState::add_share_for`].
 async fn drop_key_of_shares(node: &Node) {
     if !node.has_auto_seal().await.unwrap_or(false) {
         node.unsealing.drop_key();
@@ -273,16 +273,16 @@ async fn drop_key_of_shares(node: &Node) {
 }
 
 /// Waits until this node has applied everything that a leader had committed.
-async fn until_told(node: &Node) {
+async fn wait_for_catch_up(node: &Node) {
     while node.raft.read_index().await.is_err() {
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 }
 
 /// Waits until the driver has unsealed the node or rejected the shares.
-async fn until_unsealed(node: &Node) -> Result<()> {
-    let mut life = node.unsealing.life.subscribe();
-    while node.secrets_now().is_none() {
+async fn wait_until_unsealed(node: &Node) -> Result<()> {
+    let mut life = node.unsealing.seal_state.subscribe();
+    while node.cached_secrets().is_none() {
         if let Some(error) = node.seals.take_refusal() {
             return Err(error);
         }
@@ -294,9 +294,9 @@ async fn until_unsealed(node: &Node) -> Result<()> {
 
 /// Waits a moment until this node is active, if it leads. Clients often read `sys/health` right after an unseal, and a
 /// single node must not report itself as a standby then.
-async fn until_active(node: &Node) {
+async fn wait_until_active(node: &Node) {
     let _ = tokio::time::timeout(limits::ACTIVE_WAIT, async {
-        while node.raft.leading().is_some() && !node.is_active() {
+        while node.raft.leader_term().is_some() && !node.is_active() {
             tokio::time::sleep(limits::ACTIVE_POLL).await;
         }
     })
@@ -307,14 +307,14 @@ async fn until_active(node: &Node) {
 ///
 /// # Errors
 /// If the shares are wrong. They are then deleted.
-pub(crate) async fn open_seal(node: &Node) -> Result<bool> {
+pub(crate) async fn try_unseal(node: &Node) -> Result<bool> {
     crate::runtime::delay::hold_point("unseal").await;
-    let Some(config) = node.state.plain::<plain::SealConfig>(Kind::SealConfig).await? else { return Ok(false) };
-    if let Some(auto) = AutoSeal::of(&config)? {
+    let Some(config) = node.state.read_plain::<plain::SealConfig>(Kind::SealConfig).await? else { return Ok(false) };
+    if let Some(auto) = AutoSeal::from_config(&config)? {
         return finish_auto_unseal(node, &config, &auto).await;
     }
     // If the cluster has changed from a KMS to shares, the recovery keys that were entered are unseal keys now.
-    if let Some(key) = node.seals.recovery().filter(|key| key.verify(&config).is_ok()) {
+    if let Some(key) = node.seals.recovery_key().filter(|key| key.verify(&config).is_ok()) {
         node.unsealing.hold_key(key);
     }
     let key = match node.unsealing.held_key() {
@@ -336,7 +336,7 @@ pub(crate) async fn open_seal(node: &Node) -> Result<bool> {
     if !lift_seal_record(node, &key).await? {
         return Ok(false);
     }
-    open_with(node, &key, &config).await
+    unseal_with_seal_key(node, &key, &config).await
 }
 
 /// Unseals a member of a cluster with a KMS. Recovery shares only lift a deliberate seal; the seal key comes from the
@@ -348,19 +348,23 @@ async fn finish_auto_unseal(node: &Node, config: &plain::SealConfig, auto: &Auto
         if let Some(key) = auto.open_by_shares(&recovery) {
             node.unsealing.hold_key(Arc::new(key));
         }
-        node.seals.recover(Arc::new(recovery));
+        node.seals.set_recovery_key(Arc::new(recovery));
     }
     if let Some(record) = node.seal_record().await? {
-        let lifter = match node.seals.recovery() {
+        let lifter = match node.seals.recovery_key() {
             Some(key) => key,
             None => {
-                match node.unsealing.held_key().filter(|_| config.threshold == 0 && node.seals.may_lift(&record.id)) {
+                match node
+                    .unsealing
+                    .held_key()
+                    .filter(|_| config.threshold == 0 && node.seals.may_lift_seal(&record.id))
+                {
                     Some(key) => {
                         // The cluster has no recovery keys, and was already sealed when this process started. So the
                         // restart lifts the seal.
                         let Ok(committed) = node.raft.read_index().await else { return Ok(false) };
-                        let known = Known { log: node.raft.log_end(), committed };
-                        node.unsealing.note_known(known);
+                        let known = SharesPosition { log: node.raft.log_end(), committed };
+                        node.unsealing.set_shares_position(known);
                         key
                     }
                     None => {
@@ -372,24 +376,24 @@ async fn finish_auto_unseal(node: &Node, config: &plain::SealConfig, auto: &Auto
                 }
             }
         };
-        lifter.verify(config).inspect_err(|_| node.seals.forget())?;
-        if !lift_seal_record(node, &lifter).await.inspect_err(|_| node.seals.forget())? {
+        lifter.verify(config).inspect_err(|_| node.seals.clear_recovery_key())?;
+        if !lift_seal_record(node, &lifter).await.inspect_err(|_| node.seals.clear_recovery_key())? {
             return Ok(false);
         }
         node.seals.wake();
     }
     let Some(key) = node.unsealing.held_key() else { return Ok(false) };
-    if marked("seal-key-replaced-during-unseal", key.check_key() != auto.check_key) {
+    if mark_if("seal-key-replaced-during-unseal", key.check_key() != auto.check_key) {
         // The seal key was replaced after the KMS gave this one.
         node.unsealing.drop_key();
         return Ok(false);
     }
-    open_with(node, &key, config).await
+    unseal_with_seal_key(node, &key, config).await
 }
 
-async fn open_with(node: &Node, key: &SealKey, config: &plain::SealConfig) -> Result<bool> {
+async fn unseal_with_seal_key(node: &Node, key: &SealKey, config: &plain::SealConfig) -> Result<bool> {
     let began = node.runtime.clock.boot();
-    open(node, &key.unwrap_root(config)?).await?;
+    unseal_with_root_key(node, &key.unwrap_root(config)?).await?;
     node.metrics.observe(Metric::Unseal, node.runtime.clock.boot().saturating_sub(began));
     Ok(true)
 }
@@ -399,7 +403,7 @@ async fn take_shares_for_migration(node: &Node, share: &str, config: &plain::Sea
     node.unsealing.add_share(share, &node.runtime.entropy)?;
     match node.unsealing.combine_shares(config)? {
         Some(key) => {
-            node.seals.go_to_shares(Arc::new(key));
+            node.seals.set_migration_key(Arc::new(key));
             status_after_migration(node).await
         }
         None => seal_status(node, Vec::new()).await,
@@ -427,18 +431,18 @@ async fn lift_seal_record(node: &Node, key: &SealKey) -> Result<bool> {
     let key_of_record = schema::key(Kind::SealRecord, b"");
     let Some(stored) = node.raft.state().get(&key_of_record).await? else { return Ok(true) };
     let record: plain::SealRecord = codec::decode(&key_of_record, &stored.value)?;
-    let known = node.unsealing.known();
-    let is_later = stored.revision > known.committed && !node.raft.log_held(known.log, stored.revision);
+    let known = node.unsealing.shares_position();
+    let is_later = stored.revision > known.committed && !node.raft.log_contained(known.log, stored.revision);
     if is_later && !crate::runtime::failpoint::mutant("old-shares-lift-seal") {
         node.unsealing.drop_key();
         mark("sealed-after-shares");
         let text = "the cluster was sealed after these shares were entered: enter them again to lift the seal";
         return Err(Error::invalid(text));
     }
-    let init = node.state.plain::<plain::Init>(Kind::Init).await?;
+    let init = node.state.read_plain::<plain::Init>(Kind::Init).await?;
     let init = init.ok_or_else(|| Error::Internal("there is a seal record but no init record".into()))?;
     let signature = key.sign_unseal(&init.cluster_id, &record.id);
-    if propose_at_leader(node, Body::Unseal { epoch: node.raft.state().epoch(), id: record.id, signature })
+    if propose_at_leader(node, CommandBody::Unseal { epoch: node.raft.state().epoch(), id: record.id, signature })
         .await
         .is_err()
     {
@@ -448,27 +452,28 @@ async fn lift_seal_record(node: &Node, key: &SealKey) -> Result<bool> {
     Ok(node.seal_record().await?.is_none())
 }
 
-async fn open(node: &Node, root: &RootKey) -> Result<()> {
+async fn unseal_with_root_key(node: &Node, root: &RootKey) -> Result<()> {
     let missing = |kind: Kind| Error::Internal(format!("the record {kind:?} is missing"));
-    let cluster = node.state.plain::<plain::Init>(Kind::Init).await?.ok_or_else(|| missing(Kind::Init))?;
-    let keyring = node.state.plain::<plain::Keyring>(Kind::Keyring).await?.ok_or_else(|| missing(Kind::Keyring))?;
+    let cluster = node.state.read_plain::<plain::Init>(Kind::Init).await?.ok_or_else(|| missing(Kind::Init))?;
+    let keyring =
+        node.state.read_plain::<plain::Keyring>(Kind::Keyring).await?.ok_or_else(|| missing(Kind::Keyring))?;
     let keyring = Keyring::decrypt(root, &keyring)?;
     let secrets = node.load_secrets(&keyring, cluster).await?;
     if node.raft.identity().cluster().is_none() {
-        node.enter_own_cluster(&secrets.cluster, &secrets.cluster_key).await?;
+        node.join_own_cluster(&secrets.cluster, &secrets.cluster_key).await?;
     }
     let opening = node.unsealing.opening.lock().await;
-    if marked("sealed-during-unseal", pending_seal(node).await?.is_some()) {
+    if mark_if("sealed-during-unseal", pending_seal(node).await?.is_some()) {
         return Err(Error::Unavailable("an operator sealed this node while it was being unsealed".into()));
     }
-    node.take_keys(keyring, secrets);
+    node.install_keys(keyring, secrets);
     drop(opening);
     node.unsealing.drop_key();
-    node.seals.forget();
+    node.seals.clear_recovery_key();
     node.unsealing.drop_shares();
     // A seal record may have been applied since the check. It must take effect before the first request.
     node.refresh_keys().await?;
-    if node.secrets_now().is_some() {
+    if node.cached_secrets().is_some() {
         tracing::info!("vault is unsealed");
         node.runtime.trace.event("core", format_args!("unsealed"));
         node.raft.set_fit(true, true);

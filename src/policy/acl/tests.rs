@@ -15,14 +15,14 @@ fn rule(path: &str, capabilities: &str) -> String {
 }
 
 fn allowed(acl: &Acl, operation: Operation, path: &str) -> bool {
-    acl.check(&Ask { operation, path, data: &Map::new(), wrap_ttl: None }).allowed
+    acl.check(&AclRequest { operation, path, data: &Map::new(), wrap_ttl: None }).allowed
 }
 
 /// Observed on OpenBao 2.7.2. Each line: rules (one policy each), path, answer of `sys/capabilities`.
 #[test]
 fn capabilities_match_the_peer() {
-    type Line<'a> = (&'a [(&'a str, &'a str)], &'a str, &'a [&'a str]);
-    let table: &[Line<'_>] = &[
+    type TestCase<'a> = (&'a [(&'a str, &'a str)], &'a str, &'a [&'a str]);
+    let table: &[TestCase<'_>] = &[
         (
             &[("a/b", "create read update delete list sudo patch")],
             "a/b/",
@@ -82,11 +82,11 @@ fn a_rule_expires() {
     let policy = Arc::new(Policy::parse("p", text).unwrap());
     let end = UnixTime::parse_rfc3339("2030-01-01T00:00:00Z").unwrap();
     let before = Acl::new([&policy], UnixTime(end.0 - 1));
-    assert!(allowed(&before, Operation::Read, "a/x") && before.holds(UnixTime(end.0 - 1)));
-    assert!(!before.holds(end), "the compiled rules are not used beyond the end");
+    assert!(allowed(&before, Operation::Read, "a/x") && before.is_current(UnixTime(end.0 - 1)));
+    assert!(!before.is_current(end), "the compiled rules are not used beyond the end");
     let after = Acl::new([&policy], end);
     assert!(!allowed(&after, Operation::Read, "a/x") && allowed(&after, Operation::Read, "b"));
-    assert!(after.holds(UnixTime(i64::MAX)));
+    assert!(after.is_current(UnixTime(i64::MAX)));
 }
 
 #[test]
@@ -163,7 +163,7 @@ fn rules_ignore_case_only_in_the_given_segments() {
 #[test]
 fn root_allows_all_and_no_policy_allows_nothing() {
     let data = Map::new();
-    let ask = Ask { operation: Operation::Update, path: "sys/seal", data: &data, wrap_ttl: None };
+    let ask = AclRequest { operation: Operation::Update, path: "sys/seal", data: &data, wrap_ttl: None };
     assert_eq!(Acl::root().check(&ask), Verdict { allowed: true, sudo: true, root: true });
     assert_eq!(Acl::default().check(&ask), Verdict::default());
     assert!(allowed(&Acl::default(), Operation::Help, "sys/seal"));
@@ -193,7 +193,7 @@ fn permits_all(bodies: &[&str], operation: Operation, data: Value, wrap_ttl: Opt
         .collect();
     let acl = acl(&texts.iter().map(String::as_str).collect::<Vec<_>>());
     let Value::Object(data) = data else { panic!("an object") };
-    acl.check(&Ask { operation, path: "a", data: &data, wrap_ttl: wrap_ttl.map(Duration::from_secs) }).allowed
+    acl.check(&AclRequest { operation, path: "a", data: &data, wrap_ttl: wrap_ttl.map(Duration::from_secs) }).allowed
 }
 
 /// Observed on the peer, except for the last line: here a denied number also matches as text.
@@ -339,10 +339,10 @@ fn lists_mounts_with_any_granted_path() {
     for (mount, shown) in
         [("secret/", true), ("any/", true), ("a/b/", false), ("kv/", true), ("t/u/", true), ("t/u/v/", false)]
     {
-        assert_eq!(acl.reaches(mount), shown, "{mount}");
+        assert_eq!(acl.allows_any_below(mount), shown, "{mount}");
     }
     let acl = acl_of_deny();
-    assert!(!acl.reaches("db/"));
+    assert!(!acl.allows_any_below("db/"));
 }
 
 fn acl_of_deny() -> Acl {
@@ -368,7 +368,7 @@ mod reference {
             && given[last].starts_with(wanted[last])
     }
 
-    fn key(pattern: &str) -> (usize, bool, isize, usize, &str) {
+    fn priority_key(pattern: &str) -> (usize, bool, isize, usize, &str) {
         let mut first = if pattern.ends_with('*') { pattern.len() - 1 } else { usize::MAX };
         let mut offset = 0;
         let mut wildcards = 0;
@@ -382,25 +382,25 @@ mod reference {
         (first, !pattern.ends_with('*'), -wildcards, pattern.len(), pattern)
     }
 
-    pub fn obeyed<'a>(patterns: &'a [String], path: &str, list: bool) -> Option<&'a String> {
+    pub fn winning_pattern<'a>(patterns: &'a [String], path: &str, list: bool) -> Option<&'a String> {
         let bare = path.strip_suffix('/').filter(|_| list);
         let exact = |path: &str| patterns.iter().find(|pattern| is_exact(pattern) && *pattern == path);
         let best = |path: &str| {
             let matching = patterns.iter().filter(|pattern| !is_exact(pattern) && matches(pattern, path));
-            matching.max_by(|a, b| key(a).cmp(&key(b)))
+            matching.max_by(|a, b| priority_key(a).cmp(&priority_key(b)))
         };
         exact(path).or_else(|| exact(bare?)).or_else(|| best(path)).or_else(|| best(bare?))
     }
 }
 
-fn pattern() -> impl Strategy<Value = String> {
+fn arbitrary_pattern() -> impl Strategy<Value = String> {
     let segment = prop_oneof![Just("a"), Just("b"), Just("ab"), Just("+"), Just("+"), Just("b+"), Just("")];
     (proptest::collection::vec(segment, 1..5), prop_oneof![Just(""), Just("*")])
         .prop_map(|(segments, glob)| segments.join("/") + glob)
         .prop_filter("'+*' is forbidden; a leading slash is cut", |text| !text.contains("+*") && !text.starts_with('/'))
 }
 
-fn asked() -> impl Strategy<Value = String> {
+fn arbitrary_path() -> impl Strategy<Value = String> {
     let segment = prop_oneof![Just("a"), Just("b"), Just("ab"), Just("abc"), Just("b+"), Just("")];
     proptest::collection::vec(segment, 1..6).prop_map(|segments| segments.join("/"))
 }
@@ -411,8 +411,8 @@ proptest! {
     /// Each pattern grants `sudo`. An allowed parameter with the pattern's number identifies it.
     #[test]
     fn applies_the_same_rule_as_the_reference(
-        patterns in proptest::collection::btree_set(pattern(), 1..8),
-        path in asked(),
+        patterns in proptest::collection::btree_set(arbitrary_pattern(), 1..8),
+        path in arbitrary_path(),
         list in any::<bool>(),
     ) {
         let patterns: Vec<String> = patterns.into_iter().collect();
@@ -422,8 +422,8 @@ proptest! {
             .map(|(i, pattern)| format!("path {pattern:?} {{ capabilities = [\"sudo\"]\nrequired_parameters = [\"{i}\"] }}\n"))
             .collect();
         let acl = acl(&[&text]);
-        let found = acl.obeyed(&path, list).map(|rule| rule.parameters.clone().unwrap().required.into_iter().next().unwrap());
-        let expected = reference::obeyed(&patterns, &path, list).map(|pattern| patterns.iter().position(|p| p == pattern).unwrap().to_string());
+        let found = acl.find_rule(&path, list).map(|rule| rule.parameters.clone().unwrap().required.into_iter().next().unwrap());
+        let expected = reference::winning_pattern(&patterns, &path, list).map(|pattern| patterns.iter().position(|p| p == pattern).unwrap().to_string());
         prop_assert_eq!(found, expected, "{:?} {}", patterns, path);
     }
 
@@ -431,8 +431,8 @@ proptest! {
     /// together, or nothing if one of them denies.
     #[test]
     fn merges_the_capabilities_of_the_applied_rules(
-        policies in proptest::collection::vec(proptest::collection::vec((pattern(), words()), 1..5), 1..5),
-        path in asked(),
+        policies in proptest::collection::vec(proptest::collection::vec((arbitrary_pattern(), arbitrary_capabilities()), 1..5), 1..5),
+        path in arbitrary_path(),
     ) {
         let texts: Vec<String> = policies
             .iter()
@@ -441,7 +441,7 @@ proptest! {
         let acl = acl(&texts.iter().map(String::as_str).collect::<Vec<_>>());
         let all: Vec<&(String, Vec<&str>)> = policies.iter().flatten().collect();
         let patterns: Vec<String> = all.iter().map(|(pattern, _)| pattern.clone()).collect();
-        let obeyed = reference::obeyed(&patterns, &path, false);
+        let obeyed = reference::winning_pattern(&patterns, &path, false);
         let mut granted: Vec<&str> = all
             .iter()
             .filter(|(pattern, _)| Some(pattern) == obeyed)
@@ -468,7 +468,7 @@ proptest! {
 }
 
 /// Returns random capabilities, with `deny` in one case of four.
-fn words() -> impl Strategy<Value = Vec<&'static str>> {
+fn arbitrary_capabilities() -> impl Strategy<Value = Vec<&'static str>> {
     let word = prop_oneof![
         Just("create"),
         Just("read"),

@@ -18,7 +18,7 @@ async fn every_start_raises_the_counter_and_keeps_the_incarnation() {
     let runtime = Runtime::real();
     let first = Identity::open(&runtime, &path, None, "n").await.unwrap();
     assert_eq!(first.counter(), 1);
-    first.enter(cluster(&first)).await.unwrap();
+    first.join_cluster(cluster(&first)).await.unwrap();
     let second = Identity::open(&runtime, &path, None, "renamed").await.unwrap();
     assert_eq!(second.counter(), 2);
     assert_eq!((second.incarnation(), second.public_key()), (first.incarnation(), first.public_key()));
@@ -62,7 +62,7 @@ async fn reset_creates_a_new_incarnation() {
     let runtime = Runtime::real();
     let identity = Identity::open(&runtime, &path, None, "n").await.unwrap();
     let before = (identity.incarnation(), identity.public_key());
-    identity.enter(cluster(&identity)).await.unwrap();
+    identity.join_cluster(cluster(&identity)).await.unwrap();
     identity.reset().await.unwrap();
     assert_ne!(before, (identity.incarnation(), identity.public_key()));
     assert_eq!(identity.cluster(), None);
@@ -83,9 +83,9 @@ async fn a_node_enters_a_cluster_only_with_its_own_grant() {
         Cluster { keys: vec![[5; 32]], ..good.clone() },
         Cluster { id: "other".into(), ..good.clone() },
     ] {
-        assert!(matches!(identity.enter(bad).await, Err(IdentityError::Grant)));
+        assert!(matches!(identity.join_cluster(bad).await, Err(IdentityError::Grant)));
     }
-    identity.enter(good).await.unwrap();
+    identity.join_cluster(good).await.unwrap();
 }
 
 #[tokio::test]
@@ -95,7 +95,10 @@ async fn a_program_that_does_not_support_the_clusters_version_is_refused() {
     let identity = Identity::open(&runtime, &path, None, "n").await.unwrap();
     // Reads the file like release 9ed32c6.
     let read = async || {
-        node_file::decode::<Stored>(IDENTITY_MAGIC, &runtime.disk.read(&path.join(IDENTITY_FILE)).await.unwrap())
+        node_file::decode::<StoredIdentity>(
+            IDENTITY_MAGIC,
+            &runtime.disk.read(&path.join(IDENTITY_FILE)).await.unwrap(),
+        )
     };
     assert!(read().await.is_ok());
     identity.need_version(KNOWN).await.unwrap();
@@ -135,9 +138,9 @@ fn the_file_formats_stay_the_same() {
     let key = SigningKey::from_bytes(&[1; 32]);
     let grant = Grant::sign(&key, "c", 300, [2; 32], "a");
     let cluster = Some(Cluster { id: "c".into(), keys: vec![[3; 32]], grant });
-    let stored = Stored { incarnation: 300, public_key: [2; 32], counter: 4, label: "a".into(), cluster };
+    let stored = StoredIdentity { incarnation: 300, public_key: [2; 32], counter: 4, label: "a".into(), cluster };
     let stored_key = StoredKey { incarnation: 300, seed: [5; 32] };
-    crate::raft::golden::check(&[
+    crate::raft::golden::assert_golden(&[
         ("file-identity", node_file::encode(IDENTITY_MAGIC, &stored).to_vec()),
         ("file-node-key", node_file::encode(KEY_MAGIC, &stored_key).to_vec()),
     ]);

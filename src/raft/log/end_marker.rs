@@ -12,21 +12,21 @@ use crate::raft::node_file;
 use crate::runtime::Disk;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct End {
+pub(super) struct EndMarker {
     /// Random id of the log.
     pub(super) log: u64,
     /// The position after the last group that contains more than a mark.
     pub(super) position: u64,
 }
 
-impl End {
+impl EndMarker {
     pub(super) async fn write(&self, disk: &Disk, dir: &Path) -> io::Result<()> {
         disk.replace(&path(dir), node_file::encode(MAGIC, self)).await
     }
 
     /// Returns the recorded end of the log in `dir`; `None` if there is none. A damaged file is ignored: it is only
     /// additional evidence.
-    pub(super) async fn read(disk: &Disk, dir: &Path) -> io::Result<Option<End>> {
+    pub(super) async fn read(disk: &Disk, dir: &Path) -> io::Result<Option<EndMarker>> {
         let path = path(dir);
         let Some(bytes) = disk.read_if_exists(&path).await? else { return Ok(None) };
         let end = node_file::decode(MAGIC, &bytes);

@@ -38,7 +38,7 @@ const FORMAT: u8 = 1;
 
 /// The header of a group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Header {
+pub(super) struct GroupHeader {
     pub(super) body: u32,
     pub(super) log: u64,
     pub(super) position: u64,
@@ -50,7 +50,7 @@ pub(super) struct Header {
 
 /// The first frame of a segment. It repeats the state of the log, so that the segments before this one can be removed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Head {
+pub(super) struct SegmentHead {
     pub(super) format: u8,
     /// Number in the file's name.
     pub(super) sequence: u64,
@@ -66,7 +66,7 @@ pub(super) struct Head {
 /// A record of the log.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Frame {
-    Head(Head),
+    Head(SegmentHead),
     Entry(Entry),
     Vote(Vote),
     Committed(Option<LogId>),
@@ -78,7 +78,7 @@ pub(super) enum Frame {
 
 /// The reason why bytes are not a valid frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum BadFrame {
+pub(super) enum FrameError {
     #[error("it reaches past the end of its group")]
     Length,
     #[error("its checksum is wrong")]
@@ -89,7 +89,7 @@ pub(super) enum BadFrame {
     Format(u8),
 }
 
-impl Head {
+impl SegmentHead {
     pub(super) fn new(
         sequence: u64,
         len: u64,
@@ -97,21 +97,21 @@ impl Head {
         committed: Option<LogId>,
         purged: Option<LogId>,
         last: Option<LogId>,
-    ) -> Head {
-        Head { format: FORMAT, sequence, len, vote, committed, purged, last }
+    ) -> SegmentHead {
+        SegmentHead { format: FORMAT, sequence, len, vote, committed, purged, last }
     }
 }
 
 /// A group that is being assembled: space for the header, then frames.
-pub(super) struct Group {
+pub(super) struct FrameGroup {
     bytes: Vec<u8>,
 }
 
-impl Group {
-    pub(super) fn new(capacity: usize) -> Group {
+impl FrameGroup {
+    pub(super) fn new(capacity: usize) -> FrameGroup {
         let mut bytes = Vec::with_capacity(align((GROUP_HEADER + capacity) as u64) as usize);
         bytes.resize(GROUP_HEADER, 0);
-        Group { bytes }
+        FrameGroup { bytes }
     }
 
     /// Returns the length including the header, before alignment.
@@ -124,12 +124,12 @@ impl Group {
         let start = self.bytes.len();
         self.bytes.resize(start + FRAME_HEADER, 0);
         match frame {
-            Frame::Head(head) => self.postcard(head),
+            Frame::Head(head) => self.push_postcard(head),
             Frame::Entry(entry) => return self.push_entry_from(start, entry),
-            Frame::Vote(vote) => self.postcard(vote),
-            Frame::Committed(committed) => self.postcard(committed),
-            Frame::Truncate(after) => self.postcard(after),
-            Frame::Purge(upto) => self.postcard(upto),
+            Frame::Vote(vote) => self.push_postcard(vote),
+            Frame::Committed(committed) => self.push_postcard(committed),
+            Frame::Truncate(after) => self.push_postcard(after),
+            Frame::Purge(upto) => self.push_postcard(upto),
         }
         self.finish_frame(start, frame.kind())
     }
@@ -146,7 +146,7 @@ impl Group {
     pub(super) fn finish(mut self, log: u64, position: u64, mark: u64, chain: u32) -> (Bytes, u32) {
         let frames = &self.bytes[GROUP_HEADER..];
         let (body, frames) = (frames.len() as u32, crc32c::crc32c(frames));
-        let mut header = Header { body, log, position, mark, chain, frames, checksum: 0 };
+        let mut header = GroupHeader { body, log, position, mark, chain, frames, checksum: 0 };
         header.checksum = crc32c::crc32c(&header.encode()[..GROUP_HEADER - 4]);
         self.bytes[..GROUP_HEADER].copy_from_slice(&header.encode());
         self.bytes.resize(align(self.bytes.len() as u64) as usize, 0);
@@ -164,13 +164,13 @@ impl Group {
             }
             EntryPayload::Membership(membership) => {
                 self.bytes.push(MEMBERSHIP);
-                self.postcard(membership);
+                self.push_postcard(membership);
             }
         }
         self.finish_frame(start, ENTRY)
     }
 
-    fn postcard(&mut self, value: &impl Serialize) {
+    fn push_postcard(&mut self, value: &impl Serialize) {
         let bytes = std::mem::take(&mut self.bytes);
         self.bytes = postcard::to_extend(value, bytes).expect("plain numbers and collections always encode");
     }
@@ -185,11 +185,11 @@ impl Group {
     }
 }
 
-impl Header {
+impl GroupHeader {
     /// Reads a header. Returns `None` if these bytes are not a header.
-    pub(super) fn decode(bytes: &[u8]) -> Option<Header> {
+    pub(super) fn decode(bytes: &[u8]) -> Option<GroupHeader> {
         let bytes: &[u8; GROUP_HEADER] = bytes.get(..GROUP_HEADER)?.try_into().ok()?;
-        let header = Header {
+        let header = GroupHeader {
             body: u32_at(bytes, 4)?,
             log: u64_at(bytes, 8)?,
             position: u64_at(bytes, 16)?,
@@ -223,26 +223,26 @@ impl Header {
 impl Frame {
     /// Reads the frame at the start of `bytes`, and returns it with its length. A command in it shares the memory of
     /// `bytes`.
-    pub(super) fn decode(bytes: &Bytes) -> Result<(Frame, usize), BadFrame> {
-        let length = u32_at(bytes, 0).ok_or(BadFrame::Length)? as usize;
-        let checksum = u32_at(bytes, 4).ok_or(BadFrame::Length)?;
-        let end = length.checked_add(FRAME_HEADER).ok_or(BadFrame::Length)?;
-        let checked = bytes.get(8..end).ok_or(BadFrame::Length)?;
+    pub(super) fn decode(bytes: &Bytes) -> Result<(Frame, usize), FrameError> {
+        let length = u32_at(bytes, 0).ok_or(FrameError::Length)? as usize;
+        let checksum = u32_at(bytes, 4).ok_or(FrameError::Length)?;
+        let end = length.checked_add(FRAME_HEADER).ok_or(FrameError::Length)?;
+        let checked = bytes.get(8..end).ok_or(FrameError::Length)?;
         if crc32c::crc32c(checked) != checksum {
-            return Err(BadFrame::Checksum);
+            return Err(FrameError::Checksum);
         }
         let payload = bytes.slice(FRAME_HEADER..end);
         let frame = match checked[0] {
             HEAD => match payload.first() {
                 Some(&FORMAT) => Frame::Head(decode(&payload)?),
-                other => return Err(BadFrame::Format(other.copied().unwrap_or(0))),
+                other => return Err(FrameError::Format(other.copied().unwrap_or(0))),
             },
             ENTRY => Frame::Entry(decode_entry(&payload)?),
             VOTE => Frame::Vote(decode(&payload)?),
             COMMITTED => Frame::Committed(decode(&payload)?),
             TRUNCATE => Frame::Truncate(decode(&payload)?),
             PURGE => Frame::Purge(decode(&payload)?),
-            _ => return Err(BadFrame::Payload),
+            _ => return Err(FrameError::Payload),
         };
         Ok((frame, end))
     }
@@ -276,21 +276,21 @@ pub(super) fn align(len: u64) -> u64 {
     len.next_multiple_of(ALIGN)
 }
 
-fn decode_entry(payload: &Bytes) -> Result<Entry, BadFrame> {
-    let term = u64_at(payload, 0).ok_or(BadFrame::Payload)?;
-    let index = u64_at(payload, 8).ok_or(BadFrame::Payload)?;
+fn decode_entry(payload: &Bytes) -> Result<Entry, FrameError> {
+    let term = u64_at(payload, 0).ok_or(FrameError::Payload)?;
+    let index = u64_at(payload, 8).ok_or(FrameError::Payload)?;
     let rest = payload.slice(ENTRY_HEADER.min(payload.len())..);
     let payload = match payload.get(16) {
         Some(&BLANK) => EntryPayload::Blank,
         Some(&NORMAL) => EntryPayload::Normal(Command(rest)),
         Some(&MEMBERSHIP) => EntryPayload::Membership(decode(&rest)?),
-        _ => return Err(BadFrame::Payload),
+        _ => return Err(FrameError::Payload),
     };
     Ok(Entry::new(LogId { leader_id: term.into(), index }, payload))
 }
 
-fn decode<T: for<'de> Deserialize<'de>>(payload: &[u8]) -> Result<T, BadFrame> {
-    postcard::from_bytes(payload).map_err(|_| BadFrame::Payload)
+fn decode<T: for<'de> Deserialize<'de>>(payload: &[u8]) -> Result<T, FrameError> {
+    postcard::from_bytes(payload).map_err(|_| FrameError::Payload)
 }
 
 fn u32_at(bytes: &[u8], at: usize) -> Option<u32> {
@@ -339,17 +339,17 @@ mod tests {
 
     #[test]
     fn the_log_format_stays_the_same() {
-        use crate::raft::golden::{check, entries, log_id, vote};
+        use crate::raft::golden::{assert_golden, entries, log_id, vote};
         let written = |frame: Frame| {
-            let mut group = Group::new(0);
+            let mut group = FrameGroup::new(0);
             group.push(&frame);
             let (bytes, _) = group.finish(1, 512, 3, 4);
-            let len = Header::decode(&bytes).expect("a header").body as usize;
+            let len = GroupHeader::decode(&bytes).expect("a header").body as usize;
             bytes[..GROUP_HEADER + len].to_vec()
         };
         let (id, vote) = (Some(log_id(2, 600)), vote(3, 300, true));
         let mut found = vec![
-            ("log-head", written(Frame::Head(Head::new(5, 1 << 20, Some(vote), id, Some(log_id(1, 5)), id)))),
+            ("log-head", written(Frame::Head(SegmentHead::new(5, 1 << 20, Some(vote), id, Some(log_id(1, 5)), id)))),
             ("log-vote", written(Frame::Vote(vote))),
             ("log-committed", written(Frame::Committed(id))),
             ("log-truncate", written(Frame::Truncate(id))),
@@ -357,13 +357,13 @@ mod tests {
         ];
         let names = ["log-blank", "log-command", "log-membership"];
         found.extend(names.into_iter().zip(entries().into_iter().map(|entry| written(Frame::Entry(entry)))));
-        check(&found);
+        assert_golden(&found);
     }
 
     proptest! {
         #[test]
         fn entries_decode_to_the_encoded_ones(entries in prop::collection::vec((any::<u64>(), any::<u64>(), payload()), 0..5)) {
-            let mut group = Group::new(0);
+            let mut group = FrameGroup::new(0);
             let mut expected = Vec::new();
             for (term, index, payload) in entries {
                 let entry = Entry::new(LogId { leader_id: term.into(), index }, payload);
@@ -372,7 +372,7 @@ mod tests {
             }
             let len = group.len();
             let (bytes, checksum) = group.finish(1, 512, 3, 4);
-            let header = Header::decode(&bytes).unwrap();
+            let header = GroupHeader::decode(&bytes).unwrap();
             prop_assert_eq!((header.log, header.position, header.mark, header.chain), (1, 512, 3, 4));
             prop_assert_eq!((header.checksum, header.group_len()), (checksum, bytes.len() as u64));
             prop_assert_eq!(header.body as usize, len - GROUP_HEADER);
@@ -383,7 +383,7 @@ mod tests {
 
         #[test]
         fn any_bytes_are_read_without_a_panic(mut bytes in prop::collection::vec(any::<u8>(), 0..200), kind in 0u8..8) {
-            let _ = (Header::decode(&bytes), Frame::decode(&bytes.clone().into()));
+            let _ = (GroupHeader::decode(&bytes), Frame::decode(&bytes.clone().into()));
             if bytes.len() >= FRAME_HEADER {
                 // Length and checksum are correct, so that the payload is read too.
                 let length = (bytes.len() - FRAME_HEADER) as u32;

@@ -25,7 +25,7 @@ impl std::fmt::Debug for Observer {
 
 /// The counts of a [`Latency`] at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Figures {
+pub struct LatencyStats {
     /// Upper bound (exclusive) and count of each bucket. The last bucket also counts all longer durations.
     pub buckets: Vec<(Duration, u64)>,
     pub count: u64,
@@ -52,11 +52,11 @@ impl Latency {
     }
 
     /// Returns the current counts. Sum and buckets may differ by one duration while other threads record.
-    pub fn figures(&self) -> Figures {
+    pub fn stats(&self) -> LatencyStats {
         let bucket =
             |(power, count): (usize, &AtomicU64)| (Duration::from_micros(1 << power), count.load(Ordering::Relaxed));
         let buckets: Vec<_> = self.buckets.iter().enumerate().map(bucket).collect();
-        Figures {
+        LatencyStats {
             count: buckets.iter().map(|(_, count)| count).sum(),
             buckets,
             sum: Duration::from_nanos(self.nanoseconds.load(Ordering::Relaxed)),
@@ -65,7 +65,7 @@ impl Latency {
     }
 }
 
-impl Figures {
+impl LatencyStats {
     /// Returns the upper bound of the bucket that contains the `share` (0 to 1) of all durations; zero if there are
     /// none.
     pub fn quantile(&self, share: f64) -> Duration {
@@ -91,11 +91,11 @@ mod tests {
     #[test]
     fn bucket_counts_add_up_to_the_total() {
         let latency = Latency::default();
-        assert_eq!(latency.figures().quantile(0.5), Duration::ZERO);
+        assert_eq!(latency.stats().quantile(0.5), Duration::ZERO);
         for microseconds in [0, 1, 100, 100, 100, u64::MAX / 1000] {
             latency.record(Duration::from_micros(microseconds));
         }
-        let figures = latency.figures();
+        let figures = latency.stats();
         assert_eq!(figures.count, 6);
         assert_eq!(figures.quantile(0.5), Duration::from_micros(128));
         assert_eq!(figures.quantile(0.01), Duration::from_micros(1));

@@ -14,7 +14,7 @@ use crate::runtime::File;
 
 /// The log in memory.
 #[derive(Default)]
-pub(super) struct Memory {
+pub(super) struct LogMemory {
     /// The last vote that is durable.
     pub(super) vote: Option<Vote>,
     /// The last vote that this node was asked to save, durable or not.
@@ -24,7 +24,7 @@ pub(super) struct Memory {
     pub(super) committed_changed: bool,
     pub(super) purged: Option<LogId>,
     /// All entries after `purged`.
-    slots: VecDeque<Slot>,
+    slots: VecDeque<EntryLocation>,
     /// Index of `slots[0]`.
     first: u64,
     /// The newest entries, without a gap.
@@ -35,7 +35,7 @@ pub(super) struct Memory {
     /// Entries below this index are durable after the current write.
     in_flight: u64,
     /// Items to write, in order.
-    queue: VecDeque<Item>,
+    queue: VecDeque<QueueItem>,
     /// Segments by the position at which each begins.
     pub(super) segments: BTreeMap<u64, Segment>,
     pub(super) end: u64,
@@ -51,7 +51,7 @@ pub(super) struct Memory {
 
 /// The position of an entry on disk.
 #[derive(Clone, Copy)]
-pub(super) struct Slot {
+pub(super) struct EntryLocation {
     pub(super) term: u64,
     /// Position of the entry's frame; [`UNWRITTEN`] until its group is durable.
     pub(super) position: u64,
@@ -69,94 +69,94 @@ pub(super) struct Segment {
 }
 
 /// Data to write, or a caller to notify after everything before it is durable.
-pub(super) enum Item {
+pub(super) enum QueueItem {
     Entry(Entry),
     Vote(Vote),
     Truncate(Option<LogId>),
     Purge(LogId),
     Flushed(IOFlushed<TypeConfig>),
-    Reply(Reply),
+    Reply(DurableSender),
 }
 
 /// Notifies a caller that waits until entries are durable.
-pub(super) type Reply = oneshot::Sender<io::Result<()>>;
+pub(super) type DurableSender = oneshot::Sender<io::Result<()>>;
 
 /// The effects of a group, which apply once the group is durable.
 #[derive(Default)]
-pub(super) struct Written {
+pub(super) struct WrittenGroup {
     /// Index, position and length of each entry.
     pub(super) entries: Vec<(u64, u64, u32)>,
     /// The highest index of an entry in the group, including entries that the group itself removes.
     pub(super) highest: Option<u64>,
     pub(super) vote: Option<Vote>,
     /// Callers to notify, in order.
-    pub(super) done: Vec<Item>,
+    pub(super) done: Vec<QueueItem>,
 }
 
-impl Memory {
+impl LogMemory {
     /// Returns a log that was read at the start; everything in it is durable.
-    pub(super) fn recovered(purged: Option<LogId>, slots: VecDeque<Slot>) -> Memory {
+    pub(super) fn from_recovered(purged: Option<LogId>, slots: VecDeque<EntryLocation>) -> LogMemory {
         let first = next_index(purged);
         let next = first + slots.len() as u64;
-        Memory { purged, slots, first, durable: next, in_flight: next, ..Memory::default() }
+        LogMemory { purged, slots, first, durable: next, in_flight: next, ..LogMemory::default() }
     }
 
     /// Returns the index of the first entry.
-    pub(super) fn first(&self) -> u64 {
+    pub(super) fn first_index(&self) -> u64 {
         self.first
     }
 
     /// Returns the index after the last entry.
-    pub(super) fn next(&self) -> u64 {
+    pub(super) fn end_index(&self) -> u64 {
         self.first + self.slots.len() as u64
     }
 
     /// Returns the id of the last entry, or the purge point if there are no entries.
-    pub(super) fn last(&self) -> Option<LogId> {
+    pub(super) fn last_log_id(&self) -> Option<LogId> {
         match self.slots.back() {
-            Some(slot) => Some(LogId { leader_id: slot.term.into(), index: self.next() - 1 }),
+            Some(slot) => Some(LogId { leader_id: slot.term.into(), index: self.end_index() - 1 }),
             None => self.purged,
         }
     }
 
-    pub(super) fn slot(&self, index: u64) -> Option<Slot> {
+    pub(super) fn entry_location(&self, index: u64) -> Option<EntryLocation> {
         self.slots.get(usize::try_from(index.checked_sub(self.first)?).ok()?).copied()
     }
 
     /// Returns the index of the entry before the last entries that take at most `bytes` together.
-    pub(super) fn end_before_last(&self, bytes: u64) -> u64 {
+    pub(super) fn index_before_tail(&self, bytes: u64) -> u64 {
         let from = self.end.saturating_sub(bytes);
         (self.first + self.slots.partition_point(|slot| slot.position < from) as u64).saturating_sub(1)
     }
 
-    pub(super) fn recent(&self, index: u64) -> Option<&Entry> {
-        let first = self.next() - self.recent.len() as u64;
+    pub(super) fn recent_entry(&self, index: u64) -> Option<&Entry> {
+        let first = self.end_index() - self.recent.len() as u64;
         self.recent.get(usize::try_from(index.checked_sub(first)?).ok()?)
     }
 
     /// Adds an entry after the last one. Returns an error if that leaves a gap.
     pub(super) fn append(&mut self, entry: Entry) -> io::Result<()> {
         let index = entry.log_id.index;
-        if index != self.next() {
-            let expected = self.next();
+        if index != self.end_index() {
+            let expected = self.end_index();
             return Err(io::Error::new(
                 io::ErrorKind::InvalidInput,
                 format!("entry {index} appended to a log whose next index is {expected}"),
             ));
         }
-        self.slots.push_back(Slot { term: entry.log_id.leader_id.term, position: UNWRITTEN, len: 0 });
+        self.slots.push_back(EntryLocation { term: entry.log_id.leader_id.term, position: UNWRITTEN, len: 0 });
         self.recent_bytes += frame::entry_len(&entry);
         self.recent.push_back(entry.clone());
-        self.push(Item::Entry(entry));
+        self.push(QueueItem::Entry(entry));
         Ok(())
     }
 
     pub(super) fn truncate(&mut self, after: Option<LogId>) {
         let next = next_index(after).max(self.first);
-        if next >= self.next() {
+        if next >= self.end_index() {
             return;
         }
-        while self.next() > next {
+        while self.end_index() > next {
             self.slots.pop_back();
             if let Some(entry) = self.recent.pop_back() {
                 self.recent_bytes -= frame::entry_len(&entry);
@@ -164,7 +164,7 @@ impl Memory {
         }
         self.durable = self.durable.min(next);
         self.in_flight = self.in_flight.min(next);
-        self.push(Item::Truncate(after));
+        self.push(QueueItem::Truncate(after));
     }
 
     pub(super) fn purge(&mut self, upto: LogId) {
@@ -184,21 +184,21 @@ impl Memory {
         self.durable = self.durable.max(first);
         self.in_flight = self.in_flight.max(first);
         self.purged = Some(upto);
-        self.push(Item::Purge(upto));
+        self.push(QueueItem::Purge(upto));
     }
 
     /// Queues an item. After a fault nothing is written any more: callbacks wait forever, and callers get an error.
-    pub(super) fn push(&mut self, item: Item) {
+    pub(super) fn push(&mut self, item: QueueItem) {
         match (&self.fault, item) {
             (None, item) => self.queue.push_back(item),
-            (Some(_), Item::Flushed(callback)) => self.parked.push(callback),
-            (Some(fault), Item::Reply(reply)) => drop(reply.send(Err(io::Error::other(fault.clone())))),
+            (Some(_), QueueItem::Flushed(callback)) => self.parked.push(callback),
+            (Some(fault), QueueItem::Reply(reply)) => drop(reply.send(Err(io::Error::other(fault.clone())))),
             (Some(_), _) => {}
         }
     }
 
     /// Takes the items of the next group: at most `bytes`, but at least one item if there is any.
-    pub(super) fn take(&mut self, bytes: usize) -> Vec<Item> {
+    pub(super) fn take_group(&mut self, bytes: usize) -> Vec<QueueItem> {
         self.in_flight = self.durable;
         let mut items = Vec::new();
         let mut taken = 0;
@@ -209,13 +209,13 @@ impl Memory {
             }
             taken += len;
             match item {
-                Item::Entry(entry) => self.in_flight = entry.log_id.index + 1,
-                Item::Truncate(after) => self.in_flight = self.in_flight.min(next_index(*after)),
+                QueueItem::Entry(entry) => self.in_flight = entry.log_id.index + 1,
+                QueueItem::Truncate(after) => self.in_flight = self.in_flight.min(next_index(*after)),
                 _ => {}
             }
             items.extend(self.queue.pop_front());
         }
-        self.take_back_truncated();
+        self.drop_truncated();
         items
     }
 
@@ -231,11 +231,11 @@ impl Memory {
             return Some(self.committed);
         }
         let index = self.in_flight.checked_sub(1)?;
-        self.slot(index).map(|slot| Some(LogId { leader_id: slot.term.into(), index }))
+        self.entry_location(index).map(|slot| Some(LogId { leader_id: slot.term.into(), index }))
     }
 
     /// Updates the positions after a group has become durable.
-    pub(super) fn complete(&mut self, written: &Written, end: u64, recent_limit: usize) {
+    pub(super) fn complete_group(&mut self, written: &WrittenGroup, end: u64, recent_limit: usize) {
         for (index, position, len) in &written.entries {
             if *index >= self.in_flight {
                 continue;
@@ -251,7 +251,7 @@ impl Memory {
         }
         self.durable = self.in_flight;
         self.end = end;
-        while self.recent_bytes > recent_limit && self.next() - (self.recent.len() as u64) < self.durable {
+        while self.recent_bytes > recent_limit && self.end_index() - (self.recent.len() as u64) < self.durable {
             if let Some(entry) = self.recent.pop_front() {
                 self.recent_bytes -= frame::entry_len(&entry);
             }
@@ -259,25 +259,25 @@ impl Memory {
     }
 
     /// Entries below this index are durable.
-    pub(super) fn durable(&self) -> u64 {
+    pub(super) fn durable_end(&self) -> u64 {
         self.durable
     }
 
     /// Notifies `reply` when the entries up to `index` are durable. If the log ends earlier, waits for everything
     /// that is queued now. Before a snapshot is installed, the queue contains the truncation of the entries that
     /// contradict it.
-    pub(super) fn wait_durable(&mut self, index: u64, reply: Reply) {
+    pub(super) fn wait_durable(&mut self, index: u64, reply: DurableSender) {
         match index < self.durable {
             // The caller may have stopped waiting.
             true => drop(reply.send(Ok(()))),
-            false => self.push(Item::Reply(reply)),
+            false => self.push(QueueItem::Reply(reply)),
         }
     }
 
     /// Makes the log begin after `applied`, the last entry of a snapshot, unless the log contains the same entry.
     /// Otherwise its entries are older than the snapshot or contradict it.
-    pub(super) fn begin_behind(&mut self, applied: LogId) {
-        let is_there = self.slot(applied.index).is_some_and(|slot| slot.term == applied.leader_id.term);
+    pub(super) fn start_after(&mut self, applied: LogId) {
+        let is_there = self.entry_location(applied.index).is_some_and(|slot| slot.term == applied.leader_id.term);
         if !is_there && self.first <= applied.index {
             self.truncate(self.purged);
             self.purge(applied);
@@ -285,7 +285,7 @@ impl Memory {
     }
 
     /// Marks the log as faulted, parks the callbacks, and returns an error to all callers that wait.
-    pub(super) fn fail(&mut self, reason: &str, in_flight: Vec<Item>) {
+    pub(super) fn set_fault(&mut self, reason: &str, in_flight: Vec<QueueItem>) {
         self.fault.get_or_insert_with(|| reason.to_string());
         self.busy_since = None;
         let queue = std::mem::take(&mut self.queue);
@@ -316,8 +316,8 @@ impl Memory {
     pub(super) fn last_of_each_term(&self, from: u64, to: u64) -> Option<Vec<LogId>> {
         let mut ids = Vec::new();
         for index in from..=to {
-            let term = self.slot(index)?.term;
-            if index == to || self.slot(index + 1)?.term != term {
+            let term = self.entry_location(index)?.term;
+            if index == to || self.entry_location(index + 1)?.term != term {
                 ids.push(LogId { leader_id: term.into(), index });
             }
         }
@@ -325,23 +325,23 @@ impl Memory {
     }
 
     /// Removes the positions of entries that were truncated in memory while their group was being written.
-    fn take_back_truncated(&mut self) {
+    fn drop_truncated(&mut self) {
         for item in &self.queue {
-            if let Item::Truncate(after) = item {
+            if let QueueItem::Truncate(after) = item {
                 self.in_flight = self.in_flight.min(next_index(*after));
             }
         }
-        self.in_flight = self.in_flight.min(self.next()).max(self.first);
+        self.in_flight = self.in_flight.min(self.end_index()).max(self.first);
     }
 }
 
-impl Item {
+impl QueueItem {
     /// Returns the approximate size of the item in a group, in bytes.
     pub(super) fn len(&self) -> usize {
         match self {
-            Item::Entry(entry) => frame::entry_len(entry),
-            Item::Vote(_) | Item::Truncate(_) | Item::Purge(_) => 64,
-            Item::Flushed(_) | Item::Reply(_) => 0,
+            QueueItem::Entry(entry) => frame::entry_len(entry),
+            QueueItem::Vote(_) | QueueItem::Truncate(_) | QueueItem::Purge(_) => 64,
+            QueueItem::Flushed(_) | QueueItem::Reply(_) => 0,
         }
     }
 }
@@ -353,7 +353,7 @@ pub(super) fn next_index(id: Option<LogId>) -> u64 {
 
 /// Returns the log id with the higher index. Its term may be lower, if it is the last entry of a snapshot and the end
 /// of the log was never committed.
-pub(super) fn further(one: Option<LogId>, other: Option<LogId>) -> Option<LogId> {
+pub(super) fn max_by_index(one: Option<LogId>, other: Option<LogId>) -> Option<LogId> {
     if next_index(one) < next_index(other) { other } else { one }
 }
 

@@ -37,10 +37,10 @@ use std::time::Duration;
 
 use tokio::sync::{Notify, oneshot, watch};
 
-pub use self::latency::{Figures, Latency};
-use self::memory::{Item, Memory};
-use self::recover::Recovered;
-use self::writer::{Tail, Writer};
+pub use self::latency::{Latency, LatencyStats};
+use self::memory::{LogMemory, QueueItem};
+use self::recover::RecoveredLog;
+use self::writer::{TailSegment, Writer};
 use crate::limits;
 use crate::raft::types::{LogId, Vote};
 use crate::runtime::{Clock, Disk, Runtime, Trace};
@@ -96,19 +96,19 @@ pub enum OpenError {
 /// A Raft log. All clones share it. It is closed by [`Log::shutdown`], or when the last clone is dropped.
 #[derive(Clone)]
 pub struct Log {
-    shared: Arc<Shared>,
+    shared: Arc<LogInner>,
     /// Ends the log's tasks when the last clone is dropped.
-    _owner: Arc<Owner>,
+    _owner: Arc<LogOwnerGuard>,
 }
 
 /// Data shared by the log's tasks and handles.
-struct Shared {
+struct LogInner {
     dir: PathBuf,
     options: Options,
     disk: Disk,
     clock: Clock,
     trace: Trace,
-    memory: Mutex<Memory>,
+    memory: Mutex<LogMemory>,
     /// This signal wakes the writer when something is queued, or when the log closes.
     work: Notify,
     space: AtomicBool,
@@ -124,14 +124,14 @@ struct Shared {
     ended: watch::Sender<bool>,
 }
 
-struct Owner {
-    shared: Arc<Shared>,
+struct LogOwnerGuard {
+    shared: Arc<LogInner>,
     space: tokio::task::JoinHandle<()>,
 }
 
 /// Removes the segment that was prepared in advance, to free its space. [`Log::open`] prepares another one when there
 /// is space.
-pub(super) async fn drop_spare(disk: &Disk, dir: &Path) {
+pub(super) async fn remove_spare_segment(disk: &Disk, dir: &Path) {
     // The file may be missing. Opening the log reports any other problem.
     let _ = disk.remove(&segment::spare_path(dir)).await;
 }
@@ -164,19 +164,19 @@ impl Log {
         Log::start(runtime, dir, options, found).await
     }
 
-    async fn start(runtime: &Runtime, dir: &Path, options: Options, found: Recovered) -> Result<Log, OpenError> {
-        let Recovered { memory, tail, torn } = found;
+    async fn start(runtime: &Runtime, dir: &Path, options: Options, found: RecoveredLog) -> Result<Log, OpenError> {
+        let RecoveredLog { memory, tail, torn } = found;
         runtime.trace.event(
             "log",
             format_args!(
                 "open first={} next={} at={} torn={torn} vote={:?}",
-                memory.first(),
-                memory.next(),
+                memory.first_index(),
+                memory.end_index(),
                 memory.end,
                 memory.vote.as_ref().map(ToString::to_string),
             ),
         );
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(LogInner {
             dir: dir.to_path_buf(),
             options,
             disk: runtime.disk.clone(),
@@ -192,43 +192,43 @@ impl Log {
             faulted: watch::Sender::new(None),
             ended: watch::Sender::new(false),
         });
-        shared.look_at_space().await;
+        shared.check_space().await;
         let writer = Writer::new(Arc::clone(&shared), tail);
         tokio::spawn({
             let shared = Arc::clone(&shared);
             async move {
                 writer.run().await;
                 // Later callers get this error. It is not reported as a fault.
-                shared.memory().fail("the log is closed", Vec::new());
+                shared.memory().set_fault("the log is closed", Vec::new());
                 shared.ended.send_replace(true);
             }
         });
         let space = tokio::spawn(Arc::clone(&shared).watch_space());
-        Ok(Log { shared: Arc::clone(&shared), _owner: Arc::new(Owner { shared, space }) })
+        Ok(Log { shared: Arc::clone(&shared), _owner: Arc::new(LogOwnerGuard { shared, space }) })
     }
 
     /// Returns the index of the last entry and the term of the vote that were on disk. Only valid right after
     /// [`Log::open`].
-    pub(super) fn found(&self) -> (Option<u64>, u64) {
+    pub(super) fn recovered_position(&self) -> (Option<u64>, u64) {
         let memory = self.shared.memory();
-        (memory.last().map(|last| last.index), memory.vote.as_ref().map_or(0, |vote| vote.leader_id.term))
+        (memory.last_log_id().map(|last| last.index), memory.vote.as_ref().map_or(0, |vote| vote.leader_id.term))
     }
 
     /// Returns the id of the last entry, durable or not. If there are no entries, returns the purge point.
     pub fn last(&self) -> Option<LogId> {
-        self.shared.memory().last()
+        self.shared.memory().last_log_id()
     }
 
     /// Returns the term of the entry at `index`; `None` if the log does not contain it.
     pub fn term_at(&self, index: u64) -> Option<u64> {
-        self.shared.memory().slot(index).map(|slot| slot.term)
+        self.shared.memory().entry_location(index).map(|slot| slot.term)
     }
 
     /// Like [`Log::term_at`], but also knows the last purged entry.
-    pub fn knows_term(&self, index: u64) -> Option<u64> {
+    pub fn term_at_or_purged(&self, index: u64) -> Option<u64> {
         let memory = self.shared.memory();
         let purged = memory.purged.filter(|id| id.index == index).map(|id| id.leader_id.term);
-        memory.slot(index).map(|slot| slot.term).or(purged)
+        memory.entry_location(index).map(|slot| slot.term).or(purged)
     }
 
     /// Returns the first entries of `range` that the log contains: about `bytes` of them, but at least one.
@@ -244,23 +244,23 @@ impl Log {
     }
 
     /// Returns the number of entries after `index`, and their bytes on disk.
-    pub fn behind(&self, index: u64) -> (u64, u64) {
+    pub fn size_after(&self, index: u64) -> (u64, u64) {
         let memory = self.shared.memory();
-        let next = (index + 1).max(memory.first());
-        let bytes = memory.slot(next).map_or(0, |slot| memory.end.saturating_sub(slot.position));
-        (memory.next().saturating_sub(next), bytes)
+        let next = (index + 1).max(memory.first_index());
+        let bytes = memory.entry_location(next).map_or(0, |slot| memory.end.saturating_sub(slot.position));
+        (memory.end_index().saturating_sub(next), bytes)
     }
 
     /// Returns the index of the entry before the last ones that take at most `bytes` together.
-    pub fn end_before_last(&self, bytes: u64) -> u64 {
-        self.shared.memory().end_before_last(bytes)
+    pub fn index_before_tail(&self, bytes: u64) -> u64 {
+        self.shared.memory().index_before_tail(bytes)
     }
 
     /// Makes the log begin after `applied`, the last entry in the state, unless it contains that entry or begins
     /// later. Call this right after [`Log::open`]: the power may have failed after a snapshot was installed, but
     /// before the log was purged.
-    pub(super) fn begin_behind(&self, applied: LogId) {
-        self.shared.change(|memory| memory.begin_behind(applied));
+    pub(super) fn start_after(&self, applied: LogId) {
+        self.shared.update_memory(|memory| memory.start_after(applied));
     }
 
     /// Waits until the entries up to `index` are durable. If the log ends earlier, waits for all items that were
@@ -270,7 +270,7 @@ impl Log {
     /// If the log is faulted.
     pub async fn sync_to(&self, index: u64) -> io::Result<()> {
         let (reply, answer) = oneshot::channel();
-        self.shared.change(|memory| memory.wait_durable(index, reply));
+        self.shared.update_memory(|memory| memory.wait_durable(index, reply));
         answer.await.map_err(|_| io::Error::other("the log has ended"))?
     }
 
@@ -280,9 +280,9 @@ impl Log {
     }
 
     /// Marks the log as faulted although its disk works, because the log lacks entries that it had acknowledged.
-    pub fn disown(&self, reason: &str) {
+    pub fn mark_entries_lost(&self, reason: &str) {
         if self.fault().is_none() {
-            self.shared.fail(reason, Vec::new());
+            self.shared.set_fault(reason, Vec::new());
         }
     }
 
@@ -311,7 +311,7 @@ impl Log {
 
     /// Returns whether `vote` is the last vote that this node was asked to save, and an entry is committed in its
     /// term. No other node learns of a vote before it is saved.
-    pub fn follows(&self, vote: &Vote) -> bool {
+    pub fn is_following_vote(&self, vote: &Vote) -> bool {
         let memory = self.shared.memory();
         let is_settled = memory.committed.is_some_and(|id| id.leader_id.term == vote.leader_id.term);
         is_settled && memory.fault.is_none() && memory.voted.as_ref() == Some(vote)
@@ -322,8 +322,8 @@ impl Log {
         self.shared.syncs.observe(observer);
     }
 
-    pub fn syncs(&self) -> Figures {
-        self.shared.syncs.figures()
+    pub fn sync_latency(&self) -> LatencyStats {
+        self.shared.syncs.stats()
     }
 
     /// Returns the size of the log's files in bytes, including the one prepared in advance.
@@ -341,27 +341,27 @@ impl Log {
     }
 }
 
-impl Shared {
-    fn memory(&self) -> MutexGuard<'_, Memory> {
+impl LogInner {
+    fn memory(&self) -> MutexGuard<'_, LogMemory> {
         self.memory.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Runs `change`, which queues items in memory, and wakes the writer.
-    fn change<T>(&self, change: impl FnOnce(&mut Memory) -> T) -> T {
+    fn update_memory<T>(&self, change: impl FnOnce(&mut LogMemory) -> T) -> T {
         let result = change(&mut self.memory());
         self.work.notify_one();
         result
     }
 
     fn close(&self) {
-        self.change(|memory| memory.closing = true);
+        self.update_memory(|memory| memory.closing = true);
     }
 
     /// Marks the log as faulted. `in_flight` are the items that wait for the failed group.
-    fn fail(&self, reason: &str, in_flight: Vec<Item>) {
+    fn set_fault(&self, reason: &str, in_flight: Vec<QueueItem>) {
         tracing::error!("the Raft log is faulted: {reason}");
         self.trace(format_args!("fault {reason}"));
-        self.memory().fail(reason, in_flight);
+        self.memory().set_fault(reason, in_flight);
         self.faulted.send_replace(Some(reason.to_string()));
     }
 
@@ -370,7 +370,7 @@ impl Shared {
     }
 
     /// Reports to the simulator's checkers which entries and vote are durable and about to be acknowledged.
-    fn promise(&self, written: &memory::Written, durable: u64) {
+    fn trace_durable(&self, written: &memory::WrittenGroup, durable: u64) {
         if let Some(vote) = &written.vote {
             let (term, voted_for, granted) = (vote.leader_id.term, vote.leader_id.voted_for, vote.committed);
             self.trace.event("raft", format_args!("vote term={term} for={voted_for} committed={granted}"));
@@ -383,11 +383,11 @@ impl Shared {
     async fn watch_space(self: Arc<Self>) {
         loop {
             tokio::time::sleep(self.options.space_interval).await;
-            self.look_at_space().await;
+            self.check_space().await;
         }
     }
 
-    async fn look_at_space(&self) {
+    async fn check_space(&self) {
         // After the disk was full, a little more than the reserve must be free. Otherwise each new or removed segment
         // would change the result.
         let reserve = self.options.reserve_bytes;
@@ -414,7 +414,7 @@ impl Shared {
 /// Value for an unknown number of free bytes.
 const UNKNOWN: u64 = u64::MAX;
 
-impl Drop for Owner {
+impl Drop for LogOwnerGuard {
     fn drop(&mut self) {
         self.space.abort();
         self.shared.close();
@@ -443,13 +443,13 @@ async fn make_dir(disk: &Disk, dir: &Path) -> Result<(), OpenError> {
     Ok(())
 }
 
-async fn create(runtime: &Runtime, dir: &Path, options: &Options) -> Result<Recovered, OpenError> {
+async fn create(runtime: &Runtime, dir: &Path, options: &Options) -> Result<RecoveredLog, OpenError> {
     let log = runtime.entropy.next_u64();
-    let tail = Tail::create(&runtime.disk, dir, log, options.segment_bytes)
+    let tail = TailSegment::create(&runtime.disk, dir, log, options.segment_bytes)
         .await
         .map_err(|error| OpenError::io(dir, error))?;
-    let mut memory = Memory::recovered(None, Default::default());
+    let mut memory = LogMemory::from_recovered(None, Default::default());
     memory.end = tail.end;
     memory.segments.insert(tail.base, tail.segment());
-    Ok(Recovered { memory, tail, torn: 0 })
+    Ok(RecoveredLog { memory, tail, torn: 0 })
 }

@@ -3,14 +3,14 @@
 use std::io;
 use std::ops::{Bound, RangeBounds};
 
-use super::Shared;
+use super::LogInner;
 use super::frame::{self, Frame};
-use super::memory::{Memory, Segment};
+use super::memory::{LogMemory, Segment};
 use super::segment;
 use crate::raft::types::Entry;
 
 /// Entries that are close together in one file, and are read at once.
-struct Span {
+struct ReadSpan {
     segment: Segment,
     offset: u64,
     len: u64,
@@ -18,11 +18,11 @@ struct Span {
     entries: Vec<(u64, u64, u64, u32)>,
 }
 
-impl Shared {
+impl LogInner {
     /// Returns the entries in `range` that the log contains now. The result ends after `limit` bytes, but has at
     /// least one entry if there is any.
     pub(super) async fn read(&self, range: impl RangeBounds<u64>, limit: usize) -> io::Result<Vec<Entry>> {
-        let (spans, recent) = plan(&self.memory(), range, limit)?;
+        let (spans, recent) = plan_read(&self.memory(), range, limit)?;
         let mut entries = Vec::new();
         for span in spans {
             self.read_span(span, &mut entries).await?;
@@ -31,7 +31,7 @@ impl Shared {
         Ok(entries)
     }
 
-    async fn read_span(&self, span: Span, entries: &mut Vec<Entry>) -> io::Result<()> {
+    async fn read_span(&self, span: ReadSpan, entries: &mut Vec<Entry>) -> io::Result<()> {
         let len = usize::try_from(span.len).map_err(io::Error::other)?;
         let path = segment::path(&self.dir, span.segment.sequence);
         let fail = |what: String| io::Error::new(io::ErrorKind::InvalidData, format!("{}: {what}", path.display()));
@@ -52,12 +52,16 @@ impl Shared {
 }
 
 /// Returns the spans to read from disk, and the entries after them, which are in memory.
-fn plan(memory: &Memory, range: impl RangeBounds<u64>, limit: usize) -> io::Result<(Vec<Span>, Vec<Entry>)> {
-    let (start, end) = bounds(range);
-    let (mut spans, mut recent): (Vec<Span>, Vec<Entry>) = (Vec::new(), Vec::new());
+fn plan_read(
+    memory: &LogMemory,
+    range: impl RangeBounds<u64>,
+    limit: usize,
+) -> io::Result<(Vec<ReadSpan>, Vec<Entry>)> {
+    let (start, end) = index_bounds(range);
+    let (mut spans, mut recent): (Vec<ReadSpan>, Vec<Entry>) = (Vec::new(), Vec::new());
     let mut taken = 0;
-    for index in start.max(memory.first())..end.min(memory.next()) {
-        if let Some(entry) = memory.recent(index) {
+    for index in start.max(memory.first_index())..end.min(memory.end_index()) {
+        if let Some(entry) = memory.recent_entry(index) {
             let len = frame::entry_len(entry);
             if taken > 0 && taken + len > limit {
                 break;
@@ -67,18 +71,18 @@ fn plan(memory: &Memory, range: impl RangeBounds<u64>, limit: usize) -> io::Resu
             continue;
         }
         let missing = || io::Error::other(format!("entry {index} is neither in memory nor on disk"));
-        let slot = memory.slot(index).ok_or_else(missing)?;
+        let slot = memory.entry_location(index).ok_or_else(missing)?;
         if taken > 0 && taken + slot.len as usize > limit {
             break;
         }
         taken += slot.len as usize;
         let (segment, offset) = memory.locate(slot.position).ok_or_else(missing)?;
         match spans.last_mut() {
-            Some(span) if span.takes(segment, offset, slot.len) => {
+            Some(span) if span.can_include(segment, offset, slot.len) => {
                 span.len = offset + u64::from(slot.len) - span.offset;
                 span.entries.push((index, slot.term, offset - span.offset, slot.len));
             }
-            _ => spans.push(Span {
+            _ => spans.push(ReadSpan {
                 segment: segment.clone(),
                 offset,
                 len: u64::from(slot.len),
@@ -89,9 +93,9 @@ fn plan(memory: &Memory, range: impl RangeBounds<u64>, limit: usize) -> io::Resu
     Ok((spans, recent))
 }
 
-impl Span {
+impl ReadSpan {
     /// Returns whether a frame is so close to this span that one read can contain both.
-    fn takes(&self, segment: &Segment, offset: u64, len: u32) -> bool {
+    fn can_include(&self, segment: &Segment, offset: u64, len: u32) -> bool {
         let end = self.offset + self.len;
         self.segment.sequence == segment.sequence
             && offset >= end
@@ -100,7 +104,7 @@ impl Span {
     }
 }
 
-pub(super) fn bounds(range: impl RangeBounds<u64>) -> (u64, u64) {
+pub(super) fn index_bounds(range: impl RangeBounds<u64>) -> (u64, u64) {
     let start = match range.start_bound() {
         Bound::Included(start) => *start,
         Bound::Excluded(start) => start.saturating_add(1),

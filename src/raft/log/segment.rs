@@ -7,7 +7,7 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::frame;
-use crate::runtime::disk::Open;
+use crate::runtime::disk::FileOptions;
 use crate::runtime::{Disk, File};
 
 /// Returns the path of a segment.
@@ -16,7 +16,7 @@ pub(super) fn path(dir: &Path, sequence: u64) -> PathBuf {
 }
 
 /// Returns the sequence number in a segment's name; `None` for any other name.
-pub(super) fn sequence(name: &str) -> Option<u64> {
+pub(super) fn parse_sequence(name: &str) -> Option<u64> {
     let digits = name.strip_suffix(".log")?;
     (digits.len() == 12 && digits.bytes().all(|byte| byte.is_ascii_digit())).then(|| digits.parse().ok())?
 }
@@ -27,18 +27,18 @@ pub(super) fn spare_path(dir: &Path) -> PathBuf {
 }
 
 /// A file prepared in advance.
-pub(super) struct Spare {
+pub(super) struct SpareSegment {
     pub(super) file: File,
     pub(super) len: u64,
 }
 
 /// Starts to prepare the next segment while the current one is written.
-pub(super) fn prepare_in_background(disk: &Disk, dir: &Path, len: u64) -> oneshot::Receiver<io::Result<Spare>> {
+pub(super) fn prepare_in_background(disk: &Disk, dir: &Path, len: u64) -> oneshot::Receiver<io::Result<SpareSegment>> {
     let (sender, receiver) = oneshot::channel();
     let (disk, dir) = (disk.clone(), dir.to_path_buf());
     tokio::spawn(async move {
         // If the log was closed meanwhile, nobody receives the segment.
-        let _ = sender.send(prepare(&disk, &dir, len).await);
+        let _ = sender.send(prepare_spare(&disk, &dir, len).await);
     });
     receiver
 }
@@ -46,7 +46,7 @@ pub(super) fn prepare_in_background(disk: &Disk, dir: &Path, len: u64) -> onesho
 /// Creates a file of `len` zeros. The zeros are written to the disk: on most file systems the first write to a block
 /// that is only reserved changes metadata, and each commit would then cost a second write to the file system's
 /// journal.
-pub(super) async fn prepare(disk: &Disk, dir: &Path, len: u64) -> io::Result<Spare> {
+pub(super) async fn prepare_spare(disk: &Disk, dir: &Path, len: u64) -> io::Result<SpareSegment> {
     let len = frame::align(len);
     let path = spare_path(dir);
     // Creates a new file each time: an earlier attempt may still be writing to the old one.
@@ -54,7 +54,7 @@ pub(super) async fn prepare(disk: &Disk, dir: &Path, len: u64) -> io::Result<Spa
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
-    let file = disk.open(&path, Open::NEW).await?;
+    let file = disk.open(&path, FileOptions::NEW).await?;
     file.preallocate(len).await?;
     let zeros = Bytes::from(vec![0; usize::try_from(len.min(ZEROS)).map_err(io::Error::other)?]);
     let mut offset = 0;
@@ -64,11 +64,11 @@ pub(super) async fn prepare(disk: &Disk, dir: &Path, len: u64) -> io::Result<Spa
         offset += piece as u64;
     }
     file.sync().await?;
-    Ok(Spare { file, len })
+    Ok(SpareSegment { file, len })
 }
 
 /// Returns whether the error means that the disk is full.
-pub(super) fn is_full(error: &io::Error) -> bool {
+pub(super) fn is_disk_full(error: &io::Error) -> bool {
     matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
 }
 
@@ -82,9 +82,9 @@ mod tests {
     #[test]
     fn file_names_decode_to_their_sequence() {
         let path = path(Path::new("/log"), 42);
-        assert_eq!(path.file_name().and_then(|name| name.to_str()).and_then(sequence), Some(42));
+        assert_eq!(path.file_name().and_then(|name| name.to_str()).and_then(parse_sequence), Some(42));
         for name in ["next.new", "42.log", "00000000004x.log", "000000000042.log.new", ".log"] {
-            assert_eq!(sequence(name), None);
+            assert_eq!(parse_sequence(name), None);
         }
     }
 }

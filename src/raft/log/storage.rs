@@ -11,7 +11,7 @@ use openraft::{OptionalSend, RaftLogReader};
 use tokio::sync::oneshot;
 
 use super::Log;
-use super::memory::Item;
+use super::memory::QueueItem;
 use crate::raft::types::{Entry, LogId, TypeConfig, Vote};
 
 impl RaftLogStorage<TypeConfig> for Log {
@@ -19,7 +19,7 @@ impl RaftLogStorage<TypeConfig> for Log {
 
     async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let memory = self.shared.memory();
-        Ok(LogState { last_purged_log_id: memory.purged, last_log_id: memory.last() })
+        Ok(LogState { last_purged_log_id: memory.purged, last_log_id: memory.last_log_id() })
     }
 
     async fn get_log_reader(&mut self) -> Log {
@@ -30,10 +30,10 @@ impl RaftLogStorage<TypeConfig> for Log {
     async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         self.shared.trace(format_args!("vote {vote}"));
         let (reply, answer) = oneshot::channel();
-        self.shared.change(|memory| {
+        self.shared.update_memory(|memory| {
             memory.voted = Some(*vote);
-            memory.push(Item::Vote(*vote));
-            memory.push(Item::Reply(reply));
+            memory.push(QueueItem::Vote(*vote));
+            memory.push(QueueItem::Reply(reply));
         });
         answer.await.map_err(|_| io::Error::other("the log has ended"))?
     }
@@ -57,9 +57,9 @@ impl RaftLogStorage<TypeConfig> for Log {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
-        self.shared.change(|memory| {
+        self.shared.update_memory(|memory| {
             entries.into_iter().try_for_each(|entry| memory.append(entry))?;
-            memory.push(Item::Flushed(callback));
+            memory.push(QueueItem::Flushed(callback));
             Ok(())
         })
     }
@@ -68,7 +68,7 @@ impl RaftLogStorage<TypeConfig> for Log {
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {
         let from = last_log_id.map_or(0, |last| last.index + 1);
         self.shared.trace.event("raft", format_args!("truncate from={from}"));
-        self.shared.change(|memory| memory.truncate(last_log_id));
+        self.shared.update_memory(|memory| memory.truncate(last_log_id));
         Ok(())
     }
 
@@ -76,7 +76,7 @@ impl RaftLogStorage<TypeConfig> for Log {
     /// removed.
     async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
         self.shared.trace(format_args!("purge upto={log_id}"));
-        self.shared.change(|memory| memory.purge(log_id));
+        self.shared.update_memory(|memory| memory.purge(log_id));
         Ok(())
     }
 }
@@ -104,7 +104,7 @@ impl RaftLogReader<TypeConfig> for Log {
     where
         RB: RangeBounds<u64> + Clone + Debug + OptionalSend,
     {
-        let (start, end) = super::read::bounds(range);
+        let (start, end) = super::read::index_bounds(range);
         let shared = Arc::clone(&self.shared);
         let pieces = stream::unfold(Some(start), move |start| {
             let shared = Arc::clone(&shared);

@@ -12,14 +12,14 @@ use std::time::Duration;
 use openraft::RaftLogReader;
 use openraft::storage::{IOFlushed, RaftLogStorage};
 
-use self::test_disk::{World, entry, id, options, payloads, run, vote};
+use self::test_disk::{TestDisk, entry, id, options, payloads, run, vote};
 use super::{Log, OpenError, Options};
 use crate::runtime::Runtime;
 
 #[test]
 fn durable_entries_survive_a_power_cut() {
     run(async {
-        let world = World::new(1);
+        let world = TestDisk::new(1);
         let mut log = world.open().await.unwrap();
         log.save_vote(&vote(3)).await.unwrap();
         let entries: Vec<_> = (0..20).map(|index| entry(1, index, 500)).collect();
@@ -27,7 +27,7 @@ fn durable_entries_survive_a_power_cut() {
         log.save_committed(Some(id(1, 10))).await.unwrap();
         world.append(&mut log, vec![entry(2, 20, 5)]).await;
         assert!(log.bytes_on_disk() > 20 * 500);
-        world.cut(0);
+        world.cut_power(0);
 
         let mut log = world.open().await.unwrap();
         assert_eq!(log.read_vote().await.unwrap(), Some(vote(3)));
@@ -45,12 +45,12 @@ fn durable_entries_survive_a_power_cut() {
 #[test]
 fn sync_to_also_waits_for_earlier_truncations() {
     run(async {
-        let world = World::new(10);
+        let world = TestDisk::new(10);
         let mut log = world.open().await.unwrap();
         world.append(&mut log, (0..10).map(|index| entry(5, index, 50)).collect()).await;
         log.truncate_after(Some(id(5, 4))).await.unwrap();
         log.sync_to(7).await.unwrap();
-        world.cut(0);
+        world.cut_power(0);
         let mut log = world.open().await.unwrap();
         assert_eq!(log.get_log_state().await.unwrap().last_log_id, Some(id(5, 4)));
     });
@@ -60,15 +60,15 @@ fn sync_to_also_waits_for_earlier_truncations() {
 #[test]
 fn a_purge_beyond_the_end_of_a_later_term_survives_a_restart() {
     run(async {
-        let world = World::new(11);
+        let world = TestDisk::new(11);
         let mut log = world.open().await.unwrap();
         world.append(&mut log, vec![entry(5, 0, 50), entry(7, 1, 50)]).await;
         log.purge(id(6, 5)).await.unwrap();
-        world.settle(&mut log).await;
+        world.wait_until_idle(&mut log).await;
         // This entry is too long for the rest of the segment. So a new segment begins, whose head contains the end of
         // the log.
         world.append(&mut log, vec![entry(8, 6, 9000)]).await;
-        world.cut(0);
+        world.cut_power(0);
         let mut log = world.open().await.unwrap();
         assert_eq!(payloads(&log.try_get_log_entries(..).await.unwrap()), [6]);
     });
@@ -79,12 +79,12 @@ fn a_purge_beyond_the_end_of_a_later_term_survives_a_restart() {
 fn the_committed_index_never_exceeds_the_written_entries() {
     run(async {
         for written in [0, 2, 7, 29] {
-            let world = World::new(9);
+            let world = TestDisk::new(9);
             let mut log = world.open().await.unwrap();
             let acknowledged = world.submit(&mut log, (0..30).map(|index| entry(1, index, 700)).collect()).await;
             log.save_committed(Some(id(1, 29))).await.unwrap();
             log.sync_to(written).await.unwrap();
-            world.cut(0);
+            world.cut_power(0);
             drop(acknowledged);
             let mut log = world.open().await.unwrap();
             let last = log.get_log_state().await.unwrap().last_log_id;
@@ -97,7 +97,7 @@ fn the_committed_index_never_exceeds_the_written_entries() {
 #[test]
 fn reads_are_bounded_by_bytes_and_include_entries_that_are_not_durable() {
     run(async {
-        let world = World::new(2);
+        let world = TestDisk::new(2);
         let mut log = world.open().await.unwrap();
         world.append(&mut log, (0..40).map(|index| entry(1, index, 400)).collect()).await;
         log.append((40..43).map(|index| entry(1, index, 400)), IOFlushed::noop()).await.unwrap();
@@ -117,16 +117,16 @@ fn reads_are_bounded_by_bytes_and_include_entries_that_are_not_durable() {
 #[test]
 fn segments_roll_and_a_purge_bounds_the_disk() {
     run(async {
-        let world = World::new(3);
+        let world = TestDisk::new(3);
         let mut log = world.open().await.unwrap();
         log.save_vote(&vote(7)).await.unwrap();
         for round in 0..50 {
             world.append(&mut log, (0..20).map(|n| entry(1, round * 20 + n, 300)).collect()).await;
             log.purge(id(1, round * 20 + 15)).await.unwrap();
         }
-        world.settle(&mut log).await;
+        world.wait_until_idle(&mut log).await;
         assert!(log.bytes_on_disk() <= 6 * options().segment_bytes, "{} bytes", log.bytes_on_disk());
-        world.cut(1);
+        world.cut_power(1);
         let mut log = world.open().await.unwrap();
         assert_eq!(log.read_vote().await.unwrap(), Some(vote(7)), "the vote survives the removal of its segment");
         assert_eq!(payloads(&log.try_get_log_entries(..).await.unwrap()), (996..1000).collect::<Vec<_>>());
@@ -134,7 +134,7 @@ fn segments_roll_and_a_purge_bounds_the_disk() {
         log.purge(id(2, 5000)).await.unwrap();
         assert_eq!(log.get_log_state().await.unwrap().last_log_id, Some(id(2, 5000)));
         world.append(&mut log, vec![entry(2, 5001, 3)]).await;
-        world.cut(2);
+        world.cut_power(2);
         let mut log = world.open().await.unwrap();
         assert_eq!(payloads(&log.try_get_log_entries(..).await.unwrap()), [5001]);
         assert!(world.memory.paths().len() <= 3, "{:?}", world.memory.paths());
@@ -145,7 +145,7 @@ fn segments_roll_and_a_purge_bounds_the_disk() {
 #[test]
 fn a_new_segment_is_written_completely_before_its_use() {
     run(async {
-        let (_log, writes) = World::new(13).open_and_list_writes().await;
+        let (_log, writes) = TestDisk::new(13).open_and_list_writes().await;
         assert_eq!(writes.first(), Some(&(0..options().segment_bytes)));
     });
 }
@@ -153,13 +153,13 @@ fn a_new_segment_is_written_completely_before_its_use() {
 #[test]
 fn the_tail_has_all_last_entries_that_fit_its_bytes() {
     run(async {
-        let world = World::new(14);
+        let world = TestDisk::new(14);
         let mut log = world.open().await.unwrap();
         world.append(&mut log, (0..10).map(|index| entry(1, index, 100)).collect()).await;
         log.shutdown().await;
         for index in 0..9 {
-            let (_, bytes) = log.behind(index);
-            assert_eq!((log.end_before_last(bytes), log.end_before_last(bytes - 1)), (index, index + 1));
+            let (_, bytes) = log.size_after(index);
+            assert_eq!((log.index_before_tail(bytes), log.index_before_tail(bytes - 1)), (index, index + 1));
         }
     });
 }
@@ -167,7 +167,7 @@ fn the_tail_has_all_last_entries_that_fit_its_bytes() {
 #[test]
 fn a_failed_sync_faults_the_log_permanently() {
     run(async {
-        let world = World::new(4);
+        let world = TestDisk::new(4);
         let mut log = world.open().await.unwrap();
         world.append(&mut log, vec![entry(1, 0, 10)]).await;
         assert_eq!(log.fault(), None);
@@ -196,19 +196,19 @@ fn a_failed_sync_faults_the_log_permanently() {
 #[test]
 fn only_a_working_log_confirms_the_leader() {
     run(async {
-        let world = World::new(12);
+        let world = TestDisk::new(12);
         let mut log = world.open().await.unwrap();
         log.save_vote(&vote(1)).await.unwrap();
         world.append(&mut log, vec![entry(1, 0, 10)]).await;
-        assert!(!log.follows(&vote(1)), "no entry of its term is committed yet");
+        assert!(!log.is_following_vote(&vote(1)), "no entry of its term is committed yet");
         log.save_committed(Some(id(1, 0))).await.unwrap();
-        assert!(log.follows(&vote(1)) && !log.follows(&vote(2)));
-        assert!(log.syncs().count > 0);
+        assert!(log.is_following_vote(&vote(1)) && !log.is_following_vote(&vote(2)));
+        assert!(log.sync_latency().count > 0);
         let mut watch = log.shared.faulted.subscribe();
         world.faults().sync = Some(io::ErrorKind::Other);
         let acknowledged = world.submit(&mut log, vec![entry(1, 1, 10)]).await;
         watch.wait_for(Option::is_some).await.unwrap();
-        assert!(!log.follows(&vote(1)), "it may lack entries that the leader counts on");
+        assert!(!log.is_following_vote(&vote(1)), "it may lack entries that the leader counts on");
         drop(acknowledged);
     });
 }
@@ -216,7 +216,7 @@ fn only_a_working_log_confirms_the_leader() {
 #[test]
 fn writes_wait_until_a_full_disk_has_space() {
     run(async {
-        let world = World::new(5);
+        let world = TestDisk::new(5);
         let mut log = world.open().await.unwrap();
         assert!(log.has_space());
         world.faults().create = Some(io::ErrorKind::StorageFull);
@@ -239,24 +239,24 @@ fn writes_wait_until_a_full_disk_has_space() {
 #[test]
 fn a_closed_log_has_a_mark_at_its_end_and_returns_errors() {
     run(async {
-        let world = World::new(6);
+        let world = TestDisk::new(6);
         let mut log = world.open().await.unwrap();
         world.append(&mut log, vec![entry(1, 0, 10)]).await;
         log.save_committed(Some(id(1, 0))).await.unwrap();
         log.shutdown().await;
         log.save_vote(&vote(1)).await.expect_err("closed");
         assert_eq!(log.fault(), None, "closing is no fault");
-        world.cut(0);
+        world.cut_power(0);
         let mut log = world.open().await.unwrap();
         assert_eq!(log.read_committed().await.unwrap(), Some(id(1, 0)));
-        assert_eq!(log.syncs().count, 0);
+        assert_eq!(log.sync_latency().count, 0);
     });
 }
 
 #[test]
 fn dropping_the_last_handle_ends_the_writer() {
     run(async {
-        let world = World::new(7);
+        let world = TestDisk::new(7);
         let log = world.open().await.unwrap();
         let weak = std::sync::Arc::downgrade(&log.shared);
         drop(log);
@@ -296,7 +296,7 @@ async fn what_a_commit_costs() {
     let runtime = Runtime::real();
     let mut log = Log::open(&runtime, &dir.path().join("raft/log"), Options::default()).await.unwrap();
     tokio::time::sleep(Duration::from_secs(1)).await;
-    let world = World::new(0);
+    let world = TestDisk::new(0);
     let mut took = Vec::new();
     for index in 0..2000 {
         let began = runtime.clock.boot();
@@ -308,10 +308,10 @@ async fn what_a_commit_costs() {
         "one at a time: p50 {:?} p99 {:?}; fdatasync p50 < {:?}",
         took[1000],
         took[1980],
-        log.syncs().quantile(0.5)
+        log.sync_latency().quantile(0.5)
     );
     let began = runtime.clock.boot();
-    let before = log.syncs().count;
+    let before = log.sync_latency().count;
     let mut waiting = std::collections::VecDeque::new();
     for index in 2000..102_000 {
         waiting.push_back(world.submit(&mut log, vec![entry(1, index, 300)]).await);
@@ -320,6 +320,10 @@ async fn what_a_commit_costs() {
         }
     }
     let took = runtime.clock.boot() - began;
-    println!("64 in flight: {:.0} entries/s in {} syncs", 100_000.0 / took.as_secs_f64(), log.syncs().count - before);
+    println!(
+        "64 in flight: {:.0} entries/s in {} syncs",
+        100_000.0 / took.as_secs_f64(),
+        log.sync_latency().count - before
+    );
     log.shutdown().await;
 }

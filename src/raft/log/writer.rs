@@ -7,16 +7,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use tokio::sync::oneshot;
 
-use super::Shared;
-use super::end_marker::End;
-use super::frame::{self, Frame, Group, Head};
-use super::memory::{Item, Segment, Written, further, next_index};
-use super::segment::{self, Spare};
+use super::LogInner;
+use super::end_marker::EndMarker;
+use super::frame::{self, Frame, FrameGroup, SegmentHead};
+use super::memory::{QueueItem, Segment, WrittenGroup, max_by_index, next_index};
+use super::segment::{self, SpareSegment};
 use crate::raft::types::{LogId, Vote};
 use crate::runtime::failpoint::mutant;
 use crate::runtime::{Disk, File};
 
-pub(super) struct Tail {
+pub(super) struct TailSegment {
     pub(super) log: u64,
     pub(super) sequence: u64,
     pub(super) base: u64,
@@ -26,12 +26,12 @@ pub(super) struct Tail {
     pub(super) end: u64,
     /// Checksum of the last header.
     pub(super) chain: u32,
-    pub(super) state: Disked,
+    pub(super) state: DurableState,
 }
 
 /// The state after all frames written so far, without the entries. It is repeated at the head of each segment.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Disked {
+pub(super) struct DurableState {
     pub(super) vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
     pub(super) purged: Option<LogId>,
@@ -40,8 +40,8 @@ pub(super) struct Disked {
 }
 
 pub(super) struct Writer {
-    shared: Arc<Shared>,
-    tail: Tail,
+    shared: Arc<LogInner>,
+    tail: TailSegment,
     /// All groups before this position are durable.
     mark: u64,
     /// Whether the last group contains items that no later mark covers yet.
@@ -49,17 +49,17 @@ pub(super) struct Writer {
     /// The end of the last group that contains more than a mark.
     needed: u64,
     /// End of the log as last recorded in its separate file.
-    noted: u64,
-    spare: Option<oneshot::Receiver<std::io::Result<Spare>>>,
+    recorded_end: u64,
+    spare: Option<oneshot::Receiver<std::io::Result<SpareSegment>>>,
 }
 
 /// The failed operation and its error.
-struct Fault(String);
+struct WriteFault(String);
 
 impl Writer {
-    pub(super) fn new(shared: Arc<Shared>, tail: Tail) -> Writer {
+    pub(super) fn new(shared: Arc<LogInner>, tail: TailSegment) -> Writer {
         let mark = tail.base + tail.end;
-        Writer { shared, tail, mark, unmarked: true, needed: 0, noted: 0, spare: None }
+        Writer { shared, tail, mark, unmarked: true, needed: 0, recorded_end: 0, spare: None }
     }
 
     /// Writes until the log is closed or faulted.
@@ -68,11 +68,11 @@ impl Writer {
         loop {
             let (items, committed, closing) = {
                 let mut memory = self.shared.memory();
-                let items = memory.take(self.shared.options.group_bytes);
+                let items = memory.take_group(self.shared.options.group_bytes);
                 let committed = if items.is_empty() { None } else { memory.take_committed() };
                 (items, committed, memory.closing)
             };
-            if items.is_empty() && !closing && self.wait().await {
+            if items.is_empty() && !closing && self.wait_for_items().await {
                 continue;
             }
             // Every disk operation delays later appends, so all of them count as busy time.
@@ -82,7 +82,7 @@ impl Writer {
             } else if closing {
                 return self.close().await;
             } else {
-                self.mark_end().await && self.note_end().await
+                self.mark_end().await && self.write_end_marker().await
             };
             if !goes_on {
                 return;
@@ -96,7 +96,7 @@ impl Writer {
         if self.unmarked || self.shared.memory().committed_changed {
             self.mark_end().await;
         }
-        self.note_end().await;
+        self.write_end_marker().await;
         if let Some(spare) = self.spare.take() {
             // The error is no longer relevant: the next start prepares a new file.
             let _ = spare.await;
@@ -105,7 +105,7 @@ impl Writer {
     }
 
     /// Waits for items to write. Returns false if none arrived for a while and the end of the log needs a mark.
-    async fn wait(&self) -> bool {
+    async fn wait_for_items(&self) -> bool {
         if !self.unmarked {
             self.shared.work.notified().await;
             return true;
@@ -123,11 +123,11 @@ impl Writer {
     }
 
     /// Writes the end of the log to the file next to it. Always returns true, since nothing depends on that file.
-    async fn note_end(&mut self) -> bool {
-        if self.noted < self.needed {
-            let end = End { log: self.tail.log, position: self.needed };
+    async fn write_end_marker(&mut self) -> bool {
+        if self.recorded_end < self.needed {
+            let end = EndMarker { log: self.tail.log, position: self.needed };
             match end.write(&self.shared.disk, &self.shared.dir).await {
-                Ok(()) => self.noted = self.needed,
+                Ok(()) => self.recorded_end = self.needed,
                 Err(error) => {
                     tracing::warn!(
                         "{}: could not record the position of the log's end: {error}",
@@ -140,31 +140,31 @@ impl Writer {
     }
 
     /// Writes and syncs one group, and notifies its callers. Returns false if the log is now faulted.
-    async fn write(&mut self, items: Vec<Item>, committed: Option<Option<LogId>>) -> bool {
+    async fn write(&mut self, items: Vec<QueueItem>, committed: Option<Option<LogId>>) -> bool {
         let mut state = self.tail.state;
         let is_mark = items.is_empty();
-        let (group, mut written) = encode(items, committed, &mut state);
+        let (group, mut written) = encode_group(items, committed, &mut state);
         match self.commit(group, &mut written).await {
             Ok(()) => {
                 self.tail.state = state;
                 if !is_mark {
                     self.needed = self.mark;
                 }
-                self.complete(written);
+                self.complete_group(written);
                 self.remove_purged().await;
                 true
             }
-            Err(Fault(reason)) => {
-                self.shared.fail(&reason, written.done);
+            Err(WriteFault(reason)) => {
+                self.shared.set_fault(&reason, written.done);
                 false
             }
         }
     }
 
-    async fn commit(&mut self, group: Group, written: &mut Written) -> Result<(), Fault> {
+    async fn commit(&mut self, group: FrameGroup, written: &mut WrittenGroup) -> Result<(), WriteFault> {
         let len = frame::align(group.len() as u64);
         if self.tail.end + len > self.tail.len {
-            self.roll(len).await?;
+            self.roll_segment(len).await?;
         }
         let at = self.tail.base + self.tail.end;
         for (_, position, _) in &mut written.entries {
@@ -185,25 +185,25 @@ impl Writer {
         Ok(())
     }
 
-    async fn write_and_sync(&self, bytes: Bytes) -> Result<(), Fault> {
+    async fn write_and_sync(&self, bytes: Bytes) -> Result<(), WriteFault> {
         let (shared, file) = (&self.shared, &self.tail.file);
         let began = shared.clock.boot();
         let written = match mutant("skip-fsync") {
             true => file.write_at(self.tail.end, bytes).await,
             false => file.write_and_sync(self.tail.end, bytes).await,
         };
-        written.map_err(|error| self.fault("write or sync", &error))?;
+        written.map_err(|error| self.to_fault("write or sync", &error))?;
         shared.syncs.record(shared.clock.boot().saturating_sub(began));
         Ok(())
     }
 
     /// Continues in a new segment that has space for a group of `len` bytes.
-    async fn roll(&mut self, len: u64) -> Result<(), Fault> {
+    async fn roll_segment(&mut self, len: u64) -> Result<(), WriteFault> {
         let spare = self.take_spare(len).await?;
         let (base, sequence) = (self.tail.base + self.tail.end, self.tail.sequence + 1);
         self.tail = begin_segment(&self.shared.disk, &self.shared.dir, spare, sequence, base, &self.tail)
             .await
-            .map_err(|error| self.fault("new segment", &error))?;
+            .map_err(|error| self.to_fault("new segment", &error))?;
         self.mark = base + self.tail.end;
         {
             let mut memory = self.shared.memory();
@@ -216,7 +216,7 @@ impl Writer {
     }
 
     /// Returns the prepared file, or creates one now. Waits while the disk is full; the log has not been changed yet.
-    async fn take_spare(&mut self, len: u64) -> Result<Spare, Fault> {
+    async fn take_spare(&mut self, len: u64) -> Result<SpareSegment, WriteFault> {
         let wanted = len + HEAD_ROOM;
         let prepared = match self.spare.take() {
             Some(receiver) => receiver.await.ok(),
@@ -229,8 +229,8 @@ impl Writer {
         loop {
             match made.take() {
                 Some(Ok(spare)) => return Ok(spare),
-                Some(Err(error)) if !segment::is_full(&error) => return Err(self.fault("new segment", &error)),
-                Some(Err(error)) if self.shared.memory().closing => return Err(self.fault("new segment", &error)),
+                Some(Err(error)) if !segment::is_disk_full(&error) => return Err(self.to_fault("new segment", &error)),
+                Some(Err(error)) if self.shared.memory().closing => return Err(self.to_fault("new segment", &error)),
                 Some(Err(_)) => {
                     self.shared.set_space(false);
                     tokio::time::sleep(self.shared.options.space_interval).await;
@@ -238,7 +238,7 @@ impl Writer {
                 None => {}
             }
             let len = wanted.max(self.shared.options.segment_bytes);
-            made = Some(segment::prepare(&self.shared.disk, &self.shared.dir, len).await);
+            made = Some(segment::prepare_spare(&self.shared.disk, &self.shared.dir, len).await);
         }
     }
 
@@ -249,18 +249,18 @@ impl Writer {
     }
 
     /// Makes a durable group visible to readers, then calls the callbacks in order.
-    fn complete(&self, written: Written) {
+    fn complete_group(&self, written: WrittenGroup) {
         let durable = {
             let mut memory = self.shared.memory();
-            memory.complete(&written, self.mark, self.shared.options.recent_bytes);
-            memory.durable()
+            memory.complete_group(&written, self.mark, self.shared.options.recent_bytes);
+            memory.durable_end()
         };
-        self.shared.promise(&written, durable);
+        self.shared.trace_durable(&written, durable);
         for item in written.done {
             match item {
-                Item::Flushed(callback) => callback.io_completed(Ok(())),
+                QueueItem::Flushed(callback) => callback.io_completed(Ok(())),
                 // The caller may have stopped waiting.
-                Item::Reply(reply) => drop(reply.send(Ok(()))),
+                QueueItem::Reply(reply) => drop(reply.send(Ok(()))),
                 _ => {}
             }
         }
@@ -287,41 +287,45 @@ impl Writer {
         }
     }
 
-    fn fault(&self, what: &str, error: &std::io::Error) -> Fault {
+    fn to_fault(&self, what: &str, error: &std::io::Error) -> WriteFault {
         let path = segment::path(&self.shared.dir, self.tail.sequence);
-        Fault(format!("{}: {what} failed at byte {}: {error}", path.display(), self.tail.end))
+        WriteFault(format!("{}: {what} failed at byte {}: {error}", path.display(), self.tail.end))
     }
 }
 
 /// Encodes items as frames, and updates `state`. Positions are relative to the start of the group.
-fn encode(items: Vec<Item>, committed: Option<Option<LogId>>, state: &mut Disked) -> (Group, Written) {
-    let mut group = Group::new(items.iter().map(Item::len).sum::<usize>() + 64);
-    let mut written = Written::default();
+fn encode_group(
+    items: Vec<QueueItem>,
+    committed: Option<Option<LogId>>,
+    state: &mut DurableState,
+) -> (FrameGroup, WrittenGroup) {
+    let mut group = FrameGroup::new(items.iter().map(QueueItem::len).sum::<usize>() + 64);
+    let mut written = WrittenGroup::default();
     for item in items {
         match item {
-            Item::Entry(entry) => {
+            QueueItem::Entry(entry) => {
                 let (offset, len) = group.push_entry(&entry);
                 written.entries.push((entry.log_id.index, u64::from(offset), len));
                 written.highest = written.highest.max(Some(entry.log_id.index));
                 state.last = Some(entry.log_id);
             }
-            Item::Vote(vote) => {
+            QueueItem::Vote(vote) => {
                 group.push(&Frame::Vote(vote));
                 state.vote = Some(vote);
                 written.vote = Some(vote);
             }
-            Item::Truncate(after) => {
+            QueueItem::Truncate(after) => {
                 group.push(&Frame::Truncate(after));
                 let next = next_index(after);
                 written.entries.retain(|(index, _, _)| *index < next);
-                state.last = further(after, state.purged);
+                state.last = max_by_index(after, state.purged);
             }
-            Item::Purge(upto) => {
+            QueueItem::Purge(upto) => {
                 group.push(&Frame::Purge(upto));
                 state.purged = Some(upto);
-                state.last = further(state.last, Some(upto));
+                state.last = max_by_index(state.last, Some(upto));
             }
-            done @ (Item::Flushed(_) | Item::Reply(_)) => written.done.push(done),
+            done @ (QueueItem::Flushed(_) | QueueItem::Reply(_)) => written.done.push(done),
         }
     }
     if let Some(committed) = committed {
@@ -331,16 +335,16 @@ fn encode(items: Vec<Item>, committed: Option<Option<LogId>>, state: &mut Disked
     (group, written)
 }
 
-impl Tail {
+impl TailSegment {
     /// Returns the data of this segment that readers need.
     pub(super) fn segment(&self) -> Segment {
         Segment { sequence: self.sequence, file: self.file.clone(), len: self.len, last: None }
     }
 
     /// Creates the first segment of a new log.
-    pub(super) async fn create(disk: &Disk, dir: &Path, log: u64, len: u64) -> std::io::Result<Tail> {
-        let spare = segment::prepare(disk, dir, len).await?;
-        let before = Tail {
+    pub(super) async fn create(disk: &Disk, dir: &Path, log: u64, len: u64) -> std::io::Result<TailSegment> {
+        let spare = segment::prepare_spare(disk, dir, len).await?;
+        let before = TailSegment {
             log,
             sequence: 0,
             base: 0,
@@ -348,7 +352,7 @@ impl Tail {
             len: 0,
             end: 0,
             chain: 0,
-            state: Disked::default(),
+            state: DurableState::default(),
         };
         begin_segment(disk, dir, spare, 0, 0, &before).await
     }
@@ -359,14 +363,14 @@ impl Tail {
 async fn begin_segment(
     disk: &Disk,
     dir: &Path,
-    spare: Spare,
+    spare: SpareSegment,
     sequence: u64,
     base: u64,
-    before: &Tail,
-) -> std::io::Result<Tail> {
+    before: &TailSegment,
+) -> std::io::Result<TailSegment> {
     let state = before.state;
-    let mut group = Group::new(256);
-    let head = Head::new(sequence, spare.len, state.vote, state.committed, state.purged, state.last);
+    let mut group = FrameGroup::new(256);
+    let head = SegmentHead::new(sequence, spare.len, state.vote, state.committed, state.purged, state.last);
     group.push(&Frame::Head(head));
     let end = frame::align(group.len() as u64);
     let (bytes, chain) = group.finish(before.log, base, base, before.chain);
@@ -374,12 +378,12 @@ async fn begin_segment(
     spare.file.sync().await?;
     disk.rename(&segment::spare_path(dir), &segment::path(dir, sequence)).await?;
     disk.sync_dir(dir).await?;
-    Ok(Tail { log: before.log, sequence, base, file: spare.file, len: spare.len, end, chain, state })
+    Ok(TailSegment { log: before.log, sequence, base, file: spare.file, len: spare.len, end, chain, state })
 }
 
-impl From<&Head> for Disked {
-    fn from(head: &Head) -> Disked {
-        Disked { vote: head.vote, committed: head.committed, purged: head.purged, last: head.last }
+impl From<&SegmentHead> for DurableState {
+    fn from(head: &SegmentHead) -> DurableState {
+        DurableState { vote: head.vote, committed: head.committed, purged: head.purged, last: head.last }
     }
 }
 

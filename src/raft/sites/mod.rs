@@ -6,11 +6,11 @@ mod source;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-pub(super) use source::Followers;
-pub use source::Steps;
+pub(super) use source::SecondaryPositions;
+pub use source::StepBatch;
 
 use super::command::Write;
-use super::restore::Staged;
+use super::restore::StagedFile;
 use super::state::SetHash;
 use super::types::LogId;
 use crate::records::codec::Record;
@@ -51,54 +51,54 @@ pub struct Position {
 }
 
 impl Position {
-    pub fn of(reign: u64, id: LogId) -> Position {
+    pub fn from_log_id(reign: u64, id: LogId) -> Position {
         Position { reign, term: id.leader_id.term, index: id.index }
     }
 }
 
 /// A position, and the hash of the shared records after its entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Mark {
+pub struct HashedPosition {
     pub position: Position,
     pub content: SetHash,
 }
 
 /// The part of this cluster's own log that secondaries may follow.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Source {
+pub struct SourceRange {
     /// The entry that made this cluster the primary.
-    pub start: Mark,
+    pub start: HashedPosition,
     /// The last position that this cluster had from the primary before it.
     pub fork: Option<Position>,
     /// The entry that demoted this cluster.
-    pub end: Option<Mark>,
+    pub end: Option<HashedPosition>,
 }
 
 /// `Kind::Replication`, without a rest of the key. Only `apply` writes it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Standing {
+pub struct DrState {
     pub mode: Mode,
     /// Id that a primary and all its secondaries share.
     pub set: String,
     /// The highest reign of the set that this cluster knows.
     pub reign: u64,
-    /// Log index of the last [`Turn`]. A command that was prepared before another turn is a conflict.
+    /// Log index of the last [`ModeChange`]. A command that was prepared before another turn is a conflict.
     pub turn: u64,
     /// Set on a primary, and on a demoted one until it follows another.
-    pub source: Option<Source>,
+    pub source: Option<SourceRange>,
     /// Whether the shared records are the data of `set`. A new secondary has its own old data until the first copy.
     pub has_copy: bool,
     /// How far a secondary has followed its present primary.
-    pub followed: Option<Followed>,
+    pub followed: Option<FollowProgress>,
 }
 
-impl Record for Standing {
+impl Record for DrState {
     const NAME: &'static str = "record of replication";
 }
 
 /// The progress of a secondary.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Followed {
+pub struct FollowProgress {
     pub position: Position,
     /// Whether the primary was demoted at this position, so that nothing follows.
     pub is_final: bool,
@@ -110,7 +110,7 @@ pub struct Followed {
 
 /// The effect of one command of a primary on the shared records.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Step {
+pub enum ReplicatedStep {
     /// The writes of a batch, and the number of values that it encrypted with each term of the keyring.
     Write { writes: Vec<Write>, sealed: Vec<(u32, u32)> },
     /// The deleted keys depend only on the content, so they are the same at both sites.
@@ -127,17 +127,17 @@ pub struct SiteWrites {
 
 /// Carries out the primary's steps after `from`. The check of `from` makes each step take effect exactly once.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Follow {
+pub struct FollowSteps {
     pub epoch: u64,
     pub turn: u64,
     pub from: Option<Position>,
     pub upto: Position,
-    pub steps: Vec<Step>,
+    pub steps: Vec<ReplicatedStep>,
     /// The primary's hash of the shared records at `upto`, if it knows it.
     pub content: Option<SetHash>,
-    /// See [`Followed::is_final`].
+    /// See [`FollowProgress::is_final`].
     pub is_final: bool,
-    /// See [`Followed::current_at`]; `None` keeps the earlier time.
+    /// See [`FollowProgress::current_at`]; `None` keeps the earlier time.
     pub current_at: Option<UnixTime>,
     /// Changes of the seal that follow from the steps.
     pub site: Option<SiteWrites>,
@@ -145,12 +145,12 @@ pub struct Follow {
 
 /// Replaces all shared records by a file that a quorum has stored, and raises the epoch like a restore.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Adopt {
+pub struct InstallCopy {
     pub epoch: u64,
     pub turn: u64,
-    pub file: Staged,
+    pub file: StagedFile,
     pub at: Position,
-    /// See [`Followed::current_at`].
+    /// See [`FollowProgress::current_at`].
     pub current_at: UnixTime,
     /// The seal and the site's secrets, for the keys that come with the file.
     pub site: SiteWrites,
@@ -158,17 +158,17 @@ pub struct Adopt {
 
 /// Changes the mode.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Turn {
+pub struct ModeChange {
     pub epoch: u64,
     pub turn: u64,
-    pub change: Change,
+    pub change: ModeTransition,
     /// Writes to the records of the site.
     pub writes: Vec<Write>,
 }
 
 /// A change of the mode.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Change {
+pub enum ModeTransition {
     /// Begins a new set with this cluster as its primary.
     Enable {
         set: String,
@@ -192,20 +192,20 @@ pub enum Change {
     Disable,
 }
 
-impl Change {
+impl ModeTransition {
     /// Returns the change's name in the trace.
     pub(crate) fn name(&self) -> &'static str {
         match self {
-            Change::Enable { .. } => "enable",
-            Change::Promote { .. } => "promote",
-            Change::Demote { .. } => "demote",
-            Change::Join { .. } => "join",
-            Change::Disable => "disable",
+            ModeTransition::Enable { .. } => "enable",
+            ModeTransition::Promote { .. } => "promote",
+            ModeTransition::Demote { .. } => "demote",
+            ModeTransition::Join { .. } => "join",
+            ModeTransition::Disable => "disable",
         }
     }
 }
 
-impl Standing {
+impl DrState {
     pub fn position(&self) -> Option<Position> {
         self.followed.map(|followed| followed.position)
     }
@@ -214,51 +214,53 @@ impl Standing {
     ///
     /// # Errors
     /// The reason, if the present mode does not allow the change.
-    pub fn after(&self, change: &Change, id: LogId, content: SetHash) -> Result<Standing, String> {
-        let mark = |reign| Mark { position: Position::of(reign, id), content };
-        let primary = |set: &str, reign, fork| Standing {
+    pub fn after_transition(&self, change: &ModeTransition, id: LogId, content: SetHash) -> Result<DrState, String> {
+        let mark = |reign| HashedPosition { position: Position::from_log_id(reign, id), content };
+        let primary = |set: &str, reign, fork| DrState {
             mode: Mode::Primary,
             set: set.to_string(),
             reign,
-            source: Some(Source { start: mark(reign), fork, end: None }),
+            source: Some(SourceRange { start: mark(reign), fork, end: None }),
             has_copy: true,
-            ..Standing::default()
+            ..DrState::default()
         };
         let next = match (self.mode, change) {
-            (Mode::Disabled, Change::Enable { set }) => primary(set, self.reign + 1, None),
-            (Mode::Secondary, Change::Promote { .. }) if !self.has_copy => {
+            (Mode::Disabled, ModeTransition::Enable { set }) => primary(set, self.reign + 1, None),
+            (Mode::Secondary, ModeTransition::Promote { .. }) if !self.has_copy => {
                 return Err("this secondary has no copy of the primary's data yet".into());
             }
-            (Mode::Secondary, Change::Promote { reign }) => primary(&self.set, *reign, self.position()),
-            (Mode::Primary | Mode::Secondary, Change::Demote { reign }) => {
-                let end = |source: Source| source.end.or(Some(mark(source.start.position.reign)));
-                let source = self.source.map(|source| Source { end: end(source), ..source });
-                Standing { mode: Mode::Secondary, reign: self.reign.max(*reign), source, ..self.clone() }
+            (Mode::Secondary, ModeTransition::Promote { reign }) => primary(&self.set, *reign, self.position()),
+            (Mode::Primary | Mode::Secondary, ModeTransition::Demote { reign }) => {
+                let end = |source: SourceRange| source.end.or(Some(mark(source.start.position.reign)));
+                let source = self.source.map(|source| SourceRange { end: end(source), ..source });
+                DrState { mode: Mode::Secondary, reign: self.reign.max(*reign), source, ..self.clone() }
             }
-            (Mode::Disabled | Mode::Secondary, Change::Join { set, reign, has_same_root }) => {
+            (Mode::Disabled | Mode::Secondary, ModeTransition::Join { set, reign, has_same_root }) => {
                 let stays = self.mode == Mode::Secondary && self.set == *set;
-                Standing {
+                DrState {
                     mode: Mode::Secondary,
                     set: set.clone(),
                     reign: if stays { self.reign.max(*reign) } else { *reign },
                     has_copy: stays && self.has_copy && *has_same_root,
-                    ..Standing::default()
+                    ..DrState::default()
                 }
             }
-            (Mode::Primary | Mode::Secondary, Change::Disable) => Standing { reign: self.reign, ..Standing::default() },
+            (Mode::Primary | Mode::Secondary, ModeTransition::Disable) => {
+                DrState { reign: self.reign, ..DrState::default() }
+            }
             (mode, _) => return Err(format!("not possible while the replication mode is {}", mode.name())),
         };
-        Ok(Standing { turn: id.index, ..next })
+        Ok(DrState { turn: id.index, ..next })
     }
 
     /// Returns the standing of a secondary that has come this far.
-    pub(crate) fn with(&self, followed: Followed) -> Standing {
+    pub(crate) fn with_progress(&self, followed: FollowProgress) -> DrState {
         let reign = self.reign.max(followed.position.reign);
-        Standing { reign, has_copy: true, followed: Some(followed), ..self.clone() }
+        DrState { reign, has_copy: true, followed: Some(followed), ..self.clone() }
     }
 
     /// Returns whether the cluster's own commands may change only the records of the site.
-    pub(super) fn guards_copy(&self) -> bool {
+    pub(super) fn is_copy_read_only(&self) -> bool {
         self.mode == Mode::Secondary
             && !mutant("secondary-runs-jobs")
             && !(self.source.is_some() && mutant("demotion-forgets-in-flight"))
@@ -266,6 +268,6 @@ impl Standing {
 }
 
 /// Returns whether a primary sends the record to its secondaries.
-pub fn is_sent(key: &[u8]) -> bool {
-    !crate::records::schema::is_of_site(key) || mutant("sends-site-keys")
+pub fn is_replicated(key: &[u8]) -> bool {
+    !crate::records::schema::is_site_local(key) || mutant("sends-site-keys")
 }

@@ -10,9 +10,9 @@ use bytes::Bytes;
 use openraft::EntryPayload;
 use serde::{Deserialize, Serialize};
 
-use super::{Mark, Position, Step, is_sent};
+use super::{HashedPosition, Position, ReplicatedStep, is_replicated};
 use crate::raft::Raft;
-use crate::raft::command::{Body, Write};
+use crate::raft::command::{CommandBody, Write};
 use crate::raft::state::SetHash;
 use crate::raft::types::Entry;
 use crate::records::schema;
@@ -23,8 +23,8 @@ const DELETIONS_MAX: usize = 8;
 
 /// The effects of a primary's entries up to a position.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Steps {
-    pub steps: Vec<Step>,
+pub struct StepBatch {
+    pub steps: Vec<ReplicatedStep>,
     pub upto: Position,
     /// Hash of the shared records at `upto`, if that is the head of the log.
     pub content: Option<SetHash>,
@@ -32,22 +32,22 @@ pub struct Steps {
     pub seal: Vec<(Bytes, Bytes)>,
 }
 
-impl Steps {
+impl StepBatch {
     /// Returns the steps of the entries that follow `after`, or of the first ones. `voids` are the indexes of the
     /// commands without effect.
-    pub(crate) fn of(after: Position, entries: &[Entry], voids: &BTreeSet<u64>) -> Steps {
-        let mut found = Steps { steps: Vec::new(), upto: after, content: None, seal: Vec::new() };
+    pub(crate) fn from_entries(after: Position, entries: &[Entry], voids: &BTreeSet<u64>) -> StepBatch {
+        let mut found = StepBatch { steps: Vec::new(), upto: after, content: None, seal: Vec::new() };
         let mut deletions = 0;
         for entry in entries {
-            found.upto = Position::of(after.reign, entry.log_id);
+            found.upto = Position::from_log_id(after.reign, entry.log_id);
             let EntryPayload::Normal(command) = &entry.payload else { continue };
             if voids.contains(&entry.log_id.index) && !mutant("ships-void-entries") {
                 continue;
             }
             match command.decode() {
-                Ok(Body::Batch(batch)) => found.add(batch.writes, batch.sealed),
-                Ok(Body::DeletePrefix { prefix, limit, .. }) => {
-                    found.steps.push(Step::DeletePrefix { prefix, limit });
+                Ok(CommandBody::Batch(batch)) => found.add_writes(batch.writes, batch.sealed),
+                Ok(CommandBody::DeletePrefix { prefix, limit, .. }) => {
+                    found.steps.push(ReplicatedStep::DeletePrefix { prefix, limit });
                     deletions += 1;
                 }
                 _ => {}
@@ -59,8 +59,8 @@ impl Steps {
         found
     }
 
-    fn add(&mut self, writes: Vec<Write>, sealed: Vec<(u32, u32)>) {
-        let (writes, own): (Vec<Write>, Vec<Write>) = writes.into_iter().partition(|write| is_sent(write.key()));
+    fn add_writes(&mut self, writes: Vec<Write>, sealed: Vec<(u32, u32)>) {
+        let (writes, own): (Vec<Write>, Vec<Write>) = writes.into_iter().partition(|write| is_replicated(write.key()));
         for write in own {
             match write {
                 Write::Put { key, value } if schema::seal_keys().contains(&key) => self.seal.push((key, value)),
@@ -68,7 +68,7 @@ impl Steps {
             }
         }
         if !writes.is_empty() || !sealed.is_empty() {
-            self.steps.push(Step::Write { writes, sealed });
+            self.steps.push(ReplicatedStep::Write { writes, sealed });
         }
     }
 }
@@ -76,11 +76,11 @@ impl Steps {
 /// For each secondary that has asked this node: the index after which it needs the log, and the boot time of its last
 /// request.
 #[derive(Default)]
-pub(in crate::raft) struct Followers(Mutex<BTreeMap<String, (u64, Duration)>>);
+pub(in crate::raft) struct SecondaryPositions(Mutex<BTreeMap<String, (u64, Duration)>>);
 
-impl Followers {
+impl SecondaryPositions {
     /// Returns the index and the silence of each secondary, and forgets those that were silent for `longest`.
-    pub(in crate::raft) fn heard(&self, now: Duration, longest: Duration) -> Vec<(u64, Duration)> {
+    pub(in crate::raft) fn recent_positions(&self, now: Duration, longest: Duration) -> Vec<(u64, Duration)> {
         let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         all.retain(|_, (_, at)| now.saturating_sub(*at) < longest);
         all.values().map(|(after, at)| (*after, now.saturating_sub(*at))).collect()
@@ -100,20 +100,21 @@ impl Raft {
     ///
     /// # Errors
     /// If the log cannot be read.
-    pub async fn steps_after(&self, after: Position, head: Mark) -> io::Result<Option<Steps>> {
+    pub async fn steps_after(&self, after: Position, head: HashedPosition) -> io::Result<Option<StepBatch>> {
         let (log, limit) = (&self.inner().log, self.inner().runtime.limits.replication_answer_bytes);
-        let mut steps = Steps::of(after, &[], &BTreeSet::new());
+        let mut steps = StepBatch::from_entries(after, &[], &BTreeSet::new());
         if after != head.position {
             let entries = log.entries(after.index.saturating_add(1)..=head.position.index, limit).await?;
             let (Some(first), Some(last)) = (entries.first(), entries.last()) else { return Ok(None) };
-            let continues = first.log_id.index == after.index + 1 && log.knows_term(after.index) == Some(after.term);
+            let continues =
+                first.log_id.index == after.index + 1 && log.term_at_or_purged(after.index) == Some(after.term);
             // The voids are read after the log, so that a purge or a restore in between is noticed.
-            let voids = self.state().voids(after.index, last.log_id.index).filter(|_| continues);
+            let voids = self.state().no_op_indexes(after.index, last.log_id.index).filter(|_| continues);
             let Some(voids) = voids.or_else(|| mutant("log-gap-skipped").then(BTreeSet::new)) else {
                 mark("log-purged-during-read");
                 return Ok(None);
             };
-            steps = Steps::of(after, &entries, &voids);
+            steps = StepBatch::from_entries(after, &entries, &voids);
         }
         steps.content = (steps.upto == head.position).then_some(head.content);
         Ok(Some(steps))

@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::Checkpoint;
 use crate::raft::state::engine::Engine;
-use crate::raft::state::{Extent, Pair, Site, Versioned};
+use crate::raft::state::{Pair, Site, StateSize, VersionedValue};
 use crate::records::schema;
 use crate::runtime::{Offload, Pool};
 
@@ -15,18 +15,19 @@ use crate::runtime::{Offload, Pool};
 const PAGE_BYTES: usize = 1 << 20;
 
 /// The keys and values of a checkpoint. Its files are kept while this exists.
-pub struct Contents {
+pub struct CheckpointReader {
     engine: Engine,
     offload: Offload,
     checkpoint: Checkpoint,
 }
 
-impl Contents {
+impl CheckpointReader {
     /// Opens a checkpoint for reading.
-    pub async fn open(offload: &Offload, checkpoint: Checkpoint) -> io::Result<Contents> {
+    pub async fn open(offload: &Offload, checkpoint: Checkpoint) -> io::Result<CheckpointReader> {
         let manifest = checkpoint.manifest();
-        let engine = Engine::open_to_read(manifest.engine, checkpoint.disk(), offload, checkpoint.directory()).await?;
-        Ok(Contents { engine, offload: offload.clone(), checkpoint })
+        let engine =
+            Engine::open_read_only(manifest.engine, checkpoint.disk(), offload, checkpoint.directory()).await?;
+        Ok(CheckpointReader { engine, offload: offload.clone(), checkpoint })
     }
 
     pub fn checkpoint(&self) -> &Checkpoint {
@@ -40,7 +41,7 @@ impl Contents {
             let (mut pairs, mut bytes) = (Vec::new(), 0);
             engine.visit(&from, &END, &mut |key, revision, value| {
                 bytes += key.len() + value.len();
-                let found = Versioned { revision, value: Bytes::copy_from_slice(value) };
+                let found = VersionedValue { revision, value: Bytes::copy_from_slice(value) };
                 pairs.push((Bytes::copy_from_slice(key), found));
                 if bytes < PAGE_BYTES { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
             })?;
@@ -66,7 +67,7 @@ impl Contents {
                 if page.len() < PAGE_BYTES {
                     return ControlFlow::Continue(());
                 }
-                next = Some(schema::after(key));
+                next = Some(schema::key_after(key));
                 ControlFlow::Break(())
             })?;
             Ok((page, next))
@@ -104,21 +105,21 @@ impl Contents {
     }
 
     /// Returns the number and size of all pairs. Reads all of them, unless an earlier checkpoint was counted.
-    pub async fn extent(&self) -> io::Result<Extent> {
-        if let Some(known) = self.checkpoint.counted().known() {
+    pub async fn state_size(&self) -> io::Result<StateSize> {
+        if let Some(known) = self.checkpoint.size_counter().total() {
             return Ok(known);
         }
-        let (mut from, mut extent) = (Vec::new(), Extent::default());
+        let (mut from, mut extent) = (Vec::new(), StateSize::default());
         loop {
             let engine = self.engine.clone();
             let read = move || {
-                let (mut last, mut found) = (None, Extent::default());
+                let (mut last, mut found) = (None, StateSize::default());
                 engine.visit(&from, &END, &mut |key, _, value| {
                     found.insert(key, value);
                     if found.bytes < COUNT_BYTES {
                         return ControlFlow::Continue(());
                     }
-                    last = Some(schema::after(key));
+                    last = Some(schema::key_after(key));
                     ControlFlow::Break(())
                 })?;
                 io::Result::Ok((last, found))
@@ -130,13 +131,13 @@ impl Contents {
                 None => break,
             }
         }
-        self.checkpoint.counted().learn(extent);
+        self.checkpoint.size_counter().set_total(extent);
         Ok(extent)
     }
 
     /// Drops the known extent because it was wrong; the next call counts again.
-    pub fn forget_extent(&self) {
-        self.checkpoint.counted().forget();
+    pub fn reset_state_size(&self) {
+        self.checkpoint.size_counter().reset();
     }
 }
 

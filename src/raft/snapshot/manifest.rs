@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 use crate::raft::state::engine::is_checkpoint_file;
-use crate::raft::state::{EngineKind, Meta};
+use crate::raft::state::{EngineKind, StateMeta};
 use crate::raft::types::SnapshotMeta;
 
 /// The files of a checkpoint, and metadata of the state in them.
@@ -13,7 +13,7 @@ pub struct Manifest {
     /// The engine that wrote the files.
     pub engine: EngineKind,
     /// Log position, membership, epoch and set hashes, read from the checkpoint itself.
-    pub meta: Meta,
+    pub meta: StateMeta,
     /// Files, sorted by name.
     pub files: Vec<FileEntry>,
 }
@@ -106,7 +106,7 @@ mod tests {
 
     fn manifest(names: &[&str]) -> Manifest {
         let files = names.iter().map(|name| FileEntry { name: name.to_string(), len: 1, hash: [0; 32] }).collect();
-        Manifest { engine: EngineKind::Rocks, meta: Meta::default(), files }
+        Manifest { engine: EngineKind::Rocks, meta: StateMeta::default(), files }
     }
 
     #[test]

@@ -1,5 +1,5 @@
 //! Snapshots, which are checkpoints of the state. The sender reads a checkpoint in chunks ([`Checkpoint`]), and the
-//! receiver assembles it ([`Staging`]). `store` keeps the newest checkpoint, and older ones that are still being
+//! receiver assembles it ([`IncomingSnapshot`]). `store` keeps the newest checkpoint, and older ones that are still being
 //! sent.
 
 mod contents;
@@ -14,13 +14,13 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-pub use contents::Contents;
+pub use contents::CheckpointReader;
 pub use manifest::{FileEntry, Manifest, ManifestError};
-pub use staging::{Staging, StagingError};
+pub use staging::{IncomingSnapshot, StagingError};
 
-use crate::raft::state::size::Counted;
+use crate::raft::state::size::SizeCounter;
 use crate::runtime::Disk;
-use crate::runtime::disk::Open;
+use crate::runtime::disk::FileOptions;
 
 /// Maximum size of a chunk in bytes.
 pub const MAX_CHUNK: usize = 1024 * 1024;
@@ -28,19 +28,19 @@ pub const MAX_CHUNK: usize = 1024 * 1024;
 /// A complete checkpoint of the state: openraft's snapshot data. Cheap to clone; its files are kept while a clone
 /// exists.
 #[derive(Clone)]
-pub struct Checkpoint(Arc<Inner>);
+pub struct Checkpoint(Arc<CheckpointInner>);
 
-struct Inner {
+struct CheckpointInner {
     disk: Disk,
     directory: PathBuf,
     manifest: Manifest,
-    origin: Origin,
-    counted: Counted,
+    origin: CheckpointOrigin,
+    counted: SizeCounter,
 }
 
 /// Origin of a checkpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Origin {
+pub(crate) enum CheckpointOrigin {
     /// Created from this node's state.
     Built,
     /// Received from another node. Its files may be moved when it is installed.
@@ -48,7 +48,7 @@ pub(crate) enum Origin {
 }
 
 /// Removes a directory that is no longer needed. A failure does no harm: the next start tries again.
-pub(super) async fn clean(disk: &Disk, directory: &Path) {
+pub(super) async fn remove_directory(disk: &Disk, directory: &Path) {
     if let Err(error) = disk.remove_all(directory).await {
         tracing::warn!(path = %directory.display(), %error, "could not remove an old directory; the next start removes it");
     }
@@ -59,10 +59,10 @@ impl Checkpoint {
         disk: Disk,
         directory: PathBuf,
         manifest: Manifest,
-        origin: Origin,
-        counted: Counted,
+        origin: CheckpointOrigin,
+        counted: SizeCounter,
     ) -> Checkpoint {
-        Checkpoint(Arc::new(Inner { disk, directory, manifest, origin, counted }))
+        Checkpoint(Arc::new(CheckpointInner { disk, directory, manifest, origin, counted }))
     }
 
     pub fn manifest(&self) -> &Manifest {
@@ -74,12 +74,12 @@ impl Checkpoint {
     /// # Errors
     /// If the checkpoint has no such file, if `offset` is beyond its end, or if the disk fails.
     pub async fn read_chunk(&self, file: &str, offset: u64, len: usize) -> io::Result<Bytes> {
-        let entry = self.0.manifest.file(file).ok_or_else(|| no_file(file))?;
+        let entry = self.0.manifest.file(file).ok_or_else(|| missing_file_error(file))?;
         let left = entry.len.checked_sub(offset).ok_or_else(|| {
             io::Error::new(io::ErrorKind::InvalidInput, format!("offset {offset} is after the end of {file}"))
         })?;
         let len = len.min(MAX_CHUNK).min(usize::try_from(left).unwrap_or(usize::MAX));
-        let opened = self.0.disk.open(&self.0.directory.join(file), Open::READ).await?;
+        let opened = self.0.disk.open(&self.0.directory.join(file), FileOptions::READ).await?;
         opened.read_at(offset, len).await
     }
 
@@ -107,11 +107,11 @@ impl Checkpoint {
         &self.0.disk
     }
 
-    pub(crate) fn counted(&self) -> &Counted {
+    pub(crate) fn size_counter(&self) -> &SizeCounter {
         &self.0.counted
     }
 
-    pub(crate) fn origin(&self) -> Origin {
+    pub(crate) fn origin(&self) -> CheckpointOrigin {
         self.0.origin
     }
 
@@ -129,7 +129,7 @@ impl fmt::Debug for Checkpoint {
 
 /// Returns the BLAKE3 hash of a file, read in chunks.
 pub(crate) async fn hash_file(disk: &Disk, path: &Path, len: u64) -> io::Result<[u8; 32]> {
-    let file = disk.open(path, Open::READ).await?;
+    let file = disk.open(path, FileOptions::READ).await?;
     let mut hasher = blake3::Hasher::new();
     let (mut offset, mut chunk) = (0, Bytes::new());
     while offset < len {
@@ -146,6 +146,6 @@ pub(crate) async fn hash_file(disk: &Disk, path: &Path, len: u64) -> io::Result<
     Ok(*hasher.finalize().as_bytes())
 }
 
-fn no_file(file: &str) -> io::Error {
+fn missing_file_error(file: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, format!("the snapshot has no file {file:?}"))
 }

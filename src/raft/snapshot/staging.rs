@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 
-use super::{Checkpoint, MAX_CHUNK, Manifest, Origin, hash_file, no_file};
+use super::{Checkpoint, CheckpointOrigin, MAX_CHUNK, Manifest, hash_file, missing_file_error};
 use crate::limits::DISK_RESERVE;
-use crate::raft::state::size::Counted;
+use crate::raft::state::size::SizeCounter;
 use crate::runtime::Runtime;
-use crate::runtime::disk::{Disk, File, Open};
+use crate::runtime::disk::{Disk, File, FileOptions};
 
 /// A snapshot that is being received. Its memory use does not depend on the snapshot's size.
-pub struct Staging {
+pub struct IncomingSnapshot {
     disk: Disk,
     directory: PathBuf,
     manifest: Manifest,
@@ -55,17 +55,22 @@ pub enum StagingError {
     Damaged { file: String },
 }
 
-impl Staging {
+impl IncomingSnapshot {
     /// Begins to receive a snapshot, or continues with the files that were already received for the same manifest.
     /// Files of any other transfer are removed.
     ///
     /// # Errors
     /// If the disk fails or has too little space.
-    pub async fn begin(runtime: &Runtime, data_dir: &Path, manifest: Manifest) -> Result<Staging, StagingError> {
+    pub async fn begin(
+        runtime: &Runtime,
+        data_dir: &Path,
+        manifest: Manifest,
+    ) -> Result<IncomingSnapshot, StagingError> {
         let (disk, root) = (runtime.disk.clone(), data_dir.join(STAGING));
         let name = hex::encode(manifest.id());
         let directory = root.join(&name);
-        let mut staging = Staging { had: vec![0; manifest.files.len()], disk, directory, manifest, open: None };
+        let mut staging =
+            IncomingSnapshot { had: vec![0; manifest.files.len()], disk, directory, manifest, open: None };
         staging.resume(&root, &name).await.map_err(|source| StagingError::Io { path: root, source })?;
         staging.check_space().await?;
         Ok(staging)
@@ -88,7 +93,7 @@ impl Staging {
             let path = root.join(&entry.name);
             if entry.name != name {
                 if entry.is_dir {
-                    self.take_over(&path).await?;
+                    self.reuse_files(&path).await?;
                 }
                 remove(&self.disk, &path, entry.is_dir).await?;
             }
@@ -105,7 +110,7 @@ impl Staging {
 
     /// Takes files from an earlier transfer if their content cannot have changed. Otherwise, under steady writes, a
     /// slow connection would begin again with each checkpoint and never finish.
-    async fn take_over(&self, earlier: &Path) -> io::Result<()> {
+    async fn reuse_files(&self, earlier: &Path) -> io::Result<()> {
         for entry in self.disk.list(earlier).await? {
             let is_wanted = self.manifest.files.iter().any(|file| file.name == entry.name && entry.len <= file.len);
             if is_wanted && entry.name.ends_with(".sst") {
@@ -125,7 +130,7 @@ impl Staging {
         files.filter(|(file, had)| **had < file.len).map(|(file, had)| (file.name.clone(), *had)).collect()
     }
 
-    /// Writes the next chunk of a file: at the offset that [`Staging::missing`] returned, at most [`MAX_CHUNK`] bytes.
+    /// Writes the next chunk of a file: at the offset that [`IncomingSnapshot::missing`] returned, at most [`MAX_CHUNK`] bytes.
     /// A chunk that was received before is ignored.
     ///
     /// # Errors
@@ -133,7 +138,7 @@ impl Staging {
     pub async fn write_chunk(&mut self, file: &str, offset: u64, bytes: Bytes) -> Result<(), StagingError> {
         let refuse = |reason: String| StagingError::Chunk { file: file.to_string(), reason };
         let position = self.manifest.files.iter().position(|entry| entry.name == file);
-        let position = position.ok_or_else(|| refuse(no_file(file).to_string()))?;
+        let position = position.ok_or_else(|| refuse(missing_file_error(file).to_string()))?;
         let end = offset.saturating_add(bytes.len() as u64);
         if bytes.len() > MAX_CHUNK || end > self.manifest.files[position].len {
             return Err(refuse(format!("{} bytes at {offset} are too many", bytes.len())));
@@ -154,7 +159,7 @@ impl Staging {
     async fn append(&mut self, position: usize, path: &Path, offset: u64, bytes: Bytes) -> io::Result<()> {
         let file = match &self.open {
             Some((open, file)) if *open == position => file.clone(),
-            _ => self.disk.open(path, Open::WRITE).await?,
+            _ => self.disk.open(path, FileOptions::WRITE).await?,
         };
         self.open = Some((position, file.clone()));
         file.write_at(offset, bytes).await
@@ -185,17 +190,21 @@ impl Staging {
         if let Some(file) = damaged {
             return Err(StagingError::Damaged { file });
         }
-        match self.sync_names().await {
-            Ok(()) => {
-                Ok(Checkpoint::new(self.disk, self.directory, self.manifest, Origin::Received, Counted::default()))
-            }
+        match self.sync_directories().await {
+            Ok(()) => Ok(Checkpoint::new(
+                self.disk,
+                self.directory,
+                self.manifest,
+                CheckpointOrigin::Received,
+                SizeCounter::default(),
+            )),
             Err(source) => Err(StagingError::Io { path: self.directory, source }),
         }
     }
 
     /// Syncs a file and compares its hash. A damaged file is emptied.
     async fn verify(&self, path: &Path, len: u64, hash: &[u8; 32]) -> io::Result<bool> {
-        let file = self.disk.open(path, Open::WRITE).await?;
+        let file = self.disk.open(path, FileOptions::WRITE).await?;
         file.sync().await?;
         let intact = hash_file(&self.disk, path, len).await? == *hash;
         if !intact {
@@ -204,7 +213,7 @@ impl Staging {
         Ok(intact)
     }
 
-    async fn sync_names(&self) -> io::Result<()> {
+    async fn sync_directories(&self) -> io::Result<()> {
         self.disk.sync_dir(&self.directory).await?;
         for parent in self.directory.ancestors().skip(1).take(2) {
             self.disk.sync_dir(parent).await?;

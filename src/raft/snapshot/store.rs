@@ -7,21 +7,21 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-use super::{Checkpoint, FileEntry, Manifest, Origin, hash_file};
-use crate::raft::state::Meta;
+use super::{Checkpoint, CheckpointOrigin, FileEntry, Manifest, hash_file};
+use crate::raft::state::StateMeta;
 use crate::raft::state::engine::{Engine, checkpoint_meta, is_checkpoint_file, is_immutable};
-use crate::raft::state::size::Counted;
-use crate::raft::state::generations::Home;
+use crate::raft::state::generations::StateDirs;
+use crate::raft::state::size::SizeCounter;
 use crate::runtime::delay::hold_point;
 use crate::runtime::failpoint::mark;
 
 /// The checkpoints of one node.
-pub(crate) struct Store {
-    home: Home,
-    kept: Mutex<Kept>,
+pub(crate) struct CheckpointStore {
+    home: StateDirs,
+    stored: Mutex<StoredCheckpoints>,
 }
 
-struct Kept {
+struct StoredCheckpoints {
     newest: Option<Checkpoint>,
     older: Vec<Checkpoint>,
     /// Hashes of files that never change, by generation and name. So a new checkpoint only needs to hash new files.
@@ -30,19 +30,19 @@ struct Kept {
 
 /// A checkpoint whose files are on disk, but without a manifest.
 #[derive(Clone)]
-pub(crate) struct Unsealed {
+pub(crate) struct PendingCheckpoint {
     directory: PathBuf,
     generation: u64,
     /// The metadata that the files must contain.
-    meta: Meta,
-    counted: Counted,
+    meta: StateMeta,
+    counted: SizeCounter,
 }
 
-impl Store {
+impl CheckpointStore {
     /// Finds the newest complete checkpoint and removes everything else. `generation` is the current generation, and
     /// `applied` its applied index.
-    pub(crate) async fn open(home: Home, generation: u64, applied: u64) -> io::Result<Store> {
-        let root = home.snapshots();
+    pub(crate) async fn open(home: StateDirs, generation: u64, applied: u64) -> io::Result<CheckpointStore> {
+        let root = home.snapshots_dir();
         let mut newest: Option<Checkpoint> = None;
         let entries = home.disk.list(&root).await?;
         let mut indexes: Vec<u64> = entries.iter().filter_map(|entry| entry.name.parse().ok()).collect();
@@ -67,33 +67,33 @@ impl Store {
                 hashes.insert((generation, file.name.clone()), (file.len, file.hash));
             }
         }
-        Ok(Store { home, kept: Mutex::new(Kept { newest, older: Vec::new(), hashes }) })
+        Ok(CheckpointStore { home, stored: Mutex::new(StoredCheckpoints { newest, older: Vec::new(), hashes }) })
     }
 
     pub(crate) fn newest(&self) -> Option<Checkpoint> {
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner).newest.clone()
+        self.stored.lock().unwrap_or_else(PoisonError::into_inner).newest.clone()
     }
 
     /// Writes the files of a checkpoint of `engine`, whose metadata is `meta`. The caller must flush the engine
     /// first, and must not commit anything until this returns.
-    pub(crate) async fn take(
+    pub(crate) async fn write_files(
         &self,
         engine: &Engine,
         generation: u64,
-        meta: &Meta,
-        counted: &Counted,
-    ) -> io::Result<Unsealed> {
-        let directory = self.home.snapshots().join(meta.index().to_string());
+        meta: &StateMeta,
+        counted: &SizeCounter,
+    ) -> io::Result<PendingCheckpoint> {
+        let directory = self.home.snapshots_dir().join(meta.index().to_string());
         self.home.disk.remove_all(&directory).await?;
         self.home.disk.create_dir_all(&directory).await?;
         engine.checkpoint(&self.home, &directory.join(FILES)).await?;
-        Ok(Unsealed { directory, generation, meta: meta.clone(), counted: counted.clone() })
+        Ok(PendingCheckpoint { directory, generation, meta: meta.clone(), counted: counted.clone() })
     }
 
     /// Hashes the files, writes the manifest, and makes this the newest checkpoint. Removes older ones that are not
     /// being sent.
-    pub(crate) async fn seal(&self, unsealed: Unsealed) -> io::Result<Checkpoint> {
-        let Unsealed { directory, generation, meta: expected, counted } = unsealed;
+    pub(crate) async fn finish_checkpoint(&self, unsealed: PendingCheckpoint) -> io::Result<Checkpoint> {
+        let PendingCheckpoint { directory, generation, meta: expected, counted } = unsealed;
         let files_dir = directory.join(FILES);
         let meta = checkpoint_meta(&self.home, &files_dir).await?;
         if meta != expected {
@@ -103,30 +103,30 @@ impl Store {
         let mut files = Vec::new();
         for entry in self.home.disk.list(&files_dir).await? {
             if !entry.is_dir && is_checkpoint_file(self.home.kind, &entry.name) {
-                let hash = self.hash(&files_dir, generation, &entry.name, entry.len).await?;
+                let hash = self.file_hash(&files_dir, generation, &entry.name, entry.len).await?;
                 files.push(FileEntry { name: entry.name, len: entry.len, hash });
             }
         }
         let manifest = Manifest { engine: self.home.kind, meta, files };
         self.home.disk.sync_dir(&files_dir).await?;
         self.home.disk.replace(&directory.join(MANIFEST), manifest.encode()).await?;
-        self.home.disk.sync_dir(&self.home.snapshots()).await?;
-        let checkpoint = Checkpoint::new(self.home.disk.clone(), files_dir, manifest, Origin::Built, counted);
+        self.home.disk.sync_dir(&self.home.snapshots_dir()).await?;
+        let checkpoint = Checkpoint::new(self.home.disk.clone(), files_dir, manifest, CheckpointOrigin::Built, counted);
         hold_point("checkpoint").await;
         self.register(&checkpoint);
         self.remove_unused().await;
         Ok(checkpoint)
     }
 
-    async fn hash(&self, directory: &Path, generation: u64, name: &str, len: u64) -> io::Result<[u8; 32]> {
+    async fn file_hash(&self, directory: &Path, generation: u64, name: &str, len: u64) -> io::Result<[u8; 32]> {
         let key = (generation, name.to_string());
-        let known = self.kept.lock().unwrap_or_else(PoisonError::into_inner).hashes.get(&key).copied();
+        let known = self.stored.lock().unwrap_or_else(PoisonError::into_inner).hashes.get(&key).copied();
         match known {
             Some((known_len, hash)) if known_len == len => Ok(hash),
             _ => {
                 let hash = hash_file(&self.home.disk, &directory.join(name), len).await?;
                 if is_immutable(name) {
-                    self.kept.lock().unwrap_or_else(PoisonError::into_inner).hashes.insert(key, (len, hash));
+                    self.stored.lock().unwrap_or_else(PoisonError::into_inner).hashes.insert(key, (len, hash));
                 }
                 Ok(hash)
             }
@@ -134,7 +134,7 @@ impl Store {
     }
 
     fn register(&self, checkpoint: &Checkpoint) {
-        let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut kept = self.stored.lock().unwrap_or_else(PoisonError::into_inner);
         let index = checkpoint.manifest().meta.index();
         // A snapshot may have been installed in the meantime.
         if kept.newest.as_ref().is_some_and(|newest| newest.manifest().meta.index() > index) {
@@ -152,14 +152,14 @@ impl Store {
 
     async fn remove_unused(&self) {
         let unused: Vec<Checkpoint> = {
-            let mut kept = self.kept.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut kept = self.stored.lock().unwrap_or_else(PoisonError::into_inner);
             let (unused, used) = std::mem::take(&mut kept.older).into_iter().partition(Checkpoint::is_last_handle);
             kept.older = used;
             unused
         };
         for checkpoint in unused {
             if let Some(directory) = checkpoint.directory().parent() {
-                super::clean(&self.home.disk, directory).await;
+                super::remove_directory(&self.home.disk, directory).await;
             }
         }
     }
@@ -167,7 +167,7 @@ impl Store {
 
 /// Returns the checkpoint in `directory`, or `None` if it is incomplete, damaged or of another engine. A new one can
 /// always be made from the state.
-async fn load(home: &Home, directory: &Path) -> io::Result<Option<Checkpoint>> {
+async fn load(home: &StateDirs, directory: &Path) -> io::Result<Option<Checkpoint>> {
     let Some(bytes) = home.disk.read_if_exists(&directory.join(MANIFEST)).await? else {
         return Ok(None);
     };
@@ -186,7 +186,7 @@ async fn load(home: &Home, directory: &Path) -> io::Result<Option<Checkpoint>> {
         tracing::warn!(directory = %directory.display(), "a checkpoint lacks files: removing it");
         return Ok(None);
     }
-    Ok(Some(Checkpoint::new(home.disk.clone(), files, manifest, Origin::Built, Counted::default())))
+    Ok(Some(Checkpoint::new(home.disk.clone(), files, manifest, CheckpointOrigin::Built, SizeCounter::default())))
 }
 
 const FILES: &str = "files";

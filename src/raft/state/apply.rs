@@ -12,31 +12,31 @@ use bytes::Bytes;
 use ed25519_dalek::{Signature, VerifyingKey};
 use openraft::EntryPayload;
 
-pub(crate) use sites::Note;
+pub(crate) use sites::ReplicationEvent;
 
-use super::engine::{Blocking, Changes, Engine, Meta, Visitor};
-use super::size::Extent;
-use super::shared::Shared;
-use super::lease_count::{self, Moved};
-use super::{Site, Versioned};
+use super::engine::{Blocking, Changes, Engine, StateMeta, Visitor};
+use super::lease_count::{self, LeaseChange};
+use super::shared::StateInner;
+use super::size::StateSize;
+use super::{Site, VersionedValue};
 use crate::limits::Limits;
-use crate::raft::command::{Applied, Batch, Body, Command, DecodeError, FORMAT, Outcome, RangeCheck, Write};
+use crate::raft::command::{ApplyResult, Batch, Command, CommandBody, DecodeError, FORMAT, Outcome, RangeCheck, Write};
 use crate::raft::types::{Entry, Incarnation, LogId, StoredMembership};
 use crate::records::codec;
-use crate::records::plain::{self, ClusterVersion, Init, Lifted, SealConfig, SealRecord, SealedCount};
+use crate::records::plain::{self, ClusterVersion, EncryptionCount, Init, LiftedSeals, SealConfig, SealRecord};
 use crate::records::schema::{self, Kind};
-use crate::runtime::failpoint::{mark, marked, mutant};
+use crate::runtime::failpoint::{mark, mark_if, mutant};
 
 /// The result of applying some entries.
-pub(crate) struct Commit {
-    pub(crate) meta: Meta,
+pub(crate) struct AppliedCommit {
+    pub(crate) meta: StateMeta,
     pub(crate) site: Site,
     pub(crate) changes: Changes,
     /// The result of each entry.
-    pub(crate) answers: Vec<Applied>,
+    pub(crate) results: Vec<ApplyResult>,
     /// The change of the state's extent.
-    pub(crate) grown: Extent,
-    pub(crate) notes: Vec<Note>,
+    pub(crate) grown: StateSize,
+    pub(crate) notes: Vec<ReplicationEvent>,
 }
 
 /// Applies `entries` to the state of `engine`, whose metadata is `meta`, in one commit. `node` is this node and the
@@ -48,38 +48,38 @@ pub(crate) struct Commit {
 /// [`Blocking::No`] also `WouldBlock`, if the call would have to wait for a disk.
 pub(crate) fn apply(
     engine: &Engine,
-    meta: Meta,
+    meta: StateMeta,
     entries: &[Entry],
     node: (Incarnation, u32),
-    shared: &Shared,
+    shared: &StateInner,
     blocking: Blocking,
-) -> io::Result<Commit> {
+) -> io::Result<AppliedCommit> {
     let (incarnation, knows) = node;
-    let (changes, grown, leases) = (BTreeMap::new(), Extent::default(), Vec::new());
+    let (changes, grown, leases) = (BTreeMap::new(), StateSize::default(), Vec::new());
     let (limits, site, notes) = (shared.limits, shared.site(), Vec::new());
     let mut applier =
         Applier { engine, meta, site, notes, changes, grown, leases, incarnation, knows, limits, blocking };
-    let answers = entries.iter().map(|entry| applier.entry(entry)).collect::<io::Result<Vec<_>>>()?;
-    shared.seen.fetch_max(applier.meta.index(), Ordering::AcqRel);
-    shared.leases.note(applier.leases.clone());
+    let answers = entries.iter().map(|entry| applier.apply_entry(entry)).collect::<io::Result<Vec<_>>>()?;
+    shared.observed_index.fetch_max(applier.meta.index(), Ordering::AcqRel);
+    shared.leases.record_changes(applier.leases.clone());
     engine
         .commit(&applier.changes, &applier.meta, blocking)
-        .inspect_err(|_| shared.leases.take_back(applier.leases))?;
+        .inspect_err(|_| shared.leases.undo_changes(applier.leases))?;
     let Applier { meta, mut site, changes, grown, notes, .. } = applier;
-    site.move_to(&meta);
-    Ok(Commit { meta, site, changes, answers, grown, notes })
+    site.set_applied(&meta);
+    Ok(AppliedCommit { meta, site, changes, results: answers, grown, notes })
 }
 
 /// The state that the next entry sees: the engine's data with the changes of the entries before.
 struct Applier<'a> {
     engine: &'a Engine,
-    meta: Meta,
+    meta: StateMeta,
     site: Site,
-    notes: Vec<Note>,
+    notes: Vec<ReplicationEvent>,
     changes: Changes,
-    grown: Extent,
+    grown: StateSize,
     /// Added and deleted leases.
-    leases: Vec<Moved>,
+    leases: Vec<LeaseChange>,
     incarnation: Incarnation,
     /// The latest version of the cluster that this node supports. It does not change the result of any command that
     /// the node supports.
@@ -89,7 +89,7 @@ struct Applier<'a> {
 }
 
 impl Applier<'_> {
-    fn entry(&mut self, entry: &Entry) -> io::Result<Applied> {
+    fn apply_entry(&mut self, entry: &Entry) -> io::Result<ApplyResult> {
         let id = entry.log_id;
         // openraft's first entry has index 0.
         let next = self.meta.applied.map_or(0, |applied| applied.index + 1);
@@ -100,7 +100,7 @@ impl Applier<'_> {
             EntryPayload::Blank => Outcome::Done { more: false },
             EntryPayload::Normal(command) => {
                 self.meta.log_bytes = self.meta.log_bytes.saturating_add(command.size() as u64);
-                self.command(id, command)?
+                self.apply_command(id, command)?
             }
             EntryPayload::Membership(membership) => {
                 self.meta.membership = StoredMembership::new(Some(id), membership.clone());
@@ -108,34 +108,34 @@ impl Applier<'_> {
             }
         };
         self.meta.applied = Some(id);
-        self.note_entry(id, &outcome);
+        self.record_event(id, &outcome);
         self.meta.log_bytes = self.meta.log_bytes.saturating_add(ENTRY_ALLOWANCE);
-        Ok(Applied { index: id.index, outcome })
+        Ok(ApplyResult { index: id.index, outcome })
     }
 
-    fn command(&mut self, id: LogId, command: &Command) -> io::Result<Outcome> {
+    fn apply_command(&mut self, id: LogId, command: &Command) -> io::Result<Outcome> {
         let body = command.decode();
         if let Ok(body) = &body
-            && marked("commit-of-earlier-epoch", body.epoch().is_some_and(|epoch| epoch != self.meta.epoch))
+            && mark_if("commit-of-earlier-epoch", body.epoch().is_some_and(|epoch| epoch != self.meta.epoch))
         {
             return Ok(Outcome::Conflict { key: Bytes::new() });
         }
-        if let Some(refusal) = body.as_ref().ok().and_then(|body| self.guard(body)) {
+        if let Some(refusal) = body.as_ref().ok().and_then(|body| self.check_copy_write(body)) {
             return Ok(refusal);
         }
         match body {
-            Ok(Body::Batch(batch)) => self.batch(id, batch),
-            Ok(Body::DeletePrefix { prefix, limit, .. }) => self.delete_prefix(id, &prefix, limit),
-            Ok(Body::Seal { id: record, .. }) => self.seal(id, record),
-            Ok(Body::Unseal { id: record, signature, .. }) => self.unseal(id, record, &signature),
-            Ok(Body::ClusterVersion { version, .. }) => self.cluster_version(id, version),
-            Ok(Body::Noop) => Ok(Outcome::Done { more: false }),
-            Ok(Body::Turn(turn)) => self.turn(id, *turn),
-            Ok(Body::Follow(follow)) => self.follow(id, *follow),
+            Ok(CommandBody::Batch(batch)) => self.apply_batch(id, batch),
+            Ok(CommandBody::DeletePrefix { prefix, limit, .. }) => self.delete_prefix(id, &prefix, limit),
+            Ok(CommandBody::Seal { id: record, .. }) => self.apply_seal(id, record),
+            Ok(CommandBody::Unseal { id: record, signature, .. }) => self.apply_unseal(id, record, &signature),
+            Ok(CommandBody::ClusterVersion { version, .. }) => self.apply_cluster_version(id, version),
+            Ok(CommandBody::Noop) => Ok(Outcome::Done { more: false }),
+            Ok(CommandBody::Turn(turn)) => self.apply_mode_change(id, *turn),
+            Ok(CommandBody::Follow(follow)) => self.apply_follow(id, *follow),
             // The state machine itself applies a copy whose checks hold.
-            Ok(Body::Adopt(_)) => Ok(sites::conflict()),
+            Ok(CommandBody::Adopt(_)) => Ok(sites::conflict()),
             // The state machine applies a restore of the current epoch itself, so there can be none here.
-            Ok(Body::Restore { .. }) => Err(io::Error::other("a restore among other commands")),
+            Ok(CommandBody::Restore { .. }) => Err(io::Error::other("a restore among other commands")),
             // A newer release can read this command and applies it. If this node continued without it, its state
             // would differ from the other nodes' state.
             Err(error @ DecodeError::Format(format)) if format > FORMAT => {
@@ -145,30 +145,32 @@ impl Applier<'_> {
         }
     }
 
-    fn batch(&mut self, id: LogId, batch: Batch) -> io::Result<Outcome> {
-        if let Some(outcome) = self.violated(id, &batch)? {
+    fn apply_batch(&mut self, id: LogId, batch: Batch) -> io::Result<Outcome> {
+        if let Some(outcome) = self.find_conflict(id, &batch)? {
             return Ok(outcome);
         }
         let mut counts = Vec::with_capacity(batch.sealed.len());
         // The counts are shared records, so a secondary leaves out the few values that it encrypts for itself.
-        for (term, count) in batch.sealed.iter().filter(|_| !self.site.standing.guards_copy()) {
+        for (term, count) in batch.sealed.iter().filter(|_| !self.site.standing.is_copy_read_only()) {
             let key = schema::key(Kind::SealedCount, &term.to_be_bytes());
-            match self.record::<SealedCount>(&key)? {
-                Record::Absent => counts.push((key, u64::from(*count))),
-                Record::Found(SealedCount(before)) => counts.push((key, before.saturating_add(u64::from(*count)))),
-                Record::Malformed => {
-                    return Ok(refused(format!("the count of encrypted values of term {term} is malformed")));
+            match self.read_record::<EncryptionCount>(&key)? {
+                RecordLookup::Absent => counts.push((key, u64::from(*count))),
+                RecordLookup::Found(EncryptionCount(before)) => {
+                    counts.push((key, before.saturating_add(u64::from(*count))))
+                }
+                RecordLookup::Malformed => {
+                    return Ok(refusal_outcome(format!("the count of encrypted values of term {term} is malformed")));
                 }
             }
         }
-        self.write(id.index, &batch.writes, &counts)?;
+        self.apply_writes(id.index, &batch.writes, &counts)?;
         if mutant("apply-twice") && self.incarnation % 2 == 1 {
-            self.write(id.index + 1, &batch.writes, &counts)?;
+            self.apply_writes(id.index + 1, &batch.writes, &counts)?;
         }
         Ok(Outcome::Done { more: false })
     }
 
-    fn write(&mut self, revision: u64, writes: &[Write], counts: &[(Bytes, u64)]) -> io::Result<()> {
+    fn apply_writes(&mut self, revision: u64, writes: &[Write], counts: &[(Bytes, u64)]) -> io::Result<()> {
         for write in writes {
             match write {
                 Write::Put { key, value } => self.set(key.clone(), Some(value.clone()), revision)?,
@@ -176,15 +178,15 @@ impl Applier<'_> {
             }
         }
         for (key, count) in counts {
-            self.set(key.clone(), Some(codec::encode(&SealedCount(*count))), revision)?;
+            self.set(key.clone(), Some(codec::encode(&EncryptionCount(*count))), revision)?;
         }
         Ok(())
     }
 
     /// Returns the outcome of a batch whose term, checks or ranges do not match, or `None` if all match.
-    fn violated(&self, id: LogId, batch: &Batch) -> io::Result<Option<Outcome>> {
+    fn find_conflict(&self, id: LogId, batch: &Batch) -> io::Result<Option<Outcome>> {
         let term = id.committed_leader_id().term;
-        if marked("commit-of-earlier-term", batch.term.is_some_and(|bound| bound != term)) {
+        if mark_if("commit-of-earlier-term", batch.term.is_some_and(|bound| bound != term)) {
             return Ok(Some(Outcome::Conflict { key: Bytes::new() }));
         }
         for check in &batch.checks {
@@ -195,9 +197,9 @@ impl Applier<'_> {
         }
         for range in &batch.ranges {
             if range.limit > MAX_RANGE {
-                return Ok(Some(refused(format!("a range check of more than {MAX_RANGE} keys"))));
+                return Ok(Some(refusal_outcome(format!("a range check of more than {MAX_RANGE} keys"))));
             }
-            if !self.range_holds(range)? {
+            if !self.is_range_unchanged(range)? {
                 mark("read-range-changed");
                 return Ok(Some(Outcome::Conflict { key: range.from.clone() }));
             }
@@ -205,7 +207,7 @@ impl Applier<'_> {
         Ok(None)
     }
 
-    fn range_holds(&self, range: &RangeCheck) -> io::Result<bool> {
+    fn is_range_unchanged(&self, range: &RangeCheck) -> io::Result<bool> {
         let (mut count, mut highest) = (0, 0);
         if range.limit > 0 {
             self.visit(&range.from, &range.to, &mut |_, revision, _| {
@@ -236,48 +238,48 @@ impl Applier<'_> {
         Ok(Outcome::Done { more })
     }
 
-    fn seal(&mut self, id: LogId, record: [u8; 16]) -> io::Result<Outcome> {
+    fn apply_seal(&mut self, id: LogId, record: [u8; 16]) -> io::Result<Outcome> {
         let key = schema::key(Kind::SealRecord, &[]);
         if self.get(&key)?.is_some() {
             mark("sealed-twice");
             return Ok(Outcome::Conflict { key });
         }
         // A proposal with an unknown outcome may be repeated. It must not undo an unseal in between.
-        if marked("lifted-seal-repeated", self.lifted()?.0.contains(&record)) && !mutant("seals-again") {
+        if mark_if("lifted-seal-repeated", self.read_lifted_seals()?.0.contains(&record)) && !mutant("seals-again") {
             return Ok(Outcome::Done { more: false });
         }
         self.set(key, Some(codec::encode(&SealRecord { id: record })), id.index)?;
         Ok(Outcome::Done { more: false })
     }
 
-    fn lifted(&self) -> io::Result<Lifted> {
-        match self.record::<Lifted>(&schema::key(Kind::SealRecord, schema::LIFTED))? {
-            Record::Found(lifted) => Ok(lifted),
+    fn read_lifted_seals(&self) -> io::Result<LiftedSeals> {
+        match self.read_record::<LiftedSeals>(&schema::key(Kind::SealRecord, schema::LIFTED))? {
+            RecordLookup::Found(lifted) => Ok(lifted),
             // A malformed record must not prevent an emergency seal.
-            Record::Absent | Record::Malformed => Ok(Lifted::default()),
+            RecordLookup::Absent | RecordLookup::Malformed => Ok(LiftedSeals::default()),
         }
     }
 
-    fn unseal(&mut self, id: LogId, record: [u8; 16], signature: &[u8]) -> io::Result<Outcome> {
+    fn apply_unseal(&mut self, id: LogId, record: [u8; 16], signature: &[u8]) -> io::Result<Outcome> {
         let key = schema::key(Kind::SealRecord, &[]);
-        match self.record::<SealRecord>(&key)? {
-            Record::Found(present) if present.id == record => {}
-            Record::Malformed => return Ok(refused("the seal record is malformed")),
+        match self.read_record::<SealRecord>(&key)? {
+            RecordLookup::Found(present) if present.id == record => {}
+            RecordLookup::Malformed => return Ok(refusal_outcome("the seal record is malformed")),
             // The seal was removed earlier, and the cluster may have been sealed again since. A second removal of the
             // same id does nothing.
             _ => return Ok(Outcome::Done { more: false }),
         }
-        let init = self.record::<Init>(&schema::key(Kind::Init, &[]))?;
-        let config = self.record::<SealConfig>(&schema::key(Kind::SealConfig, &[]))?;
-        let (Record::Found(init), Record::Found(config)) = (init, config) else {
-            return Ok(refused("the cluster has no seal configuration"));
+        let init = self.read_record::<Init>(&schema::key(Kind::Init, &[]))?;
+        let config = self.read_record::<SealConfig>(&schema::key(Kind::SealConfig, &[]))?;
+        let (RecordLookup::Found(init), RecordLookup::Found(config)) = (init, config) else {
+            return Ok(refusal_outcome("the cluster has no seal configuration"));
         };
-        if !signed(&config.check_key, &plain::unseal_message(&init.cluster_id, &record), signature) {
-            return Ok(refused("the seal's check key did not make this signature"));
+        if !is_valid_signature(&config.check_key, &plain::unseal_message(&init.cluster_id, &record), signature) {
+            return Ok(refusal_outcome("the seal's check key did not make this signature"));
         }
         // A removed key has no revision.
         self.set(key, None, 0)?;
-        let mut lifted = self.lifted()?;
+        let mut lifted = self.read_lifted_seals()?;
         lifted.0.push(record);
         let surplus = lifted.0.len().saturating_sub(MAX_LIFTED);
         lifted.0.drain(..surplus);
@@ -285,34 +287,34 @@ impl Applier<'_> {
         Ok(Outcome::Done { more: false })
     }
 
-    fn cluster_version(&mut self, id: LogId, version: u32) -> io::Result<Outcome> {
+    fn apply_cluster_version(&mut self, id: LogId, version: u32) -> io::Result<Outcome> {
         if version > self.knows {
             let message =
                 format!("the cluster's version is {version} now, and this program supports only {}", self.knows);
             return Err(io::Error::new(io::ErrorKind::Unsupported, message));
         }
         let key = schema::key(Kind::ClusterVersion, &[]);
-        match self.record::<ClusterVersion>(&key)? {
-            Record::Malformed => return Ok(refused("the record of the cluster's version is malformed")),
-            Record::Found(ClusterVersion(present)) if present >= version => {}
+        match self.read_record::<ClusterVersion>(&key)? {
+            RecordLookup::Malformed => return Ok(refusal_outcome("the record of the cluster's version is malformed")),
+            RecordLookup::Found(ClusterVersion(present)) if present >= version => {}
             _ => self.set(key, Some(codec::encode(&ClusterVersion(version))), id.index)?,
         }
         Ok(Outcome::Done { more: false })
     }
 
-    fn record<T: codec::Record>(&self, key: &[u8]) -> io::Result<Record<T>> {
+    fn read_record<T: codec::Record>(&self, key: &[u8]) -> io::Result<RecordLookup<T>> {
         Ok(match self.get(key)? {
-            None => Record::Absent,
-            Some(found) => codec::decode(key, &found.value).map_or(Record::Malformed, Record::Found),
+            None => RecordLookup::Absent,
+            Some(found) => codec::decode(key, &found.value).map_or(RecordLookup::Malformed, RecordLookup::Found),
         })
     }
 
-    fn get(&self, key: &[u8]) -> io::Result<Option<Versioned>> {
+    fn get(&self, key: &[u8]) -> io::Result<Option<VersionedValue>> {
         match self.changes.get(key) {
             Some(change) => Ok(change.clone()),
             None => match self.blocking {
-                Blocking::Yes => self.engine.get_once(key),
-                Blocking::No => self.engine.get_now(key).unwrap_or_else(|| Err(io::ErrorKind::WouldBlock.into())),
+                Blocking::Yes => self.engine.get_uncached(key),
+                Blocking::No => self.engine.get_cached(key).unwrap_or_else(|| Err(io::ErrorKind::WouldBlock.into())),
             },
         }
     }
@@ -324,13 +326,17 @@ impl Applier<'_> {
             self.meta.hashes.remove(&key, before);
             self.grown.remove(&key, &before.value);
         }
-        let after = value.map(|value| Versioned { revision, value });
+        let after = value.map(|value| VersionedValue { revision, value });
         if let Some(after) = &after {
             self.meta.hashes.insert(&key, after);
             self.grown.insert(&key, &after.value);
         }
-        if schema::is_of_site(&key) {
-            self.site.note(&key, before.as_ref().map(|found| &found.value), after.as_ref().map(|found| &found.value));
+        if schema::is_site_local(&key) {
+            self.site.record_write(
+                &key,
+                before.as_ref().map(|found| &found.value),
+                after.as_ref().map(|found| &found.value),
+            );
         }
         if before.is_some() != after.is_some() && lease_count::is_lease(&key) {
             self.leases.push((key.clone(), after.is_some()));
@@ -379,17 +385,17 @@ impl Applier<'_> {
 }
 
 /// The result of reading a plain record.
-enum Record<T> {
+enum RecordLookup<T> {
     Absent,
     Malformed,
     Found(T),
 }
 
-fn refused(reason: impl Into<String>) -> Outcome {
+fn refusal_outcome(reason: impl Into<String>) -> Outcome {
     Outcome::Refused { reason: reason.into() }
 }
 
-fn signed(key: &[u8; 32], message: &[u8], signature: &[u8]) -> bool {
+fn is_valid_signature(key: &[u8; 32], message: &[u8], signature: &[u8]) -> bool {
     let (Ok(key), Ok(signature)) = (VerifyingKey::from_bytes(key), Signature::from_slice(signature)) else {
         return false;
     };

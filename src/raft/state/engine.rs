@@ -6,11 +6,11 @@ use std::sync::Arc;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
+use super::generations::StateDirs;
 use super::hash::Hashes;
-use super::generations::Home;
-use super::mem::Memory;
-use super::rocks::Rocks;
-use super::{Pair, Versioned};
+use super::mem::MemoryEngine;
+use super::rocks::RocksEngine;
+use super::{Pair, VersionedValue};
 use crate::raft::types::{LogId, SnapshotMeta, StoredMembership};
 use crate::runtime::{Disk, Offload, Pool};
 
@@ -40,7 +40,7 @@ impl EngineKind {
 
 /// Metadata that is written together with the data.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Meta {
+pub struct StateMeta {
     /// Log position of the data.
     pub applied: Option<LogId>,
     /// The last membership up to that position.
@@ -53,10 +53,10 @@ pub struct Meta {
     pub log_bytes: u64,
 }
 
-/// The format version of [`Meta`] that this build writes.
+/// The format version of [`StateMeta`] that this build writes.
 const META_FORMAT: u8 = 1;
 
-impl Meta {
+impl StateMeta {
     /// Returns the applied index; 0 if nothing was applied.
     pub fn index(&self) -> u64 {
         self.applied.as_ref().map_or(0, |id| id.index)
@@ -71,7 +71,7 @@ impl Meta {
         postcard::to_extend(self, vec![META_FORMAT]).expect("state metadata always encodes")
     }
 
-    pub(crate) fn decode(bytes: &[u8]) -> io::Result<Meta> {
+    pub(crate) fn decode(bytes: &[u8]) -> io::Result<StateMeta> {
         let invalid = |text: String| io::Error::new(io::ErrorKind::InvalidData, text);
         match bytes.split_first() {
             Some((&META_FORMAT, rest)) => {
@@ -94,7 +94,7 @@ pub(crate) enum Blocking {
 }
 
 /// The writes of one commit: keys with their new values, or `None` to remove them.
-pub(crate) type Changes = std::collections::BTreeMap<Bytes, Option<Versioned>>;
+pub(crate) type Changes = std::collections::BTreeMap<Bytes, Option<VersionedValue>>;
 
 /// Receives key, revision and value of each pair, until it returns `Break`.
 pub(crate) type Visitor<'a> = dyn FnMut(&[u8], u64, &[u8]) -> ControlFlow<()> + 'a;
@@ -102,21 +102,21 @@ pub(crate) type Visitor<'a> = dyn FnMut(&[u8], u64, &[u8]) -> ControlFlow<()> + 
 /// One generation of state. Cheap to clone.
 #[derive(Clone)]
 pub(crate) enum Engine {
-    Rocks(Arc<Rocks>),
-    Memory(Arc<Memory>),
+    Rocks(Arc<RocksEngine>),
+    Memory(Arc<MemoryEngine>),
 }
 
 impl Engine {
     /// Creates an empty generation in `directory`, which must be empty.
-    pub(crate) async fn create(home: &Home, directory: &Path) -> io::Result<Engine> {
+    pub(crate) async fn create(home: &StateDirs, directory: &Path) -> io::Result<Engine> {
         match home.kind {
             EngineKind::Rocks => {
                 let (directory, compaction) = (directory.to_path_buf(), home.compaction);
-                let rocks = home.offload.run(Pool::State, move || Rocks::create(&directory, compaction)).await?;
+                let rocks = home.offload.run(Pool::State, move || RocksEngine::create(&directory, compaction)).await?;
                 Ok(Engine::Rocks(Arc::new(rocks)))
             }
             EngineKind::Memory => {
-                let memory = Memory::default();
+                let memory = MemoryEngine::default();
                 memory.write_image(&home.disk, directory).await?;
                 Ok(Engine::Memory(Arc::new(memory)))
             }
@@ -124,19 +124,19 @@ impl Engine {
     }
 
     /// Opens the generation in `directory` as of its last flush.
-    pub(crate) async fn open(home: &Home, directory: &Path) -> io::Result<Engine> {
+    pub(crate) async fn open(home: &StateDirs, directory: &Path) -> io::Result<Engine> {
         match home.kind {
             EngineKind::Rocks => {
                 let (directory, compaction) = (directory.to_path_buf(), home.compaction);
-                let rocks = home.offload.run(Pool::State, move || Rocks::open(&directory, compaction)).await?;
+                let rocks = home.offload.run(Pool::State, move || RocksEngine::open(&directory, compaction)).await?;
                 Ok(Engine::Rocks(Arc::new(rocks)))
             }
-            EngineKind::Memory => Ok(Engine::Memory(Arc::new(Memory::open(&home.disk, directory).await?))),
+            EngineKind::Memory => Ok(Engine::Memory(Arc::new(MemoryEngine::open(&home.disk, directory).await?))),
         }
     }
 
     /// Opens the checkpoint in `directory` for reading.
-    pub(crate) async fn open_to_read(
+    pub(crate) async fn open_read_only(
         kind: EngineKind,
         disk: &Disk,
         offload: &Offload,
@@ -145,10 +145,10 @@ impl Engine {
         match kind {
             EngineKind::Rocks => {
                 let directory = directory.to_path_buf();
-                let rocks = offload.run(Pool::State, move || Rocks::open_to_read(&directory)).await?;
+                let rocks = offload.run(Pool::State, move || RocksEngine::open_read_only(&directory)).await?;
                 Ok(Engine::Rocks(Arc::new(rocks)))
             }
-            EngineKind::Memory => Ok(Engine::Memory(Arc::new(Memory::open(disk, directory).await?))),
+            EngineKind::Memory => Ok(Engine::Memory(Arc::new(MemoryEngine::open(disk, directory).await?))),
         }
     }
 
@@ -173,7 +173,7 @@ impl Engine {
     }
 
     /// Returns the metadata. May block.
-    pub(crate) fn meta(&self) -> io::Result<Meta> {
+    pub(crate) fn meta(&self) -> io::Result<StateMeta> {
         match self {
             Engine::Rocks(rocks) => rocks.meta(),
             Engine::Memory(memory) => Ok(memory.meta()),
@@ -181,7 +181,7 @@ impl Engine {
     }
 
     /// Returns the value of `key`. May block.
-    pub(crate) fn get(&self, key: &[u8]) -> io::Result<Option<Versioned>> {
+    pub(crate) fn get(&self, key: &[u8]) -> io::Result<Option<VersionedValue>> {
         match self {
             Engine::Rocks(rocks) => rocks.get(key),
             Engine::Memory(memory) => Ok(memory.get(key)),
@@ -189,15 +189,15 @@ impl Engine {
     }
 
     /// Like [`Engine::get`], for a value that is about to be replaced: does not keep the value in the cache.
-    pub(crate) fn get_once(&self, key: &[u8]) -> io::Result<Option<Versioned>> {
+    pub(crate) fn get_uncached(&self, key: &[u8]) -> io::Result<Option<VersionedValue>> {
         match self {
-            Engine::Rocks(rocks) => rocks.get_once(key),
+            Engine::Rocks(rocks) => rocks.get_uncached(key),
             Engine::Memory(memory) => Ok(memory.get(key)),
         }
     }
 
     /// Returns the value of `key`, if no disk access is needed.
-    pub(crate) fn get_now(&self, key: &[u8]) -> Option<io::Result<Option<Versioned>>> {
+    pub(crate) fn get_cached(&self, key: &[u8]) -> Option<io::Result<Option<VersionedValue>>> {
         match self {
             Engine::Rocks(rocks) => rocks.get_cached(key),
             Engine::Memory(memory) => Some(Ok(memory.get(key))),
@@ -219,10 +219,10 @@ impl Engine {
     }
 
     /// Calculates the set hashes from the data itself. May block for a long time.
-    pub(crate) fn hashes(&self) -> io::Result<Hashes> {
+    pub(crate) fn compute_hashes(&self) -> io::Result<Hashes> {
         let mut hashes = Hashes::default();
         self.visit(&[], &[0xff; 8], &mut |key, revision, value| {
-            hashes.insert(key, &Versioned { revision, value: Bytes::copy_from_slice(value) });
+            hashes.insert(key, &VersionedValue { revision, value: Bytes::copy_from_slice(value) });
             ControlFlow::Continue(())
         })?;
         Ok(hashes)
@@ -235,7 +235,7 @@ impl Engine {
             return Ok(pairs);
         }
         self.visit(from, to, &mut |key, revision, value| {
-            let found = Versioned { revision, value: Bytes::copy_from_slice(value) };
+            let found = VersionedValue { revision, value: Bytes::copy_from_slice(value) };
             pairs.push((Bytes::copy_from_slice(key), found));
             if pairs.len() < limit { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
@@ -257,7 +257,7 @@ impl Engine {
     }
 
     /// Writes changes and metadata, all or nothing. Readers see them at once, but they are not durable yet.
-    pub(crate) fn commit(&self, changes: &Changes, meta: &Meta, blocking: Blocking) -> io::Result<()> {
+    pub(crate) fn commit(&self, changes: &Changes, meta: &StateMeta, blocking: Blocking) -> io::Result<()> {
         match self {
             Engine::Rocks(rocks) => rocks.commit(changes, meta, blocking),
             Engine::Memory(memory) => {
@@ -271,7 +271,7 @@ impl Engine {
     /// background; later commits are not part of this flush.
     ///
     /// The caller must first sync the log up to the applied index, and must not commit anything until this returns.
-    pub(crate) async fn flush(&self, home: &Home, directory: &Path, wait: bool) -> io::Result<()> {
+    pub(crate) async fn flush(&self, home: &StateDirs, directory: &Path, wait: bool) -> io::Result<()> {
         match self {
             Engine::Rocks(rocks) => {
                 let rocks = Arc::clone(rocks);
@@ -283,7 +283,7 @@ impl Engine {
 
     /// Writes a durable copy of the current state to `directory`, which must not exist, while its parent must. The
     /// caller must flush first, and must not commit anything until this returns.
-    pub(crate) async fn checkpoint(&self, home: &Home, directory: &Path) -> io::Result<()> {
+    pub(crate) async fn checkpoint(&self, home: &StateDirs, directory: &Path) -> io::Result<()> {
         match self {
             Engine::Rocks(rocks) => {
                 let (rocks, directory) = (Arc::clone(rocks), directory.to_path_buf());
@@ -298,13 +298,13 @@ impl Engine {
 }
 
 /// Reads the metadata of a checkpoint from its own files.
-pub(crate) async fn checkpoint_meta(home: &Home, directory: &Path) -> io::Result<Meta> {
+pub(crate) async fn checkpoint_meta(home: &StateDirs, directory: &Path) -> io::Result<StateMeta> {
     match home.kind {
         EngineKind::Rocks => {
             let directory = directory.to_path_buf();
-            home.offload.run(Pool::State, move || Rocks::checkpoint_meta(&directory)).await
+            home.offload.run(Pool::State, move || RocksEngine::checkpoint_meta(&directory)).await
         }
-        EngineKind::Memory => Ok(Memory::open(&home.disk, directory).await?.meta()),
+        EngineKind::Memory => Ok(MemoryEngine::open(&home.disk, directory).await?.meta()),
     }
 }
 

@@ -36,7 +36,7 @@ pub enum OpenError {
 impl OpenError {
     /// Returns an error that tells the operator to wipe a damaged generation, but not one that merely could not be
     /// read (files of another user, too few file descriptors, a process that is still ending).
-    pub(crate) fn generation(path: PathBuf, source: io::Error) -> OpenError {
+    pub(crate) fn from_generation(path: PathBuf, source: io::Error) -> OpenError {
         match source.kind() {
             io::ErrorKind::InvalidData => OpenError::Generation { path, source },
             _ => OpenError::Io { path, source },
@@ -46,7 +46,7 @@ impl OpenError {
 
 /// The directories of one node's state.
 #[derive(Clone)]
-pub(crate) struct Home {
+pub(crate) struct StateDirs {
     pub(crate) kind: EngineKind,
     /// The disk that contains `directory`. RocksDB always uses the real file system, also in simulations.
     pub(crate) disk: Disk,
@@ -57,63 +57,63 @@ pub(crate) struct Home {
     pub(crate) limits: &'static Limits,
 }
 
-impl Home {
-    pub(crate) fn new(runtime: &Runtime, kind: EngineKind, directory: &Path, compaction: bool) -> Home {
+impl StateDirs {
+    pub(crate) fn new(runtime: &Runtime, kind: EngineKind, directory: &Path, compaction: bool) -> StateDirs {
         let disk = match kind {
             EngineKind::Rocks => real::disk(runtime.offload.clone()),
             EngineKind::Memory => runtime.disk.clone(),
         };
         let (offload, limits) = (runtime.offload.clone(), runtime.limits);
-        Home { kind, disk, offload, compaction, directory: directory.to_path_buf(), limits }
+        StateDirs { kind, disk, offload, compaction, directory: directory.to_path_buf(), limits }
     }
 
     /// Opens the current generation, or creates the first one, and removes all others.
     pub(crate) async fn open(&self) -> Result<(u64, Engine), OpenError> {
-        let io = |source| OpenError::Io { path: self.states(), source };
-        self.disk.create_dir_all(&self.states()).await.map_err(io)?;
-        self.disk.create_dir_all(&self.snapshots()).await.map_err(io)?;
+        let io = |source| OpenError::Io { path: self.state_dir(), source };
+        self.disk.create_dir_all(&self.state_dir()).await.map_err(io)?;
+        self.disk.create_dir_all(&self.snapshots_dir()).await.map_err(io)?;
         self.disk.sync_dir(&self.directory).await.map_err(io)?;
-        let opened = match self.current().await? {
+        let opened = match self.read_current().await? {
             Some(generation) => {
-                let path = self.generation(generation);
+                let path = self.generation_dir(generation);
                 let opened = Engine::open(self, &path).await;
-                (generation, opened.map_err(|source| OpenError::generation(path, source))?)
+                (generation, opened.map_err(|source| OpenError::from_generation(path, source))?)
             }
             None => (FIRST, self.create(FIRST).await.map_err(io)?),
         };
-        for entry in self.disk.list(&self.states()).await.map_err(io)? {
+        for entry in self.disk.list(&self.state_dir()).await.map_err(io)? {
             if entry.is_dir && entry.name != opened.0.to_string() {
-                self.disk.remove_all(&self.states().join(&entry.name)).await.map_err(io)?;
+                self.disk.remove_all(&self.state_dir().join(&entry.name)).await.map_err(io)?;
             }
         }
         Ok(opened)
     }
 
     async fn create(&self, generation: u64) -> io::Result<Engine> {
-        let directory = self.prepare(generation).await?;
+        let directory = self.create_generation_dir(generation).await?;
         let engine = Engine::create(self, &directory).await?;
-        self.switch(generation).await?;
+        self.set_current(generation).await?;
         Ok(engine)
     }
 
     /// Creates an empty directory for a generation.
-    pub(crate) async fn prepare(&self, generation: u64) -> io::Result<PathBuf> {
-        let directory = self.generation(generation);
+    pub(crate) async fn create_generation_dir(&self, generation: u64) -> io::Result<PathBuf> {
+        let directory = self.generation_dir(generation);
         self.disk.remove_all(&directory).await?;
         self.disk.create_dir_all(&directory).await?;
         Ok(directory)
     }
 
     /// Durably makes `generation` the current one. The caller must first sync its files.
-    pub(crate) async fn switch(&self, generation: u64) -> io::Result<()> {
-        self.disk.sync_dir(&self.generation(generation)).await?;
-        self.disk.sync_dir(&self.states()).await?;
+    pub(crate) async fn set_current(&self, generation: u64) -> io::Result<()> {
+        self.disk.sync_dir(&self.generation_dir(generation)).await?;
+        self.disk.sync_dir(&self.state_dir()).await?;
         let line = format!("{} {generation}", self.kind.name());
         let line = format!("{line} {:08x}\n", crc32c::crc32c(line.as_bytes()));
         self.disk.replace(&self.current_file(), Bytes::from(line)).await
     }
 
-    async fn current(&self) -> Result<Option<u64>, OpenError> {
+    async fn read_current(&self) -> Result<Option<u64>, OpenError> {
         let path = self.current_file();
         let bytes = match self.disk.read_if_exists(&path).await {
             Ok(Some(bytes)) => bytes,
@@ -133,20 +133,20 @@ impl Home {
     }
 
     /// Returns the directory of a generation.
-    pub(crate) fn generation(&self, generation: u64) -> PathBuf {
-        self.states().join(generation.to_string())
+    pub(crate) fn generation_dir(&self, generation: u64) -> PathBuf {
+        self.state_dir().join(generation.to_string())
     }
 
-    fn states(&self) -> PathBuf {
+    fn state_dir(&self) -> PathBuf {
         self.directory.join("state")
     }
 
     fn current_file(&self) -> PathBuf {
-        self.states().join("CURRENT")
+        self.state_dir().join("CURRENT")
     }
 
     /// Returns the directory of checkpoints.
-    pub(crate) fn snapshots(&self) -> PathBuf {
+    pub(crate) fn snapshots_dir(&self) -> PathBuf {
         self.directory.join("snapshots")
     }
 }

@@ -7,7 +7,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use super::Versioned;
+use super::VersionedValue;
 
 /// The sum modulo 2^256 of the pairs' BLAKE3 hashes, least significant word first.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -15,8 +15,8 @@ pub struct SetHash([u64; 4]);
 
 impl SetHash {
     /// Returns the content hash of a set with one pair.
-    pub(super) fn of(key: &[u8], value: &[u8]) -> SetHash {
-        SetHash(words(content_of(key, value).as_bytes()))
+    pub(super) fn from_pair(key: &[u8], value: &[u8]) -> SetHash {
+        SetHash(to_words(hash_pair(key, value).as_bytes()))
     }
 
     pub(super) fn plus(mut self, other: SetHash) -> SetHash {
@@ -71,33 +71,33 @@ pub struct Hashes {
 
 impl Hashes {
     /// Adds a pair.
-    pub(crate) fn insert(&mut self, key: &[u8], found: &Versioned) {
-        let (content, revisions) = elements(key, found);
+    pub(crate) fn insert(&mut self, key: &[u8], found: &VersionedValue) {
+        let (content, revisions) = hash_elements(key, found);
         self.content.add(&content);
         self.revisions.add(&revisions);
     }
 
     /// Removes a pair that was added before.
-    pub(super) fn remove(&mut self, key: &[u8], found: &Versioned) {
-        let (content, revisions) = elements(key, found);
+    pub(super) fn remove(&mut self, key: &[u8], found: &VersionedValue) {
+        let (content, revisions) = hash_elements(key, found);
         self.content.subtract(&content);
         self.revisions.subtract(&revisions);
     }
 }
 
 /// Returns the hash of (key, value), and the same hash combined with the revision.
-fn elements(key: &[u8], found: &Versioned) -> ([u64; 4], [u64; 4]) {
-    let content = content_of(key, &found.value);
+fn hash_elements(key: &[u8], found: &VersionedValue) -> ([u64; 4], [u64; 4]) {
+    let content = hash_pair(key, &found.value);
     let mut hasher = blake3::Hasher::new();
     hasher.update(content.as_bytes()).update(&found.revision.to_le_bytes());
-    (words(content.as_bytes()), words(hasher.finalize().as_bytes()))
+    (to_words(content.as_bytes()), to_words(hasher.finalize().as_bytes()))
 }
 
-fn content_of(key: &[u8], value: &[u8]) -> blake3::Hash {
+fn hash_pair(key: &[u8], value: &[u8]) -> blake3::Hash {
     blake3::Hasher::new().update(&(key.len() as u64).to_le_bytes()).update(key).update(value).finalize()
 }
 
-fn words(bytes: &[u8; 32]) -> [u64; 4] {
+fn to_words(bytes: &[u8; 32]) -> [u64; 4] {
     let mut words = [0; 4];
     for (word, bytes) in words.iter_mut().zip(bytes.chunks_exact(8)) {
         *word = u64::from_le_bytes(bytes.try_into().expect("chunks of eight"));
@@ -128,7 +128,7 @@ mod tests {
         ) {
             let pairs: Vec<_> = pairs
                 .into_iter()
-                .map(|(key, revision, value)| (key, Versioned { revision, value: Bytes::from(value) }))
+                .map(|(key, revision, value)| (key, VersionedValue { revision, value: Bytes::from(value) }))
                 .collect();
             let (mut forward, mut backward) = (Hashes::default(), Hashes::default());
             pairs.iter().for_each(|(key, found)| forward.insert(key, found));

@@ -1,7 +1,7 @@
 //! The number of leases in the state. They are counted once, page by page, while writes continue. From then on, each
 //! write updates the number.
 //!
-//! A write is noted before its commit. So a page that was read meanwhile may or may not show it, and [`Tally::add`]
+//! A write is noted before its commit. So a page that was read meanwhile may or may not show it, and [`LeaseCounter::add_page`]
 //! takes the keys of such writes from the notes instead.
 
 use std::collections::BTreeMap;
@@ -10,7 +10,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use bytes::Bytes;
 
 use crate::records::schema::{self, Kind};
-use crate::runtime::failpoint::marked;
+use crate::runtime::failpoint::mark_if;
 
 /// Kinds with one key for each lease of a token, and of a secret; the lower number first.
 const KINDS: [Kind; 2] = [Kind::TokenExpiry, Kind::Lease];
@@ -19,20 +19,20 @@ const KINDS: [Kind; 2] = [Kind::TokenExpiry, Kind::Lease];
 const NOTES_MAX: usize = 100_000;
 
 /// The key of a lease, and whether it exists after a write that has added or deleted it.
-pub(crate) type Moved = (Bytes, bool);
+pub(crate) type LeaseChange = (Bytes, bool);
 
 #[derive(Default)]
-pub(crate) struct Tally(Mutex<Counting>);
+pub(crate) struct LeaseCounter(Mutex<CountState>);
 
 #[derive(Default)]
-struct Counting {
+struct CountState {
     /// Number of leases whose keys are below `counted_to`.
     count: u64,
     counted_to: Vec<u8>,
     /// Writes since the last page began, and the last one before it; `None` while no page is being read.
     notes: Option<BTreeMap<Bytes, bool>>,
     /// The last write, whose commit may not have ended yet.
-    last: Vec<Moved>,
+    last: Vec<LeaseChange>,
 }
 
 /// Returns whether this is the key of a lease.
@@ -40,9 +40,9 @@ pub(crate) fn is_lease(key: &[u8]) -> bool {
     key.first().is_some_and(|first| KINDS.iter().any(|kind| *kind as u8 == *first))
 }
 
-impl Tally {
+impl LeaseCounter {
     /// Notes the leases that a commit is about to add and delete.
-    pub(crate) fn note(&self, moved: Vec<Moved>) {
+    pub(crate) fn record_changes(&self, moved: Vec<LeaseChange>) {
         if moved.is_empty() {
             return;
         }
@@ -61,8 +61,8 @@ impl Tally {
     }
 
     /// Takes a note back, because the commit failed.
-    pub(crate) fn take_back(&self, moved: Vec<Moved>) {
-        self.note(moved.into_iter().rev().map(|(key, exists)| (key, !exists)).collect());
+    pub(crate) fn undo_changes(&self, moved: Vec<LeaseChange>) {
+        self.record_changes(moved.into_iter().rev().map(|(key, exists)| (key, !exists)).collect());
     }
 
     /// Begins to read a page, and returns its range; `None` if all leases are counted.
@@ -78,18 +78,19 @@ impl Tally {
     }
 
     /// Adds the keys that were read from this range. If there are more, `is_full` is set.
-    pub(crate) fn add(&self, (from, to): (Vec<u8>, Vec<u8>), page: &[Bytes], is_full: bool) {
+    pub(crate) fn add_page(&self, (from, to): (Vec<u8>, Vec<u8>), page: &[Bytes], is_full: bool) {
         let mut counting = self.lock();
         let Some(notes) = counting.notes.take() else { return };
         if counting.counted_to > from {
             return;
         }
-        let end = if marked("lease-count-second-page", is_full) {
-            page.last().map_or(to, |last| schema::after(last))
+        let end = if mark_if("lease-count-second-page", is_full) {
+            page.last().map_or(to, |last| schema::key_after(last))
         } else {
             to
         };
-        let unnoted = page.iter().filter(|key| !marked("lease-written-during-count", notes.contains_key(*key))).count();
+        let unnoted =
+            page.iter().filter(|key| !mark_if("lease-written-during-count", notes.contains_key(*key))).count();
         let noted = notes.iter().filter(|(key, exists)| **exists && key[..] >= from[..] && key[..] < end[..]).count();
         counting.count += (unnoted + noted) as u64;
         counting.counted_to = end;
@@ -97,17 +98,17 @@ impl Tally {
 
     /// Forgets the number, because another state has replaced this one.
     pub(crate) fn reset(&self) {
-        *self.lock() = Counting::default();
+        *self.lock() = CountState::default();
     }
 
     /// Returns the number of leases, once all are counted.
-    pub(crate) fn known(&self) -> Option<u64> {
+    pub(crate) fn total(&self) -> Option<u64> {
         let counting = self.lock();
         let end = schema::prefix_end(&[KINDS[1] as u8]);
         (counting.counted_to >= end).then_some(counting.count)
     }
 
-    fn lock(&self) -> MutexGuard<'_, Counting> {
+    fn lock(&self) -> MutexGuard<'_, CountState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -137,11 +138,11 @@ mod tests {
             before: BTreeSet<u8>,
             steps: Vec<(u8, u8)>,
         ) {
-            let (tally, page_keys) = (Tally::default(), 3);
+            let (tally, page_keys) = (LeaseCounter::default(), 3);
             let mut state: BTreeSet<Bytes> = before.into_iter().map(key).collect();
-            let mut writing: Option<Moved> = None;
+            let mut writing: Option<LeaseChange> = None;
             let mut reading = None;
-            let commit = |state: &mut BTreeSet<Bytes>, (key, exists): Moved| match exists {
+            let commit = |state: &mut BTreeSet<Bytes>, (key, exists): LeaseChange| match exists {
                 true => state.insert(key),
                 false => state.remove(&key),
             };
@@ -156,9 +157,9 @@ mod tests {
                             commit(&mut state, moved);
                         }
                         let moved = (key(number), !state.contains(&key(number)));
-                        tally.note(vec![moved.clone()]);
+                        tally.record_changes(vec![moved.clone()]);
                         match number % 8 {
-                            0 => tally.take_back(vec![moved]),
+                            0 => tally.undo_changes(vec![moved]),
                             _ => writing = Some(moved),
                         }
                     }
@@ -168,16 +169,16 @@ mod tests {
                         Some((range, page)) => *page = Some(read(&state, range)),
                     },
                     _ => if let Some((range, Some(page))) = reading.take() {
-                        tally.add(range, &page, page.len() == page_keys);
+                        tally.add_page(range, &page, page.len() == page_keys);
                     },
                 }
             }
             let _ = writing.take().map(|moved| commit(&mut state, moved));
             while let Some(range) = tally.begin_page() {
                 let page = read(&state, &range);
-                tally.add(range, &page, page.len() == page_keys);
+                tally.add_page(range, &page, page.len() == page_keys);
             }
-            prop_assert_eq!(tally.known(), Some(state.len() as u64));
+            prop_assert_eq!(tally.total(), Some(state.len() as u64));
         }
     }
 }

@@ -9,9 +9,9 @@ use std::sync::{Arc, PoisonError, RwLock};
 
 use bytes::Bytes;
 
-use super::Versioned;
-use super::engine::{Changes, Meta, Visitor};
-use crate::runtime::disk::{Disk, Open};
+use super::VersionedValue;
+use super::engine::{Changes, StateMeta, Visitor};
+use crate::runtime::disk::{Disk, FileOptions};
 
 /// File name of the image in a generation or checkpoint.
 pub(super) const IMAGE: &str = "image";
@@ -26,33 +26,33 @@ const PIECE: usize = 256 * 1024;
 
 #[derive(Clone, Default)]
 struct Image {
-    data: BTreeMap<Bytes, Versioned>,
-    meta: Meta,
+    data: BTreeMap<Bytes, VersionedValue>,
+    meta: StateMeta,
 }
 
 /// The state in memory.
 #[derive(Default)]
-pub(crate) struct Memory(RwLock<Arc<Image>>);
+pub(crate) struct MemoryEngine(RwLock<Arc<Image>>);
 
-impl Memory {
+impl MemoryEngine {
     /// Reads the image in `directory`.
-    pub(super) async fn open(disk: &Disk, directory: &Path) -> io::Result<Memory> {
+    pub(super) async fn open(disk: &Disk, directory: &Path) -> io::Result<MemoryEngine> {
         let path = directory.join(IMAGE);
         let bytes = disk.read(&path).await?;
         let image = decode(&bytes)
             .map_err(|reason| io::Error::new(io::ErrorKind::InvalidData, format!("{}: {reason}", path.display())))?;
-        Ok(Memory(RwLock::new(Arc::new(image))))
+        Ok(MemoryEngine(RwLock::new(Arc::new(image))))
     }
 
     fn image(&self) -> Arc<Image> {
         Arc::clone(&self.0.read().unwrap_or_else(PoisonError::into_inner))
     }
 
-    pub(super) fn meta(&self) -> Meta {
+    pub(super) fn meta(&self) -> StateMeta {
         self.0.read().unwrap_or_else(PoisonError::into_inner).meta.clone()
     }
 
-    pub(super) fn get(&self, key: &[u8]) -> Option<Versioned> {
+    pub(super) fn get(&self, key: &[u8]) -> Option<VersionedValue> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).data.get(key).cloned()
     }
 
@@ -65,7 +65,7 @@ impl Memory {
         }
     }
 
-    pub(super) fn commit(&self, changes: &Changes, meta: &Meta) {
+    pub(super) fn commit(&self, changes: &Changes, meta: &StateMeta) {
         let mut image = self.0.write().unwrap_or_else(PoisonError::into_inner);
         // This copies the map only while an image is being written, and the state machine does not commit then.
         let image = Arc::make_mut(&mut *image);
@@ -82,10 +82,11 @@ impl Memory {
     pub(super) async fn write_image(&self, disk: &Disk, directory: &Path) -> io::Result<()> {
         let image = self.image();
         let (path, temporary) = (directory.join(IMAGE), directory.join("image.new"));
-        let file = disk.open(&temporary, Open { create: true, truncate: true, ..Open::default() }).await?;
+        let file =
+            disk.open(&temporary, FileOptions { create: true, truncate: true, ..FileOptions::default() }).await?;
         let mut hasher = blake3::Hasher::new();
         let mut offset = 0;
-        let mut piece = head(&image.meta);
+        let mut piece = encode_header(&image.meta);
         for (key, found) in &image.data {
             put_pair(&mut piece, key, found);
             if piece.len() >= PIECE {
@@ -105,7 +106,7 @@ impl Memory {
     }
 }
 
-fn head(meta: &Meta) -> Vec<u8> {
+fn encode_header(meta: &StateMeta) -> Vec<u8> {
     let meta = meta.encode();
     let mut bytes = MAGIC.to_vec();
     bytes.extend_from_slice(&(meta.len() as u32).to_le_bytes());
@@ -113,7 +114,7 @@ fn head(meta: &Meta) -> Vec<u8> {
     bytes
 }
 
-fn put_pair(bytes: &mut Vec<u8>, key: &[u8], found: &Versioned) {
+fn put_pair(bytes: &mut Vec<u8>, key: &[u8], found: &VersionedValue) {
     bytes.extend_from_slice(&(key.len() as u32).to_le_bytes());
     bytes.extend_from_slice(&(found.value.len() as u32).to_le_bytes());
     bytes.extend_from_slice(&found.revision.to_le_bytes());
@@ -128,25 +129,26 @@ fn decode(bytes: &[u8]) -> Result<Image, &'static str> {
     }
     let mut rest = body.strip_prefix(MAGIC).ok_or("the file is not an image that this build can read")?;
     let length = take_u32(&mut rest)?;
-    let meta = Meta::decode(take(&mut rest, length)?).map_err(|_| "the image's metadata has another format")?;
+    let meta =
+        StateMeta::decode(take_bytes(&mut rest, length)?).map_err(|_| "the image's metadata has another format")?;
     let mut data = BTreeMap::new();
     while !rest.is_empty() {
         let (key, value) = (take_u32(&mut rest)?, take_u32(&mut rest)?);
-        let revision = u64::from_le_bytes(take(&mut rest, 8)?.try_into().expect("eight bytes"));
-        let key = Bytes::copy_from_slice(take(&mut rest, key)?);
-        data.insert(key, Versioned { revision, value: Bytes::copy_from_slice(take(&mut rest, value)?) });
+        let revision = u64::from_le_bytes(take_bytes(&mut rest, 8)?.try_into().expect("eight bytes"));
+        let key = Bytes::copy_from_slice(take_bytes(&mut rest, key)?);
+        data.insert(key, VersionedValue { revision, value: Bytes::copy_from_slice(take_bytes(&mut rest, value)?) });
     }
     Ok(Image { data, meta })
 }
 
-fn take<'a>(rest: &mut &'a [u8], length: usize) -> Result<&'a [u8], &'static str> {
+fn take_bytes<'a>(rest: &mut &'a [u8], length: usize) -> Result<&'a [u8], &'static str> {
     let (taken, left) = rest.split_at_checked(length).ok_or("the image is truncated")?;
     *rest = left;
     Ok(taken)
 }
 
 fn take_u32(rest: &mut &[u8]) -> Result<usize, &'static str> {
-    Ok(u32::from_le_bytes(take(rest, 4)?.try_into().expect("four bytes")) as usize)
+    Ok(u32::from_le_bytes(take_bytes(rest, 4)?.try_into().expect("four bytes")) as usize)
 }
 
 #[cfg(test)]
@@ -156,8 +158,8 @@ mod tests {
     use super::*;
 
     fn sample() -> Vec<u8> {
-        let mut bytes = head(&Meta { epoch: 7, ..Meta::default() });
-        put_pair(&mut bytes, b"key", &Versioned { revision: 3, value: Bytes::from_static(b"value") });
+        let mut bytes = encode_header(&StateMeta { epoch: 7, ..StateMeta::default() });
+        put_pair(&mut bytes, b"key", &VersionedValue { revision: 3, value: Bytes::from_static(b"value") });
         let hash = blake3::hash(&bytes);
         bytes.extend_from_slice(hash.as_bytes());
         bytes

@@ -6,16 +6,16 @@
 
 pub(crate) mod apply;
 pub(crate) mod engine;
-pub(crate) mod size;
-pub(crate) mod hash;
 pub(crate) mod generations;
+pub(crate) mod hash;
+mod lease_count;
 mod mem;
 mod pages;
 #[cfg_attr(not(feature = "rocksdb"), path = "rocks_disabled.rs")]
 mod rocks;
 pub(crate) mod shared;
 pub(crate) mod site;
-mod lease_count;
+pub(crate) mod size;
 
 #[cfg(test)]
 mod tests;
@@ -26,46 +26,46 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-pub use engine::{EngineKind, Meta};
-pub use size::Extent;
-pub use hash::{Hashes, SetHash};
+pub use engine::{EngineKind, StateMeta};
 pub use generations::OpenError;
-pub use pages::Pages;
-pub use shared::{Fingerprint, Listener};
+pub use hash::{Hashes, SetHash};
+pub use pages::PageCursor;
+pub use shared::{ChangeListener, Fingerprint};
 pub use site::Site;
+pub use size::StateSize;
 
 use crate::limits::Limits;
 use crate::raft::sites::Mode;
 use crate::records::schema;
 use crate::runtime::Pool;
-use crate::runtime::delay::{Wait, delay, misses_cache};
+use crate::runtime::delay::{DelayPoint, delay, misses_cache};
 use engine::Engine;
-use shared::Shared;
+use shared::StateInner;
 
 /// A value and the log index of its last write.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Versioned {
+pub struct VersionedValue {
     pub revision: u64,
     pub value: Bytes,
 }
 
 /// A listed key with its value.
-pub type Pair = (Bytes, Versioned);
+pub type Pair = (Bytes, VersionedValue);
 
 /// Reads the replicated state. Cheap to clone.
 #[derive(Clone)]
 pub struct State {
-    shared: Arc<Shared>,
+    shared: Arc<StateInner>,
 }
 
 impl State {
-    pub(crate) fn new(shared: Arc<Shared>) -> State {
+    pub(crate) fn new(shared: Arc<StateInner>) -> State {
         State { shared }
     }
 
     /// # Errors
     /// If the engine has an I/O error; the node is then faulted.
-    pub async fn get(&self, key: &[u8]) -> io::Result<Option<Versioned>> {
+    pub async fn get(&self, key: &[u8]) -> io::Result<Option<VersionedValue>> {
         if let Some(found) = self.get_now(key) {
             return found;
         }
@@ -74,18 +74,18 @@ impl State {
     }
 
     /// Returns the values of several keys, read together.
-    pub async fn get_all(&self, keys: Vec<Bytes>) -> io::Result<Vec<Option<Versioned>>> {
+    pub async fn get_all(&self, keys: Vec<Bytes>) -> io::Result<Vec<Option<VersionedValue>>> {
         self.read(move |engine| keys.iter().map(|key| engine.get(key)).collect()).await
     }
 
     /// Returns the value of `key`, if no disk access is needed: returns at once, on any thread. `None` means that only
     /// [`State::get`] can answer.
-    pub fn get_now(&self, key: &[u8]) -> Option<io::Result<Option<Versioned>>> {
+    pub fn get_now(&self, key: &[u8]) -> Option<io::Result<Option<VersionedValue>>> {
         if misses_cache() {
             return None;
         }
-        let found = self.shared.engine().get_now(key)?;
-        Some(found.map_err(|error| self.shared.faulted(error)))
+        let found = self.shared.engine().get_cached(key)?;
+        Some(found.map_err(|error| self.shared.set_fault(error)))
     }
 
     /// Returns at most `limit` pairs with `from <= key < to`, in order, all from the same applied index.
@@ -137,14 +137,14 @@ impl State {
     pub async fn count_leases(&self) -> io::Result<bool> {
         let Some(range) = self.shared.leases.begin_page() else { return Ok(true) };
         let page = self.keys(&range.0, &range.1, self.shared.limits.scan_page).await?;
-        self.shared.leases.add(range, &page, page.len() == self.shared.limits.scan_page);
-        Ok(self.shared.leases.known().is_some())
+        self.shared.leases.add_page(range, &page, page.len() == self.shared.limits.scan_page);
+        Ok(self.shared.leases.total().is_some())
     }
 
     /// Returns the number of leases, including those of tokens, once [`State::count_leases`] has counted all. Later
     /// writes update it.
     pub fn leases(&self) -> Option<u64> {
-        self.shared.leases.known()
+        self.shared.leases.total()
     }
 
     /// Reads from the engine: on this thread if the engine never waits for a disk, otherwise on a thread that
@@ -153,14 +153,14 @@ impl State {
         &self,
         work: impl FnOnce(&Engine) -> io::Result<T> + Send + 'static,
     ) -> io::Result<T> {
-        delay(Wait::Read).await;
+        delay(DelayPoint::Read).await;
         let engine = self.shared.engine();
         let found = match engine.never_blocks() {
             true => work(&engine),
             false => self.shared.offload.run(Pool::State, move || work(&engine)).await,
         };
-        delay(Wait::Read).await;
-        found.map_err(|error| self.shared.faulted(error))
+        delay(DelayPoint::Read).await;
+        found.map_err(|error| self.shared.set_fault(error))
     }
 
     /// Returns the highest index that reads see, or 0 if nothing was applied.
@@ -169,8 +169,8 @@ impl State {
     }
 
     /// Returns the highest index whose effects a read may have returned already.
-    pub fn seen(&self) -> u64 {
-        self.shared.seen.load(Ordering::Acquire).max(self.applied())
+    pub fn observed_index(&self) -> u64 {
+        self.shared.observed_index.load(Ordering::Acquire).max(self.applied())
     }
 
     /// Returns whether a restore has replaced the state since this epoch, so that earlier and later reads do not fit
@@ -206,24 +206,24 @@ impl State {
 
     /// Returns all records of the site. [`State::site`] shows whether they have changed since.
     pub async fn records_of_site(&self) -> io::Result<Vec<Pair>> {
-        self.read(site::records_of_site).await
+        self.read(site::read_site_records).await
     }
 
     /// Waits until the last change of the replication mode is another one than that at the log index `turn`.
-    pub async fn turned(&self, turn: u64) {
+    pub async fn wait_for_mode_change(&self, turn: u64) {
         // The sender lives as long as this state.
         let _ = self.shared.turn.subscribe().wait_for(|now| *now != turn).await;
     }
 
     /// Returns the indexes of a primary's commands without effect, after `after` and up to `upto`. Returns `None` if
     /// this process has not applied all of these entries.
-    pub(crate) fn voids(&self, after: u64, upto: u64) -> Option<std::collections::BTreeSet<u64>> {
-        self.shared.voids().between(after, upto)
+    pub(crate) fn no_op_indexes(&self, after: u64, upto: u64) -> Option<std::collections::BTreeSet<u64>> {
+        self.shared.no_ops().between(after, upto)
     }
 
     /// Forgets the voids up to `index`, because the log is purged.
-    pub(crate) fn forget_voids(&self, index: u64) {
-        self.shared.voids().forget(index);
+    pub(crate) fn prune_no_ops(&self, index: u64) {
+        self.shared.no_ops().prune(index);
     }
 
     /// Waits until reads see `index`.
@@ -257,8 +257,8 @@ impl State {
     /// Sets the function that is called with each written or deleted key before readers see its new index, and with
     /// `None` if everything may have changed (a snapshot was installed, or a generation replaced). It runs on the
     /// thread that applies entries, so it must only set marks.
-    pub fn on_change(&self, listener: Listener) {
-        self.shared.listen(listener);
+    pub fn on_change(&self, listener: ChangeListener) {
+        self.shared.add_listener(listener);
     }
 }
 

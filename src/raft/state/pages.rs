@@ -7,10 +7,10 @@ use bytes::Bytes;
 use crate::raft::state::Pair;
 use crate::raft::state::State;
 use crate::records::schema;
-use crate::runtime::failpoint::marked;
+use crate::runtime::failpoint::mark_if;
 
 /// The next page of a read, and its end. A page is from one commit; later pages may include later writes.
-pub struct Pages<'a> {
+pub struct PageCursor<'a> {
     state: &'a State,
     /// First key of the next page; `None` after the last page.
     next: Option<Vec<u8>>,
@@ -19,12 +19,12 @@ pub struct Pages<'a> {
 
 impl State {
     /// Starts to read all records whose keys begin with `prefix`.
-    pub fn pages(&self, prefix: &[u8]) -> Pages<'_> {
-        Pages { state: self, next: Some(prefix.to_vec()), to: schema::prefix_end(prefix) }
+    pub fn pages(&self, prefix: &[u8]) -> PageCursor<'_> {
+        PageCursor { state: self, next: Some(prefix.to_vec()), to: schema::prefix_end(prefix) }
     }
 }
 
-impl Pages<'_> {
+impl PageCursor<'_> {
     /// Returns the next records; `None` after the last page.
     ///
     /// # Errors
@@ -35,21 +35,21 @@ impl Pages<'_> {
         let page = self.state.scan(&from, &self.to, size).await?;
         self.next = page
             .last()
-            .filter(|_| marked("records-second-page", page.len() == size))
-            .map(|(last, _)| schema::after(last));
+            .filter(|_| mark_if("records-second-page", page.len() == size))
+            .map(|(last, _)| schema::key_after(last));
         Ok((!page.is_empty()).then_some(page))
     }
 
     /// Returns the next keys; `None` after the last page.
     ///
     /// # Errors
-    /// As [`Pages::records`].
+    /// As [`PageCursor::records`].
     pub async fn keys(&mut self) -> io::Result<Option<Vec<Bytes>>> {
         let Some(from) = self.next.take() else { return Ok(None) };
         let size = self.state.limits().scan_page;
         let page = self.state.keys(&from, &self.to, size).await?;
         self.next =
-            page.last().filter(|_| marked("keys-second-page", page.len() == size)).map(|last| schema::after(last));
+            page.last().filter(|_| mark_if("keys-second-page", page.len() == size)).map(|last| schema::key_after(last));
         Ok((!page.is_empty()).then_some(page))
     }
 

@@ -1,5 +1,5 @@
 //! The RocksDB engine. RocksDB does its own file I/O, so every call that may touch a file runs in `offload`. Only
-//! [`Rocks::get_cached`] and a commit with [`Blocking::No`] may be called on a runtime thread.
+//! [`RocksEngine::get_cached`] and a commit with [`Blocking::No`] may be called on a runtime thread.
 //!
 //! **RocksDB must never flush by itself.** After a flush that is ahead of the log, a power cut would leave a state
 //! that is newer than its own log. These are the causes of a flush in RocksDB, and the reason why none applies here:
@@ -17,7 +17,7 @@
 //! seconds whether there is space again, and then flushes everything; no setting prevents that. Such a flush may
 //! contain the latest commits, which are not synced in the log yet. If the power fails at that moment, the node does
 //! not start with this directory, and reports the reason
-//! ([`outruns`](crate::raft::state_machine::StateMachine::outruns)). To make this unlikely, the state machine checks
+//! ([`is_ahead_of`](crate::raft::state_machine::StateMachine::outruns)). To make this unlikely, the state machine checks
 //! the free space before each flush. If another program takes the space at that moment, the flush fails, and the node
 //! is faulted until its next start.
 //!
@@ -37,11 +37,11 @@ use rocksdb::{
     Env, ErrorKind, FlushOptions, LogLevel, Options, ReadOptions, ReadTier, WriteBatch, WriteOptions,
 };
 
-use super::Versioned;
-use super::engine::{Blocking, Changes, Meta, Visitor};
+use super::VersionedValue;
+use super::engine::{Blocking, Changes, StateMeta, Visitor};
 
 /// An open database with one generation of the state.
-pub(crate) struct Rocks {
+pub(crate) struct RocksEngine {
     db: DB,
     directory: PathBuf,
     filling: ReadOptions,
@@ -54,21 +54,21 @@ pub(crate) struct Rocks {
     is_read_through: bool,
 }
 
-impl Rocks {
+impl RocksEngine {
     /// Creates an empty database in `directory`.
-    pub(super) fn create(directory: &Path, compaction: bool) -> io::Result<Rocks> {
-        let rocks = Rocks::open_with(directory, true, compaction)?;
-        rocks.commit(&Changes::new(), &Meta::default(), Blocking::Yes)?;
+    pub(super) fn create(directory: &Path, compaction: bool) -> io::Result<RocksEngine> {
+        let rocks = RocksEngine::open_with(directory, true, compaction)?;
+        rocks.commit(&Changes::new(), &StateMeta::default(), Blocking::Yes)?;
         rocks.flush(true)?;
         Ok(rocks)
     }
 
     /// Opens a database as of its last flush.
-    pub(super) fn open(directory: &Path, compaction: bool) -> io::Result<Rocks> {
-        Rocks::open_with(directory, false, compaction)
+    pub(super) fn open(directory: &Path, compaction: bool) -> io::Result<RocksEngine> {
+        RocksEngine::open_with(directory, false, compaction)
     }
 
-    fn open_with(directory: &Path, create: bool, compaction: bool) -> io::Result<Rocks> {
+    fn open_with(directory: &Path, create: bool, compaction: bool) -> io::Result<RocksEngine> {
         // RocksDB creates files with mode 0644 and directories with 0755, minus the umask, and has no setting for
         // this.
         rustix::process::umask(rustix::fs::Mode::RWXG | rustix::fs::Mode::RWXO);
@@ -78,23 +78,23 @@ impl Rocks {
         options.create_if_missing(create);
         options.create_missing_column_families(create);
         options.set_error_if_exists(create);
-        let db = DB::open_cf_descriptors(&options, directory, families(&cache, compaction).map_err(error)?)
+        let db = DB::open_cf_descriptors(&options, directory, column_families(&cache, compaction).map_err(error)?)
             .map_err(error)?;
-        Ok(Rocks::of(db, directory))
+        Ok(RocksEngine::from_db(db, directory))
     }
 
     /// Opens the checkpoint in `directory` to read all of it.
-    pub(super) fn open_to_read(directory: &Path) -> io::Result<Rocks> {
+    pub(super) fn open_read_only(directory: &Path) -> io::Result<RocksEngine> {
         let error = |error| io_error(directory, error);
         // Data that is read only once needs no larger cache.
         let cache = Cache::new_lru_cache(READ_CACHE);
         let options = options(&cache, false).map_err(error)?;
-        let families = families(&cache, false).map_err(error)?;
+        let families = column_families(&cache, false).map_err(error)?;
         let db = DB::open_cf_descriptors_read_only(&options, directory, families, false).map_err(error)?;
-        Ok(Rocks { is_read_through: true, ..Rocks::of(db, directory) })
+        Ok(RocksEngine { is_read_through: true, ..RocksEngine::from_db(db, directory) })
     }
 
-    fn of(db: DB, directory: &Path) -> Rocks {
+    fn from_db(db: DB, directory: &Path) -> RocksEngine {
         let mut once = ReadOptions::default();
         once.fill_cache(false);
         let mut cached = ReadOptions::default();
@@ -104,7 +104,7 @@ impl Rocks {
         let mut unlogged_now = WriteOptions::default();
         unlogged_now.disable_wal(true);
         unlogged_now.set_no_slowdown(true);
-        Rocks {
+        RocksEngine {
             db,
             directory: directory.to_path_buf(),
             filling: ReadOptions::default(),
@@ -117,29 +117,29 @@ impl Rocks {
     }
 
     /// Reads the metadata of the checkpoint in `directory`.
-    pub(super) fn checkpoint_meta(directory: &Path) -> io::Result<Meta> {
+    pub(super) fn checkpoint_meta(directory: &Path) -> io::Result<StateMeta> {
         let error = |error| io_error(directory, error);
         let cache = Cache::new_lru_cache(0);
         let options = options(&cache, false).map_err(error)?;
-        let families = families(&cache, false).map_err(error)?;
+        let families = column_families(&cache, false).map_err(error)?;
         let db = DB::open_cf_descriptors_read_only(&options, directory, families, false).map_err(error)?;
         read_meta(&db, directory)
     }
 
-    pub(super) fn meta(&self) -> io::Result<Meta> {
+    pub(super) fn meta(&self) -> io::Result<StateMeta> {
         read_meta(&self.db, &self.directory)
     }
 
-    pub(super) fn get(&self, key: &[u8]) -> io::Result<Option<Versioned>> {
+    pub(super) fn get(&self, key: &[u8]) -> io::Result<Option<VersionedValue>> {
         self.read(key, &self.filling)
     }
 
-    /// Like [`Rocks::get`], but does not keep the data in the cache.
-    pub(super) fn get_once(&self, key: &[u8]) -> io::Result<Option<Versioned>> {
+    /// Like [`RocksEngine::get`], but does not keep the data in the cache.
+    pub(super) fn get_uncached(&self, key: &[u8]) -> io::Result<Option<VersionedValue>> {
         self.read(key, &self.once)
     }
 
-    fn read(&self, key: &[u8], options: &ReadOptions) -> io::Result<Option<Versioned>> {
+    fn read(&self, key: &[u8], options: &ReadOptions) -> io::Result<Option<VersionedValue>> {
         match self.db.get_pinned_opt(key, options) {
             Ok(Some(stored)) => Ok(Some(self.decode(&stored)?)),
             Ok(None) => Ok(None),
@@ -148,7 +148,7 @@ impl Rocks {
     }
 
     /// Returns the value of `key` from memtable and block cache, or `None` if a file would have to be read.
-    pub(super) fn get_cached(&self, key: &[u8]) -> Option<io::Result<Option<Versioned>>> {
+    pub(super) fn get_cached(&self, key: &[u8]) -> Option<io::Result<Option<VersionedValue>>> {
         match self.db.get_pinned_opt(key, &self.cached) {
             Ok(Some(stored)) => Some(self.decode(&stored).map(Some)),
             Ok(None) => Some(Ok(None)),
@@ -167,7 +167,7 @@ impl Rocks {
         let mut pairs = self.db.raw_iterator_opt(read);
         pairs.seek_to_first();
         while let Some((key, stored)) = pairs.item() {
-            let (revision, value) = self.split(stored)?;
+            let (revision, value) = self.split_revision(stored)?;
             if visitor(key, revision, value) == ControlFlow::Break(()) {
                 return Ok(());
             }
@@ -176,7 +176,7 @@ impl Rocks {
         pairs.status().map_err(|error| io_error(&self.directory, error))
     }
 
-    pub(super) fn commit(&self, changes: &Changes, meta: &Meta, blocking: Blocking) -> io::Result<()> {
+    pub(super) fn commit(&self, changes: &Changes, meta: &StateMeta, blocking: Blocking) -> io::Result<()> {
         let mut batch = WriteBatch::default();
         let mut stored = Vec::new();
         for (key, change) in changes {
@@ -201,7 +201,7 @@ impl Rocks {
     /// Flushes both column families together. Without `wait`, this only closes the memtables, which are then written
     /// in the background; later commits are not part of the flush. A failed write is then reported by a later call.
     pub(super) fn flush(&self, wait: bool) -> io::Result<()> {
-        let data = self.db.cf_handle(DATA).ok_or_else(|| no_family(&self.directory))?;
+        let data = self.db.cf_handle(DATA).ok_or_else(|| missing_family_error(&self.directory))?;
         let mut flush = FlushOptions::default();
         flush.set_wait(wait);
         let families = [data, meta_family(&self.db, &self.directory)?];
@@ -214,12 +214,12 @@ impl Rocks {
         Checkpoint::new(&self.db).map_err(error)?.create_checkpoint(target).map_err(error)
     }
 
-    fn decode(&self, stored: &[u8]) -> io::Result<Versioned> {
-        let (revision, value) = self.split(stored)?;
-        Ok(Versioned { revision, value: Bytes::copy_from_slice(value) })
+    fn decode(&self, stored: &[u8]) -> io::Result<VersionedValue> {
+        let (revision, value) = self.split_revision(stored)?;
+        Ok(VersionedValue { revision, value: Bytes::copy_from_slice(value) })
     }
 
-    fn split<'a>(&self, stored: &'a [u8]) -> io::Result<(u64, &'a [u8])> {
+    fn split_revision<'a>(&self, stored: &'a [u8]) -> io::Result<(u64, &'a [u8])> {
         let (revision, value) = stored.split_first_chunk().ok_or_else(|| {
             let message = format!("{}: a stored value without revision", self.directory.display());
             io::Error::new(io::ErrorKind::InvalidData, message)
@@ -228,17 +228,17 @@ impl Rocks {
     }
 }
 
-fn read_meta(db: &DB, directory: &Path) -> io::Result<Meta> {
+fn read_meta(db: &DB, directory: &Path) -> io::Result<StateMeta> {
     let stored = db.get_cf(meta_family(db, directory)?, META_KEY).map_err(|error| io_error(directory, error))?;
-    Meta::decode(stored.as_deref().unwrap_or_default())
+    StateMeta::decode(stored.as_deref().unwrap_or_default())
         .map_err(|error| io::Error::new(error.kind(), format!("{}: {error}", directory.display())))
 }
 
 fn meta_family<'a>(db: &'a DB, directory: &Path) -> io::Result<&'a ColumnFamily> {
-    db.cf_handle(META).ok_or_else(|| no_family(directory))
+    db.cf_handle(META).ok_or_else(|| missing_family_error(directory))
 }
 
-fn no_family(directory: &Path) -> io::Error {
+fn missing_family_error(directory: &Path) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("{}: a column family is missing", directory.display()))
 }
 
@@ -281,7 +281,7 @@ fn options(cache: &Cache, compaction: bool) -> Result<Options, rocksdb::Error> {
     Ok(options)
 }
 
-fn families(cache: &Cache, compaction: bool) -> Result<[ColumnFamilyDescriptor; 2], rocksdb::Error> {
+fn column_families(cache: &Cache, compaction: bool) -> Result<[ColumnFamilyDescriptor; 2], rocksdb::Error> {
     let family = |name| Ok(ColumnFamilyDescriptor::new(name, family_options(cache, NO_SCAN_FLUSH, compaction)?));
     Ok([family(DATA)?, family(META)?])
 }
@@ -294,7 +294,7 @@ fn family_options(cache: &Cache, extra: &str, compaction: bool) -> Result<Option
     table.set_cache_index_and_filter_blocks(true);
     table.set_pin_l0_filter_and_index_blocks_in_cache(true);
     if compaction {
-        // `get_once` puts nothing into the cache, not even a filter or an index. So those of the lower levels must stay
+        // `get_uncached` puts nothing into the cache, not even a filter or an index. So those of the lower levels must stay
         // in memory too: otherwise each applied write would read megabytes after a restart.
         table.set_unpartitioned_pinning_tier(BlockBasedTablePinningTier::All);
     }
@@ -359,20 +359,20 @@ mod tests {
     fn reads_after_a_restart_do_not_load_filters_and_indexes_again() {
         let folder = tempfile::tempdir().unwrap();
         let key = |number: u32| Bytes::from(format!("key {number:08}"));
-        let value = Versioned { revision: 1, value: Bytes::from_static(&[7; 100]) };
+        let value = VersionedValue { revision: 1, value: Bytes::from_static(&[7; 100]) };
         let changes: Changes = (0..50_000).map(|number| (key(2 * number), Some(value.clone()))).collect();
-        let rocks = Rocks::create(folder.path(), true).unwrap();
-        rocks.commit(&changes, &Meta::default(), Blocking::Yes).unwrap();
+        let rocks = RocksEngine::create(folder.path(), true).unwrap();
+        rocks.commit(&changes, &StateMeta::default(), Blocking::Yes).unwrap();
         rocks.flush(true).unwrap();
         rocks.db.compact_range(None::<&[u8]>, None::<&[u8]>);
         drop(rocks);
 
-        let rocks = Rocks::open(folder.path(), true).unwrap();
+        let rocks = RocksEngine::open(folder.path(), true).unwrap();
         set_perf_stats(PerfStatsLevel::EnableCount);
         let mut counters = PerfContext::default();
         counters.reset();
         for number in 1000..1100 {
-            assert_eq!(rocks.get_once(&key(number)).unwrap().is_some(), number % 2 == 0);
+            assert_eq!(rocks.get_uncached(&key(number)).unwrap().is_some(), number % 2 == 0);
         }
         // Each of the 50 stored keys needs one block of 4 KiB. The filter alone has 90 KiB.
         let read = counters.metric(PerfMetric::BlockReadByte);

@@ -5,42 +5,42 @@ use std::convert::Infallible;
 use std::io;
 use std::path::Path;
 
-use super::Versioned;
-use super::engine::{Blocking, Changes, Meta, Visitor};
+use super::VersionedValue;
+use super::engine::{Blocking, Changes, StateMeta, Visitor};
 
 /// Type without values, for builds without RocksDB.
-pub(crate) struct Rocks(Infallible);
+pub(crate) struct RocksEngine(Infallible);
 
-impl Rocks {
-    pub(super) fn create(directory: &Path, _compaction: bool) -> io::Result<Rocks> {
-        Err(absent(directory))
+impl RocksEngine {
+    pub(super) fn create(directory: &Path, _compaction: bool) -> io::Result<RocksEngine> {
+        Err(disabled_error(directory))
     }
 
-    pub(super) fn open(directory: &Path, _compaction: bool) -> io::Result<Rocks> {
-        Err(absent(directory))
+    pub(super) fn open(directory: &Path, _compaction: bool) -> io::Result<RocksEngine> {
+        Err(disabled_error(directory))
     }
 
-    pub(super) fn open_to_read(directory: &Path) -> io::Result<Rocks> {
-        Err(absent(directory))
+    pub(super) fn open_read_only(directory: &Path) -> io::Result<RocksEngine> {
+        Err(disabled_error(directory))
     }
 
-    pub(super) fn checkpoint_meta(directory: &Path) -> io::Result<Meta> {
-        Err(absent(directory))
+    pub(super) fn checkpoint_meta(directory: &Path) -> io::Result<StateMeta> {
+        Err(disabled_error(directory))
     }
 
-    pub(super) fn meta(&self) -> io::Result<Meta> {
+    pub(super) fn meta(&self) -> io::Result<StateMeta> {
         match self.0 {}
     }
 
-    pub(super) fn get(&self, _key: &[u8]) -> io::Result<Option<Versioned>> {
+    pub(super) fn get(&self, _key: &[u8]) -> io::Result<Option<VersionedValue>> {
         match self.0 {}
     }
 
-    pub(super) fn get_once(&self, _key: &[u8]) -> io::Result<Option<Versioned>> {
+    pub(super) fn get_uncached(&self, _key: &[u8]) -> io::Result<Option<VersionedValue>> {
         match self.0 {}
     }
 
-    pub(super) fn get_cached(&self, _key: &[u8]) -> Option<io::Result<Option<Versioned>>> {
+    pub(super) fn get_cached(&self, _key: &[u8]) -> Option<io::Result<Option<VersionedValue>>> {
         match self.0 {}
     }
 
@@ -48,7 +48,7 @@ impl Rocks {
         match self.0 {}
     }
 
-    pub(super) fn commit(&self, _changes: &Changes, _meta: &Meta, _blocking: Blocking) -> io::Result<()> {
+    pub(super) fn commit(&self, _changes: &Changes, _meta: &StateMeta, _blocking: Blocking) -> io::Result<()> {
         match self.0 {}
     }
 
@@ -61,7 +61,7 @@ impl Rocks {
     }
 }
 
-fn absent(directory: &Path) -> io::Error {
+fn disabled_error(directory: &Path) -> io::Error {
     let message = format!("{}: this build cannot keep state on disk: it was made without RocksDB", directory.display());
     io::Error::new(io::ErrorKind::Unsupported, message)
 }

@@ -9,16 +9,16 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, RwLock};
 use bytes::Bytes;
 use tokio::sync::{oneshot, watch};
 
-use super::engine::{Engine, Meta};
+use super::engine::{Engine, StateMeta};
 use super::hash::Hashes;
-use super::site::{Site, Voids};
-use super::lease_count::Tally;
+use super::lease_count::LeaseCounter;
+use super::site::{NoOpIndexes, Site};
 use crate::limits::Limits;
 use crate::raft::sites::Mode;
 use crate::runtime::Offload;
 
 /// Receives a changed key, or `None` if everything may have changed.
-pub type Listener = Arc<dyn Fn(Option<&[u8]>) + Send + Sync>;
+pub type ChangeListener = Arc<dyn Fn(Option<&[u8]>) + Send + Sync>;
 
 /// A few numbers that identify the visible state. Replicas at the same applied index have equal fingerprints.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -29,26 +29,26 @@ pub struct Fingerprint {
     pub hashes: Hashes,
 }
 
-pub(crate) struct Shared {
+pub(crate) struct StateInner {
     pub(crate) offload: Offload,
     pub(crate) limits: &'static Limits,
     engine: RwLock<Engine>,
-    visible: RwLock<Visible>,
+    visible: RwLock<VisibleState>,
     /// The last index that was written to the engine. `visible` may still be lower.
-    pub(crate) seen: AtomicU64,
+    pub(crate) observed_index: AtomicU64,
     /// The epoch of the engine; `visible` may still have the older one.
     pub(crate) replaced: AtomicU64,
-    pub(crate) leases: Tally,
+    pub(crate) leases: LeaseCounter,
     /// Log index of the last change of the replication mode.
     pub(super) turn: watch::Sender<u64>,
-    voids: Mutex<Voids>,
-    listeners: RwLock<Vec<Listener>>,
+    no_ops: Mutex<NoOpIndexes>,
+    listeners: RwLock<Vec<ChangeListener>>,
     waiters: Mutex<Waiters>,
     fault: OnceLock<String>,
 }
 
 #[derive(Default)]
-struct Visible {
+struct VisibleState {
     fingerprint: Fingerprint,
     site: Site,
     log_bytes: u64,
@@ -64,25 +64,31 @@ struct Waiters {
     waiting: BTreeMap<(u64, u64), oneshot::Sender<()>>,
 }
 
-impl Shared {
-    pub(crate) fn new(offload: Offload, limits: &'static Limits, engine: Engine, meta: &Meta, site: Site) -> Shared {
-        let mut voids = Voids::default();
-        voids.forget(meta.index());
-        Shared {
+impl StateInner {
+    pub(crate) fn new(
+        offload: Offload,
+        limits: &'static Limits,
+        engine: Engine,
+        meta: &StateMeta,
+        site: Site,
+    ) -> StateInner {
+        let mut voids = NoOpIndexes::default();
+        voids.prune(meta.index());
+        StateInner {
             turn: watch::Sender::new(site.standing.turn),
-            voids: Mutex::new(voids),
+            no_ops: Mutex::new(voids),
             offload,
             limits,
             engine: RwLock::new(engine),
-            visible: RwLock::new(Visible {
+            visible: RwLock::new(VisibleState {
                 fingerprint: fingerprint(meta),
                 site,
                 log_bytes: meta.log_bytes,
-                ..Visible::default()
+                ..VisibleState::default()
             }),
-            seen: AtomicU64::new(meta.index()),
+            observed_index: AtomicU64::new(meta.index()),
             replaced: AtomicU64::new(fingerprint(meta).epoch),
-            leases: Tally::default(),
+            leases: LeaseCounter::default(),
             listeners: RwLock::default(),
             waiters: Mutex::default(),
             fault: OnceLock::new(),
@@ -105,34 +111,34 @@ impl Shared {
         self.visible.read().unwrap_or_else(PoisonError::into_inner).site.standing.mode
     }
 
-    pub(super) fn voids(&self) -> MutexGuard<'_, Voids> {
-        self.voids.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn no_ops(&self) -> MutexGuard<'_, NoOpIndexes> {
+        self.no_ops.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Notes that the command at `index` had no effect. Call this before the index is visible.
-    pub(crate) fn note_void(&self, index: u64) {
-        self.voids().add(index);
+    pub(crate) fn record_no_op(&self, index: u64) {
+        self.no_ops().add(index);
     }
 
-    pub(crate) fn listen(&self, listener: Listener) {
+    pub(crate) fn add_listener(&self, listener: ChangeListener) {
         self.listeners.write().unwrap_or_else(PoisonError::into_inner).push(listener);
     }
 
     /// Makes a commit that is already in the engine visible to readers. The listeners are called first: a view that
     /// is read at the new index must already be marked as outdated. A view that is rebuilt between the commit and the
     /// listener is only rebuilt twice.
-    pub(crate) fn publish<'a>(&self, meta: &Meta, site: Site, keys: impl Iterator<Item = &'a Bytes>) {
+    pub(crate) fn publish<'a>(&self, meta: &StateMeta, site: Site, keys: impl Iterator<Item = &'a Bytes>) {
         let listeners = self.listeners.read().unwrap_or_else(PoisonError::into_inner).clone();
         for key in keys {
             listeners.iter().for_each(|listener| listener(Some(key)));
         }
-        self.show(meta, site);
+        self.set_visible(meta, site);
     }
 
     /// Replaces the generation and returns the previous one.
-    pub(crate) fn switch(&self, engine: Engine, meta: &Meta, site: Site) -> Engine {
-        self.voids().forget(meta.index());
-        self.seen.fetch_max(meta.index(), Ordering::AcqRel);
+    pub(crate) fn switch_engine(&self, engine: Engine, meta: &StateMeta, site: Site) -> Engine {
+        self.no_ops().prune(meta.index());
+        self.observed_index.fetch_max(meta.index(), Ordering::AcqRel);
         self.replaced.store(fingerprint(meta).epoch, Ordering::Release);
         let mut present = self.engine.write().unwrap_or_else(PoisonError::into_inner);
         let before = std::mem::replace(&mut *present, engine);
@@ -140,11 +146,11 @@ impl Shared {
         drop(present);
         let listeners = self.listeners.read().unwrap_or_else(PoisonError::into_inner).clone();
         listeners.iter().for_each(|listener| listener(None));
-        self.show(meta, site);
+        self.set_visible(meta, site);
         before
     }
 
-    fn show(&self, meta: &Meta, site: Site) {
+    fn set_visible(&self, meta: &StateMeta, site: Site) {
         let turn = site.standing.turn;
         let mut visible = self.visible.write().unwrap_or_else(PoisonError::into_inner);
         visible.fingerprint = fingerprint(meta);
@@ -165,21 +171,21 @@ impl Shared {
     }
 
     pub(crate) async fn wait_applied(&self, index: u64) -> io::Result<()> {
-        let Some((receiver, _waiter)) = self.enrol(index)? else {
+        let Some((receiver, _waiter)) = self.register_waiter(index)? else {
             return Ok(());
         };
         match receiver.await {
             Ok(()) => Ok(()),
-            Err(_) => self.check().and(Err(io::Error::other("the wait was cancelled"))),
+            Err(_) => self.check_fault().and(Err(io::Error::other("the wait was cancelled"))),
         }
     }
 
     /// Registers a caller that waits for `index`; `None` if the index is already visible.
-    fn enrol(&self, index: u64) -> io::Result<Option<(oneshot::Receiver<()>, Waiter<'_>)>> {
+    fn register_waiter(&self, index: u64) -> io::Result<Option<(oneshot::Receiver<()>, WaiterGuard<'_>)>> {
         let mut waiters = self.waiters.lock().unwrap_or_else(PoisonError::into_inner);
         // This check happens under the lock: an index that becomes visible later finds this caller, and a fault removes
         // the caller.
-        self.check()?;
+        self.check_fault()?;
         if self.fingerprint().applied >= index {
             return Ok(None);
         }
@@ -187,15 +193,15 @@ impl Shared {
         let key = (index, waiters.arrivals);
         waiters.arrivals += 1;
         waiters.waiting.insert(key, sender);
-        Ok(Some((receiver, Waiter { shared: self, key })))
+        Ok(Some((receiver, WaiterGuard { shared: self, key })))
     }
 
     #[cfg(test)]
-    pub(super) fn waiting(&self) -> usize {
+    pub(super) fn waiter_count(&self) -> usize {
         self.waiters.lock().unwrap_or_else(PoisonError::into_inner).waiting.len()
     }
 
-    pub(crate) fn checkpointed(&self, log_bytes: u64) {
+    pub(crate) fn record_checkpoint(&self, log_bytes: u64) {
         let mut visible = self.visible.write().unwrap_or_else(PoisonError::into_inner);
         visible.checkpoint = visible.checkpoint.max(log_bytes);
     }
@@ -206,7 +212,7 @@ impl Shared {
     }
 
     /// Marks the state as faulted by `error`, and returns the error. Only the first fault is kept.
-    pub(crate) fn faulted(&self, error: io::Error) -> io::Error {
+    pub(crate) fn set_fault(&self, error: io::Error) -> io::Error {
         if self.fault.set(error.to_string()).is_ok() {
             tracing::error!(%error, "the replicated state is faulted: this node stays out of the cluster until it is restarted");
         }
@@ -218,7 +224,7 @@ impl Shared {
         self.fault.get().cloned()
     }
 
-    pub(crate) fn check(&self) -> io::Result<()> {
+    pub(crate) fn check_fault(&self) -> io::Result<()> {
         match self.fault.get() {
             Some(reason) => Err(io::Error::other(format!("state is faulted: {reason}"))),
             None => Ok(()),
@@ -226,17 +232,17 @@ impl Shared {
     }
 }
 
-fn fingerprint(meta: &Meta) -> Fingerprint {
+fn fingerprint(meta: &StateMeta) -> Fingerprint {
     Fingerprint { applied: meta.index(), epoch: meta.epoch, hashes: meta.hashes }
 }
 
 /// A registered caller, which is removed when this is dropped.
-struct Waiter<'a> {
-    shared: &'a Shared,
+struct WaiterGuard<'a> {
+    shared: &'a StateInner,
     key: (u64, u64),
 }
 
-impl Drop for Waiter<'_> {
+impl Drop for WaiterGuard<'_> {
     fn drop(&mut self) {
         self.shared.waiters.lock().unwrap_or_else(PoisonError::into_inner).waiting.remove(&self.key);
     }

@@ -1,4 +1,4 @@
-//! The records that a cluster keeps for itself ([`schema::is_of_site`]), summed up in memory. The hash of all other
+//! The records that a cluster keeps for itself ([`schema::is_site_local`]), summed up in memory. The hash of all other
 //! records is equal at a primary and a secondary at the same position.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::engine::{Engine, Meta};
-use super::{Pair, SetHash, Versioned};
-use crate::raft::sites::{Mark, Position, Standing};
+use super::engine::{Engine, StateMeta};
+use super::{Pair, SetHash, VersionedValue};
+use crate::raft::sites::{DrState, HashedPosition, Position};
 use crate::raft::types::LogId;
-use crate::records::codec::{self, Record, Unreadable};
+use crate::records::codec::{self, Record, UnreadableRecord};
 use crate::records::schema::{self, Kind};
 
 /// This cluster as a site of replication, at one applied entry. Cheap to clone.
@@ -20,7 +20,7 @@ use crate::records::schema::{self, Kind};
 pub struct Site {
     pub applied: Option<LogId>,
     pub epoch: u64,
-    pub standing: Arc<Standing>,
+    pub standing: Arc<DrState>,
     /// Hash of the site's own records.
     pub own: SetHash,
     /// Hash of the shared records.
@@ -31,19 +31,19 @@ pub struct Site {
 
 impl Site {
     /// Reads the site from a state with the metadata `meta`. May block.
-    pub(crate) fn read(engine: &Engine, meta: &Meta) -> io::Result<Site> {
+    pub(crate) fn read(engine: &Engine, meta: &StateMeta) -> io::Result<Site> {
         let mut site = Site::default();
-        for (key, found) in records_of_site(engine)? {
-            site.note(&key, None, Some(&found.value));
+        for (key, found) in read_site_records(engine)? {
+            site.record_write(&key, None, Some(&found.value));
         }
-        site.move_to(meta);
+        site.set_applied(meta);
         Ok(site)
     }
 
     /// Takes a write of a record of the site into account.
-    pub(super) fn note(&mut self, key: &Bytes, before: Option<&Bytes>, after: Option<&Bytes>) {
-        self.own = before.map_or(self.own, |before| self.own.minus(SetHash::of(key, before)));
-        self.own = after.map_or(self.own, |after| self.own.plus(SetHash::of(key, after)));
+    pub(super) fn record_write(&mut self, key: &Bytes, before: Option<&Bytes>, after: Option<&Bytes>) {
+        self.own = before.map_or(self.own, |before| self.own.minus(SetHash::from_pair(key, before)));
+        self.own = after.map_or(self.own, |after| self.own.plus(SetHash::from_pair(key, after)));
         if key.first() != Some(&(Kind::Replication as u8)) {
             return;
         }
@@ -57,22 +57,22 @@ impl Site {
     }
 
     /// Sets the applied entry, after all its writes were noted.
-    pub(super) fn move_to(&mut self, meta: &Meta) {
+    pub(super) fn set_applied(&mut self, meta: &StateMeta) {
         (self.applied, self.epoch, self.content) = (meta.applied, meta.epoch, meta.hashes.content.minus(self.own));
     }
 
     /// Returns the last position that secondaries can get from this cluster; `None` if it is no source for them.
-    pub fn head(&self) -> Option<Mark> {
+    pub fn head(&self) -> Option<HashedPosition> {
         let source = self.standing.source?;
-        let position = Position::of(source.start.position.reign, self.applied?);
-        Some(source.end.unwrap_or(Mark { position, content: self.content }))
+        let position = Position::from_log_id(source.start.position.reign, self.applied?);
+        Some(source.end.unwrap_or(HashedPosition { position, content: self.content }))
     }
 
     /// Returns the record of `Kind::Replication` with this name.
     ///
     /// # Errors
     /// If the record is malformed.
-    pub fn record<T: Record>(&self, name: &[u8]) -> Result<Option<T>, Unreadable> {
+    pub fn record<T: Record>(&self, name: &[u8]) -> Result<Option<T>, UnreadableRecord> {
         self.records.get(name).map(|bytes| codec::decode(&schema::key(Kind::Replication, name), bytes)).transpose()
     }
 
@@ -83,12 +83,15 @@ impl Site {
 }
 
 /// Returns all records of the site. May block.
-pub(crate) fn records_of_site(engine: &Engine) -> io::Result<Vec<Pair>> {
+pub(crate) fn read_site_records(engine: &Engine) -> io::Result<Vec<Pair>> {
     let mut found = Vec::new();
-    for prefix in schema::prefixes_of_site() {
+    for prefix in schema::site_prefixes() {
         engine.visit(&prefix, &schema::prefix_end(&prefix), &mut |key, revision, value| {
-            if schema::is_of_site(key) {
-                found.push((Bytes::copy_from_slice(key), Versioned { revision, value: Bytes::copy_from_slice(value) }));
+            if schema::is_site_local(key) {
+                found.push((
+                    Bytes::copy_from_slice(key),
+                    VersionedValue { revision, value: Bytes::copy_from_slice(value) },
+                ));
             }
             ControlFlow::Continue(())
         })?;
@@ -99,19 +102,19 @@ pub(crate) fn records_of_site(engine: &Engine) -> io::Result<Vec<Pair>> {
 /// The indexes of a primary's commands that had no effect. The log does not show that. They are only in memory: a node
 /// knows those of the entries that this process has applied.
 #[derive(Default)]
-pub(super) struct Voids {
+pub(super) struct NoOpIndexes {
     /// All voids after this index are known.
     since: u64,
     indexes: BTreeSet<u64>,
 }
 
-impl Voids {
+impl NoOpIndexes {
     pub(super) fn add(&mut self, index: u64) {
         self.indexes.insert(index);
     }
 
     /// Forgets the entries up to `index`.
-    pub(super) fn forget(&mut self, index: u64) {
+    pub(super) fn prune(&mut self, index: u64) {
         self.since = self.since.max(index);
         self.indexes = self.indexes.split_off(&index.saturating_add(1));
     }

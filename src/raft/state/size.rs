@@ -8,13 +8,13 @@ use crate::records::key_text;
 
 /// Number of pairs, and the size of their records in an archive. Also used for differences, so all sums wrap around.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Extent {
+pub struct StateSize {
     pub keys: u64,
     /// Size of the records in an archive, whose keys are text, in bytes.
     pub bytes: u64,
 }
 
-impl Extent {
+impl StateSize {
     pub(crate) fn insert(&mut self, key: &[u8], value: &[u8]) {
         self.keys = self.keys.wrapping_add(1);
         self.bytes = self.bytes.wrapping_add(record_length(key, value));
@@ -25,48 +25,48 @@ impl Extent {
         self.bytes = self.bytes.wrapping_sub(record_length(key, value));
     }
 
-    pub(crate) fn plus(self, other: Extent) -> Extent {
-        Extent { keys: self.keys.wrapping_add(other.keys), bytes: self.bytes.wrapping_add(other.bytes) }
+    pub(crate) fn plus(self, other: StateSize) -> StateSize {
+        StateSize { keys: self.keys.wrapping_add(other.keys), bytes: self.bytes.wrapping_add(other.bytes) }
     }
 
-    fn minus(self, other: Extent) -> Extent {
-        Extent { keys: self.keys.wrapping_sub(other.keys), bytes: self.bytes.wrapping_sub(other.bytes) }
+    fn minus(self, other: StateSize) -> StateSize {
+        StateSize { keys: self.keys.wrapping_sub(other.keys), bytes: self.bytes.wrapping_sub(other.bytes) }
     }
 }
 
 fn record_length(key: &[u8], value: &[u8]) -> u64 {
-    pairs::length(key_text::length(key), value.len()) as u64
+    pairs::record_length(key_text::length(key), value.len()) as u64
 }
 
 /// The extent of a state, as two parts: the change since this process opened the state, and the extent at that time,
 /// once it has been counted. A clone describes the state at the time of cloning.
 #[derive(Clone, Debug, Default)]
-pub struct Counted {
-    grown: Extent,
-    first: Arc<Mutex<Option<Extent>>>,
+pub struct SizeCounter {
+    grown: StateSize,
+    first: Arc<Mutex<Option<StateSize>>>,
 }
 
-impl Counted {
+impl SizeCounter {
     /// Adds a change of the state.
-    pub(crate) fn grow(&mut self, by: Extent) {
+    pub(crate) fn grow(&mut self, by: StateSize) {
         self.grown = self.grown.plus(by);
     }
 
     /// Returns the extent, if this state or an earlier one was counted.
-    pub fn known(&self) -> Option<Extent> {
-        self.first().map(|first| first.plus(self.grown))
+    pub fn total(&self) -> Option<StateSize> {
+        self.initial_size().map(|first| first.plus(self.grown))
     }
 
     /// Sets the counted extent.
-    pub(crate) fn learn(&self, extent: Extent) {
-        *self.first() = Some(extent.minus(self.grown));
+    pub(crate) fn set_total(&self, extent: StateSize) {
+        *self.initial_size() = Some(extent.minus(self.grown));
     }
 
-    pub(crate) fn forget(&self) {
-        *self.first() = None;
+    pub(crate) fn reset(&self) {
+        *self.initial_size() = None;
     }
 
-    fn first(&self) -> std::sync::MutexGuard<'_, Option<Extent>> {
+    fn initial_size(&self) -> std::sync::MutexGuard<'_, Option<StateSize>> {
         self.first.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -8,63 +8,63 @@ use std::path::Path;
 use bytes::Bytes;
 
 use super::StateMachine;
-use crate::archive::pairs::Pairs;
-use crate::raft::command::{Applied, Body, Write};
+use crate::archive::pairs::PairReader;
+use crate::raft::command::{ApplyResult, CommandBody, Write};
 use crate::raft::lineage;
-use crate::raft::restore::{self, Staged};
-use crate::raft::sites::{Adopt, Followed, Mode};
-use crate::raft::state::apply::{ENTRY_ALLOWANCE, Note};
-use crate::raft::state::engine::{Blocking, Changes, Engine, Meta};
-use crate::raft::state::shared::Shared;
-use crate::raft::state::site::records_of_site;
-use crate::raft::state::{Hashes, Versioned};
+use crate::raft::restore::{self, StagedFile};
+use crate::raft::sites::{FollowProgress, InstallCopy, Mode};
+use crate::raft::state::apply::{ENTRY_ALLOWANCE, ReplicationEvent};
+use crate::raft::state::engine::{Blocking, Changes, Engine, StateMeta};
+use crate::raft::state::shared::StateInner;
+use crate::raft::state::site::read_site_records;
+use crate::raft::state::{Hashes, VersionedValue};
 use crate::raft::types::Entry;
 use crate::records::{codec, schema};
 use crate::runtime::Pool;
 use crate::runtime::disk::File;
-use crate::runtime::failpoint::{die_at, marked, mutant};
+use crate::runtime::failpoint::{die_at, mark_if, mutant};
 
 /// The restore that an entry contains.
 pub(super) struct Restore {
-    file: Staged,
-    origin: Origin,
+    file: StagedFile,
+    origin: RestoreOrigin,
 }
 
-enum Origin {
+enum RestoreOrigin {
     /// An archive; `foreign` if it comes with other keys.
     Archive {
         foreign: bool,
     },
-    Primary(Box<Adopt>),
+    Primary(Box<InstallCopy>),
 }
 
 impl Restore {
     /// Returns the restore in `entry`, if it is to be carried out. Otherwise it fails like any other command.
-    pub(super) fn of(entry: &Entry, shared: &Shared) -> Option<Restore> {
+    pub(super) fn from_entry(entry: &Entry, shared: &StateInner) -> Option<Restore> {
         let openraft::EntryPayload::Normal(command) = &entry.payload else { return None };
-        let (body, site) = (command.restores().then(|| command.decode())?.ok()?, shared.site());
+        let (body, site) = (command.replaces_state().then(|| command.decode())?.ok()?, shared.site());
         let standing = &site.standing;
         match body {
             _ if body.epoch() != Some(site.epoch) => None,
-            Body::Restore { file, foreign, .. } if !standing.guards_copy() => {
-                Some(Restore { file, origin: Origin::Archive { foreign } })
+            CommandBody::Restore { file, foreign, .. } if !standing.is_copy_read_only() => {
+                Some(Restore { file, origin: RestoreOrigin::Archive { foreign } })
             }
-            Body::Adopt(adopt) => {
+            CommandBody::Adopt(adopt) => {
                 let holds =
                     standing.mode == Mode::Secondary && adopt.turn == standing.turn && adopt.site.before == site.own;
-                holds.then_some(Restore { file: adopt.file, origin: Origin::Primary(adopt) })
+                holds.then_some(Restore { file: adopt.file, origin: RestoreOrigin::Primary(adopt) })
             }
             _ => None,
         }
     }
 
     /// Returns whether the record under this key stays, whatever the file contains.
-    fn keeps(&self, key: &[u8]) -> bool {
+    fn keeps_record(&self, key: &[u8]) -> bool {
         match self.origin {
-            Origin::Archive { foreign } => {
-                schema::of_the_cluster(foreign).iter().any(|kind| key.first() == Some(&(*kind as u8)))
+            RestoreOrigin::Archive { foreign } => {
+                schema::kinds_kept_on_restore(foreign).iter().any(|kind| key.first() == Some(&(*kind as u8)))
             }
-            Origin::Primary(_) => schema::is_of_site(key),
+            RestoreOrigin::Primary(_) => schema::is_site_local(key),
         }
     }
 }
@@ -74,66 +74,70 @@ impl StateMachine {
     ///
     /// # Errors
     /// An I/O error; the state is then faulted.
-    pub(super) async fn restore(&mut self, entry: &Entry, restore: Restore) -> io::Result<Applied> {
-        self.shared.check()?;
+    pub(super) async fn restore(&mut self, entry: &Entry, restore: Restore) -> io::Result<ApplyResult> {
+        self.shared.check_fault()?;
         let restored = self.restore_now(entry, restore).await;
-        restored.map_err(|error| self.shared.faulted(error))
+        restored.map_err(|error| self.shared.set_fault(error))
     }
 
-    async fn restore_now(&mut self, entry: &Entry, restore: Restore) -> io::Result<Applied> {
+    async fn restore_now(&mut self, entry: &Entry, restore: Restore) -> io::Result<ApplyResult> {
         let index = entry.log_id.index;
         let fetch =
             self.fetch.clone().ok_or_else(|| io::Error::other("this state has no function to fetch archives"))?;
         let file = fetch(restore.file).await?;
         let what = match restore.origin {
-            Origin::Archive { .. } => "restoring a snapshot archive",
-            Origin::Primary(_) => "installing a copy of the primary's data",
+            RestoreOrigin::Archive { .. } => "restoring a snapshot archive",
+            RestoreOrigin::Primary(_) => "installing a copy of the primary's data",
         };
         tracing::info!(index, bytes = restore.file.len, "{what}: it replaces the state of this node");
         let generation = self.generation + 1;
-        let directory = self.home.prepare(generation).await?;
+        let directory = self.home.create_generation_dir(generation).await?;
         let engine = Engine::create(&self.home, &directory).await?;
         let kept = match &restore.origin {
-            Origin::Archive { foreign } => self.kept(*foreign).await?,
-            Origin::Primary(adopt) => self.site_after(adopt).await?,
+            RestoreOrigin::Archive { foreign } => self.preserved_records(*foreign).await?,
+            RestoreOrigin::Primary(adopt) => self.site_records_after(adopt).await?,
         };
-        let mut meta = Meta {
+        let mut meta = StateMeta {
             applied: Some(entry.log_id),
             membership: self.meta.membership.clone(),
             epoch: self.meta.epoch + 1,
             hashes: Hashes::default(),
             log_bytes: self.meta.log_bytes.saturating_add(ENTRY_ALLOWANCE),
         };
-        self.fill(&engine, &directory, &file, &restore, kept, &mut meta).await?;
+        self.fill_engine(&engine, &directory, &file, &restore, kept, &mut meta).await?;
         die_at("a restored state that is not switched to");
-        self.take_over(engine, generation, &meta).await?;
+        self.switch_generation(engine, generation, &meta).await?;
         let site = self.shared.site();
         match (site.head(), site.standing.position()) {
             (Some(head), _) => {
-                self.take_note(Note::Shared { reign: head.position.reign, index, content: site.content })
+                self.handle_event(ReplicationEvent::Shared { reign: head.position.reign, index, content: site.content })
             }
-            (_, Some(at)) => self.take_note(Note::Followed { reign: at.reign, index: at.index, content: site.content }),
+            (_, Some(at)) => self.handle_event(ReplicationEvent::Followed {
+                reign: at.reign,
+                index: at.index,
+                content: site.content,
+            }),
             _ => {}
         }
-        Ok(restore::done(index))
+        Ok(restore::restore_result(index))
     }
 
     /// Returns the records that the site has beside the new copy.
-    async fn site_after(&self, adopt: &Adopt) -> io::Result<BTreeMap<Bytes, Bytes>> {
+    async fn site_records_after(&self, adopt: &InstallCopy) -> io::Result<BTreeMap<Bytes, Bytes>> {
         let engine = self.engine.clone();
-        let own = self.home.offload.run(Pool::State, move || records_of_site(&engine)).await?;
+        let own = self.home.offload.run(Pool::State, move || read_site_records(&engine)).await?;
         let mut own: BTreeMap<Bytes, Bytes> = own.into_iter().map(|(key, found)| (key, found.value)).collect();
-        for write in adopt.site.writes.iter().filter(|write| schema::is_of_site(write.key())) {
+        for write in adopt.site.writes.iter().filter(|write| schema::is_site_local(write.key())) {
             match write {
                 Write::Put { key, value } => own.insert(key.clone(), value.clone()),
                 Write::Delete { key } => own.remove(key),
             };
         }
         let followed =
-            Followed { position: adopt.at, is_final: false, diverged: false, current_at: Some(adopt.current_at) };
+            FollowProgress { position: adopt.at, is_final: false, diverged: false, current_at: Some(adopt.current_at) };
         own.insert(
             schema::key(schema::Kind::Replication, b""),
-            codec::encode(&self.shared.site().standing.with(followed)),
+            codec::encode(&self.shared.site().standing.with_progress(followed)),
         );
         Ok(own)
     }
@@ -141,12 +145,12 @@ impl StateMachine {
     /// Returns the records that a restore does not replace: the cluster's identity, its removed members, its version,
     /// and, unless the archive comes with other keys, its seal. So no node becomes sealed, and the current shares
     /// stay valid.
-    async fn kept(&self, foreign: bool) -> io::Result<BTreeMap<Bytes, Bytes>> {
+    async fn preserved_records(&self, foreign: bool) -> io::Result<BTreeMap<Bytes, Bytes>> {
         let engine = self.engine.clone();
         let read = move || {
             let mut kept = BTreeMap::new();
             let more = mutant("restore-keeps-later").then_some(&schema::Kind::Data);
-            for kind in schema::of_the_cluster(foreign).iter().chain(more) {
+            for kind in schema::kinds_kept_on_restore(foreign).iter().chain(more) {
                 let from = schema::key(*kind, b"");
                 let pairs = engine.scan(&from, &schema::prefix_end(&from), usize::MAX)?;
                 kept.extend(pairs.into_iter().map(|(key, found)| (key, found.value)));
@@ -158,37 +162,37 @@ impl StateMachine {
 
     /// Writes all keys of the file except those of kept kinds, and then the kept records. All keys get the revision
     /// of this entry.
-    async fn fill(
+    async fn fill_engine(
         &self,
         engine: &Engine,
         directory: &Path,
         file: &File,
         restore: &Restore,
         kept: BTreeMap<Bytes, Bytes>,
-        meta: &mut Meta,
+        meta: &mut StateMeta,
     ) -> io::Result<()> {
         let revision = meta.index();
-        let (is_foreign, len) = (matches!(restore.origin, Origin::Archive { foreign: true }), restore.file.len);
-        let (mut pairs, mut offset, mut unflushed) = (Pairs::default(), 0, 0);
+        let (is_foreign, len) = (matches!(restore.origin, RestoreOrigin::Archive { foreign: true }), restore.file.len);
+        let (mut pairs, mut offset, mut unflushed) = (PairReader::default(), 0, 0);
         let mut changes: Changes =
-            kept.into_iter().map(|(key, value)| (key, Some(Versioned { revision, value }))).collect();
+            kept.into_iter().map(|(key, value)| (key, Some(VersionedValue { revision, value }))).collect();
         let mut bytes = 0;
         loop {
             while let Some((key, value)) = pairs.next_pair().map_err(io::Error::other)? {
                 if is_foreign && key == schema::key(schema::Kind::Init, b"") {
-                    lineage::join(&mut changes, &value, revision);
+                    lineage::merge_lineage(&mut changes, &value, revision);
                 }
                 let lost = mutant("restore-loses-keys") && key.len() % 2 == 0;
-                if lost || restore.keeps(&key) {
+                if lost || restore.keeps_record(&key) {
                     continue;
                 }
                 bytes += key.len() + value.len();
                 // The value is copied, so that it does not keep the whole read buffer in memory.
                 let value = Bytes::copy_from_slice(&value);
-                changes.insert(Bytes::copy_from_slice(&key), Some(Versioned { revision, value }));
+                changes.insert(Bytes::copy_from_slice(&key), Some(VersionedValue { revision, value }));
             }
             let at_end = offset >= len;
-            if at_end || marked("restore-second-commit", bytes >= self.home.limits.restore_commit_bytes) {
+            if at_end || mark_if("restore-second-commit", bytes >= self.home.limits.restore_commit_bytes) {
                 unflushed += self.commit_restored(engine, std::mem::take(&mut changes), meta).await?;
                 bytes = 0;
             }
@@ -210,8 +214,8 @@ impl StateMachine {
         }
     }
 
-    async fn commit_restored(&self, engine: &Engine, changes: Changes, meta: &mut Meta) -> io::Result<u64> {
-        let written = super::written(&changes, 1);
+    async fn commit_restored(&self, engine: &Engine, changes: Changes, meta: &mut StateMeta) -> io::Result<u64> {
+        let written = super::estimate_commit_bytes(&changes, 1);
         let (engine, mut next) = (engine.clone(), meta.clone());
         let work = move || {
             for (key, change) in &changes {

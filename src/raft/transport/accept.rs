@@ -7,63 +7,63 @@ use std::time::Duration;
 use bytes::BytesMut;
 use tokio::io::AsyncWriteExt;
 
-use super::admission::{self, Answer, Hello, Introduction, MAX_HELLO, Rules};
+use super::admission::{self, AdmissionContext, Hello, HelloReply, Introduction, MAX_HELLO};
 use super::frame;
-use super::kind::Kind;
+use super::handshake_slots::{HandshakeSlots, SlotPermit};
+use super::kind::MessageKind;
 use super::mux::Mux;
-use super::handshake_slots::{Place, Places};
-use super::{PeerInfo, Purpose, Transport, TransportConfig};
+use super::{ConnectionPurpose, PeerInfo, Transport, TransportConfig};
 use crate::raft::grant::PublicKey;
 use crate::raft::types::Incarnation;
 use crate::runtime::net::Peer;
 use crate::runtime::{Listener, Stream};
 
 /// Accepted connections.
-pub(super) struct Accepted {
-    open: Mutex<Open>,
-    handshakes: Places,
-    joiners: Places,
-    sites: Places,
+pub(super) struct InboundConnections {
+    open: Mutex<OpenConnections>,
+    handshakes: HandshakeSlots,
+    joiners: HandshakeSlots,
+    sites: HandshakeSlots,
 }
 
 #[derive(Default)]
-struct Open {
+struct OpenConnections {
     next: u64,
     muxes: BTreeMap<u64, Mux>,
 }
 
-impl Accepted {
-    pub(super) fn new(config: &TransportConfig) -> Accepted {
-        Accepted {
+impl InboundConnections {
+    pub(super) fn new(config: &TransportConfig) -> InboundConnections {
+        InboundConnections {
             open: Mutex::default(),
-            handshakes: Places::new(config.max_handshakes),
-            joiners: Places::new(config.max_joiners),
-            sites: Places::new(super::sites::CONNECTIONS_MAX),
+            handshakes: HandshakeSlots::new(config.max_handshakes),
+            joiners: HandshakeSlots::new(config.max_joiners),
+            sites: HandshakeSlots::new(super::sites::CONNECTIONS_MAX),
         }
     }
 
     /// Closes all connections of an incarnation as soon as requests in progress are answered.
-    pub(super) fn leave(&self, incarnation: Incarnation) {
+    pub(super) fn drain_peer(&self, incarnation: Incarnation) {
         for mux in self.muxes().remove(&incarnation).unwrap_or_default() {
-            mux.leave();
+            mux.close_gracefully();
         }
     }
 
     pub(super) fn close_all(&self) {
-        for mux in self.muxes().into_values().flatten().chain(self.of_sites()) {
+        for mux in self.muxes().into_values().flatten().chain(self.site_muxes()) {
             mux.close();
         }
     }
 
-    pub(super) fn of_sites(&self) -> Vec<Mux> {
-        self.open().muxes.values().filter(|mux| mux.peer().purpose == Purpose::Site).cloned().collect()
+    pub(super) fn site_muxes(&self) -> Vec<Mux> {
+        self.lock_open().muxes.values().filter(|mux| mux.peer().purpose == ConnectionPurpose::Site).cloned().collect()
     }
 
     /// Returns all members' connections, by incarnation.
     pub(super) fn muxes(&self) -> BTreeMap<Incarnation, Vec<Mux>> {
         let mut muxes: BTreeMap<Incarnation, Vec<Mux>> = BTreeMap::new();
-        for mux in self.open().muxes.values() {
-            if mux.peer().purpose == Purpose::Member {
+        for mux in self.lock_open().muxes.values() {
+            if mux.peer().purpose == ConnectionPurpose::Member {
                 muxes.entry(mux.peer().incarnation).or_default().push(mux.clone());
             }
         }
@@ -71,7 +71,7 @@ impl Accepted {
     }
 
     fn add(&self, mux: &Mux) -> u64 {
-        let mut open = self.open();
+        let mut open = self.lock_open();
         open.next += 1;
         let id = open.next;
         open.muxes.insert(id, mux.clone());
@@ -79,10 +79,10 @@ impl Accepted {
     }
 
     fn remove(&self, id: u64) {
-        self.open().muxes.remove(&id);
+        self.lock_open().muxes.remove(&id);
     }
 
-    fn open(&self) -> MutexGuard<'_, Open> {
+    fn lock_open(&self) -> MutexGuard<'_, OpenConnections> {
         self.open.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -94,9 +94,9 @@ impl Transport {
             match listener.accept().await {
                 Ok((stream, peer)) => {
                     // A stream beyond the limit is closed at once, because a waiting peer needs memory.
-                    let Some(place) = self.0.accepted.handshakes.take(&peer) else { continue };
+                    let Some(place) = self.0.accepted.handshakes.try_acquire(&peer) else { continue };
                     let transport = self.clone();
-                    tokio::spawn(async move { transport.welcome(stream, peer, place).await });
+                    tokio::spawn(async move { transport.serve_connection(stream, peer, place).await });
                 }
                 Err(error) => {
                     tracing::warn!(%error, "could not accept a connection on the cluster port, will retry");
@@ -106,8 +106,8 @@ impl Transport {
         }
     }
 
-    async fn welcome(self, stream: Stream, from: Peer, handshake: Place) {
-        let exchange = self.exchange(stream, &from);
+    async fn serve_connection(self, stream: Stream, from: Peer, handshake: SlotPermit) {
+        let exchange = self.accept_hello(stream, &from);
         let entered = tokio::time::timeout(self.0.config.handshake, exchange).await;
         drop(handshake);
         let entered = match entered {
@@ -116,65 +116,65 @@ impl Transport {
             Ok(Err(error)) => return tracing::debug!(?from, %error, "a handshake on the cluster port failed"),
             Err(_) => return tracing::debug!(?from, "a handshake on the cluster port took too long"),
         };
-        let bounds = self.bounds(entered.peer.purpose, true);
+        let bounds = self.limits_for(entered.peer.purpose, true);
         let mux = Mux::new(entered.peer, &self.0.runtime, &bounds);
         let id = self.0.accepted.add(&mux);
         let incarnation = mux.peer().incarnation;
         // The member may have been removed during the handshake. That removal has not closed this connection.
-        if !self.is_stopped() && self.removed(incarnation).is_none() {
+        if !self.is_stopped() && self.removal_index(incarnation).is_none() {
             let run = mux.clone().run(entered.stream, entered.input, self.0.dispatch.clone());
-            if mux.peer().purpose == Purpose::Join {
+            if mux.peer().purpose == ConnectionPurpose::Join {
                 let _ = tokio::time::timeout(self.0.config.joiner_lifetime, run).await;
-            } else if mux.peer().purpose == Purpose::Site {
+            } else if mux.peer().purpose == ConnectionPurpose::Site {
                 run.await;
             } else {
                 self.warn_of_two_addresses(&mux);
-                self.met(&mux, &entered.theirs, entered.knows, entered.told);
+                self.on_connected(&mux, &entered.theirs, entered.knows, entered.sent_fitness);
                 let reason = run.await;
                 tracing::debug!(peer = mux.peer().label, reason, "a connection has ended");
             }
         }
         self.0.accepted.remove(id);
-        if mux.peer().purpose == Purpose::Member {
-            self.parted(&mux);
+        if mux.peer().purpose == ConnectionPurpose::Member {
+            self.on_disconnected(&mux);
         }
     }
 
     /// Does the handshake and answers the hello. Returns `None` if the peer is not admitted.
-    async fn exchange(&self, stream: Stream, from: &Peer) -> std::io::Result<Option<Entered>> {
+    async fn accept_hello(&self, stream: Stream, from: &Peer) -> std::io::Result<Option<AdmittedPeer>> {
         let (mut stream, proven) = self.0.tls.accept(stream).await?;
         let mut input = BytesMut::new();
         let first = frame::read(&mut stream, &mut input, MAX_HELLO).await?;
-        if first.kind != Kind::Hello as u8 {
+        if first.kind != MessageKind::Hello as u8 {
             return Err(std::io::Error::other("the first frame is not a hello"));
         }
         let (hello, knows): (Hello, u32) = admission::decode_versioned(&first.body)?;
         let name = format!("{:016x}", hello.introduction.incarnation);
         self.trace("recv", "Hello", &name, &first.body);
-        let mut decision = self.decide(&hello, knows, proven);
+        let mut decision = self.decide_admission(&hello, knows, proven);
         let mut joiner = None;
-        if hello.purpose != Purpose::Member && decision.is_ok() {
+        if hello.purpose != ConnectionPurpose::Member && decision.is_ok() {
             let (places, full) = match hello.purpose {
-                Purpose::Site => (&self.0.accepted.sites, "too many connections from other sites"),
+                ConnectionPurpose::Site => (&self.0.accepted.sites, "too many connections from other sites"),
                 _ => (&self.0.accepted.joiners, "too many nodes are joining"),
             };
-            joiner = places.take(from);
+            joiner = places.try_acquire(from);
             if joiner.is_none() {
-                decision = Err(Answer::Retry(full.into()));
+                decision = Err(HelloReply::Retry(full.into()));
             }
         }
         let ours = self.introduction(hello.purpose);
         let told = ours.fitness;
         let (peer, answer) = match decision {
-            Ok(peer) => (Some(peer), Answer::Admitted(Box::new(ours))),
+            Ok(peer) => (Some(peer), HelloReply::Admitted(Box::new(ours))),
             Err(answer) => {
-                self.tell_not_admitted(from, &hello, &answer);
+                self.log_not_admitted(from, &hello, &answer);
                 (None, answer)
             }
         };
         let answer = admission::encode_versioned(&answer, self.0.config.knows);
         self.trace("send", "Answer", &name, &answer);
-        frame::write(&mut stream, Kind::Answer, &answer).await?;
+        frame::write(&mut stream, MessageKind::Answer, &answer).await?;
         let Some(mut peer) = peer else {
             stream.shutdown().await?;
             return Ok(None);
@@ -182,14 +182,22 @@ impl Transport {
         if let Peer::Tcp(address) = from {
             peer.remote = Some(*address);
         }
-        Ok(Some(Entered { peer, stream, input, theirs: hello.introduction, knows, told, _joiner: joiner }))
+        Ok(Some(AdmittedPeer {
+            peer,
+            stream,
+            input,
+            theirs: hello.introduction,
+            knows,
+            sent_fitness: told,
+            _joiner: joiner,
+        }))
     }
 
-    fn tell_not_admitted(&self, from: &Peer, hello: &Hello, answer: &Answer) {
+    fn log_not_admitted(&self, from: &Peer, hello: &Hello, answer: &HelloReply) {
         let label: String = hello.label.chars().take(SHOWN_LABEL).collect();
         match answer {
             // A node that waits for its cluster gets this answer twice a second.
-            Answer::Retry(why) => tracing::debug!(?from, label, why, "a node was not admitted yet"),
+            HelloReply::Retry(why) => tracing::debug!(?from, label, why, "a node was not admitted yet"),
             answer => {
                 let what = format!("{:016x} {answer}", hello.introduction.incarnation);
                 if self.0.not_admitted.allows(&self.0.runtime.clock, &what) {
@@ -199,17 +207,17 @@ impl Transport {
         }
     }
 
-    fn decide(&self, hello: &Hello, knows: u32, proven: PublicKey) -> Result<PeerInfo, Answer> {
-        if hello.purpose == Purpose::Site {
+    fn decide_admission(&self, hello: &Hello, knows: u32, proven: PublicKey) -> Result<PeerInfo, HelloReply> {
+        if hello.purpose == ConnectionPurpose::Site {
             return self.admit_site(hello, proven);
         }
-        let rules = Rules {
+        let rules = AdmissionContext {
             identity: &self.0.identity,
             book: &self.0.book,
-            removed: &|incarnation| self.removed(incarnation),
-            old_grant: &|cluster_id| self.facts().old_grants.get(cluster_id).cloned(),
-            cluster_version: &|| self.facts().cluster_version,
-            member_key: &|incarnation| self.facts().members.get(&incarnation).map(|member| member.public_key),
+            removed: &|incarnation| self.removal_index(incarnation),
+            old_grant: &|cluster_id| self.peer_table().old_grants.get(cluster_id).cloned(),
+            cluster_version: &|| self.peer_table().cluster_version,
+            member_key: &|incarnation| self.peer_table().members.get(&incarnation).map(|member| member.public_key),
         };
         admission::admit(hello, knows, proven, &rules)
     }
@@ -218,7 +226,7 @@ impl Transport {
     fn warn_of_two_addresses(&self, mux: &Mux) {
         let address = mux.peer().remote.map(|remote| remote.ip());
         let others = self.0.accepted.muxes().remove(&mux.peer().incarnation).unwrap_or_default();
-        let other = others.iter().filter(|other| !other.is(mux)).find_map(|other| other.peer().remote);
+        let other = others.iter().filter(|other| !other.is_same_connection(mux)).find_map(|other| other.peer().remote);
         if let Some(other) = other.filter(|other| Some(other.ip()) != address) {
             tracing::warn!(
                 peer = mux.peer().label,
@@ -233,13 +241,13 @@ impl Transport {
 /// Maximum number of characters of an unknown node's label in a log line.
 const SHOWN_LABEL: usize = 64;
 
-struct Entered {
+struct AdmittedPeer {
     peer: PeerInfo,
     stream: Stream,
     input: BytesMut,
     theirs: Introduction,
     /// The latest version of the cluster that the peer supports.
     knows: u32,
-    told: admission::FitnessReport,
-    _joiner: Option<Place>,
+    sent_fitness: admission::FitnessReport,
+    _joiner: Option<SlotPermit>,
 }

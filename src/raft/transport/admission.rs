@@ -7,8 +7,8 @@ use std::fmt;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::{PeerInfo, Purpose};
-use crate::raft::address_book::{AddressBook, PeerCard, Start, Unsound};
+use super::{ConnectionPurpose, PeerInfo};
+use crate::raft::address_book::{AddressBook, DataDirError, SignedPeer, StartInfo};
 use crate::raft::grant::{Grant, PublicKey, SignatureBytes};
 use crate::raft::identity::{Cluster, Identity};
 use crate::raft::types::{Incarnation, LogId};
@@ -53,14 +53,14 @@ pub struct FitnessReport {
 pub struct Introduction {
     pub incarnation: Incarnation,
     /// Start counter and vote of the sender.
-    pub start: Start,
+    pub start: StartInfo,
     /// Last log id, if known.
     pub last_log: Option<LogId>,
     pub fitness: FitnessReport,
     /// Grant and address; `None` until the node belongs to a cluster.
-    pub card: Option<PeerCard>,
+    pub card: Option<SignedPeer>,
     /// Cards of other members from the sender's address book.
-    pub book: Vec<PeerCard>,
+    pub book: Vec<SignedPeer>,
 }
 
 /// The first frame of a connection.
@@ -68,7 +68,7 @@ pub struct Introduction {
 pub struct Hello {
     /// Version of the protocol; [`PROTOCOL`] in this build.
     pub protocol: u16,
-    pub purpose: Purpose,
+    pub purpose: ConnectionPurpose,
     /// The operator's `node_id`.
     pub label: String,
     /// The node that connects.
@@ -77,25 +77,27 @@ pub struct Hello {
 
 /// The answer to a hello.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Answer {
+pub enum HelloReply {
     Admitted(Box<Introduction>),
     /// The node cannot be admitted now; a later attempt may succeed.
     Retry(String),
     /// The node is refused. This does not say whether it is a member.
     Refused(String),
     /// The removal of the connecting node is committed. Only this answer makes a node count itself as removed.
-    Removed(Box<Removal>),
+    Removed(Box<RemovalNotice>),
     /// The log of the connecting node lacks entries that it had acknowledged. The node must not vote with this log.
     LogLost(String),
 }
 
 /// Formats the answer as a short text for a log line.
-impl fmt::Display for Answer {
+impl fmt::Display for HelloReply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Answer::Admitted(_) => f.write_str("admitted"),
-            Answer::Retry(reason) | Answer::Refused(reason) | Answer::LogLost(reason) => f.write_str(reason),
-            Answer::Removed(removal) => write!(f, "it was removed from the cluster (log index {})", removal.index),
+            HelloReply::Admitted(_) => f.write_str("admitted"),
+            HelloReply::Retry(reason) | HelloReply::Refused(reason) | HelloReply::LogLost(reason) => {
+                f.write_str(reason)
+            }
+            HelloReply::Removed(removal) => write!(f, "it was removed from the cluster (log index {})", removal.index),
         }
     }
 }
@@ -106,7 +108,7 @@ pub const REMOVED: &str = "this node was removed from the cluster; to bring it b
 
 /// A notice, signed by a member, that an incarnation was removed from the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Removal {
+pub struct RemovalNotice {
     pub incarnation: Incarnation,
     /// Log index of the removal.
     pub index: u64,
@@ -115,16 +117,16 @@ pub struct Removal {
     signature: SignatureBytes,
 }
 
-impl Removal {
+impl RemovalNotice {
     /// Signs the notice. Returns `None` if this node is not a member itself.
-    pub fn sign(identity: &Identity, incarnation: Incarnation, index: u64) -> Option<Removal> {
-        Some(Removal::sign_as(identity, &identity.cluster()?.grant, incarnation, index))
+    pub fn sign(identity: &Identity, incarnation: Incarnation, index: u64) -> Option<RemovalNotice> {
+        Some(RemovalNotice::sign_as(identity, &identity.cluster()?.grant, incarnation, index))
     }
 
     /// Signs the notice as a member of the cluster that has made the grant `by` for this node.
-    pub fn sign_as(identity: &Identity, by: &Grant, incarnation: Incarnation, index: u64) -> Removal {
-        let signature = identity.sign(&Removal::message(&by.cluster_id, incarnation, index));
-        Removal { incarnation, index, by: by.clone(), signature }
+    pub fn sign_as(identity: &Identity, by: &Grant, incarnation: Incarnation, index: u64) -> RemovalNotice {
+        let signature = identity.sign(&RemovalNotice::signed_bytes(&by.cluster_id, incarnation, index));
+        RemovalNotice { incarnation, index, by: by.clone(), signature }
     }
 
     /// Returns whether a member of `cluster` has signed the removal of `incarnation`.
@@ -132,17 +134,19 @@ impl Removal {
         self.incarnation == incarnation
             && self.by.cluster_id == cluster.id
             && self.by.verify(&cluster.keys)
-            && self.signature.verify(&self.by.public_key, &Removal::message(&cluster.id, incarnation, self.index))
+            && self
+                .signature
+                .verify(&self.by.public_key, &RemovalNotice::signed_bytes(&cluster.id, incarnation, self.index))
     }
 
-    fn message(cluster_id: &str, incarnation: Incarnation, index: u64) -> Vec<u8> {
+    fn signed_bytes(cluster_id: &str, incarnation: Incarnation, index: u64) -> Vec<u8> {
         postcard::to_extend(&(cluster_id, incarnation, index), b"holdfast removal\0".to_vec())
             .expect("a removal always encodes")
     }
 }
 
 /// The data on which the decision depends.
-pub(super) struct Rules<'a> {
+pub(super) struct AdmissionContext<'a> {
     pub(super) identity: &'a Identity,
     pub(super) book: &'a AddressBook,
     /// Returns the log index of an incarnation's committed removal.
@@ -156,26 +160,31 @@ pub(super) struct Rules<'a> {
 }
 
 /// Decides about the hello of a node that supports versions of the cluster up to `knows`. Returns the admitted peer.
-pub(super) fn admit(hello: &Hello, knows: u32, proven: PublicKey, rules: &Rules<'_>) -> Result<PeerInfo, Answer> {
+pub(super) fn admit(
+    hello: &Hello,
+    knows: u32,
+    proven: PublicKey,
+    rules: &AdmissionContext<'_>,
+) -> Result<PeerInfo, HelloReply> {
     let incarnation = hello.introduction.incarnation;
     if hello.protocol != PROTOCOL {
-        return Err(Answer::Refused(format!("protocol version {}; this node uses {PROTOCOL}", hello.protocol)));
+        return Err(HelloReply::Refused(format!("protocol version {}; this node uses {PROTOCOL}", hello.protocol)));
     }
     if hello.label.len() > MAX_LABEL {
-        return Err(Answer::Refused("the node_id is too long".into()));
+        return Err(HelloReply::Refused("the node_id is too long".into()));
     }
     let Some(cluster) = rules.identity.cluster() else {
-        return Err(Answer::Retry("this node belongs to no cluster yet".into()));
+        return Err(HelloReply::Retry("this node belongs to no cluster yet".into()));
     };
     if incarnation == rules.identity.incarnation() {
         return Err(match hello.introduction.start.nonce == rules.identity.nonce() {
-            true => Answer::Retry(ITSELF.into()),
-            false => Answer::Refused("another process runs with a copy of this node's data directory".into()),
+            true => HelloReply::Retry(ITSELF.into()),
+            false => HelloReply::Refused("another process runs with a copy of this node's data directory".into()),
         });
     }
     let version = (rules.cluster_version)();
     if knows < version {
-        return Err(Answer::Refused(too_old(knows, version)));
+        return Err(HelloReply::Refused(format_too_old(knows, version)));
     }
     let peer = |label: &str| PeerInfo {
         incarnation,
@@ -185,9 +194,9 @@ pub(super) fn admit(hello: &Hello, knows: u32, proven: PublicKey, rules: &Rules<
         remote: None,
     };
     match hello.purpose {
-        Purpose::Join => admit_joiner(incarnation, proven, rules).map(|()| peer(&hello.label)),
-        Purpose::Site => Err(Answer::Refused("another site is not a member".into())),
-        Purpose::Member => admit_member(hello, proven, rules, &cluster).map(|()| {
+        ConnectionPurpose::Join => admit_joiner(incarnation, proven, rules).map(|()| peer(&hello.label)),
+        ConnectionPurpose::Site => Err(HelloReply::Refused("another site is not a member".into())),
+        ConnectionPurpose::Member => admit_member(hello, proven, rules, &cluster).map(|()| {
             let card = hello.introduction.card.as_ref();
             peer(card.map_or(hello.label.as_str(), |card| card.grant.label.as_str()))
         }),
@@ -195,37 +204,42 @@ pub(super) fn admit(hello: &Hello, knows: u32, proven: PublicKey, rules: &Rules<
 }
 
 /// Admits a joining node, unless that would change anything about an existing member.
-fn admit_joiner(incarnation: Incarnation, proven: PublicKey, rules: &Rules<'_>) -> Result<(), Answer> {
-    if let Some(removed) = removal(incarnation, rules) {
+fn admit_joiner(incarnation: Incarnation, proven: PublicKey, rules: &AdmissionContext<'_>) -> Result<(), HelloReply> {
+    if let Some(removed) = removal_reply(incarnation, rules) {
         return Err(removed);
     }
     match (rules.member_key)(incarnation) {
-        Some(key) if key != proven => Err(Answer::Refused("another node has this incarnation".into())),
+        Some(key) if key != proven => Err(HelloReply::Refused("another node has this incarnation".into())),
         _ => Ok(()),
     }
 }
 
-fn admit_member(hello: &Hello, proven: PublicKey, rules: &Rules<'_>, cluster: &Cluster) -> Result<(), Answer> {
+fn admit_member(
+    hello: &Hello,
+    proven: PublicKey,
+    rules: &AdmissionContext<'_>,
+    cluster: &Cluster,
+) -> Result<(), HelloReply> {
     let introduction = &hello.introduction;
     // Only a node with a grant of the old cluster learns that its cluster was replaced: without the grant this node
     // could not prove it.
     if let Some(card) = introduction.card.as_ref().filter(|card| card.grant.cluster_id != cluster.id)
         && let Some(grant) = (rules.old_grant)(&card.grant.cluster_id)
     {
-        let removal = Removal::sign_as(rules.identity, &grant, introduction.incarnation, 0);
-        return Err(Answer::Removed(Box::new(removal)));
+        let removal = RemovalNotice::sign_as(rules.identity, &grant, introduction.incarnation, 0);
+        return Err(HelloReply::Removed(Box::new(removal)));
     }
-    check_member(introduction, proven, cluster).map_err(|reason| Answer::Refused(reason.into()))?;
-    if let Some(removed) = removal(introduction.incarnation, rules) {
+    check_member(introduction, proven, cluster).map_err(|reason| HelloReply::Refused(reason.into()))?;
+    if let Some(removed) = removal_reply(introduction.incarnation, rules) {
         return Err(removed);
     }
-    rules.book.observe(introduction.incarnation, introduction.start, introduction.last_log).map_err(|unsound| {
+    rules.book.check_start(introduction.incarnation, introduction.start, introduction.last_log).map_err(|unsound| {
         match unsound {
-            Unsound::Outdated => Answer::Refused(unsound.to_string()),
-            Unsound::LogLost { .. } => Answer::LogLost(unsound.to_string()),
+            DataDirError::Outdated => HelloReply::Refused(unsound.to_string()),
+            DataDirError::LogLost { .. } => HelloReply::LogLost(unsound.to_string()),
         }
     })?;
-    learn(introduction, rules.book, cluster);
+    store_addresses(introduction, rules.book, cluster);
     Ok(())
 }
 
@@ -244,37 +258,37 @@ fn check_member(introduction: &Introduction, proven: PublicKey, cluster: &Cluste
     Ok(())
 }
 
-fn removal(incarnation: Incarnation, rules: &Rules<'_>) -> Option<Answer> {
+fn removal_reply(incarnation: Incarnation, rules: &AdmissionContext<'_>) -> Option<HelloReply> {
     let index = (rules.removed)(incarnation).filter(|_| !crate::runtime::failpoint::mutant("removed-come-back"))?;
-    let refused = || Answer::Refused("this node was removed".into());
+    let refused = || HelloReply::Refused("this node was removed".into());
     Some(
-        Removal::sign(rules.identity, incarnation, index)
-            .map_or_else(refused, |removal| Answer::Removed(Box::new(removal))),
+        RemovalNotice::sign(rules.identity, incarnation, index)
+            .map_or_else(refused, |removal| HelloReply::Removed(Box::new(removal))),
     )
 }
 
-fn learn(introduction: &Introduction, book: &AddressBook, cluster: &Cluster) {
+fn store_addresses(introduction: &Introduction, book: &AddressBook, cluster: &Cluster) {
     for card in introduction.card.iter().chain(&introduction.book) {
-        book.learn(card, cluster);
+        book.store_peer(card, cluster);
     }
 }
 
 /// Checks the answering node too: that this node connected to it does not mean that its directory is not a copy.
-pub(super) fn check_welcome(
+pub(super) fn check_acceptor(
     welcome: &Introduction,
     proven: PublicKey,
     cluster: &Cluster,
     book: &AddressBook,
 ) -> Result<(), String> {
     check_member(welcome, proven, cluster)?;
-    book.observe(welcome.incarnation, welcome.start, welcome.last_log)
+    book.check_start(welcome.incarnation, welcome.start, welcome.last_log)
         .map_err(|unsound| format!("the peer's data directory cannot be trusted: {unsound}"))?;
-    learn(welcome, book, cluster);
+    store_addresses(welcome, book, cluster);
     Ok(())
 }
 
 /// Returns the message for a node that cannot read the data formats of this cluster.
-pub(super) fn too_old(knows: u32, version: u32) -> String {
+pub(super) fn format_too_old(knows: u32, version: u32) -> String {
     format!(
         "the cluster is at version {version}; the connecting node supports only {knows}: start a newer release on it"
     )

@@ -4,10 +4,10 @@ use ed25519_dalek::SigningKey;
 
 use super::*;
 use crate::raft::address_book::AddressRecord;
-use crate::raft::transport::testing::{cluster_key, enter};
+use crate::raft::transport::testing::{cluster_key, join_test_cluster};
 use crate::runtime::Runtime;
 
-struct World {
+struct Fixture {
     _directory: tempfile::TempDir,
     ours: Identity,
     theirs: Identity,
@@ -17,16 +17,16 @@ struct World {
     members: BTreeMap<Incarnation, PublicKey>,
 }
 
-impl World {
-    async fn new() -> World {
+impl Fixture {
+    async fn new() -> Fixture {
         let directory = tempfile::tempdir().unwrap();
         let runtime = Runtime::real();
         let ours = Identity::open(&runtime, &directory.path().join("a"), None, "a").await.unwrap();
         let theirs = Identity::open(&runtime, &directory.path().join("b"), None, "b").await.unwrap();
-        enter(&ours).await;
-        enter(&theirs).await;
+        join_test_cluster(&ours).await;
+        join_test_cluster(&theirs).await;
         let book = AddressBook::open(&runtime, directory.path()).await.unwrap();
-        World {
+        Fixture {
             _directory: directory,
             ours,
             theirs,
@@ -37,7 +37,7 @@ impl World {
         }
     }
 
-    fn hello(&self, purpose: Purpose) -> Hello {
+    fn hello(&self, purpose: ConnectionPurpose) -> Hello {
         let grant = self.theirs.cluster().unwrap().grant;
         let record = AddressRecord::sign(&self.theirs, 0, "b:8201");
         Hello {
@@ -46,21 +46,21 @@ impl World {
             label: "b".into(),
             introduction: Introduction {
                 incarnation: self.theirs.incarnation(),
-                start: Start { counter: self.theirs.counter(), nonce: self.theirs.nonce(), term: 0 },
+                start: StartInfo { counter: self.theirs.counter(), nonce: self.theirs.nonce(), term: 0 },
                 last_log: None,
                 fitness: FitnessReport::default(),
-                card: Some(PeerCard { grant, record }),
+                card: Some(SignedPeer { grant, record }),
                 book: Vec::new(),
             },
         }
     }
 
-    fn admit(&self, hello: &Hello) -> Result<PeerInfo, Answer> {
+    fn admit(&self, hello: &Hello) -> Result<PeerInfo, HelloReply> {
         self.admit_with(hello, self.theirs.public_key())
     }
 
-    fn admit_with(&self, hello: &Hello, proven: PublicKey) -> Result<PeerInfo, Answer> {
-        let rules = Rules {
+    fn admit_with(&self, hello: &Hello, proven: PublicKey) -> Result<PeerInfo, HelloReply> {
+        let rules = AdmissionContext {
             identity: &self.ours,
             book: &self.book,
             removed: &|incarnation| self.removed.get(&incarnation).copied(),
@@ -74,18 +74,18 @@ impl World {
 
 #[tokio::test]
 async fn a_member_with_grant_and_key_is_admitted() {
-    let world = World::new().await;
-    let peer = world.admit(&world.hello(Purpose::Member)).unwrap();
+    let world = Fixture::new().await;
+    let peer = world.admit(&world.hello(ConnectionPurpose::Member)).unwrap();
     assert_eq!((peer.incarnation, peer.label.as_str()), (world.theirs.incarnation(), "b"));
     assert_eq!(world.book.address(peer.incarnation).as_deref(), Some("b:8201"));
 }
 
 #[tokio::test]
 async fn a_node_with_another_grant_than_its_own_is_refused() {
-    let world = World::new().await;
-    let hello = world.hello(Purpose::Member);
+    let world = Fixture::new().await;
+    let hello = world.hello(ConnectionPurpose::Member);
     let refused = |hello: &Hello| match world.admit(hello) {
-        Err(Answer::Refused(_)) => {}
+        Err(HelloReply::Refused(_)) => {}
         other => panic!("{other:?}"),
     };
     refused(&Hello { protocol: PROTOCOL + 1, ..hello.clone() });
@@ -107,25 +107,25 @@ async fn a_node_with_another_grant_than_its_own_is_refused() {
     let foreign = Grant::sign(&cluster_key(), "d", world.theirs.incarnation(), world.theirs.public_key(), "b");
     refused(&with(&|introduction| introduction.card.as_mut().unwrap().grant = foreign.clone()));
     // The grant is correct, but TLS has proved another key.
-    assert!(matches!(world.admit_with(&hello, world.ours.public_key()), Err(Answer::Refused(_))));
+    assert!(matches!(world.admit_with(&hello, world.ours.public_key()), Err(HelloReply::Refused(_))));
 }
 
 #[tokio::test]
 async fn a_node_distinguishes_itself_from_a_copy_of_its_directory() {
-    let world = World::new().await;
-    let mut hello = world.hello(Purpose::Member);
+    let world = Fixture::new().await;
+    let mut hello = world.hello(ConnectionPurpose::Member);
     hello.introduction.incarnation = world.ours.incarnation();
-    assert!(matches!(world.admit(&hello), Err(Answer::Refused(reason)) if reason.contains("copy")));
+    assert!(matches!(world.admit(&hello), Err(HelloReply::Refused(reason)) if reason.contains("copy")));
     hello.introduction.start.nonce = world.ours.nonce();
-    assert_eq!(world.admit(&hello), Err(Answer::Retry(ITSELF.into())));
+    assert_eq!(world.admit(&hello), Err(HelloReply::Retry(ITSELF.into())));
 }
 
 #[tokio::test]
 async fn a_node_that_does_not_support_the_clusters_version_learns_the_reason() {
-    let mut world = World::new().await;
-    let hello = world.hello(Purpose::Member);
+    let mut world = Fixture::new().await;
+    let hello = world.hello(ConnectionPurpose::Member);
     world.version = FIRST + 1;
-    assert!(matches!(world.admit(&hello), Err(Answer::Refused(reason)) if reason.contains("newer release")));
+    assert!(matches!(world.admit(&hello), Err(HelloReply::Refused(reason)) if reason.contains("newer release")));
     // Release 9ed32c6 writes only the hello, and reads nothing after it.
     assert_eq!(decode_versioned::<Hello>(&encode(&hello)).unwrap(), (hello.clone(), FIRST));
     assert_eq!(decode_versioned::<Hello>(&encode_versioned(&hello, FIRST + 1)).unwrap(), (hello.clone(), FIRST + 1));
@@ -134,42 +134,42 @@ async fn a_node_that_does_not_support_the_clusters_version_learns_the_reason() {
 
 #[tokio::test]
 async fn only_the_removed_member_gets_the_proof() {
-    let mut world = World::new().await;
-    let hello = world.hello(Purpose::Member);
+    let mut world = Fixture::new().await;
+    let hello = world.hello(ConnectionPurpose::Member);
     world.admit(&hello).unwrap();
     let mut copy = hello.clone();
     copy.introduction.start.nonce ^= 1;
-    assert!(matches!(world.admit(&copy), Err(Answer::Refused(reason)) if reason.contains("wipe it and rejoin")));
+    assert!(matches!(world.admit(&copy), Err(HelloReply::Refused(reason)) if reason.contains("wipe it and rejoin")));
 
     world.removed.insert(world.theirs.incarnation(), 9);
-    for purpose in [Purpose::Member, Purpose::Join] {
-        let Err(Answer::Removed(removal)) = world.admit(&world.hello(purpose)) else { panic!("admitted") };
+    for purpose in [ConnectionPurpose::Member, ConnectionPurpose::Join] {
+        let Err(HelloReply::Removed(removal)) = world.admit(&world.hello(purpose)) else { panic!("admitted") };
         let cluster = world.theirs.cluster().unwrap();
         assert!(removal.verify(&cluster, world.theirs.incarnation()));
         assert!(!removal.verify(&cluster, world.ours.incarnation()));
-        assert!(!Removal { index: 10, ..(*removal).clone() }.verify(&cluster, world.theirs.incarnation()));
+        assert!(!RemovalNotice { index: 10, ..(*removal).clone() }.verify(&cluster, world.theirs.incarnation()));
         assert!(!removal.verify(&Cluster { keys: vec![[3; 32]], ..cluster }, world.theirs.incarnation()));
     }
 }
 
 #[tokio::test]
 async fn a_join_cannot_change_a_member() {
-    let mut world = World::new().await;
-    let mut hello = world.hello(Purpose::Join);
+    let mut world = Fixture::new().await;
+    let mut hello = world.hello(ConnectionPurpose::Join);
     hello.introduction.card = None;
-    assert_eq!(world.admit(&hello).unwrap().purpose, Purpose::Join);
+    assert_eq!(world.admit(&hello).unwrap().purpose, ConnectionPurpose::Join);
     world.members.insert(world.theirs.incarnation(), world.theirs.public_key());
     assert!(world.admit(&hello).is_ok());
     world.members.insert(world.theirs.incarnation(), [8; 32]);
-    assert!(matches!(world.admit(&hello), Err(Answer::Refused(_))));
+    assert!(matches!(world.admit(&hello), Err(HelloReply::Refused(_))));
 }
 
 #[tokio::test]
 async fn a_node_without_a_cluster_tells_all_peers_to_retry() {
-    let world = World::new().await;
+    let world = Fixture::new().await;
     world.ours.reset().await.unwrap();
-    for purpose in [Purpose::Member, Purpose::Join] {
-        assert!(matches!(world.admit(&world.hello(purpose)), Err(Answer::Retry(_))));
+    for purpose in [ConnectionPurpose::Member, ConnectionPurpose::Join] {
+        assert!(matches!(world.admit(&world.hello(purpose)), Err(HelloReply::Retry(_))));
     }
 }
 
@@ -177,6 +177,6 @@ proptest::proptest! {
     #[test]
     fn arbitrary_hellos_never_panic(bytes in proptest::collection::vec(proptest::prelude::any::<u8>(), 0..512)) {
         let _ = decode_versioned::<Hello>(&bytes);
-        let _ = decode_versioned::<Answer>(&bytes);
+        let _ = decode_versioned::<HelloReply>(&bytes);
     }
 }

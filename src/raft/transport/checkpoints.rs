@@ -9,10 +9,10 @@ use futures_util::future::BoxFuture;
 
 use super::Transport;
 use super::network::NetworkFactory;
-use super::raft_server::{Served, serve};
-use super::snapshot::{Gap, SnapshotSink, SnapshotSource};
+use super::raft_server::{RpcActivity, serve};
+use super::snapshot::{MissingRange, SnapshotSink, SnapshotSource};
 use crate::raft::log::Log;
-use crate::raft::snapshot::{Checkpoint, Manifest, Staging};
+use crate::raft::snapshot::{Checkpoint, IncomingSnapshot, Manifest};
 use crate::raft::state::EngineKind;
 use crate::raft::state_machine::StateMachine;
 use crate::raft::types::TypeConfig;
@@ -33,13 +33,13 @@ impl Transport {
         log: &Log,
         data_dir: &Path,
         engine: EngineKind,
-    ) -> Served {
+    ) -> RpcActivity {
         let (runtime, data_dir) = (self.0.runtime.clone(), data_dir.to_path_buf());
         serve(
             self,
             raft,
             log,
-            Arc::new(Receiver {
+            Arc::new(CheckpointReceiver {
                 runtime,
                 data_dir,
                 engine,
@@ -64,16 +64,16 @@ impl SnapshotSource for Checkpoint {
     }
 }
 
-struct Receiver {
+struct CheckpointReceiver {
     runtime: Runtime,
     data_dir: PathBuf,
     engine: EngineKind,
-    staging: TaskLock<Option<Staging>>,
+    staging: TaskLock<Option<IncomingSnapshot>>,
     throttle: LogThrottle,
 }
 
-impl SnapshotSink<Checkpoint> for Receiver {
-    fn begin(&self, manifest: Bytes) -> BoxFuture<'_, io::Result<Vec<Gap>>> {
+impl SnapshotSink<Checkpoint> for CheckpointReceiver {
+    fn begin(&self, manifest: Bytes) -> BoxFuture<'_, io::Result<Vec<MissingRange>>> {
         Box::pin(async move {
             let manifest = Manifest::decode(&manifest).map_err(io::Error::other)?;
             // Files of another engine cannot be installed, and a failed installation would stop this node.
@@ -81,7 +81,7 @@ impl SnapshotSink<Checkpoint> for Receiver {
                 return Err(io::Error::other("the snapshot was made by another storage engine"));
             }
             let mut staging = self.staging.lock().await;
-            let begun = Staging::begin(&self.runtime, &self.data_dir, manifest).await.map_err(|error| {
+            let begun = IncomingSnapshot::begin(&self.runtime, &self.data_dir, manifest).await.map_err(|error| {
                 if self.throttle.allows(&self.runtime.clock, "") {
                     tracing::error!(%error, "could not receive a snapshot from the leader: this node cannot catch up, will \
                                              retry");
@@ -89,7 +89,8 @@ impl SnapshotSink<Checkpoint> for Receiver {
                 io::Error::other(error)
             })?;
             let length = |file: &str| begun.manifest().files.iter().find(|entry| entry.name == file);
-            let gap = |(file, from): (String, u64)| length(&file).map(|entry| Gap { from, to: entry.len, file });
+            let gap =
+                |(file, from): (String, u64)| length(&file).map(|entry| MissingRange { from, to: entry.len, file });
             let gaps = begun.missing().into_iter().filter_map(gap).collect();
             *staging = Some(begun);
             Ok(gaps)
@@ -99,19 +100,19 @@ impl SnapshotSink<Checkpoint> for Receiver {
     fn write_chunk(&self, file: String, offset: u64, bytes: Bytes) -> BoxFuture<'_, io::Result<()>> {
         Box::pin(async move {
             let mut staging = self.staging.lock().await;
-            let staging = staging.as_mut().ok_or_else(not_begun)?;
+            let staging = staging.as_mut().ok_or_else(no_transfer_error)?;
             staging.write_chunk(&file, offset, bytes).await.map_err(io::Error::other)
         })
     }
 
     fn finish(&self) -> BoxFuture<'_, io::Result<Checkpoint>> {
         Box::pin(async move {
-            let staging = self.staging.lock().await.take().ok_or_else(not_begun)?;
+            let staging = self.staging.lock().await.take().ok_or_else(no_transfer_error)?;
             staging.finish().await.map_err(io::Error::other)
         })
     }
 }
 
-fn not_begun() -> io::Error {
+fn no_transfer_error() -> io::Error {
     io::Error::other("no snapshot is being received: begin again")
 }

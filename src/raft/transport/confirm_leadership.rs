@@ -10,19 +10,19 @@ use futures_util::stream::FuturesUnordered;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
 use super::messages::{decode, encode};
-use super::{Kind, Transport};
+use super::{MessageKind, Transport};
 use crate::raft::types::{Incarnation, TypeConfig, Vote};
 
 /// Time after which the remaining voters are asked too.
 const PATIENCE: Duration = Duration::from_millis(1);
 
 /// Returns the request for a confirmation: a heartbeat that contains only the vote. Every release answers it.
-fn question(vote: Vote) -> AppendEntriesRequest<TypeConfig> {
+fn confirmation_request(vote: Vote) -> AppendEntriesRequest<TypeConfig> {
     AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None }
 }
 
 /// Returns whether a heartbeat is such a request.
-pub(super) fn is_question(append: &AppendEntriesRequest<TypeConfig>) -> bool {
+pub(super) fn is_confirmation_request(append: &AppendEntriesRequest<TypeConfig>) -> bool {
     append.prev_log_id.is_none() && append.leader_commit.is_none() && append.entries.is_empty()
 }
 
@@ -30,7 +30,7 @@ impl Transport {
     /// Returns whether a majority of each of these sets of voters follows this node's vote. All answers are requested
     /// after this call began. The voters that answered fastest last time are asked first, and no more than a majority
     /// needs.
-    pub(in crate::raft) async fn is_followed(
+    pub(in crate::raft) async fn is_confirmed_by_quorum(
         &self,
         vote: Vote,
         voters: &[BTreeSet<Incarnation>],
@@ -38,14 +38,14 @@ impl Transport {
     ) -> bool {
         let own = self.identity().incarnation();
         let is_enough = |some: &BTreeSet<Incarnation>| voters.iter().all(|set| is_majority(some, set));
-        let question = encode(&question(vote));
+        let question = encode(&confirmation_request(vote));
         let ask = |voter: Incarnation| {
             let question = question.clone();
-            async move { (voter, self.call(voter, Kind::Heartbeat, question, deadline).await) }
+            async move { (voter, self.call(voter, MessageKind::Heartbeat, question, deadline).await) }
         };
         let mut later: BTreeSet<Incarnation> = voters.iter().flatten().copied().filter(|voter| *voter != own).collect();
         let mut answers = FuturesUnordered::new();
-        let quick = self.0.quick.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let quick = self.0.fastest_voters.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if is_enough(&quick) {
             answers.extend(quick.iter().filter(|voter| later.remove(voter)).map(|voter| ask(*voter)));
         }
@@ -70,7 +70,7 @@ impl Transport {
             }
         }
         if followers != quick {
-            *self.0.quick.lock().unwrap_or_else(PoisonError::into_inner) = followers;
+            *self.0.fastest_voters.lock().unwrap_or_else(PoisonError::into_inner) = followers;
         }
         true
     }
@@ -89,19 +89,19 @@ mod tests {
     use futures_util::FutureExt;
 
     use super::*;
-    use crate::raft::transport::testing::{TestNet, TestNode, answering, cluster};
+    use crate::raft::transport::testing::{TestNet, TestNode, cluster, handler_from};
 
     const DEADLINE: Duration = Duration::from_secs(5);
 
     /// Makes a node answer questions with `answer`. Returns the counter of these questions.
-    fn count_questions(node: &TestNode, answer: Result<Vec<u8>, String>) -> Arc<AtomicUsize> {
+    fn count_confirmations(node: &TestNode, answer: Result<Vec<u8>, String>) -> Arc<AtomicUsize> {
         let questions = Arc::new(AtomicUsize::new(0));
         let counter = Arc::clone(&questions);
-        let handler = answering(move |_, _| {
+        let handler = handler_from(move |_, _| {
             counter.fetch_add(1, Ordering::SeqCst);
             answer.clone()
         });
-        node.transport.register(Kind::Heartbeat, handler);
+        node.transport.register(MessageKind::Heartbeat, handler);
         questions
     }
 
@@ -114,20 +114,22 @@ mod tests {
         // A request in the same lane is answered only after all earlier questions have arrived.
         let deliver = async || {
             for node in &nodes[1..] {
-                node.transport.register(Kind::Vote, answering(|_, _| Ok(Vec::new())));
-                leader.call(node.id(), Kind::Vote, Bytes::new(), DEADLINE).await.unwrap();
+                node.transport.register(MessageKind::Vote, handler_from(|_, _| Ok(Vec::new())));
+                leader.call(node.id(), MessageKind::Vote, Bytes::new(), DEADLINE).await.unwrap();
             }
         };
         for (follows, fails) in [(1, 2), (2, 1)] {
             let success = encode(&AppendEntriesResponse::<TypeConfig>::Success).to_vec();
-            let questions =
-                [count_questions(&nodes[follows], Ok(success)), count_questions(&nodes[fails], Err("no".into()))];
+            let questions = [
+                count_confirmations(&nodes[follows], Ok(success)),
+                count_confirmations(&nodes[fails], Err("no".into())),
+            ];
             let take_counts = || questions.each_ref().map(|count| count.swap(0, Ordering::SeqCst));
-            assert!(leader.is_followed(vote, &voters, DEADLINE).await);
+            assert!(leader.is_confirmed_by_quorum(vote, &voters, DEADLINE).await);
             deliver().await;
             take_counts();
             // A single poll sends the first questions, and no timer can fire during it.
-            assert_eq!(leader.is_followed(vote, &voters, DEADLINE).now_or_never(), None);
+            assert_eq!(leader.is_confirmed_by_quorum(vote, &voters, DEADLINE).now_or_never(), None);
             deliver().await;
             assert_eq!(take_counts(), [1, 0], "n{follows} has answered last time");
         }

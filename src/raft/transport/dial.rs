@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
-use super::admission::{self, Answer, Hello, Introduction, MAX_HELLO, PROTOCOL};
+use super::admission::{self, Hello, HelloReply, Introduction, MAX_HELLO, PROTOCOL};
 use super::frame;
-use super::kind::Kind;
+use super::kind::MessageKind;
 use super::mux::{CallError, Mux};
-use super::{PeerInfo, Purpose, Transport};
-use crate::raft::address_book::PeerCard;
+use super::{ConnectionPurpose, PeerInfo, Transport};
+use crate::raft::address_book::SignedPeer;
 use crate::raft::grant::PublicKey;
 use crate::raft::types::Incarnation;
 use crate::runtime::Stream;
@@ -49,28 +49,28 @@ pub struct JoinReply {
     pub public_key: PublicKey,
 }
 
-pub(super) struct Admitted {
+pub(super) struct AdmittedStream {
     stream: Stream,
     input: BytesMut,
     pub(super) key: PublicKey,
     pub(super) theirs: Introduction,
     /// The latest version of the cluster that the peer supports.
     knows: u32,
-    told: admission::FitnessReport,
+    sent_fitness: admission::FitnessReport,
 }
 
 impl Transport {
     /// Connects as a member to `address`, whichever member is there, and learns the addresses in its address book. So
     /// a cluster in which every address has changed forms again.
-    pub async fn introduce(&self, address: &str) -> Result<PeerCard, DialError> {
+    pub async fn discover_peer(&self, address: &str) -> Result<SignedPeer, DialError> {
         // A configuration may list all nodes of the cluster, including this one.
-        if self.facts().is_own(address) {
+        if self.peer_table().is_own_address(address) {
             return Err(DialError::Itself(address.to_string()));
         }
-        let admitted = self.hello(address, Purpose::Member, None).await?;
+        let admitted = self.send_hello(address, ConnectionPurpose::Member, None).await?;
         let card = admitted.theirs.card.clone().ok_or(DialError::Unknown)?;
-        let mux = self.open(admitted, &card.grant.label, Purpose::Member);
-        if !self.link(card.grant.incarnation).adopt(&mux) {
+        let mux = self.start_mux(admitted, &card.grant.label, ConnectionPurpose::Member);
+        if !self.link(card.grant.incarnation).attach_mux(&mux) {
             mux.close();
         }
         Ok(card)
@@ -84,16 +84,16 @@ impl Transport {
     pub async fn join_call(
         &self,
         address: &str,
-        kind: Kind,
+        kind: MessageKind,
         body: Bytes,
         deadline: Duration,
     ) -> Result<JoinReply, CallError> {
         let until = tokio::time::Instant::now() + deadline;
-        let admitted = tokio::time::timeout(deadline, self.hello(address, Purpose::Join, None)).await;
+        let admitted = tokio::time::timeout(deadline, self.send_hello(address, ConnectionPurpose::Join, None)).await;
         let admitted = admitted.map_err(|_| CallError::NotSent(format!("{address}: not reached in time")))?;
         let admitted = admitted.map_err(|error| CallError::NotSent(error.to_string()))?;
         let public_key = admitted.key;
-        let mux = self.open(admitted, "", Purpose::Join);
+        let mux = self.start_mux(admitted, "", ConnectionPurpose::Join);
         let left = until.saturating_duration_since(tokio::time::Instant::now());
         let result = mux.call(kind, body, left).await;
         mux.close();
@@ -102,33 +102,33 @@ impl Transport {
 
     /// Connects to a member. Each attempt uses the next of its known addresses.
     pub(super) async fn dial(&self, peer: Incarnation, attempt: u32) -> Result<Mux, DialError> {
-        if self.removed(peer).is_some() {
+        if self.removal_index(peer).is_some() {
             return Err(DialError::Removed);
         }
-        let card = self.0.book.card(peer);
-        let member = self.facts().members.get(&peer).cloned();
+        let card = self.0.book.signed_peer(peer);
+        let member = self.peer_table().members.get(&peer).cloned();
         let key = member.as_ref().map(|member| member.public_key);
         let key = key.or_else(|| card.as_ref().map(|card| card.grant.public_key)).ok_or(DialError::Unknown)?;
         let mut addresses: Vec<String> = card.map(|card| card.record.address).into_iter().collect();
         addresses.extend(member.map(|member| member.address).filter(|hint| !addresses.contains(hint)));
         let count = u32::try_from(addresses.len()).unwrap_or(u32::MAX);
         let address = addresses.get((attempt % count.max(1)) as usize).ok_or(DialError::Unknown)?;
-        let admitted = self.hello(address, Purpose::Member, Some((peer, key))).await?;
+        let admitted = self.send_hello(address, ConnectionPurpose::Member, Some((peer, key))).await?;
         let label = admitted.theirs.card.as_ref().map(|card| card.grant.label.clone()).unwrap_or_default();
-        let mux = self.open(admitted, &label, Purpose::Member);
-        if self.removed(peer).is_some() {
+        let mux = self.start_mux(admitted, &label, ConnectionPurpose::Member);
+        if self.removal_index(peer).is_some() {
             mux.close();
             return Err(DialError::Removed);
         }
         Ok(mux)
     }
 
-    pub(super) async fn hello(
+    pub(super) async fn send_hello(
         &self,
         address: &str,
-        purpose: Purpose,
+        purpose: ConnectionPurpose,
         expected: Option<(Incarnation, PublicKey)>,
-    ) -> Result<Admitted, DialError> {
+    ) -> Result<AdmittedStream, DialError> {
         let unreachable = |reason: String| DialError::Unreachable { address: address.to_string(), reason };
         let introduction = self.introduction(purpose);
         let told = introduction.fitness;
@@ -142,7 +142,9 @@ impl Transport {
             let hello = Hello { protocol: PROTOCOL, purpose, label, introduction };
             let hello = admission::encode_versioned(&hello, self.0.config.knows);
             self.trace("send", "Hello", address, &hello);
-            frame::write(&mut stream, Kind::Hello, &hello).await.map_err(|error| unreachable(error.to_string()))?;
+            frame::write(&mut stream, MessageKind::Hello, &hello)
+                .await
+                .map_err(|error| unreachable(error.to_string()))?;
             let mut input = BytesMut::new();
             let answer = frame::read(&mut stream, &mut input, MAX_HELLO).await;
             let answer = answer.map_err(|error| unreachable(error.to_string()))?;
@@ -151,60 +153,60 @@ impl Transport {
             Ok((stream, input, key, answer))
         };
         // Another site may be far away.
-        let deadline = self.0.config.handshake * if purpose == Purpose::Site { 2 } else { 1 };
+        let deadline = self.0.config.handshake * if purpose == ConnectionPurpose::Site { 2 } else { 1 };
         let (stream, input, key, (answer, knows)) = match tokio::time::timeout(deadline, exchange).await {
             Ok(result) => result?,
             Err(_) => return Err(unreachable("no answer in time".into())),
         };
-        let theirs = self.answered(address, answer, purpose, key, expected.map(|(peer, _)| peer))?;
-        let version = self.facts().cluster_version;
-        if purpose == Purpose::Member && knows < version {
+        let theirs = self.check_hello_reply(address, answer, purpose, key, expected.map(|(peer, _)| peer))?;
+        let version = self.peer_table().cluster_version;
+        if purpose == ConnectionPurpose::Member && knows < version {
             // The peer would misread data of versions that it does not support.
-            return Err(DialError::Refused(admission::too_old(knows, version)));
+            return Err(DialError::Refused(admission::format_too_old(knows, version)));
         }
-        if purpose == Purpose::Member {
-            self.facts().refusals.remove(address);
+        if purpose == ConnectionPurpose::Member {
+            self.peer_table().refusals.remove(address);
         }
-        Ok(Admitted { stream, input, key, theirs, knows, told })
+        Ok(AdmittedStream { stream, input, key, theirs, knows, sent_fitness: told })
     }
 
     /// Evaluates the answer to a hello.
-    fn answered(
+    fn check_hello_reply(
         &self,
         address: &str,
-        answer: Answer,
-        purpose: Purpose,
+        answer: HelloReply,
+        purpose: ConnectionPurpose,
         key: PublicKey,
         expected: Option<Incarnation>,
     ) -> Result<Introduction, DialError> {
         match answer {
-            Answer::Admitted(theirs) if purpose != Purpose::Member => Ok(*theirs),
+            HelloReply::Admitted(theirs) if purpose != ConnectionPurpose::Member => Ok(*theirs),
             // The answers of another cluster say nothing about this node's membership.
-            Answer::Retry(reason) if purpose == Purpose::Site => Err(DialError::Retry(reason)),
-            answer if purpose == Purpose::Site => Err(DialError::Refused(answer.to_string())),
-            Answer::Admitted(theirs) => {
+            HelloReply::Retry(reason) if purpose == ConnectionPurpose::Site => Err(DialError::Retry(reason)),
+            answer if purpose == ConnectionPurpose::Site => Err(DialError::Refused(answer.to_string())),
+            HelloReply::Admitted(theirs) => {
                 let cluster = self.0.identity.cluster().ok_or(DialError::Unknown)?;
                 if expected.is_some_and(|expected| expected != theirs.incarnation) {
                     return Err(DialError::Refused("another incarnation answered".into()));
                 }
-                admission::check_welcome(&theirs, key, &cluster, &self.0.book).map_err(DialError::Refused)?;
+                admission::check_acceptor(&theirs, key, &cluster, &self.0.book).map_err(DialError::Refused)?;
                 Ok(*theirs)
             }
-            Answer::Retry(reason) if reason == admission::ITSELF => {
-                let mut facts = self.facts();
+            HelloReply::Retry(reason) if reason == admission::ITSELF => {
+                let mut facts = self.peer_table();
                 // A host name may lead to another node next time, so only IP addresses are kept.
                 if address.parse::<SocketAddr>().is_ok() && facts.own_addresses.len() < MAX_REFUSALS {
                     facts.own_addresses.insert(address.to_string());
                 }
                 Err(DialError::Itself(address.to_string()))
             }
-            Answer::Retry(reason) => Err(DialError::Retry(reason)),
-            Answer::Refused(reason) => {
-                self.refused(address, &reason);
+            HelloReply::Retry(reason) => Err(DialError::Retry(reason)),
+            HelloReply::Refused(reason) => {
+                self.record_refusal(address, &reason);
                 Err(DialError::Refused(reason))
             }
-            Answer::LogLost(reason) => {
-                self.refused(address, &reason);
+            HelloReply::LogLost(reason) => {
+                self.record_refusal(address, &reason);
                 // An unexpected node at the address is not trusted to report this.
                 let hook = self.0.hooks.read().unwrap_or_else(PoisonError::into_inner).log_lost.clone();
                 if let Some(hook) = hook.filter(|_| expected.is_some()) {
@@ -212,12 +214,12 @@ impl Transport {
                 }
                 Err(DialError::Refused(reason))
             }
-            Answer::Removed(removal) => {
+            HelloReply::Removed(removal) => {
                 let cluster = self.0.identity.cluster().ok_or(DialError::Removed)?;
                 if !removal.verify(&cluster, self.0.identity.incarnation()) {
                     return Err(DialError::Refused("a removal without proof".into()));
                 }
-                let first = self.facts().removed.replace((*removal).clone()).is_none();
+                let first = self.peer_table().removed.replace((*removal).clone()).is_none();
                 if first {
                     tracing::error!(index = removal.index, "{}", admission::REMOVED);
                 }
@@ -227,19 +229,19 @@ impl Transport {
     }
 
     /// Logs that a peer does not admit this node, and keeps the reason for `sys/health`.
-    fn refused(&self, address: &str, reason: &str) {
+    fn record_refusal(&self, address: &str, reason: &str) {
         if self.0.not_admitted.allows(&self.0.runtime.clock, &format!("{address} {reason}")) {
             tracing::warn!(peer = address, %reason, "a peer does not admit this node, will retry");
         }
         self.0.runtime.trace.event("raft", format_args!("refuse reason={}", reason.replace(' ', "_")));
-        let mut facts = self.facts();
+        let mut facts = self.peer_table();
         if facts.refusals.len() < MAX_REFUSALS || facts.refusals.contains_key(address) {
             facts.refusals.insert(address.to_string(), reason.to_string());
         }
     }
 
     /// Starts the task of an admitted connection.
-    pub(super) fn open(&self, admitted: Admitted, label: &str, purpose: Purpose) -> Mux {
+    pub(super) fn start_mux(&self, admitted: AdmittedStream, label: &str, purpose: ConnectionPurpose) -> Mux {
         let peer = PeerInfo {
             incarnation: admitted.theirs.incarnation,
             label: label.to_string(),
@@ -247,17 +249,17 @@ impl Transport {
             purpose,
             remote: None,
         };
-        let mux = Mux::new(peer, &self.0.runtime, &self.bounds(purpose, false));
-        if purpose == Purpose::Member {
-            self.met(&mux, &admitted.theirs, admitted.knows, admitted.told);
+        let mux = Mux::new(peer, &self.0.runtime, &self.limits_for(purpose, false));
+        if purpose == ConnectionPurpose::Member {
+            self.on_connected(&mux, &admitted.theirs, admitted.knows, admitted.sent_fitness);
         }
         let (transport, running) = (self.clone(), mux.clone());
         tokio::spawn(async move {
             let dispatch = transport.0.dispatch.clone();
             let reason = running.clone().run(admitted.stream, admitted.input, dispatch).await;
             tracing::debug!(peer = running.peer().label, reason, "a connection has ended");
-            if purpose == Purpose::Member {
-                transport.parted(&running);
+            if purpose == ConnectionPurpose::Member {
+                transport.on_disconnected(&running);
             }
         });
         mux
@@ -295,15 +297,15 @@ mod tests {
         let transport = Transport::start(&runtime, identity, Vec::new(), "n0", config).await.unwrap();
         let _never_accepts = runtime.net.listen("silent").await.unwrap();
         let began = tokio::time::Instant::now();
-        let error = transport.hello("silent", Purpose::Site, None).await.err().unwrap();
+        let error = transport.send_hello("silent", ConnectionPurpose::Site, None).await.err().unwrap();
         assert_eq!(error.to_string(), "silent: no answer in time");
         assert!(began.elapsed() >= 2 * handshake, "{:?}", began.elapsed());
     }
 
     /// Counts the lines of the log.
-    struct Lines(Arc<AtomicUsize>);
+    struct LineCounter(Arc<AtomicUsize>);
 
-    impl<S: tracing::Subscriber> Layer<S> for Lines {
+    impl<S: tracing::Subscriber> Layer<S> for LineCounter {
         fn on_event(&self, _event: &tracing::Event<'_>, _context: Context<'_, S>) {
             self.0.fetch_add(1, Ordering::SeqCst);
         }
@@ -315,11 +317,12 @@ mod tests {
         let transport = TestNode::start(&net, directory.path(), "n0").await.transport;
         // `tracing` decides at the first use of a line whether it is wanted. If that use came later, from a test
         // without a subscriber, it would switch the line off here too.
-        transport.refused("n1", "first use");
+        transport.record_refusal("n1", "first use");
         let lines = Arc::new(AtomicUsize::new(0));
-        let _guard = tracing::subscriber::set_default(tracing_subscriber::registry().with(Lines(Arc::clone(&lines))));
+        let _guard =
+            tracing::subscriber::set_default(tracing_subscriber::registry().with(LineCounter(Arc::clone(&lines))));
         for (address, reason, logged) in [("n1", "a", 1), ("n1", "a", 0), ("n1", "b", 1), ("n2", "a", 1)] {
-            transport.refused(address, reason);
+            transport.record_refusal(address, reason);
             assert_eq!(lines.swap(0, Ordering::SeqCst), logged, "{address} {reason}");
         }
     }

@@ -11,7 +11,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
-use super::kind::Kind;
+use super::kind::MessageKind;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Frame {
@@ -24,7 +24,7 @@ pub struct Frame {
 }
 
 impl Frame {
-    pub fn is(&self, flag: u8) -> bool {
+    pub fn has_flag(&self, flag: u8) -> bool {
         self.flags & flag != 0
     }
 }
@@ -45,7 +45,7 @@ pub const ONE_WAY: u8 = 32;
 
 /// # Panics
 /// If the body is longer than [`MAX_BODY`].
-pub fn put(buffer: &mut BytesMut, id: u64, kind: u8, flags: u8, body: &[u8]) {
+pub fn put_frame(buffer: &mut BytesMut, id: u64, kind: u8, flags: u8, body: &[u8]) {
     assert!(body.len() <= MAX_BODY, "a frame of {} bytes", body.len());
     buffer.reserve(4 + HEADER + body.len());
     buffer.put_u32_le(u32::try_from(HEADER + body.len()).expect("checked above"));
@@ -59,7 +59,7 @@ pub fn put(buffer: &mut BytesMut, id: u64, kind: u8, flags: u8, body: &[u8]) {
 ///
 /// # Errors
 /// If the length is impossible. The stream does not follow this protocol then, and cannot be read any further.
-pub fn take(buffer: &mut BytesMut, max_body: usize) -> Result<Option<Frame>, FrameError> {
+pub fn take_frame(buffer: &mut BytesMut, max_body: usize) -> Result<Option<Frame>, FrameError> {
     let Some(length) = buffer.first_chunk::<4>() else { return Ok(None) };
     let length = usize::try_from(u32::from_le_bytes(*length)).unwrap_or(usize::MAX);
     if length < HEADER || length - HEADER > max_body {
@@ -82,7 +82,7 @@ pub async fn read(
     max_body: usize,
 ) -> std::io::Result<Frame> {
     loop {
-        if let Some(frame) = take(buffer, max_body).map_err(std::io::Error::other)? {
+        if let Some(frame) = take_frame(buffer, max_body).map_err(std::io::Error::other)? {
             return Ok(frame);
         }
         if stream.read_buf(buffer).await? == 0 {
@@ -92,9 +92,9 @@ pub async fn read(
 }
 
 /// Writes one frame and flushes.
-pub async fn write(stream: &mut (impl AsyncWrite + Unpin), kind: Kind, body: &[u8]) -> std::io::Result<()> {
+pub async fn write(stream: &mut (impl AsyncWrite + Unpin), kind: MessageKind, body: &[u8]) -> std::io::Result<()> {
     let mut buffer = BytesMut::new();
-    put(&mut buffer, 0, kind as u8, 0, body);
+    put_frame(&mut buffer, 0, kind as u8, 0, body);
     stream.write_all(&buffer).await?;
     stream.flush().await
 }
@@ -119,7 +119,7 @@ mod tests {
     fn impossible_lengths_are_refused() {
         for length in [0u32, 9, 10 + 17, u32::MAX] {
             let mut buffer = BytesMut::from(length.to_le_bytes().as_slice());
-            assert!(take(&mut buffer, 16).is_err(), "{length}");
+            assert!(take_frame(&mut buffer, 16).is_err(), "{length}");
         }
     }
 
@@ -132,12 +132,12 @@ mod tests {
         ) {
             let mut wire = BytesMut::new();
             for (id, kind, flags, body) in &frames {
-                put(&mut wire, *id, *kind, *flags, body);
+                put_frame(&mut wire, *id, *kind, *flags, body);
             }
             let (mut buffer, mut got) = (BytesMut::new(), Vec::new());
             for piece in wire.chunks(cut) {
                 buffer.extend_from_slice(piece);
-                while let Some(frame) = take(&mut buffer, MAX_BODY).unwrap() {
+                while let Some(frame) = take_frame(&mut buffer, MAX_BODY).unwrap() {
                     got.push((frame.id, frame.kind, frame.flags, frame.body.to_vec()));
                 }
             }
@@ -148,7 +148,7 @@ mod tests {
         #[test]
         fn arbitrary_bytes_never_panic(bytes in proptest::collection::vec(any::<u8>(), 0..256)) {
             let mut buffer = BytesMut::from(bytes.as_slice());
-            while let Ok(Some(_)) = take(&mut buffer, 128) {}
+            while let Ok(Some(_)) = take_frame(&mut buffer, 128) {}
         }
     }
 }

@@ -9,58 +9,58 @@ use crate::runtime::net::Peer;
 
 /// Free and taken places. Cheap to clone; all clones share the places.
 #[derive(Clone)]
-pub(super) struct Places {
-    taken: Arc<Mutex<Taken>>,
+pub(super) struct HandshakeSlots {
+    taken: Arc<Mutex<SlotCounts>>,
     all: usize,
 }
 
 #[derive(Default)]
-struct Taken {
+struct SlotCounts {
     all: usize,
-    of: BTreeMap<Option<IpAddr>, usize>,
+    by_address: BTreeMap<Option<IpAddr>, usize>,
 }
 
-pub(super) struct Place {
-    taken: Arc<Mutex<Taken>>,
+pub(super) struct SlotPermit {
+    taken: Arc<Mutex<SlotCounts>>,
     address: Option<IpAddr>,
 }
 
-impl Places {
-    pub(super) fn new(all: usize) -> Places {
-        Places { taken: Arc::default(), all }
+impl HandshakeSlots {
+    pub(super) fn new(all: usize) -> HandshakeSlots {
+        HandshakeSlots { taken: Arc::default(), all }
     }
 
     /// Takes a place for a peer, if one is free for its address.
-    pub(super) fn take(&self, peer: &Peer) -> Option<Place> {
+    pub(super) fn try_acquire(&self, peer: &Peer) -> Option<SlotPermit> {
         let address = match peer {
             Peer::Tcp(address) => Some(address.ip().to_canonical()),
             Peer::Unix => None,
         };
         let mut taken = lock(&self.taken);
-        let own = taken.of.get(&address).copied().unwrap_or(0);
+        let own = taken.by_address.get(&address).copied().unwrap_or(0);
         if taken.all >= self.all || own >= self.all.div_ceil(2) {
             return None;
         }
         taken.all += 1;
-        taken.of.insert(address, own + 1);
-        Some(Place { taken: Arc::clone(&self.taken), address })
+        taken.by_address.insert(address, own + 1);
+        Some(SlotPermit { taken: Arc::clone(&self.taken), address })
     }
 }
 
-impl Drop for Place {
+impl Drop for SlotPermit {
     fn drop(&mut self) {
         let mut taken = lock(&self.taken);
         taken.all -= 1;
-        if let Some(own) = taken.of.get_mut(&self.address) {
+        if let Some(own) = taken.by_address.get_mut(&self.address) {
             *own -= 1;
             if *own == 0 {
-                taken.of.remove(&self.address);
+                taken.by_address.remove(&self.address);
             }
         }
     }
 }
 
-fn lock(taken: &Mutex<Taken>) -> MutexGuard<'_, Taken> {
+fn lock(taken: &Mutex<SlotCounts>) -> MutexGuard<'_, SlotCounts> {
     taken.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -71,14 +71,14 @@ mod tests {
     #[test]
     fn one_address_gets_at_most_half_of_the_places() {
         let peer = |last| Peer::Tcp(([192, 0, 2, last], 1).into());
-        let places = Places::new(5);
-        let mut one: Vec<Place> = std::iter::from_fn(|| places.take(&peer(1))).collect();
+        let places = HandshakeSlots::new(5);
+        let mut one: Vec<SlotPermit> = std::iter::from_fn(|| places.try_acquire(&peer(1))).collect();
         assert_eq!(one.len(), 3);
-        let others: Vec<Option<Place>> = [2, 3, 4].map(|last| places.take(&peer(last))).into();
+        let others: Vec<Option<SlotPermit>> = [2, 3, 4].map(|last| places.try_acquire(&peer(last))).into();
         assert_eq!(others.iter().flatten().count(), 2, "five in all");
         one.pop();
-        assert!(places.take(&peer(1)).is_some());
+        assert!(places.try_acquire(&peer(1)).is_some());
         drop((one, others));
-        assert!(lock(&places.taken).of.is_empty());
+        assert!(lock(&places.taken).by_address.is_empty());
     }
 }

@@ -1,11 +1,11 @@
 //! The kinds of messages on the cluster port, and the order in which each is sent and handled.
 
-use super::Purpose;
+use super::ConnectionPurpose;
 
 /// The kinds of messages. Their numbers are used on the wire: never reuse one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
-pub enum Kind {
+pub enum MessageKind {
     /// The first frame of a connection.
     Hello = 1,
     /// The answer to a hello.
@@ -54,9 +54,9 @@ pub enum Kind {
     Sites = 61,
 }
 
-impl Kind {
+impl MessageKind {
     /// Returns the kind with that number, if this build supports it.
-    pub fn from_u8(number: u8) -> Option<Kind> {
+    pub fn from_u8(number: u8) -> Option<MessageKind> {
         ALL.into_iter().find(|kind| *kind as u8 == number)
     }
 
@@ -64,10 +64,18 @@ impl Kind {
     /// turns, chunk by chunk, so a long message delays only its own lane.
     pub(super) fn lane(self) -> usize {
         match self {
-            Kind::Append => 1,
-            Kind::Forward | Kind::Propose | Kind::Status | Kind::LogEnd | Kind::Rise => 2,
-            Kind::JoinChallenge | Kind::JoinAnswer | Kind::Activate | Kind::Sites => 2,
-            Kind::SnapshotBegin | Kind::SnapshotChunk | Kind::SnapshotFinish | Kind::Restore | Kind::Replicate => 3,
+            MessageKind::Append => 1,
+            MessageKind::Forward
+            | MessageKind::Propose
+            | MessageKind::Status
+            | MessageKind::LogEnd
+            | MessageKind::Rise => 2,
+            MessageKind::JoinChallenge | MessageKind::JoinAnswer | MessageKind::Activate | MessageKind::Sites => 2,
+            MessageKind::SnapshotBegin
+            | MessageKind::SnapshotChunk
+            | MessageKind::SnapshotFinish
+            | MessageKind::Restore
+            | MessageKind::Replicate => 3,
             _ => 0,
         }
     }
@@ -75,20 +83,27 @@ impl Kind {
     /// Returns whether requests of this kind are handled and answered in the order in which they were sent, for each
     /// lane.
     pub(super) fn is_ordered(self) -> bool {
-        matches!(self, Kind::Append | Kind::Fitness | Kind::SnapshotChunk)
+        matches!(self, MessageKind::Append | MessageKind::Fitness | MessageKind::SnapshotChunk)
     }
 
     /// Returns whether a repeated request does no harm, so that it can be abandoned at once on a suspect connection.
     pub(super) fn is_idempotent(self) -> bool {
-        !matches!(self, Kind::Forward | Kind::Propose | Kind::Transfer | Kind::JoinAnswer | Kind::Restore)
+        !matches!(
+            self,
+            MessageKind::Forward
+                | MessageKind::Propose
+                | MessageKind::Transfer
+                | MessageKind::JoinAnswer
+                | MessageKind::Restore
+        )
     }
 
     /// Returns the purpose of the connections on which this kind may be sent.
-    pub(super) fn purpose(self) -> Purpose {
+    pub(super) fn purpose(self) -> ConnectionPurpose {
         match self {
-            Kind::JoinChallenge | Kind::JoinAnswer | Kind::Activate => Purpose::Join,
-            Kind::Replicate => Purpose::Site,
-            _ => Purpose::Member,
+            MessageKind::JoinChallenge | MessageKind::JoinAnswer | MessageKind::Activate => ConnectionPurpose::Join,
+            MessageKind::Replicate => ConnectionPurpose::Site,
+            _ => ConnectionPurpose::Member,
         }
     }
 }
@@ -96,31 +111,31 @@ impl Kind {
 /// Number of lanes.
 pub(super) const LANES: usize = 4;
 
-const ALL: [Kind; 24] = [
-    Kind::Hello,
-    Kind::Answer,
-    Kind::Ping,
-    Kind::Fitness,
-    Kind::Append,
-    Kind::Heartbeat,
-    Kind::Vote,
-    Kind::PreVote,
-    Kind::Transfer,
-    Kind::SnapshotBegin,
-    Kind::SnapshotChunk,
-    Kind::SnapshotFinish,
-    Kind::ReadIndex,
-    Kind::Forward,
-    Kind::Propose,
-    Kind::Status,
-    Kind::LogEnd,
-    Kind::Rise,
-    Kind::JoinChallenge,
-    Kind::JoinAnswer,
-    Kind::Activate,
-    Kind::Restore,
-    Kind::Replicate,
-    Kind::Sites,
+const ALL: [MessageKind; 24] = [
+    MessageKind::Hello,
+    MessageKind::Answer,
+    MessageKind::Ping,
+    MessageKind::Fitness,
+    MessageKind::Append,
+    MessageKind::Heartbeat,
+    MessageKind::Vote,
+    MessageKind::PreVote,
+    MessageKind::Transfer,
+    MessageKind::SnapshotBegin,
+    MessageKind::SnapshotChunk,
+    MessageKind::SnapshotFinish,
+    MessageKind::ReadIndex,
+    MessageKind::Forward,
+    MessageKind::Propose,
+    MessageKind::Status,
+    MessageKind::LogEnd,
+    MessageKind::Rise,
+    MessageKind::JoinChallenge,
+    MessageKind::JoinAnswer,
+    MessageKind::Activate,
+    MessageKind::Restore,
+    MessageKind::Replicate,
+    MessageKind::Sites,
 ];
 
 #[cfg(test)]
@@ -130,9 +145,9 @@ mod tests {
     #[test]
     fn numbers_are_unique_and_known() {
         for kind in ALL {
-            assert_eq!(Kind::from_u8(kind as u8), Some(kind));
+            assert_eq!(MessageKind::from_u8(kind as u8), Some(kind));
             assert!(kind.lane() < LANES);
         }
-        assert_eq!(Kind::from_u8(0), None);
+        assert_eq!(MessageKind::from_u8(0), None);
     }
 }

@@ -12,12 +12,12 @@ use super::{DialError, Transport, TransportConfig};
 use crate::raft::types::Incarnation;
 
 /// The connection to one peer.
-pub(super) struct Link {
+pub(super) struct PeerLink {
     peer: Incarnation,
-    state: Mutex<State>,
+    state: Mutex<LinkState>,
 }
 
-struct State {
+struct LinkState {
     mux: Option<Mux>,
     dialling: bool,
     waiting: Vec<oneshot::Sender<Result<Mux, String>>>,
@@ -29,15 +29,15 @@ struct State {
     record: (u64, u64),
 }
 
-enum Next {
+enum ConnectStep {
     Use(Mux),
     Fail(String),
     Wait(oneshot::Receiver<Result<Mux, String>>, bool),
 }
 
-impl Link {
-    fn new(peer: Incarnation) -> Link {
-        let state = State {
+impl PeerLink {
+    fn new(peer: Incarnation) -> PeerLink {
+        let state = LinkState {
             mux: None,
             dialling: false,
             waiting: Vec::new(),
@@ -47,7 +47,7 @@ impl Link {
             closed: false,
             record: (0, 0),
         };
-        Link { peer, state: Mutex::new(state) }
+        PeerLink { peer, state: Mutex::new(state) }
     }
 
     /// Returns the open connection, if it accepts new requests.
@@ -67,10 +67,10 @@ impl Link {
         }
     }
 
-    /// Like [`Link::close`], but requests in progress may finish.
-    pub(super) fn leave(&self, reason: &str) {
+    /// Like [`PeerLink::close`], but requests in progress may finish.
+    pub(super) fn close_gracefully(&self, reason: &str) {
         if let Some(mux) = self.state().mux.take() {
-            mux.leave();
+            mux.close_gracefully();
         }
         self.close(reason);
     }
@@ -81,7 +81,7 @@ impl Link {
     }
 
     /// Adds an existing connection. Returns false if there already is one, or if the link is closed.
-    pub(super) fn adopt(&self, mux: &Mux) -> bool {
+    pub(super) fn attach_mux(&self, mux: &Mux) -> bool {
         let mut state = self.state();
         let present = state.mux.as_ref().is_some_and(Mux::is_usable);
         if state.closed || present {
@@ -93,26 +93,26 @@ impl Link {
 
     /// Returns the next step to get a connection. `record` is the order of the newest address record. If it is newer
     /// than the record of the last attempt, this node connects immediately, even after failures.
-    fn next(&self, record: (u64, u64)) -> Next {
+    fn next_step(&self, record: (u64, u64)) -> ConnectStep {
         let mut state = self.state();
         if let Some(mux) = state.mux.clone().filter(Mux::is_usable) {
-            return Next::Use(mux);
+            return ConnectStep::Use(mux);
         }
         state.mux = None;
         if record > state.record {
             (state.record, state.failures, state.not_before) = (record, 0, Instant::now());
         }
         if state.closed || (!state.dialling && Instant::now() < state.not_before) {
-            return Next::Fail(state.last_error.clone());
+            return ConnectStep::Fail(state.last_error.clone());
         }
         let (answer, receiver) = oneshot::channel();
         state.waiting.push(answer);
         let first = !std::mem::replace(&mut state.dialling, true);
-        Next::Wait(receiver, first)
+        ConnectStep::Wait(receiver, first)
     }
 
     /// Records the result of an attempt to connect.
-    fn dialled(&self, result: Result<Mux, DialError>, config: &TransportConfig) {
+    fn record_dial_result(&self, result: Result<Mux, DialError>, config: &TransportConfig) {
         let mut state = self.state();
         state.dialling = false;
         let result = match result {
@@ -144,11 +144,11 @@ impl Link {
     }
 
     /// Returns the number of consecutive failures. Each attempt uses the next known address.
-    fn failures(&self) -> u32 {
+    fn failure_count(&self) -> u32 {
         self.state().failures
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, LinkState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -161,10 +161,10 @@ impl Transport {
             return Err(not_sent("this node is stopping".into()));
         }
         let link = self.link(peer);
-        let receiver = match link.next(self.0.book.order(peer)) {
-            Next::Use(mux) => return Ok(mux),
-            Next::Fail(reason) => return Err(not_sent(reason)),
-            Next::Wait(receiver, first) => {
+        let receiver = match link.next_step(self.0.book.record_order(peer)) {
+            ConnectStep::Use(mux) => return Ok(mux),
+            ConnectStep::Fail(reason) => return Err(not_sent(reason)),
+            ConnectStep::Wait(receiver, first) => {
                 if first {
                     self.dial_in_background(link);
                 }
@@ -191,13 +191,14 @@ impl Transport {
                 () = tokio::time::sleep(pause) => {}
             }
             let own = self.0.identity.incarnation();
-            let members: Vec<Incarnation> = self.facts().members.keys().copied().filter(|peer| *peer != own).collect();
+            let members: Vec<Incarnation> =
+                self.peer_table().members.keys().copied().filter(|peer| *peer != own).collect();
             if self.0.identity.cluster().is_none() {
                 continue;
             }
             for peer in members {
                 let link = self.link(peer);
-                if let Next::Wait(_, true) = link.next(self.0.book.order(peer)) {
+                if let ConnectStep::Wait(_, true) = link.next_step(self.0.book.record_order(peer)) {
                     self.dial_in_background(link);
                 }
             }
@@ -205,15 +206,15 @@ impl Transport {
     }
 
     /// Returns the link to a peer, closed or not.
-    pub(super) fn link(&self, peer: Incarnation) -> Arc<Link> {
-        Arc::clone(self.links().entry(peer).or_insert_with(|| Arc::new(Link::new(peer))))
+    pub(super) fn link(&self, peer: Incarnation) -> Arc<PeerLink> {
+        Arc::clone(self.links().entry(peer).or_insert_with(|| Arc::new(PeerLink::new(peer))))
     }
 
-    fn dial_in_background(&self, link: Arc<Link>) {
+    fn dial_in_background(&self, link: Arc<PeerLink>) {
         let transport = self.clone();
         tokio::spawn(async move {
-            let result = transport.dial(link.peer, link.failures()).await;
-            link.dialled(result, &transport.0.config);
+            let result = transport.dial(link.peer, link.failure_count()).await;
+            link.record_dial_result(result, &transport.0.config);
         });
     }
 }

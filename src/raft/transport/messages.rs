@@ -14,7 +14,7 @@ pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, CallError> 
     postcard::from_bytes(bytes).map_err(|error| CallError::Remote(format!("a malformed answer: {error}")))
 }
 
-pub(super) fn request<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
+pub(super) fn decode_request<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
     postcard::from_bytes(bytes).map_err(|error| format!("a malformed request: {error}"))
 }
 
@@ -30,7 +30,7 @@ mod tests {
     use openraft::{EntryPayload, Membership};
 
     use super::*;
-    use crate::raft::command::{Batch, Body, Command};
+    use crate::raft::command::{Batch, Command, CommandBody};
     use crate::raft::types::{Entry, LogId, Member, SnapshotMeta, StoredMembership, TypeConfig, Vote};
 
     fn round_trip<T: Serialize + DeserializeOwned + Debug>(message: &T) {
@@ -39,7 +39,7 @@ mod tests {
         assert_eq!(format!("{message:?}"), format!("{back:?}"));
         assert_eq!(encode(&back), bytes);
         for cut in 0..bytes.len() {
-            let _ = request::<T>(&bytes[..cut]);
+            let _ = decode_request::<T>(&bytes[..cut]);
         }
     }
 
@@ -63,7 +63,7 @@ mod tests {
 
     #[test]
     fn every_message_decodes_to_the_encoded_one() {
-        let command = Command::encode(&Body::Batch(Batch { epoch: 3, ..Batch::default() }));
+        let command = Command::encode(&CommandBody::Batch(Batch { epoch: 3, ..Batch::default() }));
         let entries = vec![
             Entry { log_id: log_id(2, 6), payload: EntryPayload::Blank },
             Entry { log_id: log_id(2, 7), payload: EntryPayload::Normal(command) },

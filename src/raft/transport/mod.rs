@@ -15,9 +15,10 @@
 mod accept;
 pub mod admission;
 mod checkpoints;
-mod dial;
 mod confirm_leadership;
+mod dial;
 pub mod frame;
+mod handshake_slots;
 pub mod kind;
 mod link;
 pub mod messages;
@@ -25,7 +26,6 @@ mod mux;
 pub mod network;
 mod outbox;
 mod peers;
-mod handshake_slots;
 pub mod raft_server;
 mod serve;
 mod sites;
@@ -44,21 +44,21 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 use tokio::task::AbortHandle;
 
-pub use admission::{Fitness, REMOVED, Removal};
+pub use admission::{Fitness, REMOVED, RemovalNotice};
 pub use dial::{DialError, JoinReply};
-pub use kind::Kind;
+pub use kind::MessageKind;
 pub use mux::CallError;
 pub use peers::PeerStatus;
-pub use raft_server::Served;
+pub use raft_server::RpcActivity;
 pub use serve::Handler;
-pub use sites::SiteLine;
+pub use sites::SiteConnection;
 
-use self::link::Link;
+use self::link::PeerLink;
 use self::mux::{LEAVE, Mux};
-use self::peers::Facts;
-use self::serve::Dispatch;
+use self::peers::PeerTable;
+use self::serve::HandlerTable;
 use self::tls::Tls;
-use super::address_book::{AddressBook, PeerCard};
+use super::address_book::{AddressBook, SignedPeer};
 use super::grant::PublicKey;
 use super::identity::Identity;
 use super::types::{Incarnation, LogId, Member};
@@ -67,7 +67,7 @@ use crate::runtime::{Listener, Runtime};
 use crate::telemetry::LogThrottle;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Purpose {
+pub enum ConnectionPurpose {
     /// A connection between members.
     Member,
     /// A connection from a node that wants to become a member.
@@ -85,7 +85,7 @@ pub struct PeerInfo {
     pub label: String,
     /// The key that TLS has proved.
     pub public_key: PublicKey,
-    pub purpose: Purpose,
+    pub purpose: ConnectionPurpose,
     /// Socket address of the peer; only known for incoming connections.
     pub remote: Option<SocketAddr>,
 }
@@ -134,7 +134,7 @@ pub struct TransportConfig {
 impl TransportConfig {
     /// Returns the limits of a connection that any node can open. A joining node only asks for a challenge and sends
     /// an answer.
-    pub(super) fn for_joiners(&self) -> TransportConfig {
+    pub(super) fn joiner_limits(&self) -> TransportConfig {
         TransportConfig {
             max_message: JOIN_MESSAGE,
             max_in_flight: 2 * JOIN_MESSAGE as u32,
@@ -174,22 +174,22 @@ impl Default for TransportConfig {
 
 /// A node's end of the cluster port. Cheap to clone; clones share everything.
 #[derive(Clone)]
-pub struct Transport(Arc<Inner>);
+pub struct Transport(Arc<TransportInner>);
 
-struct Inner {
+struct TransportInner {
     runtime: Runtime,
     identity: Identity,
     book: AddressBook,
     tls: Tls,
     config: Arc<TransportConfig>,
     for_joiners: Arc<TransportConfig>,
-    dispatch: Dispatch,
-    links: Mutex<BTreeMap<Incarnation, Arc<Link>>>,
-    accepted: accept::Accepted,
-    facts: Mutex<Facts>,
+    dispatch: HandlerTable,
+    links: Mutex<BTreeMap<Incarnation, Arc<PeerLink>>>,
+    accepted: accept::InboundConnections,
+    facts: Mutex<PeerTable>,
     hooks: RwLock<Hooks>,
     /// This node, and the voters that answered fastest when it last confirmed its leadership.
-    quick: Mutex<BTreeSet<Incarnation>>,
+    fastest_voters: Mutex<BTreeSet<Incarnation>>,
     /// Limits the log lines about nodes that this node does not admit, and about nodes that do not admit this node.
     not_admitted: LogThrottle,
     stopped: AtomicBool,
@@ -227,17 +227,17 @@ impl Transport {
     ) -> io::Result<Transport> {
         let book = AddressBook::open(runtime, identity.directory()).await?;
         let tls = Tls::new(&identity, &runtime.clock)?;
-        let facts = Mutex::new(Facts::new(advertise));
-        let transport = Transport(Arc::new(Inner {
+        let facts = Mutex::new(PeerTable::new(advertise));
+        let transport = Transport(Arc::new(TransportInner {
             runtime: runtime.clone(),
             identity,
             book,
             tls,
-            dispatch: Dispatch::default(),
-            quick: Mutex::default(),
+            dispatch: HandlerTable::default(),
+            fastest_voters: Mutex::default(),
             links: Mutex::default(),
-            accepted: accept::Accepted::new(&config),
-            for_joiners: Arc::new(config.for_joiners()),
+            accepted: accept::InboundConnections::new(&config),
+            for_joiners: Arc::new(config.joiner_limits()),
             config: Arc::new(config),
             facts,
             hooks: RwLock::default(),
@@ -246,12 +246,12 @@ impl Transport {
             listening: Mutex::default(),
             stop: [Notify::new(), Notify::new()],
         }));
-        transport.register(Kind::Fitness, peers::fitness_handler(&transport));
+        transport.register(MessageKind::Fitness, peers::fitness_handler(&transport));
         let listening =
             listeners.into_iter().map(|listener| tokio::spawn(transport.clone().listen(listener)).abort_handle());
-        transport.listening().extend(listening);
+        transport.listener_tasks().extend(listening);
         tokio::spawn(transport.clone().keep_connected());
-        tokio::spawn(transport.clone().save_book());
+        tokio::spawn(transport.clone().save_address_book());
         Ok(transport)
     }
 
@@ -262,13 +262,13 @@ impl Transport {
     pub async fn call(
         &self,
         peer: Incarnation,
-        kind: Kind,
+        kind: MessageKind,
         body: Bytes,
         deadline: Duration,
     ) -> Result<Bytes, CallError> {
         let result = self.call_once(peer, kind, body.clone(), deadline).await;
         match result {
-            Err(CallError::Unknown(_)) if kind == Kind::Forward && mutant("repeat-forward") => {
+            Err(CallError::Unknown(_)) if kind == MessageKind::Forward && mutant("repeat-forward") => {
                 self.call_once(peer, kind, body, deadline).await
             }
             result => result,
@@ -278,7 +278,7 @@ impl Transport {
     async fn call_once(
         &self,
         peer: Incarnation,
-        kind: Kind,
+        kind: MessageKind,
         body: Bytes,
         deadline: Duration,
     ) -> Result<Bytes, CallError> {
@@ -288,7 +288,7 @@ impl Transport {
     }
 
     /// Registers or replaces the handler of a kind.
-    pub fn register(&self, kind: Kind, handler: Handler) {
+    pub fn register(&self, kind: MessageKind, handler: Handler) {
         self.0.dispatch.register(kind, handler);
     }
 
@@ -304,7 +304,7 @@ impl Transport {
 
     /// Sets the current membership: the members to stay connected to, their keys, and their addresses.
     pub fn set_members(&self, members: BTreeMap<Incarnation, Member>) {
-        self.facts().members = members;
+        self.peer_table().members = members;
     }
 
     /// Disconnects a removed incarnation. It can send no new requests, its connections close as soon as requests in
@@ -313,14 +313,14 @@ impl Transport {
     pub fn evict(&self, incarnation: Incarnation) {
         let link = self.links().remove(&incarnation);
         if let Some(link) = link {
-            link.leave("the peer was removed");
+            link.close_gracefully("the peer was removed");
         }
-        self.0.accepted.leave(incarnation);
+        self.0.accepted.drain_peer(incarnation);
         self.0.book.forget(incarnation);
-        let mut facts = self.facts();
+        let mut facts = self.peer_table();
         facts.members.remove(&incarnation);
         facts.peers.remove(&incarnation);
-        facts.fed.remove(&incarnation);
+        facts.sent_snapshots.remove(&incarnation);
     }
 
     pub fn identity(&self) -> &Identity {
@@ -336,27 +336,30 @@ impl Transport {
     }
 
     /// Returns this node's own card, or `None` until it belongs to a cluster.
-    pub fn card(&self) -> Option<PeerCard> {
+    pub fn signed_peer(&self) -> Option<SignedPeer> {
         let grant = self.0.identity.cluster()?.grant;
-        let (sequence, address) = self.facts().advertised();
-        Some(PeerCard { grant, record: super::address_book::AddressRecord::sign(&self.0.identity, sequence, &address) })
+        let (sequence, address) = self.peer_table().advertised_address();
+        Some(SignedPeer {
+            grant,
+            record: super::address_book::AddressRecord::sign(&self.0.identity, sequence, &address),
+        })
     }
 
     /// Returns the address that this node sends to other nodes as its own.
     pub fn advertised(&self) -> String {
-        self.facts().advertised().1
+        self.peer_table().advertised_address().1
     }
 
     /// Sets the data about the log for hellos: the last log id, and the term of the vote that was on disk when the
     /// process started. That term never falls, so a lower one in a later start reveals a rolled-back disk.
     pub fn set_log_facts(&self, term_at_start: u64, last_log: Option<LogId>) {
-        let mut facts = self.facts();
+        let mut facts = self.peer_table();
         (facts.term, facts.last_log) = (term_at_start, last_log);
     }
 
     /// Declines requests of this kind from now on. Their senders learn that the requests were not carried out.
-    pub fn decline(&self, kind: Kind) {
-        self.0.dispatch.forget(kind);
+    pub fn decline(&self, kind: MessageKind) {
+        self.0.dispatch.unregister(kind);
     }
 
     /// Declines all requests from now on.
@@ -370,7 +373,7 @@ impl Transport {
         if self.0.stopped.swap(true, Ordering::AcqRel) {
             return;
         }
-        self.listening().drain(..).for_each(|listening| listening.abort());
+        self.listener_tasks().drain(..).for_each(|listening| listening.abort());
         for stop in &self.0.stop {
             stop.notify_one();
         }
@@ -378,7 +381,7 @@ impl Transport {
         self.drain(LEAVE).await;
         let muxes = self.muxes();
         let links = std::mem::take(&mut *self.links());
-        muxes.iter().filter(|mux| mux.has_answered()).for_each(Mux::part);
+        muxes.iter().filter(|mux| mux.has_replied_to_all()).for_each(Mux::send_goodbye);
         let parted = async {
             while !muxes.iter().all(Mux::is_closed) {
                 tokio::time::sleep(ANSWERED_POLL).await;
@@ -389,7 +392,7 @@ impl Transport {
             link.close("this node is stopping");
         }
         self.0.accepted.close_all();
-        self.0.book.keep_acknowledged();
+        self.0.book.mark_acks_dirty();
         if let Err(error) = self.0.book.save().await {
             tracing::warn!(%error, "could not write the address book");
         }
@@ -400,7 +403,7 @@ impl Transport {
     pub async fn drain(&self, within: Duration) {
         let muxes = self.muxes();
         let answered = async {
-            while !muxes.iter().all(Mux::has_answered) {
+            while !muxes.iter().all(Mux::has_replied_to_all) {
                 tokio::time::sleep(ANSWERED_POLL).await;
             }
         };
@@ -414,12 +417,12 @@ impl Transport {
     }
 
     /// Returns the limits of a connection with this purpose, which this node has accepted or opened.
-    fn bounds(&self, purpose: Purpose, is_accepted: bool) -> Arc<TransportConfig> {
+    fn limits_for(&self, purpose: ConnectionPurpose, is_accepted: bool) -> Arc<TransportConfig> {
         match purpose {
-            Purpose::Member => Arc::clone(&self.0.config),
-            Purpose::Join => Arc::clone(&self.0.for_joiners),
-            Purpose::Site if is_accepted => Arc::new(self.0.config.for_sites()),
-            Purpose::Site => Arc::new(self.0.config.to_sites()),
+            ConnectionPurpose::Member => Arc::clone(&self.0.config),
+            ConnectionPurpose::Join => Arc::clone(&self.0.for_joiners),
+            ConnectionPurpose::Site if is_accepted => Arc::new(self.0.config.inbound_site_limits()),
+            ConnectionPurpose::Site => Arc::new(self.0.config.outbound_site_limits()),
         }
     }
 
@@ -427,30 +430,30 @@ impl Transport {
         self.0.stopped.load(Ordering::Acquire)
     }
 
-    fn removed(&self, incarnation: Incarnation) -> Option<u64> {
+    fn removal_index(&self, incarnation: Incarnation) -> Option<u64> {
         let hook = self.0.hooks.read().unwrap_or_else(PoisonError::into_inner).removed.clone();
         hook.and_then(|hook| hook(incarnation))
     }
 
-    fn links(&self) -> MutexGuard<'_, BTreeMap<Incarnation, Arc<Link>>> {
+    fn links(&self) -> MutexGuard<'_, BTreeMap<Incarnation, Arc<PeerLink>>> {
         self.0.links.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn facts(&self) -> MutexGuard<'_, Facts> {
+    fn peer_table(&self) -> MutexGuard<'_, PeerTable> {
         self.0.facts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn listening(&self) -> MutexGuard<'_, Vec<AbortHandle>> {
+    fn listener_tasks(&self) -> MutexGuard<'_, Vec<AbortHandle>> {
         self.0.listening.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    async fn save_book(self) {
+    async fn save_address_book(self) {
         loop {
             tokio::select! {
                 biased;
                 () = self.0.stop[1].notified() => return,
-                () = self.0.book.changed() => {}
-                () = tokio::time::sleep(SAVE_ACKNOWLEDGED) => self.0.book.keep_acknowledged(),
+                () = self.0.book.wait_for_change() => {}
+                () = tokio::time::sleep(SAVE_ACKNOWLEDGED) => self.0.book.mark_acks_dirty(),
             }
             if let Err(error) = self.0.book.save().await {
                 tracing::warn!(%error, "could not write the address book");

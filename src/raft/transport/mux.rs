@@ -16,9 +16,9 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
 use tokio::time::Instant;
 
 use super::frame::{self, CANCEL, DECLINED, FAILED, Frame, ONE_WAY, RESPONSE};
-use super::kind::Kind;
-use super::outbox::{Outbox, Outgoing, Pushed, Unsent};
-use super::serve::{Dispatch, Server};
+use super::kind::MessageKind;
+use super::outbox::{CancelResult, Outbox, OutgoingMessage, PushResult};
+use super::serve::{HandlerTable, RequestServer};
 use super::{PeerInfo, TransportConfig};
 use crate::runtime::{Runtime, Stream};
 
@@ -38,42 +38,42 @@ pub enum CallError {
 
 /// One admitted connection. Cheap to clone.
 #[derive(Clone)]
-pub(super) struct Mux(Arc<Shared>);
+pub(super) struct Mux(Arc<MuxInner>);
 
-struct Shared {
+struct MuxInner {
     peer: PeerInfo,
     runtime: Runtime,
     config: Arc<TransportConfig>,
     out: Outbox,
-    calls: Mutex<Calls>,
+    calls: Mutex<PendingCalls>,
     stop: Notify,
     retired: AtomicBool,
-    /// Time at which this node began to end the connection, in nanoseconds since `born`; 0 if it has not.
+    /// Time at which this node began to end the connection, in nanoseconds since `created`; 0 if it has not.
     leaving: AtomicU64,
     /// Whether this node has announced to the peer that it carries out no further requests.
     parted: AtomicBool,
     /// Number of the peer's requests that are not answered yet.
     serving: Arc<AtomicUsize>,
-    /// Time of the last received bytes, in nanoseconds since `born`, and by the boot clock.
-    born: Instant,
-    heard: AtomicU64,
-    heard_boot: AtomicU64,
+    /// Time of the last received bytes, in nanoseconds since `created`, and by the boot clock.
+    created: Instant,
+    last_received: AtomicU64,
+    last_received_boot: AtomicU64,
     /// Whether a part of a request was received since the last check.
-    taking: AtomicBool,
+    has_received: AtomicBool,
     /// Whether anything was sent since the last check.
-    telling: AtomicBool,
+    has_sent: AtomicBool,
 }
 
 #[derive(Default)]
-struct Calls {
+struct PendingCalls {
     next: u64,
-    waiting: BTreeMap<u64, (Kind, oneshot::Sender<Result<Bytes, CallError>>)>,
+    waiting: BTreeMap<u64, (MessageKind, oneshot::Sender<Result<Bytes, CallError>>)>,
     closed: Option<String>,
 }
 
 impl Mux {
     pub(super) fn new(peer: PeerInfo, runtime: &Runtime, config: &Arc<TransportConfig>) -> Mux {
-        Mux(Arc::new(Shared {
+        Mux(Arc::new(MuxInner {
             peer,
             runtime: runtime.clone(),
             config: Arc::clone(config),
@@ -84,11 +84,11 @@ impl Mux {
             leaving: AtomicU64::new(0),
             parted: AtomicBool::new(false),
             serving: Arc::default(),
-            born: Instant::now(),
-            heard: AtomicU64::new(0),
-            heard_boot: AtomicU64::new(nanos(runtime.clock.boot())),
-            taking: AtomicBool::new(false),
-            telling: AtomicBool::new(false),
+            created: Instant::now(),
+            last_received: AtomicU64::new(0),
+            last_received_boot: AtomicU64::new(nanos(runtime.clock.boot())),
+            has_received: AtomicBool::new(false),
+            has_sent: AtomicBool::new(false),
         }))
     }
 
@@ -98,34 +98,34 @@ impl Mux {
 
     /// Returns whether new requests may use the connection.
     pub(super) fn is_usable(&self) -> bool {
-        !self.0.retired.load(Ordering::Acquire) && !self.is_leaving() && self.calls().closed.is_none()
+        !self.0.retired.load(Ordering::Acquire) && !self.is_closing() && self.calls().closed.is_none()
     }
 
     /// Returns whether both handles belong to the same connection.
-    pub(super) fn is(&self, other: &Mux) -> bool {
+    pub(super) fn is_same_connection(&self, other: &Mux) -> bool {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
     /// Returns the time of the last received bytes, by the boot clock.
-    pub(super) fn heard_boot(&self) -> Duration {
-        Duration::from_nanos(self.0.heard_boot.load(Ordering::Acquire))
+    pub(super) fn last_received_at(&self) -> Duration {
+        Duration::from_nanos(self.0.last_received_boot.load(Ordering::Acquire))
     }
 
     /// Sends a request and waits for its answer.
-    pub(super) async fn call(&self, kind: Kind, body: Bytes, deadline: Duration) -> Result<Bytes, CallError> {
+    pub(super) async fn call(&self, kind: MessageKind, body: Bytes, deadline: Duration) -> Result<Bytes, CallError> {
         let until = Instant::now() + deadline;
-        match tokio::time::timeout(deadline, self.start(kind, body)).await {
+        match tokio::time::timeout(deadline, self.start_call(kind, body)).await {
             Ok(pending) => pending?.wait(until.saturating_duration_since(Instant::now())).await,
             Err(_) => Err(CallError::NotSent("no space in the connection's queue in time".into())),
         }
     }
 
     /// Queues a request as soon as there is space. Requests of an ordered kind are handled in the order of these calls.
-    pub(super) async fn start(&self, kind: Kind, body: Bytes) -> Result<Pending, CallError> {
+    pub(super) async fn start_call(&self, kind: MessageKind, body: Bytes) -> Result<PendingCall, CallError> {
         if body.len() > self.0.config.max_message {
             return Err(CallError::NotSent(format!("a message of {} bytes", body.len())));
         }
-        let room = self.0.out.room(kind, body.len()).await;
+        let room = self.0.out.reserve_space(kind, body.len()).await;
         let (answer, receiver) = oneshot::channel();
         let id = {
             let mut calls = self.calls();
@@ -137,7 +137,8 @@ impl Mux {
             calls.waiting.insert(id, (kind, answer));
             id
         };
-        let mut pending = Pending { mux: self.clone(), id, kind, receiver, since: self.now(), done: false };
+        let mut pending =
+            PendingCall { mux: self.clone(), id, kind, receiver, since: self.elapsed_nanos(), done: false };
         if !self.push(kind, id, 0, body, room) {
             pending.done = true;
             return Err(CallError::NotSent("the connection was closed".into()));
@@ -146,12 +147,12 @@ impl Mux {
     }
 
     /// Sends a message that has no answer.
-    pub(super) fn notify(&self, kind: Kind, body: Bytes) {
+    pub(super) fn notify(&self, kind: MessageKind, body: Bytes) {
         self.push(kind, 0, ONE_WAY, body, None);
     }
 
     /// Answers a request.
-    pub(super) fn reply(&self, kind: Kind, id: u64, flags: u8, body: Bytes) {
+    pub(super) fn reply(&self, kind: MessageKind, id: u64, flags: u8, body: Bytes) {
         let (flags, body) = match body.len() <= self.0.config.max_message {
             true => (flags, body),
             false => (FAILED, Bytes::from_static(b"the answer is too long")),
@@ -161,22 +162,22 @@ impl Mux {
 
     /// Closes the connection.
     pub(super) fn close(&self) {
-        self.fail("the connection was closed");
+        self.fail_calls("the connection was closed");
         self.0.stop.notify_one();
     }
 
     /// Accepts no new requests in either direction. The connection ends when those in progress are answered or have
     /// reached their deadline.
-    pub(super) fn leave(&self) {
-        let _ = self.0.leaving.compare_exchange(0, self.now().max(1), Ordering::AcqRel, Ordering::Acquire);
+    pub(super) fn close_gracefully(&self) {
+        let _ = self.0.leaving.compare_exchange(0, self.elapsed_nanos().max(1), Ordering::AcqRel, Ordering::Acquire);
     }
 
     /// Tells the peer that all its requests are answered and that this node carries out no others, so that the peer
-    /// can send its remaining requests to another node. Call this only after [`Mux::has_answered`], when new requests
+    /// can send its remaining requests to another node. Call this only after [`Mux::has_replied_to_all`], when new requests
     /// are declined. The peer then closes the connection.
-    pub(super) fn part(&self) {
+    pub(super) fn send_goodbye(&self) {
         if !self.0.parted.swap(true, Ordering::AcqRel) {
-            self.push(Kind::Ping, 0, CANCEL | ONE_WAY, Bytes::new(), None);
+            self.push(MessageKind::Ping, 0, CANCEL | ONE_WAY, Bytes::new(), None);
         }
     }
 
@@ -184,22 +185,22 @@ impl Mux {
         self.calls().closed.is_some()
     }
 
-    pub(super) fn is_leaving(&self) -> bool {
+    pub(super) fn is_closing(&self) -> bool {
         self.0.leaving.load(Ordering::Acquire) != 0
     }
 
     /// Returns whether no request is in progress in either direction.
     pub(super) fn is_idle(&self) -> bool {
-        self.calls().waiting.is_empty() && self.has_answered()
+        self.calls().waiting.is_empty() && self.has_replied_to_all()
     }
 
     /// Returns whether every request of the peer is answered, and the answers were passed to the network.
-    pub(super) fn has_answered(&self) -> bool {
+    pub(super) fn has_replied_to_all(&self) -> bool {
         self.0.serving.load(Ordering::Acquire) == 0 && self.0.out.is_written()
     }
 
     /// Returns the counter of the peer's requests that are not answered yet.
-    pub(super) fn serving(&self) -> Arc<AtomicUsize> {
+    pub(super) fn in_flight_counter(&self) -> Arc<AtomicUsize> {
         Arc::clone(&self.0.serving)
     }
 
@@ -214,7 +215,7 @@ impl Mux {
         for id in given_up {
             if let Some((kind, answer)) = calls.waiting.remove(&id) {
                 // The request is sent again over another connection, which may use the same slow line.
-                self.0.out.give_up(id, kind);
+                self.0.out.cancel(id, kind);
                 let _ = answer.send(Err(CallError::Unknown("the peer has gone silent".into())));
             }
         }
@@ -222,30 +223,35 @@ impl Mux {
 
     /// Runs the connection until it ends, and returns the reason. `input` contains the bytes that were read after the
     /// hello.
-    pub(super) async fn run(self, stream: Stream, input: BytesMut, dispatch: Dispatch) -> &'static str {
+    pub(super) async fn run(self, stream: Stream, input: BytesMut, dispatch: HandlerTable) -> &'static str {
         let _end = FailOnDrop(self.clone());
         let (read, write) = tokio::io::split(stream);
-        let server = Server::new(self.clone(), dispatch, Arc::clone(&self.0.config));
+        let server = RequestServer::new(self.clone(), dispatch, Arc::clone(&self.0.config));
         let reason = tokio::select! {
             biased;
             () = self.0.stop.notified() => "closed",
-            reason = self.read(read, input, &server) => reason,
-            reason = self.write(write) => reason,
+            reason = self.read_loop(read, input, &server) => reason,
+            reason = self.write_loop(write) => reason,
             reason = server.run_ordered() => reason,
-            reason = self.watch() => reason,
+            reason = self.ping_loop() => reason,
         };
-        self.fail(reason);
+        self.fail_calls(reason);
         reason
     }
 
-    async fn read(&self, mut stream: ReadHalf<Stream>, mut buffer: BytesMut, server: &Server) -> &'static str {
-        let mut answers = Answers::default();
+    async fn read_loop(
+        &self,
+        mut stream: ReadHalf<Stream>,
+        mut buffer: BytesMut,
+        server: &RequestServer,
+    ) -> &'static str {
+        let mut answers = PartialReplies::default();
         loop {
             loop {
-                match frame::take(&mut buffer, frame::MAX_BODY) {
+                match frame::take_frame(&mut buffer, frame::MAX_BODY) {
                     Ok(Some(frame)) => {
                         self.trace("recv", frame.id, frame.kind, frame.flags, &frame.body);
-                        if let Err(reason) = self.received(frame, server, &mut answers) {
+                        if let Err(reason) = self.handle_frame(frame, server, &mut answers) {
                             return reason;
                         }
                     }
@@ -254,33 +260,38 @@ impl Mux {
                 }
             }
             if !buffer.is_empty() {
-                self.0.taking.store(true, Ordering::Release);
+                self.0.has_received.store(true, Ordering::Release);
             }
             if buffer.capacity() - buffer.len() < READ_AHEAD / 4 {
                 buffer.reserve(READ_AHEAD);
             }
             match stream.read_buf(&mut buffer).await {
                 Ok(0) => return "the peer closed the connection",
-                Ok(_) => self.touch(),
+                Ok(_) => self.mark_received(),
                 Err(_) => return "the connection broke",
             }
         }
     }
 
-    fn received(&self, frame: Frame, server: &Server, answers: &mut Answers) -> Result<(), &'static str> {
-        if !frame.is(RESPONSE) {
-            if frame.kind == Kind::Ping as u8 && frame.is(CANCEL) {
+    fn handle_frame(
+        &self,
+        frame: Frame,
+        server: &RequestServer,
+        answers: &mut PartialReplies,
+    ) -> Result<(), &'static str> {
+        if !frame.has_flag(RESPONSE) {
+            if frame.kind == MessageKind::Ping as u8 && frame.has_flag(CANCEL) {
                 let waiting = std::mem::take(&mut self.calls().waiting);
                 for (_, answer) in waiting.into_values() {
                     let _ = answer.send(Err(CallError::NotSent("the peer is stopping".into())));
                 }
                 return Err("the peer is stopping");
             }
-            if frame.kind == Kind::Ping as u8 {
-                self.push(Kind::Ping, frame.id, RESPONSE, Bytes::new(), None);
+            if frame.kind == MessageKind::Ping as u8 {
+                self.push(MessageKind::Ping, frame.id, RESPONSE, Bytes::new(), None);
                 return Ok(());
             }
-            self.0.taking.store(true, Ordering::Release);
+            self.0.has_received.store(true, Ordering::Release);
             return server.receive(frame);
         }
         let (id, flags) = (frame.id, frame.flags);
@@ -300,7 +311,7 @@ impl Mux {
         Ok(())
     }
 
-    async fn write(&self, mut stream: WriteHalf<Stream>) -> &'static str {
+    async fn write_loop(&self, mut stream: WriteHalf<Stream>) -> &'static str {
         let mut buffer = BytesMut::with_capacity(WRITE_AT_ONCE * 2);
         loop {
             let trace = |id, kind, flags, body: &[u8]| self.trace("send", id, kind, flags, body);
@@ -308,7 +319,7 @@ impl Mux {
             if stream.write_all(&buffer).await.is_err() || stream.flush().await.is_err() {
                 return "the connection broke";
             }
-            self.0.telling.store(true, Ordering::Release);
+            self.0.has_sent.store(true, Ordering::Release);
             buffer.clear();
         }
     }
@@ -316,23 +327,23 @@ impl Mux {
     /// Pings a silent peer while an answer from it is expected, and from time to time on an idle connection. Also
     /// shows that this node is alive while the peer sends a long message and gets no answer yet: on a slow line the
     /// peer's ping waits behind that message.
-    async fn watch(&self) -> &'static str {
+    async fn ping_loop(&self) -> &'static str {
         let config = &self.0.config;
         let mut asked: Option<u64> = None;
         loop {
             tokio::time::sleep(config.ping_interval).await;
-            let (now, heard) = (self.now(), self.0.heard.load(Ordering::Acquire));
+            let (now, heard) = (self.elapsed_nanos(), self.0.last_received.load(Ordering::Acquire));
             let awaits = !self.calls().waiting.is_empty();
-            let tells = self.0.telling.swap(false, Ordering::AcqRel);
-            if self.0.taking.swap(false, Ordering::AcqRel) && !tells {
-                self.push(Kind::Ping, 0, RESPONSE, Bytes::new(), None);
+            let tells = self.0.has_sent.swap(false, Ordering::AcqRel);
+            if self.0.has_received.swap(false, Ordering::AcqRel) && !tells {
+                self.push(MessageKind::Ping, 0, RESPONSE, Bytes::new(), None);
             }
             if self.0.retired.load(Ordering::Acquire) && !awaits && self.0.out.is_empty() {
                 return "replaced by another connection";
             }
             let leaving = self.0.leaving.load(Ordering::Acquire);
             if leaving != 0 && self.is_idle() {
-                self.part();
+                self.send_goodbye();
             }
             if leaving != 0 && now.saturating_sub(leaving) > nanos(LEAVE) {
                 return "this node has closed the connection";
@@ -350,7 +361,7 @@ impl Mux {
                     }
                 }
                 None if silent >= if awaits { config.ping_interval } else { config.idle_ping } => {
-                    self.push(Kind::Ping, 0, 0, Bytes::new(), None);
+                    self.push(MessageKind::Ping, 0, 0, Bytes::new(), None);
                     asked = Some(now);
                 }
                 None => {}
@@ -358,17 +369,17 @@ impl Mux {
         }
     }
 
-    fn push(&self, kind: Kind, id: u64, flags: u8, body: Bytes, room: Option<OwnedSemaphorePermit>) -> bool {
-        let pushed = self.0.out.push(kind.lane(), Outgoing { id, kind: kind as u8, flags, body, sent: 0, room });
-        if pushed == Pushed::Unread {
+    fn push(&self, kind: MessageKind, id: u64, flags: u8, body: Bytes, room: Option<OwnedSemaphorePermit>) -> bool {
+        let pushed = self.0.out.push(kind.lane(), OutgoingMessage { id, kind: kind as u8, flags, body, sent: 0, room });
+        if pushed == PushResult::Unread {
             tracing::warn!(peer = self.0.peer.label, "closed the connection to a peer that does not read its answers");
             self.close();
         }
-        pushed == Pushed::Queued
+        pushed == PushResult::Queued
     }
 
     /// Returns an error to every waiting caller: *not sent* where that is certain, otherwise *unknown*.
-    fn fail(&self, reason: &str) {
+    fn fail_calls(&self, reason: &str) {
         let mut calls = self.calls();
         calls.closed.get_or_insert_with(|| reason.to_string());
         let unsent: BTreeSet<u64> = self.0.out.close().into_iter().collect();
@@ -382,28 +393,28 @@ impl Mux {
     }
 
     /// Abandons a request. Returns whether it is certain that the peer does not carry it out.
-    fn abandon(&self, id: u64, kind: Kind) -> Unsent {
+    fn abandon(&self, id: u64, kind: MessageKind) -> CancelResult {
         self.calls().waiting.remove(&id);
         match kind {
             // A late heartbeat still keeps a follower from starting an election.
-            Kind::Heartbeat => Unsent::Unknown,
-            _ => self.0.out.give_up(id, kind),
+            MessageKind::Heartbeat => CancelResult::Unknown,
+            _ => self.0.out.cancel(id, kind),
         }
     }
 
-    fn touch(&self) {
-        self.0.heard.store(self.now(), Ordering::Release);
-        self.0.heard_boot.store(nanos(self.0.runtime.clock.boot()), Ordering::Release);
+    fn mark_received(&self) {
+        self.0.last_received.store(self.elapsed_nanos(), Ordering::Release);
+        self.0.last_received_boot.store(nanos(self.0.runtime.clock.boot()), Ordering::Release);
     }
 
-    fn now(&self) -> u64 {
-        nanos(self.0.born.elapsed())
+    fn elapsed_nanos(&self) -> u64 {
+        nanos(self.0.created.elapsed())
     }
 
     fn trace(&self, direction: &str, id: u64, kind: u8, flags: u8, body: &[u8]) {
         if self.0.runtime.trace.is_on() {
             let (peer, digest, length) = (self.0.peer.incarnation, crc32c::crc32c(body), body.len());
-            let name = Kind::from_u8(kind);
+            let name = MessageKind::from_u8(kind);
             self.0.runtime.trace.event(
                 "rpc",
                 format_args!("{direction} {peer:016x} {name:?} id={id} flags={flags} {length} {digest:08x}"),
@@ -411,29 +422,29 @@ impl Mux {
         }
     }
 
-    fn calls(&self) -> MutexGuard<'_, Calls> {
+    fn calls(&self) -> MutexGuard<'_, PendingCalls> {
         self.0.calls.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A queued request. Dropping this abandons the request.
-pub(super) struct Pending {
+pub(super) struct PendingCall {
     mux: Mux,
     id: u64,
-    kind: Kind,
+    kind: MessageKind,
     receiver: oneshot::Receiver<Result<Bytes, CallError>>,
     since: u64,
     done: bool,
 }
 
-impl Pending {
+impl PendingCall {
     /// Waits for the answer.
     pub(super) async fn wait(mut self, deadline: Duration) -> Result<Bytes, CallError> {
-        self.answer(Instant::now() + deadline).await
+        self.wait_until(Instant::now() + deadline).await
     }
 
     /// Waits for the answer. The call may be dropped and repeated until it has returned.
-    pub(super) async fn answer(&mut self, until: Instant) -> Result<Bytes, CallError> {
+    pub(super) async fn wait_until(&mut self, until: Instant) -> Result<Bytes, CallError> {
         let left = until.saturating_duration_since(Instant::now());
         match tokio::time::timeout(left, &mut self.receiver).await {
             Ok(answer) => {
@@ -447,19 +458,19 @@ impl Pending {
     fn time_out(&mut self) -> CallError {
         self.done = true;
         // On a slow line a heartbeat behind a long message may take longer than its deadline.
-        let heard = self.mux.0.heard.load(Ordering::Acquire);
-        let silent = Duration::from_nanos(self.mux.now().saturating_sub(heard));
+        let heard = self.mux.0.last_received.load(Ordering::Acquire);
+        let silent = Duration::from_nanos(self.mux.elapsed_nanos().saturating_sub(heard));
         if heard < self.since && silent >= self.mux.0.config.suspect_after {
             self.mux.retire();
         }
         match self.mux.abandon(self.id, self.kind) {
-            Unsent::Surely => CallError::NotSent("the peer did not read the request in time".into()),
-            Unsent::Unknown => CallError::Unknown(TIMED_OUT.into()),
+            CancelResult::NotSent => CallError::NotSent("the peer did not read the request in time".into()),
+            CancelResult::Unknown => CallError::Unknown(TIMED_OUT.into()),
         }
     }
 }
 
-impl Drop for Pending {
+impl Drop for PendingCall {
     fn drop(&mut self) {
         if !self.done {
             self.mux.abandon(self.id, self.kind);
@@ -469,14 +480,14 @@ impl Drop for Pending {
 
 /// Answers of which only a part has arrived.
 #[derive(Default)]
-struct Answers {
+struct PartialReplies {
     partial: BTreeMap<u64, BytesMut>,
     held: usize,
 }
 
-impl Answers {
+impl PartialReplies {
     fn assemble(&mut self, frame: Frame, config: &TransportConfig) -> Result<Option<Bytes>, &'static str> {
-        let more = frame.is(frame::MORE);
+        let more = frame.has_flag(frame::MORE);
         if !more && !self.partial.contains_key(&frame.id) {
             return Ok(Some(frame.body));
         }
@@ -507,7 +518,7 @@ struct FailOnDrop(Mux);
 
 impl Drop for FailOnDrop {
     fn drop(&mut self) {
-        self.0.fail("the connection was closed");
+        self.0.fail_calls("the connection was closed");
     }
 }
 

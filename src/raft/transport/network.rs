@@ -20,9 +20,9 @@ use serde::de::DeserializeOwned;
 use tokio::time::Instant;
 
 use super::messages::{decode, encode};
-use super::mux::{CallError, Mux, Pending};
+use super::mux::{CallError, Mux, PendingCall};
 use super::snapshot::{self, SendError, SnapshotSource};
-use super::{Kind, Transport};
+use super::{MessageKind, Transport};
 use crate::raft::types::{Incarnation, LogId, Member, TypeConfig, Vote};
 
 /// Creates openraft's clients. `D` is the state machine's snapshot data.
@@ -36,7 +36,7 @@ impl<D: SnapshotSource> NetworkFactory<D> {
         NetworkFactory { transport: transport.clone(), data: PhantomData }
     }
 
-    fn client(&self, target: Incarnation, kind: Kind) -> Network<D> {
+    fn client(&self, target: Incarnation, kind: MessageKind) -> Network<D> {
         Network { transport: self.transport.clone(), target, kind, data: PhantomData }
     }
 }
@@ -46,13 +46,13 @@ impl<D: SnapshotSource> RaftNetworkFactory<TypeConfig> for NetworkFactory<D> {
 
     async fn new_client(&mut self, target: Incarnation, node: &Member) -> Network<D> {
         // openraft may contact a new member before the transport knows the new membership.
-        self.transport.facts().members.entry(target).or_insert_with(|| node.clone());
-        self.client(target, Kind::Append)
+        self.transport.peer_table().members.entry(target).or_insert_with(|| node.clone());
+        self.client(target, MessageKind::Append)
     }
 
     async fn new_heartbeat_client(&mut self, target: Incarnation, node: &Member) -> Network<D> {
-        self.transport.facts().members.entry(target).or_insert_with(|| node.clone());
-        self.client(target, Kind::Heartbeat)
+        self.transport.peer_table().members.entry(target).or_insert_with(|| node.clone());
+        self.client(target, MessageKind::Heartbeat)
     }
 }
 
@@ -60,31 +60,31 @@ impl<D: SnapshotSource> RaftNetworkFactory<TypeConfig> for NetworkFactory<D> {
 pub struct Network<D> {
     transport: Transport,
     target: Incarnation,
-    kind: Kind,
+    kind: MessageKind,
     data: PhantomData<fn() -> D>,
 }
 
 impl<D: SnapshotSource> Network<D> {
-    async fn ask<Q: Serialize, A: DeserializeOwned>(
+    async fn call_rpc<Q: Serialize, A: DeserializeOwned>(
         &self,
-        kind: Kind,
+        kind: MessageKind,
         action: RPCTypes,
         request: &Q,
         deadline: Duration,
     ) -> Result<A, RPCError<TypeConfig>> {
         let answer = self.transport.call(self.target, kind, encode(request), deadline).await;
-        answer.and_then(|answer| decode(&answer)).map_err(|error| self.failed(action, deadline, error))
+        answer.and_then(|answer| decode(&answer)).map_err(|error| self.rpc_error(action, deadline, error))
     }
 
-    fn failed(&self, action: RPCTypes, timeout: Duration, error: CallError) -> RPCError<TypeConfig> {
-        failed(&self.transport, self.target, action, timeout, error)
+    fn rpc_error(&self, action: RPCTypes, timeout: Duration, error: CallError) -> RPCError<TypeConfig> {
+        to_rpc_error(&self.transport, self.target, action, timeout, error)
     }
 
     /// Returns the deadline of one AppendEntries. It includes the time for the peer's disk. A lost peer is noticed
     /// earlier, by the connection itself.
     fn append_deadline(&self, option: &RPCOption) -> Duration {
         match self.kind {
-            Kind::Heartbeat => option.soft_ttl(),
+            MessageKind::Heartbeat => option.soft_ttl(),
             _ => option.soft_ttl().max(self.transport.config().append_deadline),
         }
     }
@@ -98,7 +98,7 @@ impl<D: SnapshotSource> RaftNetworkV2<TypeConfig> for Network<D> {
         rpc: AppendEntriesRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask(self.kind, RPCTypes::AppendEntries, &rpc, self.append_deadline(&option)).await
+        self.call_rpc(self.kind, RPCTypes::AppendEntries, &rpc, self.append_deadline(&option)).await
     }
 
     fn stream_append<'s, S>(
@@ -111,10 +111,10 @@ impl<D: SnapshotSource> RaftNetworkV2<TypeConfig> for Network<D> {
     {
         let deadline = self.append_deadline(&option);
         let connect = match self.kind {
-            Kind::Heartbeat => deadline,
+            MessageKind::Heartbeat => deadline,
             _ => self.transport.config().handshake,
         };
-        let pipeline = Pipeline {
+        let pipeline = AppendPipeline {
             transport: self.transport.clone(),
             target: self.target,
             kind: self.kind,
@@ -124,7 +124,8 @@ impl<D: SnapshotSource> RaftNetworkV2<TypeConfig> for Network<D> {
             input: Some(input),
             pending: VecDeque::new(),
         };
-        let answers = futures_util::stream::unfold(Some(pipeline), |pipeline| async move { pipeline?.next().await });
+        let answers =
+            futures_util::stream::unfold(Some(pipeline), |pipeline| async move { pipeline?.next_reply().await });
         Box::pin(std::future::ready(Ok(Box::pin(answers) as AppendStream<'s>)))
     }
 
@@ -133,7 +134,7 @@ impl<D: SnapshotSource> RaftNetworkV2<TypeConfig> for Network<D> {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask(Kind::Vote, RPCTypes::Vote, &rpc, option.soft_ttl()).await
+        self.call_rpc(MessageKind::Vote, RPCTypes::Vote, &rpc, option.soft_ttl()).await
     }
 
     async fn pre_vote(
@@ -141,7 +142,7 @@ impl<D: SnapshotSource> RaftNetworkV2<TypeConfig> for Network<D> {
         rpc: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask(Kind::PreVote, RPCTypes::Vote, &rpc, option.soft_ttl()).await
+        self.call_rpc(MessageKind::PreVote, RPCTypes::Vote, &rpc, option.soft_ttl()).await
     }
 
     async fn full_snapshot(
@@ -151,16 +152,16 @@ impl<D: SnapshotSource> RaftNetworkV2<TypeConfig> for Network<D> {
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         option: RPCOption,
     ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        if self.transport.is_rotten() {
+        if self.transport.has_damaged_snapshot() {
             return Err(Unreachable::from_string("this node's snapshots are damaged").into());
         }
         let Snapshot { meta, snapshot } = snapshot;
         let deadline = option.soft_ttl().max(INSTALL_DEADLINE);
         let index = meta.last_log_id.as_ref().map_or(0, |id| id.index);
         let label = {
-            let mut facts = self.transport.facts();
+            let mut facts = self.transport.peer_table();
             // The log keeps the entries after the snapshot until the peer has them.
-            facts.fed.insert(self.target, index);
+            facts.sent_snapshots.insert(self.target, index);
             facts.members.get(&self.target).map(|member| member.label.clone()).unwrap_or_default()
         };
         let began = Instant::now();
@@ -180,15 +181,15 @@ impl<D: SnapshotSource> RaftNetworkV2<TypeConfig> for Network<D> {
                 tracing::info!(node = label, index, took = ?began.elapsed(), "a node has installed a snapshot");
                 Ok(SnapshotResponse::new(vote))
             }
-            Err(SendError::Call(error)) => Err(self.failed(RPCTypes::InstallSnapshot, deadline, error).into()),
+            Err(SendError::Call(error)) => Err(self.rpc_error(RPCTypes::InstallSnapshot, deadline, error).into()),
             // The next snapshot may be readable, so this error must not stop Raft.
             Err(error @ SendError::Read(_)) => Err(Unreachable::from_string(error).into()),
-            Err(error @ SendError::Rotten(_)) => {
+            Err(error @ SendError::Damaged(_)) => {
                 tracing::error!(
                     "{error}. This node keeps working, but hands leadership over as soon as it can. Replace its disk, \
                      empty its data directory, and let it join again"
                 );
-                self.transport.facts().rotten = true;
+                self.transport.peer_table().has_damaged_snapshot = true;
                 Err(Unreachable::from_string(error).into())
             }
         }
@@ -199,7 +200,7 @@ impl<D: SnapshotSource> RaftNetworkV2<TypeConfig> for Network<D> {
         request: TransferLeaderRequest<TypeConfig>,
         option: RPCOption,
     ) -> Result<TransferLeaderResponse<TypeConfig>, RPCError<TypeConfig>> {
-        self.ask(Kind::Transfer, RPCTypes::TransferLeader, &request, option.soft_ttl()).await
+        self.call_rpc(MessageKind::Transfer, RPCTypes::TransferLeader, &request, option.soft_ttl()).await
     }
 
     fn backoff(&self) -> Option<Backoff> {
@@ -211,46 +212,46 @@ impl<D: SnapshotSource> RaftNetworkV2<TypeConfig> for Network<D> {
 type AppendStream<'s> = BoxStream<'s, Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>>;
 
 /// The AppendEntries in flight on one connection. They are answered in order.
-struct Pipeline<S> {
+struct AppendPipeline<S> {
     transport: Transport,
     target: Incarnation,
-    kind: Kind,
+    kind: MessageKind,
     connect: Duration,
     deadline: Duration,
     /// The connection to the peer. It is opened with the first request, not earlier: openraft measures its pauses from
     /// there, and would otherwise repeat a failed session without a pause.
     mux: Option<Mux>,
     input: Option<S>,
-    pending: VecDeque<Sent>,
+    pending: VecDeque<SentAppend>,
 }
 
 /// An AppendEntries in flight: the log ids before it and at its end, and its deadline.
-struct Sent {
-    pending: Pending,
+struct SentAppend {
+    pending: PendingCall,
     term: u64,
     previous: Option<LogId>,
     last: Option<LogId>,
     until: Instant,
 }
 
-type Answered<S> = (Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>, Option<Pipeline<S>>);
+type PipelineStep<S> = (Result<StreamAppendResult<TypeConfig>, RPCError<TypeConfig>>, Option<AppendPipeline<S>>);
 
-impl<S> Pipeline<S>
+impl<S> AppendPipeline<S>
 where
     S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
 {
     /// Waits for the next answer, and sends new requests meanwhile. The pipeline ends after an error.
-    async fn next(mut self) -> Option<Answered<S>> {
+    async fn next_reply(mut self) -> Option<PipelineStep<S>> {
         loop {
             let room = self.pending.len() < self.transport.0.runtime.limits.appends_in_flight;
             let answer = tokio::select! {
                 biased;
-                answer = front(&mut self.pending), if !self.pending.is_empty() => answer,
-                request = next(&mut self.input), if room && self.input.is_some() => {
+                answer = wait_for_oldest(&mut self.pending), if !self.pending.is_empty() => answer,
+                request = next_input(&mut self.input), if room && self.input.is_some() => {
                     match request {
                         None => self.input = None,
                         Some(request) => if let Err(error) = self.send(&request).await {
-                            return Some((Err(self.failed(error)), None));
+                            return Some((Err(self.rpc_error(error)), None));
                         },
                     }
                     continue;
@@ -258,16 +259,16 @@ where
                 else => return None,
             };
             let sent = self.pending.pop_front()?;
-            let result = answer.and_then(|answer| result(&answer, sent.previous, sent.last));
+            let result = answer.and_then(|answer| decode_append_reply(&answer, sent.previous, sent.last));
             return Some(match result {
                 Ok(Ok(log_id)) => {
                     if let Some(log) = log_id {
-                        self.transport.0.book.acknowledged(self.target, sent.term, log);
+                        self.transport.0.book.record_ack(self.target, sent.term, log);
                     }
                     (Ok(Ok(log_id)), Some(self))
                 }
                 Ok(Err(refused)) => (Ok(Err(refused)), None),
-                Err(error) => (Err(self.failed(error)), None),
+                Err(error) => (Err(self.rpc_error(error)), None),
             });
         }
     }
@@ -279,34 +280,34 @@ where
             Some(mux) => mux,
             None => self.mux.insert(self.transport.connection(self.target, self.connect).await?),
         };
-        let pending = tokio::time::timeout(self.deadline, mux.start(self.kind, encode(request))).await;
+        let pending = tokio::time::timeout(self.deadline, mux.start_call(self.kind, encode(request))).await;
         let pending =
             pending.map_err(|_| CallError::NotSent("no space in the connection's queue in time".into()))??;
         let (term, until) = (request.vote.leader_id.term, Instant::now() + self.deadline);
-        self.pending.push_back(Sent { pending, term, previous, last, until });
+        self.pending.push_back(SentAppend { pending, term, previous, last, until });
         Ok(())
     }
 
-    fn failed(&self, error: CallError) -> RPCError<TypeConfig> {
-        failed(&self.transport, self.target, RPCTypes::AppendEntries, self.deadline, error)
+    fn rpc_error(&self, error: CallError) -> RPCError<TypeConfig> {
+        to_rpc_error(&self.transport, self.target, RPCTypes::AppendEntries, self.deadline, error)
     }
 }
 
-async fn front(pending: &mut VecDeque<Sent>) -> Result<Bytes, CallError> {
+async fn wait_for_oldest(pending: &mut VecDeque<SentAppend>) -> Result<Bytes, CallError> {
     match pending.front_mut() {
-        Some(sent) => sent.pending.answer(sent.until).await,
+        Some(sent) => sent.pending.wait_until(sent.until).await,
         None => std::future::pending().await,
     }
 }
 
-async fn next<S: Stream + Unpin>(input: &mut Option<S>) -> Option<S::Item> {
+async fn next_input<S: Stream + Unpin>(input: &mut Option<S>) -> Option<S::Item> {
     match input {
         Some(input) => input.next().await,
         None => None,
     }
 }
 
-fn result(
+fn decode_append_reply(
     answer: &[u8],
     previous: Option<LogId>,
     last: Option<LogId>,
@@ -318,7 +319,7 @@ fn result(
     Ok(answer.into_stream_result(previous, last))
 }
 
-fn failed(
+fn to_rpc_error(
     transport: &Transport,
     target: Incarnation,
     action: RPCTypes,

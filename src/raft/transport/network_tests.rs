@@ -8,26 +8,26 @@ use openraft::errors::{ClientWriteError, RaftError};
 use openraft::{Config, SnapshotPolicy};
 
 use super::*;
-use crate::raft::command::{Batch, Body, Command, Write};
+use crate::raft::command::{Batch, Command, CommandBody, Write};
 use crate::raft::log::{self, Log};
 use crate::raft::state::{EngineKind, State};
 use crate::raft::state_machine::{self, StateMachine};
-use crate::raft::transport::raft_server::Served;
-use crate::raft::transport::testing::{TestNet, TestNode, enter};
+use crate::raft::transport::raft_server::RpcActivity;
+use crate::raft::transport::testing::{TestNet, TestNode, join_test_cluster};
 use crate::runtime::raft_rt;
 
 struct Node {
     inner: TestNode,
     raft: openraft::Raft<TypeConfig, StateMachine>,
     state: State,
-    served: Served,
+    served: RpcActivity,
 }
 
 async fn start(net: &TestNet, root: &std::path::Path, label: &str, seed: u64) -> Node {
     let inner = TestNode::start(net, root, label).await;
     let (transport, runtime) = (&inner.transport, net.runtime());
     if transport.identity().cluster().is_none() {
-        enter(transport.identity()).await;
+        join_test_cluster(transport.identity()).await;
     }
     let log = Log::open(&runtime, &inner.directory.join("log"), log::Options::default()).await.unwrap();
     let log_sync: state_machine::LogSync = {
@@ -50,16 +50,16 @@ async fn start(net: &TestNet, root: &std::path::Path, label: &str, seed: u64) ->
     };
     let config = Arc::new(config.validate().unwrap());
     let built = openraft::Raft::build(inner.id(), config, transport.network(), log.clone(), machine);
-    let raft = raft_rt::scope(seed, built).await.unwrap();
+    let raft = raft_rt::with_seed(seed, built).await.unwrap();
     let served = transport.serve_raft(&raft, &log, &inner.directory, EngineKind::Memory);
-    raft_rt::scope(seed ^ 1, async { raft.run() }).await;
+    raft_rt::with_seed(seed ^ 1, async { raft.run() }).await;
     Node { inner, raft, state, served }
 }
 
 impl Node {
     async fn write(&self, key: &str, length: usize) -> u64 {
         let put = Write::Put { key: key.to_string().into(), value: vec![7; length].into() };
-        let command = Command::encode(&Body::Batch(Batch { writes: vec![put], ..Batch::default() }));
+        let command = Command::encode(&CommandBody::Batch(Batch { writes: vec![put], ..Batch::default() }));
         for _ in 0..300 {
             match self.raft.client_write(command.clone()).await {
                 Ok(written) => return written.data.index,
@@ -79,7 +79,7 @@ impl Node {
     }
 }
 
-async fn until(what: &str, mut done: impl FnMut() -> bool) {
+async fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
     for _ in 0..1000 {
         if done() {
             return;
@@ -97,7 +97,7 @@ async fn cluster(net: &TestNet, root: &std::path::Path, count: u64) -> Vec<Node>
     }
     let first = &nodes[0];
     first.raft.initialize(BTreeMap::from([(first.inner.id(), first.inner.member())])).await.unwrap();
-    until("the first node leads", || first.leader() == Some(first.inner.id())).await;
+    wait_until("the first node leads", || first.leader() == Some(first.inner.id())).await;
     // The membership may change only after an entry of this term is committed.
     first.write("first", 1).await;
     for node in &nodes[1..] {
@@ -118,7 +118,7 @@ async fn three_nodes_replicate_and_survive_their_leader() {
     });
     let last = futures_util::future::join_all(writes).await.into_iter().max().unwrap();
     for node in &nodes {
-        until("all have applied", || node.state.applied() >= last).await;
+        wait_until("all have applied", || node.state.applied() >= last).await;
         assert!(node.state.get(b"key-299").await.unwrap().is_some());
     }
     assert!(nodes[1].served.last_append().is_some() && nodes[0].served.last_append().is_none());
@@ -126,16 +126,16 @@ async fn three_nodes_replicate_and_survive_their_leader() {
     let dead = nodes.remove(0);
     dead.raft.shutdown().await.unwrap();
     dead.inner.transport.shutdown().await;
-    let dials = net.dials();
-    until("another leads", || nodes.iter().any(|node| node.leader() == Some(node.inner.id()))).await;
+    let dials = net.dial_count();
+    wait_until("another leads", || nodes.iter().any(|node| node.leader() == Some(node.inner.id()))).await;
     let leader = nodes.iter().position(|node| node.leader() == Some(node.inner.id())).unwrap();
     let last = nodes[leader].write("after", 10).await;
     for node in &nodes {
-        until("both have applied", || node.state.applied() >= last).await;
+        wait_until("both have applied", || node.state.applied() >= last).await;
     }
     // The leader connects to the lost node again and again, with pauses.
     tokio::time::sleep(Duration::from_secs(1)).await;
-    assert!(net.dials() - dials < 60, "{} dials", net.dials() - dials);
+    assert!(net.dial_count() - dials < 60, "{} dials", net.dial_count() - dials);
 }
 
 #[tokio::test]
@@ -146,7 +146,7 @@ async fn leadership_is_handed_over_without_an_election_timeout() {
     let target = nodes[2].inner.id();
     let began = tokio::time::Instant::now();
     nodes[0].raft.trigger().transfer_leader(target).await.unwrap();
-    until("it leads", || nodes.iter().all(|node| node.leader() == Some(target))).await;
+    wait_until("it leads", || nodes.iter().all(|node| node.leader() == Some(target))).await;
     assert!(began.elapsed() < Duration::from_millis(350), "{:?}", began.elapsed());
     nodes[2].write("after", 10).await;
 }
@@ -158,10 +158,10 @@ async fn fill_and_purge(node: &Node) {
     }
     node.raft.trigger().snapshot().await.unwrap();
     let metrics = node.raft.metrics();
-    until("a snapshot is there", || metrics.borrow_watched().snapshot.is_some()).await;
+    wait_until("a snapshot is there", || metrics.borrow_watched().snapshot.is_some()).await;
     let purged = metrics.borrow_watched().snapshot.unwrap().index;
     node.raft.trigger().purge_log(purged).await.unwrap();
-    until("the log is purged", || metrics.borrow_watched().purged.is_some_and(|id| id.index >= purged)).await;
+    wait_until("the log is purged", || metrics.borrow_watched().purged.is_some_and(|id| id.index >= purged)).await;
 }
 
 #[tokio::test]
@@ -180,7 +180,7 @@ async fn a_node_with_a_damaged_snapshot_notices_it_and_keeps_serving() {
     }
     let late = start(&net, directory.path(), "late", 99).await;
     nodes[0].raft.add_learner(late.inner.id(), late.inner.member(), false).await.unwrap();
-    until("it has found out", || nodes[0].inner.transport.is_rotten()).await;
+    wait_until("it has found out", || nodes[0].inner.transport.has_damaged_snapshot()).await;
     nodes[0].write("after", 10).await;
 }
 
@@ -193,7 +193,7 @@ async fn a_new_member_gets_a_snapshot_and_the_rest_of_the_log() {
 
     let late = start(&net, directory.path(), "late", 99).await;
     nodes[0].raft.add_learner(late.inner.id(), late.inner.member(), true).await.unwrap();
-    until("it has all", || late.state.applied() >= last).await;
+    wait_until("it has all", || late.state.applied() >= last).await;
     for key in ["key-0", "key-39", "behind"] {
         assert!(late.state.get(key.as_bytes()).await.unwrap().is_some(), "{key}");
     }
@@ -206,11 +206,12 @@ async fn lost_bytes_break_a_connection_but_not_the_cluster() {
     nodes[0].write("before", 10).await;
     for _ in 0..3 {
         // All streams that transport bytes now are broken from then on.
-        net.silence(true);
+        net.set_silent(true);
         tokio::time::sleep(Duration::from_millis(120)).await;
-        net.silence(false);
+        net.set_silent(false);
         let began = tokio::time::Instant::now();
-        until("somebody leads and commits", || nodes.iter().any(|node| node.leader() == Some(node.inner.id()))).await;
+        wait_until("somebody leads and commits", || nodes.iter().any(|node| node.leader() == Some(node.inner.id())))
+            .await;
         let leader = nodes.iter().find(|node| node.leader() == Some(node.inner.id())).unwrap();
         tokio::time::timeout(Duration::from_secs(5), leader.write("again", 10)).await.unwrap();
         assert!(began.elapsed() < Duration::from_secs(4), "{:?}", began.elapsed());

@@ -7,10 +7,10 @@ use bytes::{Bytes, BytesMut};
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
 
 use super::frame::{self, CANCEL, MORE, RESPONSE};
-use super::kind::{Kind, LANES};
+use super::kind::{LANES, MessageKind};
 
 /// A message to send.
-pub(super) struct Outgoing {
+pub(super) struct OutgoingMessage {
     pub(super) id: u64,
     pub(super) kind: u8,
     pub(super) flags: u8,
@@ -22,17 +22,17 @@ pub(super) struct Outgoing {
     pub(super) room: Option<OwnedSemaphorePermit>,
 }
 
-impl Outgoing {
+impl OutgoingMessage {
     /// Returns the number of bytes that count towards the limit of unread messages: zero for a message with its own
     /// share of a lane.
-    fn unread(&self) -> usize {
+    fn unread_bytes(&self) -> usize {
         if self.room.is_some() { 0 } else { self.body.len() + OVERHEAD }
     }
 }
 
 /// The queues of one connection.
 pub(super) struct Outbox {
-    state: Mutex<State>,
+    state: Mutex<OutboxState>,
     ready: Notify,
     room: [Arc<Semaphore>; LANES],
     capacity: u32,
@@ -40,8 +40,8 @@ pub(super) struct Outbox {
     frame_bytes: usize,
 }
 
-struct State {
-    lanes: [VecDeque<Outgoing>; LANES],
+struct OutboxState {
+    lanes: [VecDeque<OutgoingMessage>; LANES],
     turn: usize,
     /// Size of the waiting messages without a share of a lane (answers and notices), in bytes.
     unread: usize,
@@ -52,7 +52,7 @@ struct State {
 
 /// The result of queueing a message.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Pushed {
+pub(super) enum PushResult {
     Queued,
     Closed,
     /// The peer leaves too many bytes unread.
@@ -61,9 +61,9 @@ pub(super) enum Pushed {
 
 /// Whether an abandoned request can still be carried out.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Unsent {
+pub(super) enum CancelResult {
     /// The peer has not received the whole request and will not carry it out.
-    Surely,
+    NotSent,
     /// The peer may have received the whole request.
     Unknown,
 }
@@ -73,7 +73,13 @@ impl Outbox {
     /// Each frame has at most `frame_bytes` of a message.
     pub(super) fn new(capacity: u32, max_unread: usize, frame_bytes: usize) -> Outbox {
         Outbox {
-            state: Mutex::new(State { lanes: Default::default(), turn: 0, unread: 0, writing: false, closed: false }),
+            state: Mutex::new(OutboxState {
+                lanes: Default::default(),
+                turn: 0,
+                unread: 0,
+                writing: false,
+                closed: false,
+            }),
             ready: Notify::new(),
             room: std::array::from_fn(|_| Arc::new(Semaphore::new(capacity as usize))),
             capacity,
@@ -83,48 +89,48 @@ impl Outbox {
     }
 
     /// Waits until there is space for a request of `length` bytes. Returns `None` if the connection is closed.
-    pub(super) async fn room(&self, kind: Kind, length: usize) -> Option<OwnedSemaphorePermit> {
+    pub(super) async fn reserve_space(&self, kind: MessageKind, length: usize) -> Option<OwnedSemaphorePermit> {
         let bytes = u32::try_from(length.saturating_add(OVERHEAD)).unwrap_or(u32::MAX).min(self.capacity);
         Arc::clone(&self.room[kind.lane()]).acquire_many_owned(bytes).await.ok()
     }
 
     /// Queues a message, if the connection is open and the peer reads its messages.
-    pub(super) fn push(&self, lane: usize, message: Outgoing) -> Pushed {
+    pub(super) fn push(&self, lane: usize, message: OutgoingMessage) -> PushResult {
         let mut state = self.state();
         if state.closed {
-            return Pushed::Closed;
+            return PushResult::Closed;
         }
-        let unread = state.unread + message.unread();
+        let unread = state.unread + message.unread_bytes();
         // A single answer is always accepted, whatever its length.
         if unread > self.max_unread && state.unread > 0 {
-            return Pushed::Unread;
+            return PushResult::Unread;
         }
         state.unread = unread;
         state.lanes[lane].push_back(message);
         drop(state);
         self.ready.notify_one();
-        Pushed::Queued
+        PushResult::Queued
     }
 
     /// Removes a request whose caller has given up.
-    pub(super) fn give_up(&self, id: u64, kind: Kind) -> Unsent {
+    pub(super) fn cancel(&self, id: u64, kind: MessageKind) -> CancelResult {
         let mut state = self.state();
         let state = &mut *state;
         let lane = &mut state.lanes[kind.lane()];
         let Some(at) = lane.iter().position(|message| message.id == id && message.flags & RESPONSE == 0) else {
-            return Unsent::Unknown;
+            return CancelResult::Unknown;
         };
         if lane[at].sent == 0 {
-            let taken = lane.remove(at).map_or(0, |message| message.unread());
+            let taken = lane.remove(at).map_or(0, |message| message.unread_bytes());
             state.unread = state.unread.saturating_sub(taken);
         } else {
             // The peer has received a part, so this node must tell it to drop the request.
             let message = &mut lane[at];
-            let counted = message.unread();
+            let counted = message.unread_bytes();
             (message.body, message.sent, message.flags, message.room) = (Bytes::new(), 0, CANCEL, None);
             state.unread = (state.unread + OVERHEAD).saturating_sub(counted);
         }
-        Unsent::Surely
+        CancelResult::NotSent
     }
 
     /// Fills `buffer` with the next frames, up to about `limit` bytes. Waits for the first frame. `sent` is called
@@ -133,7 +139,7 @@ impl Outbox {
         loop {
             {
                 let mut state = self.state();
-                while buffer.len() < limit && state.next(buffer, self.frame_bytes, &mut sent) {}
+                while buffer.len() < limit && state.put_next_frame(buffer, self.frame_bytes, &mut sent) {}
                 state.writing = !buffer.is_empty();
             }
             if !buffer.is_empty() {
@@ -165,14 +171,19 @@ impl Outbox {
         lanes.iter().flatten().filter(|message| message.flags & RESPONSE == 0).map(|message| message.id).collect()
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, OutboxState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl State {
+impl OutboxState {
     /// Appends one frame of the lane whose turn it is. Returns false if there is nothing to send.
-    fn next(&mut self, buffer: &mut BytesMut, frame_bytes: usize, sent: &mut impl FnMut(u64, u8, u8, &[u8])) -> bool {
+    fn put_next_frame(
+        &mut self,
+        buffer: &mut BytesMut,
+        frame_bytes: usize,
+        sent: &mut impl FnMut(u64, u8, u8, &[u8]),
+    ) -> bool {
         for step in 0..LANES {
             let lane = (self.turn + step) % LANES;
             let Some(message) = self.lanes[lane].front_mut() else { continue };
@@ -180,11 +191,11 @@ impl State {
             let last = end == message.body.len();
             let flags = if last { message.flags } else { message.flags | MORE };
             let piece = &message.body[message.sent..end];
-            frame::put(buffer, message.id, message.kind, flags, piece);
+            frame::put_frame(buffer, message.id, message.kind, flags, piece);
             sent(message.id, message.kind, flags, piece);
             message.sent = end;
             if last && let Some(message) = self.lanes[lane].pop_front() {
-                self.unread = self.unread.saturating_sub(message.unread());
+                self.unread = self.unread.saturating_sub(message.unread_bytes());
             }
             self.turn = (lane + 1) % LANES;
             return true;
@@ -202,8 +213,8 @@ mod tests {
 
     const CHUNK: usize = 64;
 
-    fn message(id: u64, length: usize) -> Outgoing {
-        Outgoing { id, kind: 0, flags: 0, body: vec![0; length].into(), sent: 0, room: None }
+    fn message(id: u64, length: usize) -> OutgoingMessage {
+        OutgoingMessage { id, kind: 0, flags: 0, body: vec![0; length].into(), sent: 0, room: None }
     }
 
     async fn order(outbox: &Outbox) -> Vec<(u64, bool)> {
@@ -239,31 +250,31 @@ mod tests {
     #[tokio::test]
     async fn abandoned_and_closed_requests_get_different_results() {
         let outbox = Outbox::new(1 << 20, 1 << 20, CHUNK);
-        let kind = Kind::Forward;
+        let kind = MessageKind::Forward;
         outbox.push(kind.lane(), message(1, 2 * CHUNK));
         outbox.push(kind.lane(), message(2, 1));
         let mut buffer = BytesMut::new();
         outbox.fill(&mut buffer, 1, |_, _, _, _| ()).await;
-        assert_eq!(outbox.give_up(1, kind), Unsent::Surely);
-        assert_eq!(outbox.give_up(2, kind), Unsent::Surely);
+        assert_eq!(outbox.cancel(1, kind), CancelResult::NotSent);
+        assert_eq!(outbox.cancel(2, kind), CancelResult::NotSent);
         let (mut buffer, mut flags_seen) = (BytesMut::new(), Vec::new());
         outbox.fill(&mut buffer, usize::MAX, |id, _, flags, _| flags_seen.push((id, flags))).await;
         assert_eq!(flags_seen, [(1, CANCEL)]);
-        assert_eq!(outbox.give_up(1, kind), Unsent::Unknown);
+        assert_eq!(outbox.cancel(1, kind), CancelResult::Unknown);
         outbox.push(kind.lane(), message(3, 1));
         assert_eq!(outbox.close(), [3]);
-        assert_eq!(outbox.push(0, message(4, 1)), Pushed::Closed);
-        assert!(outbox.room(kind, 1).await.is_none());
+        assert_eq!(outbox.push(0, message(4, 1)), PushResult::Closed);
+        assert!(outbox.reserve_space(kind, 1).await.is_none());
     }
 
     #[tokio::test]
     async fn answers_to_a_peer_that_does_not_read_are_limited() {
         let outbox = Outbox::new(1 << 20, 1000, CHUNK);
         let push = |length| outbox.push(0, message(1, length));
-        assert_eq!(push(5000), Pushed::Queued, "one long answer");
-        assert_eq!(push(1), Pushed::Unread);
+        assert_eq!(push(5000), PushResult::Queued, "one long answer");
+        assert_eq!(push(1), PushResult::Unread);
         outbox.fill(&mut BytesMut::new(), usize::MAX, |_, _, _, _| ()).await;
-        let taken = (0..).take_while(|_| push(0) == Pushed::Queued).count();
+        let taken = (0..).take_while(|_| push(0) == PushResult::Queued).count();
         assert_eq!(taken, 1000 / OVERHEAD);
     }
 }

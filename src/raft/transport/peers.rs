@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
-use super::admission::{Fitness, FitnessReport, Introduction, Removal, encode};
-use super::kind::Kind;
+use super::admission::{Fitness, FitnessReport, Introduction, RemovalNotice, encode};
+use super::kind::MessageKind;
 use super::mux::Mux;
 use super::serve::Handler;
 use super::{PeerInfo, Transport};
-use crate::raft::address_book::Start;
+use crate::raft::address_book::StartInfo;
 use crate::raft::grant::Grant;
 use crate::raft::types::{Incarnation, LogId, Member};
 use crate::runtime::{Clock, UnixTime};
@@ -55,12 +55,12 @@ impl PeerStatus {
 }
 
 /// The data about this node and its peers.
-pub(super) struct Facts {
+pub(super) struct PeerTable {
     pub(super) members: BTreeMap<Incarnation, Member>,
-    pub(super) peers: BTreeMap<Incarnation, PeerFacts>,
+    pub(super) peers: BTreeMap<Incarnation, PeerState>,
     pub(super) term: u64,
     pub(super) last_log: Option<LogId>,
-    pub(super) removed: Option<Removal>,
+    pub(super) removed: Option<RemovalNotice>,
     /// Reasons why peers do not admit this node, by the address that it connected to.
     pub(super) refusals: BTreeMap<String, String>,
     /// Addresses at which this node has reached itself.
@@ -70,9 +70,9 @@ pub(super) struct Facts {
     /// The cluster's version, as this node has applied it.
     pub(super) cluster_version: u32,
     /// Log index of the last snapshot that was sent to each peer, or is being sent.
-    pub(super) fed: BTreeMap<Incarnation, u64>,
+    pub(super) sent_snapshots: BTreeMap<Incarnation, u64>,
     /// Whether files of a snapshot of this node have changed since it was taken.
-    pub(super) rotten: bool,
+    pub(super) has_damaged_snapshot: bool,
     fitness: FitnessReport,
     advertise: String,
     sequence: u64,
@@ -80,15 +80,15 @@ pub(super) struct Facts {
 
 /// The data about one peer, except its connections.
 #[derive(Clone, Debug, Default)]
-pub(super) struct PeerFacts {
+pub(super) struct PeerState {
     pub(super) fitness: Option<FitnessReport>,
     pub(super) heard: Option<Duration>,
     pub(super) knows: Option<u32>,
 }
 
-impl Facts {
-    pub(super) fn new(advertise: &str) -> Facts {
-        Facts {
+impl PeerTable {
+    pub(super) fn new(advertise: &str) -> PeerTable {
+        PeerTable {
             members: BTreeMap::new(),
             peers: BTreeMap::new(),
             term: 0,
@@ -98,8 +98,8 @@ impl Facts {
             own_addresses: BTreeSet::new(),
             old_grants: BTreeMap::new(),
             cluster_version: crate::raft::version::FIRST,
-            fed: BTreeMap::new(),
-            rotten: false,
+            sent_snapshots: BTreeMap::new(),
+            has_damaged_snapshot: false,
             // A node counts as sealed until it reports something else.
             fitness: FitnessReport { fitness: Fitness { sealed: true, ..Fitness::default() }, ..Default::default() },
             advertise: advertise.to_string(),
@@ -107,17 +107,17 @@ impl Facts {
         }
     }
 
-    pub(super) fn advertised(&self) -> (u64, String) {
+    pub(super) fn advertised_address(&self) -> (u64, String) {
         (self.sequence, self.advertise.clone())
     }
 
     /// Returns whether this node has reached itself at this address.
-    pub(super) fn is_own(&self, address: &str) -> bool {
+    pub(super) fn is_own_address(&self, address: &str) -> bool {
         self.advertise == address || self.own_addresses.contains(address)
     }
 
     /// Stores a report if it is newer than the stored one.
-    fn report(&mut self, peer: Incarnation, report: FitnessReport) {
+    fn store_report(&mut self, peer: Incarnation, report: FitnessReport) {
         let facts = self.peers.entry(peer).or_default();
         let order = |report: FitnessReport| (report.counter, report.sequence);
         if facts.fitness.is_none_or(|old| order(report) > order(old)) {
@@ -134,7 +134,7 @@ impl Transport {
             open.entry(*incarnation).or_default().extend(link.mux());
         }
         let now = self.0.runtime.clock.boot();
-        let facts = self.facts();
+        let facts = self.peer_table();
         let own = self.0.identity.incarnation();
         let known = facts.members.keys().chain(facts.peers.keys()).chain(open.keys());
         let known: std::collections::BTreeSet<Incarnation> = known.copied().filter(|peer| *peer != own).collect();
@@ -142,7 +142,7 @@ impl Transport {
             let (member, peer) = (facts.members.get(&incarnation), facts.peers.get(&incarnation));
             let open = open.get(&incarnation).map_or(&[][..], Vec::as_slice);
             let fitness = peer.and_then(|peer| peer.fitness).map(|report| report.fitness);
-            let heard = open.iter().map(Mux::heard_boot).chain(peer.and_then(|peer| peer.heard)).max();
+            let heard = open.iter().map(Mux::last_received_at).chain(peer.and_then(|peer| peer.heard)).max();
             PeerStatus {
                 incarnation,
                 address: self.0.book.address(incarnation).or_else(|| member.map(|member| member.address.clone())),
@@ -161,79 +161,79 @@ impl Transport {
     }
 
     /// Returns the proof that this node was removed, if a member has shown it.
-    pub fn removal(&self) -> Option<Removal> {
-        self.facts().removed.clone()
+    pub fn removal(&self) -> Option<RemovalNotice> {
+        self.peer_table().removed.clone()
     }
 
     /// Returns whether a member has proved that this node was removed.
     pub fn is_removed(&self) -> bool {
-        self.facts().removed.is_some()
+        self.peer_table().removed.is_some()
     }
 
     /// Returns whether a snapshot of this node's state is damaged, so that another node must send snapshots.
-    pub fn is_rotten(&self) -> bool {
-        self.facts().rotten
+    pub fn has_damaged_snapshot(&self) -> bool {
+        self.peer_table().has_damaged_snapshot
     }
 
     /// Returns the reasons why peers do not admit this node: for each address, the refusal of the last attempt to
     /// connect.
     pub fn refusals(&self) -> Vec<(String, String)> {
-        self.facts().refusals.iter().map(|(address, reason)| (address.clone(), reason.clone())).collect()
+        self.peer_table().refusals.iter().map(|(address, reason)| (address.clone(), reason.clone())).collect()
     }
 
     /// Sets the cluster's version. Nodes that do not support it are no longer admitted.
     pub fn set_cluster_version(&self, version: u32) {
-        self.facts().cluster_version = version;
+        self.peer_table().cluster_version = version;
     }
 
     /// Sets this node's grants of older clusters that its cluster has replaced.
     pub fn set_old_grants(&self, grants: BTreeMap<String, Grant>) {
-        self.facts().old_grants = grants;
+        self.peer_table().old_grants = grants;
     }
 
     /// Returns the log index of the last snapshot that was sent to a peer, or is being sent.
-    pub fn fed(&self, peer: Incarnation) -> Option<u64> {
-        self.facts().fed.get(&peer).copied()
+    pub fn sent_snapshot_index(&self, peer: Incarnation) -> Option<u64> {
+        self.peer_table().sent_snapshots.get(&peer).copied()
     }
 
     /// Returns the fitness that this node has last reported.
     pub fn fitness(&self) -> Fitness {
-        self.facts().fitness.fitness
+        self.peer_table().fitness.fitness
     }
 
     /// Sets this node's fitness and sends it to all peers over open connections.
     pub fn set_fitness(&self, fitness: Fitness) {
         let report = {
-            let mut facts = self.facts();
+            let mut facts = self.peer_table();
             if facts.fitness.fitness == fitness && facts.fitness.sequence > 0 {
                 return;
             }
             facts.fitness.fitness = fitness;
             facts.fitness.sequence += 1;
-            self.own_report(&facts)
+            self.own_fitness_report(&facts)
         };
         let body = bytes::Bytes::from(encode(&report));
         let mut open: Vec<Mux> = self.links().values().filter_map(|link| link.mux()).collect();
         open.extend(self.0.accepted.muxes().into_values().flatten());
-        for mux in open.iter().filter(|mux| mux.peer().purpose == super::Purpose::Member) {
-            mux.notify(Kind::Fitness, body.clone());
+        for mux in open.iter().filter(|mux| mux.peer().purpose == super::ConnectionPurpose::Member) {
+            mux.notify(MessageKind::Fitness, body.clone());
         }
     }
 
     /// Returns the data that this node sends about itself when a connection is made.
-    pub(super) fn introduction(&self, purpose: super::Purpose) -> Introduction {
+    pub(super) fn introduction(&self, purpose: super::ConnectionPurpose) -> Introduction {
         let (card, book) = match purpose {
-            super::Purpose::Member => (self.card(), self.0.book.cards()),
-            super::Purpose::Join => (None, Vec::new()),
-            super::Purpose::Site => (self.card(), Vec::new()),
+            super::ConnectionPurpose::Member => (self.signed_peer(), self.0.book.signed_peers()),
+            super::ConnectionPurpose::Join => (None, Vec::new()),
+            super::ConnectionPurpose::Site => (self.signed_peer(), Vec::new()),
         };
         let identity = &self.0.identity;
-        let facts = self.facts();
+        let facts = self.peer_table();
         Introduction {
             incarnation: identity.incarnation(),
-            start: Start { counter: identity.counter(), nonce: identity.nonce(), term: facts.term },
+            start: StartInfo { counter: identity.counter(), nonce: identity.nonce(), term: facts.term },
             last_log: facts.last_log,
-            fitness: self.own_report(&facts),
+            fitness: self.own_fitness_report(&facts),
             card,
             book,
         }
@@ -241,44 +241,44 @@ impl Transport {
 
     /// Stores the data that a member sent when a connection was made. Sends the member a new fitness report if it
     /// differs from `told`, the last report that this node sent.
-    pub(super) fn met(&self, mux: &Mux, theirs: &Introduction, knows: u32, told: FitnessReport) {
+    pub(super) fn on_connected(&self, mux: &Mux, theirs: &Introduction, knows: u32, told: FitnessReport) {
         let peer = mux.peer().incarnation;
         let own = {
-            let mut facts = self.facts();
-            facts.report(peer, theirs.fitness);
+            let mut facts = self.peer_table();
+            facts.store_report(peer, theirs.fitness);
             facts.peers.entry(peer).or_default().knows = Some(knows);
-            self.own_report(&facts)
+            self.own_fitness_report(&facts)
         };
         if own != told {
-            mux.notify(Kind::Fitness, encode(&own).into());
+            mux.notify(MessageKind::Fitness, encode(&own).into());
         }
     }
 
     /// Removes a connection that has ended.
-    pub(super) fn parted(&self, mux: &Mux) {
+    pub(super) fn on_disconnected(&self, mux: &Mux) {
         let peer = mux.peer().incarnation;
-        if let Some(facts) = self.facts().peers.get_mut(&peer) {
-            facts.heard = facts.heard.max(Some(mux.heard_boot()));
+        if let Some(facts) = self.peer_table().peers.get_mut(&peer) {
+            facts.heard = facts.heard.max(Some(mux.last_received_at()));
         }
-        self.0.book.keep_acknowledged();
+        self.0.book.mark_acks_dirty();
     }
 
-    fn own_report(&self, facts: &Facts) -> FitnessReport {
+    fn own_fitness_report(&self, facts: &PeerTable) -> FitnessReport {
         FitnessReport { counter: self.0.identity.counter(), ..facts.fitness }
     }
 
-    fn heard_fitness(&self, peer: &PeerInfo, body: &[u8]) {
+    fn receive_fitness(&self, peer: &PeerInfo, body: &[u8]) {
         let Ok(report) = super::admission::decode::<FitnessReport>(body) else { return };
-        self.facts().report(peer.incarnation, report);
+        self.peer_table().store_report(peer.incarnation, report);
     }
 }
 
 /// Returns the handler of messages about a peer's fitness.
 pub(super) fn fitness_handler(transport: &Transport) -> Handler {
-    let weak: Weak<super::Inner> = Arc::downgrade(&transport.0);
+    let weak: Weak<super::TransportInner> = Arc::downgrade(&transport.0);
     Arc::new(move |peer, body| {
         if let Some(inner) = weak.upgrade() {
-            Transport(inner).heard_fitness(&peer, &body);
+            Transport(inner).receive_fitness(&peer, &body);
         }
         Box::pin(std::future::ready(Ok(bytes::Bytes::new())))
     })

@@ -11,22 +11,22 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, TransferLeader
 use openraft::storage::{RaftStateMachine, Snapshot};
 use openraft::{Raft, RaftState};
 
-use super::confirm_leadership::is_question;
-use super::messages::{encode, request};
-use super::snapshot::{Begin, Begun, Chunk, Finish, SnapshotSink, TransferId, transfer_id};
-use super::{Handler, Kind, PeerInfo, Transport};
+use super::confirm_leadership::is_confirmation_request;
+use super::messages::{decode_request, encode};
+use super::snapshot::{BeginReply, BeginRequest, ChunkRequest, FinishRequest, SnapshotSink, TransferId, transfer_id};
+use super::{Handler, MessageKind, PeerInfo, Transport};
 use crate::raft::log::Log;
 use crate::raft::types::{LogId, TypeConfig, Vote};
 use crate::runtime::Clock;
 use crate::runtime::TaskLock;
 use crate::runtime::delay::hold_point;
-use crate::runtime::failpoint::marked;
+use crate::runtime::failpoint::mark_if;
 
 /// Data about answered RPCs that openraft's metrics do not contain.
 #[derive(Clone, Debug, Default)]
-pub struct Served(Arc<AtomicU64>);
+pub struct RpcActivity(Arc<AtomicU64>);
 
-impl Served {
+impl RpcActivity {
     /// Returns the time of the last accepted AppendEntries from a leader, by the boot clock, or `None` if there was
     /// none in this process. From its age a follower knows whether there is a leader: openraft's `current_leader`
     /// also names a lost leader.
@@ -37,7 +37,7 @@ impl Served {
         }
     }
 
-    fn accepted(&self, clock: &Clock) {
+    fn record_append(&self, clock: &Clock) {
         let nanos = u64::try_from(clock.boot().as_nanos()).unwrap_or(u64::MAX).max(1);
         self.0.fetch_max(nanos, Ordering::AcqRel);
     }
@@ -49,61 +49,63 @@ pub fn serve<SM>(
     raft: &Raft<TypeConfig, SM>,
     log: &Log,
     sink: Arc<dyn SnapshotSink<SM::SnapshotData>>,
-) -> Served
+) -> RpcActivity
 where
     SM: RaftStateMachine<TypeConfig>,
 {
-    let served = Served::default();
-    for kind in [Kind::Append, Kind::Heartbeat] {
+    let served = RpcActivity::default();
+    for kind in [MessageKind::Append, MessageKind::Heartbeat] {
         let (raft, log) = (raft.clone(), log.clone());
         let (served, clock) = (served.clone(), transport.0.runtime.clock.clone());
-        handle(transport, kind, move |peer, body| {
+        register_handler(transport, kind, move |peer, body| {
             let (raft, log, served, clock) = (raft.clone(), log.clone(), served.clone(), clock.clone());
             async move {
-                let append: AppendEntriesRequest<TypeConfig> = request(&body)?;
-                is_own(&peer, &append.vote)?;
-                runs(&raft)?;
+                let append: AppendEntriesRequest<TypeConfig> = decode_request(&body)?;
+                check_own_vote(&peer, &append.vote)?;
+                check_running(&raft)?;
                 let answer = match kind {
                     // A heartbeat without a commit index only asks whether this node follows the leader. openraft's own
                     // heartbeats contain a commit index. They also renew the leader's lease, so openraft must handle
                     // them.
-                    Kind::Heartbeat if is_question(&append) && log.follows(&append.vote) => {
+                    MessageKind::Heartbeat
+                        if is_confirmation_request(&append) && log.is_following_vote(&append.vote) =>
+                    {
                         AppendEntriesResponse::Success
                     }
-                    Kind::Heartbeat if append.entries.is_empty() => heartbeat(&raft, append).await?,
-                    _ => raft.append_entries(append).await.map_err(text)?,
+                    MessageKind::Heartbeat if append.entries.is_empty() => handle_heartbeat(&raft, append).await?,
+                    _ => raft.append_entries(append).await.map_err(format_error)?,
                 };
                 if !matches!(answer, AppendEntriesResponse::HigherVote(_)) {
-                    served.accepted(&clock);
+                    served.record_append(&clock);
                 }
                 Ok(encode(&answer))
             }
         });
     }
-    for kind in [Kind::Vote, Kind::PreVote] {
+    for kind in [MessageKind::Vote, MessageKind::PreVote] {
         let raft = raft.clone();
-        handle(transport, kind, move |peer, body| {
+        register_handler(transport, kind, move |peer, body| {
             let raft = raft.clone();
             async move {
-                let ask: VoteRequest<TypeConfig> = request(&body)?;
-                is_own(&peer, &ask.vote)?;
-                runs(&raft)?;
+                let ask: VoteRequest<TypeConfig> = decode_request(&body)?;
+                check_own_vote(&peer, &ask.vote)?;
+                check_running(&raft)?;
                 let answer = match kind {
-                    Kind::PreVote => raft.pre_vote(ask).await,
+                    MessageKind::PreVote => raft.pre_vote(ask).await,
                     _ => raft.vote(ask).await,
                 };
-                Ok(encode(&answer.map_err(text)?))
+                Ok(encode(&answer.map_err(format_error)?))
             }
         });
     }
     let transferred = raft.clone();
-    handle(transport, Kind::Transfer, move |peer, body| {
+    register_handler(transport, MessageKind::Transfer, move |peer, body| {
         let raft = transferred.clone();
         async move {
-            let transfer: TransferLeaderRequest<TypeConfig> = request(&body)?;
-            is_own(&peer, transfer.from_leader())?;
-            runs(&raft)?;
-            Ok(encode(&raft.handle_transfer_leader(transfer).await.map_err(text)?))
+            let transfer: TransferLeaderRequest<TypeConfig> = decode_request(&body)?;
+            check_own_vote(&peer, transfer.from_leader())?;
+            check_running(&raft)?;
+            Ok(encode(&raft.handle_transfer_leader(transfer).await.map_err(format_error)?))
         }
     });
     serve_snapshots(transport, raft, sink);
@@ -120,11 +122,11 @@ where
 ///   those that answer now. The vote in memory proves this: openraft changes it there first, and sends no vote before
 ///   it is durable. So the vote in memory is never older than any vote that other nodes know, also after a restart.
 /// - *For its lease:* this node votes for no other node for a while. openraft keeps that time in memory only.
-/// - *Nothing about the log:* only answers to entries (`Kind::Append`) prove replication, and those wait for the disk.
+/// - *Nothing about the log:* only answers to entries (`MessageKind::Append`) prove replication, and those wait for the disk.
 ///
 /// If the node does not follow that vote, or lacks the previous entry, openraft itself answers, which does not wait
 /// either.
-async fn heartbeat<SM: RaftStateMachine<TypeConfig>>(
+async fn handle_heartbeat<SM: RaftStateMachine<TypeConfig>>(
     raft: &Raft<TypeConfig, SM>,
     append: AppendEntriesRequest<TypeConfig>,
 ) -> Result<AppendEntriesResponse<TypeConfig>, String> {
@@ -134,19 +136,19 @@ async fn heartbeat<SM: RaftStateMachine<TypeConfig>>(
         // This question is queued after the heartbeat, so that the heartbeat renews the vote first.
         let look = move |state: &RaftState<TypeConfig>| {
             // The caller may already have openraft's answer.
-            let _ = tell.send(*state.vote_ref() == vote && has_log(state, previous));
+            let _ = tell.send(*state.vote_ref() == vote && has_entry(state, previous));
         };
         raft.external_request(look).await.is_ok() && told.await == Ok(true)
     };
     tokio::select! {
         biased;
-        answer = raft.append_entries(append) => answer.map_err(text),
+        answer = raft.append_entries(append) => answer.map_err(format_error),
         true = followed => Ok(AppendEntriesResponse::Success),
     }
 }
 
 /// Returns whether the log contains this entry, or has purged it.
-fn has_log(state: &RaftState<TypeConfig>, id: Option<LogId>) -> bool {
+fn has_entry(state: &RaftState<TypeConfig>, id: Option<LogId>) -> bool {
     id.is_none_or(|id| Some(&id) <= state.local_committed() || state.log_ids.get(id.index) == Some(id))
 }
 
@@ -157,67 +159,67 @@ fn serve_snapshots<SM>(
 ) where
     SM: RaftStateMachine<TypeConfig>,
 {
-    let receiving = Arc::new(Receiving { sink, current: Mutex::new(None), installing: TaskLock::default() });
+    let receiving = Arc::new(SnapshotReceiver { sink, current: Mutex::new(None), installing: TaskLock::default() });
     let (begin, asked) = (Arc::clone(&receiving), raft.clone());
-    handle(transport, Kind::SnapshotBegin, move |peer, body| {
+    register_handler(transport, MessageKind::SnapshotBegin, move |peer, body| {
         let (receiving, raft) = (Arc::clone(&begin), asked.clone());
         async move {
-            let ask: Begin = request(&body)?;
-            is_own(&peer, &ask.vote)?;
-            runs(&raft)?;
+            let ask: BeginRequest = decode_request(&body)?;
+            check_own_vote(&peer, &ask.vote)?;
+            check_running(&raft)?;
             hold_point("snapshot-offer").await;
             let vote = WatchReceiver::borrow_watched(&raft.metrics()).vote;
-            if marked("snapshot-of-deposed-leader", vote > ask.vote) {
-                return Ok(encode(&Begun::HigherVote(vote)));
+            if mark_if("snapshot-of-deposed-leader", vote > ask.vote) {
+                return Ok(encode(&BeginReply::HigherVote(vote)));
             }
             // The next transfer must not remove files that are being installed.
             let _idle = receiving.installing.try_lock().map_err(|_| "a snapshot is being installed")?;
             let transfer = transfer_id(&ask.manifest);
-            let missing = receiving.sink.begin(ask.manifest).await.map_err(text)?;
-            receiving.set(Some(transfer));
-            Ok(encode(&Begun::Missing(missing)))
+            let missing = receiving.sink.begin(ask.manifest).await.map_err(format_error)?;
+            receiving.set_transfer(Some(transfer));
+            Ok(encode(&BeginReply::Missing(missing)))
         }
     });
     let chunks = Arc::clone(&receiving);
-    handle(transport, Kind::SnapshotChunk, move |_peer, body| {
+    register_handler(transport, MessageKind::SnapshotChunk, move |_peer, body| {
         let receiving = Arc::clone(&chunks);
         async move {
-            let chunk: Chunk = request(&body)?;
-            receiving.check(chunk.transfer)?;
-            receiving.sink.write_chunk(chunk.file, chunk.offset, chunk.bytes).await.map_err(text)?;
+            let chunk: ChunkRequest = decode_request(&body)?;
+            receiving.check_transfer(chunk.transfer)?;
+            receiving.sink.write_chunk(chunk.file, chunk.offset, chunk.bytes).await.map_err(format_error)?;
             Ok(Bytes::new())
         }
     });
     let raft = raft.clone();
-    handle(transport, Kind::SnapshotFinish, move |peer, body| {
+    register_handler(transport, MessageKind::SnapshotFinish, move |peer, body| {
         let (receiving, raft) = (Arc::clone(&receiving), raft.clone());
         async move {
-            let finish: Finish = request(&body)?;
-            is_own(&peer, &finish.vote)?;
-            receiving.check(finish.transfer)?;
-            runs(&raft)?;
+            let finish: FinishRequest = decode_request(&body)?;
+            check_own_vote(&peer, &finish.vote)?;
+            receiving.check_transfer(finish.transfer)?;
+            check_running(&raft)?;
             let _installing = receiving.installing.lock().await;
-            let snapshot = receiving.sink.finish().await.map_err(text)?;
-            receiving.set(None);
+            let snapshot = receiving.sink.finish().await.map_err(format_error)?;
+            receiving.set_transfer(None);
             let snapshot = Snapshot { meta: finish.meta, snapshot };
-            let installed = raft.install_full_snapshot(finish.vote, snapshot).await.map_err(text)?;
+            let installed = raft.install_full_snapshot(finish.vote, snapshot).await.map_err(format_error)?;
             Ok(encode(&installed.vote))
         }
     });
 }
 
-struct Receiving<D> {
+struct SnapshotReceiver<D> {
     sink: Arc<dyn SnapshotSink<D>>,
     current: Mutex<Option<TransferId>>,
     installing: TaskLock,
 }
 
-impl<D> Receiving<D> {
-    fn set(&self, transfer: Option<TransferId>) {
+impl<D> SnapshotReceiver<D> {
+    fn set_transfer(&self, transfer: Option<TransferId>) {
         *self.current.lock().unwrap_or_else(PoisonError::into_inner) = transfer;
     }
 
-    fn check(&self, transfer: TransferId) -> Result<(), String> {
+    fn check_transfer(&self, transfer: TransferId) -> Result<(), String> {
         let current = *self.current.lock().unwrap_or_else(PoisonError::into_inner);
         match current == Some(transfer) {
             true => Ok(()),
@@ -227,7 +229,7 @@ impl<D> Receiving<D> {
 }
 
 /// Checks that the vote is the sender's own, so that no member can act as another.
-fn is_own(peer: &PeerInfo, vote: &Vote) -> Result<(), String> {
+fn check_own_vote(peer: &PeerInfo, vote: &Vote) -> Result<(), String> {
     match vote.leader_id.voted_for == peer.incarnation {
         true => Ok(()),
         false => Err("this vote belongs to another node".into()),
@@ -236,20 +238,23 @@ fn is_own(peer: &PeerInfo, vote: &Vote) -> Result<(), String> {
 
 /// Returns an error if Raft has stopped on this node after a fault. openraft would report each of the many messages
 /// that still arrive as an error.
-fn runs<SM: RaftStateMachine<TypeConfig>>(raft: &Raft<TypeConfig, SM>) -> Result<(), String> {
+fn check_running<SM: RaftStateMachine<TypeConfig>>(raft: &Raft<TypeConfig, SM>) -> Result<(), String> {
     let metrics = raft.metrics();
     let state = WatchReceiver::borrow_watched(&metrics).running_state.is_ok();
     if state { Ok(()) } else { Err("this node no longer takes part in the cluster: its disk has failed".into()) }
 }
 
-fn handle<F>(transport: &Transport, kind: Kind, handler: impl Fn(PeerInfo, Bytes) -> F + Send + Sync + 'static)
-where
+fn register_handler<F>(
+    transport: &Transport,
+    kind: MessageKind,
+    handler: impl Fn(PeerInfo, Bytes) -> F + Send + Sync + 'static,
+) where
     F: Future<Output = Result<Bytes, String>> + Send + 'static,
 {
     let handler: Handler = Arc::new(move |peer, body| -> BoxFuture<'static, _> { Box::pin(handler(peer, body)) });
     transport.register(kind, handler);
 }
 
-fn text(error: impl std::fmt::Display) -> String {
+fn format_error(error: impl std::fmt::Display) -> String {
     error.to_string()
 }

@@ -11,7 +11,7 @@ use futures_util::{FutureExt, StreamExt};
 use tokio::sync::mpsc;
 
 use super::frame::{CANCEL, DECLINED, FAILED, Frame, MORE, ONE_WAY};
-use super::kind::{Kind, LANES};
+use super::kind::{LANES, MessageKind};
 use super::mux::Mux;
 use super::{PeerInfo, TransportConfig};
 
@@ -20,11 +20,11 @@ pub type Handler = Arc<dyn Fn(PeerInfo, Bytes) -> BoxFuture<'static, Result<Byte
 
 /// The handlers of a node, by kind. Cheap to clone; all clones share the handlers.
 #[derive(Clone, Default)]
-pub(super) struct Dispatch(Arc<RwLock<BTreeMap<Kind, Handler>>>);
+pub(super) struct HandlerTable(Arc<RwLock<BTreeMap<MessageKind, Handler>>>);
 
-impl Dispatch {
+impl HandlerTable {
     /// Registers or replaces a handler.
-    pub(super) fn register(&self, kind: Kind, handler: Handler) {
+    pub(super) fn register(&self, kind: MessageKind, handler: Handler) {
         self.0.write().unwrap_or_else(PoisonError::into_inner).insert(kind, handler);
     }
 
@@ -33,54 +33,63 @@ impl Dispatch {
         drop(handlers);
     }
 
-    pub(super) fn forget(&self, kind: Kind) {
+    pub(super) fn unregister(&self, kind: MessageKind) {
         self.0.write().unwrap_or_else(PoisonError::into_inner).remove(&kind);
     }
 
-    fn get(&self, kind: Kind) -> Option<Handler> {
+    fn get(&self, kind: MessageKind) -> Option<Handler> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).get(&kind).cloned()
     }
 }
 
 /// The requests of one connection that this node serves.
-pub(super) struct Server {
+pub(super) struct RequestServer {
     mux: Mux,
-    dispatch: Dispatch,
+    dispatch: HandlerTable,
     config: Arc<TransportConfig>,
     /// Size of the requests that are being received or handled, in bytes, and the number being handled.
     held: Arc<AtomicUsize>,
     running: Arc<AtomicUsize>,
-    parts: Mutex<Parts>,
-    ordered: [mpsc::UnboundedSender<Ordered>; LANES],
-    queues: Mutex<Option<[mpsc::UnboundedReceiver<Ordered>; LANES]>>,
+    parts: Mutex<PartialRequests>,
+    ordered: [mpsc::UnboundedSender<OrderedRequest>; LANES],
+    queues: Mutex<Option<[mpsc::UnboundedReceiver<OrderedRequest>; LANES]>>,
 }
 
-type Ordered = (Kind, u64, u8, Held, BoxFuture<'static, Result<Bytes, String>>);
+type OrderedRequest = (MessageKind, u64, u8, UsageGuard, BoxFuture<'static, Result<Bytes, String>>);
 
 #[derive(Default)]
-struct Parts {
-    partial: BTreeMap<u64, (BytesMut, Held)>,
+struct PartialRequests {
+    partial: BTreeMap<u64, (BytesMut, UsageGuard)>,
     /// Requests whose first frames were declined; their remaining frames are ignored.
     declined: BTreeSet<u64>,
 }
 
-impl Server {
-    pub(super) fn new(mux: Mux, dispatch: Dispatch, config: Arc<TransportConfig>) -> Server {
+impl RequestServer {
+    pub(super) fn new(mux: Mux, dispatch: HandlerTable, config: Arc<TransportConfig>) -> RequestServer {
         let mut queues = Vec::with_capacity(LANES);
         let ordered = std::array::from_fn(|_| {
             let (sender, queue) = mpsc::unbounded_channel();
             queues.push(queue);
             sender
         });
-        let (held, running, parts) = (Arc::default(), mux.serving(), Mutex::default());
-        Server { mux, dispatch, config, held, running, parts, ordered, queues: Mutex::new(queues.try_into().ok()) }
+        let (held, running, parts) = (Arc::default(), mux.in_flight_counter(), Mutex::default());
+        RequestServer {
+            mux,
+            dispatch,
+            config,
+            held,
+            running,
+            parts,
+            ordered,
+            queues: Mutex::new(queues.try_into().ok()),
+        }
     }
 
     /// Processes a frame of a request.
     pub(super) fn receive(&self, frame: Frame) -> Result<(), &'static str> {
-        let Some(kind) = Kind::from_u8(frame.kind) else {
-            if !frame.is(MORE | ONE_WAY | CANCEL) {
-                self.mux.reply(Kind::Status, frame.id, DECLINED, "an unknown kind of request".into());
+        let Some(kind) = MessageKind::from_u8(frame.kind) else {
+            if !frame.has_flag(MORE | ONE_WAY | CANCEL) {
+                self.mux.reply(MessageKind::Status, frame.id, DECLINED, "an unknown kind of request".into());
             }
             return Ok(());
         };
@@ -104,7 +113,7 @@ impl Server {
         "closed"
     }
 
-    async fn run_lane(&self, mut queue: mpsc::UnboundedReceiver<Ordered>) {
+    async fn run_lane(&self, mut queue: mpsc::UnboundedReceiver<OrderedRequest>) {
         let mut running = FuturesOrdered::new();
         loop {
             tokio::select! {
@@ -116,17 +125,17 @@ impl Server {
                 Some((kind, id, flags, held, result)) = running.next(), if !running.is_empty() => {
                     drop(held);
                     if flags & ONE_WAY == 0 {
-                        answer(&self.mux, kind, id, result);
+                        send_reply(&self.mux, kind, id, result);
                     }
                 }
             }
         }
     }
 
-    fn assemble(&self, kind: Kind, frame: &Frame) -> Result<Option<(Bytes, Held)>, &'static str> {
+    fn assemble(&self, kind: MessageKind, frame: &Frame) -> Result<Option<(Bytes, UsageGuard)>, &'static str> {
         let mut parts = self.parts.lock().unwrap_or_else(PoisonError::into_inner);
-        let (id, more) = (frame.id, frame.is(MORE));
-        if frame.is(CANCEL) {
+        let (id, more) = (frame.id, frame.has_flag(MORE));
+        if frame.has_flag(CANCEL) {
             parts.partial.remove(&id);
             parts.declined.remove(&id);
             return Ok(None);
@@ -149,12 +158,13 @@ impl Server {
             return Ok(None);
         }
         if !more && !parts.partial.contains_key(&id) {
-            return Ok(Some((frame.body.clone(), Held::new(&self.held, frame.body.len()))));
+            return Ok(Some((frame.body.clone(), UsageGuard::new(&self.held, frame.body.len()))));
         }
         if parts.partial.len() >= self.config.max_requests {
             return Err("the peer exceeds its limit of bytes in flight");
         }
-        let (whole, held) = parts.partial.entry(id).or_insert_with(|| (BytesMut::new(), Held::new(&self.held, 0)));
+        let (whole, held) =
+            parts.partial.entry(id).or_insert_with(|| (BytesMut::new(), UsageGuard::new(&self.held, 0)));
         whole.extend_from_slice(&frame.body);
         held.grow(frame.body.len());
         match more {
@@ -163,17 +173,17 @@ impl Server {
         }
     }
 
-    fn handle(&self, kind: Kind, id: u64, flags: u8, body: Bytes, held: Held) {
+    fn handle(&self, kind: MessageKind, id: u64, flags: u8, body: Bytes, held: UsageGuard) {
         let peer = self.mux.peer();
         if peer.purpose != kind.purpose() {
             return self.decline_id(kind, id, flags, "this kind of request is not allowed on this connection");
         }
-        if self.mux.is_leaving() {
+        if self.mux.is_closing() {
             return self.decline_id(kind, id, flags, "the connection is about to be closed");
         }
         // The request is counted before its handler is looked up. So when all handlers are removed and no request is
         // running, no request can start any more.
-        let running = Held::new(&self.running, 1);
+        let running = UsageGuard::new(&self.running, 1);
         let Some(handler) = self.dispatch.get(kind) else {
             return self.decline_id(kind, id, flags, "not ready for this kind of request");
         };
@@ -191,12 +201,12 @@ impl Server {
             return;
         }
         // Reads wait for these requests, and most are answered at once: a task would cost more than the answer.
-        if kind == Kind::Heartbeat
+        if kind == MessageKind::Heartbeat
             && flags & ONE_WAY == 0
             && let Some(result) = (&mut future).now_or_never()
         {
             drop(held);
-            answer(&self.mux, kind, id, result);
+            send_reply(&self.mux, kind, id, result);
             return;
         }
         let mux = self.mux.clone();
@@ -204,24 +214,24 @@ impl Server {
             let result = future.await;
             drop(held);
             if flags & ONE_WAY == 0 {
-                answer(&mux, kind, id, result);
+                send_reply(&mux, kind, id, result);
             }
             drop(running);
         });
     }
 
-    fn decline(&self, kind: Kind, frame: &Frame, reason: &'static str) {
+    fn decline(&self, kind: MessageKind, frame: &Frame, reason: &'static str) {
         self.decline_id(kind, frame.id, frame.flags, reason);
     }
 
-    fn decline_id(&self, kind: Kind, id: u64, flags: u8, reason: &'static str) {
+    fn decline_id(&self, kind: MessageKind, id: u64, flags: u8, reason: &'static str) {
         if flags & ONE_WAY == 0 {
             self.mux.reply(kind, id, DECLINED, Bytes::from_static(reason.as_bytes()));
         }
     }
 }
 
-fn answer(mux: &Mux, kind: Kind, id: u64, result: Result<Bytes, String>) {
+fn send_reply(mux: &Mux, kind: MessageKind, id: u64, result: Result<Bytes, String>) {
     match result {
         Ok(body) => mux.reply(kind, id, 0, body),
         Err(reason) => mux.reply(kind, id, FAILED, reason.into()),
@@ -229,12 +239,12 @@ fn answer(mux: &Mux, kind: Kind, id: u64, result: Result<Bytes, String>) {
 }
 
 /// A share of a limit, released when dropped.
-struct Held(Arc<AtomicUsize>, usize);
+struct UsageGuard(Arc<AtomicUsize>, usize);
 
-impl Held {
-    fn new(of: &Arc<AtomicUsize>, amount: usize) -> Held {
+impl UsageGuard {
+    fn new(of: &Arc<AtomicUsize>, amount: usize) -> UsageGuard {
         of.fetch_add(amount, Ordering::AcqRel);
-        Held(Arc::clone(of), amount)
+        UsageGuard(Arc::clone(of), amount)
     }
 
     fn grow(&mut self, amount: usize) {
@@ -243,7 +253,7 @@ impl Held {
     }
 }
 
-impl Drop for Held {
+impl Drop for UsageGuard {
     fn drop(&mut self) {
         self.0.fetch_sub(self.1, Ordering::AcqRel);
     }

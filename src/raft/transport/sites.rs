@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::admission::{Answer, Hello, Introduction, PROTOCOL};
+use super::admission::{Hello, HelloReply, Introduction, PROTOCOL};
 use super::mux::Mux;
-use super::{CallError, DialError, Kind, PeerInfo, Purpose, Transport, TransportConfig};
+use super::{CallError, ConnectionPurpose, DialError, MessageKind, PeerInfo, Transport, TransportConfig};
 use crate::raft::grant::{Grant, PublicKey};
 
 /// Returns whether a grant comes from a cluster that this one replicates with.
@@ -24,12 +24,12 @@ const REQUEST_BYTES: u32 = 256 << 10;
 const SILENCE: Duration = Duration::from_secs(3);
 
 /// A connection to a node of another site. It is closed when dropped.
-pub struct SiteLine(Mux);
+pub struct SiteConnection(Mux);
 
-impl SiteLine {
+impl SiteConnection {
     /// Returns the boot time at which the last bytes arrived.
-    pub fn heard_at(&self) -> Duration {
-        self.0.heard_boot()
+    pub fn last_received_at(&self) -> Duration {
+        self.0.last_received_at()
     }
 
     /// Sends a request and waits for its answer.
@@ -37,11 +37,11 @@ impl SiteLine {
     /// # Errors
     /// See [`CallError`].
     pub async fn call(&self, body: Bytes, deadline: Duration) -> Result<Bytes, CallError> {
-        self.0.call(Kind::Replicate, body, deadline).await
+        self.0.call(MessageKind::Replicate, body, deadline).await
     }
 }
 
-impl Drop for SiteLine {
+impl Drop for SiteConnection {
     fn drop(&mut self) {
         self.0.close();
     }
@@ -49,7 +49,7 @@ impl Drop for SiteLine {
 
 impl TransportConfig {
     /// Returns the limits of a connection that this node has opened to another site.
-    pub(super) fn to_sites(&self) -> TransportConfig {
+    pub(super) fn outbound_site_limits(&self) -> TransportConfig {
         let dead_after = self.dead_after.max(SILENCE);
         TransportConfig {
             suspect_after: dead_after,
@@ -61,14 +61,14 @@ impl TransportConfig {
     }
 
     /// Returns the limits of a connection that another site has opened.
-    pub(super) fn for_sites(&self) -> TransportConfig {
-        TransportConfig { max_in_flight: REQUEST_BYTES, ..self.to_sites() }
+    pub(super) fn inbound_site_limits(&self) -> TransportConfig {
+        TransportConfig { max_in_flight: REQUEST_BYTES, ..self.outbound_site_limits() }
     }
 }
 
 impl Transport {
     /// Sets the function that recognises other sites. Without it none is admitted.
-    pub fn on_site(&self, hook: SiteHook) {
+    pub fn set_site_hook(&self, hook: SiteHook) {
         self.0.hooks.write().unwrap_or_else(PoisonError::into_inner).site = Some(hook);
     }
 
@@ -76,11 +76,16 @@ impl Transport {
     ///
     /// # Errors
     /// [`DialError::Refused`] if that cluster does not replicate with this one.
-    pub async fn dial_site(&self, address: &str, cluster_id: &str, keys: &[PublicKey]) -> Result<SiteLine, DialError> {
-        let admitted = self.hello(address, Purpose::Site, None).await?;
+    pub async fn dial_site(
+        &self,
+        address: &str,
+        cluster_id: &str,
+        keys: &[PublicKey],
+    ) -> Result<SiteConnection, DialError> {
+        let admitted = self.send_hello(address, ConnectionPurpose::Site, None).await?;
         match proven_grant(&admitted.theirs, admitted.key) {
             Some(grant) if grant.cluster_id == cluster_id && grant.verify(keys) => {
-                Ok(SiteLine(self.open(admitted, cluster_id, Purpose::Site)))
+                Ok(SiteConnection(self.start_mux(admitted, cluster_id, ConnectionPurpose::Site)))
             }
             _ => Err(DialError::WrongKey(address.to_string())),
         }
@@ -88,22 +93,24 @@ impl Transport {
 
     /// Closes the connections that were opened by other clusters than those which `stays` accepts by their ids.
     pub fn close_sites(&self, stays: impl Fn(&str) -> bool) {
-        self.0.accepted.of_sites().iter().filter(|mux| !stays(&mux.peer().label)).for_each(Mux::close);
+        self.0.accepted.site_muxes().iter().filter(|mux| !stays(&mux.peer().label)).for_each(Mux::close);
     }
 
     /// Decides about the hello of a node of another site. The label of the admitted peer is the id of its cluster.
-    pub(super) fn admit_site(&self, hello: &Hello, proven: PublicKey) -> Result<PeerInfo, Answer> {
+    pub(super) fn admit_site(&self, hello: &Hello, proven: PublicKey) -> Result<PeerInfo, HelloReply> {
         let hook = self.0.hooks.read().unwrap_or_else(PoisonError::into_inner).site.clone();
-        let Some(hook) = hook else { return Err(Answer::Retry("this node is starting".into())) };
+        let Some(hook) = hook else { return Err(HelloReply::Retry("this node is starting".into())) };
         match proven_grant(&hello.introduction, proven) {
             Some(grant) if hello.protocol == PROTOCOL && hook(grant) => Ok(PeerInfo {
                 incarnation: grant.incarnation,
                 label: grant.cluster_id.clone(),
                 public_key: proven,
-                purpose: Purpose::Site,
+                purpose: ConnectionPurpose::Site,
                 remote: None,
             }),
-            _ => Err(Answer::Refused("the cluster at this address does not replicate with the connecting one".into())),
+            _ => Err(HelloReply::Refused(
+                "the cluster at this address does not replicate with the connecting one".into(),
+            )),
         }
     }
 }

@@ -10,8 +10,8 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 
 use super::messages::{decode, encode};
-use super::mux::{CallError, Pending};
-use super::{Kind, Transport};
+use super::mux::{CallError, PendingCall};
+use super::{MessageKind, Transport};
 use crate::raft::types::{Incarnation, SnapshotMeta, Vote};
 
 pub trait SnapshotSource: Send + Sync + 'static {
@@ -30,7 +30,7 @@ pub trait SnapshotSource: Send + Sync + 'static {
 /// Receives a snapshot. There is one transfer at a time; a new manifest starts a new transfer.
 pub trait SnapshotSink<D>: Send + Sync + 'static {
     /// Begins or continues the transfer of the snapshot with this manifest. Returns the missing parts.
-    fn begin(&self, manifest: Bytes) -> BoxFuture<'_, io::Result<Vec<Gap>>>;
+    fn begin(&self, manifest: Bytes) -> BoxFuture<'_, io::Result<Vec<MissingRange>>>;
     /// Stores a chunk of the latest transfer. The calls are polled in the order in which the chunks were sent,
     /// without gaps in a file. The next call may begin before the last one has ended, so an implementation needs a
     /// fair lock.
@@ -42,7 +42,7 @@ pub trait SnapshotSink<D>: Send + Sync + 'static {
 
 /// A missing part of a file.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Gap {
+pub struct MissingRange {
     pub file: String,
     /// Offset of the first missing byte.
     pub from: u64,
@@ -60,21 +60,21 @@ pub(super) fn transfer_id(manifest: &[u8]) -> TransferId {
 
 /// Asks which parts are missing.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Begin {
+pub(super) struct BeginRequest {
     pub(super) vote: Vote,
     pub(super) manifest: Bytes,
 }
 
-/// The answer to [`Begin`].
+/// The answer to [`BeginRequest`].
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) enum Begun {
-    Missing(Vec<Gap>),
+pub(super) enum BeginReply {
+    Missing(Vec<MissingRange>),
     /// The receiver has seen a higher vote, so the sender is no longer the leader.
     HigherVote(Vote),
 }
 
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Chunk {
+pub(super) struct ChunkRequest {
     pub(super) transfer: TransferId,
     pub(super) file: String,
     pub(super) offset: u64,
@@ -83,7 +83,7 @@ pub(super) struct Chunk {
 
 /// Tells the receiver that all chunks were sent, so that it installs the snapshot.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Finish {
+pub(super) struct FinishRequest {
     pub(super) transfer: TransferId,
     pub(super) vote: Vote,
     pub(super) meta: SnapshotMeta,
@@ -95,7 +95,7 @@ pub(super) enum SendError {
     Read(io::Error),
     /// The files have changed since the snapshot was taken.
     #[error("the snapshot is damaged: {0}")]
-    Rotten(io::Error),
+    Damaged(io::Error),
     #[error(transparent)]
     Call(#[from] CallError),
 }
@@ -111,17 +111,17 @@ pub(super) async fn send<D: SnapshotSource>(
 ) -> Result<Vote, SendError> {
     let manifest = data.manifest().map_err(SendError::Read)?;
     let transfer = transfer_id(&manifest);
-    let begin = encode(&Begin { vote, manifest });
-    let begun = transport.call(target, Kind::SnapshotBegin, begin, CHUNK_DEADLINE).await?;
+    let begin = encode(&BeginRequest { vote, manifest });
+    let begun = transport.call(target, MessageKind::SnapshotBegin, begin, CHUNK_DEADLINE).await?;
     let missing = match decode(&begun)? {
-        Begun::Missing(missing) => missing,
-        Begun::HigherVote(vote) => return Ok(vote),
+        BeginReply::Missing(missing) => missing,
+        BeginReply::HigherVote(vote) => return Ok(vote),
     };
     // All chunks use one connection, so that they arrive in the order in which they are sent.
     let mux = transport.connection(target, transport.config().handshake).await?;
-    let mut sent: VecDeque<Pending> = VecDeque::new();
+    let mut sent: VecDeque<PendingCall> = VecDeque::new();
     let limits = transport.0.runtime.limits;
-    for Gap { file, from, to } in missing {
+    for MissingRange { file, from, to } in missing {
         let mut offset = from;
         while offset < to {
             let bytes = data.read_chunk(&file, offset, limits.snapshot_chunk).await.map_err(SendError::Read)?;
@@ -129,8 +129,8 @@ pub(super) async fn send<D: SnapshotSource>(
                 return Err(SendError::Read(io::ErrorKind::UnexpectedEof.into()));
             }
             let next = offset + bytes.len() as u64;
-            let chunk = encode(&Chunk { transfer, file: file.clone(), offset, bytes });
-            sent.push_back(mux.start(Kind::SnapshotChunk, chunk).await?);
+            let chunk = encode(&ChunkRequest { transfer, file: file.clone(), offset, bytes });
+            sent.push_back(mux.start_call(MessageKind::SnapshotChunk, chunk).await?);
             offset = next;
             if sent.len() >= limits.snapshot_chunks_in_flight
                 && let Some(first) = sent.pop_front()
@@ -142,14 +142,14 @@ pub(super) async fn send<D: SnapshotSource>(
     for pending in sent {
         pending.wait(CHUNK_DEADLINE).await?;
     }
-    let finish = encode(&Finish { transfer, vote, meta });
-    match transport.call(target, Kind::SnapshotFinish, finish, install_deadline).await {
+    let finish = encode(&FinishRequest { transfer, vote, meta });
+    match transport.call(target, MessageKind::SnapshotFinish, finish, install_deadline).await {
         Ok(answer) => Ok(decode(&answer)?),
         // The disk of either node may have damaged the snapshot. If it was this node's, sending the snapshot again
         // would always fail.
         Err(error @ CallError::Remote(_)) => {
             data.verify().await.map_err(|error| match error.kind() {
-                io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => SendError::Rotten(error),
+                io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => SendError::Damaged(error),
                 // This error does not mean that the files are damaged.
                 _ => SendError::Read(error),
             })?;

@@ -22,10 +22,10 @@ use crate::runtime::trace::TraceSink;
 use crate::runtime::{Listener, Network, Runtime, Stream, Trace};
 
 #[derive(Clone, Default)]
-pub struct TestNet(Arc<Shared>);
+pub struct TestNet(Arc<TestNetInner>);
 
 #[derive(Default)]
-struct Shared {
+struct TestNetInner {
     listeners: Mutex<BTreeMap<String, mpsc::UnboundedSender<Stream>>>,
     silent: Arc<AtomicBool>,
     pause: Arc<AtomicU64>,
@@ -35,7 +35,7 @@ struct Shared {
 
 impl TestNet {
     /// Drops all bytes of open and future streams, until switched off.
-    pub fn silence(&self, silent: bool) {
+    pub fn set_silent(&self, silent: bool) {
         self.0.silent.store(silent, Ordering::SeqCst);
     }
 
@@ -45,12 +45,12 @@ impl TestNet {
     }
 
     /// Returns the number of streams that were opened.
-    pub fn dials(&self) -> usize {
+    pub fn dial_count(&self) -> usize {
         self.0.dials.load(Ordering::SeqCst)
     }
 
     /// Passes the events of nodes that start from now on to `sink`.
-    pub fn trace(&self, sink: impl TraceSink) {
+    pub fn set_trace(&self, sink: impl TraceSink) {
         *self.0.trace.lock().unwrap() = Trace::new(sink);
     }
 
@@ -73,8 +73,8 @@ impl NetworkSource for TestNet {
             listener.ok_or_else(refused)?.send(Box::new(far)).map_err(|_| refused())?;
             let (from_near, to_near) = tokio::io::split(middle);
             let (from_far, to_far) = tokio::io::split(other);
-            tokio::spawn(pump(from_near, to_far, Arc::clone(&silent), Arc::clone(&pause)));
-            tokio::spawn(pump(from_far, to_near, silent, pause));
+            tokio::spawn(forward_bytes(from_near, to_far, Arc::clone(&silent), Arc::clone(&pause)));
+            tokio::spawn(forward_bytes(from_far, to_near, silent, pause));
             Ok(Box::new(near) as Stream)
         })
     }
@@ -94,7 +94,7 @@ impl NetworkSource for TestNet {
     }
 }
 
-async fn pump(
+async fn forward_bytes(
     mut from: ReadHalf<DuplexStream>,
     mut to: WriteHalf<DuplexStream>,
     silent: Arc<AtomicBool>,
@@ -140,11 +140,11 @@ pub fn cluster_key() -> SigningKey {
 }
 
 /// Makes `identity` a member of the cluster that the tests use.
-pub async fn enter(identity: &Identity) {
+pub async fn join_test_cluster(identity: &Identity) {
     let key = cluster_key();
     let grant = Grant::sign(&key, "c", identity.incarnation(), identity.public_key(), &identity.label());
     let cluster = Cluster { id: "c".into(), keys: vec![key.verifying_key().to_bytes()], grant };
-    identity.enter(cluster).await.unwrap();
+    identity.join_cluster(cluster).await.unwrap();
 }
 
 pub struct TestNode {
@@ -183,7 +183,7 @@ pub async fn cluster(net: &TestNet, root: &Path, count: usize) -> Vec<TestNode> 
     let mut nodes = Vec::new();
     for at in 0..count {
         let node = TestNode::start(net, root, &format!("n{at}")).await;
-        enter(node.transport.identity()).await;
+        join_test_cluster(node.transport.identity()).await;
         nodes.push(node);
     }
     let members: BTreeMap<u64, Member> = nodes.iter().map(|node| (node.id(), node.member())).collect();
@@ -194,7 +194,7 @@ pub async fn cluster(net: &TestNet, root: &Path, count: usize) -> Vec<TestNode> 
 }
 
 /// Returns a handler that answers with the result of `answer`.
-pub fn answering(
+pub fn handler_from(
     answer: impl Fn(&PeerInfo, &[u8]) -> Result<Vec<u8>, String> + Send + Sync + 'static,
 ) -> super::Handler {
     Arc::new(move |peer, body| {

@@ -32,7 +32,7 @@ pub struct Tls {
 }
 
 /// An encrypted stream, and the public key whose private half the peer has.
-pub type Proven = (Stream, PublicKey);
+pub type AuthenticatedStream = (Stream, PublicKey);
 
 impl Tls {
     /// Makes the settings for the node's key.
@@ -40,8 +40,8 @@ impl Tls {
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let key = certified_key(&provider, identity).map_err(io::Error::other)?;
         let time: Arc<dyn TimeProvider> = Arc::new(clock.clone());
-        let connector = client(&provider, &time, &key).map_err(io::Error::other)?;
-        let acceptor = server(&provider, &time, &key).map_err(io::Error::other)?;
+        let connector = client_config(&provider, &time, &key).map_err(io::Error::other)?;
+        let acceptor = server_config(&provider, &time, &key).map_err(io::Error::other)?;
         Ok(Tls { connector: TlsConnector::from(Arc::new(connector)), acceptor: TlsAcceptor::from(Arc::new(acceptor)) })
     }
 
@@ -49,10 +49,10 @@ impl Tls {
     ///
     /// # Errors
     /// If the peer does not support this TLS, or does not have the key that it shows.
-    pub async fn connect(&self, stream: Stream) -> io::Result<Proven> {
+    pub async fn connect(&self, stream: Stream) -> io::Result<AuthenticatedStream> {
         let name = ServerName::try_from(SERVER_NAME).map_err(io::Error::other)?;
         let stream = self.connector.connect(name, stream).await?;
-        let key = proven_key(stream.get_ref().1.peer_certificates())?;
+        let key = peer_public_key(stream.get_ref().1.peer_certificates())?;
         Ok((Box::new(stream), key))
     }
 
@@ -60,14 +60,14 @@ impl Tls {
     ///
     /// # Errors
     /// If the peer does not support this TLS, or does not have the key that it shows.
-    pub async fn accept(&self, stream: Stream) -> io::Result<Proven> {
+    pub async fn accept(&self, stream: Stream) -> io::Result<AuthenticatedStream> {
         let stream = self.acceptor.accept(stream).await?;
-        let key = proven_key(stream.get_ref().1.peer_certificates())?;
+        let key = peer_public_key(stream.get_ref().1.peer_certificates())?;
         Ok((Box::new(stream), key))
     }
 }
 
-fn client(
+fn client_config(
     provider: &Arc<CryptoProvider>,
     time: &Arc<dyn TimeProvider>,
     key: &Arc<CertifiedKey>,
@@ -75,7 +75,7 @@ fn client(
     let mut config = ClientConfig::builder_with_details(Arc::clone(provider), Arc::clone(time))
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(Possession::new(provider)))
+        .with_custom_certificate_verifier(Arc::new(RawKeyVerifier::new(provider)))
         .with_client_cert_resolver(Arc::new(AlwaysResolvesClientRawPublicKeys::new(Arc::clone(key))));
     config.enable_sni = false;
     if !mutant("tls-resumption") {
@@ -84,14 +84,14 @@ fn client(
     Ok(config)
 }
 
-fn server(
+fn server_config(
     provider: &Arc<CryptoProvider>,
     time: &Arc<dyn TimeProvider>,
     key: &Arc<CertifiedKey>,
 ) -> Result<ServerConfig, Error> {
     let mut config = ServerConfig::builder_with_details(Arc::clone(provider), Arc::clone(time))
         .with_protocol_versions(&[&rustls::version::TLS13])?
-        .with_client_cert_verifier(Arc::new(Possession::new(provider)))
+        .with_client_cert_verifier(Arc::new(RawKeyVerifier::new(provider)))
         .with_cert_resolver(Arc::new(AlwaysResolvesServerRawPublicKeys::new(Arc::clone(key))));
     if !mutant("tls-resumption") {
         config.send_tls13_tickets = 0;
@@ -111,33 +111,33 @@ fn certified_key(provider: &CryptoProvider, identity: &Identity) -> Result<Arc<C
 }
 
 /// Returns the Ed25519 key that the peer has sent instead of a certificate.
-fn proven_key(shown: Option<&[CertificateDer<'_>]>) -> io::Result<PublicKey> {
+fn peer_public_key(shown: Option<&[CertificateDer<'_>]>) -> io::Result<PublicKey> {
     match shown {
-        Some([only]) => raw_key(only).ok_or_else(|| io::Error::other("the peer's key is not an Ed25519 key")),
+        Some([only]) => parse_raw_key(only).ok_or_else(|| io::Error::other("the peer's key is not an Ed25519 key")),
         _ => Err(io::Error::other("the peer sent no key")),
     }
 }
 
-fn raw_key(spki: &[u8]) -> Option<PublicKey> {
+fn parse_raw_key(spki: &[u8]) -> Option<PublicKey> {
     spki.strip_prefix(SPKI_PREFIX.as_slice())?.try_into().ok()
 }
 
 /// Checks that the peer has signed the handshake with the key that it shows, and that this is an Ed25519 key.
 #[derive(Debug)]
-struct Possession {
+struct RawKeyVerifier {
     algorithms: WebPkiSupportedAlgorithms,
 }
 
-impl Possession {
-    fn new(provider: &CryptoProvider) -> Possession {
-        Possession { algorithms: provider.signature_verification_algorithms }
+impl RawKeyVerifier {
+    fn new(provider: &CryptoProvider) -> RawKeyVerifier {
+        RawKeyVerifier { algorithms: provider.signature_verification_algorithms }
     }
 
-    fn key(&self, shown: &CertificateDer<'_>) -> Result<(), Error> {
-        raw_key(shown).map(|_| ()).ok_or(Error::InvalidCertificate(CertificateError::BadEncoding))
+    fn check_key(&self, shown: &CertificateDer<'_>) -> Result<(), Error> {
+        parse_raw_key(shown).map(|_| ()).ok_or(Error::InvalidCertificate(CertificateError::BadEncoding))
     }
 
-    fn signature(
+    fn check_signature(
         &self,
         message: &[u8],
         key: &CertificateDer<'_>,
@@ -148,7 +148,7 @@ impl Possession {
     }
 }
 
-impl ServerCertVerifier for Possession {
+impl ServerCertVerifier for RawKeyVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -157,7 +157,7 @@ impl ServerCertVerifier for Possession {
         _ocsp_response: &[u8],
         _now: TlsTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.key(end_entity).map(|()| ServerCertVerified::assertion())
+        self.check_key(end_entity).map(|()| ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -175,7 +175,7 @@ impl ServerCertVerifier for Possession {
         key: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.signature(message, key, signature)
+        self.check_signature(message, key, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -187,7 +187,7 @@ impl ServerCertVerifier for Possession {
     }
 }
 
-impl ClientCertVerifier for Possession {
+impl ClientCertVerifier for RawKeyVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &[]
     }
@@ -198,7 +198,7 @@ impl ClientCertVerifier for Possession {
         _intermediates: &[CertificateDer<'_>],
         _now: TlsTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.key(end_entity).map(|()| ClientCertVerified::assertion())
+        self.check_key(end_entity).map(|()| ClientCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -216,7 +216,7 @@ impl ClientCertVerifier for Possession {
         key: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.signature(message, key, signature)
+        self.check_signature(message, key, signature)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
@@ -296,7 +296,7 @@ mod tests {
     #[cfg(feature = "mutants")]
     #[tokio::test]
     async fn the_simulated_bug_resumes_a_session() {
-        crate::runtime::failpoint::plant_here("tls-resumption");
+        crate::runtime::failpoint::activate_in_thread("tls-resumption");
         assert!(three_handshakes().await.contains(&Some(HandshakeKind::Resumed)));
     }
 
@@ -310,7 +310,7 @@ mod tests {
             .with_protocol_versions(&[&rustls::version::TLS13])
             .unwrap()
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Possession::new(&provider)))
+            .with_custom_certificate_verifier(Arc::new(RawKeyVerifier::new(&provider)))
             .with_no_client_auth();
         let (left, right) = tokio::io::duplex(4096);
         let connector = TlsConnector::from(Arc::new(config));

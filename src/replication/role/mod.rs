@@ -1,5 +1,5 @@
 //! The roles of a site and the rules for changing them, without time, I/O or locks. Requests, `sys/health`, the status
-//! and the commands all ask here. [`Standing::after`] carries a change out; `docs/protocol.md` has a table of the roles.
+//! and the commands all ask here. [`DrState::after_transition`] carries a change out; `docs/protocol.md` has a table of the roles.
 
 #[cfg(test)]
 mod tests;
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::raft::sites::{Mode, Standing};
+use crate::raft::sites::{DrState, Mode};
 use crate::runtime::failpoint::mutant;
 
 /// A primary that has sent nothing for this time counts as lost.
@@ -16,7 +16,7 @@ pub(super) const SILENCE: Duration = Duration::from_secs(5);
 
 /// The role of a site, as far as one node knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Role {
+pub(super) enum SiteRole {
     /// The site does not replicate.
     Disabled,
     Primary,
@@ -39,32 +39,32 @@ pub(super) enum Role {
     Detached,
 }
 
-impl Role {
-    pub fn serves(self) -> bool {
-        matches!(self, Role::Disabled | Role::Primary)
+impl SiteRole {
+    pub fn is_serving(self) -> bool {
+        matches!(self, SiteRole::Disabled | SiteRole::Primary)
     }
 
     /// Returns the role's name in the status.
     pub fn name(self) -> &'static str {
         match self {
-            Role::Disabled => "disabled",
-            Role::Primary => "primary",
-            Role::Overruled => "overruled",
-            Role::Demoted => "demoted",
-            Role::Superseded => "superseded",
-            Role::Empty => "empty",
-            Role::Joining => "joining",
-            Role::Following => "following",
-            Role::Draining => "draining",
-            Role::Final => "final",
-            Role::Detached => "detached",
+            SiteRole::Disabled => "disabled",
+            SiteRole::Primary => "primary",
+            SiteRole::Overruled => "overruled",
+            SiteRole::Demoted => "demoted",
+            SiteRole::Superseded => "superseded",
+            SiteRole::Empty => "empty",
+            SiteRole::Joining => "joining",
+            SiteRole::Following => "following",
+            SiteRole::Draining => "draining",
+            SiteRole::Final => "final",
+            SiteRole::Detached => "detached",
         }
     }
 }
 
 /// A primary's report about the reigns. A later report is greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(super) struct News {
+pub(super) struct ReignReport {
     /// The highest reign that the primary knows.
     pub reign: u64,
     pub is_demoted: bool,
@@ -72,7 +72,7 @@ pub(super) struct News {
 
 /// Whether a secondary has a primary.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Link {
+pub(super) enum PrimaryLink {
     #[default]
     None,
     Forgotten,
@@ -81,17 +81,17 @@ pub(super) enum Link {
 
 /// The experience of a secondary's leader with the primary.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Contact {
+pub(super) struct PrimaryContact {
     /// Time since the last bytes from a node that can send writes.
     pub silence: Duration,
     /// Whether the last node that answered has refused this secondary.
     pub is_refused: bool,
-    pub news: Option<News>,
+    pub news: Option<ReignReport>,
 }
 
 /// The faults of a secondary itself.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Faults {
+pub(super) struct SecondaryFaults {
     /// The cluster version that the copy needs and the version of this cluster, if that is lower.
     pub lacks_version: Option<(u32, u32)>,
     pub lacks_leader: bool,
@@ -104,20 +104,20 @@ pub(super) struct Faults {
 
 /// The facts that decide about the role.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Facts<'a> {
-    pub standing: &'a Standing,
+pub(super) struct RoleInputs<'a> {
+    pub standing: &'a DrState,
     /// The later reign that a claim has proved to this node since the last change of the mode.
     pub claimed: Option<u64>,
-    pub link: Link,
+    pub link: PrimaryLink,
     /// Whether this site was promoted, and the primary before it has not become its secondary.
     pub has_former: bool,
-    pub contact: Contact,
-    pub faults: Faults,
+    pub contact: PrimaryContact,
+    pub faults: SecondaryFaults,
 }
 
 /// The claim of another site, whose signature is checked separately.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Rival {
+pub(super) struct RivalClaim {
     pub reign: u64,
     /// Whether a quorum of that site has confirmed that it is a primary now, or that its successor is.
     pub is_serving: bool,
@@ -127,7 +127,7 @@ pub(super) struct Rival {
 
 /// The answers of the other sites right before a promotion. The default stands for silence.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Others {
+pub(super) struct SiteReplies {
     /// Whether any node has answered, with or without a quorum.
     pub has_answer: bool,
     /// Whether one of the sites is a primary with a quorum.
@@ -142,7 +142,7 @@ pub(super) struct Others {
 
 /// The decision about a promotion. The texts are reasons for the operator.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum PromotionVerdict {
     /// Not even `force` promotes the site.
     Impossible(String),
     NeedsForce(&'static str),
@@ -155,7 +155,7 @@ pub(super) enum Verdict {
 
 /// The writes that a promotion may lose.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Loss {
+pub(super) enum WriteLoss {
     /// The writes of the lag. The text says why they may be missing.
     Lag(&'static str),
     /// All writes of another reign. The text is the whole warning.
@@ -168,36 +168,36 @@ const SUPERSEDED: &str = "another promotion has begun a later reign, and this si
 pub(super) const RETIRED_SHARES: &str = "the primary has new recovery shares, and only the retired shares unseal this \
                                          site: give it a KMS too (operator unseal -migrate)";
 
-impl<'a> Facts<'a> {
+impl<'a> RoleInputs<'a> {
     /// Returns the facts of a site that knows nothing about other sites and has no fault.
-    pub fn of(standing: &'a Standing, claimed: Option<u64>) -> Facts<'a> {
-        let (contact, faults) = (Contact::default(), Faults::default());
-        Facts { standing, claimed, link: Link::None, has_former: false, contact, faults }
+    pub fn new(standing: &'a DrState, claimed: Option<u64>) -> RoleInputs<'a> {
+        let (contact, faults) = (PrimaryContact::default(), SecondaryFaults::default());
+        RoleInputs { standing, claimed, link: PrimaryLink::None, has_former: false, contact, faults }
     }
 
-    pub fn role(&self) -> Role {
+    pub fn role(&self) -> SiteRole {
         let standing = self.standing;
         match (standing.mode, standing.source, standing.followed) {
-            (Mode::Disabled, ..) => Role::Disabled,
-            (Mode::Primary, ..) if self.claimed.is_some() => Role::Overruled,
-            (Mode::Primary, ..) => Role::Primary,
-            _ if !standing.has_copy => Role::Empty,
-            (_, Some(_), _) if mutant("overruled-site-promotable") => Role::Demoted,
-            (_, Some(source), _) if self.latest_reign() > source.start.position.reign => Role::Superseded,
-            (_, Some(_), _) => Role::Demoted,
+            (Mode::Disabled, ..) => SiteRole::Disabled,
+            (Mode::Primary, ..) if self.claimed.is_some() => SiteRole::Overruled,
+            (Mode::Primary, ..) => SiteRole::Primary,
+            _ if !standing.has_copy => SiteRole::Empty,
+            (_, Some(_), _) if mutant("overruled-site-promotable") => SiteRole::Demoted,
+            (_, Some(source), _) if self.latest_reign() > source.start.position.reign => SiteRole::Superseded,
+            (_, Some(_), _) => SiteRole::Demoted,
             // The stored reign does not count here: after a rehearsal it is higher than that of the primary.
             (_, None, Some(followed)) => match self.contact.news {
                 Some(news) if news.reign > followed.position.reign && !mutant("follows-replaced-primary") => {
-                    Role::Superseded
+                    SiteRole::Superseded
                 }
-                _ if followed.is_final => Role::Final,
-                Some(news) if news.reign == followed.position.reign && news.is_demoted => Role::Draining,
-                _ if self.link == Link::Known => Role::Following,
-                _ => Role::Detached,
+                _ if followed.is_final => SiteRole::Final,
+                Some(news) if news.reign == followed.position.reign && news.is_demoted => SiteRole::Draining,
+                _ if self.link == PrimaryLink::Known => SiteRole::Following,
+                _ => SiteRole::Detached,
             },
             // Release aafa7ad4 deleted the position together with the primary.
-            (_, None, None) if self.link == Link::None => Role::Detached,
-            (_, None, None) => Role::Joining,
+            (_, None, None) if self.link == PrimaryLink::None => SiteRole::Detached,
+            (_, None, None) => SiteRole::Joining,
         }
     }
 
@@ -208,7 +208,7 @@ impl<'a> Facts<'a> {
     }
 
     /// Returns the later reign to which this site yields, if the claim of `rival` is news of one.
-    pub fn yields_to(&self, rival: Rival) -> Option<u64> {
+    pub fn superseding_reign(&self, rival: RivalClaim) -> Option<u64> {
         // A site that was promoted and demoted again has rehearsed. If it stopped this one, no site would serve.
         if !rival.is_serving && !mutant("rehearsal-stops-primary") {
             return None;
@@ -217,17 +217,17 @@ impl<'a> Facts<'a> {
         // The loser notes a higher reign, so that it still knows of its defeat after its demotion.
         let own = self.latest_reign();
         match self.role() {
-            Role::Disabled => None,
+            SiteRole::Disabled => None,
             _ if rival.reign > own => Some(rival.reign),
-            Role::Primary | Role::Demoted if rival.was_secondary && rival.reign == own => Some(own + 1),
+            SiteRole::Primary | SiteRole::Demoted if rival.was_secondary && rival.reign == own => Some(own + 1),
             _ => None,
         }
     }
 
     /// Returns whether this site sends its claim of `reign` to a primary that it has replaced. `successor` is the reign of
     /// another site that serves now. Without such a site, the claim of a demoted site would leave no site that serves.
-    pub fn presses_claim(&self, reign: u64, successor: Option<u64>) -> bool {
-        self.role() == Role::Primary || successor > Some(reign)
+    pub fn should_send_claim(&self, reign: u64, successor: Option<u64>) -> bool {
+        self.role() == SiteRole::Primary || successor > Some(reign)
     }
 
     /// Returns the reason why this cluster would misread its copy.
@@ -239,92 +239,92 @@ impl<'a> Facts<'a> {
     }
 
     /// Returns the reason why this secondary could not take over without `force` if all other sites were lost now.
-    pub fn obstacle(&self) -> Option<String> {
-        let alone = Facts { contact: Contact { silence: SILENCE, ..self.contact }, ..*self };
-        match alone.promotion(Others::default()) {
-            Verdict::Impossible(reason) => Some(reason),
-            Verdict::NeedsForce(reason) | Verdict::AwaitsWrites(reason) | Verdict::AwaitsSilence(reason) => {
-                Some(reason.to_string())
-            }
-            Verdict::Allowed => None,
+    pub fn promotion_obstacle(&self) -> Option<String> {
+        let alone = RoleInputs { contact: PrimaryContact { silence: SILENCE, ..self.contact }, ..*self };
+        match alone.promotion_verdict(SiteReplies::default()) {
+            PromotionVerdict::Impossible(reason) => Some(reason),
+            PromotionVerdict::NeedsForce(reason)
+            | PromotionVerdict::AwaitsWrites(reason)
+            | PromotionVerdict::AwaitsSilence(reason) => Some(reason.to_string()),
+            PromotionVerdict::Allowed => None,
         }
     }
 
-    pub fn promotion(&self, others: Others) -> Verdict {
-        if let Some(reason) = self.inability() {
-            return Verdict::Impossible(reason);
+    pub fn promotion_verdict(&self, others: SiteReplies) -> PromotionVerdict {
+        if let Some(reason) = self.serving_obstacle() {
+            return PromotionVerdict::Impossible(reason);
         }
-        let is_receiving = self.link == Link::Known && self.contact.silence < SILENCE;
+        let is_receiving = self.link == PrimaryLink::Known && self.contact.silence < SILENCE;
         let lacks_writes = |reason| match is_receiving || others.has_answer {
-            true => Verdict::AwaitsWrites(reason),
-            false => Verdict::NeedsForce(reason),
+            true => PromotionVerdict::AwaitsWrites(reason),
+            false => PromotionVerdict::NeedsForce(reason),
         };
         match self.role() {
-            _ if others.has_primary => Verdict::NeedsForce(PRIMARY_SERVES),
-            _ if self.is_superseded(others) => Verdict::NeedsForce(SUPERSEDED),
-            Role::Joining => lacks_writes("this secondary has received nothing from its present primary yet"),
-            Role::Draining => lacks_writes("the last writes of the demoted primary have not arrived yet"),
-            Role::Following if self.contact.is_refused => {
-                Verdict::NeedsForce("the primary refuses this secondary, so it may still serve")
+            _ if others.has_primary => PromotionVerdict::NeedsForce(PRIMARY_SERVES),
+            _ if self.is_superseded(others) => PromotionVerdict::NeedsForce(SUPERSEDED),
+            SiteRole::Joining => lacks_writes("this secondary has received nothing from its present primary yet"),
+            SiteRole::Draining => lacks_writes("the last writes of the demoted primary have not arrived yet"),
+            SiteRole::Following if self.contact.is_refused => {
+                PromotionVerdict::NeedsForce("the primary refuses this secondary, so it may still serve")
             }
             _ if self.standing.followed.is_some_and(|followed| followed.diverged) => {
-                Verdict::NeedsForce("its data differs from the primary's, and is not mended yet")
+                PromotionVerdict::NeedsForce("its data differs from the primary's, and is not mended yet")
             }
-            _ if self.faults.has_retired_shares => Verdict::NeedsForce(RETIRED_SHARES),
-            Role::Following if is_receiving && !mutant("switch-does-not-wait") => {
-                Verdict::AwaitsSilence("the primary still sends to this secondary and has not been demoted")
+            _ if self.faults.has_retired_shares => PromotionVerdict::NeedsForce(RETIRED_SHARES),
+            SiteRole::Following if is_receiving && !mutant("switch-does-not-wait") => {
+                PromotionVerdict::AwaitsSilence("the primary still sends to this secondary and has not been demoted")
             }
-            _ => Verdict::Allowed,
+            _ => PromotionVerdict::Allowed,
         }
     }
 
     /// Returns what a promotion may lose now; `None` if it is proved that it loses nothing.
-    pub fn loss(&self, others: Others) -> Option<Loss> {
+    pub fn possible_loss(&self, others: SiteReplies) -> Option<WriteLoss> {
         Some(match self.role() {
-            Role::Demoted if mutant("overruled-site-promotable") => return None,
-            _ if self.is_superseded(others) => Loss::Reign(
+            SiteRole::Demoted if mutant("overruled-site-promotable") => return None,
+            _ if self.is_superseded(others) => WriteLoss::Reign(
                 "Another promotion had begun a later reign than that of this site's data. All writes of that reign \
                  may be missing here.",
             ),
-            Role::Joining => Loss::Reign(
+            SiteRole::Joining => WriteLoss::Reign(
                 "This site has received nothing from its last primary. All writes of that primary may be missing here.",
             ),
-            Role::Draining => Loss::Lag("The last writes of the demoted primary have not arrived."),
-            Role::Final if others.has_silent_sibling => Loss::Reign(
+            SiteRole::Draining => WriteLoss::Lag("The last writes of the demoted primary have not arrived."),
+            SiteRole::Final if others.has_silent_sibling => WriteLoss::Reign(
                 "The primary was demoted, and all its writes are here. It does not hear from another of its \
                  secondaries: if that site was promoted, both sites serve now, and its writes are missing here.",
             ),
-            Role::Final | Role::Demoted if others.is_complete && !others.has_primary && !self.has_former => {
+            SiteRole::Final | SiteRole::Demoted if others.is_complete && !others.has_primary && !self.has_former => {
                 return None;
             }
-            Role::Final => Loss::Reign(
+            SiteRole::Final => WriteLoss::Reign(
                 "The primary was demoted, and all its writes until then are here. It does not confirm that now: if it \
                  was promoted again, its later writes are missing.",
             ),
-            Role::Demoted => Loss::Reign(
+            SiteRole::Demoted => WriteLoss::Reign(
                 "This site has all its own writes. If another site has served in the meantime, the writes of that \
                  site may be missing here.",
             ),
-            _ => Loss::Lag("The primary was not demoted."),
+            _ => WriteLoss::Lag("The primary was not demoted."),
         })
     }
 
-    fn is_superseded(&self, others: Others) -> bool {
+    fn is_superseded(&self, others: SiteReplies) -> bool {
         match self.role() {
-            Role::Demoted => others.claimed > self.standing.reign,
-            role => role == Role::Superseded,
+            SiteRole::Demoted => others.claimed > self.standing.reign,
+            role => role == SiteRole::Superseded,
         }
     }
 
     /// Returns the reason why this site could not serve at all.
-    fn inability(&self) -> Option<String> {
+    fn serving_obstacle(&self) -> Option<String> {
         let reason = match self.faults {
-            _ if self.role() == Role::Empty => "the first copy of the primary's data is not complete",
-            Faults { lacks_version: Some(_), .. } => return self.version_obstacle(),
-            Faults { lacks_leader: true, .. } => "this cluster has no leader",
-            Faults { is_sealed: true, .. } => "this cluster is sealed",
-            Faults { lacks_space: true, .. } => "the disk of its leader is nearly full: enlarge the disk",
-            Faults { lacks_audit: true, .. } => "no audit device of the primary accepts entries on this node",
+            _ if self.role() == SiteRole::Empty => "the first copy of the primary's data is not complete",
+            SecondaryFaults { lacks_version: Some(_), .. } => return self.version_obstacle(),
+            SecondaryFaults { lacks_leader: true, .. } => "this cluster has no leader",
+            SecondaryFaults { is_sealed: true, .. } => "this cluster is sealed",
+            SecondaryFaults { lacks_space: true, .. } => "the disk of its leader is nearly full: enlarge the disk",
+            SecondaryFaults { lacks_audit: true, .. } => "no audit device of the primary accepts entries on this node",
             _ => return None,
         };
         Some(reason.to_string())

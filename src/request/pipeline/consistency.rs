@@ -1,13 +1,13 @@
 //! Ensures that a request sees all acknowledged writes, and that its reads belong to one state.
 
-use crate::api::Found;
+use crate::api::BuiltinEndpoint;
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::logical::{Error, Operation, Request, Result};
-use crate::request::external::Next;
+use crate::request::external::NextStep;
 use crate::request::pipeline::dispatch::AttemptResult;
-use crate::request::pipeline::progress::Progress;
-use crate::runtime::failpoint::{mark, marked};
+use crate::request::pipeline::progress::RequestState;
+use crate::runtime::failpoint::{mark, mark_if};
 
 /// Proof that a request has seen all writes that were acknowledged before it.
 ///
@@ -17,7 +17,7 @@ use crate::runtime::failpoint::{mark, marked};
 /// every write that it acknowledged itself. And if a later leader had acknowledged a write before the request began, no
 /// quorum would have accepted this commit. An answer without such a commit (a refusal, or a write that changes nothing)
 /// is proven by a read index afterwards, in the same term.
-pub(super) enum Proof {
+pub(super) enum ReadProof {
     /// A quorum has confirmed a read index.
     ByReadIndex,
     /// The commit of the transaction will be the proof.
@@ -29,30 +29,30 @@ pub(super) enum Proof {
 
 /// Returns whether a request most likely does nothing but one commit of its transaction. This is true for all writes
 /// except those to `sys/`.
-pub(super) fn commits(request: &Request, endpoint: Option<Found>) -> bool {
+pub(super) fn is_single_commit(request: &Request, endpoint: Option<BuiltinEndpoint>) -> bool {
     let writes =
         matches!(request.operation, Operation::Create | Operation::Update | Operation::Patch | Operation::Delete);
-    writes && !matches!(endpoint, Some(Found::System(_)))
+    writes && !matches!(endpoint, Some(BuiltinEndpoint::System(_)))
 }
 
 /// Gets a read index before the request reads anything.
-pub(super) async fn read_index_first(core: &Core, progress: &Progress) -> Result<Proof> {
+pub(super) async fn read_index_first(core: &Core, progress: &RequestState) -> Result<ReadProof> {
     match core.state.linearize().await {
         // In an emergency, a node must be able to seal itself without a quorum, based on its own state.
-        Err(_) if progress.target.is_for_this_node() && !progress.target.asks_this_node() => {}
+        Err(_) if progress.target.is_for_this_node() && !progress.target.reads_local_data() => {}
         linearized => linearized?,
     }
-    Ok(Proof::ByReadIndex)
+    Ok(ReadProof::ByReadIndex)
 }
 
 /// Ensures that the request has seen all writes that were acknowledged before it began.
-pub(super) async fn prove(core: &Core, proof: &mut Proof) -> Result<()> {
-    let Proof::ByCommit { term } = *proof else { return Ok(()) };
+pub(super) async fn ensure_linearizable(core: &Core, proof: &mut ReadProof) -> Result<()> {
+    let ReadProof::ByCommit { term } = *proof else { return Ok(()) };
     core.state.linearize().await?;
-    if marked("term-changed-during-proof", core.node.active_in() != Some(term)) {
+    if mark_if("term-changed-during-proof", core.node.active_term() != Some(term)) {
         return Err(Error::Conflict);
     }
-    *proof = Proof::ByReadIndex;
+    *proof = ReadProof::ByReadIndex;
     Ok(())
 }
 
@@ -61,20 +61,24 @@ pub(super) fn has_no_effect(
     txn: &BarrierTxn,
     request: &Request,
     done: &Result<AttemptResult>,
-    progress: &Progress,
+    progress: &RequestState,
 ) -> bool {
     let reads = matches!(request.operation, Operation::Read | Operation::List);
     match done {
         // Failed logins are counted, and the audit log has the refusal.
         _ if progress.target.is_login(request) || progress.is_refused => false,
-        Ok(AttemptResult { next: Next::Answer(_), .. }) => {
+        Ok(AttemptResult { next: NextStep::Respond(_), .. }) => {
             txn.is_read_only()
-                && (reads || matches!(progress.target.endpoint, Some(Found::Token(_) | Found::Identity(_))))
+                && (reads
+                    || matches!(
+                        progress.target.endpoint,
+                        Some(BuiltinEndpoint::Token(_) | BuiltinEndpoint::Identity(_))
+                    ))
         }
         Err(Error::Denied(_)) => true,
         // Some writes to `sys/` have commits of their own before they fail.
         Err(Error::Invalid(_) | Error::Forbidden(_) | Error::Absent | Error::Internal(_)) => {
-            reads || commits(request, progress.target.endpoint)
+            reads || is_single_commit(request, progress.target.endpoint)
         }
         _ => false,
     }
@@ -89,11 +93,11 @@ pub(super) async fn check_reads(
     core: &Core,
     txn: &mut BarrierTxn,
     has_failed: bool,
-    progress: &mut Progress,
+    progress: &mut RequestState,
 ) -> Result<()> {
     // A read of a record that changes all the time must get its answer in the end, unless that is an internal error.
     let may_repeat = has_failed || progress.outdated_attempts < core.runtime.limits.conflict_retries;
-    if may_repeat && !crate::runtime::failpoint::mutant("reads-not-checked") && txn.below().is_outdated().await? {
+    if may_repeat && !crate::runtime::failpoint::mutant("reads-not-checked") && txn.raw_txn().is_outdated().await? {
         mark("torn-read");
         progress.outdated_attempts += 1;
         return Err(Error::Conflict);

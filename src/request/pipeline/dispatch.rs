@@ -9,44 +9,44 @@ use crate::barrier::BarrierTxn;
 use crate::core::Core;
 use crate::logical::{Error, Operation, Request, Result};
 use crate::mounts::view::MountView;
-use crate::request::audit::Audited;
-use crate::request::authorize::Authorized;
-use crate::request::external::Next;
-use crate::request::lease_counts::Given;
-use crate::request::pipeline::progress::Progress;
-use crate::state::Unsealed;
-use crate::telemetry::Part;
+use crate::request::audit::AuditReceipt;
+use crate::request::authorize::AuthorizedRequest;
+use crate::request::external::NextStep;
+use crate::request::lease_counts::LeaseRequest;
+use crate::request::pipeline::progress::RequestState;
+use crate::state::UnsealedKeys;
+use crate::telemetry::RequestStep;
 
 /// Result of an attempt before its commit.
 pub(super) struct AttemptResult {
-    pub(super) authorized: Authorized,
-    pub(super) next: Next,
+    pub(super) authorized: AuthorizedRequest,
+    pub(super) next: NextStep,
 }
 
 /// Serves an authorized request, without the commit.
 pub(super) async fn dispatch_and_wrap(
     core: &Core,
-    unsealed: &Unsealed,
+    unsealed: &UnsealedKeys,
     txn: &mut BarrierTxn,
     request: &Request,
-    progress: &mut Progress,
-    authorized: Authorized,
+    progress: &mut RequestState,
+    authorized: AuthorizedRequest,
 ) -> Result<AttemptResult> {
     crate::runtime::failpoint::panic_at(&request.path);
     if progress.target.frees_space() {
-        txn.below().use_reserve();
+        txn.raw_txn().use_reserve();
     }
     let began = core.runtime.clock.boot();
     let done = call_endpoint(core, unsealed, txn, &authorized, request, progress, progress.audited()?).await;
-    let response = if let Ok(Next::Answer(response)) = &done { Some(response) } else { None };
-    core.count_served(request, progress.target.verb, &authorized.mount, began, response);
-    progress.record_time(core, Part::Engine);
+    let response = if let Ok(NextStep::Respond(response)) = &done { Some(response) } else { None };
+    core.record_request_metrics(request, progress.target.verb, &authorized.mount, began, response);
+    progress.record_time(core, RequestStep::Engine);
     let next = match done? {
-        Next::Answer(mut response) => {
-            if response.is_plain() && !progress.target.is_free() {
+        NextStep::Respond(mut response) => {
+            if response.is_plain() && !progress.target.needs_no_policy() {
                 response.mount_type.clone_from(&authorized.mount.kind);
             }
-            Next::Answer(core.wrap_if_asked(unsealed, txn, request, response).await?)
+            NextStep::Respond(core.wrap_if_requested(unsealed, txn, request, response).await?)
         }
         next => next,
     };
@@ -56,31 +56,31 @@ pub(super) async fn dispatch_and_wrap(
 /// Calls the function that serves the request.
 async fn call_endpoint(
     core: &Core,
-    unsealed: &Unsealed,
+    unsealed: &UnsealedKeys,
     txn: &mut BarrierTxn,
-    authorized: &Authorized,
+    authorized: &AuthorizedRequest,
     request: &Request,
-    progress: &Progress,
-    _audited: &Audited,
-) -> Result<Next> {
+    progress: &RequestState,
+    _audited: &AuditReceipt,
+) -> Result<NextStep> {
     let told = progress.external_answer.as_ref();
     let mount = &authorized.mount;
     if request.operation == Operation::Help {
-        return help(&core.mounts, authorized).map(Next::Answer);
+        return help(&core.mounts, authorized).map(NextStep::Respond);
     }
     match progress.target.endpoint {
         Some(found) => Box::pin(api::endpoint::call(core, found, unsealed, txn, authorized, request, told)).await,
         None => {
             let Some(row) = progress.target.row else {
                 let backend = core.mounts.backend(mount).ok_or_else(Error::unsupported_path)?;
-                return backend.unknown_path(&authorized.rest, request.operation).map(Next::Answer);
+                return backend.unknown_path(&authorized.rest, request.operation).map(NextStep::Respond);
             };
             if mount.upgrading {
-                return Err(crate::request::upgrades::unavailable());
+                return Err(crate::request::upgrades::upgrading_error());
             }
             let caller = authorized.caller.as_ref();
-            let kept = core.mounts.kept(mount);
-            let identity = |name: &str| caller.and_then(|caller| caller.identity.value(name));
+            let kept = core.mounts.mount_cache(mount);
+            let identity = |name: &str| caller.and_then(|caller| caller.identity.template_value(name));
             let mut view = MountView::new(txn, mount.namespace, &mount.uuid);
             let offload = core.runtime.offload.for_client(&request.client.address);
             let call = Call {
@@ -89,13 +89,13 @@ async fn call_endpoint(
                 cubbyhole: caller.map(|caller| &caller.hash),
                 identity: &identity,
                 told,
-                ..core.mounts.call(request, mount, &authorized.rest, &mut view, &kept)
+                ..core.mounts.call_context(request, mount, &authorized.rest, &mut view, &kept)
             };
             Ok(match endpoint::run(row, call).await? {
                 Effect::Answer(response) if response.more => {
-                    Next::Answer(core.send_list(authorized, request, response)?)
+                    NextStep::Respond(core.send_list(authorized, request, response)?)
                 }
-                Effect::Answer(response) => Next::Answer(response),
+                Effect::Answer(response) => NextStep::Respond(response),
                 Effect::Refuse { name, error } => return Err(core.limits.record_failure(mount, &name, true, error)),
                 Effect::RefuseUnknown { name, error } => {
                     return Err(core.limits.record_failure(mount, &name, false, error));
@@ -104,19 +104,21 @@ async fn call_endpoint(
                     if let Some(name) = login.tried.as_ref().or(login.alias.as_ref().map(|alias| &alias.name)) {
                         core.limits.clear_failures(mount, name)?;
                     }
-                    Next::Answer(Box::pin(core.log_in(unsealed, txn, mount, request, *login)).await?)
+                    NextStep::Respond(Box::pin(core.log_in(unsealed, txn, mount, request, *login)).await?)
                 }
                 Effect::Lease(response, lease) => {
                     Box::pin(check_lease_count(core, unsealed, request, authorized)).await?;
-                    Next::Answer(Box::pin(core.lease(unsealed, txn, authorized, request, response, lease)).await?)
+                    NextStep::Respond(
+                        Box::pin(core.create_lease(unsealed, txn, authorized, request, response, lease)).await?,
+                    )
                 }
-                Effect::Ask(question) => Next::Ask(Arc::clone(mount), question),
+                Effect::Ask(question) => NextStep::Ask(Arc::clone(mount), question),
                 Effect::Act(intent) => {
                     // A read that creates something in another service returns it with a lease.
                     if request.operation == Operation::Read {
                         Box::pin(check_lease_count(core, unsealed, request, authorized)).await?;
                     }
-                    Next::Act(intent)
+                    NextStep::Act(intent)
                 }
             })
         }
@@ -125,10 +127,15 @@ async fn call_endpoint(
 
 /// Refuses a new lease if a limit for the number of leases is reached. Root tokens are exempt, so that they can fix the
 /// problem.
-async fn check_lease_count(core: &Core, unsealed: &Unsealed, request: &Request, authorized: &Authorized) -> Result<()> {
+async fn check_lease_count(
+    core: &Core,
+    unsealed: &UnsealedKeys,
+    request: &Request,
+    authorized: &AuthorizedRequest,
+) -> Result<()> {
     if authorized.caller.as_ref().is_some_and(|caller| caller.entry.is_root()) {
         return Ok(());
     }
-    let given = Given { path: &request.path, mount: &authorized.mount, role: None, counts: true };
-    core.limits.keep_to_lease_counts(unsealed, given).await
+    let given = LeaseRequest { path: &request.path, mount: &authorized.mount, role: None, counts: true };
+    core.limits.enforce_lease_counts(unsealed, given).await
 }

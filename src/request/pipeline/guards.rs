@@ -2,42 +2,42 @@
 
 use std::sync::Arc;
 
-use crate::api::{Found, identity, path_case, token};
+use crate::api::{BuiltinEndpoint, identity, path_case, token};
 use crate::backend::{Call, endpoint};
 use crate::barrier::BarrierTxn;
 use crate::core::Core;
-use crate::logical::route::Wrapping;
+use crate::logical::route::WrappingUse;
 use crate::logical::{Error, Operation, Request, Result};
 use crate::mounts::table::Mount;
 use crate::mounts::view::MountView;
-use crate::replication::refusal;
-use crate::request::audit::Audited;
-use crate::request::authorize::{AccessRequest, Authorized, Caller, Routed};
-use crate::request::pipeline::consistency::{Proof, check_reads, prove};
+use crate::replication::secondary_error;
+use crate::request::audit::AuditReceipt;
+use crate::request::authorize::{AccessRequest, AuthorizedRequest, Caller, RouteMatch};
+use crate::request::pipeline::consistency::{ReadProof, check_reads, ensure_linearizable};
 use crate::request::pipeline::dispatch::{AttemptResult, dispatch_and_wrap};
-use crate::request::pipeline::progress::Progress;
-use crate::request::pipeline::standby::leave_to_active;
-use crate::request::rate_limits::Counted;
-use crate::request::wrap::ends_own_token;
-use crate::runtime::failpoint::marked;
-use crate::state::Unsealed;
-use crate::telemetry::{Metric, Part};
+use crate::request::pipeline::progress::RequestState;
+use crate::request::pipeline::standby::check_standby_may_serve;
+use crate::request::rate_limits::RateDecision;
+use crate::request::wrap::consumes_caller_token;
+use crate::runtime::failpoint::mark_if;
+use crate::state::UnsealedKeys;
+use crate::telemetry::{Metric, RequestStep};
 
 /// Serves a request from the check of its token to its answer, without the commit.
 pub(super) async fn authorize_and_dispatch(
     core: &Core,
-    unsealed: &Unsealed,
+    unsealed: &UnsealedKeys,
     txn: &mut BarrierTxn,
     request: &Request,
-    proof: &mut Proof,
-    progress: &mut Progress,
+    proof: &mut ReadProof,
+    progress: &mut RequestState,
 ) -> Result<AttemptResult> {
     // The read index may have brought a demotion.
-    if marked("demoted-during-request", !core.replication.serves_now() && !progress.target.is_for_secondary(request)) {
-        return Err(refusal());
+    if mark_if("demoted-during-request", !core.replication.is_serving() && !progress.target.is_for_secondary(request)) {
+        return Err(secondary_error());
     }
     let began = core.runtime.clock.boot();
-    let routed = core.mounts.routed(unsealed, request).await?;
+    let routed = core.mounts.route_request(unsealed, request).await?;
     if !std::mem::replace(&mut progress.rate_counted, true) {
         check_rate_limits(core, unsealed, txn, request, routed.as_ref(), progress).await?;
     }
@@ -45,7 +45,7 @@ pub(super) async fn authorize_and_dispatch(
         progress.target.route(core, routed, request.operation);
     }
     if let Some(routed) = routed.as_ref().filter(|_| progress.target.is_login(request)) {
-        let (authorized, mount) = (Ok(core.open_to_anybody(txn, routed, request)), Some(&routed.mount));
+        let (authorized, mount) = (Ok(core.authorize_anonymous(txn, routed, request)), Some(&routed.mount));
         audit_once(core, unsealed, request, None, mount, &authorized, progress).await?;
         return dispatch_and_wrap(core, unsealed, txn, request, progress, authorized?).await;
     }
@@ -53,10 +53,10 @@ pub(super) async fn authorize_and_dispatch(
     for figure in [Metric::CheckToken, Metric::FetchAclAndToken] {
         core.metrics.observe(figure, core.runtime.clock.boot().saturating_sub(began));
     }
-    progress.record_time(core, Part::Policy);
+    progress.record_time(core, RequestStep::Policy);
     let mount = routed.as_ref().map(|routed| &routed.mount);
     if progress.on_standby {
-        leave_to_active(&authorized)?;
+        check_standby_may_serve(&authorized)?;
     }
     // The audit entry names the refusal, so outdated reads must be found before it is written.
     if let Err(refusal) = &authorized {
@@ -67,12 +67,13 @@ pub(super) async fn authorize_and_dispatch(
     let free = authorized.is_err() && crate::runtime::failpoint::mutant("free-denied-use");
     // An allowed unwrap needs no separate count of uses: its commit deletes the token together with the wrapped answer.
     let ends_with_it =
-        |caller: &Caller| progress.target.wrapping() != Wrapping::None && ends_own_token(caller, request);
-    let free = free || progress.target.is_free() || authorized.is_ok() && caller.as_ref().is_some_and(ends_with_it);
+        |caller: &Caller| progress.target.wrapping() != WrappingUse::None && consumes_caller_token(caller, request);
+    let free =
+        free || progress.target.needs_no_policy() || authorized.is_ok() && caller.as_ref().is_some_and(ends_with_it);
     let is_counted = progress.use_consumed && !crate::runtime::failpoint::mutant("use-taken-each-attempt");
-    if !is_counted && !free && consume_use(core, unsealed, caller.as_ref(), progress.audited()?, proof).await? {
+    if !is_counted && !free && consume_token_use(core, unsealed, caller.as_ref(), progress.audited()?, proof).await? {
         progress.use_consumed = true;
-        progress.record_time(core, Part::Raft);
+        progress.record_time(core, RequestStep::Raft);
         // The count of uses has changed the token's record, so this reads everything again for a complete read set.
         *txn = core.state.begin(unsealed);
         (_, authorized) = check_access(core, unsealed, txn, request, routed.as_ref(), progress).await?;
@@ -83,19 +84,19 @@ pub(super) async fn authorize_and_dispatch(
 /// Counts the request for the rate limits, and refuses it if it exceeds one.
 async fn check_rate_limits(
     core: &Core,
-    unsealed: &Unsealed,
+    unsealed: &UnsealedKeys,
     txn: &mut BarrierTxn,
     request: &Request,
-    routed: Option<&Routed>,
-    progress: &mut Progress,
+    routed: Option<&RouteMatch>,
+    progress: &mut RequestState,
 ) -> Result<()> {
     match core.limits.count_request(unsealed, txn, request, routed).await? {
         None => Ok(()),
-        Some(Counted::Allowed(headers)) => {
+        Some(RateDecision::Allowed(headers)) => {
             progress.rate_headers = headers;
             Ok(())
         }
-        Some(Counted::Refused { error, audited }) => {
+        Some(RateDecision::Refused { error, audited }) => {
             progress.skips_audit = !audited;
             Err(error)
         }
@@ -105,16 +106,16 @@ async fn check_rate_limits(
 /// Checks the token of a request and the permissions of its caller.
 async fn check_access(
     core: &Core,
-    unsealed: &Unsealed,
+    unsealed: &UnsealedKeys,
     txn: &mut BarrierTxn,
     request: &Request,
-    routed: Option<&Routed>,
-    progress: &Progress,
-) -> Result<(Option<Caller>, Result<Authorized>)> {
+    routed: Option<&RouteMatch>,
+    progress: &RequestState,
+) -> Result<(Option<Caller>, Result<AuthorizedRequest>)> {
     let caller = match progress.target.verb.is_some_and(|verb| verb.needs_operation_token)
         && core.replication.is_secondary()
     {
-        true => match Box::pin(core.operator(unsealed, txn, request)).await {
+        true => match Box::pin(core.authenticate_dr_operator(unsealed, txn, request)).await {
             Ok(operator) => Some(operator),
             Err(refusal) => return Ok((None, Err(refusal))),
         },
@@ -123,15 +124,17 @@ async fn check_access(
         }
     };
     let operation = match &caller {
-        Some(caller) => create_or_update(core, txn, request, routed, caller, progress).await,
+        Some(caller) => resolve_write_operation(core, txn, request, routed, caller, progress).await,
         None => Ok(request.operation),
     };
     let authorized = match operation {
         Ok(operation) => {
-            let contract =
-                progress.target.endpoint.map_or(progress.target.row.map(|row| row.contract()), Found::contract);
+            let contract = progress
+                .target
+                .endpoint
+                .map_or(progress.target.row.map(|row| row.contract()), BuiltinEndpoint::contract);
             let caseless = match routed.filter(|_| caller.is_some()) {
-                Some(Routed { mount, rest, .. }) => {
+                Some(RouteMatch { mount, rest, .. }) => {
                     path_case::caseless_segments(&core.mounts, txn, contract, mount, rest).await?
                 }
                 None => Vec::new(),
@@ -146,26 +149,26 @@ async fn check_access(
 }
 
 /// Returns the operation that the policies must allow. On some endpoints a write is a `create` if its object does not exist.
-async fn create_or_update(
+async fn resolve_write_operation(
     core: &Core,
     txn: &mut BarrierTxn,
     request: &Request,
-    routed: Option<&Routed>,
+    routed: Option<&RouteMatch>,
     caller: &Caller,
-    progress: &Progress,
+    progress: &RequestState,
 ) -> Result<Operation> {
     let creates = request.operation == Operation::Update && progress.target.verb.is_some_and(|verb| verb.creates);
-    let Some(Routed { mount, rest, .. }) = routed.filter(|_| creates) else { return Ok(request.operation) };
+    let Some(RouteMatch { mount, rest, .. }) = routed.filter(|_| creates) else { return Ok(request.operation) };
     let exists = match (progress.target.endpoint, progress.target.row) {
-        (Some(Found::Token(Some(endpoint))), _) => token::role_exists(endpoint, txn, rest).await?,
-        (Some(Found::Identity(_)), _) => identity::oidc::exists(txn, mount, rest).await?,
+        (Some(BuiltinEndpoint::Token(Some(endpoint))), _) => token::role_exists(endpoint, txn, rest).await?,
+        (Some(BuiltinEndpoint::Identity(_)), _) => identity::oidc::exists(txn, mount, rest).await?,
         (None, Some(row)) => {
-            let kept = core.mounts.kept(mount);
+            let kept = core.mounts.mount_cache(mount);
             let mut view = MountView::new(txn, mount.namespace, &mount.uuid);
             let call = Call {
                 caller: Some(&caller.entry),
                 cubbyhole: Some(&caller.hash),
-                ..core.mounts.call(request, mount, rest, &mut view, &kept)
+                ..core.mounts.call_context(request, mount, rest, &mut view, &kept)
             };
             endpoint::exists(row, call).await? != Some(false)
         }
@@ -177,22 +180,23 @@ async fn create_or_update(
 /// Writes the audit entry of the request, unless an earlier attempt has written it.
 async fn audit_once(
     core: &Core,
-    unsealed: &Unsealed,
+    unsealed: &UnsealedKeys,
     request: &Request,
     caller: Option<&Caller>,
     mount: Option<&Arc<Mount>>,
-    authorized: &Result<Authorized>,
-    progress: &mut Progress,
+    authorized: &Result<AuthorizedRequest>,
+    progress: &mut RequestState,
 ) -> Result<()> {
     match authorized {
         _ if progress.audited.is_some() => {}
         // No entry yet: another node or the next attempt will decide about this request.
         Err(error @ (Error::Standby | Error::Conflict)) => return Err(error.clone()),
         _ => {
-            let audited =
-                core.audit_request(Some(unsealed), request, progress.target.audit(), caller, mount, authorized).await;
+            let audited = core
+                .audit_request(Some(unsealed), request, progress.target.audit_mode(), caller, mount, authorized)
+                .await;
             progress.skips_audit = audited.is_err();
-            progress.record_time(core, Part::Audit);
+            progress.record_time(core, RequestStep::Audit);
             progress.audited = Some(match audited {
                 // The audit devices of this node refuse the entry, but those of the active node may accept it.
                 Err(_) if progress.on_standby => return Err(Error::Standby),
@@ -205,17 +209,17 @@ async fn audit_once(
 
 /// Counts one use of a token with a limited number of uses, in a separate commit. The use is not given back, even if
 /// the request is then denied. Returns whether a use was counted.
-async fn consume_use(
+async fn consume_token_use(
     core: &Core,
-    unsealed: &Unsealed,
+    unsealed: &UnsealedKeys,
     caller: Option<&Caller>,
-    _audited: &Audited,
-    proof: &mut Proof,
+    _audited: &AuditReceipt,
+    proof: &mut ReadProof,
 ) -> Result<bool> {
     match caller {
         Some(caller) if caller.entry.num_uses > 0 && !crate::runtime::failpoint::mutant("uses-not-taken") => {
-            prove(core, proof).await?;
-            Box::pin(core.access.spend(unsealed, caller)).await?;
+            ensure_linearizable(core, proof).await?;
+            Box::pin(core.access.consume_token_use(unsealed, caller)).await?;
             Ok(true)
         }
         _ => Ok(false),

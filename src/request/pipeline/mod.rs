@@ -1,6 +1,6 @@
 //! The processing of a request from its token to its answer. The order of the steps is enforced by types: a step that
-//! needs an earlier check takes a value that only this check can create (`Unsealed`, `Caller`, `Authorized`,
-//! `Audited`).
+//! needs an earlier check takes a value that only this check can create (`Unsealed`, `Caller`, `AuthorizedRequest`,
+//! `AuditReceipt`).
 //!
 //! Each function of this table calls the next one:
 //!
@@ -22,28 +22,30 @@ mod progress;
 mod standby;
 mod target;
 
-pub use admission::{BodyLimit, admit, refuse};
+pub use admission::{BodyLimit, admit_body, refuse_body};
 
 use futures_util::future::BoxFuture;
 
-use crate::api::endpoint::Door;
+use crate::api::endpoint::AnonymousAccess;
 use crate::core::Core;
 use crate::limits;
-use crate::logical::route::Audit;
+use crate::logical::route::AuditMode;
 use crate::logical::{Error, Operation, Request, Response, Result};
-use crate::replication::refusal;
-use crate::request::external::Next;
+use crate::replication::secondary_error;
+use crate::request::external::NextStep;
 use crate::request::pipeline::admission::check_rate_limits_early;
-use crate::request::pipeline::consistency::{Proof, check_reads, commits, has_no_effect, prove, read_index_first};
+use crate::request::pipeline::consistency::{
+    ReadProof, check_reads, ensure_linearizable, has_no_effect, is_single_commit, read_index_first,
+};
 use crate::request::pipeline::dispatch::AttemptResult;
 use crate::request::pipeline::guards::authorize_and_dispatch;
-use crate::request::pipeline::progress::Progress;
+use crate::request::pipeline::progress::RequestState;
 use crate::request::pipeline::standby::read_on_standby;
 use crate::request::pipeline::target::Target;
-use crate::request::rate_limits::Counting;
+use crate::request::rate_limits::CountMode;
 use crate::request::upgrades::await_upgrades;
-use crate::runtime::failpoint::{mark, marked};
-use crate::telemetry::{Part, Times};
+use crate::runtime::failpoint::{mark, mark_if};
+use crate::telemetry::{RequestStep, RequestTimes};
 
 /// Serves a request.
 ///
@@ -57,12 +59,12 @@ pub fn process_request<'a>(core: &'a Core, request: &'a Request) -> BoxFuture<'a
 
 /// Runs a request and reports the time of its parts. An error gets the headers of the rate limits.
 async fn run_and_measure(core: &Core, request: &Request) -> Result<Response> {
-    let times = Times::begin(core.runtime.clock.boot());
-    let mut progress = Progress { target: Target::of(core, request), times, ..Progress::default() };
-    let synced = core.metrics.synced();
+    let times = RequestTimes::begin(core.runtime.clock.boot());
+    let mut progress = RequestState { target: Target::of(core, request), times, ..RequestState::default() };
+    let synced = core.metrics.total_sync_time();
     let outcome =
         run_and_audit(core, request, &mut progress).await.map_err(|error| core.node.explain_if_removed(error));
-    core.tell_times(request, &progress.times, synced, outcome.as_ref().err());
+    core.report_timings(request, &progress.times, synced, outcome.as_ref().err());
     match outcome {
         // These errors get no headers here. The caller of this function handles the first two: it forwards or retries
         // the request. The last one has its own headers.
@@ -76,30 +78,34 @@ async fn run_and_measure(core: &Core, request: &Request) -> Result<Response> {
 
 /// Runs a request, in a transaction unless its endpoint needs neither token nor unsealed node, and writes the audit
 /// entry of its outcome.
-async fn run_and_audit(core: &Core, request: &Request, progress: &mut Progress) -> Result<Response> {
-    let _in_flight = core.traffic.in_flight.begin(request, core.runtime.clock.now());
-    let open = progress.target.open(request);
+async fn run_and_audit(core: &Core, request: &Request, progress: &mut RequestState) -> Result<Response> {
+    let _in_flight = core.traffic.in_flight.register(request, core.runtime.clock.now());
+    let open = progress.target.anonymous_handler(request);
     if open.is_some() && (progress.target.is_for_this_node() || core.node.is_active()) {
-        progress.rate_headers = Box::pin(check_rate_limits_early(core, request, Counting::Always)).await?;
+        progress.rate_headers = Box::pin(check_rate_limits_early(core, request, CountMode::Always)).await?;
         progress.rate_counted = true;
     }
-    let is_silent = open.is_some() && progress.target.audit() == Audit::Silent;
-    let needs_entry = open.is_some_and(|open| open.door != Door::Unsure) && !is_silent;
+    let is_silent = open.is_some() && progress.target.audit_mode() == AuditMode::Silent;
+    let needs_entry = open.is_some_and(|open| open.access != AnonymousAccess::HandlerDecides) && !is_silent;
     if needs_entry && (progress.target.is_for_this_node() || core.node.is_active()) {
-        progress.audited = Some(Box::pin(core.audit_early(request, progress.target.audit(), None)).await?);
-        progress.record_time(core, Part::Audit);
+        progress.audited = Some(Box::pin(core.audit_before_auth(request, progress.target.audit_mode(), None)).await?);
+        progress.record_time(core, RequestStep::Audit);
     }
     let answer = match open {
         // Without this check, a node that has just become active would serve the request without an audit entry.
         Some(_) if needs_entry && progress.audited.is_none() => {
-            Some(Err(core.node.unsealed().await.err().unwrap_or(Error::Standby)))
+            Some(Err(core.node.require_unsealed().await.err().unwrap_or(Error::Standby)))
         }
-        Some(_) if !core.replication.serves_now() && !progress.target.is_for_secondary(request) => Some(Err(refusal())),
+        Some(_) if !core.replication.is_serving() && !progress.target.is_for_secondary(request) => {
+            Some(Err(secondary_error()))
+        }
         Some(open) => Box::pin(open.run(progress.target.system_endpoint(), core, request)).await.transpose(),
-        None if progress.target.verb.is_none() && progress.target.is_for_all(request) => Some(Err(Error::Unsupported)),
+        None if progress.target.verb.is_none() && progress.target.path_needs_no_token(request) => {
+            Some(Err(Error::Unsupported))
+        }
         None => None,
     };
-    progress.record_time(core, Part::Engine);
+    progress.record_time(core, RequestStep::Engine);
     let outcome = match answer {
         Some(answer) if is_silent => return answer,
         Some(answer) => answer,
@@ -114,7 +120,7 @@ async fn run_and_audit(core: &Core, request: &Request, progress: &mut Progress) 
     }
     let has_answer = outcome.is_ok();
     let outcome = core.audit_outcome(request, progress.target.verb, progress.audited.as_ref(), outcome).await;
-    progress.record_time(core, Part::Audit);
+    progress.record_time(core, RequestStep::Audit);
     match outcome {
         // The audit devices of this node refuse the entry, but those of the active node may accept it.
         Err(_) if progress.on_standby && has_answer => Err(Error::Standby),
@@ -123,18 +129,18 @@ async fn run_and_audit(core: &Core, request: &Request, progress: &mut Progress) 
 }
 
 /// Repeats the request until an attempt has no conflict with other requests.
-async fn retry_on_conflict(core: &Core, request: &Request, progress: &mut Progress) -> Result<Response> {
+async fn retry_on_conflict(core: &Core, request: &Request, progress: &mut RequestState) -> Result<Response> {
     let (mut line, retries) = (None, core.runtime.limits.conflict_retries);
     let mut conflicts = 0;
     loop {
         match run_transaction(core, request, progress).await {
             Ok(None) => continue,
-            Err(Error::Standby) if marked("deposed-after-use", progress.use_consumed) => {
+            Err(Error::Standby) if mark_if("deposed-after-use", progress.use_consumed) => {
                 let text =
                     "this node lost its leadership: the request had no effect, but it counts as a use of its token";
                 return Err(Error::Unavailable(text.into()));
             }
-            Err(Error::Standby) if progress.target.asks_this_node() => {
+            Err(Error::Standby) if progress.target.reads_local_data() => {
                 let text = "this node cannot check the token: there is no active node, or the token has a limited \
                             number of uses, which only the active node counts";
                 return Err(Error::Unavailable(text.into()));
@@ -143,7 +149,7 @@ async fn retry_on_conflict(core: &Core, request: &Request, progress: &mut Progre
             Err(Error::Conflict) if line.is_none() => {
                 mark("conflicts-queue");
                 line = Some(core.traffic.conflicts.wait(&request.path).await);
-                progress.record_time(core, Part::Queue);
+                progress.record_time(core, RequestStep::Queue);
             }
             Err(Error::Conflict) if conflicts < 2 * retries => {}
             Err(Error::Conflict) => return Err(Error::Unavailable("too many conflicting writes".into())),
@@ -156,30 +162,30 @@ async fn retry_on_conflict(core: &Core, request: &Request, progress: &mut Progre
 
 /// Makes one attempt, from the start of its transaction to the commit. Returns `None` if another service was asked: the
 /// next attempt then has its answer.
-async fn run_transaction(core: &Core, request: &Request, progress: &mut Progress) -> Result<Option<Response>> {
-    let unsealed = core.node.unsealed().await?;
-    if !core.replication.serves().await && !progress.target.is_for_secondary(request) {
-        return Err(refusal());
+async fn run_transaction(core: &Core, request: &Request, progress: &mut RequestState) -> Result<Option<Response>> {
+    let unsealed = core.node.require_unsealed().await?;
+    if !core.replication.confirm_serving().await && !progress.target.is_for_secondary(request) {
+        return Err(secondary_error());
     }
-    let term = core.node.active_in();
+    let term = core.node.active_term();
     progress.on_standby = term.is_none() && !progress.target.is_for_this_node();
     if progress.on_standby {
         return Box::pin(read_on_standby(core, &unsealed, request, progress)).await.map(Some);
     }
-    let proof = match term.filter(|_| commits(request, progress.target.endpoint)) {
-        Some(term) => Ok(Proof::ByCommit { term }),
+    let proof = match term.filter(|_| is_single_commit(request, progress.target.endpoint)) {
+        Some(term) => Ok(ReadProof::ByCommit { term }),
         None => read_index_first(core, progress).await,
     };
-    progress.record_time(core, Part::Quorum);
+    progress.record_time(core, RequestStep::Quorum);
     let mut proof = proof?;
     let mut txn = core.state.begin(&unsealed);
-    if let Proof::ByCommit { term } = proof {
-        txn.below().bind_to_term(term);
+    if let ReadProof::ByCommit { term } = proof {
+        txn.raw_txn().bind_to_term(term);
     }
-    let epoch = txn.below().epoch();
+    let epoch = txn.raw_txn().epoch();
     let done = authorize_and_dispatch(core, &unsealed, &mut txn, request, &mut proof, progress).await;
     let only_reads = matches!(request.operation, Operation::Read | Operation::List) && txn.is_read_only();
-    if marked("restored-during-read", only_reads && core.raft.state().is_replaced_since(epoch)) {
+    if mark_if("restored-during-read", only_reads && core.raft.state().is_replaced_since(epoch)) {
         // A snapshot was restored during the request: the old state allowed the request, but the answer contains the
         // new state.
         return Err(Error::Conflict);
@@ -191,40 +197,40 @@ async fn run_transaction(core: &Core, request: &Request, progress: &mut Progress
     }
     let skips_proof = done.is_err() && crate::runtime::failpoint::mutant("refusal-without-proof");
     if (done.is_err() || txn.is_read_only()) && !skips_proof {
-        let proven = prove(core, &mut proof).await;
-        progress.record_time(core, Part::Quorum);
+        let proven = ensure_linearizable(core, &mut proof).await;
+        progress.record_time(core, RequestStep::Quorum);
         proven?;
     }
     // The store may be ahead of the views. The proof has waited for them, so the next attempt finds the new records.
     checked?;
     let AttemptResult { authorized, next } = done?;
     let response = match next {
-        Next::Answer(response) => {
+        NextStep::Respond(response) => {
             let committed = core.state.commit(txn).await;
-            progress.record_time(core, Part::Raft);
+            progress.record_time(core, RequestStep::Raft);
             committed?;
             response
         }
-        Next::Ask(mount, question) => {
+        NextStep::Ask(mount, question) => {
             progress.external_questions += 1;
             if progress.external_questions > limits::QUESTIONS_MAX {
                 return Err(Error::Internal("a backend has asked other services too many questions".into()));
             }
             // The future is boxed, because most requests ask no other service and do not need space for it.
-            let told = Box::pin(core.ask_outside(&unsealed, &mount, &question)).await;
-            progress.record_time(core, Part::Outside);
+            let told = Box::pin(core.query_external(&unsealed, &mount, &question)).await;
+            progress.record_time(core, RequestStep::Outside);
             progress.external_answer = Some(told?);
             return Ok(None);
         }
-        Next::Act(intent) => {
-            let done = Box::pin(core.act_outside(&unsealed, txn, request, &authorized, intent)).await;
-            progress.record_time(core, Part::Outside);
+        NextStep::Act(intent) => {
+            let done = Box::pin(core.run_external_change(&unsealed, txn, request, &authorized, intent)).await;
+            progress.record_time(core, RequestStep::Outside);
             done?
         }
     };
     if response.upgrades {
         Box::pin(await_upgrades(core, &unsealed)).await;
-        progress.record_time(core, Part::Raft);
+        progress.record_time(core, RequestStep::Raft);
     }
     Ok(Some(response))
 }

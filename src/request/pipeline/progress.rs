@@ -4,16 +4,16 @@ use serde_json::Value;
 
 use crate::core::Core;
 use crate::logical::{Error, Result};
-use crate::request::audit::Audited;
+use crate::request::audit::AuditReceipt;
 use crate::request::pipeline::target::Target;
-use crate::telemetry::{Part, Times};
+use crate::telemetry::{RequestStep, RequestTimes};
 
 /// State of a request that is kept from one attempt to the next.
 #[derive(Default)]
-pub(super) struct Progress {
+pub(super) struct RequestState {
     pub(super) target: Target,
     /// Time that each part of the request took.
-    pub(super) times: Times,
+    pub(super) times: RequestTimes,
 
     // Steps that happen only once, even if the request runs again after a conflict.
     /// Whether the rate limits have counted the request.
@@ -21,7 +21,7 @@ pub(super) struct Progress {
     /// Headers of the answer from the rate limits.
     pub(super) rate_headers: Vec<(&'static str, String)>,
     /// Proof that an audit device has accepted the request's entry.
-    pub(super) audited: Option<Audited>,
+    pub(super) audited: Option<AuditReceipt>,
     /// Whether the request gets no further audit entry: no device has accepted the first one, or a rate limit without
     /// audit has refused the request.
     pub(super) skips_audit: bool,
@@ -43,14 +43,14 @@ pub(super) struct Progress {
     pub(super) is_refused: bool,
 }
 
-impl Progress {
+impl RequestState {
     /// Returns the proof that an audit device has accepted the request's entry.
-    pub(super) fn audited(&self) -> Result<&Audited> {
+    pub(super) fn audited(&self) -> Result<&AuditReceipt> {
         self.audited.as_ref().ok_or_else(|| Error::Internal("a request continued without its audit entry".into()))
     }
 
     /// Adds the time since the last step of the request to this part.
-    pub(super) fn record_time(&mut self, core: &Core, part: Part) {
-        self.times.spent(part, core.runtime.clock.boot());
+    pub(super) fn record_time(&mut self, core: &Core, part: RequestStep) {
+        self.times.record_step(part, core.runtime.clock.boot());
     }
 }

@@ -8,15 +8,15 @@ use std::time::Duration;
 
 use crate::core::Core;
 use crate::logical::{Error, Operation, Request, Response, Result};
-use crate::request::authorize::Authorized;
-use crate::request::external::Next;
-use crate::request::pipeline::consistency::{Proof, check_reads, has_no_effect};
+use crate::request::authorize::AuthorizedRequest;
+use crate::request::external::NextStep;
+use crate::request::pipeline::consistency::{ReadProof, check_reads, has_no_effect};
 use crate::request::pipeline::dispatch::AttemptResult;
 use crate::request::pipeline::guards::authorize_and_dispatch;
-use crate::request::pipeline::progress::Progress;
-use crate::runtime::failpoint::{marked, mutant};
-use crate::state::Unsealed;
-use crate::telemetry::Part;
+use crate::request::pipeline::progress::RequestState;
+use crate::runtime::failpoint::{mark_if, mutant};
+use crate::state::UnsealedKeys;
+use crate::telemetry::RequestStep;
 
 /// Maximum wait for the read index. After that, the active node serves the request.
 const PATIENCE: Duration = Duration::from_millis(200);
@@ -27,11 +27,11 @@ const PATIENCE: Duration = Duration::from_millis(200);
 /// [`Error::Standby`] if the active node must serve the request; otherwise the same errors as on the active node.
 pub(super) async fn read_on_standby(
     core: &Core,
-    unsealed: &Unsealed,
+    unsealed: &UnsealedKeys,
     request: &Request,
-    progress: &mut Progress,
+    progress: &mut RequestState,
 ) -> Result<Response> {
-    if !any_node_answers(core, unsealed, request, progress).await? {
+    if !can_any_node_serve(core, unsealed, request, progress).await? {
         return Err(Error::Standby);
     }
     let index = match mutant("standbys-ask-nobody") {
@@ -41,19 +41,19 @@ pub(super) async fn read_on_standby(
             .map_err(|_| Error::Standby)?
             .map_err(|_| Error::Standby)?,
     };
-    progress.record_time(core, Part::Quorum);
+    progress.record_time(core, RequestStep::Quorum);
     // The log entries that were applied in the meantime may have sealed the cluster.
     let unsealed = match mutant("standby-misses-seal") {
-        true => Unsealed::clone(unsealed),
-        false => core.node.unsealed().await?,
+        true => UnsealedKeys::clone(unsealed),
+        false => core.node.require_unsealed().await?,
     };
-    if !any_node_answers(core, &unsealed, request, progress).await? {
+    if !can_any_node_serve(core, &unsealed, request, progress).await? {
         return Err(Error::Standby);
     }
     let mut txn = core.state.begin(&unsealed);
-    let epoch = txn.below().epoch();
-    let done = authorize_and_dispatch(core, &unsealed, &mut txn, request, &mut Proof::ByReadIndex, progress).await;
-    if marked("restored-during-standby-read", core.raft.state().is_replaced_since(epoch)) {
+    let epoch = txn.raw_txn().epoch();
+    let done = authorize_and_dispatch(core, &unsealed, &mut txn, request, &mut ReadProof::ByReadIndex, progress).await;
+    if mark_if("restored-during-standby-read", core.raft.state().is_replaced_since(epoch)) {
         // A snapshot was restored during the request: the permission came from the old state, the answer from the new
         // one.
         return Err(Error::Conflict);
@@ -61,15 +61,17 @@ pub(super) async fn read_on_standby(
     if has_no_effect(&txn, request, &done, progress) {
         check_reads(core, &mut txn, matches!(done, Err(Error::Internal(_))), progress).await?;
     }
-    if marked("standby-ahead-of-read-index", core.raft.state().seen() > index) && !mutant("standbys-ahead") {
+    if mark_if("standby-ahead-of-read-index", core.raft.state().observed_index() > index) && !mutant("standbys-ahead") {
         // The answer may contain writes that the leader has not applied yet, so it must wait for the leader.
         core.state.linearize().await?;
-        progress.record_time(core, Part::Quorum);
+        progress.record_time(core, RequestStep::Quorum);
     }
     match done {
         // The active node serves long lists: they are read while they are sent, so a standby would have to wait for
         // each page.
-        Ok(AttemptResult { next: Next::Answer(response), .. }) if response.rest.is_none() && txn.is_read_only() => {
+        Ok(AttemptResult { next: NextStep::Respond(response), .. })
+            if response.rest.is_none() && txn.is_read_only() =>
+        {
             core.state.commit(txn).await?;
             Ok(response)
         }
@@ -80,18 +82,18 @@ pub(super) async fn read_on_standby(
 }
 
 /// Returns whether any node may serve the request, as far as this is known before its token is checked.
-async fn any_node_answers(
+async fn can_any_node_serve(
     core: &Core,
-    unsealed: &Unsealed,
+    unsealed: &UnsealedKeys,
     request: &Request,
-    progress: &mut Progress,
+    progress: &mut RequestState,
 ) -> Result<bool> {
     // An older leader could refuse a follow-up request if it has not yet applied the write that this answer shows.
     let is_able = core.settings.standby_reads && core.raft.cluster_version() >= 2 && core.raft.fault().is_none();
     if !is_able || request.token.is_none() || request.wrap_ttl.is_some() {
         return Ok(false);
     }
-    let Some(routed) = core.mounts.routed(unsealed, request).await? else { return Ok(false) };
+    let Some(routed) = core.mounts.route_request(unsealed, request).await? else { return Ok(false) };
     progress.target.route(core, &routed, request.operation);
     Ok(progress.target.is_for_any_node() && !core.limits.has_rate_limits(unsealed).await?)
 }
@@ -101,7 +103,7 @@ async fn any_node_answers(
 ///
 /// # Errors
 /// [`Error::Standby`] in these cases.
-pub(super) fn leave_to_active(authorized: &Result<Authorized>) -> Result<()> {
+pub(super) fn check_standby_may_serve(authorized: &Result<AuthorizedRequest>) -> Result<()> {
     let is_ours = authorized.as_ref().is_ok_and(|authorized| {
         let takes_use = authorized.caller.as_ref().is_none_or(|caller| caller.entry.num_uses > 0);
         !takes_use && authorized.operation != Operation::Create

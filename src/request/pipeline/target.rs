@@ -2,26 +2,26 @@
 
 use std::sync::Arc;
 
-use crate::api::endpoint::{Open, is_for_all};
-use crate::api::{self, Found};
+use crate::api::endpoint::{AnonymousHandler, needs_no_token};
+use crate::api::{self, BuiltinEndpoint};
 use crate::backend::endpoint;
 use crate::core::Core;
-use crate::logical::route::{Access, Audit, Node, Verb, Wrapping};
+use crate::logical::route::{AccessRule, AuditMode, OperationSpec, ServingNode, WrappingUse};
 use crate::logical::{Operation, Request};
 use crate::mounts::table::Mount;
-use crate::request::authorize::Routed;
+use crate::request::authorize::RouteMatch;
 
 /// The endpoint and operation of a request.
 #[derive(Default)]
 pub(super) struct Target {
     /// Endpoint, if it is one of the server's own.
-    pub(super) endpoint: Option<Found>,
+    pub(super) endpoint: Option<BuiltinEndpoint>,
     /// Endpoint, if it belongs to a backend. It is known as soon as the mount is known.
     pub(super) row: Option<&'static endpoint::Endpoint>,
     /// Mount of `row`.
     mount: Option<Arc<Mount>>,
     /// Properties of the operation on the endpoint.
-    pub(super) verb: Option<&'static Verb>,
+    pub(super) verb: Option<&'static OperationSpec>,
     /// Whether this node answers with its own view, because the cluster has no quorum.
     is_alone: bool,
 }
@@ -29,14 +29,14 @@ pub(super) struct Target {
 impl Target {
     /// Finds the endpoint of a request to the server's own mounts. [`Target::route`] finds that of a backend.
     pub(super) fn of(core: &Core, request: &Request) -> Target {
-        let endpoint = api::find(&request.path);
-        let verb = endpoint.and_then(|endpoint| endpoint.verb(request.operation));
-        let is_alone = verb.is_some_and(|verb| verb.alone_too) && core.node.no_quorum().is_some();
+        let endpoint = api::find_endpoint(&request.path);
+        let verb = endpoint.and_then(|endpoint| endpoint.operation_spec(request.operation));
+        let is_alone = verb.is_some_and(|verb| verb.alone_too) && core.node.quorum_loss_reason().is_some();
         Target { endpoint, verb, is_alone, ..Target::default() }
     }
 
     /// Finds the endpoint of a request to a backend. Later calls for the same mount do nothing.
-    pub(super) fn route(&mut self, core: &Core, routed: &Routed, operation: Operation) {
+    pub(super) fn route(&mut self, core: &Core, routed: &RouteMatch, operation: Operation) {
         if self.mount.as_ref().is_some_and(|mount| Arc::ptr_eq(mount, &routed.mount)) {
             return;
         }
@@ -48,43 +48,43 @@ impl Target {
 
     /// Returns whether the node that gets the request must serve it, even if it is not the active one.
     pub(super) fn is_for_this_node(&self) -> bool {
-        self.is_alone || self.verb.is_some_and(|verb| verb.node == Node::This)
+        self.is_alone || self.verb.is_some_and(|verb| verb.node == ServingNode::This)
     }
 
     /// Returns whether any unsealed node may serve the request.
     pub(super) fn is_for_any_node(&self) -> bool {
-        self.verb.is_some_and(|verb| verb.node == Node::Any)
+        self.verb.is_some_and(|verb| verb.node == ServingNode::Any)
     }
 
     /// Returns whether the request reads information that only this node has.
-    pub(super) fn asks_this_node(&self) -> bool {
-        self.verb.is_some_and(|verb| verb.node == Node::This && verb.operation == Operation::Read)
+    pub(super) fn reads_local_data(&self) -> bool {
+        self.verb.is_some_and(|verb| verb.node == ServingNode::This && verb.operation == Operation::Read)
     }
 
     /// Returns the endpoint of a request to `sys/`.
     pub(super) fn system_endpoint(&self) -> Option<&'static api::endpoint::Endpoint> {
         match self.endpoint {
-            Some(Found::System(endpoint)) => endpoint,
+            Some(BuiltinEndpoint::System(endpoint)) => endpoint,
             _ => None,
         }
     }
 
     /// Returns the function that serves the request without a check of its token, if there is one.
-    pub(super) fn open(&self, request: &Request) -> Option<Open> {
-        self.system_endpoint()?.verb(request.operation)?.serve.open.filter(|open| open.lets(request))
+    pub(super) fn anonymous_handler(&self, request: &Request) -> Option<AnonymousHandler> {
+        self.system_endpoint()?.verb(request.operation)?.serve.open.filter(|open| open.accepts_request(request))
     }
 
     /// Returns whether all operations of the path work without a token. Then an unsupported operation is refused
     /// without a check of the token.
-    pub(super) fn is_for_all(&self, request: &Request) -> bool {
-        request.operation != Operation::Help && self.system_endpoint().is_some_and(is_for_all)
+    pub(super) fn path_needs_no_token(&self, request: &Request) -> bool {
+        request.operation != Operation::Help && self.system_endpoint().is_some_and(needs_no_token)
     }
 
     /// Returns whether the request needs no token but runs in a transaction, like a login.
     pub(super) fn is_login(&self, request: &Request) -> bool {
         let served = self.system_endpoint().and_then(|endpoint| endpoint.verb(request.operation));
         let has_function = served.is_some_and(|served| served.serve.open.is_some());
-        self.verb.is_some_and(|verb| verb.access == Access::Open) && !has_function
+        self.verb.is_some_and(|verb| verb.access == AccessRule::Open) && !has_function
     }
 
     /// Returns whether the request deletes data. Such requests are served even if the disk is nearly full, because they
@@ -94,9 +94,9 @@ impl Target {
     }
 
     /// Returns what the endpoint does with a wrapping token, whatever the operation is.
-    pub(super) fn wrapping(&self) -> Wrapping {
+    pub(super) fn wrapping(&self) -> WrappingUse {
         let served = self.system_endpoint().and_then(|endpoint| endpoint.verb(Operation::Update));
-        served.map_or(Wrapping::None, |served| served.wrapping)
+        served.map_or(WrappingUse::None, |served| served.wrapping)
     }
 
     /// Returns whether a DR secondary serves the request.
@@ -106,13 +106,13 @@ impl Target {
             || reads && crate::runtime::failpoint::mutant("secondary-serves-reads")
     }
 
-    pub(super) fn audit(&self) -> Audit {
-        self.verb.map_or(Audit::Strict, |verb| verb.audit)
+    pub(super) fn audit_mode(&self) -> AuditMode {
+        self.verb.map_or(AuditMode::Strict, |verb| verb.audit)
     }
 
     /// Returns whether any valid token is sufficient, without a policy. The request then does not count as a use of the
     /// token.
-    pub(super) fn is_free(&self) -> bool {
-        self.verb.is_some_and(|verb| matches!(verb.access, Access::AnyToken | Access::Open))
+    pub(super) fn needs_no_policy(&self) -> bool {
+        self.verb.is_some_and(|verb| matches!(verb.access, AccessRule::AnyToken | AccessRule::Open))
     }
 }

@@ -10,7 +10,7 @@ type Sector = Box<[u8; SECTOR as usize]>;
 
 /// A sparse file. A sector that is not in the map contains only zeros, and so does every byte after the length.
 #[derive(Clone, Default)]
-pub(super) struct Content {
+pub(super) struct FileContent {
     len: u64,
     sectors: BTreeMap<u64, Sector>,
     synced_len: u64,
@@ -18,7 +18,7 @@ pub(super) struct Content {
     synced: BTreeMap<u64, Option<Sector>>,
 }
 
-impl Content {
+impl FileContent {
     pub(super) fn len(&self) -> u64 {
         self.len
     }
@@ -28,7 +28,7 @@ impl Content {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
         let mut bytes = vec![0; len];
-        for (number, within, range) in pieces(offset, len) {
+        for (number, within, range) in split_by_sector(offset, len) {
             if let Some(sector) = self.sectors.get(&number) {
                 let piece = &sector[within..within + range.len()];
                 bytes[range].copy_from_slice(piece);
@@ -39,13 +39,13 @@ impl Content {
 
     pub(super) fn write(&mut self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         let end = offset.checked_add(bytes.len() as u64).ok_or(io::ErrorKind::FileTooLarge)?;
-        for (number, within, range) in pieces(offset, bytes.len()) {
+        for (number, within, range) in split_by_sector(offset, bytes.len()) {
             let piece = &bytes[range];
             if !self.sectors.contains_key(&number) && piece.iter().all(|byte| *byte == 0) {
                 continue;
             }
-            self.touch(number);
-            let sector = self.sectors.entry(number).or_insert_with(zeros);
+            self.save_synced_sector(number);
+            let sector = self.sectors.entry(number).or_insert_with(zero_sector);
             sector[within..within + piece.len()].copy_from_slice(piece);
         }
         self.len = self.len.max(end);
@@ -56,7 +56,7 @@ impl Content {
         self.len = len;
         let first = len / SECTOR;
         for number in self.sectors.range(first..).map(|(number, _)| *number).collect::<Vec<_>>() {
-            self.touch(number);
+            self.save_synced_sector(number);
         }
         self.clear_past_len();
     }
@@ -84,20 +84,20 @@ impl Content {
     }
 
     /// Flips the bits of `mask` in one byte. Returns false if the byte does not exist.
-    pub(super) fn rot(&mut self, offset: u64, mask: u8) -> bool {
+    pub(super) fn flip_bits(&mut self, offset: u64, mask: u8) -> bool {
         if offset >= self.len {
             return false;
         }
         let (number, within) = (offset / SECTOR, (offset % SECTOR) as usize);
-        self.sectors.entry(number).or_insert_with(zeros)[within] ^= mask;
+        self.sectors.entry(number).or_insert_with(zero_sector)[within] ^= mask;
         if let Some(durable) = self.synced.get_mut(&number) {
-            durable.get_or_insert_with(zeros)[within] ^= mask;
+            durable.get_or_insert_with(zero_sector)[within] ^= mask;
         }
         true
     }
 
     /// Stores the durable bytes of a sector that is about to change.
-    fn touch(&mut self, number: u64) {
+    fn save_synced_sector(&mut self, number: u64) {
         self.synced.entry(number).or_insert_with(|| self.sectors.get(&number).cloned());
     }
 
@@ -113,7 +113,7 @@ impl Content {
 }
 
 /// Splits a range of a file at sector boundaries: sector number, offset in it, range of the caller's bytes.
-fn pieces(offset: u64, len: usize) -> impl Iterator<Item = (u64, usize, std::ops::Range<usize>)> {
+fn split_by_sector(offset: u64, len: usize) -> impl Iterator<Item = (u64, usize, std::ops::Range<usize>)> {
     let mut done = 0;
     std::iter::from_fn(move || {
         (done < len).then(|| {
@@ -126,6 +126,6 @@ fn pieces(offset: u64, len: usize) -> impl Iterator<Item = (u64, usize, std::ops
     })
 }
 
-fn zeros() -> Sector {
+fn zero_sector() -> Sector {
     Box::new([0; SECTOR as usize])
 }

@@ -5,16 +5,16 @@ use futures_util::FutureExt;
 use proptest::prelude::*;
 
 use super::MemDisk;
-use crate::runtime::disk::{Disk, File, Open};
+use crate::runtime::disk::{Disk, File, FileOptions};
 
 /// Runs a future that never waits.
-fn now<T>(future: impl Future<Output = T>) -> T {
+fn run_now<T>(future: impl Future<Output = T>) -> T {
     future.now_or_never().expect("a disk in memory never waits")
 }
 
 fn write(disk: &Disk, path: &str, bytes: &'static [u8]) -> File {
-    let file = now(disk.open(Path::new(path), Open::WRITE)).unwrap();
-    now(file.write_at(0, Bytes::from_static(bytes))).unwrap();
+    let file = run_now(disk.open(Path::new(path), FileOptions::WRITE)).unwrap();
+    run_now(file.write_at(0, Bytes::from_static(bytes))).unwrap();
     file
 }
 
@@ -36,21 +36,21 @@ fn a_new_file_is_durable_after_syncs_of_file_and_directories() {
     ] {
         let memory = MemDisk::new();
         let disk = memory.disk();
-        now(disk.create_dir_all(Path::new("/a/b"))).unwrap();
+        run_now(disk.create_dir_all(Path::new("/a/b"))).unwrap();
         let handle = write(&disk, "/a/b/f", b"abc");
         if file {
-            now(handle.sync()).unwrap();
+            run_now(handle.sync()).unwrap();
         }
         if directory {
-            now(disk.sync_dir(Path::new("/a/b"))).unwrap();
+            run_now(disk.sync_dir(Path::new("/a/b"))).unwrap();
         }
         if parent {
-            now(disk.sync_dir(Path::new("/"))).unwrap();
-            now(disk.sync_dir(Path::new("/a"))).unwrap();
+            run_now(disk.sync_dir(Path::new("/"))).unwrap();
+            run_now(disk.sync_dir(Path::new("/a"))).unwrap();
         }
         memory.power_cut(&mut lose_all);
         assert_eq!(memory.bytes(Path::new("/a/b/f")).map(|bytes| bytes.len()), expected);
-        assert!(now(handle.size()).is_err(), "the handle is stale");
+        assert!(run_now(handle.size()).is_err(), "the handle is stale");
     }
 }
 
@@ -73,11 +73,11 @@ fn sectors_and_lengths_are_lost_independently() {
     let memory = MemDisk::new();
     let disk = memory.disk();
     let file = write(&disk, "/f", b"");
-    now(file.preallocate(1024)).unwrap();
-    now(file.sync()).unwrap();
-    now(disk.sync_dir(Path::new("/"))).unwrap();
-    now(file.write_at(0, Bytes::from(vec![1; 1024]))).unwrap();
-    now(file.set_len(4096)).unwrap();
+    run_now(file.preallocate(1024)).unwrap();
+    run_now(file.sync()).unwrap();
+    run_now(disk.sync_dir(Path::new("/"))).unwrap();
+    run_now(file.write_at(0, Bytes::from(vec![1; 1024]))).unwrap();
+    run_now(file.set_len(4096)).unwrap();
     let mut answers = [0, 1, 0].into_iter();
     memory.power_cut(&mut |_| answers.next().unwrap());
     let bytes = memory.bytes(Path::new("/f")).unwrap();
@@ -89,10 +89,10 @@ fn a_replaced_file_is_old_or_new() {
     for kept in 0..3 {
         let memory = MemDisk::new();
         let disk = memory.disk();
-        now(disk.replace(Path::new("/f"), Bytes::from_static(b"old"))).unwrap();
+        run_now(disk.replace(Path::new("/f"), Bytes::from_static(b"old"))).unwrap();
         let file = write(&disk, "/f.new", b"new");
-        now(file.sync()).unwrap();
-        now(disk.rename(Path::new("/f.new"), Path::new("/f"))).unwrap();
+        run_now(file.sync()).unwrap();
+        run_now(disk.rename(Path::new("/f.new"), Path::new("/f"))).unwrap();
         memory.power_cut(&mut |_| kept);
         assert_eq!(memory.bytes(Path::new("/f")).unwrap(), if kept < 2 { b"old" } else { b"new" });
     }
@@ -103,12 +103,12 @@ fn a_move_between_directories_never_loses_the_file() {
     for mut answers in [[0, 1], [1, 0], [0, 0], [1, 1]] {
         let memory = MemDisk::new();
         let disk = memory.disk();
-        now(disk.create_dir_all(Path::new("/a"))).unwrap();
-        now(disk.create_dir_all(Path::new("/b"))).unwrap();
-        now(disk.sync_dir(Path::new("/"))).unwrap();
-        now(write(&disk, "/a/f", b"abc").sync()).unwrap();
-        now(disk.sync_dir(Path::new("/a"))).unwrap();
-        now(disk.rename(Path::new("/a/f"), Path::new("/b/f"))).unwrap();
+        run_now(disk.create_dir_all(Path::new("/a"))).unwrap();
+        run_now(disk.create_dir_all(Path::new("/b"))).unwrap();
+        run_now(disk.sync_dir(Path::new("/"))).unwrap();
+        run_now(write(&disk, "/a/f", b"abc").sync()).unwrap();
+        run_now(disk.sync_dir(Path::new("/a"))).unwrap();
+        run_now(disk.rename(Path::new("/a/f"), Path::new("/b/f"))).unwrap();
         answers.reverse();
         let mut answers = answers.into_iter();
         memory.power_cut(&mut |n| answers.next().unwrap_or(0).min(n - 1));
@@ -122,28 +122,28 @@ fn images_can_be_restored_damaged_and_wiped() {
     let disk = memory.disk();
     let file = write(&disk, "/f", b"abc");
     let image = memory.image();
-    now(file.write_at(0, Bytes::from_static(b"xyz"))).unwrap();
-    memory.rot(Path::new("/f"), 2, 1).unwrap();
+    run_now(file.write_at(0, Bytes::from_static(b"xyz"))).unwrap();
+    memory.flip_bits(Path::new("/f"), 2, 1).unwrap();
     assert_eq!(memory.bytes(Path::new("/f")).unwrap(), b"xy{");
-    assert!(memory.rot(Path::new("/f"), 3, 1).is_err());
+    assert!(memory.flip_bits(Path::new("/f"), 3, 1).is_err());
     memory.restore(&image);
     assert_eq!(memory.bytes(Path::new("/f")).unwrap(), b"abc");
     memory.wipe();
     assert!(memory.paths().is_empty());
-    assert!(now(disk.open(Path::new("/f"), Open::READ)).is_err());
+    assert!(run_now(disk.open(Path::new("/f"), FileOptions::READ)).is_err());
 }
 
 #[test]
 fn open_handles_can_still_read_a_removed_file() {
     let memory = MemDisk::new();
     let disk = memory.disk();
-    now(disk.create_dir_all(Path::new("/a/b"))).unwrap();
+    run_now(disk.create_dir_all(Path::new("/a/b"))).unwrap();
     let file = write(&disk, "/a/b/f", b"abc");
-    now(disk.remove_all(Path::new("/a"))).unwrap();
-    now(disk.sync_dir(Path::new("/"))).unwrap();
-    assert_eq!(now(file.read_at(1, 2)).unwrap(), Bytes::from_static(b"bc"));
-    assert!(now(file.read_at(1, 3)).is_err());
-    assert!(now(disk.list(Path::new("/"))).unwrap().is_empty());
+    run_now(disk.remove_all(Path::new("/a"))).unwrap();
+    run_now(disk.sync_dir(Path::new("/"))).unwrap();
+    assert_eq!(run_now(file.read_at(1, 2)).unwrap(), Bytes::from_static(b"bc"));
+    assert!(run_now(file.read_at(1, 3)).is_err());
+    assert!(run_now(disk.list(Path::new("/"))).unwrap().is_empty());
 }
 
 proptest! {
@@ -155,13 +155,13 @@ proptest! {
         let mut plain: Vec<u8> = Vec::new();
         for (offset, bytes, cut) in writes {
             if cut {
-                now(file.set_len(offset)).unwrap();
+                run_now(file.set_len(offset)).unwrap();
                 plain.resize(offset as usize, 0);
             } else {
                 let end = offset as usize + bytes.len();
                 plain.resize(plain.len().max(end), 0);
                 plain[offset as usize..end].copy_from_slice(&bytes);
-                now(file.write_at(offset, bytes.into())).unwrap();
+                run_now(file.write_at(offset, bytes.into())).unwrap();
             }
         }
         prop_assert_eq!(memory.bytes(Path::new("/f")).unwrap(), plain);

@@ -4,19 +4,19 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Component, Path, PathBuf};
 
-use super::content::Content;
+use super::content::FileContent;
 
 const ROOT: u64 = 0;
 
 /// All files and directories of one disk.
 #[derive(Clone)]
-pub(super) struct Tree {
+pub(super) struct FileTree {
     next: u64,
-    files: BTreeMap<u64, Content>,
+    files: BTreeMap<u64, FileContent>,
     dirs: BTreeMap<u64, Dir>,
     /// Renames from one directory to another. The journal of a file system handles them in one step, so both names
     /// become durable together.
-    moves: Vec<Move>,
+    moves: Vec<PendingMove>,
 }
 
 #[derive(Clone, Default)]
@@ -24,27 +24,27 @@ struct Dir {
     live: BTreeMap<String, u64>,
     durable: BTreeMap<String, u64>,
     /// Changes since the last sync, in order.
-    pending: Vec<Change>,
+    pending: Vec<DirChange>,
 }
 
 #[derive(Clone)]
-enum Change {
+enum DirChange {
     Link(String, u64),
     Unlink(String),
     Rename(String, String),
 }
 
 #[derive(Clone)]
-struct Move {
+struct PendingMove {
     from: u64,
     to: u64,
     name: String,
     node: u64,
 }
 
-impl Tree {
-    pub(super) fn new() -> Tree {
-        Tree {
+impl FileTree {
+    pub(super) fn new() -> FileTree {
+        FileTree {
             next: ROOT + 1,
             files: BTreeMap::new(),
             dirs: BTreeMap::from([(ROOT, Dir::default())]),
@@ -52,13 +52,13 @@ impl Tree {
         }
     }
 
-    pub(super) fn file(&mut self, node: u64) -> Option<&mut Content> {
+    pub(super) fn file(&mut self, node: u64) -> Option<&mut FileContent> {
         self.files.get_mut(&node)
     }
 
     /// Returns the file at `path`, if there is one.
     pub(super) fn find_file(&self, path: &Path) -> io::Result<Option<u64>> {
-        let (dir, name) = self.parent(path)?;
+        let (dir, name) = self.find_parent(path)?;
         match self.dirs[&dir].live.get(&name) {
             Some(node) if self.dirs.contains_key(node) => Err(io::ErrorKind::IsADirectory.into()),
             found => Ok(found.copied()),
@@ -66,16 +66,16 @@ impl Tree {
     }
 
     pub(super) fn create_file(&mut self, path: &Path) -> io::Result<u64> {
-        let (dir, name) = self.parent(path)?;
+        let (dir, name) = self.find_parent(path)?;
         let node = self.new_node();
-        self.files.insert(node, Content::default());
-        self.change(dir, Change::Link(name, node));
+        self.files.insert(node, FileContent::default());
+        self.change_dir_entry(dir, DirChange::Link(name, node));
         Ok(node)
     }
 
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
-        let (from_dir, from_name) = self.parent(from)?;
-        let (to_dir, to_name) = self.parent(to)?;
+        let (from_dir, from_name) = self.find_parent(from)?;
+        let (to_dir, to_name) = self.find_parent(to)?;
         let node = *self.dirs[&from_dir].live.get(&from_name).ok_or(io::ErrorKind::NotFound)?;
         if let Some(replaced) = self.dirs[&to_dir].live.get(&to_name) {
             match self.dirs.get(replaced) {
@@ -85,44 +85,44 @@ impl Tree {
             }
         }
         if from_dir == to_dir {
-            self.change(from_dir, Change::Rename(from_name, to_name));
+            self.change_dir_entry(from_dir, DirChange::Rename(from_name, to_name));
         } else {
-            self.change(to_dir, Change::Link(to_name, node));
-            self.change(from_dir, Change::Unlink(from_name.clone()));
-            self.moves.push(Move { from: from_dir, to: to_dir, name: from_name, node });
+            self.change_dir_entry(to_dir, DirChange::Link(to_name, node));
+            self.change_dir_entry(from_dir, DirChange::Unlink(from_name.clone()));
+            self.moves.push(PendingMove { from: from_dir, to: to_dir, name: from_name, node });
         }
         Ok(())
     }
 
     pub(super) fn remove_file(&mut self, path: &Path) -> io::Result<()> {
         self.find_file(path)?.ok_or(io::ErrorKind::NotFound)?;
-        let (dir, name) = self.parent(path)?;
-        self.change(dir, Change::Unlink(name));
+        let (dir, name) = self.find_parent(path)?;
+        self.change_dir_entry(dir, DirChange::Unlink(name));
         Ok(())
     }
 
     /// Removes the file or directory at `path`, depth first and by name, like the system calls of a recursive removal.
     pub(super) fn remove_all(&mut self, path: &Path) -> io::Result<()> {
-        let (dir, name) = match self.parent(path) {
+        let (dir, name) = match self.find_parent(path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
             result => result?,
         };
         let Some(node) = self.dirs[&dir].live.get(&name).copied() else { return Ok(()) };
-        self.empty(node);
-        self.change(dir, Change::Unlink(name));
+        self.empty_dir(node);
+        self.change_dir_entry(dir, DirChange::Unlink(name));
         Ok(())
     }
 
     pub(super) fn create_dir_all(&mut self, path: &Path) -> io::Result<()> {
         let mut dir = ROOT;
-        for name in names(path)? {
+        for name in split_path(path)? {
             dir = match self.dirs[&dir].live.get(&name) {
                 Some(node) if self.dirs.contains_key(node) => *node,
                 Some(_) => return Err(io::ErrorKind::NotADirectory.into()),
                 None => {
                     let node = self.new_node();
                     self.dirs.insert(node, Dir::default());
-                    self.change(dir, Change::Link(name, node));
+                    self.change_dir_entry(dir, DirChange::Link(name, node));
                     node
                 }
             };
@@ -132,15 +132,15 @@ impl Tree {
 
     /// Returns for each entry the name, whether it is a directory, and the length.
     pub(super) fn list(&self, path: &Path) -> io::Result<Vec<(String, bool, u64)>> {
-        let dir = self.dir(path)?;
+        let dir = self.find_dir(path)?;
         let entry = |(name, node): (&String, &u64)| {
-            (name.clone(), self.dirs.contains_key(node), self.files.get(node).map_or(0, Content::len))
+            (name.clone(), self.dirs.contains_key(node), self.files.get(node).map_or(0, FileContent::len))
         };
         Ok(self.dirs[&dir].live.iter().map(entry).collect())
     }
 
     pub(super) fn sync_dir(&mut self, path: &Path) -> io::Result<()> {
-        let node = self.dir(path)?;
+        let node = self.find_dir(path)?;
         let mut synced = BTreeSet::from([node]);
         for moved in &self.moves {
             if moved.from == node || moved.to == node {
@@ -158,7 +158,7 @@ impl Tree {
     }
 
     /// Keeps everything that was written, as after the end of a process.
-    pub(super) fn settle(&mut self) {
+    pub(super) fn sync_all(&mut self) {
         for content in self.files.values_mut() {
             content.sync();
         }
@@ -167,7 +167,7 @@ impl Tree {
             dir.durable = dir.live.clone();
         }
         self.moves.clear();
-        self.collect(&BTreeSet::new());
+        self.remove_unreachable(&BTreeSet::new());
     }
 
     /// Keeps or loses data that was not synced, depending on `draw`: each sector and each length independently, and
@@ -189,21 +189,21 @@ impl Tree {
         for dir in self.dirs.values_mut() {
             dir.live = dir.durable.clone();
         }
-        self.collect(&BTreeSet::new());
+        self.remove_unreachable(&BTreeSet::new());
         for content in self.files.values_mut() {
             content.power_cut(draw);
         }
     }
 
     /// Removes files that are not open and have no name, not even one that a power cut could restore.
-    pub(super) fn collect(&mut self, open: &BTreeSet<u64>) {
+    pub(super) fn remove_unreachable(&mut self, open: &BTreeSet<u64>) {
         let mut reached = open.clone();
         let mut next = vec![ROOT];
         while let Some(node) = next.pop() {
             reached.insert(node);
             let Some(dir) = self.dirs.get(&node) else { continue };
             let pending = dir.pending.iter().filter_map(|change| match change {
-                Change::Link(_, node) => Some(node),
+                DirChange::Link(_, node) => Some(node),
                 _ => None,
             });
             next.extend(dir.live.values().chain(dir.durable.values()).chain(pending).filter(|n| !reached.contains(n)));
@@ -226,15 +226,15 @@ impl Tree {
         paths
     }
 
-    fn empty(&mut self, node: u64) {
+    fn empty_dir(&mut self, node: u64) {
         let Some(dir) = self.dirs.get(&node) else { return };
         for (name, child) in dir.live.clone() {
-            self.empty(child);
-            self.change(node, Change::Unlink(name));
+            self.empty_dir(child);
+            self.change_dir_entry(node, DirChange::Unlink(name));
         }
     }
 
-    fn change(&mut self, dir: u64, change: Change) {
+    fn change_dir_entry(&mut self, dir: u64, change: DirChange) {
         let dir = self.dirs.get_mut(&dir).expect("a directory that was just found");
         change.clone().apply(&mut dir.live);
         dir.pending.push(change);
@@ -245,12 +245,12 @@ impl Tree {
         self.next - 1
     }
 
-    fn dir(&self, path: &Path) -> io::Result<u64> {
-        self.walk(names(path)?)
+    fn find_dir(&self, path: &Path) -> io::Result<u64> {
+        self.walk(split_path(path)?)
     }
 
-    fn parent(&self, path: &Path) -> io::Result<(u64, String)> {
-        let mut names = names(path)?;
+    fn find_parent(&self, path: &Path) -> io::Result<(u64, String)> {
+        let mut names = split_path(path)?;
         let name = names.pop().ok_or(io::ErrorKind::InvalidInput)?;
         Ok((self.walk(names)?, name))
     }
@@ -264,16 +264,16 @@ impl Tree {
     }
 }
 
-impl Change {
+impl DirChange {
     fn apply(self, names: &mut BTreeMap<String, u64>) {
         match self {
-            Change::Link(name, node) => {
+            DirChange::Link(name, node) => {
                 names.insert(name, node);
             }
-            Change::Unlink(name) => {
+            DirChange::Unlink(name) => {
                 names.remove(&name);
             }
-            Change::Rename(from, to) => {
+            DirChange::Rename(from, to) => {
                 if let Some(node) = names.remove(&from) {
                     names.insert(to, node);
                 }
@@ -283,7 +283,7 @@ impl Change {
 }
 
 /// Returns the parts of a path. A relative path begins at the root, because there is no working directory.
-fn names(path: &Path) -> io::Result<Vec<String>> {
+fn split_path(path: &Path) -> io::Result<Vec<String>> {
     let mut names = Vec::new();
     for component in path.components() {
         match component {

@@ -9,7 +9,9 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 
-use crate::runtime::disk::{AppendError, Disk, DiskSource, Entry, FileSource, Lock, Open, OpenLog};
+use crate::runtime::disk::{
+    AppendError, DirEntry, Disk, DiskSource, FileLock, FileOptions, FileSource, LogFileOptions,
+};
 use crate::runtime::offload::{Offload, Pool};
 
 /// Returns the real file system, for code that needs it even in a simulation (RocksDB's directories).
@@ -35,7 +37,7 @@ impl DiskSource for RealDisk {
         Some(Disk::new(RealDisk(self.0.clone(), Pool::Audit)))
     }
 
-    fn open(&self, path: PathBuf, open: Open) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>> {
+    fn open(&self, path: PathBuf, open: FileOptions) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>> {
         let offload = self.0.clone();
         self.run(move || {
             let file = fs::OpenOptions::new()
@@ -49,7 +51,7 @@ impl DiskSource for RealDisk {
                 .truncate(open.truncate)
                 .mode(if open.append { 0o640 } else { 0o600 })
                 .open(&path)?;
-            let (file, end) = (Arc::new(file), End::default());
+            let (file, end) = (Arc::new(file), AppendOffset::default());
             Ok(Box::new(RealFile { file, offload, own_pool: None, end }) as Box<dyn FileSource>)
         })
     }
@@ -79,14 +81,14 @@ impl DiskSource for RealDisk {
         })
     }
 
-    fn list(&self, path: PathBuf) -> BoxFuture<'static, io::Result<Vec<Entry>>> {
+    fn list(&self, path: PathBuf) -> BoxFuture<'static, io::Result<Vec<DirEntry>>> {
         self.run(move || {
             let mut entries = Vec::new();
             for entry in fs::read_dir(path)? {
                 let entry = entry?;
                 let metadata = entry.metadata()?;
                 let name = entry.file_name().into_string().map_err(|_| io::Error::other("a file name is not UTF-8"))?;
-                entries.push(Entry { name, is_dir: metadata.is_dir(), len: metadata.len() });
+                entries.push(DirEntry { name, is_dir: metadata.is_dir(), len: metadata.len() });
             }
             entries.sort();
             Ok(entries)
@@ -97,11 +99,11 @@ impl DiskSource for RealDisk {
         self.run(move || fs::File::open(path)?.sync_all())
     }
 
-    fn lock(&self, path: PathBuf) -> BoxFuture<'static, io::Result<Lock>> {
+    fn lock(&self, path: PathBuf) -> BoxFuture<'static, io::Result<FileLock>> {
         self.run(move || {
             let file = fs::OpenOptions::new().write(true).create(true).truncate(false).mode(0o600).open(&path)?;
             file.try_lock()?;
-            Ok(Lock::new(file))
+            Ok(FileLock::new(file))
         })
     }
 
@@ -121,7 +123,7 @@ impl DiskSource for RealDisk {
         })
     }
 
-    fn open_log(&self, path: PathBuf, open: OpenLog) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>> {
+    fn open_log(&self, path: PathBuf, open: LogFileOptions) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>> {
         let offload = self.0.clone();
         let work = move || {
             // With these flags, a pipe without a reader or a terminal cannot block the thread.
@@ -146,7 +148,7 @@ impl DiskSource for RealDisk {
             if let Some(mode) = open.mode.filter(|mode| *mode != metadata.permissions().mode() & 0o7777) {
                 file.set_permissions(fs::Permissions::from_mode(mode))?;
             }
-            Ok((Arc::new(file), end_of(metadata.dev(), metadata.ino())))
+            Ok((Arc::new(file), shared_append_offset(metadata.dev(), metadata.ino())))
         };
         Box::pin(async move {
             let (file, end) = offload.run(Pool::Audit, work).await?;
@@ -168,25 +170,25 @@ struct RealFile {
     /// The pool for all work on this file; `None` chooses a pool by the kind of work.
     own_pool: Option<Pool>,
     /// The end of the last line that was appended, if this is a log.
-    end: End,
+    end: AppendOffset,
 }
 
 /// The end of the last line that this process has appended to a log. Several devices may write to one log. Each locks
 /// this value while it writes, so that after a failure it removes only its own bytes.
-type End = Arc<Mutex<u64>>;
+type AppendOffset = Arc<Mutex<u64>>;
 
-/// An open log file, by device and inode, with its [`End`]. The end is dropped with the last device that writes to the
+/// An open log file, by device and inode, with its [`AppendOffset`]. The end is dropped with the last device that writes to the
 /// file.
-type KnownEnd = ((u64, u64), Weak<Mutex<u64>>);
+type OpenLogOffset = ((u64, u64), Weak<Mutex<u64>>);
 
 /// Returns the end that all writers of a file share.
-fn end_of(device: u64, inode: u64) -> End {
-    static ENDS: Mutex<Vec<KnownEnd>> = Mutex::new(Vec::new());
+fn shared_append_offset(device: u64, inode: u64) -> AppendOffset {
+    static ENDS: Mutex<Vec<OpenLogOffset>> = Mutex::new(Vec::new());
     let mut ends = ENDS.lock().unwrap_or_else(PoisonError::into_inner);
     ends.retain(|(_, end)| end.strong_count() > 0);
     let known = ends.iter().find(|(file, _)| *file == (device, inode)).and_then(|(_, end)| end.upgrade());
     known.unwrap_or_else(|| {
-        let end = End::default();
+        let end = AppendOffset::default();
         ends.push(((device, inode), Arc::downgrade(&end)));
         end
     })

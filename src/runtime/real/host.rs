@@ -5,7 +5,7 @@ use std::path::Path;
 
 /// Texts of the system about this machine, for `sys/host-info` only. A text is empty if the system does not have it.
 #[derive(Clone, Debug, Default)]
-pub struct HostTexts {
+pub struct RawHostInfo {
     /// Content of `/proc/cpuinfo`.
     pub processors: String,
     /// Content of `/proc/stat`.
@@ -30,8 +30,8 @@ pub fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
-/// Reads [`HostTexts`]. `path` determines the file system whose space is read. Blocks until the kernel answers.
-pub fn host(path: &Path) -> HostTexts {
+/// Reads [`RawHostInfo`]. `path` determines the file system whose space is read. Blocks until the kernel answers.
+pub fn read_host_info(path: &Path) -> RawHostInfo {
     let text = |path: &str| fs::read_to_string(path).unwrap_or_default();
     let names = rustix::system::uname();
     let name = |name: &std::ffi::CStr| name.to_string_lossy().into_owned();
@@ -45,7 +45,7 @@ pub fn host(path: &Path) -> HostTexts {
         ]
     });
     let is_process = |entry: &fs::DirEntry| entry.file_name().to_string_lossy().bytes().all(|b| b.is_ascii_digit());
-    HostTexts {
+    RawHostInfo {
         processors: text("/proc/cpuinfo"),
         times: text("/proc/stat"),
         memory: text("/proc/meminfo"),

@@ -15,14 +15,16 @@ use super::{Clock, Entropy, Runtime, Trace};
 use crate::limits::Limits;
 
 pub use disk::disk;
-pub use host::{HostTexts, host, host_name};
-pub use net::{address_of, network};
+pub use host::{RawHostInfo, host_name, read_host_info};
+pub use net::{network, resolve_host};
 pub use offload::offload;
 pub use process::{
-    Process, attached, open_in_browser, process, shell, tell_manager, tell_manager_of_reload, write_only_in,
+    ProcessStats, notify_systemd, notify_systemd_reload, open_in_browser, read_process_stats, restrict_writes_to,
+    run_in_terminal, run_shell,
 };
 pub use users::{
-    give, give_to_owner_of_directory, is_pipe, keep_to_owner, mode, other_owner, owner_locked_out, owner_to_keep,
+    file_mode, foreign_owner, inherit_directory_owner, is_pipe, owner_locked_out, owner_to_keep, restrict_to_owner,
+    set_owner_and_mode,
 };
 
 /// Builds the production runtime.
@@ -32,14 +34,14 @@ pub(super) fn runtime() -> Runtime {
         net: network(),
         disk: disk(offload.clone()),
         clock: Clock::new(clock::RealClock),
-        entropy: Entropy::os(fill),
+        entropy: Entropy::from_os(fill_random),
         offload,
         trace: Trace::default(),
         limits: &Limits::PRODUCTION,
     }
 }
 
-fn fill(mut bytes: &mut [u8]) {
+fn fill_random(mut bytes: &mut [u8]) {
     while !bytes.is_empty() {
         match rustix::rand::getrandom(&mut *bytes, rustix::rand::GetRandomFlags::empty()) {
             Ok(filled) => bytes = &mut bytes[filled..],

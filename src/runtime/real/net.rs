@@ -10,9 +10,10 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use nix::sys::socket::SockaddrStorage;
 
-use super::users::{group, user};
+use super::users::{resolve_group, resolve_user};
 use crate::runtime::net::{
-    DatagramSource, Datagrams, Interface, Listener, ListenerSource, Network, NetworkSource, Peer, SocketFile, Stream,
+    DatagramSocket, DatagramSource, Interface, Listener, ListenerSource, Network, NetworkSource, Peer, SocketFile,
+    Stream,
 };
 
 /// Returns the real sockets, or, if compiled for madsim, simulated ones.
@@ -22,7 +23,7 @@ pub fn network() -> Network {
 
 /// Returns the first address of a host. An IPv4 address is preferred, because most lists of networks contain such
 /// addresses.
-pub fn address_of(host: &str) -> io::Result<IpAddr> {
+pub fn resolve_host(host: &str) -> io::Result<IpAddr> {
     let all = Vec::from_iter((host, 0).to_socket_addrs()?);
     let found = all.iter().find(|address| address.is_ipv4()).or(all.first());
     found.map(|address| address.ip()).ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the name has no address"))
@@ -32,7 +33,9 @@ struct RealNetwork;
 
 impl NetworkSource for RealNetwork {
     fn connect(&self, address: String) -> BoxFuture<'static, io::Result<Stream>> {
-        Box::pin(async move { Ok(Box::new(without_delay(tokio::net::TcpStream::connect(address).await?)?) as Stream) })
+        Box::pin(
+            async move { Ok(Box::new(set_low_latency(tokio::net::TcpStream::connect(address).await?)?) as Stream) },
+        )
     }
 
     #[cfg(not(madsim))]
@@ -69,8 +72,8 @@ impl NetworkSource for RealNetwork {
         fs::set_permissions(path, fs::Permissions::from_mode(file.mode))?;
         std::os::unix::fs::chown(
             path,
-            file.user.as_deref().map(user).transpose()?,
-            file.group.as_deref().map(group).transpose()?,
+            file.user.as_deref().map(resolve_user).transpose()?,
+            file.group.as_deref().map(resolve_group).transpose()?,
         )?;
         let inode = fs::metadata(path)?.ino();
         Ok(Listener::new(RealUnixListener { listener, path: path.clone(), inode }))
@@ -82,7 +85,7 @@ impl NetworkSource for RealNetwork {
     }
 
     #[cfg(not(madsim))]
-    fn datagrams(&self, address: String) -> BoxFuture<'static, io::Result<Datagrams>> {
+    fn datagrams(&self, address: String) -> BoxFuture<'static, io::Result<DatagramSocket>> {
         Box::pin(async move {
             // The socket must have the address family of its target.
             let mut refused = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
@@ -90,7 +93,7 @@ impl NetworkSource for RealNetwork {
                 let own = if to.is_ipv4() { "0.0.0.0:0" } else { "[::]:0" };
                 let socket = tokio::net::UdpSocket::bind(own).await?;
                 match socket.connect(to).await {
-                    Ok(()) => return Ok(Datagrams::new(RealUdp(socket))),
+                    Ok(()) => return Ok(DatagramSocket::new(RealUdp(socket))),
                     Err(error) => refused = error,
                 }
             }
@@ -99,12 +102,12 @@ impl NetworkSource for RealNetwork {
     }
 
     #[cfg(not(madsim))]
-    fn datagrams_unix(&self, path: &Path) -> BoxFuture<'static, io::Result<Datagrams>> {
+    fn datagrams_unix(&self, path: &Path) -> BoxFuture<'static, io::Result<DatagramSocket>> {
         let path = path.to_path_buf();
         Box::pin(async move {
             let socket = tokio::net::UnixDatagram::unbound()?;
             socket.connect(path)?;
-            Ok(Datagrams::new(RealUnixDatagram(socket)))
+            Ok(DatagramSocket::new(RealUnixDatagram(socket)))
         })
     }
 
@@ -145,7 +148,7 @@ fn default_interfaces() -> Vec<String> {
 }
 
 /// Sends small messages at once. On a slow line they also do not wait behind megabytes in the kernel.
-fn without_delay(stream: tokio::net::TcpStream) -> io::Result<tokio::net::TcpStream> {
+fn set_low_latency(stream: tokio::net::TcpStream) -> io::Result<tokio::net::TcpStream> {
     stream.set_nodelay(true)?;
     #[cfg(not(madsim))]
     socket2::SockRef::from(&stream).set_tcp_notsent_lowat(UNSENT_BYTES)?;
@@ -182,7 +185,7 @@ impl ListenerSource for RealTcpListener {
     fn accept(&self) -> BoxFuture<'_, io::Result<(Stream, Peer)>> {
         Box::pin(async move {
             let (stream, peer) = self.0.accept().await?;
-            Ok((Box::new(without_delay(stream)?) as Stream, Peer::Tcp(peer)))
+            Ok((Box::new(set_low_latency(stream)?) as Stream, Peer::Tcp(peer)))
         })
     }
 

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 /// Notifies the service manager that started this process, if there is one (`sd_notify(3)`).
-pub fn tell_manager(state: sd_notify::NotifyState<'_>) {
+pub fn notify_systemd(state: sd_notify::NotifyState<'_>) {
     if let Err(error) = sd_notify::notify(false, &[state]) {
         tracing::warn!(%error, "could not notify the service manager");
     }
@@ -16,7 +16,7 @@ pub fn tell_manager(state: sd_notify::NotifyState<'_>) {
 
 /// Notifies the service manager that a reload begins. The manager then waits for [`sd_notify::NotifyState::Ready`], and matches it
 /// to this reload by the time (`Type=notify-reload`).
-pub fn tell_manager_of_reload() {
+pub fn notify_systemd_reload() {
     let told = sd_notify::NotifyState::monotonic_usec_now()
         .and_then(|now| sd_notify::notify(false, &[sd_notify::NotifyState::Reloading, now]));
     if let Err(error) = told {
@@ -25,7 +25,7 @@ pub fn tell_manager_of_reload() {
 }
 
 /// Memory, time and files that this process uses.
-pub struct Process {
+pub struct ProcessStats {
     /// Bytes of memory in use.
     pub resident: u64,
     /// Bytes of address space.
@@ -42,14 +42,14 @@ pub struct Process {
     pub files_max: Option<u64>,
 }
 
-/// Reads [`Process`] for metrics. Returns `None` if the system does not have the numbers.
-pub fn process() -> Option<Process> {
+/// Reads [`ProcessStats`] for metrics. Returns `None` if the system does not have the numbers.
+pub fn read_process_stats() -> Option<ProcessStats> {
     let memory = fs::read_to_string("/proc/self/statm").ok()?;
     let mut pages = memory.split(' ').map_while(|word| word.trim().parse::<u64>().ok());
     let (virtual_pages, resident_pages) = (pages.next()?, pages.next()?);
     let count = |folder| fs::read_dir(folder).ok().map(|entries| entries.count() as u64);
     let page = rustix::param::page_size() as u64;
-    Some(Process {
+    Some(ProcessStats {
         resident: resident_pages * page,
         total: virtual_pages * page,
         total_max: rustix::process::getrlimit(rustix::process::Resource::As).current,
@@ -74,7 +74,7 @@ fn cpu_time() -> Option<Duration> {
 ///
 /// # Errors
 /// If the command cannot be started, or returns an exit code other than 0.
-pub fn shell(command: &str, variables: &[(&str, String)], input: &[u8]) -> io::Result<Vec<u8>> {
+pub fn run_shell(command: &str, variables: &[(&str, String)], input: &[u8]) -> io::Result<Vec<u8>> {
     let mut shell = Command::new("/bin/sh");
     shell.envs(variables.iter().map(|(name, value)| (name, value)));
     let mut child = shell.args(["-c", command]).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
@@ -92,7 +92,7 @@ pub fn shell(command: &str, variables: &[(&str, String)], input: &[u8]) -> io::R
 ///
 /// # Errors
 /// If the program cannot be started.
-pub fn attached(words: &[String], variables: &[(&str, String)], has_input: bool) -> io::Result<u8> {
+pub fn run_in_terminal(words: &[String], variables: &[(&str, String)], has_input: bool) -> io::Result<u8> {
     let (program, args) = words.split_first().ok_or(io::ErrorKind::InvalidInput)?;
     let mut command = Command::new(program);
     command.args(args).envs(variables.iter().map(|(name, value)| (name, value)));
@@ -118,7 +118,7 @@ pub fn open_in_browser(url: &str) -> io::Result<()> {
 ///
 /// # Errors
 /// If a place is missing, or if the kernel refuses.
-pub fn write_only_in(places: &[PathBuf]) -> Result<bool, String> {
+pub fn restrict_writes_to(places: &[PathBuf]) -> Result<bool, String> {
     use landlock::{ABI, AccessFs, PathBeneath, PathFd, Ruleset, RulesetAttr, RulesetCreatedAttr, RulesetStatus};
     let writes = AccessFs::from_write(ABI::V3);
     let handled = Ruleset::default().handle_access(writes | AccessFs::Execute);
@@ -141,10 +141,10 @@ mod tests {
         let (open, closed) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
         let write = |directory: &tempfile::TempDir| fs::write(directory.path().join("a"), "x").map_err(|e| e.kind());
         assert_eq!((write(&open), write(&closed)), (Ok(()), Ok(())));
-        if write_only_in(&[open.path().to_path_buf()]).unwrap() {
+        if restrict_writes_to(&[open.path().to_path_buf()]).unwrap() {
             assert_eq!((write(&open), write(&closed)), (Ok(()), Err(io::ErrorKind::PermissionDenied)));
             assert_eq!(fs::read(closed.path().join("a")).unwrap(), b"x");
         }
-        assert!(write_only_in(&[closed.path().join("none")]).is_err());
+        assert!(restrict_writes_to(&[closed.path().join("none")]).is_err());
     }
 }

@@ -9,7 +9,7 @@ use std::path::Path;
 ///
 /// # Errors
 /// If this process may not change the permissions.
-pub fn keep_to_owner(directory: &Path) -> io::Result<()> {
+pub fn restrict_to_owner(directory: &Path) -> io::Result<()> {
     let mode = match fs::metadata(directory) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
         metadata => metadata?.permissions().mode(),
@@ -29,7 +29,7 @@ pub fn is_pipe(path: &Path) -> bool {
 ///
 /// # Errors
 /// If this process may not change the owner.
-pub fn give_to_owner_of_directory(file: &Path) -> io::Result<()> {
+pub fn inherit_directory_owner(file: &Path) -> io::Result<()> {
     let directory = file.parent().filter(|directory| !directory.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let (wanted, present) = (fs::metadata(directory)?, fs::metadata(file)?);
     match (wanted.uid(), wanted.gid()) == (present.uid(), present.gid()) {
@@ -42,15 +42,20 @@ pub fn give_to_owner_of_directory(file: &Path) -> io::Result<()> {
 ///
 /// # Errors
 /// If the user or group does not exist, or if this process may not set them.
-pub fn give(file: &Path, to_user: Option<&str>, to_group: Option<&str>, mode: Option<u32>) -> io::Result<()> {
+pub fn set_owner_and_mode(
+    file: &Path,
+    to_user: Option<&str>,
+    to_group: Option<&str>,
+    mode: Option<u32>,
+) -> io::Result<()> {
     if to_user.is_some() || to_group.is_some() {
-        chown(file, to_user.map(user).transpose()?, to_group.map(group).transpose()?)?;
+        chown(file, to_user.map(resolve_user).transpose()?, to_group.map(resolve_group).transpose()?)?;
     }
     mode.map_or(Ok(()), |mode| fs::set_permissions(file, fs::Permissions::from_mode(mode)))
 }
 
 /// Returns the owner of a file, by name or number, or `None` if the owner is the user of this process.
-pub fn other_owner(path: &Path) -> io::Result<Option<String>> {
+pub fn foreign_owner(path: &Path) -> io::Result<Option<String>> {
     let owner = nix::unistd::Uid::from_raw(fs::metadata(path)?.uid());
     if owner == nix::unistd::geteuid() {
         return Ok(None);
@@ -73,7 +78,7 @@ pub fn owner_locked_out(directory: &Path) -> Option<String> {
 ///
 /// # Errors
 /// If the file is missing, or if this process has no access to its directory.
-pub fn mode(path: &Path) -> io::Result<u32> {
+pub fn file_mode(path: &Path) -> io::Result<u32> {
     Ok(fs::metadata(path)?.permissions().mode() & 0o777)
 }
 
@@ -88,18 +93,18 @@ pub fn owner_to_keep(path: &Path) -> io::Result<Option<[String; 2]>> {
 }
 
 /// Returns the number of a user, given by name or number.
-pub fn user(name: &str) -> io::Result<u32> {
+pub fn resolve_user(name: &str) -> io::Result<u32> {
     let found = || nix::unistd::User::from_name(name).map(|found| found.map(|user| user.uid.as_raw()));
-    id(name, "user", found)
+    resolve_id(name, "user", found)
 }
 
 /// Returns the number of a group, given by name or number.
-pub fn group(name: &str) -> io::Result<u32> {
+pub fn resolve_group(name: &str) -> io::Result<u32> {
     let found = || nix::unistd::Group::from_name(name).map(|found| found.map(|group| group.gid.as_raw()));
-    id(name, "group", found)
+    resolve_id(name, "group", found)
 }
 
-fn id(name: &str, what: &str, find: impl FnOnce() -> nix::Result<Option<u32>>) -> io::Result<u32> {
+fn resolve_id(name: &str, what: &str, find: impl FnOnce() -> nix::Result<Option<u32>>) -> io::Result<u32> {
     match name.parse() {
         Ok(number) => Ok(number),
         Err(_) => find()?.ok_or_else(|| {

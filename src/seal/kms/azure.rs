@@ -12,10 +12,10 @@ use http::{HeaderName, HeaderValue};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::form::{form, form_request};
+use super::form::{encode_form, form_request};
 use super::secret_setting::read_file;
-use super::{Kms, KmsError, Setting, Wrapped, excerpt, in_path, token};
-use crate::outbound::{Answer, Http, Request, escaped};
+use super::{Kms, KmsError, SecretSetting, WrappedKey, check_path_segment, response_excerpt, token};
+use crate::outbound::{BufferedResponse, Http, Request, percent_encode};
 use crate::runtime::Runtime;
 use crate::secret::Secret;
 
@@ -26,7 +26,7 @@ pub struct AzureOptions {
     /// The application, or a user-assigned identity.
     pub client_id: Option<String>,
     /// The application's secret; without it the identity of the workload or of the machine is used.
-    pub client_secret: Option<Setting>,
+    pub client_secret: Option<SecretSetting>,
     /// `AZUREPUBLICCLOUD`, `AZUREUSGOVERNMENTCLOUD` or `AZURECHINACLOUD`.
     pub environment: Option<String>,
     pub vault_name: String,
@@ -46,7 +46,7 @@ pub struct AzureKeyVault {
     /// The resource for which tokens are requested.
     resource: String,
     login: String,
-    held: token::Held,
+    cached_token: token::TokenCache,
 }
 
 impl AzureKeyVault {
@@ -75,7 +75,17 @@ impl AzureKeyVault {
             true => (suffix.trim_end_matches('/').to_string(), suffix.trim_end_matches('/').to_string()),
             false => (format!("https://{}.{suffix}", options.vault_name), format!("https://{suffix}")),
         };
-        Ok(AzureKeyVault { runtime, http, direct, options, env, vault, resource, login, held: token::Held::default() })
+        Ok(AzureKeyVault {
+            runtime,
+            http,
+            direct,
+            options,
+            env,
+            vault,
+            resource,
+            login,
+            cached_token: token::TokenCache::default(),
+        })
     }
 
     fn env(&self, name: &str) -> Option<&str> {
@@ -84,11 +94,11 @@ impl AzureKeyVault {
 
     /// Returns the present token, or a new one.
     pub(crate) async fn token(&self) -> Result<Secret, KmsError> {
-        if let Some(token) = self.held.get(&self.runtime.clock) {
+        if let Some(token) = self.cached_token.get(&self.runtime.clock) {
             return Ok(token);
         }
         let (token, life) = self.new_token().await?;
-        self.held.keep(&self.runtime.clock, &token, life);
+        self.cached_token.store(&self.runtime.clock, &token, life);
         Ok(token)
     }
 
@@ -104,8 +114,8 @@ impl AzureKeyVault {
             if let Some(secret) = client_secret {
                 let secret = secret.get(&self.runtime.disk).await?;
                 let own = [("client_id", client), ("client_secret", secret.danger_expose_text())];
-                let answer = self.http.send(form_request(url, form(&[&common[..], &own].concat()))).await?;
-                return token::read(&answer, &format!("the log-in of application {client}"));
+                let answer = self.http.send(form_request(url, encode_form(&[&common[..], &own].concat()))).await?;
+                return token::parse_token_response(&answer, &format!("the log-in of application {client}"));
             }
             if let Some(file) = self.env("AZURE_FEDERATED_TOKEN_FILE") {
                 // The orchestrator replaces the file about every hour.
@@ -115,32 +125,33 @@ impl AzureKeyVault {
                     ("client_assertion_type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"),
                     ("client_assertion", assertion.danger_expose_text().trim()),
                 ];
-                let answer = self.http.send(form_request(url, form(&[&common[..], &own].concat()))).await?;
-                return token::read(&answer, &format!("the log-in of application {client} by {file}"));
+                let answer = self.http.send(form_request(url, encode_form(&[&common[..], &own].concat()))).await?;
+                return token::parse_token_response(&answer, &format!("the log-in of application {client} by {file}"));
             }
         }
-        let resource = escaped(&self.resource);
-        let identity = client.map_or_else(String::new, |client| format!("&client_id={}", escaped(client)));
+        let resource = percent_encode(&self.resource);
+        let identity = client.map_or_else(String::new, |client| format!("&client_id={}", percent_encode(client)));
         if let (Some(endpoint), Some(header)) = (self.env("IDENTITY_ENDPOINT"), self.env("IDENTITY_HEADER")) {
             let url = format!("{endpoint}?api-version=2019-08-01&resource={resource}{identity}");
             let request = Request::get(url).with_secret(HeaderName::from_static("x-identity-header"), header)?;
-            return token::read(&self.direct.send(request).await?, "the identity of this service");
+            return token::parse_token_response(&self.direct.send(request).await?, "the identity of this service");
         }
         let host =
             self.env("AZURE_POD_IDENTITY_AUTHORITY_HOST").unwrap_or("http://169.254.169.254").trim_end_matches('/');
         let url = format!("{host}/metadata/identity/oauth2/token?api-version=2018-02-01&resource={resource}{identity}");
-        let request = Request::get(url).with(HeaderName::from_static("metadata"), HeaderValue::from_static("true"));
+        let request =
+            Request::get(url).with_header(HeaderName::from_static("metadata"), HeaderValue::from_static("true"));
         let answer = self.direct.send(request).await?;
         // The metadata service answers 404 while it is being updated.
         match answer.status.as_u16() {
-            404 => Err(KmsError::wait(format!("the identity of this machine: {}", excerpt(&answer)))),
-            _ => token::read(&answer, "the identity of this machine"),
+            404 => Err(KmsError::transient(format!("the identity of this machine: {}", response_excerpt(&answer)))),
+            _ => token::parse_token_response(&answer, "the identity of this machine"),
         }
     }
 
     /// Sends a request for a key: `NAME/VERSION`, or `NAME/` for the newest version.
     async fn call(&self, operation: &str, key: &str, value: &[u8]) -> Result<Value, KmsError> {
-        let url = format!("{}/keys/{}/{operation}?api-version=2025-07-01", self.vault, in_path(key)?);
+        let url = format!("{}/keys/{}/{operation}?api-version=2025-07-01", self.vault, check_path_segment(key)?);
         let value = Zeroizing::new(URL_SAFE_NO_PAD.encode(value));
         for is_last in [false, true] {
             let body = json!({ "alg": "RSA-OAEP-256", "value": *value });
@@ -150,26 +161,27 @@ impl AzureKeyVault {
             match answer.status.as_u16() {
                 200 => {
                     let read = serde_json::from_slice(&answer.body);
-                    return read.map_err(|_| KmsError::wait(format!("the response of {} is not JSON", self.vault)));
+                    return read
+                        .map_err(|_| KmsError::transient(format!("the response of {} is not JSON", self.vault)));
                 }
-                401 if !is_last => self.held.forget(),
-                _ => return Err(refused(&answer, operation)),
+                401 if !is_last => self.cached_token.clear(),
+                _ => return Err(classify_error(&answer, operation)),
             }
         }
-        Err(KmsError::wait("the vault did not answer"))
+        Err(KmsError::transient("the vault did not answer"))
     }
 }
 
-fn refused(answer: &Answer, operation: &str) -> KmsError {
+fn classify_error(answer: &BufferedResponse, operation: &str) -> KmsError {
     let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     let error = &body["error"];
     let text = match (error["code"].as_str(), error["message"].as_str()) {
         (Some(code), Some(message)) => format!("{operation}: {code}: {message}"),
-        _ => format!("{operation}: {}", excerpt(answer)),
+        _ => format!("{operation}: {}", response_excerpt(answer)),
     };
     match answer.status.as_u16() {
-        401 => KmsError::person(format!("{text}: the token belongs to another tenant or cloud")),
-        403 => KmsError::person(format!(
+        401 => KmsError::needs_operator(format!("{text}: the token belongs to another tenant or cloud")),
+        403 => KmsError::needs_operator(format!(
             "{text}: the identity needs the rights wrapKey and unwrapKey, the vault's firewall must let this node in, and \
              the key must be enabled and not expired"
         )),
@@ -180,7 +192,7 @@ fn refused(answer: &Answer, operation: &str) -> KmsError {
             "{text}: the key must be an RSA key, and the same one that encrypted the \
                                                 seal key"
         )),
-        _ => KmsError::wait(text),
+        _ => KmsError::transient(text),
     }
 }
 
@@ -189,7 +201,7 @@ impl Kms for AzureKeyVault {
         format!("{}/keys/{}", self.vault, self.options.key_name)
     }
 
-    fn wrap<'a>(&'a self, key: &'a [u8], _context: &'a str) -> BoxFuture<'a, Result<Wrapped, KmsError>> {
+    fn wrap<'a>(&'a self, key: &'a [u8], _context: &'a str) -> BoxFuture<'a, Result<WrappedKey, KmsError>> {
         Box::pin(async move {
             let name = &self.options.key_name;
             let answer = self.call("wrapkey", &format!("{name}/"), key).await?;
@@ -199,18 +211,18 @@ impl Kms for AzureKeyVault {
                 answer["kid"].as_str().and_then(|kid| kid.rsplit('/').next()).filter(|version| !version.is_empty());
             match (blob, version) {
                 (Some(blob), Some(version)) => {
-                    Ok(Wrapped { key_id: format!("{name}/{version}"), context: String::new(), blob: blob.into() })
+                    Ok(WrappedKey { key_id: format!("{name}/{version}"), context: String::new(), blob: blob.into() })
                 }
-                _ => Err(KmsError::wait("the vault returned no wrapped key")),
+                _ => Err(KmsError::transient("the vault returned no wrapped key")),
             }
         })
     }
 
-    fn unwrap<'a>(&'a self, wrapped: &'a Wrapped) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, KmsError>> {
+    fn unwrap<'a>(&'a self, wrapped: &'a WrappedKey) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, KmsError>> {
         Box::pin(async move {
             let answer = self.call("unwrapkey", &wrapped.key_id, &wrapped.blob).await?;
             let plain = answer["value"].as_str().and_then(|value| URL_SAFE_NO_PAD.decode(value).ok());
-            plain.map(Zeroizing::new).ok_or_else(|| KmsError::wait("the vault returned no key"))
+            plain.map(Zeroizing::new).ok_or_else(|| KmsError::transient("the vault returned no key"))
         })
     }
 }

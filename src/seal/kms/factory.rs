@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::{
-    AwsKms, AwsOptions, AzureKeyVault, AzureOptions, GoogleKms, GoogleOptions, Kms, KmsError, Setting, StaticKeys,
-    Transit, TransitOptions,
+    AwsKms, AwsOptions, AzureKeyVault, AzureOptions, GoogleKms, GoogleOptions, Kms, KmsError, SecretSetting,
+    StaticKeys, Transit, TransitOptions,
 };
 use crate::aws::{self, Keys};
 use crate::config::{ConfigError, SealKind, SealStanza};
@@ -22,15 +22,15 @@ const DEADLINE: Duration = Duration::from_secs(15);
 ///
 /// # Errors
 /// If a setting is missing or wrong.
-pub async fn open(
+pub async fn create_kms(
     stanza: &SealStanza,
     runtime: &Runtime,
     env: &Arc<BTreeMap<String, String>>,
 ) -> Result<Option<Arc<dyn Kms>>, ConfigError> {
     let options = &stanza.options;
     let text = |key: &str| options.text(key).map(str::to_string);
-    let secret = |key: &str| options.text(key).map(|value| Setting::read(value, env)).transpose();
-    let fault = |error: KmsError| options.missing(&error.text);
+    let secret = |key: &str| options.text(key).map(|value| SecretSetting::read(value, env)).transpose();
+    let fault = |error: KmsError| options.stanza_error(&error.text);
     let http = |tls: TlsFiles| {
         let proxies = Proxies::from_env(|name| env.get(name).cloned());
         Http::new(runtime.clone(), HttpOptions { tls, proxies, deadline: DEADLINE, ..HttpOptions::default() })
@@ -44,7 +44,7 @@ pub async fn open(
                 Some(setting) => setting.get(&runtime.disk).await.map(Some).map_err(fault),
                 None => Ok::<_, ConfigError>(None),
             };
-            let key = read("current_key").await?.ok_or_else(|| options.missing("\"current_key\" is missing"))?;
+            let key = read("current_key").await?.ok_or_else(|| options.stanza_error("\"current_key\" is missing"))?;
             let current = (options.required("current_key_id")?.to_string(), &key);
             let previous: Option<Secret> = read("previous_key").await?;
             let previous = match &previous {
@@ -66,7 +66,7 @@ pub async fn open(
             };
             let own = TransitOptions {
                 address: options.required("address")?.to_string(),
-                token: secret("token").map_err(fault)?.ok_or_else(|| options.missing("\"token\" is missing"))?,
+                token: secret("token").map_err(fault)?.ok_or_else(|| options.stanza_error("\"token\" is missing"))?,
                 mount_path: options.required("mount_path")?.to_string(),
                 key_name: options.required("key_name")?.to_string(),
                 namespace: text("namespace"),
@@ -79,7 +79,8 @@ pub async fn open(
                 Some(setting) => setting.get(&runtime.disk).await.map(Some).map_err(fault),
                 None => Ok::<_, ConfigError>(None),
             };
-            let keys = Keys::of(read("access_key").await?, read("secret_key").await?, read("session_token").await?);
+            let keys =
+                Keys::from_settings(read("access_key").await?, read("secret_key").await?, read("session_token").await?);
             let access = aws::Options {
                 region: text("region"),
                 keys: keys.map_err(|error| fault(error.into()))?,

@@ -4,18 +4,18 @@ use bytes::Bytes;
 use http::{HeaderValue, Method};
 use zeroize::Zeroizing;
 
-use crate::outbound::{Request, escape};
+use crate::outbound::{Request, percent_encode_into};
 
 /// Returns a form (`application/x-www-form-urlencoded`).
-pub(super) fn form(fields: &[(&str, &str)]) -> Zeroizing<String> {
+pub(super) fn encode_form(fields: &[(&str, &str)]) -> Zeroizing<String> {
     let mut text = Zeroizing::new(String::new());
     for (name, value) in fields {
         if !text.is_empty() {
             text.push('&');
         }
-        escape(name, &mut text);
+        percent_encode_into(name, &mut text);
         text.push('=');
-        escape(value, &mut text);
+        percent_encode_into(value, &mut text);
     }
     text
 }
@@ -23,5 +23,5 @@ pub(super) fn form(fields: &[(&str, &str)]) -> Zeroizing<String> {
 /// Returns a POST request with a form.
 pub(super) fn form_request(url: String, form: Zeroizing<String>) -> Request {
     let request = Request::new(Method::POST, url, Bytes::copy_from_slice(form.as_bytes()));
-    request.with(http::header::CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"))
+    request.with_header(http::header::CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"))
 }

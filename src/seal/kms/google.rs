@@ -12,11 +12,11 @@ use futures_util::future::BoxFuture;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::{Kms, KmsError, Remedy, Wrapped, excerpt, in_path};
-use crate::outbound::{Answer, Http, Request};
+use super::{Kms, KmsError, RetryClass, WrappedKey, check_path_segment, response_excerpt};
+use crate::outbound::{BufferedResponse, Http, Request};
 use crate::runtime::Runtime;
 
-pub(crate) use credentials::Tokens;
+pub(crate) use credentials::TokenProvider;
 
 #[derive(Clone, Debug, Default)]
 pub struct GoogleOptions {
@@ -34,7 +34,7 @@ pub struct GoogleKms {
     http: Http,
     endpoint: String,
     key: String,
-    tokens: Tokens,
+    tokens: TokenProvider,
 }
 
 impl GoogleKms {
@@ -49,12 +49,12 @@ impl GoogleKms {
         let GoogleOptions { credentials, project, region, key_ring, crypto_key, endpoint } = options;
         let key = format!("projects/{project}/locations/{region}/keyRings/{key_ring}/cryptoKeys/{crypto_key}");
         let endpoint = endpoint.unwrap_or_else(|| "https://cloudkms.googleapis.com".to_string());
-        let tokens = Tokens::new(runtime, http.clone(), direct, credentials, env);
+        let tokens = TokenProvider::new(runtime, http.clone(), direct, credentials, env);
         GoogleKms { http, endpoint: endpoint.trim_end_matches('/').to_string(), key, tokens }
     }
 
     async fn call(&self, operation: &str, key: &str, body: &Value) -> Result<Value, KmsError> {
-        let url = format!("{}/v1/{}:{operation}", self.endpoint, in_path(key)?);
+        let url = format!("{}/v1/{}:{operation}", self.endpoint, check_path_segment(key)?);
         for is_last in [false, true] {
             let token = Zeroizing::new(format!("Bearer {}", self.tokens.get().await?.danger_expose_text()));
             let request = Request::json(&url, body).with_secret(http::header::AUTHORIZATION, &token)?;
@@ -62,38 +62,39 @@ impl GoogleKms {
             match answer.status.as_u16() {
                 200 => {
                     let read = serde_json::from_slice(&answer.body);
-                    return read.map_err(|_| KmsError::wait(format!("the response of {} is not JSON", self.endpoint)));
+                    return read
+                        .map_err(|_| KmsError::transient(format!("the response of {} is not JSON", self.endpoint)));
                 }
-                401 if !is_last => self.tokens.forget(),
-                _ => return Err(refused(&answer, operation)),
+                401 if !is_last => self.tokens.clear_cache(),
+                _ => return Err(classify_error(&answer, operation)),
             }
         }
-        Err(KmsError::wait("the service did not answer"))
+        Err(KmsError::transient("the service did not answer"))
     }
 }
 
-fn refused(answer: &Answer, operation: &str) -> KmsError {
+fn classify_error(answer: &BufferedResponse, operation: &str) -> KmsError {
     let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
     let error = &body["error"];
     let status = error["status"].as_str().unwrap_or_default();
     let said = error["message"].as_str().unwrap_or_default();
-    let text = if status.is_empty() { excerpt(answer) } else { format!("{operation}: {status}: {said}") };
+    let text = if status.is_empty() { response_excerpt(answer) } else { format!("{operation}: {status}: {said}") };
     match status {
-        "UNAUTHENTICATED" => KmsError::person(text),
-        "PERMISSION_DENIED" => KmsError::person(format!(
+        "UNAUTHENTICATED" => KmsError::needs_operator(text),
+        "PERMISSION_DENIED" => KmsError::needs_operator(format!(
             "{text}: the identity needs the role roles/cloudkms.cryptoKeyEncrypterDecrypter on the key, the machine the scope \
              cloud-platform, and the project the KMS API; a key that does not exist looks the same"
         )),
-        "FAILED_PRECONDITION" if said.contains("DESTROY_SCHEDULED") => KmsError::person(format!(
+        "FAILED_PRECONDITION" if said.contains("DESTROY_SCHEDULED") => KmsError::needs_operator(format!(
             "THE KEY WILL BE DESTROYED, and this seal can then never unseal again: restore that version now, or add another \
              seal while a node is unsealed: {text}"
         )),
-        "FAILED_PRECONDITION" => KmsError::person(format!("{text}: enable the version of the key")),
+        "FAILED_PRECONDITION" => KmsError::needs_operator(format!("{text}: enable the version of the key")),
         "NOT_FOUND" => KmsError::configuration(format!("{text}: check project, region, key_ring and crypto_key")),
         "INVALID_ARGUMENT" => {
             KmsError::configuration(format!("{text}: the seal key was encrypted with another key, or is damaged"))
         }
-        _ => KmsError::wait(text),
+        _ => KmsError::transient(text),
     }
 }
 
@@ -107,7 +108,7 @@ impl Kms for GoogleKms {
         self.key.clone()
     }
 
-    fn wrap<'a>(&'a self, key: &'a [u8], context: &'a str) -> BoxFuture<'a, Result<Wrapped, KmsError>> {
+    fn wrap<'a>(&'a self, key: &'a [u8], context: &'a str) -> BoxFuture<'a, Result<WrappedKey, KmsError>> {
         Box::pin(async move {
             let plain = Zeroizing::new(STANDARD.encode(key));
             let body = json!({
@@ -126,14 +127,14 @@ impl Kms for GoogleKms {
             });
             match (blob, answer["name"].as_str()) {
                 (Some(blob), Some(name)) => {
-                    Ok(Wrapped { key_id: name.into(), context: context.into(), blob: blob.into() })
+                    Ok(WrappedKey { key_id: name.into(), context: context.into(), blob: blob.into() })
                 }
-                _ => Err(KmsError::wait("the response was damaged in transit")),
+                _ => Err(KmsError::transient("the response was damaged in transit")),
             }
         })
     }
 
-    fn unwrap<'a>(&'a self, wrapped: &'a Wrapped) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, KmsError>> {
+    fn unwrap<'a>(&'a self, wrapped: &'a WrappedKey) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, KmsError>> {
         Box::pin(async move {
             let body = json!({
                 "ciphertext": STANDARD.encode(&wrapped.blob),
@@ -146,7 +147,10 @@ impl Kms for GoogleKms {
             let answer = self.call("decrypt", key, &body).await?;
             let plain = answer["plaintext"].as_str().and_then(|plain| STANDARD.decode(plain).ok()).map(Zeroizing::new);
             let plain = plain.filter(|plain| answer["plaintextCrc32c"].as_str() == Some(&checksum(plain)));
-            plain.ok_or_else(|| KmsError { remedy: Remedy::Wait, text: "the response was damaged in transit".into() })
+            plain.ok_or_else(|| KmsError {
+                remedy: RetryClass::Wait,
+                text: "the response was damaged in transit".into(),
+            })
         })
     }
 }

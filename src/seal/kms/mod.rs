@@ -2,13 +2,13 @@
 
 mod aws;
 mod azure;
+mod factory;
 mod form;
 mod google;
-mod factory;
+mod secret_setting;
 mod static_key;
 mod token;
 mod transit;
-mod secret_setting;
 
 use std::fmt;
 use std::time::Duration;
@@ -19,14 +19,14 @@ use zeroize::Zeroizing;
 
 pub use aws::{AwsKms, AwsOptions};
 pub use azure::{AzureKeyVault, AzureOptions};
-pub(crate) use google::Tokens as GoogleTokens;
+pub use factory::create_kms;
+pub(crate) use google::TokenProvider as GoogleTokens;
 pub use google::{GoogleKms, GoogleOptions};
-pub use factory::open;
+pub use secret_setting::SecretSetting;
 pub use static_key::StaticKeys;
 pub use transit::{Transit, TransitOptions};
-pub use secret_setting::Setting;
 
-use crate::outbound::{Answer, Broken};
+use crate::outbound::{BufferedResponse, TransportError};
 use crate::runtime::Entropy;
 
 /// A service that encrypts keys.
@@ -35,10 +35,10 @@ pub trait Kms: Send + Sync + 'static {
     fn key_id(&self) -> String;
 
     /// Encrypts a key of 32 bytes. `context`, which is not secret, is its associated data if the service supports that.
-    fn wrap<'a>(&'a self, key: &'a [u8], context: &'a str) -> BoxFuture<'a, Result<Wrapped, KmsError>>;
+    fn wrap<'a>(&'a self, key: &'a [u8], context: &'a str) -> BoxFuture<'a, Result<WrappedKey, KmsError>>;
 
     /// Decrypts with the key that encrypted the value. That may be an older key than the one in the configuration.
-    fn unwrap<'a>(&'a self, wrapped: &'a Wrapped) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, KmsError>>;
+    fn unwrap<'a>(&'a self, wrapped: &'a WrappedKey) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, KmsError>>;
 
     /// Renews credentials that would expire. Returns the time until the next call; `None` if there is nothing to renew.
     fn tend(&self) -> BoxFuture<'_, Result<Option<Duration>, KmsError>> {
@@ -48,7 +48,7 @@ pub trait Kms: Send + Sync + 'static {
 
 /// An encrypted key and what decrypting it needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Wrapped {
+pub struct WrappedKey {
     /// The exact key or version that encrypted, as the service names it.
     pub key_id: String,
     /// Associated data.
@@ -59,7 +59,7 @@ pub struct Wrapped {
 
 /// The condition under which a failed call can succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Remedy {
+pub enum RetryClass {
     /// Wait: the service is out of reach, busy or broken.
     Wait,
     /// An operator has to change a permission, the state of a key, or a credential, outside of Holdfast.
@@ -68,13 +68,13 @@ pub enum Remedy {
     Configuration,
 }
 
-impl Remedy {
+impl RetryClass {
     /// Returns the name in status and metrics.
     pub fn name(self) -> &'static str {
         match self {
-            Remedy::Wait => "passing",
-            Remedy::Person => "person",
-            Remedy::Configuration => "configuration",
+            RetryClass::Wait => "passing",
+            RetryClass::Person => "person",
+            RetryClass::Configuration => "configuration",
         }
     }
 }
@@ -82,22 +82,22 @@ impl Remedy {
 /// The reason why a call to a seal's service failed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KmsError {
-    pub remedy: Remedy,
+    pub remedy: RetryClass,
     /// The error and its remedy. Never contains a credential or a key.
     pub text: String,
 }
 
 impl KmsError {
-    fn wait(text: impl Into<String>) -> KmsError {
-        KmsError { remedy: Remedy::Wait, text: text.into() }
+    fn transient(text: impl Into<String>) -> KmsError {
+        KmsError { remedy: RetryClass::Wait, text: text.into() }
     }
 
-    pub fn person(text: impl Into<String>) -> KmsError {
-        KmsError { remedy: Remedy::Person, text: text.into() }
+    pub fn needs_operator(text: impl Into<String>) -> KmsError {
+        KmsError { remedy: RetryClass::Person, text: text.into() }
     }
 
     pub fn configuration(text: impl Into<String>) -> KmsError {
-        KmsError { remedy: Remedy::Configuration, text: text.into() }
+        KmsError { remedy: RetryClass::Configuration, text: text.into() }
     }
 }
 
@@ -109,12 +109,12 @@ impl fmt::Display for KmsError {
 
 impl std::error::Error for KmsError {}
 
-impl From<Broken> for KmsError {
-    fn from(broken: Broken) -> KmsError {
+impl From<TransportError> for KmsError {
+    fn from(broken: TransportError) -> KmsError {
         // An untrusted certificate stays untrusted until an operator changes it.
         match broken.reason.contains("x509") || broken.reason.contains("TLS config") {
             true => KmsError::configuration(broken.reason),
-            false => KmsError::wait(broken.reason),
+            false => KmsError::transient(broken.reason),
         }
     }
 }
@@ -128,9 +128,9 @@ pub async fn probe(kms: &dyn Kms, entropy: &Entropy) -> Result<String, KmsError>
     let bytes: Zeroizing<[u8; 32]> = Zeroizing::new(entropy.bytes());
     let wrapped = kms.wrap(bytes.as_slice(), PROBE).await?;
     let back = kms.unwrap(&wrapped).await?;
-    match crate::secret::Secret::new(back.to_vec()).same(bytes.as_slice()) {
+    match crate::secret::Secret::new(back.to_vec()).constant_time_eq(bytes.as_slice()) {
         true => Ok(wrapped.key_id),
-        false => Err(KmsError::wait("the service decrypted a test value incorrectly")),
+        false => Err(KmsError::transient("the service decrypted a test value incorrectly")),
     }
 }
 
@@ -139,7 +139,7 @@ const PROBE: &str = "probe";
 /// Returns the name of a key as a part of a path. A joining node requests the key that another node named, perhaps a
 /// malicious one. The name must not change the meaning of the request, for example to a revocation of the node's own
 /// token.
-fn in_path(key: &str) -> Result<&str, KmsError> {
+fn check_path_segment(key: &str) -> Result<&str, KmsError> {
     match key.contains(['?', '#']) {
         true => Err(KmsError::configuration(format!("{key:?} is not a valid name of a key"))),
         false => Ok(key),
@@ -147,8 +147,8 @@ fn in_path(key: &str) -> Result<&str, KmsError> {
 }
 
 /// Returns the start of a service's answer, for a message.
-fn excerpt(answer: &Answer) -> String {
-    crate::outbound::excerpt(answer.status, &answer.body)
+fn response_excerpt(answer: &BufferedResponse) -> String {
+    crate::outbound::response_excerpt(answer.status, &answer.body)
 }
 
 #[cfg(test)]

@@ -10,25 +10,25 @@ use crate::runtime::Disk;
 use crate::secret::Secret;
 
 #[derive(Clone, Debug)]
-pub enum Setting {
+pub enum SecretSetting {
     Given(Secret),
     /// The secret is the content of this file.
     File(PathBuf),
 }
 
-impl Setting {
+impl SecretSetting {
     /// Reads a setting. Variables are read from `env` now, since they cannot change.
     ///
     /// # Errors
     /// If the variable is not set.
-    pub fn read(text: &str, env: &Arc<BTreeMap<String, String>>) -> Result<Setting, KmsError> {
+    pub fn read(text: &str, env: &Arc<BTreeMap<String, String>>) -> Result<SecretSetting, KmsError> {
         if let Some(path) = text.strip_prefix("file://") {
-            return Ok(Setting::File(PathBuf::from(path)));
+            return Ok(SecretSetting::File(PathBuf::from(path)));
         }
-        let Some(name) = text.strip_prefix("env://") else { return Ok(Setting::Given(Secret::from(text))) };
+        let Some(name) = text.strip_prefix("env://") else { return Ok(SecretSetting::Given(Secret::from(text))) };
         let value =
             env.get(name).ok_or_else(|| KmsError::configuration(format!("{text}: this variable is not set")))?;
-        Ok(Setting::Given(Secret::from(trimmed(value))))
+        Ok(SecretSetting::Given(Secret::from(trim_newline(value))))
     }
 
     /// Returns the present secret. One newline at the end is removed, because `echo` adds it.
@@ -37,8 +37,8 @@ impl Setting {
     /// If the file cannot be read.
     pub async fn get(&self, disk: &Disk) -> Result<Secret, KmsError> {
         match self {
-            Setting::Given(secret) => Ok(secret.clone()),
-            Setting::File(path) => read_file(disk, path).await,
+            SecretSetting::Given(secret) => Ok(secret.clone()),
+            SecretSetting::File(path) => read_file(disk, path).await,
         }
     }
 }
@@ -46,12 +46,12 @@ impl Setting {
 /// Reads a file that contains a secret.
 pub(super) async fn read_file(disk: &Disk, path: &Path) -> Result<Secret, KmsError> {
     let read = disk.read(path).await;
-    let bytes = read.map_err(|error| KmsError::person(format!("{}: {error}", path.display())))?;
+    let bytes = read.map_err(|error| KmsError::needs_operator(format!("{}: {error}", path.display())))?;
     let end = bytes.strip_suffix(b"\n").map_or(bytes.len(), |rest| rest.strip_suffix(b"\r").unwrap_or(rest).len());
     Ok(Secret::new(bytes[..end].to_vec()))
 }
 
-fn trimmed(text: &str) -> &str {
+fn trim_newline(text: &str) -> &str {
     let text = text.strip_suffix('\n').unwrap_or(text);
     text.strip_suffix('\r').unwrap_or(text)
 }

@@ -6,7 +6,7 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use futures_util::future::BoxFuture;
 use zeroize::Zeroizing;
 
-use super::{Kms, KmsError, Wrapped};
+use super::{Kms, KmsError, WrappedKey};
 use crate::barrier::cipher::Key;
 use crate::runtime::Entropy;
 use crate::secret::Secret;
@@ -28,16 +28,16 @@ impl StaticKeys {
         previous: Option<(String, &Secret)>,
         entropy: Entropy,
     ) -> Result<StaticKeys, KmsError> {
-        let current = (current.0, read("current_key", current.1)?);
+        let current = (current.0, parse_key("current_key", current.1)?);
         let previous = match previous {
-            Some((id, key)) => Some((id, read("previous_key", key)?)),
+            Some((id, key)) => Some((id, parse_key("previous_key", key)?)),
             None => None,
         };
         if let Some((id, key)) = &previous {
             if *id == current.0 {
                 return Err(KmsError::configuration(format!("previous_key_id and current_key_id are both {id:?}")));
             }
-            if key.same(&current.1) {
+            if key.constant_time_eq(&current.1) {
                 return Err(KmsError::configuration("previous_key and current_key are the same key"));
             }
         }
@@ -47,7 +47,7 @@ impl StaticKeys {
 
 /// Reads a key. Its length decides the format: 64 hex digits, 44 characters of base64, 43 of URL-safe base64 without
 /// padding, or 32 raw bytes.
-fn read(name: &str, text: &Secret) -> Result<Key, KmsError> {
+fn parse_key(name: &str, text: &Secret) -> Result<Key, KmsError> {
     let raw = text.danger_expose();
     let raw = if raw.len() == 32 { raw } else { raw.trim_ascii() };
     let bytes = match raw.len() {
@@ -72,20 +72,20 @@ impl Kms for StaticKeys {
         self.current.0.clone()
     }
 
-    fn wrap<'a>(&'a self, key: &'a [u8], context: &'a str) -> BoxFuture<'a, Result<Wrapped, KmsError>> {
-        let blob = self.current.1.encrypt(&self.entropy, &bound_to(context), key).into();
-        let wrapped = Wrapped { key_id: self.key_id(), context: context.into(), blob };
+    fn wrap<'a>(&'a self, key: &'a [u8], context: &'a str) -> BoxFuture<'a, Result<WrappedKey, KmsError>> {
+        let blob = self.current.1.encrypt(&self.entropy, &associated_data(context), key).into();
+        let wrapped = WrappedKey { key_id: self.key_id(), context: context.into(), blob };
         Box::pin(std::future::ready(Ok(wrapped)))
     }
 
-    fn unwrap<'a>(&'a self, wrapped: &'a Wrapped) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, KmsError>> {
+    fn unwrap<'a>(&'a self, wrapped: &'a WrappedKey) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, KmsError>> {
         let key = std::iter::once(&self.current).chain(&self.previous).find(|(id, _)| *id == wrapped.key_id);
         let opened = match key {
             None => Err(KmsError::configuration(format!(
                 "unknown key id for data: {:?}: give that key as previous_key",
                 wrapped.key_id
             ))),
-            Some((id, key)) => key.decrypt(&bound_to(&wrapped.context), &wrapped.blob).ok_or_else(|| {
+            Some((id, key)) => key.decrypt(&associated_data(&wrapped.context), &wrapped.blob).ok_or_else(|| {
                 KmsError::configuration(format!("the key with the id {id:?} has changed, or the data is damaged"))
             }),
         };
@@ -93,6 +93,6 @@ impl Kms for StaticKeys {
     }
 }
 
-fn bound_to(context: &str) -> Vec<u8> {
+fn associated_data(context: &str) -> Vec<u8> {
     [b"holdfast static seal 1\0", context.as_bytes()].concat()
 }

@@ -14,7 +14,7 @@ use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::outbound::testing::{Web, answer, redirect};
+use crate::outbound::testing::{FakeWebServer, make_response, redirect};
 use crate::outbound::{Http, HttpOptions};
 use crate::runtime::net::{NetworkSource, SocketFile};
 use crate::runtime::{Listener, Network, Runtime, Stream};
@@ -25,13 +25,13 @@ type Service = fn(&str, &str, &str) -> (u16, Value);
 
 /// A network on which each name leads to one service. It stores the requests.
 #[derive(Clone)]
-struct World {
+struct FakeNetwork {
     service: Service,
-    seen: Arc<Mutex<Vec<String>>>,
+    requests: Arc<Mutex<Vec<String>>>,
 }
 
-impl World {
-    async fn answer(
+impl FakeNetwork {
+    async fn respond(
         self,
         host: String,
         request: http::Request<hyper::body::Incoming>,
@@ -40,7 +40,7 @@ impl World {
         let authorization = request.headers().get(http::header::AUTHORIZATION);
         let authorization = authorization.and_then(|value| value.to_str().ok()).unwrap_or_default().to_string();
         let body = request.into_body().collect().await.map_err(io::Error::other)?.to_bytes();
-        self.seen.lock().expect("no panic").push(line.clone());
+        self.requests.lock().expect("no panic").push(line.clone());
         let (status, answer) = (self.service)(&line, &authorization, &String::from_utf8_lossy(&body));
         let answer = match answer {
             Value::String(text) => text,
@@ -51,12 +51,12 @@ impl World {
     }
 }
 
-impl NetworkSource for World {
+impl NetworkSource for FakeNetwork {
     fn connect(&self, address: String) -> BoxFuture<'static, io::Result<Stream>> {
         let (client, server) = tokio::io::duplex(64 * 1024);
         let this = self.clone();
         // TLS would need a certificate for each name, so the service accepts plain text on port 443.
-        let service = service_fn(move |request| this.clone().answer(address.clone(), request));
+        let service = service_fn(move |request| this.clone().respond(address.clone(), request));
         tokio::spawn(hyper::server::conn::http1::Builder::new().serve_connection(TokioIo::new(server), service));
         Box::pin(std::future::ready(Ok(Box::new(client) as Stream)))
     }
@@ -74,8 +74,8 @@ impl NetworkSource for World {
     }
 }
 
-fn world(service: Service) -> (World, Runtime, Http) {
-    let world = World { service, seen: Arc::default() };
+fn fake_network(service: Service) -> (FakeNetwork, Runtime, Http) {
+    let world = FakeNetwork { service, requests: Arc::default() };
     let runtime = Runtime { net: Network::new(world.clone()), ..Runtime::real() };
     let http = Http::new(runtime.clone(), HttpOptions::default());
     (world, runtime, http)
@@ -91,7 +91,7 @@ fn run<F: Future>(future: F) -> F::Output {
 
 const KEY: &[u8] = b"0123456789abcdef0123456789abcdef";
 
-fn azure(line: &str, authorization: &str, body: &str) -> (u16, Value) {
+fn fake_azure(line: &str, authorization: &str, body: &str) -> (u16, Value) {
     if line == "POST login:80/t/oauth2/v2.0/token" {
         let expected =
             "grant_type=client_credentials&scope=http%3A%2F%2Fvault%2F.default&client_id=c&client_secret=s%26";
@@ -115,11 +115,11 @@ fn azure(line: &str, authorization: &str, body: &str) -> (u16, Value) {
 #[test]
 fn azure_encrypts_with_the_newest_version_and_decrypts_with_the_original_one() {
     run(async {
-        let (world, runtime, http) = world(azure);
+        let (world, runtime, http) = fake_network(fake_azure);
         let options = |key: &str| AzureOptions {
             tenant_id: Some("t".into()),
             client_id: Some("c".into()),
-            client_secret: Some(Setting::Given("s&".into())),
+            client_secret: Some(SecretSetting::Given("s&".into())),
             key_name: key.into(),
             resource: Some("http://vault".into()),
             ..AzureOptions::default()
@@ -131,13 +131,13 @@ fn azure_encrypts_with_the_newest_version_and_decrypts_with_the_original_one() {
         let wrapped = vault.wrap(KEY, "cluster").await.expect("wrapped");
         assert_eq!((wrapped.key_id.as_str(), wrapped.blob.len()), ("k/v7", KEY.len()));
         assert_eq!(vault.unwrap(&wrapped).await.expect("unwrapped").as_slice(), KEY);
-        assert_eq!(world.seen.lock().expect("no panic").len(), 3, "one token does for both");
+        assert_eq!(world.requests.lock().expect("no panic").len(), 3, "one token does for both");
         let refused = open("other").expect("an environment").wrap(KEY, "").await.expect_err("no right");
-        assert_eq!(refused.remedy, Remedy::Person);
+        assert_eq!(refused.remedy, RetryClass::Person);
     });
 }
 
-fn google(line: &str, authorization: &str, body: &str) -> (u16, Value) {
+fn fake_google(line: &str, authorization: &str, body: &str) -> (u16, Value) {
     if line.starts_with("GET metadata:80/computeMetadata/") {
         return (200, json!({ "access_token": "bearer", "expires_in": 3599, "token_type": "Bearer" }));
     }
@@ -170,7 +170,7 @@ fn google(line: &str, authorization: &str, body: &str) -> (u16, Value) {
 #[test]
 fn answers_of_google_need_correct_checksums() {
     run(async {
-        let (_, runtime, http) = world(google);
+        let (_, runtime, http) = fake_network(fake_google);
         let options = GoogleOptions {
             project: "p".into(),
             region: "l".into(),
@@ -183,8 +183,8 @@ fn answers_of_google_need_correct_checksums() {
         let wrapped = kms.wrap(KEY, "cluster").await.expect("wrapped");
         assert!(wrapped.key_id.ends_with("/cryptoKeyVersions/3"));
         assert_eq!(kms.unwrap(&wrapped).await.expect("unwrapped").as_slice(), KEY);
-        let lost = kms.unwrap(&Wrapped { blob: Bytes::new(), ..wrapped }).await.expect_err("it will be destroyed");
-        assert!(lost.remedy == Remedy::Person && lost.text.starts_with("THE KEY WILL BE DESTROYED"), "{lost}");
+        let lost = kms.unwrap(&WrappedKey { blob: Bytes::new(), ..wrapped }).await.expect_err("it will be destroyed");
+        assert!(lost.remedy == RetryClass::Person && lost.text.starts_with("THE KEY WILL BE DESTROYED"), "{lost}");
     });
 }
 
@@ -201,9 +201,9 @@ fn static_keys_are_read_by_length_and_can_be_rotated() {
         let alone = StaticKeys::new(("k2".into(), &b), None, entropy.clone()).expect("a key");
         let unknown = alone.unwrap(&wrapped).await.expect_err("it is gone").to_string();
         assert!(unknown.starts_with("unknown key id for data: \"k1\""), "{unknown}");
-        let other = Wrapped { context: "another cluster".into(), ..wrapped.clone() };
+        let other = WrappedKey { context: "another cluster".into(), ..wrapped.clone() };
         assert!(new.unwrap(&other).await.is_err());
-        let truncated = Wrapped { blob: wrapped.blob.slice(..20), ..wrapped };
+        let truncated = WrappedKey { blob: wrapped.blob.slice(..20), ..wrapped };
         let damaged = new.unwrap(&truncated).await.expect_err("it is cut").to_string();
         assert!(damaged.contains("or the data is damaged"), "{damaged}");
         for (current, previous) in [("k1", &b), ("k2", &a)] {
@@ -213,7 +213,7 @@ fn static_keys_are_read_by_length_and_can_be_rotated() {
     });
 }
 
-fn transit(line: &str, _authorization: &str, body: &str) -> (u16, Value) {
+fn fake_transit(line: &str, _authorization: &str, body: &str) -> (u16, Value) {
     let body: Value = serde_json::from_str(body).expect("JSON");
     let text = |name: &str| body[name].as_str().unwrap_or_default().to_string();
     match line {
@@ -235,11 +235,11 @@ fn transit(line: &str, _authorization: &str, body: &str) -> (u16, Value) {
 #[test]
 fn a_transit_key_must_exist_and_the_original_one_decrypts() {
     run(async {
-        let (_, runtime, http) = world(transit);
+        let (_, runtime, http) = fake_network(fake_transit);
         let open = |key: &str| {
             let options = TransitOptions {
                 address: "http://vault/".into(),
-                token: Setting::Given("t".into()),
+                token: SecretSetting::Given("t".into()),
                 mount_path: "a/transit/".into(),
                 key_name: key.into(),
                 namespace: None,
@@ -250,14 +250,18 @@ fn a_transit_key_must_exist_and_the_original_one_decrypts() {
         let wrapped = open("k").wrap(KEY, "cluster").await.expect("wrapped");
         assert_eq!(wrapped.key_id, "a/transit/k:v2");
         assert_eq!(open("other").unwrap(&wrapped).await.expect("unwrapped").as_slice(), KEY);
-        let old = Wrapped { key_id: "a/transit/old:v1".into(), ..wrapped.clone() };
+        let old = WrappedKey { key_id: "a/transit/old:v1".into(), ..wrapped.clone() };
         assert_eq!(open("k").unwrap(&old).await.expect("unwrapped").as_slice(), KEY);
         let missing = open("kk").wrap(KEY, "cluster").await.expect_err("there is none");
-        assert!(missing.remedy == Remedy::Configuration && missing.text.contains("no key with this name"), "{missing}");
-        let truncated = Wrapped { blob: wrapped.blob.slice(..20), ..wrapped };
+        assert!(
+            missing.remedy == RetryClass::Configuration && missing.text.contains("no key with this name"),
+            "{missing}"
+        );
+        let truncated = WrappedKey { blob: wrapped.blob.slice(..20), ..wrapped };
         let damaged = open("k").unwrap(&truncated).await.expect_err("it is cut");
         assert!(
-            damaged.remedy == Remedy::Configuration && damaged.text.contains("not the one that encrypted the seal key"),
+            damaged.remedy == RetryClass::Configuration
+                && damaged.text.contains("not the one that encrypted the seal key"),
             "{damaged}"
         );
     });
@@ -267,14 +271,16 @@ fn a_transit_key_must_exist_and_the_original_one_decrypts() {
 #[test]
 fn a_transit_request_follows_a_standby_to_the_active_node() {
     run(async {
-        let web = Web::new(|asked| match asked.place.as_str() {
+        let web = FakeWebServer::new(|asked| match asked.authority.as_str() {
             "standby:80" => redirect(307, &format!("http://active:8200{}", asked.line.trim_start_matches("POST "))),
-            _ if asked.header("x-vault-token") == "t" => answer(400, json!({ "errors": ["encryption key not found"] })),
-            _ => answer(403, json!({ "errors": ["permission denied"] })),
+            _ if asked.header("x-vault-token") == "t" => {
+                make_response(400, json!({ "errors": ["encryption key not found"] }))
+            }
+            _ => make_response(403, json!({ "errors": ["permission denied"] })),
         });
         let options = TransitOptions {
             address: "http://standby".into(),
-            token: Setting::Given("t".into()),
+            token: SecretSetting::Given("t".into()),
             mount_path: "transit".into(),
             key_name: "k".into(),
             namespace: None,
@@ -288,8 +294,8 @@ fn a_transit_request_follows_a_standby_to_the_active_node() {
 
 #[test]
 fn the_name_of_a_key_cannot_change_the_request() {
-    assert_eq!(in_path("transit/unseal").ok(), Some("transit/unseal"));
+    assert_eq!(check_path_segment("transit/unseal").ok(), Some("transit/unseal"));
     for name in ["auth/token/revoke-self?transit/unseal", "auth/token/revoke-self#/unseal"] {
-        assert!(in_path(name).is_err(), "{name}");
+        assert!(check_path_segment(name).is_err(), "{name}");
     }
 }

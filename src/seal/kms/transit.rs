@@ -10,8 +10,8 @@ use http::{HeaderName, HeaderValue};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
-use super::{Kms, KmsError, Setting, Wrapped, excerpt, in_path};
-use crate::outbound::{Answer, Http, Request};
+use super::{Kms, KmsError, SecretSetting, WrappedKey, check_path_segment, response_excerpt};
+use crate::outbound::{BufferedResponse, Http, Request};
 use crate::runtime::Runtime;
 
 #[derive(Clone, Debug)]
@@ -19,7 +19,7 @@ pub struct TransitOptions {
     /// Address of the other server: `https://host:8200`.
     pub address: String,
     /// The token for the other server.
-    pub token: Setting,
+    pub token: SecretSetting,
     /// Path of the engine's mount.
     pub mount_path: String,
     pub key_name: String,
@@ -34,7 +34,7 @@ pub struct Transit {
     runtime: Runtime,
     options: TransitOptions,
     /// The last warning about the token, to log each only once.
-    told: Mutex<String>,
+    last_warning: Mutex<String>,
     /// The ciphertext of the last probe.
     probed: Mutex<Option<String>>,
 }
@@ -44,11 +44,11 @@ impl Transit {
     pub fn new(runtime: Runtime, http: Http, mut options: TransitOptions) -> Transit {
         options.mount_path = options.mount_path.trim_matches('/').to_string();
         options.address = options.address.trim_end_matches('/').to_string();
-        Transit { http, runtime, options, told: Mutex::default(), probed: Mutex::default() }
+        Transit { http, runtime, options, last_warning: Mutex::default(), probed: Mutex::default() }
     }
 
     /// Sends a request. A standby that does not forward requests returns the address of the active node.
-    async fn send(&self, path: &str, body: Value) -> Result<Answer, KmsError> {
+    async fn send(&self, path: &str, body: Value) -> Result<BufferedResponse, KmsError> {
         let url = format!("{}/v1/{path}", self.options.address);
         let answer = self.http.send(self.request(&url, &body).await?).await?;
         let location = answer.headers.get(http::header::LOCATION).and_then(|value| value.to_str().ok());
@@ -63,39 +63,39 @@ impl Transit {
         let token = self.options.token.get(&self.runtime.disk).await?;
         let token = token.danger_expose_text().trim();
         let mut request = Request::json(url, body)
-            .with(HeaderName::from_static("x-vault-request"), HeaderValue::from_static("true"))
+            .with_header(HeaderName::from_static("x-vault-request"), HeaderValue::from_static("true"))
             .with_secret(HeaderName::from_static("x-vault-token"), token)
             .map_err(|broken| KmsError::configuration(broken.reason))?;
         if let Some(namespace) = &self.options.namespace {
             let namespace = HeaderValue::from_str(namespace);
             let namespace = namespace.map_err(|_| KmsError::configuration("the namespace is not valid"))?;
-            request = request.with(HeaderName::from_static("x-vault-namespace"), namespace);
+            request = request.with_header(HeaderName::from_static("x-vault-namespace"), namespace);
         }
         Ok(request)
     }
 
     /// Sends a request for a key: `MOUNT/NAME`.
-    async fn ask(&self, operation: &str, key: &str, body: Value) -> Result<Value, KmsError> {
+    async fn call(&self, operation: &str, key: &str, body: Value) -> Result<Value, KmsError> {
         let address = &self.options.address;
-        let (mount_path, key_name) = in_path(key)?.rsplit_once('/').unwrap_or(("transit", key));
+        let (mount_path, key_name) = check_path_segment(key)?.rsplit_once('/').unwrap_or(("transit", key));
         let answer = self.send(&format!("{mount_path}/{operation}/{key_name}"), body).await?;
         if answer.status != http::StatusCode::OK {
-            let refused = refused(&answer);
+            let refused = classify_error(&answer);
             return Err(KmsError { text: format!("{operation} with {key} at {address}: {refused}"), ..refused });
         }
         let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         match body.get("data") {
             Some(data) => Ok(data.clone()),
-            None => Err(KmsError::wait(format!("{address} returned no data: {}", excerpt(&answer)))),
+            None => Err(KmsError::transient(format!("{address} returned no data: {}", response_excerpt(&answer)))),
         }
     }
 
     /// Checks that the key exists, by decrypting. Encrypting would create a missing key, if the token may do that. A
     /// mistyped name or a deleted key would then go unnoticed until the cluster cannot be unsealed any more.
-    async fn must_exist(&self, key: &str) -> Result<(), KmsError> {
+    async fn check_key_exists(&self, key: &str) -> Result<(), KmsError> {
         let probed = self.probed.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let text = probed.unwrap_or_else(|| format!("vault:v1:{}", STANDARD.encode([0; 32])));
-        match self.ask("decrypt", key, json!({ "ciphertext": text })).await {
+        match self.call("decrypt", key, json!({ "ciphertext": text })).await {
             Err(error) if error.text.contains(NO_KEY) => Err(error),
             // Any other refusal of this text shows that the key exists. RSA keys answer 500.
             Err(error) if ![": 400 ", ": 500 "].iter().any(|status| error.text.contains(status)) => Err(error),
@@ -103,8 +103,8 @@ impl Transit {
         }
     }
 
-    fn warn(&self, text: String) {
-        let mut told = self.told.lock().unwrap_or_else(PoisonError::into_inner);
+    fn warn_once(&self, text: String) {
+        let mut told = self.last_warning.lock().unwrap_or_else(PoisonError::into_inner);
         if *told != text {
             tracing::warn!(address = self.options.address, "seal \"transit\": {text}");
             *told = text;
@@ -113,14 +113,14 @@ impl Transit {
 }
 
 /// Classifies an error, and says what to do about it.
-fn refused(answer: &Answer) -> KmsError {
-    let text = excerpt(answer);
+fn classify_error(answer: &BufferedResponse) -> KmsError {
+    let text = response_excerpt(answer);
     let says = |part: &str| text.contains(part);
     match answer.status.as_u16() {
-        403 => KmsError::person(format!(
+        403 => KmsError::needs_operator(format!(
             "{text}: its token has expired, was revoked, or has no policy for `update` on the key's encrypt and decrypt"
         )),
-        400 if says("too old") => KmsError::person(format!(
+        400 if says("too old") => KmsError::needs_operator(format!(
             "{text}: lower min_decryption_version until the seal key has been encrypted again"
         )),
         400 | 404 if says(NO_KEY) => KmsError::configuration(format!(
@@ -131,7 +131,7 @@ fn refused(answer: &Answer) -> KmsError {
             "{text}: the key with this name is not the one that encrypted the seal key"
         )),
         400 | 404 | 405 => KmsError::configuration(format!("{text}: check mount_path, key_name and namespace")),
-        _ => KmsError::wait(text),
+        _ => KmsError::transient(text),
     }
 }
 
@@ -143,33 +143,37 @@ impl Kms for Transit {
         format!("{}/{}", self.options.mount_path, self.options.key_name)
     }
 
-    fn wrap<'a>(&'a self, key: &'a [u8], context: &'a str) -> BoxFuture<'a, Result<Wrapped, KmsError>> {
+    fn wrap<'a>(&'a self, key: &'a [u8], context: &'a str) -> BoxFuture<'a, Result<WrappedKey, KmsError>> {
         Box::pin(async move {
             let name = self.key_id();
-            self.must_exist(&name).await?;
+            self.check_key_exists(&name).await?;
             let plain = Zeroizing::new(STANDARD.encode(key));
-            let data = self.ask("encrypt", &name, json!({ "plaintext": *plain })).await?;
+            let data = self.call("encrypt", &name, json!({ "plaintext": *plain })).await?;
             let text = data.get("ciphertext").and_then(Value::as_str).unwrap_or_default();
             let version = match text.split(':').collect::<Vec<_>>()[..] {
                 ["vault", version, _] => version,
-                _ => return Err(KmsError::wait("the transit engine returned no ciphertext")),
+                _ => return Err(KmsError::transient("the transit engine returned no ciphertext")),
             };
             if context == super::PROBE {
                 *self.probed.lock().unwrap_or_else(PoisonError::into_inner) = Some(text.to_string());
             }
             // Not every type of key supports associated data, so the context is only stored.
-            Ok(Wrapped { key_id: format!("{name}:{version}"), context: String::new(), blob: text.to_string().into() })
+            Ok(WrappedKey {
+                key_id: format!("{name}:{version}"),
+                context: String::new(),
+                blob: text.to_string().into(),
+            })
         })
     }
 
-    fn unwrap<'a>(&'a self, wrapped: &'a Wrapped) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, KmsError>> {
+    fn unwrap<'a>(&'a self, wrapped: &'a WrappedKey) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, KmsError>> {
         Box::pin(async move {
             let text = String::from_utf8_lossy(&wrapped.blob);
             // The key that encrypted the copy, whatever key the configuration names now.
             let key = wrapped.key_id.rsplit_once(':').map_or(wrapped.key_id.as_str(), |(key, _)| key);
-            let data = self.ask("decrypt", key, json!({ "ciphertext": text })).await?;
+            let data = self.call("decrypt", key, json!({ "ciphertext": text })).await?;
             let plain = data.get("plaintext").and_then(Value::as_str).and_then(|plain| STANDARD.decode(plain).ok());
-            plain.map(Zeroizing::new).ok_or_else(|| KmsError::wait("the transit engine returned no plaintext"))
+            plain.map(Zeroizing::new).ok_or_else(|| KmsError::transient("the transit engine returned no plaintext"))
         })
     }
 
@@ -187,7 +191,7 @@ impl Kms for Transit {
                 (200, Some(0)) => Ok(None),
                 (200, Some(seconds)) => {
                     if body.pointer("/auth/renewable") == Some(&Value::Bool(false)) {
-                        self.warn(format!(
+                        self.warn_once(format!(
                             "its token cannot be renewed and expires in {seconds} s: use a periodic token"
                         ));
                     }
@@ -196,10 +200,12 @@ impl Kms for Transit {
                 // A root token, and one without the policy `default`, cannot be renewed and need not be.
                 (400, _) => Ok(None),
                 (403, _) => {
-                    self.warn("its token cannot renew itself: it is invalid, or lacks the policy `default`".into());
+                    self.warn_once(
+                        "its token cannot renew itself: it is invalid, or lacks the policy `default`".into(),
+                    );
                     Ok(None)
                 }
-                _ => Err(refused(&answer)),
+                _ => Err(classify_error(&answer)),
             }
         })
     }

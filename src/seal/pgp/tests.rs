@@ -35,7 +35,7 @@ fn packets(key: &[u8]) -> Vec<&[u8]> {
 }
 
 /// Creates a key with these subkeys, each newer than the one before. Returns the position of the subkey that encrypts.
-fn chosen_of(subkeys: &[EncryptionCaps]) -> Option<usize> {
+fn chosen_subkey(subkeys: &[EncryptionCaps]) -> Option<usize> {
     let created = 1_600_000_000;
     let mut params = SecretKeyParamsBuilder::default();
     params.key_type(KeyType::Ed25519Legacy).can_certify(true).primary_user_id("Cy".into());
@@ -45,21 +45,23 @@ fn chosen_of(subkeys: &[EncryptionCaps]) -> Option<usize> {
         subkey.key_type(KeyType::ECDH(ECCCurve::Curve25519Legacy)).can_encrypt(*caps);
         params.subkey(subkey.created_at(Timestamp::from_secs(created)).build().expect("valid parameters"));
     }
-    let key = params.build().expect("valid parameters").generate(Random(&Entropy::seeded_u64(3)));
+    let key = params.build().expect("valid parameters").generate(EntropyRng(&Entropy::seeded_u64(3)));
     let key = key.expect("a key").to_public_key();
-    let Key::Sub(chosen) = read(&STANDARD.encode(key.to_bytes().expect("its bytes"))).ok()?.key else { return None };
+    let EncryptionKey::Sub(chosen) = read(&STANDARD.encode(key.to_bytes().expect("its bytes"))).ok()?.key else {
+        return None;
+    };
     key.public_subkeys.iter().position(|subkey| subkey.key.fingerprint() == chosen.fingerprint())
 }
 
 #[test]
 fn the_newest_subkey_encrypts() {
-    assert_eq!(chosen_of(&[EncryptionCaps::All; 3]), Some(2));
+    assert_eq!(chosen_subkey(&[EncryptionCaps::All; 3]), Some(2));
 }
 
 #[test]
 fn a_subkey_needs_only_one_of_the_two_flags_for_encryption() {
-    assert_eq!(chosen_of(&[EncryptionCaps::Communication]), Some(0));
-    assert_eq!(chosen_of(&[EncryptionCaps::Storage]), Some(0));
+    assert_eq!(chosen_subkey(&[EncryptionCaps::Communication]), Some(0));
+    assert_eq!(chosen_subkey(&[EncryptionCaps::Storage]), Some(0));
 }
 
 #[test]
@@ -101,10 +103,10 @@ fn a_subkey_that_the_primary_key_has_not_signed_is_not_used() {
     assert!(join(&[&ann[..3], &bob[3..]].concat()).is_err(), "Bob could read messages for Ann's fingerprint");
     assert!(join(&[&ann[..3], &bob[3..4], &ann[4..]].concat()).is_err());
     assert!(join(&[&ann[..1], &ann[3..]].concat()).is_err(), "the key has no signature with its expiry");
-    let Key::Sub(own) = whole.key else { panic!("a subkey") };
+    let EncryptionKey::Sub(own) = whole.key else { panic!("a subkey") };
     match join(&[&ann[..], &bob[3..]].concat()).expect("Ann's own is there").key {
-        Key::Sub(chosen) => assert_eq!(chosen.fingerprint(), own.fingerprint()),
-        Key::Primary(_) => panic!("a subkey"),
+        EncryptionKey::Sub(chosen) => assert_eq!(chosen.fingerprint(), own.fingerprint()),
+        EncryptionKey::Primary(_) => panic!("a subkey"),
     }
 }
 
@@ -138,7 +140,7 @@ fn each_share_needs_a_key_or_none_has_one() {
     let shares = ["one", "two"].map(Secret::from);
     let hand_out = |names: &[&str]| {
         let holders = read(names, 2).expect("they are good");
-        let messages = holders.hand_out(&shares, &Entropy::seeded_u64(2)).expect("encrypted");
+        let messages = holders.encrypt_shares(&shares, &Entropy::seeded_u64(2)).expect("encrypted");
         messages.iter().map(|message| message.danger_expose().to_vec()).collect::<Vec<_>>()
     };
     assert_eq!(hand_out(&[]), [b"one", b"two"]);
@@ -160,9 +162,9 @@ fn files_may_have_any_form() {
         )
     };
     for file in [binary.clone(), armoured("PUBLIC KEY BLOCK").into_bytes(), (lines.join("\n") + "\n").into_bytes()] {
-        assert_eq!(from_file(&file).as_ref(), Ok(&binary));
+        assert_eq!(read_key_file(&file).as_ref(), Ok(&binary));
     }
-    let private = from_file(keys["private"].as_bytes()).expect_err("it stays where it is").to_string();
+    let private = read_key_file(keys["private"].as_bytes()).expect_err("it stays where it is").to_string();
     assert!(private.contains("private"), "{private}");
-    assert!(from_file(b"").is_err() && from_file(b"what is this?").is_err());
+    assert!(read_key_file(b"").is_err() && read_key_file(b"what is this?").is_err());
 }

@@ -23,8 +23,8 @@ pub(super) struct Cluster {
 
 impl Cluster {
     /// Starts `count` unsealed voters and returns their leader. Call [`Cluster::stop`] after an error too.
-    pub(super) async fn form(&mut self, count: usize, directory: &Path) -> Result<Raft, String> {
-        let network = Network::new(PrivateNetwork::over(Runtime::real().net));
+    pub(super) async fn start(&mut self, count: usize, directory: &Path) -> Result<Raft, String> {
+        let network = Network::new(PrivateNetwork::new(Runtime::real().net));
         let address = |node: usize| format!("127.0.0.1:{}", FIRST_PORT + 2 * node);
         let (first, mut share) = (address(0), String::new());
         for number in 0..count {
@@ -43,7 +43,7 @@ impl Cluster {
                 _ => dev::unseal(&core, &share).await?,
             }
         }
-        if !dev::until_all_vote(&self.nodes).await {
+        if !dev::wait_for_voters(&self.nodes).await {
             return Err(format!("the {count} nodes did not form a cluster: the disk or the machine is too slow"));
         }
         let leader = self.nodes.iter().find(|node| node.core().node.is_active());

@@ -18,9 +18,9 @@ use futures_util::future::join_all;
 use self::cluster::Cluster;
 pub use self::latencies::{Bucket, Latencies};
 use crate::raft::Raft;
-use crate::raft::command::{Batch, Body, Write};
+use crate::raft::command::{Batch, CommandBody, Write};
 use crate::records::schema::{self, Kind};
-use crate::runtime::disk::Open;
+use crate::runtime::disk::FileOptions;
 use crate::runtime::{Clock, Runtime};
 
 /// The sizes of the measured clusters.
@@ -72,11 +72,11 @@ pub struct Options {
 pub struct Report {
     /// Direct writes, each with its own `fdatasync`.
     pub syncs: Latencies,
-    pub commits: Vec<Commits>,
+    pub commits: Vec<CommitMeasurement>,
 }
 
 /// The commits of one measurement.
-pub struct Commits {
+pub struct CommitMeasurement {
     pub nodes: usize,
     pub writers: usize,
     pub latencies: Latencies,
@@ -89,7 +89,7 @@ pub struct Commits {
 impl Report {
     /// Returns the measurement that the verdict is about: three nodes, the smallest cluster for production, with one
     /// writer. Many writers mostly wait for the processors, which all nodes share here.
-    pub fn decisive(&self) -> Option<&Commits> {
+    pub fn verdict_measurement(&self) -> Option<&CommitMeasurement> {
         self.commits.iter().find(|commits| (commits.nodes, commits.writers) == (3, 1))
     }
 }
@@ -99,13 +99,13 @@ impl Report {
 /// # Errors
 /// The reason as text. The benchmark's folder is gone then too, unless the text says otherwise.
 pub async fn run(runtime: Runtime, options: Options) -> Result<Report, String> {
-    let threads = super::process::worker_threads()?;
-    let report = threads.spawn(in_own_folder(runtime, options)).await;
+    let threads = super::process::build_tokio_runtime()?;
+    let report = threads.spawn(run_in_temp_folder(runtime, options)).await;
     threads.shutdown_background();
     report.map_err(|error| error.to_string())?
 }
 
-async fn in_own_folder(runtime: Runtime, options: Options) -> Result<Report, String> {
+async fn run_in_temp_folder(runtime: Runtime, options: Options) -> Result<Report, String> {
     let directory = &options.directory;
     let failed = |error| format!("{}: {error}", directory.display());
     // A misspelt path must not be created, and a file is no directory.
@@ -118,21 +118,21 @@ async fn in_own_folder(runtime: Runtime, options: Options) -> Result<Report, Str
     let folder = directory.join(format!(".holdfast-bench-{}", runtime.entropy.uuid()));
     runtime.disk.create_dir_all(&folder).await.map_err(failed)?;
     let report = measure(&runtime, &options, &folder).await;
-    remove(&runtime, &folder).await?;
+    remove_folder(&runtime, &folder).await?;
     report
 }
 
 async fn measure(runtime: &Runtime, options: &Options, folder: &Path) -> Result<Report, String> {
-    let window = Window::open(&runtime.clock, options, SAMPLES_MAX);
+    let window = SampleWindow::open(&runtime.clock, options, SAMPLES_MAX);
     let file = folder.join("syncs");
-    let syncs = syncs(runtime, &file, window).await.map_err(|error| format!("{}: {error}", file.display()))?;
+    let syncs = measure_syncs(runtime, &file, window).await.map_err(|error| format!("{}: {error}", file.display()))?;
     options.finish_measurement()?;
     let mut commits = Vec::new();
     for nodes in CLUSTER_SIZES {
         let data = folder.join(nodes.to_string());
         let mut cluster = Cluster::default();
         let measured = async {
-            let leader = cluster.form(nodes, &data).await?;
+            let leader = cluster.start(nodes, &data).await?;
             for writers in [1, options.writers] {
                 commits.push(measure_commits(&runtime.clock, options, &leader, nodes, writers).await?);
                 options.finish_measurement()?;
@@ -142,7 +142,7 @@ async fn measure(runtime: &Runtime, options: &Options, folder: &Path) -> Result<
         .await;
         cluster.stop().await;
         measured?;
-        remove(runtime, &data).await?;
+        remove_folder(runtime, &data).await?;
     }
     Ok(Report { syncs, commits })
 }
@@ -158,12 +158,12 @@ impl Options {
 }
 
 /// Writes into space that the file already has, as the log does.
-async fn syncs(runtime: &Runtime, path: &Path, mut window: Window) -> std::io::Result<Latencies> {
-    let file = runtime.disk.open(path, Open::NEW).await?;
+async fn measure_syncs(runtime: &Runtime, path: &Path, mut window: SampleWindow) -> std::io::Result<Latencies> {
+    let file = runtime.disk.open(path, FileOptions::NEW).await?;
     file.write_and_sync(0, vec![0; SYNC_BLOCKS * SYNC_BYTES].into()).await?;
     while window.wants_sample() {
         let offset = window.samples.len() % SYNC_BLOCKS * SYNC_BYTES;
-        window.time(file.write_and_sync(offset as u64, Bytes::from_static(&[7; SYNC_BYTES]))).await?;
+        window.take_sample(file.write_and_sync(offset as u64, Bytes::from_static(&[7; SYNC_BYTES]))).await?;
     }
     Ok(Latencies::new(window.samples, window.clock.boot().saturating_sub(window.start)))
 }
@@ -174,20 +174,21 @@ async fn measure_commits(
     leader: &Raft,
     nodes: usize,
     writers: usize,
-) -> Result<Commits, String> {
-    let mut round_trips = Window::open(clock, options, ROUND_TRIPS);
+) -> Result<CommitMeasurement, String> {
+    let mut round_trips = SampleWindow::open(clock, options, ROUND_TRIPS);
     while round_trips.wants_sample() {
-        round_trips.time(leader.read_index()).await.map_err(|error| format!("a read failed: {error}"))?;
+        round_trips.take_sample(leader.read_index()).await.map_err(|error| format!("a read failed: {error}"))?;
     }
-    let (start, before) = (clock.boot(), leader.syncs());
-    let spawn =
-        |writer| tokio::spawn(write(leader.clone(), writer, Window::open(clock, options, SAMPLES_MAX / writers)));
+    let (start, before) = (clock.boot(), leader.sync_latency());
+    let spawn = |writer| {
+        tokio::spawn(run_writer(leader.clone(), writer, SampleWindow::open(clock, options, SAMPLES_MAX / writers)))
+    };
     let mut samples = Vec::new();
     for written in join_all((0..writers).map(spawn)).await {
         samples.extend(written.map_err(|error| error.to_string())??);
     }
-    let (elapsed, after) = (clock.boot().saturating_sub(start), leader.syncs());
-    Ok(Commits {
+    let (elapsed, after) = (clock.boot().saturating_sub(start), leader.sync_latency());
+    Ok(CommitMeasurement {
         nodes,
         writers,
         latencies: Latencies::new(samples, elapsed),
@@ -197,18 +198,21 @@ async fn measure_commits(
 }
 
 /// Makes commits one after another, and returns the latency of each.
-async fn write(leader: Raft, writer: usize, mut window: Window) -> Result<Vec<Duration>, String> {
+async fn run_writer(leader: Raft, writer: usize, mut window: SampleWindow) -> Result<Vec<Duration>, String> {
     while window.wants_sample() {
         let key = schema::key(Kind::Data, format!("bench/{writer}/{}", window.samples.len() % KEYS).as_bytes());
         let writes = vec![Write::Put { key, value: Bytes::from_static(&[7; VALUE_BYTES]) }];
         let batch = Batch { epoch: leader.state().epoch(), writes, ..Batch::default() };
-        window.time(leader.propose(Body::Batch(batch))).await.map_err(|error| format!("a commit failed: {error}"))?;
+        window
+            .take_sample(leader.propose(CommandBody::Batch(batch)))
+            .await
+            .map_err(|error| format!("a commit failed: {error}"))?;
     }
     Ok(window.samples)
 }
 
 /// The time in which one writer takes its samples.
-struct Window {
+struct SampleWindow {
     clock: Clock,
     start: Duration,
     length: Duration,
@@ -217,10 +221,17 @@ struct Window {
     samples_max: usize,
 }
 
-impl Window {
-    fn open(clock: &Clock, options: &Options, samples_max: usize) -> Window {
+impl SampleWindow {
+    fn open(clock: &Clock, options: &Options, samples_max: usize) -> SampleWindow {
         let (start, interrupted) = (clock.boot(), Arc::clone(&options.interrupted));
-        Window { clock: clock.clone(), start, length: options.duration, interrupted, samples: Vec::new(), samples_max }
+        SampleWindow {
+            clock: clock.clone(),
+            start,
+            length: options.duration,
+            interrupted,
+            samples: Vec::new(),
+            samples_max,
+        }
     }
 
     /// Each window takes one sample at least, however slow the disk is.
@@ -231,7 +242,7 @@ impl Window {
         is_open || self.samples.is_empty()
     }
 
-    async fn time<T>(&mut self, work: impl Future<Output = T>) -> T {
+    async fn take_sample<T>(&mut self, work: impl Future<Output = T>) -> T {
         let start = self.clock.boot();
         let result = work.await;
         self.samples.push(self.clock.boot().saturating_sub(start));
@@ -240,7 +251,7 @@ impl Window {
 }
 
 /// A stopped node may still finish a file that it had begun, so the first attempt can find a folder not empty.
-async fn remove(runtime: &Runtime, folder: &Path) -> Result<(), String> {
+async fn remove_folder(runtime: &Runtime, folder: &Path) -> Result<(), String> {
     if runtime.disk.remove_all(folder).await.is_ok() {
         return Ok(());
     }

@@ -19,7 +19,7 @@ pub(super) struct PrivateNetwork {
 }
 
 impl PrivateNetwork {
-    pub(super) fn over(machine: Network) -> PrivateNetwork {
+    pub(super) fn new(machine: Network) -> PrivateNetwork {
         PrivateNetwork { machine, bound: Arc::default() }
     }
 }
@@ -35,7 +35,7 @@ impl NetworkSource for PrivateNetwork {
         let (machine, bound) = (self.machine.clone(), Arc::clone(&self.bound));
         Box::pin(async move {
             let listener = machine.listen("127.0.0.1:0").await?;
-            let local = listener.local().ok_or(io::ErrorKind::AddrNotAvailable)?;
+            let local = listener.local_addr().ok_or(io::ErrorKind::AddrNotAvailable)?;
             bound.lock().unwrap_or_else(PoisonError::into_inner).insert(address, local);
             Ok(listener)
         })
@@ -59,13 +59,13 @@ mod tests {
     async fn a_server_of_the_machine_is_neither_reached_nor_in_the_way() {
         let machine = Runtime::real().net;
         let server = machine.listen("127.0.0.1:0").await.unwrap();
-        let address = server.local().unwrap().to_string();
-        let private = Network::new(PrivateNetwork::over(machine));
+        let address = server.local_addr().unwrap().to_string();
+        let private = Network::new(PrivateNetwork::new(machine));
         let refusal = private.connect(&address).await.err().map(|error| error.kind());
         assert_eq!(refusal, Some(io::ErrorKind::ConnectionRefused));
 
         let node = private.listen(&address).await.unwrap();
-        assert_ne!(node.local(), server.local());
+        assert_ne!(node.local_addr(), server.local_addr());
         let _stream = private.connect(&address).await.unwrap();
         node.accept().await.unwrap();
     }

@@ -6,19 +6,19 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::Report;
-use crate::audit::options::{FileTarget, Options, Origin, Target};
+use crate::audit::options::{DefinitionSource, FileTarget, Options, Target};
 use crate::config::Config;
 use crate::runtime::Runtime;
-use crate::runtime::disk::Open;
+use crate::runtime::disk::FileOptions;
 use crate::server::build;
 
 /// Deadline for a connection to a log collector.
 const PATIENCE: Duration = Duration::from_secs(5);
 
 /// A message about the success, or the problem and its remedy.
-type Found = Result<String, (String, String)>;
+type CheckResult = Result<String, (String, String)>;
 
-pub(super) async fn devices(runtime: &Runtime, config: &Config, report: &mut Report) {
+pub(super) async fn check_devices(runtime: &Runtime, config: &Config, report: &mut Report) {
     if let Err(error) = build::check_audit(config) {
         return report.failure("audit", error.to_string(), "correct this stanza: the server does not start with it");
     }
@@ -26,11 +26,11 @@ pub(super) async fn devices(runtime: &Runtime, config: &Config, report: &mut Rep
         return report.success("audit", "the configuration has no audit devices of its own");
     }
     let mut failed = Vec::new();
-    for device in build::audit(config).devices {
-        let Ok(options) = Options::parse(&device.kind, &device.options, Origin::Config) else { continue };
+    for device in build::audit_settings(config).devices {
+        let Ok(options) = Options::parse(&device.kind, &device.options, DefinitionSource::Config) else { continue };
         let found = match &options.target {
-            Target::File(target) => log_file(runtime, target, report).await,
-            Target::Tcp(address) | Target::Tls(address, _) => collector(runtime, address).await,
+            Target::File(target) => check_log_file(runtime, target, report).await,
+            Target::Tcp(address) | Target::Tls(address, _) => check_collector(runtime, address).await,
             _ => {
                 Ok(format!("the audit device {} is not checked here; the server checks it when it starts", device.path))
             }
@@ -50,7 +50,7 @@ pub(super) async fn devices(runtime: &Runtime, config: &Config, report: &mut Rep
     }
 }
 
-async fn log_file(runtime: &Runtime, target: &FileTarget, report: &mut Report) -> Found {
+async fn check_log_file(runtime: &Runtime, target: &FileTarget, report: &mut Report) -> CheckResult {
     let shown = target.path.display();
     if let Err(error) = try_to_write(runtime, &target.path).await {
         let remedy = format!(
@@ -71,13 +71,13 @@ async fn log_file(runtime: &Runtime, target: &FileTarget, report: &mut Report) -
 
 /// Tries to write to a log. The server would create missing files and directories; this check removes them afterwards.
 async fn try_to_write(runtime: &Runtime, path: &Path) -> io::Result<()> {
-    match runtime.disk.open(path, Open { create: false, ..Open::APPEND }).await {
+    match runtime.disk.open(path, FileOptions { create: false, ..FileOptions::APPEND }).await {
         Err(error) if error.kind() == ErrorKind::NotFound => {}
         opened => return opened.map(drop),
     }
     for directory in path.ancestors().skip(1) {
         let probe = directory.join(format!(".diagnose-{}", runtime.entropy.uuid()));
-        match runtime.disk.open(&probe, Open::NEW).await {
+        match runtime.disk.open(&probe, FileOptions::NEW).await {
             Err(error) if error.kind() == ErrorKind::NotFound => {}
             Err(error) => return Err(error),
             Ok(_) => return runtime.disk.remove(&probe).await,
@@ -86,7 +86,7 @@ async fn try_to_write(runtime: &Runtime, path: &Path) -> io::Result<()> {
     Err(ErrorKind::NotFound.into())
 }
 
-async fn collector(runtime: &Runtime, address: &str) -> Found {
+async fn check_collector(runtime: &Runtime, address: &str) -> CheckResult {
     let remedy = || "start the collector at that address, and open firewalls to it".to_string();
     match tokio::time::timeout(PATIENCE, runtime.net.connect(address)).await {
         Ok(Ok(_)) => Ok(format!("the audit collector {address} accepts connections")),

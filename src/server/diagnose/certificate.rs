@@ -12,7 +12,7 @@ use crate::runtime::Runtime;
 /// A certificate should be renewed this many days before it expires.
 const DAYS_LEFT: i64 = 30;
 
-pub(super) async fn listeners(runtime: &Runtime, config: &Config, report: &mut Report) {
+pub(super) async fn check_listeners(runtime: &Runtime, config: &Config, report: &mut Report) {
     let all: Vec<&Tls> = config.listeners.iter().filter_map(|listener| listener.tls.as_ref()).collect();
     if all.is_empty() {
         return report.warning("tls", "no listener uses TLS: tokens and secrets cross the network in plain text", TLS);
@@ -26,7 +26,7 @@ pub(super) async fn listeners(runtime: &Runtime, config: &Config, report: &mut R
             );
             continue;
         }
-        if let Ok(mode) = machine::mode(runtime, &tls.key_file).await
+        if let Ok(mode) = machine::file_mode(runtime, &tls.key_file).await
             && mode & 0o007 != 0
         {
             let key = tls.key_file.display();
@@ -35,12 +35,12 @@ pub(super) async fn listeners(runtime: &Runtime, config: &Config, report: &mut R
         let shown = tls.cert_file.display().to_string();
         let Ok(pem) = runtime.disk.read(&tls.cert_file).await else { continue };
         let host = Some(config.api_addr.at.host.as_str()).filter(|_| config.api_addr.tls);
-        chain(&pem, &shown, host, runtime.clock.now().seconds(), report);
+        check_chain(&pem, &shown, host, runtime.clock.now().seconds(), report);
     }
 }
 
 /// Checks a chain of certificates in PEM, with the server's own first. `host` is the name that clients use.
-fn chain(pem: &[u8], file: &str, host: Option<&str>, now: i64, report: &mut Report) {
+fn check_chain(pem: &[u8], file: &str, host: Option<&str>, now: i64, report: &mut Report) {
     let blocks: Vec<Pem> = Pem::iter_from_buffer(pem).flatten().collect();
     let certificates: Vec<X509Certificate<'_>> = blocks.iter().flat_map(|block| block.parse_x509()).collect();
     let Some(own) = certificates.first() else { return };
@@ -63,8 +63,8 @@ fn chain(pem: &[u8], file: &str, host: Option<&str>, now: i64, report: &mut Repo
             false => report.warning("tls", message, "renew it, then send SIGHUP: open connections stay"),
         }
     }
-    let names = names(own);
-    if let Some(host) = host.filter(|host| !names.iter().any(|name| covers(name, host))) {
+    let names = certificate_names(own);
+    if let Some(host) = host.filter(|host| !names.iter().any(|name| matches_host(name, host))) {
         well = false;
         let message = match names.is_empty() {
             true => {
@@ -85,7 +85,7 @@ fn chain(pem: &[u8], file: &str, host: Option<&str>, now: i64, report: &mut Repo
     }
 }
 
-fn names(certificate: &X509Certificate<'_>) -> Vec<String> {
+fn certificate_names(certificate: &X509Certificate<'_>) -> Vec<String> {
     let Ok(Some(extension)) = certificate.subject_alternative_name() else { return Vec::new() };
     let name = |name: &GeneralName<'_>| match name {
         GeneralName::DNSName(name) => Some(name.to_string()),
@@ -99,7 +99,7 @@ fn names(certificate: &X509Certificate<'_>) -> Vec<String> {
 }
 
 /// Returns true if the name of a certificate matches the host; its first label may be a star.
-fn covers(name: &str, host: &str) -> bool {
+fn matches_host(name: &str, host: &str) -> bool {
     match name.strip_prefix("*.") {
         Some(rest) => host.split_once('.').is_some_and(|(_, domain)| domain.eq_ignore_ascii_case(rest)),
         None => name.eq_ignore_ascii_case(host),
@@ -122,7 +122,7 @@ mod tests {
         let at = |date: &str, host: &str| {
             let now = format!("{date}T00:00:00Z").parse::<jiff::Timestamp>().unwrap().as_second();
             let mut report = Report::default();
-            chain(pem.as_bytes(), "f", Some(host), now, &mut report);
+            check_chain(pem.as_bytes(), "f", Some(host), now, &mut report);
             report.findings.remove(0)
         };
         assert_eq!(at("2026-01-10", "vault.example").status, Status::Success);

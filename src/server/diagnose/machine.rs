@@ -8,10 +8,10 @@ use bytes::Bytes;
 use rustix::process::{Resource, getrlimit};
 
 use super::Report;
-use super::systemd_unit::Unit;
+use super::systemd_unit::SystemdUnit;
 use crate::config::Config;
 use crate::limits::DISK_RESERVE;
-use crate::runtime::disk::Open;
+use crate::runtime::disk::FileOptions;
 use crate::runtime::{Pool, Runtime, real};
 
 /// Number of open files that a busy server needs: one for each connection, and some for its data.
@@ -33,7 +33,7 @@ const STUCK: Duration = Duration::from_millis(500);
 const LITTLE_SPACE: u64 = 1 << 30;
 
 /// Checks the limits that the server's unit sets, and otherwise those of this process.
-pub(super) fn limits(config: &Config, unit: Option<&Unit>, report: &mut Report) {
+pub(super) fn check_limits(config: &Config, unit: Option<&SystemdUnit>, report: &mut Report) {
     let limit = |name: &str, resource| match unit.and_then(|unit| unit.limit(name)) {
         Some(limit) => ("the service", limit),
         None => ("this process", getrlimit(resource).current.unwrap_or(u64::MAX)),
@@ -66,7 +66,7 @@ pub(super) fn limits(config: &Config, unit: Option<&Unit>, report: &mut Report) 
     }
 }
 
-pub(super) async fn storage(runtime: &Runtime, config: &Config, report: &mut Report) {
+pub(super) async fn check_storage(runtime: &Runtime, config: &Config, report: &mut Report) {
     let Some(path) = &config.storage.path else {
         return report.warning(
             "storage",
@@ -94,7 +94,7 @@ pub(super) async fn storage(runtime: &Runtime, config: &Config, report: &mut Rep
                      {shown}"
             ),
         ),
-        Ok(_) => match mode(runtime, path).await {
+        Ok(_) => match file_mode(runtime, path).await {
             Ok(mode) if mode & 0o077 != 0 => report.warning(
                 "storage",
                 format!("other users can access {shown} (mode {mode:o})"),
@@ -106,13 +106,13 @@ pub(super) async fn storage(runtime: &Runtime, config: &Config, report: &mut Rep
 }
 
 /// Returns the permissions of a file.
-pub(super) async fn mode(runtime: &Runtime, path: &Path) -> std::io::Result<u32> {
+pub(super) async fn file_mode(runtime: &Runtime, path: &Path) -> std::io::Result<u32> {
     let path = path.to_path_buf();
-    runtime.offload.run(Pool::Disk, move || real::mode(&path)).await
+    runtime.offload.run(Pool::Disk, move || real::file_mode(&path)).await
 }
 
 /// Measures this disk, because each commit waits for a sync to it.
-pub(super) async fn disk(runtime: &Runtime, config: &Config, report: &mut Report) {
+pub(super) async fn check_disk(runtime: &Runtime, config: &Config, report: &mut Report) {
     let Some(path) = &config.storage.path else { return };
     let shown = path.display();
     match runtime.disk.free_space(path).await {
@@ -129,7 +129,7 @@ pub(super) async fn disk(runtime: &Runtime, config: &Config, report: &mut Report
         Err(_) => return,
     }
     let probe = path.join(format!(".diagnose-{}", runtime.entropy.uuid()));
-    let times = sync_times(runtime, &probe).await;
+    let times = measure_syncs(runtime, &probe).await;
     let _ = runtime.disk.remove(&probe).await;
     match times {
         Err(error) => report.failure(
@@ -162,8 +162,8 @@ pub(super) async fn disk(runtime: &Runtime, config: &Config, report: &mut Report
     }
 }
 
-async fn sync_times(runtime: &Runtime, probe: &Path) -> std::io::Result<Vec<Duration>> {
-    let file = runtime.disk.open(probe, Open::NEW).await?;
+async fn measure_syncs(runtime: &Runtime, probe: &Path) -> std::io::Result<Vec<Duration>> {
+    let file = runtime.disk.open(probe, FileOptions::NEW).await?;
     file.preallocate((PROBES * PROBE_BYTES) as u64).await?;
     file.sync().await?;
     let mut times = Vec::new();

@@ -5,8 +5,8 @@ mod audit;
 mod certificate;
 mod machine;
 mod network;
-mod seal;
 mod replication;
+mod seal;
 mod systemd_unit;
 
 use std::collections::BTreeMap;
@@ -90,35 +90,41 @@ pub async fn diagnose(
     skip: &[String],
 ) -> Vec<Finding> {
     let mut report = Report::default();
-    let Some(config) = configuration(runtime, files, environment, &mut report).await else { return report.findings };
+    let Some(config) = check_configuration(runtime, files, environment, &mut report).await else {
+        return report.findings;
+    };
     for check in CHECKS.into_iter().skip(1) {
         if skip.iter().any(|name| name == check) {
             report.skipped(check, "skipped");
             continue;
         }
         match check {
-            "limits" => machine::limits(&config, systemd_unit::Unit::of(&runtime.disk, files).await.as_ref(), &mut report),
-            "storage" => machine::storage(runtime, &config, &mut report).await,
-            "disk" => machine::disk(runtime, &config, &mut report).await,
-            "audit" => audit::devices(runtime, &config, &mut report).await,
-            "tls" => certificate::listeners(runtime, &config, &mut report).await,
-            "listen" => network::ports(runtime, &config, &mut report).await,
-            "peers" => network::peers(runtime, &config, &mut report).await,
-            "sites" => replication::line(runtime, &config, &mut report).await,
-            _ => seal::services(runtime, &config, environment, &mut report).await,
+            "limits" => machine::check_limits(
+                &config,
+                systemd_unit::SystemdUnit::find(&runtime.disk, files).await.as_ref(),
+                &mut report,
+            ),
+            "storage" => machine::check_storage(runtime, &config, &mut report).await,
+            "disk" => machine::check_disk(runtime, &config, &mut report).await,
+            "audit" => audit::check_devices(runtime, &config, &mut report).await,
+            "tls" => certificate::check_listeners(runtime, &config, &mut report).await,
+            "listen" => network::check_ports(runtime, &config, &mut report).await,
+            "peers" => network::check_peers(runtime, &config, &mut report).await,
+            "sites" => replication::check_dr_connection(runtime, &config, &mut report).await,
+            _ => seal::check_seal_services(runtime, &config, environment, &mut report).await,
         }
     }
     report.findings
 }
 
-async fn configuration(
+async fn check_configuration(
     runtime: &Runtime,
     files: &[PathBuf],
     environment: &BTreeMap<String, String>,
     report: &mut Report,
 ) -> Option<Config> {
     let interfaces = runtime.net.interfaces().unwrap_or_default();
-    match config::load_on(&runtime.disk, files, environment, &interfaces).await {
+    match config::load_with_interfaces(&runtime.disk, files, environment, &interfaces).await {
         Ok(config) => {
             report.success("config", "the configuration is valid");
             for warning in &config.warnings {
@@ -162,7 +168,7 @@ pub fn to_json(findings: &[Finding]) -> Value {
 mod tests {
     use super::*;
 
-    async fn found(text: &str, skip: &[&str]) -> Vec<Finding> {
+    async fn run_checks(text: &str, skip: &[&str]) -> Vec<Finding> {
         let runtime = Runtime::real();
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("vault.hcl");
@@ -173,15 +179,15 @@ mod tests {
         diagnose(&runtime, &[file], &BTreeMap::new(), &skip).await
     }
 
-    fn of<'a>(findings: &'a [Finding], check: &str) -> Vec<&'a Finding> {
+    fn findings_for<'a>(findings: &'a [Finding], check: &str) -> Vec<&'a Finding> {
         findings.iter().filter(|finding| finding.check == check).collect()
     }
 
     #[tokio::test]
     async fn each_problem_has_a_remedy() {
         let taken = Runtime::real().net.listen("127.0.0.1:0").await.unwrap();
-        let port = taken.local().unwrap().port();
-        let findings = found(
+        let port = taken.local_addr().unwrap().port();
+        let findings = run_checks(
             &format!(
                 "storage \"raft\" {{ path = \"DIR/data\"\n retry_join {{ leader_api_addr = \"http://127.0.0.1:1\" }} }}\n\
                  listener \"tcp\" {{ address = \"127.0.0.1:{port}\" cluster_address = \"127.0.0.1:0\" tls_disable = true }}\n\
@@ -190,16 +196,16 @@ mod tests {
             &["limits"],
         )
         .await;
-        assert_eq!(of(&findings, "limits")[0].status, Status::Skipped);
-        assert_eq!(of(&findings, "storage")[0].status, Status::Success, "{findings:?}");
+        assert_eq!(findings_for(&findings, "limits")[0].status, Status::Skipped);
+        assert_eq!(findings_for(&findings, "storage")[0].status, Status::Success, "{findings:?}");
         assert!(
-            of(&findings, "disk").iter().any(|found| found.message.contains("a synced write takes")),
+            findings_for(&findings, "disk").iter().any(|found| found.message.contains("a synced write takes")),
             "{findings:?}"
         );
-        let listen = of(&findings, "listen");
+        let listen = findings_for(&findings, "listen");
         assert!(listen[0].message.contains(&port.to_string()) && listen[0].status == Status::Warning, "{listen:?}");
-        assert_eq!(of(&findings, "peers")[0].status, Status::Warning);
-        assert_eq!(of(&findings, "seal")[0].status, Status::Success);
+        assert_eq!(findings_for(&findings, "peers")[0].status, Status::Warning);
+        assert_eq!(findings_for(&findings, "seal")[0].status, Status::Success);
         assert!(findings.iter().all(|finding| finding.status <= Status::Success || finding.remedy.is_some()));
         assert_eq!(to_json(&findings)["status"], "warning");
     }
@@ -217,15 +223,18 @@ mod tests {
             "storage \"inmem\" {{}}\napi_addr = \"https://vault.example:8200\"\n\
              listener \"tcp\" {{ address = \"127.0.0.1:0\" tls_cert_file = \"{tls}/c\" tls_key_file = \"{tls}/k\" }}"
         );
-        let findings = found(&text, &["limits", "listen"]).await;
-        let messages: Vec<&str> = of(&findings, "tls").iter().map(|finding| finding.message.as_str()).collect();
+        let findings = run_checks(&text, &["limits", "listen"]).await;
+        let messages: Vec<&str> =
+            findings_for(&findings, "tls").iter().map(|finding| finding.message.as_str()).collect();
         assert!(
             messages.iter().any(|message| message.contains("is for other.example, not vault.example")),
             "{messages:?}"
         );
         let broken = text.replace("/k\"", "/none\"");
         assert!(
-            of(&found(&broken, &["limits", "listen"]).await, "tls").iter().any(|found| found.status == Status::Failure)
+            findings_for(&run_checks(&broken, &["limits", "listen"]).await, "tls")
+                .iter()
+                .any(|found| found.status == Status::Failure)
         );
     }
 
@@ -241,14 +250,17 @@ mod tests {
         let away = text(
             "seal \"transit\" { address = \"http://127.0.0.1:1\" token = \"t\" key_name = \"k\" mount_path = \"transit/\" }",
         );
-        let findings = found(&away, skip).await;
-        let seal = of(&findings, "seal")[0];
+        let findings = run_checks(&away, skip).await;
+        let seal = findings_for(&findings, "seal")[0];
         assert_eq!(seal.status, Status::Failure, "{seal:?}");
         assert!(seal.remedy.as_ref().unwrap().contains("can reach the service"), "{seal:?}");
         let key = "0123456789abcdef".repeat(4);
         let well = text(&format!("seal \"static\" {{ current_key_id = \"one\" current_key = \"{key}\" }}"));
-        let findings = found(&well, skip).await;
-        assert!(of(&findings, "seal")[0].message.contains("can encrypt and decrypt with one"), "{findings:?}");
+        let findings = run_checks(&well, skip).await;
+        assert!(
+            findings_for(&findings, "seal")[0].message.contains("can encrypt and decrypt with one"),
+            "{findings:?}"
+        );
     }
 
     #[tokio::test]
@@ -257,8 +269,11 @@ mod tests {
             let text = format!(
                 "storage \"inmem\" {{}}\nlistener \"tcp\" {{ address = \"127.0.0.1:0\" tls_disable = true }}\n{devices}"
             );
-            let findings = found(&text, &["limits", "listen"]).await;
-            of(&findings, "audit").iter().map(|finding| (finding.status, finding.message.clone())).collect::<Vec<_>>()
+            let findings = run_checks(&text, &["limits", "listen"]).await;
+            findings_for(&findings, "audit")
+                .iter()
+                .map(|finding| (finding.status, finding.message.clone()))
+                .collect::<Vec<_>>()
         };
         let log = |name: &str, path: &str| {
             format!("audit \"file\" \"{name}\" {{\noptions {{ file_path = \"DIR/{path}\" }}\n}}\n")
@@ -270,7 +285,7 @@ mod tests {
         assert!(told[0].1.contains("can be written") && told[1].1.contains("cannot be written"), "{told:?}");
         assert_eq!(look(&bad).await[0].0, Status::Failure, "nothing would be served");
         let collector = Runtime::real().net.listen("127.0.0.1:0").await.unwrap();
-        let address = collector.local().unwrap();
+        let address = collector.local_addr().unwrap();
         let socket = format!("audit \"socket\" \"far\" {{\noptions {{ address = \"{address}\" }}\n}}\n");
         assert_eq!(look(&socket).await[0].0, Status::Success);
         let told = look("audit \"file\" \"a\" {\noptions { file_path = \"DIR/a\" mode = \"x\" }\n}\n").await;
@@ -279,7 +294,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_wrong_configuration_ends_the_checks() {
-        let findings = found("storage \"raft\" {}\n", &[]).await;
+        let findings = run_checks("storage \"raft\" {}\n", &[]).await;
         assert_eq!((findings.len(), findings[0].status), (1, Status::Failure));
         assert!(findings[0].message.contains("\"path\" is missing"), "{findings:?}");
     }

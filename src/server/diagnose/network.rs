@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use super::Report;
 use crate::client::ApiRequest;
-use crate::config::{Bind, Config, RetryJoin, StorageKind, Url};
+use crate::config::{BindAddress, Config, RetryJoin, StorageKind, Url};
 use crate::runtime::Runtime;
-use crate::server::join::Api;
+use crate::server::join::JoinClient;
 
 /// Maximum difference between two clocks. Above it, certificates and tokens expire at the wrong time.
 const SKEW: Duration = Duration::from_secs(2);
@@ -15,10 +15,10 @@ const SKEW: Duration = Duration::from_secs(2);
 /// Deadline for a connection to the cluster port.
 const PATIENCE: Duration = Duration::from_secs(5);
 
-pub(super) async fn ports(runtime: &Runtime, config: &Config, report: &mut Report) {
+pub(super) async fn check_ports(runtime: &Runtime, config: &Config, report: &mut Report) {
     let mut addresses = Vec::new();
     for listener in &config.listeners {
-        if let Bind::Tcp { address, .. } = &listener.bind {
+        if let BindAddress::Tcp { address, .. } = &listener.bind {
             addresses.push(address.clone());
         }
     }
@@ -49,13 +49,13 @@ pub(super) async fn ports(runtime: &Runtime, config: &Config, report: &mut Repor
     }
 }
 
-pub(super) async fn peers(runtime: &Runtime, config: &Config, report: &mut Report) {
+pub(super) async fn check_peers(runtime: &Runtime, config: &Config, report: &mut Report) {
     let mut ports = Vec::new();
     for target in &config.storage.retry_join {
         let name = target.leader_api_addr.to_string();
-        let skew = skew(runtime, target).await;
+        let skew = measure_clock_skew(runtime, target).await;
         if matches!(skew, Ok(Some(_)))
-            && let Some(port) = active_port(runtime, target).await.filter(|port| !ports.contains(port))
+            && let Some(port) = active_cluster_address(runtime, target).await.filter(|port| !ports.contains(port))
         {
             ports.push(port);
         }
@@ -71,12 +71,12 @@ pub(super) async fn peers(runtime: &Runtime, config: &Config, report: &mut Repor
                 format!("{name} answers, but not as a server of this API"),
                 "check that leader_api_addr is the API address of a node",
             ),
-            Err(error) => report.warning("peers", format!("{name}: {error}"), remedy(&error)),
+            Err(error) => report.warning("peers", format!("{name}: {error}"), suggest_remedy(&error)),
         }
     }
     // A firewall may allow only the API's port: then a node joins but gets no data.
     for port in ports {
-        match accepts(runtime, &port).await {
+        match can_connect(runtime, &port).await {
             true => report.success("peers", format!("the active node's cluster port {port} accepts connections")),
             false => report.warning(
                 "peers",
@@ -88,23 +88,23 @@ pub(super) async fn peers(runtime: &Runtime, config: &Config, report: &mut Repor
 }
 
 /// Returns whether `host:port` accepts a connection from this machine.
-pub(super) async fn accepts(runtime: &Runtime, address: &str) -> bool {
+pub(super) async fn can_connect(runtime: &Runtime, address: &str) -> bool {
     matches!(tokio::time::timeout(PATIENCE, runtime.net.connect(address)).await, Ok(Ok(_)))
 }
 
 /// Reads a path that needs no token. Returns `None` if the target does not answer.
-pub(super) async fn read(runtime: &Runtime, target: &RetryJoin, path: &str) -> Option<serde_json::Value> {
-    let api = Api::new(runtime, target).await.ok()?;
+pub(super) async fn read_public_path(runtime: &Runtime, target: &RetryJoin, path: &str) -> Option<serde_json::Value> {
+    let api = JoinClient::new(runtime, target).await.ok()?;
     api.0.send(ApiRequest::get(path).anonymous()).await.ok()?.parse().ok()
 }
 
 /// Returns the cluster port of the active node, from the answer of a target.
-async fn active_port(runtime: &Runtime, target: &RetryJoin) -> Option<String> {
-    let known = read(runtime, target, "sys/leader").await?;
+async fn active_cluster_address(runtime: &Runtime, target: &RetryJoin) -> Option<String> {
+    let known = read_public_path(runtime, target, "sys/leader").await?;
     Some(Url::parse(known["leader_cluster_address"].as_str()?).ok()?.at.to_string())
 }
 
-fn remedy(error: &str) -> &'static str {
+fn suggest_remedy(error: &str) -> &'static str {
     match error {
         _ if error.contains("x509") || error.contains("tls") => {
             "leader_ca_cert_file must contain the CA of its certificate, and leader_tls_servername a name in the certificate"
@@ -118,8 +118,8 @@ fn remedy(error: &str) -> &'static str {
 
 /// Returns the difference between the clocks, with half the duration of the request as tolerance; `None` if the
 /// answer has no time.
-async fn skew(runtime: &Runtime, target: &RetryJoin) -> Result<Option<Duration>, String> {
-    let api = Api::new(runtime, target).await?;
+async fn measure_clock_skew(runtime: &Runtime, target: &RetryJoin) -> Result<Option<Duration>, String> {
+    let api = JoinClient::new(runtime, target).await?;
     let start = runtime.clock.now();
     let answer = api.0.send_any(ApiRequest::get("sys/health").anonymous()).await.map_err(|error| error.to_string())?;
     let way = runtime.clock.now().since(start) / 2;

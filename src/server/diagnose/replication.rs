@@ -4,12 +4,12 @@
 use serde_json::Value;
 
 use super::Report;
-use super::network::{accepts, read};
+use super::network::{can_connect, read_public_path};
 use crate::config::{Config, RetryJoin, StorageKind, Url};
 use crate::runtime::Runtime;
 
-pub(super) async fn line(runtime: &Runtime, config: &Config, report: &mut Report) {
-    let Some(status) = status(runtime, config).await else {
+pub(super) async fn check_dr_connection(runtime: &Runtime, config: &Config, report: &mut Report) {
+    let Some(status) = read_replication_status(runtime, config).await else {
         return report.skipped("sites", "no node of this cluster answers, so its replication is unknown");
     };
     let list = |name: &str| status[name].as_array().into_iter().flatten();
@@ -26,7 +26,7 @@ pub(super) async fn line(runtime: &Runtime, config: &Config, report: &mut Report
         report.warning("sites", format!("replication is enabled, but this cluster has no {other}"), remedy);
     }
     for url in addresses.into_iter().filter_map(|address| Url::parse(address.as_str()?).ok()) {
-        match accepts(runtime, &url.at.to_string()).await {
+        match can_connect(runtime, &url.at.to_string()).await {
             true => report.success("sites", format!("the {other}'s cluster port {} accepts connections", url.at)),
             false => report.warning(
                 "sites",
@@ -42,11 +42,11 @@ pub(super) async fn line(runtime: &Runtime, config: &Config, report: &mut Report
 }
 
 /// Returns the status of replication from the first node of this cluster that answers.
-async fn status(runtime: &Runtime, config: &Config) -> Option<Value> {
+async fn read_replication_status(runtime: &Runtime, config: &Config) -> Option<Value> {
     let own = RetryJoin { leader_api_addr: config.api_addr.clone(), ca_cert: None, client: None, tls_servername: None };
     let is_single = config.storage.retry_join.is_empty() && config.storage.kind == StorageKind::Raft;
     for target in config.storage.retry_join.iter().chain(is_single.then_some(&own)) {
-        if let Some(mut answer) = read(runtime, target, "sys/replication/dr/status").await {
+        if let Some(mut answer) = read_public_path(runtime, target, "sys/replication/dr/status").await {
             return Some(answer["data"].take());
         }
     }

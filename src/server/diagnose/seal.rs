@@ -6,9 +6,9 @@ use std::sync::Arc;
 use super::Report;
 use crate::config::Config;
 use crate::runtime::Runtime;
-use crate::seal::kms::{self, Remedy};
+use crate::seal::kms::{self, RetryClass};
 
-pub(super) async fn services(
+pub(super) async fn check_seal_services(
     runtime: &Runtime,
     config: &Config,
     environment: &BTreeMap<String, String>,
@@ -17,7 +17,7 @@ pub(super) async fn services(
     let environment = Arc::new(environment.clone());
     for stanza in config.seals.iter().filter(|stanza| !stanza.disabled) {
         let name = format!("seal {:?}", stanza.name);
-        let service = match kms::open(stanza, runtime, &environment).await {
+        let service = match kms::create_kms(stanza, runtime, &environment).await {
             Ok(Some(service)) => service,
             Ok(None) => {
                 report.success("seal", "this server is unsealed with shares, which people enter after each start");
@@ -34,9 +34,11 @@ pub(super) async fn services(
                 "seal",
                 format!("{name}: {error}"),
                 match error.remedy {
-                    Remedy::Wait => "check that this machine can reach the service: until then the server stays sealed",
-                    Remedy::Person => "allow the server's identity to encrypt and decrypt with this key",
-                    Remedy::Configuration => "correct the stanza",
+                    RetryClass::Wait => {
+                        "check that this machine can reach the service: until then the server stays sealed"
+                    }
+                    RetryClass::Person => "allow the server's identity to encrypt and decrypt with this key",
+                    RetryClass::Configuration => "correct the stanza",
                 },
             ),
         }

@@ -12,11 +12,11 @@ const FOLDERS: [&str; 4] =
 const UNIT: &str = "holdfast.service";
 
 /// The settings of the unit, with those of its drop-in files.
-pub(super) struct Unit(BTreeMap<String, String>);
+pub(super) struct SystemdUnit(BTreeMap<String, String>);
 
-impl Unit {
+impl SystemdUnit {
     /// Returns the unit if it starts a server with one of these configuration files.
-    pub(super) async fn of(disk: &Disk, configs: &[PathBuf]) -> Option<Unit> {
+    pub(super) async fn find(disk: &Disk, configs: &[PathBuf]) -> Option<SystemdUnit> {
         let (mut main, mut drop_ins) = (None, BTreeMap::new());
         for folder in FOLDERS.map(Path::new) {
             if main.is_none() {
@@ -38,7 +38,7 @@ impl Unit {
         }
         let mut words = settings.get("ExecStart")?.split([' ', '=']);
         let is_started = words.any(|word| configs.iter().any(|config| config == Path::new(word)));
-        is_started.then_some(Unit(settings))
+        is_started.then_some(SystemdUnit(settings))
     }
 
     /// Returns a soft limit, with `u64::MAX` for `infinity`; `None` if the unit sets none (systemd.exec(5)).
@@ -67,7 +67,7 @@ mod tests {
             disk.replace(Path::new(path), text.into()).await.unwrap();
         };
         let limits = async |config: &str| {
-            let unit = Unit::of(&disk, &[config.into()]).await?;
+            let unit = SystemdUnit::find(&disk, &[config.into()]).await?;
             Some([unit.limit("LimitNOFILE"), unit.limit("LimitMEMLOCK")])
         };
         assert_eq!(limits("/etc/vault.d/vault.hcl").await, None);

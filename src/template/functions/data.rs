@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 
 use serde_json::Value as Json;
 
-use super::super::print::{fits, float};
+use super::super::print::{check_length, format_float};
 use super::super::value::Value;
 use super::{Function, Result, function};
 use crate::text::yaml;
 
 pub const ALL: &[Function] = &[
-    function("toJSON", 1, 1, |_, a| Ok(for_pages(&a.any(0).to_json().to_string()).into())),
-    function("toJSONPretty", 1, 1, |_, a| Ok(for_pages(&pretty(a.any(0))?).into())),
-    function("toUnescapedJSON", 1, 1, |_, a| Ok(a.any(0).to_json().to_string().into())),
-    function("toUnescapedJSONPretty", 1, 1, |_, a| Ok(pretty(a.any(0))?.into())),
-    function("toYAML", 1, 1, |_, a| Ok(yaml::document(&a.any(0).json_with(float)).trim().into())),
+    function("toJSON", 1, 1, |_, a| Ok(escape_json_for_html(&a.value(0).to_json().to_string()).into())),
+    function("toJSONPretty", 1, 1, |_, a| Ok(escape_json_for_html(&to_pretty_json(a.value(0))?).into())),
+    function("toUnescapedJSON", 1, 1, |_, a| Ok(a.value(0).to_json().to_string().into())),
+    function("toUnescapedJSONPretty", 1, 1, |_, a| Ok(to_pretty_json(a.value(0))?.into())),
+    function("toYAML", 1, 1, |_, a| Ok(yaml::format_document(&a.value(0).to_json_with(format_float)).trim().into())),
     function("toTOML", 1, 1, |_, a| {
         let mut out = String::new();
-        toml(a.map(0)?, "", 0, &mut out)?;
+        write_toml_table(a.map(0)?, "", 0, &mut out)?;
         Ok(out.trim().into())
     }),
     function("parseJSON", 1, 1, |_, a| parse_json(a.text(0)?)),
@@ -28,7 +28,7 @@ pub const ALL: &[Function] = &[
                 Some(place) => format!("invalid YAML at line {}, column {}", place.line(), place.column()),
                 None => "invalid YAML".to_string(),
             })?;
-            of_yaml(yaml)
+            from_yaml(yaml)
         }
     }),
 ];
@@ -42,15 +42,15 @@ pub fn parse_json(text: &str) -> Result<Value> {
     Ok(Value::of_document(&json?))
 }
 
-pub fn pretty(value: &Value) -> Result<String> {
+pub fn to_pretty_json(value: &Value) -> Result<String> {
     let text = serde_json::to_string_pretty(&value.to_json()).map_err(|error| error.to_string())?;
-    fits(text.len())?;
+    check_length(text.len())?;
     Ok(text)
 }
 
 /// Escapes the characters that could start an HTML tag, as Go does in JSON. Outside of strings, JSON
 /// contains none of them.
-pub fn for_pages(json: &str) -> String {
+pub fn escape_json_for_html(json: &str) -> String {
     let mut out = String::with_capacity(json.len());
     for c in json.chars() {
         match c {
@@ -61,7 +61,7 @@ pub fn for_pages(json: &str) -> String {
     out
 }
 
-fn of_yaml(yaml: serde_yaml_ng::Value) -> Result<Value> {
+fn from_yaml(yaml: serde_yaml_ng::Value) -> Result<Value> {
     use serde_yaml_ng::Value as Yaml;
     Ok(match yaml {
         Yaml::Null => Value::Nil,
@@ -72,18 +72,18 @@ fn of_yaml(yaml: serde_yaml_ng::Value) -> Result<Value> {
         },
         Yaml::String(text) => text.into(),
         Yaml::Sequence(values) => {
-            values.into_iter().map(of_yaml).collect::<Result<Vec<Value>>>()?.into_iter().collect()
+            values.into_iter().map(from_yaml).collect::<Result<Vec<Value>>>()?.into_iter().collect()
         }
         Yaml::Mapping(pairs) => {
-            let pairs = pairs.into_iter().map(|(key, value)| Ok((of_yaml(key)?.to_text(), of_yaml(value)?)));
+            let pairs = pairs.into_iter().map(|(key, value)| Ok((from_yaml(key)?.to_text(), from_yaml(value)?)));
             pairs.collect::<Result<Vec<(String, Value)>>>()?.into_iter().collect()
         }
-        Yaml::Tagged(tagged) => of_yaml(tagged.value)?,
+        Yaml::Tagged(tagged) => from_yaml(tagged.value)?,
     })
 }
 
 /// Writes a table: its own values first, then its tables, indented by their depth.
-fn toml(table: &BTreeMap<String, Value>, name: &str, depth: usize, out: &mut String) -> Result<()> {
+fn write_toml_table(table: &BTreeMap<String, Value>, name: &str, depth: usize, out: &mut String) -> Result<()> {
     let indent = "  ".repeat(depth);
     for (key, value) in table {
         if let Some(value) = toml_value(value)? {
@@ -94,7 +94,7 @@ fn toml(table: &BTreeMap<String, Value>, name: &str, depth: usize, out: &mut Str
         let name = if name.is_empty() { toml_key(key) } else { format!("{name}.{}", toml_key(key)) };
         let (tables, head): (&[Value], String) = match value {
             Value::Map(_) => (std::slice::from_ref(value), format!("[{name}]")),
-            Value::List(values) if is_tables(values) => (values, format!("[[{name}]]")),
+            Value::List(values) if is_table_array(values) => (values, format!("[[{name}]]")),
             _ => continue,
         };
         for inner in tables {
@@ -102,13 +102,13 @@ fn toml(table: &BTreeMap<String, Value>, name: &str, depth: usize, out: &mut Str
             // Separate top-level tables by a blank line.
             let blank = if out.is_empty() || depth > 0 { "" } else { "\n" };
             out.push_str(&format!("{blank}{indent}{head}\n"));
-            toml(inner, &name, depth + 1, out)?;
+            write_toml_table(inner, &name, depth + 1, out)?;
         }
     }
-    fits(out.len())
+    check_length(out.len())
 }
 
-fn is_tables(values: &[Value]) -> bool {
+fn is_table_array(values: &[Value]) -> bool {
     !values.is_empty() && values.iter().all(|value| matches!(value, Value::Map(_)))
 }
 
@@ -137,7 +137,7 @@ fn toml_text(text: &str) -> String {
 fn toml_value(value: &Value) -> Result<Option<String>> {
     Ok(Some(match value {
         Value::Nil | Value::Map(_) | Value::Scratch | Value::Record(_) => return Ok(None),
-        Value::List(values) if is_tables(values) => return Ok(None),
+        Value::List(values) if is_table_array(values) => return Ok(None),
         Value::List(values) => {
             let inner = values.iter().map(|value| {
                 toml_value(value)?

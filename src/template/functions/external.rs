@@ -2,24 +2,24 @@
 
 use std::collections::BTreeMap;
 
-use super::super::run::Machine;
+use super::super::run::Interpreter;
 use super::super::value::Value;
-use super::super::{Query, Written};
+use super::super::{ExtraFile, Query};
 use super::{ANY, Args, Function, Result, function};
 
 pub const ALL: &[Function] = &[
     function("secret", 1, ANY, |machine, a| {
-        let path = path(a.text(0)?)?;
-        machine.ask(if a.len() == 1 { Query::Read(path) } else { Query::Write(path, pairs(a)?) })
+        let path = normalize_path(a.text(0)?)?;
+        machine.resolve_query(if a.len() == 1 { Query::Read(path) } else { Query::Write(path, parse_pairs(a)?) })
     }),
-    function("secrets", 1, 1, |machine, a| machine.ask(Query::List(path(a.text(0)?)?))),
+    function("secrets", 1, 1, |machine, a| machine.resolve_query(Query::List(normalize_path(a.text(0)?)?))),
     function("pkiCert", 1, ANY, |machine, a| {
-        let query = Query::Certificate(path(a.text(0)?)?, pairs(a)?);
-        machine.ask(query)
+        let query = Query::Certificate(normalize_path(a.text(0)?)?, parse_pairs(a)?);
+        machine.resolve_query(query)
     }),
     function("file", 1, 1, |machine, a| match a.text(0)? {
         "" => Ok("".into()),
-        path => machine.ask(Query::File(path.to_string())),
+        path => machine.resolve_query(Query::File(path.to_string())),
     }),
     function("env", 1, 1, |machine, a| Ok((machine.world.variable)(a.text(0)?).unwrap_or_default().into())),
     function("mustEnv", 1, 1, |machine, a| {
@@ -32,7 +32,7 @@ pub const ALL: &[Function] = &[
         Some(value) => Ok(value.into()),
         None => Ok(a.text(1)?.into()),
     }),
-    function("executeTemplate", 1, 2, |machine, a| machine.execute(a.text(0)?, a.any(1).clone())),
+    function("executeTemplate", 1, 2, |machine, a| machine.render_to_value(a.text(0)?, a.value(1).clone())),
     function("scratch", 0, 0, |_, _| Ok(Value::Scratch)),
     function("writeToFile", 5, 6, |machine, a| {
         let mode = u32::from_str_radix(a.text(3)?, 8).ok().filter(|mode| *mode <= 0o7777);
@@ -47,13 +47,13 @@ pub const ALL: &[Function] = &[
             return Err("the path is empty".into());
         }
         let appends = flags.contains("append");
-        machine.written.push(Written { path, user, group, mode, appends, content: content.into() });
+        machine.written.push(ExtraFile { path, user, group, mode, appends, content: content.into() });
         Ok("".into())
     }),
 ];
 
 /// Returns the path in the server's form.
-fn path(text: &str) -> Result<String> {
+fn normalize_path(text: &str) -> Result<String> {
     match text.trim().trim_matches('/') {
         "" => Err("the path is empty".into()),
         path => Ok(path.to_string()),
@@ -61,7 +61,7 @@ fn path(text: &str) -> Result<String> {
 }
 
 /// Reads the `key=value` arguments after the path.
-fn pairs(a: Args<'_>) -> Result<BTreeMap<String, String>> {
+fn parse_pairs(a: Args<'_>) -> Result<BTreeMap<String, String>> {
     let mut pairs = BTreeMap::new();
     for at in 1..a.len() {
         let text = a.text(at)?;
@@ -69,14 +69,14 @@ fn pairs(a: Args<'_>) -> Result<BTreeMap<String, String>> {
             continue;
         }
         // Do not show the text in the error: it may contain a secret.
-        let Some((key, value)) = text.split_once('=') else { return a.wrong(at, "of the form \"key=value\"") };
+        let Some((key, value)) = text.split_once('=') else { return a.type_error(at, "of the form \"key=value\"") };
         pairs.insert(key.trim().to_string(), value.trim().to_string());
     }
     Ok(pairs)
 }
 
 /// Runs a function of the template's scratchpad, such as `scratch.Set "key" "value"`.
-pub fn scratch(machine: &mut Machine<'_>, name: &str, values: &[Value]) -> Result<Value> {
+pub fn call_scratch(machine: &mut Interpreter<'_>, name: &str, values: &[Value]) -> Result<Value> {
     let a = Args(values);
     let needs = match name {
         "Key" | "Get" | "MapValues" => 1,
@@ -100,7 +100,7 @@ pub fn scratch(machine: &mut Machine<'_>, name: &str, values: &[Value]) -> Resul
             };
         }
         "SetX" if known.is_some() => return Ok("".into()),
-        "Set" | "SetX" => a.any(1).clone(),
+        "Set" | "SetX" => a.value(1).clone(),
         _ => {
             let mut map = match known {
                 Some(Value::Map(map)) => (**map).clone(),
@@ -111,11 +111,11 @@ pub fn scratch(machine: &mut Machine<'_>, name: &str, values: &[Value]) -> Resul
             if name == "MapSetX" && map.contains_key(inner) {
                 return Ok("".into());
             }
-            map.insert(inner.to_string(), a.any(2).clone());
+            map.insert(inner.to_string(), a.value(2).clone());
             map.into_iter().collect()
         }
     };
-    let value = machine.admit(value)?;
+    let value = machine.check_size(value)?;
     machine.scratch.insert(key, value);
     Ok("".into())
 }

@@ -3,42 +3,42 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
-use super::super::compare::{order, same};
-use super::super::run::shared;
+use super::super::compare::{are_equal, compare_values};
+use super::super::run::make_list;
 use super::super::value::Value;
 use super::{ANY, Args, Function, Result, function};
 
 /// Go's own functions.
 pub const GO: &[Function] = &[
     // The machine evaluates `and` and `or` itself, because they skip arguments that they do not need.
-    function("and", 1, ANY, |_, a| Ok(a.any(a.len() - 1).clone())),
-    function("or", 1, ANY, |_, a| Ok(a.any(a.len() - 1).clone())),
-    function("not", 1, 1, |_, a| Ok((!a.any(0).is_true()).into())),
+    function("and", 1, ANY, |_, a| Ok(a.value(a.len() - 1).clone())),
+    function("or", 1, ANY, |_, a| Ok(a.value(a.len() - 1).clone())),
+    function("not", 1, 1, |_, a| Ok((!a.value(0).is_true()).into())),
     function("eq", 2, ANY, |_, a| {
         for other in &a.0[1..] {
-            if same(a.any(0), other)? {
+            if are_equal(a.value(0), other)? {
                 return Ok(true.into());
             }
         }
         Ok(false.into())
     }),
-    function("ne", 2, 2, |_, a| Ok((!same(a.any(0), a.any(1))?).into())),
-    function("lt", 2, 2, |_, a| Ok((order(a.any(0), a.any(1))? == Some(Ordering::Less)).into())),
-    function("le", 2, 2, |_, a| Ok(order(a.any(0), a.any(1))?.is_some_and(Ordering::is_le).into())),
-    function("gt", 2, 2, |_, a| Ok((order(a.any(0), a.any(1))? == Some(Ordering::Greater)).into())),
-    function("ge", 2, 2, |_, a| Ok(order(a.any(0), a.any(1))?.is_some_and(Ordering::is_ge).into())),
+    function("ne", 2, 2, |_, a| Ok((!are_equal(a.value(0), a.value(1))?).into())),
+    function("lt", 2, 2, |_, a| Ok((compare_values(a.value(0), a.value(1))? == Some(Ordering::Less)).into())),
+    function("le", 2, 2, |_, a| Ok(compare_values(a.value(0), a.value(1))?.is_some_and(Ordering::is_le).into())),
+    function("gt", 2, 2, |_, a| Ok((compare_values(a.value(0), a.value(1))? == Some(Ordering::Greater)).into())),
+    function("ge", 2, 2, |_, a| Ok(compare_values(a.value(0), a.value(1))?.is_some_and(Ordering::is_ge).into())),
     function("len", 1, 1, |_, a| {
-        let length = match a.any(0) {
+        let length = match a.value(0) {
             Value::Text(text) | Value::Number(text) => text.len(),
             Value::Bytes(bytes) => bytes.len(),
             Value::List(values) => values.len(),
             Value::Map(map) => map.len(),
-            _ => return a.wrong(0, "a string, a list or a map"),
+            _ => return a.type_error(0, "a string, a list or a map"),
         };
-        Ok(count(length))
+        Ok(count_to_value(length))
     }),
     function("index", 1, ANY, |_, a| {
-        let mut value = a.any(0).clone();
+        let mut value = a.value(0).clone();
         for at in 1..a.len() {
             value = index(&value, a, at)?;
         }
@@ -48,34 +48,38 @@ pub const GO: &[Function] = &[
 ];
 
 pub const ALL: &[Function] = &[
-    function("in", 2, 2, |_, a| Ok(holds(a.any(0), a.any(1)).into())),
-    function("contains", 2, 2, |_, a| Ok(holds(a.any(1), a.any(0)).into())),
-    function("containsAll", 2, 2, |_, a| Ok(a.list(0)?.iter().all(|value| holds(a.any(1), value)).into())),
-    function("containsAny", 2, 2, |_, a| Ok(a.list(0)?.iter().any(|value| holds(a.any(1), value)).into())),
-    function("containsNone", 2, 2, |_, a| Ok((!a.list(0)?.iter().any(|value| holds(a.any(1), value))).into())),
-    function("containsNotAll", 2, 2, |_, a| Ok((!a.list(0)?.iter().all(|value| holds(a.any(1), value))).into())),
-    function("byKey", 1, 1, |_, a| by_key(a)),
+    function("in", 2, 2, |_, a| Ok(contains_value(a.value(0), a.value(1)).into())),
+    function("contains", 2, 2, |_, a| Ok(contains_value(a.value(1), a.value(0)).into())),
+    function("containsAll", 2, 2, |_, a| Ok(a.list(0)?.iter().all(|value| contains_value(a.value(1), value)).into())),
+    function("containsAny", 2, 2, |_, a| Ok(a.list(0)?.iter().any(|value| contains_value(a.value(1), value)).into())),
+    function("containsNone", 2, 2, |_, a| {
+        Ok((!a.list(0)?.iter().any(|value| contains_value(a.value(1), value))).into())
+    }),
+    function("containsNotAll", 2, 2, |_, a| {
+        Ok((!a.list(0)?.iter().all(|value| contains_value(a.value(1), value))).into())
+    }),
+    function("byKey", 1, 1, |_, a| group_by_key(a)),
     function("explode", 1, 1, |_, a| {
         let mut all = BTreeMap::new();
         for pair in a.list(0)? {
-            let Value::Map(pair) = pair else { return a.wrong(0, "a list of pairs with Key and Value") };
+            let Value::Map(pair) = pair else { return a.type_error(0, "a list of pairs with Key and Value") };
             let Some(Value::Text(key)) = pair.get("Key") else { return Err("a pair has no Key".into()) };
-            put(&mut all, key, pair.get("Value").cloned().unwrap_or(Value::Nil))?;
+            insert_nested(&mut all, key, pair.get("Value").cloned().unwrap_or(Value::Nil))?;
         }
         Ok(all.into_iter().map(|(key, tree)| (key, tree.into())).collect())
     }),
     function("explodeMap", 1, 1, |_, a| {
         let mut all = BTreeMap::new();
         for (key, value) in a.map(0)? {
-            put(&mut all, key, value.clone())?;
+            insert_nested(&mut all, key, value.clone())?;
         }
         Ok(all.into_iter().map(|(key, tree)| (key, tree.into())).collect())
     }),
-    function("mergeMap", 2, 2, |_, a| merged(a.any(0), a.any(1), false)),
-    function("mergeMapWithOverride", 2, 2, |_, a| merged(a.any(0), a.any(1), true)),
+    function("mergeMap", 2, 2, |_, a| merge_maps(a.value(0), a.value(1), false)),
+    function("mergeMapWithOverride", 2, 2, |_, a| merge_maps(a.value(0), a.value(1), true)),
 ];
 
-pub fn count(number: usize) -> Value {
+pub fn count_to_value(number: usize) -> Value {
     Value::Int(i64::try_from(number).unwrap_or(i64::MAX))
 }
 
@@ -106,30 +110,30 @@ fn slice(a: Args<'_>) -> Result<Value> {
             false => Err(format!("{from} to {to} is outside of the {length} elements").into()),
         }
     };
-    match a.any(0) {
+    match a.value(0) {
         Value::Text(text) if a.len() < 4 => Ok(Value::of_bytes(text.as_bytes()[range(text.len())?].to_vec())),
         Value::Bytes(bytes) if a.len() < 4 => Ok(Value::of_bytes(bytes[range(bytes.len())?].to_vec())),
-        Value::List(values) => Ok(shared(values[range(values.len())?].to_vec())),
-        _ => a.wrong(0, "a string or a list"),
+        Value::List(values) => Ok(make_list(values[range(values.len())?].to_vec())),
+        _ => a.type_error(0, "a string or a list"),
     }
 }
 
 /// Returns whether a list contains an element, or a string a part.
-pub fn holds(all: &Value, wanted: &Value) -> bool {
+pub fn contains_value(all: &Value, wanted: &Value) -> bool {
     match (all, wanted) {
-        (Value::List(values), wanted) => values
-            .iter()
-            .any(|value| !matches!(value, Value::Nil | Value::Bool(_)) && same(value, wanted).is_ok_and(|same| same)),
+        (Value::List(values), wanted) => values.iter().any(|value| {
+            !matches!(value, Value::Nil | Value::Bool(_)) && are_equal(value, wanted).is_ok_and(|same| same)
+        }),
         (Value::Text(text), Value::Text(part)) => text.contains(&**part),
         _ => false,
     }
 }
 
 /// Groups pairs by the first part of their keys.
-fn by_key(a: Args<'_>) -> Result<Value> {
+fn group_by_key(a: Args<'_>) -> Result<Value> {
     let mut groups: BTreeMap<String, BTreeMap<String, Value>> = BTreeMap::new();
     for pair in a.list(0)? {
-        let Value::Map(pair) = pair else { return a.wrong(0, "a list of pairs with Key and Value") };
+        let Value::Map(pair) = pair else { return a.type_error(0, "a list of pairs with Key and Value") };
         let Some(Value::Text(key)) = pair.get("Key") else { return Err("a pair has no Key".into()) };
         let Some((first, rest)) = key.split_once('/').filter(|(_, rest)| !rest.is_empty()) else { continue };
         let mut pair = (**pair).clone();
@@ -157,7 +161,7 @@ impl From<Tree> for Value {
 const PARTS_MAX: usize = 50;
 
 /// Inserts a value at `a/b/c`, as nested maps.
-fn put(all: &mut BTreeMap<String, Tree>, key: &str, value: Value) -> Result<()> {
+fn insert_nested(all: &mut BTreeMap<String, Tree>, key: &str, value: Value) -> Result<()> {
     let parts: Vec<&str> = key.split('/').collect();
     if parts.len() > PARTS_MAX {
         return Err(format!("a key has more than {PARTS_MAX} parts").into());
@@ -177,14 +181,14 @@ fn put(all: &mut BTreeMap<String, Tree>, key: &str, value: Value) -> Result<()> 
 }
 
 /// Merges two maps. If both have a value that is not a map, the first one wins, or with `overrides` the second.
-fn merged(first: &Value, second: &Value, overrides: bool) -> Result<Value> {
+fn merge_maps(first: &Value, second: &Value, overrides: bool) -> Result<Value> {
     let (Value::Map(first), Value::Map(second)) = (first, second) else {
         return Err(format!("expected two maps, not {} and {}", first.kind(), second.kind()).into());
     };
     let mut all = (**first).clone();
     for (key, value) in second.iter() {
         let merged = match all.get(key) {
-            Some(old @ Value::Map(_)) if matches!(value, Value::Map(_)) => merged(old, value, overrides)?,
+            Some(old @ Value::Map(_)) if matches!(value, Value::Map(_)) => merge_maps(old, value, overrides)?,
             Some(old) if old.is_true() && !(overrides && value.is_true()) => old.clone(),
             _ => value.clone(),
         };

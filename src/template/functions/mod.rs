@@ -2,9 +2,9 @@
 
 mod data;
 mod digests;
+mod external;
 mod lists;
 mod numbers;
-mod external;
 mod sprig;
 mod strings;
 mod time;
@@ -12,19 +12,19 @@ mod time;
 use std::fmt;
 
 use super::Functions;
-use super::run::{Failure, Machine};
+use super::run::{Failure, Interpreter};
 use super::value::Value;
 
-pub use numbers::numbers;
-pub use external::scratch;
-pub use time::layout;
+pub use external::call_scratch;
+pub use numbers::number_range;
+pub use time::format_time;
 
 type Result<T> = std::result::Result<T, Failure>;
 
 #[derive(Clone, Copy)]
-enum Run {
+enum Implementation {
     /// A function of this module.
-    Own(fn(&mut Machine<'_>, Args<'_>) -> Result<Value>),
+    BuiltIn(fn(&mut Interpreter<'_>, Args<'_>) -> Result<Value>),
     /// A function that the caller of the template runs.
     Caller,
 }
@@ -37,7 +37,7 @@ pub struct Function {
     least: usize,
     /// Maximum number of arguments.
     most: usize,
-    run: Run,
+    run: Implementation,
 }
 
 /// No maximum number of arguments.
@@ -47,9 +47,9 @@ const fn function(
     name: &'static str,
     least: usize,
     most: usize,
-    run: fn(&mut Machine<'_>, Args<'_>) -> Result<Value>,
+    run: fn(&mut Interpreter<'_>, Args<'_>) -> Result<Value>,
 ) -> Function {
-    Function { name, least, most, run: Run::Own(run) }
+    Function { name, least, most, run: Implementation::BuiltIn(run) }
 }
 
 impl fmt::Debug for Function {
@@ -101,7 +101,7 @@ const ALIASES: &[(&str, &str)] =
     &[("sprig_tuple", "sprig_list"), ("sprig_push", "sprig_append"), ("sprig_trimall", "sprig_trimAll")];
 
 /// Finds a function by name. As in Go, a function of the caller hides a built-in one.
-pub fn named(name: &str, functions: Functions) -> std::result::Result<&'static Function, String> {
+pub fn find_function(name: &str, functions: Functions) -> std::result::Result<&'static Function, String> {
     let find = |tables: &[&'static [Function]], wanted: &str| {
         tables.iter().flat_map(|table| table.iter()).find(|function| function.name == wanted)
     };
@@ -123,15 +123,15 @@ pub fn named(name: &str, functions: Functions) -> std::result::Result<&'static F
 
 /// Returns the names of all functions.
 #[cfg(test)]
-pub fn names() -> impl Iterator<Item = &'static str> {
+pub fn function_names() -> impl Iterator<Item = &'static str> {
     GO.iter().chain(CONSUL_TEMPLATE).flat_map(|table| table.iter()).map(|function| function.name)
 }
 
 impl Function {
-    /// Declares a function that the caller of [`Template::fill`](super::Template::fill) runs, with its minimum and
+    /// Declares a function that the caller of [`Template::render_short`](super::Template::fill) runs, with its minimum and
     /// maximum number of arguments.
-    pub const fn of_caller(name: &'static str, least: usize, most: usize) -> Function {
-        Function { name, least, most, run: Run::Caller }
+    pub const fn caller_defined(name: &'static str, least: usize, most: usize) -> Function {
+        Function { name, least, most, run: Implementation::Caller }
     }
 
     /// Returns whether the function skips arguments that it does not need.
@@ -140,7 +140,7 @@ impl Function {
     }
 
     /// Calls the function. Errors contain its name.
-    pub fn call(&self, machine: &mut Machine<'_>, values: &[Value]) -> Result<Value> {
+    pub fn call(&self, machine: &mut Interpreter<'_>, values: &[Value]) -> Result<Value> {
         if values.len() < self.least || values.len() > self.most {
             let wanted = match (self.least, self.most) {
                 (least, ANY) => format!("{least} or more arguments"),
@@ -151,10 +151,10 @@ impl Function {
             return Err(format!("{} needs {wanted}, not {}", self.name, values.len()).into());
         }
         let result = match self.run {
-            Run::Own(run) => run(machine, Args(values)),
-            Run::Caller => machine.call_caller(self.name, values),
+            Implementation::BuiltIn(run) => run(machine, Args(values)),
+            Implementation::Caller => machine.call_caller_function(self.name, values),
         };
-        let result = result.and_then(|value| machine.admit(value));
+        let result = result.and_then(|value| machine.check_size(value));
         result.map_err(|failure| match failure {
             Failure::Reason(reason) => Failure::Reason(format!("{}: {reason}", self.name)),
             stop @ Failure::Stop(_) => stop,
@@ -171,52 +171,52 @@ impl<'a> Args<'a> {
         self.0.len()
     }
 
-    fn any(self, at: usize) -> &'a Value {
+    fn value(self, at: usize) -> &'a Value {
         self.0.get(at).unwrap_or(&Value::Nil)
     }
 
-    fn wrong<T>(self, at: usize, wanted: &str) -> Result<T> {
-        Err(format!("argument {} must be {wanted}, not {}", at + 1, self.any(at).kind()).into())
+    fn type_error<T>(self, at: usize, wanted: &str) -> Result<T> {
+        Err(format!("argument {} must be {wanted}, not {}", at + 1, self.value(at).kind()).into())
     }
 
     fn text(self, at: usize) -> Result<&'a str> {
-        match self.any(at) {
+        match self.value(at) {
             Value::Text(text) | Value::Number(text) => Ok(text),
-            _ => self.wrong(at, "a string"),
+            _ => self.type_error(at, "a string"),
         }
     }
 
     /// Returns a string argument as bytes, which need not be UTF-8.
     fn bytes(self, at: usize) -> Result<&'a [u8]> {
-        match self.any(at) {
+        match self.value(at) {
             Value::Bytes(bytes) => Ok(bytes),
             _ => self.text(at).map(str::as_bytes),
         }
     }
 
-    fn whole(self, at: usize) -> Result<i64> {
-        match self.any(at).as_number() {
+    fn integer(self, at: usize) -> Result<i64> {
+        match self.value(at).as_number() {
             Value::Int(number) => Ok(number),
-            _ => self.wrong(at, "a whole number"),
+            _ => self.type_error(at, "a whole number"),
         }
     }
 
     fn size(self, at: usize) -> Result<usize> {
-        usize::try_from(self.whole(at)?).or_else(|_| self.wrong(at, "a number that is not negative"))
+        usize::try_from(self.integer(at)?).or_else(|_| self.type_error(at, "a number that is not negative"))
     }
 
     fn list(self, at: usize) -> Result<&'a [Value]> {
-        match self.any(at) {
+        match self.value(at) {
             Value::List(values) => Ok(values),
             Value::Nil => Ok(&[]),
-            _ => self.wrong(at, "a list"),
+            _ => self.type_error(at, "a list"),
         }
     }
 
     fn map(self, at: usize) -> Result<&'a std::collections::BTreeMap<String, Value>> {
-        match self.any(at) {
+        match self.value(at) {
             Value::Map(map) => Ok(map),
-            _ => self.wrong(at, "a map"),
+            _ => self.type_error(at, "a map"),
         }
     }
 }

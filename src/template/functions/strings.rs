@@ -3,39 +3,39 @@
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, URL_SAFE};
 
-use super::super::print::{self, fits};
+use super::super::print::{self, check_length};
 use super::super::value::Value;
 use super::{ANY, Args, Function, Result, function};
 
 /// Go's own functions.
 pub const GO: &[Function] = &[
-    function("print", 0, ANY, |_, a| Ok(Value::of_bytes(print::joined(a.0)?))),
+    function("print", 0, ANY, |_, a| Ok(Value::of_bytes(print::join_values(a.0)?))),
     function("println", 0, ANY, |_, a| {
         let mut out = Vec::new();
         for (at, value) in a.0.iter().enumerate() {
             if at > 0 {
                 out.push(b' ');
             }
-            print::plain(value, &mut out);
-            fits(out.len())?;
+            print::write_value(value, &mut out);
+            check_length(out.len())?;
         }
         out.push(b'\n');
         Ok(Value::of_bytes(out))
     }),
-    function("printf", 1, ANY, |_, a| Ok(Value::of_bytes(print::formatted(a.text(0)?, &a.0[1..])?))),
-    function("html", 0, ANY, |_, a| escaped(a, html)),
-    function("js", 0, ANY, |_, a| escaped(a, js)),
+    function("printf", 1, ANY, |_, a| Ok(Value::of_bytes(print::sprintf(a.text(0)?, &a.0[1..])?))),
+    function("html", 0, ANY, |_, a| escape_with(a, escape_html_char)),
+    function("js", 0, ANY, |_, a| escape_with(a, escape_js_char)),
     function("urlquery", 0, ANY, |_, a| {
-        let bytes = print::joined(a.0)?;
-        fits(bytes.len().saturating_mul(3))?;
-        Ok(percent(&bytes).into())
+        let bytes = print::join_values(a.0)?;
+        check_length(bytes.len().saturating_mul(3))?;
+        Ok(escape_query(&bytes).into())
     }),
 ];
 
 pub const ALL: &[Function] = &[
     function("toLower", 1, 1, |_, a| Ok(a.text(0)?.to_lowercase().into())),
     function("toUpper", 1, 1, |_, a| Ok(a.text(0)?.to_uppercase().into())),
-    function("toTitle", 1, 1, |_, a| Ok(title(a.text(0)?).into())),
+    function("toTitle", 1, 1, |_, a| Ok(to_title_case(a.text(0)?).into())),
     function("trimSpace", 1, 1, |_, a| Ok(a.text(0)?.trim().into())),
     function("trim", 2, 2, |_, a| {
         let cut = a.text(0)?;
@@ -65,17 +65,17 @@ pub const ALL: &[Function] = &[
         Ok(pairs.collect())
     }),
     function("join", 2, 2, |_, a| join(a.text(0)?, a.list(1)?)),
-    function("regexMatch", 2, 2, |_, a| Ok(pattern(a.text(0)?)?.is_match(a.text(1)?).into())),
+    function("regexMatch", 2, 2, |_, a| Ok(compile_regex(a.text(0)?)?.is_match(a.text(1)?).into())),
     function("regexReplaceAll", 3, 3, |_, a| replace_pattern(a.text(0)?, a.text(1)?, a.text(2)?)),
     function("base64Encode", 1, 1, |_, a| Ok(STANDARD.encode(a.bytes(0)?).into())),
-    function("base64Decode", 1, 1, |_, a| decoded(&STANDARD, a.text(0)?)),
+    function("base64Decode", 1, 1, |_, a| decode_base64(&STANDARD, a.text(0)?)),
     function("base64URLEncode", 1, 1, |_, a| Ok(URL_SAFE.encode(a.bytes(0)?).into())),
-    function("base64URLDecode", 1, 1, |_, a| decoded(&URL_SAFE, a.text(0)?)),
+    function("base64URLDecode", 1, 1, |_, a| decode_base64(&URL_SAFE, a.text(0)?)),
 ];
 
-fn escaped(a: Args<'_>, one: fn(char) -> Option<String>) -> Result<Value> {
-    let bytes = print::joined(a.0)?;
-    fits(bytes.len().saturating_mul(6))?;
+fn escape_with(a: Args<'_>, one: fn(char) -> Option<String>) -> Result<Value> {
+    let bytes = print::join_values(a.0)?;
+    check_length(bytes.len().saturating_mul(6))?;
     let mut out = String::new();
     for c in String::from_utf8_lossy(&bytes).chars() {
         match one(c) {
@@ -86,7 +86,7 @@ fn escaped(a: Args<'_>, one: fn(char) -> Option<String>) -> Result<Value> {
     Ok(out.into())
 }
 
-fn html(c: char) -> Option<String> {
+fn escape_html_char(c: char) -> Option<String> {
     let escaped = match c {
         '\0' => "\u{fffd}",
         '"' => "&#34;",
@@ -99,7 +99,7 @@ fn html(c: char) -> Option<String> {
     Some(escaped.to_string())
 }
 
-fn js(c: char) -> Option<String> {
+fn escape_js_char(c: char) -> Option<String> {
     match c {
         '\\' | '\'' | '"' => Some(format!("\\{c}")),
         '<' | '>' | '&' | '=' => Some(format!("\\u{:04X}", u32::from(c))),
@@ -109,14 +109,14 @@ fn js(c: char) -> Option<String> {
 }
 
 /// Escapes bytes for the query of a URL.
-fn percent(bytes: &[u8]) -> String {
+fn escape_query(bytes: &[u8]) -> String {
     use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_encode};
     const SET: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
     percent_encode(bytes, SET).to_string().replace("%20", "+")
 }
 
 /// Capitalizes the first letter of each word, and keeps the others.
-pub fn title(text: &str) -> String {
+pub fn to_title_case(text: &str) -> String {
     let (mut out, mut is_begun) = (String::with_capacity(text.len()), false);
     for c in text.chars() {
         match c.is_alphabetic() && !is_begun {
@@ -131,13 +131,13 @@ pub fn title(text: &str) -> String {
 
 pub fn replace(from: &str, to: &str, text: &str) -> Result<Value> {
     let found = if to.len() > from.len() { text.matches(from).count() } else { 0 };
-    fits(text.len().saturating_add(found.saturating_mul(to.len())))?;
+    check_length(text.len().saturating_add(found.saturating_mul(to.len())))?;
     Ok(text.replace(from, to).into())
 }
 
 /// Indents all lines that are not empty.
 pub fn indent(spaces: usize, text: &str) -> Result<Value> {
-    fits(text.len().saturating_add(text.lines().count().saturating_mul(spaces)))?;
+    check_length(text.len().saturating_add(text.lines().count().saturating_mul(spaces)))?;
     let prefix = " ".repeat(spaces);
     let mut out = String::new();
     for line in text.split_inclusive('\n') {
@@ -163,8 +163,8 @@ pub fn join(separator: &str, values: &[Value]) -> Result<Value> {
         if at > 0 {
             out.extend_from_slice(separator.as_bytes());
         }
-        print::plain(value, &mut out);
-        fits(out.len())?;
+        print::write_value(value, &mut out);
+        check_length(out.len())?;
     }
     Ok(Value::of_bytes(out))
 }
@@ -172,23 +172,23 @@ pub fn join(separator: &str, values: &[Value]) -> Result<Value> {
 /// Replaces all matches of a pattern. `$1` and `${name}` in `with` insert groups.
 pub fn replace_pattern(from: &str, with: &str, text: &str) -> Result<Value> {
     let (mut out, mut end) = (String::new(), 0);
-    for found in pattern(from)?.captures_iter(text) {
+    for found in compile_regex(from)?.captures_iter(text) {
         let Some(whole) = found.get(0) else { continue };
         out.push_str(&text[end..whole.start()]);
         found.expand(with, &mut out);
         end = whole.end();
-        fits(out.len())?;
+        check_length(out.len())?;
     }
     out.push_str(&text[end..]);
     Ok(out.into())
 }
 
-pub fn pattern(text: &str) -> Result<regex::Regex> {
+pub fn compile_regex(text: &str) -> Result<regex::Regex> {
     // The message may show the pattern, because the template's author wrote it.
     regex::Regex::new(text).map_err(|error| error.to_string().into())
 }
 
-pub fn decoded(engine: &impl Engine, text: &str) -> Result<Value> {
+pub fn decode_base64(engine: &impl Engine, text: &str) -> Result<Value> {
     // Like Go, ignore line ends.
     let text: String = text.chars().filter(|c| !matches!(c, '\r' | '\n')).collect();
     engine.decode(text).map(Value::of_bytes).map_err(|_| "invalid base64".into())

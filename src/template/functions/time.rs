@@ -9,10 +9,10 @@ use crate::runtime::UnixTime;
 pub const ALL: &[Function] = &[function("timestamp", 0, 1, |machine, a| {
     let now = machine.world.now;
     let text = match a.len() {
-        0 => layout(now, "2006-01-02T15:04:05Z07:00"),
+        0 => format_time(now, "2006-01-02T15:04:05Z07:00"),
         _ => match a.text(0)? {
             "unix" => now.seconds().to_string(),
-            form => layout(now, form),
+            form => format_time(now, form),
         },
     };
     Ok(Value::from(text))
@@ -58,11 +58,11 @@ const PARTS: &[(&str, &str)] = &[
 ];
 
 /// Formats a time in UTC by a Go layout: an example that shows the reference time 2006-01-02 15:04:05.
-pub fn layout(now: UnixTime, form: &str) -> String {
+pub fn format_time(now: UnixTime, form: &str) -> String {
     let time = Timestamp::from_nanosecond(i128::from(now.0)).unwrap_or_default();
     let (mut out, mut rest) = (String::new(), form);
     while let Some(first) = rest.chars().next() {
-        if let Some((text, length)) = fraction(now, rest) {
+        if let Some((text, length)) = format_fraction(now, rest) {
             out.push_str(&text);
             rest = &rest[length..];
             continue;
@@ -88,7 +88,7 @@ pub fn layout(now: UnixTime, form: &str) -> String {
 }
 
 /// Formats the fraction of a second: `.000` has a fixed number of digits, `.999` omits trailing zeros.
-fn fraction(now: UnixTime, form: &str) -> Option<(String, usize)> {
+fn format_fraction(now: UnixTime, form: &str) -> Option<(String, usize)> {
     let point = form.chars().next().filter(|c| matches!(c, '.' | ','))?;
     let digit = form[1..].chars().next().filter(|c| matches!(c, '0' | '9'))?;
     let count = form[1..].chars().take_while(|c| *c == digit).count();

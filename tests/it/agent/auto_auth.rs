@@ -6,9 +6,9 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use crate::logins::{mock_services, stock_client};
-use crate::support::agent::{Agent, approle};
-use crate::support::tls::Authority;
-use crate::support::{Cluster, call, until};
+use crate::support::agent::{Agent, create_approle};
+use crate::support::tls::TestCa;
+use crate::support::{Cluster, call, poll_until};
 
 /// The configuration of the guide for production.
 const GUIDE: &str = r#"
@@ -47,7 +47,7 @@ fn server(cluster: &Cluster) -> String {
 /// Returns the contents of a file once it exists and is not `former`.
 #[track_caller]
 fn written(path: &Path, former: &str) -> String {
-    until("the token is written", 20, || std::fs::read_to_string(path).ok().filter(|text| text != former))
+    poll_until("the token is written", 20, || std::fs::read_to_string(path).ok().filter(|text| text != former))
 }
 
 fn look_up(cluster: &Cluster, token: &str) -> Option<Value> {
@@ -57,7 +57,7 @@ fn look_up(cluster: &Cluster, token: &str) -> Option<Value> {
 
 #[test]
 fn the_guides_agent_logs_in_as_its_pod_and_serves() {
-    let mut cluster = Cluster::formed(1);
+    let mut cluster = Cluster::start_ready(1);
     let (folder, port) = (cluster.folder.path().join("pod"), cluster.ports.next());
     let write = |path: &str, body: Value| cluster.active().http("POST", path, &cluster.root, &body).ok();
     write("sys/policies/acl/webapp", json!({ "policy": RULES }));
@@ -82,7 +82,7 @@ fn the_guides_agent_logs_in_as_its_pod_and_serves() {
         )
         .replace("8100", &port.to_string());
     let mut agent = Agent::start(&folder, &format!("{}{config}", server(&cluster)));
-    agent.wait_for(port);
+    agent.wait_for_port(port);
 
     let token = written(&folder.join("token"), "");
     let data = look_up(&cluster, &token).expect("a token");
@@ -95,9 +95,9 @@ fn the_guides_agent_logs_in_as_its_pod_and_serves() {
 
 #[test]
 fn a_revoked_token_is_replaced_after_the_first_refusal() {
-    let mut cluster = Cluster::formed(1);
+    let mut cluster = Cluster::start_ready(1);
     let (folder, port) = (cluster.folder.path().join("agent"), cluster.ports.next());
-    let method = approle(&cluster, &folder, RULES);
+    let method = create_approle(&cluster, &folder, RULES);
     let config = format!(
         "{}pid_file = \"agent.pid\"\nauto_auth {{\n{method}\nsink \"file\" {{\nconfig = {{ path = \"token\" mode = 0600 }}\n}}\n}}\n\
          api_proxy {{ use_auto_auth_token = true }}\nlistener \"tcp\" {{ address = \"127.0.0.1:{port}\" tls_disable = true }}",
@@ -105,13 +105,13 @@ fn a_revoked_token_is_replaced_after_the_first_refusal() {
     );
     assert!(cluster.put(0, "app", "sesame"));
     let mut agent = Agent::start(&folder, &config);
-    agent.wait_for(port);
+    agent.wait_for_port(port);
     let sink = folder.join("token");
     let first = written(&sink, "");
     cluster.active().http("POST", "auth/token/revoke-self", &first, &json!({})).ok();
 
     let read = || call(port, "GET", "secret/data/app", &[], b"").expect("an answer").status;
-    until("the application is served again", 20, || (read() == 200).then_some(()));
+    poll_until("the application is served again", 20, || (read() == 200).then_some(()));
     let second = written(&sink, &first);
     assert!(look_up(&cluster, &first).is_none() && look_up(&cluster, &second).is_some());
     assert_eq!(std::fs::metadata(&sink).expect("a file").permissions().mode() & 0o777, 0o600);
@@ -122,9 +122,9 @@ fn a_revoked_token_is_replaced_after_the_first_refusal() {
 
 #[test]
 fn a_denied_path_does_not_replace_a_token_without_lookup_self() {
-    let mut cluster = Cluster::formed(1);
+    let mut cluster = Cluster::start_ready(1);
     let (folder, port) = (cluster.folder.path().join("agent"), cluster.ports.next());
-    let method = approle(&cluster, &folder, RULES);
+    let method = create_approle(&cluster, &folder, RULES);
     let role = json!({ "token_no_default_policy": true, "token_policies": "agent" });
     cluster.active().http("POST", "auth/approle/role/agent", &cluster.root, &role).ok();
     assert!(cluster.put(0, "app", "sesame"));
@@ -134,7 +134,7 @@ fn a_denied_path_does_not_replace_a_token_without_lookup_self() {
         server(&cluster)
     );
     let mut agent = Agent::start(&folder, &config);
-    agent.wait_for(port);
+    agent.wait_for_port(port);
     let first = written(&folder.join("token"), "");
     let read = |path: &str| call(port, "GET", path, &[], b"").expect("an answer").status;
     for _ in 0..20 {
@@ -146,9 +146,9 @@ fn a_denied_path_does_not_replace_a_token_without_lookup_self() {
 
 #[test]
 fn the_agent_reads_wrapped_secret_ids_and_writes_wrapped_tokens() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let folder = cluster.folder.path().join("agent");
-    approle(&cluster, &folder, RULES);
+    create_approle(&cluster, &folder, RULES);
     let wrapped = || {
         let headers = [("X-Vault-Token", cluster.root.as_str()), ("X-Vault-Wrap-TTL", "5m")];
         let answer = call(cluster.active().api, "POST", "auth/approle/role/agent/secret-id", &headers, b"{}");
@@ -170,19 +170,19 @@ fn the_agent_reads_wrapped_secret_ids_and_writes_wrapped_tokens() {
     let good = config("auth/approle/role/agent/secret-id");
     let typo = format!("{good}\ntemplate {{ contents = \"{{{{ if }}}}\" destination = \"file\" }}");
     for start in [typo, good.replace(&cluster.active().address(), "http://127.0.0.1:1")] {
-        assert_eq!(Agent::start(&folder, &start).wait_until_it_ends(), Some(1));
+        assert_eq!(Agent::start(&folder, &start).wait_for_exit(), Some(1));
         assert!(folder.join("secret").exists(), "{start}");
     }
 
     // The agent refuses a wrapping token that was created by another path, because it may belong to another client.
     let mut agent = Agent::start(&folder, &config("auth/approle/role/other/secret-id"));
-    assert_eq!(agent.wait_until_it_ends(), Some(1));
+    assert_eq!(agent.wait_for_exit(), Some(1));
     assert!(agent.log().contains("was made by \"auth/approle/role/agent/secret-id\""), "{}", agent.log());
     assert!(!folder.join("plain").exists());
 
     wrapped();
     let mut agent = Agent::start(&folder, &config("auth/approle/role/agent/secret-id"));
-    assert_eq!(agent.wait_until_it_ends(), Some(0), "{}", agent.log());
+    assert_eq!(agent.wait_for_exit(), Some(0), "{}", agent.log());
     assert!(!folder.join("secret").exists());
     let plain = std::fs::read_to_string(folder.join("plain")).expect("a file");
     assert!(look_up(&cluster, &plain).is_some());
@@ -202,22 +202,22 @@ fn logins_with_certificates_signed_tokens_passwords_and_aws_work() {
     let within = |name: &str| folder.join(name).display().to_string();
     std::fs::create_dir_all(&folder).expect("a folder");
 
-    let ca = Authority::new("clients").write(&folder, "web");
-    root.run("auth enable -path=machines cert").ok();
-    root.run(&format!("write auth/machines/certs/web certificate=@{}", ca.display())).ok();
+    let ca = TestCa::new("clients").write_files(&folder, "web");
+    root.run("auth enable -path=machines cert").expect_success();
+    root.run(&format!("write auth/machines/certs/web certificate=@{}", ca.display())).expect_success();
     let issuer = mock_services::Issuer::start();
-    root.run("auth enable jwt").ok();
-    root.run(&format!("write auth/jwt/config oidc_discovery_url={0} bound_issuer={0}", issuer.url)).ok();
-    root.run("write auth/jwt/role/ci role_type=jwt user_claim=sub bound_audiences=vault").ok();
+    root.run("auth enable jwt").expect_success();
+    root.run(&format!("write auth/jwt/config oidc_discovery_url={0} bound_issuer={0}", issuer.url)).expect_success();
+    root.run("write auth/jwt/role/ci role_type=jwt user_claim=sub bound_audiences=vault").expect_success();
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).expect("a time").as_secs();
     let token = issuer.sign(&json!({"iss": issuer.url, "aud": "vault", "sub": "job", "iat": now, "exp": now + 600}));
     std::fs::write(folder.join("jwt"), token).expect("a file");
-    root.run("auth enable ldap").ok();
+    root.run("auth enable ldap").expect_success();
     let directory = mock_services::directory();
     root.run(&format!(
         "write auth/ldap/config url={directory} userattr=uid userdn=ou=people binddn=cn=vault bindpass=own"
     ))
-    .ok();
+    .expect_success();
     std::fs::write(folder.join("password"), "sesame\n").expect("a file");
     let sts = mock_services::serve(|asked| {
         assert!(asked.head.contains("credential=akia1/") && asked.head.contains("/eu-west-1/sts/"), "{}", asked.head);
@@ -225,10 +225,10 @@ fn logins_with_certificates_signed_tokens_passwords_and_aws_work() {
         let result = format!("<GetCallerIdentityResult>{identity}</GetCallerIdentityResult>");
         (200, format!("<GetCallerIdentityResponse>{result}</GetCallerIdentityResponse>"))
     });
-    root.run("auth enable aws").ok();
-    root.run(&format!("write auth/aws/config/client sts_endpoint={sts} sts_region=eu-west-1")).ok();
+    root.run("auth enable aws").expect_success();
+    root.run(&format!("write auth/aws/config/client sts_endpoint={sts} sts_region=eu-west-1")).expect_success();
     root.run("write auth/aws/role/web auth_type=iam bound_iam_principal_arn=arn:aws:iam::1:role/web resolve_aws_unique_ids=false")
-        .ok();
+        .expect_success();
 
     for (method, config, path) in [
         (
@@ -256,7 +256,7 @@ fn logins_with_certificates_signed_tokens_passwords_and_aws_work() {
             root.variable("VAULT_CACERT"),
         );
         let mut agent = Agent::start_with(&folder, &config, &[("AWS_ENDPOINT_URL_STS", &sts)]);
-        assert_eq!(agent.wait_until_it_ends(), Some(0), "{path}: {}", agent.log());
+        assert_eq!(agent.wait_for_exit(), Some(0), "{path}: {}", agent.log());
         let token = std::fs::read_to_string(folder.join("token")).expect("a file");
         let data = root.clone().token(&token).run("token lookup -format=json").json();
         assert_eq!(data["data"]["path"], path);

@@ -8,11 +8,11 @@ use std::sync::mpsc::{self, Receiver};
 use serde_json::{Value, json};
 
 use crate::engines::database::{CREATE, Postgres};
-use crate::support::agent::{Agent, approle};
-use crate::support::http::raw;
+use crate::support::agent::{Agent, create_approle};
+use crate::support::http::send_raw;
 use crate::support::ports::Ports;
-use crate::support::tls::Authority;
-use crate::support::{Answer, Bao, Cluster, assert_has, call, until};
+use crate::support::tls::TestCa;
+use crate::support::{Bao, Cluster, HttpResponse, assert_contains_all, call, poll_until};
 
 /// Returns the guide's configuration for an application, with this login method and the server's address.
 fn config(cluster: &Cluster, method: &str, more: &str) -> String {
@@ -24,27 +24,27 @@ fn config(cluster: &Cluster, method: &str, more: &str) -> String {
 
 const MARKED: (&str, &str) = ("X-Vault-Request", "true");
 
-fn get(port: u16, path: &str) -> Answer {
+fn get(port: u16, path: &str) -> HttpResponse {
     call(port, "GET", path, &[], b"").expect("an answer")
 }
 
 /// Sends a request to the agent itself.
-fn own(port: u16, path: &str, body: &Value) -> Answer {
+fn own(port: u16, path: &str, body: &Value) -> HttpResponse {
     let body = body.to_string();
     let head = format!("POST /agent/v1/{path} HTTP/1.1\r\nHost: agent\r\nConnection: close\r\nContent-Length: ");
-    raw(port, format!("{head}{}\r\n\r\n{body}", body.len()).as_bytes()).expect("an answer")
+    send_raw(port, format!("{head}{}\r\n\r\n{body}", body.len()).as_bytes()).expect("an answer")
 }
 
 #[test]
 fn an_application_without_a_token_reads_secrets_that_are_never_stale() {
     needs!("bao");
-    let mut cluster = Cluster::formed(1);
+    let mut cluster = Cluster::start_ready(1);
     let folder = cluster.folder.path().join("agent");
     let rules = r#"path "secret/*" { capabilities = ["create", "read", "update"] }"#;
     let (port, strict, socket) = (cluster.ports.next(), cluster.ports.next(), folder.join("agent.sock"));
     let (secure, metrics) = (cluster.ports.next(), cluster.ports.next());
-    let method = approle(&cluster, &folder, rules);
-    let ca = Authority::new("of the pod").write(&folder.join("tls"), "agent");
+    let method = create_approle(&cluster, &folder, rules);
+    let ca = TestCa::new("of the pod").write_files(&folder.join("tls"), "agent");
     let listeners = format!(
         "cache {{ use_auto_auth_token = true }}\n\
          listener \"tcp\" {{\n address = \"127.0.0.1:{port}\"\n tls_disable = true\n agent_api {{ enable_quit = true }}\n}}\n\
@@ -56,14 +56,14 @@ fn an_application_without_a_token_reads_secrets_that_are_never_stale() {
         socket.display()
     );
     let mut agent = Agent::start(&folder, &config(&cluster, &method, &listeners));
-    agent.wait_for(port);
+    agent.wait_for_port(port);
 
     // The stock client, with only an address.
     let bao = Bao::new(&format!("http://127.0.0.1:{port}"), &folder);
-    bao.run("kv put secret/app password=first").ok();
-    assert_eq!(bao.run("kv get -field=password secret/app").ok().trim(), "first");
+    bao.run("kv put secret/app password=first").expect_success();
+    assert_eq!(bao.run("kv get -field=password secret/app").expect_success().trim(), "first");
     let other = Bao::new("http://127.0.0.1:1", &folder).env("VAULT_AGENT_ADDR", &format!("http://127.0.0.1:{port}"));
-    assert_eq!(other.run("kv get -field=password secret/app").ok().trim(), "first");
+    assert_eq!(other.run("kv get -field=password secret/app").expect_success().trim(), "first");
     for value in ["second", "third"] {
         assert!(cluster.put(0, "app", value));
         let answer = get(port, "secret/data/app");
@@ -81,20 +81,20 @@ fn an_application_without_a_token_reads_secrets_that_are_never_stale() {
     assert!(get(port, "secret/data/long").body.len() > 300_000);
 
     let missing = get(strict, "secret/data/app");
-    assert_eq!(missing.shown(), r#"412 {"errors":["missing \"X-Vault-Request\" header"]}"#);
+    assert_eq!(missing.status_and_body(), r#"412 {"errors":["missing \"X-Vault-Request\" header"]}"#);
     call(strict, "GET", "secret/data/app", &[MARKED], b"").expect("an answer").ok();
 
     let bao = Bao::new(&format!("https://127.0.0.1:{secure}"), &folder).env("VAULT_CACERT", &ca.display().to_string());
-    assert_eq!(bao.run("kv get -field=value secret/app").ok().trim(), "third");
+    assert_eq!(bao.run("kv get -field=value secret/app").expect_success().trim(), "third");
     assert_eq!(get(metrics, "secret/data/app").status, 404);
     let figures =
-        raw(metrics, b"GET /agent/v1/metrics?format=prometheus HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
-    assert_has(&figures.expect("an answer").text(), &["# TYPE vault_agent_proxy_success counter\n"]);
+        send_raw(metrics, b"GET /agent/v1/metrics?format=prometheus HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n");
+    assert_contains_all(&figures.expect("an answer").text(), &["# TYPE vault_agent_proxy_success counter\n"]);
 
     let mode = std::fs::metadata(&socket).expect("a socket").permissions().mode() & 0o777;
     assert_eq!(mode, 0o660);
     let socket = Bao::new(&format!("unix://{}", socket.display()), &folder);
-    assert_eq!(socket.run("kv get -field=value secret/app").ok().trim(), "third");
+    assert_eq!(socket.run("kv get -field=value secret/app").expect_success().trim(), "third");
 
     cluster.nodes[0].kill();
     let lost = get(port, "secret/data/app");
@@ -102,7 +102,7 @@ fn an_application_without_a_token_reads_secrets_that_are_never_stale() {
     assert!(lost.json()["errors"][0].as_str().expect("a message").contains("the agent got no answer from http://"));
     assert_eq!(own(strict, "quit", &Value::Null).status, 412);
     assert_eq!(own(port, "quit", &Value::Null).status, 200);
-    assert_eq!(agent.wait_until_it_ends(), Some(0));
+    assert_eq!(agent.wait_for_exit(), Some(0));
 }
 
 /// Returns the user and the lease of credentials, and whether the cache had them.
@@ -131,11 +131,11 @@ fn give_accounts(cluster: &Cluster, server: &Postgres) {
 fn leases_and_tokens_are_cached_until_they_are_revoked() {
     needs!("postgresql");
     let server = Postgres::start();
-    let mut cluster = Cluster::formed(1);
+    let mut cluster = Cluster::start_ready(1);
     give_accounts(&cluster, &server);
     let folder = cluster.folder.path().join("agent");
     let rules = r#"path "*" { capabilities = ["create", "read", "update", "sudo"] }"#;
-    let method = approle(&cluster, &folder, rules);
+    let method = create_approle(&cluster, &folder, rules);
     let port = cluster.ports.next();
     std::fs::write(folder.join("account"), "a token of Kubernetes").expect("a file");
     let listener = format!(
@@ -148,7 +148,7 @@ fn leases_and_tokens_are_cached_until_they_are_revoked() {
     );
     let config = config(&cluster, &method, &listener);
     let mut agent = Agent::start(&folder, &config);
-    agent.wait_for(port);
+    agent.wait_for_port(port);
 
     // Simultaneous requests get the same credentials, also the template.
     let all = std::thread::scope(|scope| {
@@ -160,12 +160,12 @@ fn leases_and_tokens_are_cached_until_they_are_revoked() {
     assert_eq!(server.made("first"), "1");
 
     let user = || std::fs::read_to_string(folder.join("user")).ok();
-    until("the template has the same user", 20, || user().filter(|user| *user == first.0));
+    poll_until("the template has the same user", 20, || user().filter(|user| *user == first.0));
 
     // The credentials stay valid after the agent's end, and end when they are revoked through it.
     assert_eq!(agent.terminate(), Some(0));
     agent = Agent::start(&folder, &config);
-    agent.wait_for(port);
+    agent.wait_for_port(port);
     let (user, lease, is_hit) = credentials(port, "");
     assert!(is_hit && user == first.0, "{user} is not {}", first.0);
     let revoke = json!({ "lease_id": lease, "sync": true }).to_string();
@@ -194,19 +194,19 @@ fn leases_and_tokens_are_cached_until_they_are_revoked() {
 fn the_cache_drops_refused_leases_and_tokens() {
     needs!("postgresql");
     let server = Postgres::start();
-    let mut cluster = Cluster::formed(1);
+    let mut cluster = Cluster::start_ready(1);
     give_accounts(&cluster, &server);
     let folder = cluster.folder.path().join("agent");
     let rules = r#"path "*" { capabilities = ["create", "read", "update", "sudo"] }
                    path "secret/denied" { capabilities = ["deny"] }"#;
-    let method = approle(&cluster, &folder, rules);
+    let method = create_approle(&cluster, &folder, rules);
     let port = cluster.ports.next();
     let listener = format!(
         "cache {{ use_auto_auth_token = true }}\n\
          listener \"tcp\" {{\n address = \"127.0.0.1:{port}\"\n tls_disable = true\n}}"
     );
     let mut agent = Agent::start(&folder, &config(&cluster, &method, &listener));
-    agent.wait_for(port);
+    agent.wait_for_port(port);
     let revoke = |path: &str, body| cluster.active().http("PUT", path, &cluster.root, &body).ok();
     let ask = |method: &str, path: &str, token: &str, body: &Value| {
         let headers = [("X-Vault-Token", token)];
@@ -214,7 +214,7 @@ fn the_cache_drops_refused_leases_and_tokens() {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         call(port, method, path, headers, body.as_bytes()).expect("an answer")
     };
-    let cache = |answer: &Answer| answer.header("x-cache").map(str::to_string);
+    let cache = |answer: &HttpResponse| answer.header("x-cache").map(str::to_string);
     let (hit, miss) = (Some("HIT".to_string()), Some("MISS".to_string()));
 
     // A lease. An invalid renewal does not remove it from the cache.
@@ -231,7 +231,7 @@ fn the_cache_drops_refused_leases_and_tokens() {
     let read = |name: &str| std::fs::read_to_string(folder.join(name)).expect("a file");
     let login =
         || ask("POST", "auth/approle/login", "", &json!({ "role_id": read("role"), "secret_id": read("secret") }));
-    let token = |answer: &Answer| answer.ok()["auth"]["client_token"].as_str().expect("a token").to_string();
+    let token = |answer: &HttpResponse| answer.ok()["auth"]["client_token"].as_str().expect("a token").to_string();
     let first = token(&login());
     assert_eq!(ask("GET", "secret/denied", &first, &Value::Null).status, 403);
     let second = login();
@@ -249,8 +249,8 @@ fn the_cache_drops_refused_leases_and_tokens() {
     assert_eq!((cache(&create()), cache(&create())), (miss, hit));
     revoke("auth/token/revoke", json!({ "token": own }));
     assert_eq!(ask("GET", "secret/data/app", own, &Value::Null).status, 403);
-    until("the child token is not in the cache any more", 20, || (create().status == 403).then_some(()));
-    until("the agent has another token", 20, || {
+    poll_until("the child token is not in the cache any more", 20, || (create().status == 403).then_some(()));
+    poll_until("the agent has another token", 20, || {
         (ask("GET", "auth/token/lookup-self", "", &Value::Null).status == 200).then_some(())
     });
     assert_eq!(agent.terminate(), Some(0));
@@ -294,16 +294,16 @@ fn a_redirected_request_keeps_its_method_path_headers_and_body() {
          listener \"tcp\" {{\n address = \"127.0.0.1:{port}\"\n tls_disable = true\n}}"
     );
     let mut agent = Agent::start(folder.path(), &config);
-    agent.wait_for(port);
+    agent.wait_for_port(port);
     let headers = [("X-Vault-Token", "own"), ("Connection", "X-Hop"), ("X-Hop", "1"), ("X-Vault-Namespace", "team")];
     let answer = call(port, "PUT", "a%20b?c=d%2Fe", &headers, b"body").expect("an answer");
     assert_eq!(
-        (answer.shown(), answer.header("x-own"), answer.header("x-not")),
+        (answer.status_and_body(), answer.header("x-own"), answer.header("x-not")),
         ("418 hi".to_string(), Some("1"), None)
     );
     for asked in [first, second] {
         let head = asked.recv().expect("it was asked").to_ascii_lowercase();
-        assert_has(
+        assert_contains_all(
             &head,
             &["put /v1/a%20b?c=d%2fe http/1.1\r\n", "x-vault-token: own\r\n", "x-vault-namespace: team\r\n"],
         );

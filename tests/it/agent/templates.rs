@@ -6,17 +6,17 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::json;
 
-use crate::support::agent::{Agent, approle};
+use crate::support::agent::{Agent, create_approle};
 use crate::support::cloud::serve;
 use crate::support::ports::Ports;
-use crate::support::{Cluster, assert_has, until};
+use crate::support::{Cluster, assert_contains_all, poll_until};
 
 const RULES: &str = "path \"secret/*\" { capabilities = [\"read\", \"list\"] }\n\
                      path \"pki/issue/web\" { capabilities = [\"update\"] }";
 
 /// Returns a configuration with these stanzas for an agent in `folder`.
 fn config(cluster: &Cluster, folder: &Path, stanzas: &str) -> String {
-    let method = approle(cluster, folder, RULES);
+    let method = create_approle(cluster, folder, RULES);
     let address = cluster.active().address();
     format!(
         "vault {{ address = \"{address}\" }}\nauto_auth {{ {method} }}\n\
@@ -31,14 +31,14 @@ fn put(cluster: &Cluster, user: &str, password: &str) {
 
 #[track_caller]
 fn wait_for(path: &Path, text: &str) {
-    until(&format!("{} holds {text:?}", path.display()), 20, || {
+    poll_until(&format!("{} holds {text:?}", path.display()), 20, || {
         std::fs::read_to_string(path).ok().filter(|found| found == text)
     });
 }
 
 #[test]
 fn a_file_follows_its_secret() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     put(&cluster, "app", "one");
     let folder = cluster.folder.path().join("agent");
     std::fs::create_dir_all(&folder).expect("a folder");
@@ -76,7 +76,7 @@ fn a_file_follows_its_secret() {
 
 #[test]
 fn a_program_gets_its_variables_and_is_restarted_after_a_change() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     put(&cluster, "app", "one");
     let folder = cluster.folder.path().join("agent");
     let template = |name: &str, field: &str| {
@@ -98,12 +98,12 @@ fn a_program_gets_its_variables_and_is_restarted_after_a_change() {
     put(&cluster, "other", "two");
     wait_for(&folder.join("seen"), "app:one\nother:two\n");
     std::fs::write(folder.join("stop"), "").expect("a file");
-    assert_eq!(agent.wait_until_it_ends(), Some(5), "the code of the program");
+    assert_eq!(agent.wait_for_exit(), Some(5), "the code of the program");
 }
 
 #[test]
 fn a_certificate_outlives_the_agent() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let post = |path: &str, body| cluster.active().http("POST", path, &cluster.root, &body).ok();
     post("sys/mounts/pki", json!({ "type": "pki" }));
     post("pki/root/generate/internal", json!({ "common_name": "root", "ttl": "700h" }));
@@ -114,7 +114,7 @@ fn a_certificate_outlives_the_agent() {
                     exit_after_auth = true";
     let config = config(&cluster, &folder, template);
     let made = || {
-        assert_eq!(Agent::start(&folder, &config).wait_until_it_ends(), Some(0));
+        assert_eq!(Agent::start(&folder, &config).wait_for_exit(), Some(0));
         std::fs::read_to_string(folder.join("web.pem")).expect("a file")
     };
     let first = made();
@@ -216,7 +216,7 @@ fn slow_secrets_and_commands_do_not_delay_other_templates() {
     let mut agent = Agent::start(folder.path(), &config.concat());
     wait_for(&folder.path().join("began"), "\n");
     wait_for(&folder.path().join("quick"), "quick");
-    until("the list is written", 20, || std::fs::read_to_string(&list).ok().filter(|text| text != "old"));
+    poll_until("the list is written", 20, || std::fs::read_to_string(&list).ok().filter(|text| text != "old"));
     assert_eq!(std::fs::read_to_string(&list).expect("a file"), "a,b,", "the agent wrote no empty list first");
     let owner = std::fs::metadata(&list).expect("a file");
     assert!(!is_given || (owner.uid(), owner.gid()) == (1234, 1235), "{} {}", owner.uid(), owner.gid());
@@ -229,7 +229,7 @@ fn slow_secrets_and_commands_do_not_delay_other_templates() {
 
 #[test]
 fn a_failing_template_ends_the_agent_if_configured() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     put(&cluster, "app", "hidden");
     let folder = cluster.folder.path().join("agent");
     let config = config(&cluster, &folder, "").replace("\"1s\"", "\"1s\"\n exit_on_retry_failure = true");
@@ -244,8 +244,8 @@ fn a_failing_template_ends_the_agent_if_configured() {
     ] {
         let stanza = format!("template {{\n destination = \"made\"\n error_on_missing_key = true\n {template}\n}}");
         let mut agent = Agent::start(&folder, &format!("{config}\n{stanza}"));
-        assert_eq!(agent.wait_until_it_ends(), Some(1), "{template}");
-        assert_has(&agent.log(), &[message]);
+        assert_eq!(agent.wait_for_exit(), Some(1), "{template}");
+        assert_contains_all(&agent.log(), &[message]);
         assert!(!agent.log().contains("hidden"), "the log shows a secret");
     }
 }

@@ -4,8 +4,8 @@
 use holdfast::logical::Operation::{Read, Update};
 use serde_json::{Value, json};
 
-use crate::support::http::raw;
-use crate::support::{Cluster, Local, call};
+use crate::support::http::send_raw;
+use crate::support::{Cluster, LocalNode, call};
 
 /// Returns a body of this size that is not JSON. Only a server that parses it answers 400.
 fn broken(bytes: usize) -> Vec<u8> {
@@ -16,7 +16,7 @@ const OPEN_BODY: usize = 256 * 1024;
 
 #[test]
 fn only_valid_tokens_may_send_large_bodies() {
-    let cluster = Cluster::formed(2);
+    let cluster = Cluster::start_ready(2);
     let (active, root) = (cluster.active(), cluster.root.as_str());
     assert_eq!(active.http("POST", "sys/auth/userpass", root, &json!({"type": "userpass"})).status, 204);
     for node in &cluster.nodes {
@@ -39,7 +39,7 @@ fn only_valid_tokens_may_send_large_bodies() {
         let chunked = |bytes: usize| {
             let head = "POST /v1/secret/data/a HTTP/1.1\r\nHost: x\r\nConnection: close\r\nTransfer-Encoding: chunked";
             let request = format!("{head}\r\n\r\n{bytes:x}\r\n{}\r\n0\r\n\r\n", "{".repeat(bytes));
-            raw(node.api, request.as_bytes()).expect("an answer").status
+            send_raw(node.api, request.as_bytes()).expect("an answer").status
         };
         assert_eq!([chunked(10), chunked(OPEN_BODY + 1)], [400, 403]);
     }
@@ -50,7 +50,7 @@ fn only_valid_tokens_may_send_large_bodies() {
 
 #[test]
 fn rate_limits_count_open_endpoints_and_broken_bodies() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let node = &cluster.nodes[0];
     let rule = json!({"rate": 3, "interval": "1h"});
     assert_eq!(node.http("POST", "sys/quotas/rate-limit/all", &cluster.root, &rule).status, 204);
@@ -73,7 +73,7 @@ fn rate_limits_count_open_endpoints_and_broken_bodies() {
 
 #[test]
 fn parsed_bodies_share_a_budget_of_memory() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let node = &cluster.nodes[0];
     assert_eq!(node.http("POST", "sys/auth/userpass", &cluster.root, &json!({"type": "userpass"})).status, 204);
     // Each body takes 30 MB when it is parsed, and its login waits for a thread.
@@ -95,7 +95,7 @@ fn parsed_bodies_share_a_budget_of_memory() {
 
 #[test]
 fn a_head_just_above_its_limit_is_refused() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     for (kib, status) in [(1200, 200), (1300, 431), (1950, 431)] {
         let value = "a".repeat(kib << 10);
         let answer = call(cluster.nodes[0].api, "GET", "sys/seal-status", &[("X-A", &value)], b"").expect("an answer");
@@ -105,7 +105,7 @@ fn a_head_just_above_its_limit_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_openapi_document_has_a_limit() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     // Long paths of mounts fill the document quickly.
     for number in 0..150 {
         node.write(&format!("sys/mounts/{}{number}", "p".repeat(200)), json!({"type": "pki"})).await;
@@ -120,7 +120,7 @@ async fn the_openapi_document_has_a_limit() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_entity_with_too_many_groups_is_refused() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     node.write("sys/auth/userpass", json!({"type": "userpass"})).await;
     node.write("auth/userpass/users/ann", json!({"password": "x"})).await;
     let log_in = || node.call(Update, "auth/userpass/login/ann", "", json!({"password": "x"}));

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use tokio::net::UnixDatagram;
 use tokio::task::JoinHandle;
 
-use crate::support::local::Local;
+use crate::support::local::LocalNode;
 
 fn lines(text: &str) -> Vec<Value> {
     text.lines().map(|line| serde_json::from_str(line).expect("a whole entry")).collect()
@@ -16,7 +16,7 @@ fn lines(text: &str) -> Vec<Value> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_and_answers_are_in_the_log() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("audit.log");
     let device = json!({ "type": "file", "options": { "file_path": path.display().to_string() } });
@@ -46,13 +46,13 @@ async fn requests_and_answers_are_in_the_log() {
     ];
     assert_eq!(shown, expected);
     // The log has the accessor as an HMAC.
-    let (token, accessor) = node.token(&node.root, json!({ "policies": "default" })).await;
+    let (token, accessor) = node.create_token(&node.root, json!({ "policies": "default" })).await;
     let hash = node.write("sys/audit-hash/file", json!({ "input": accessor })).await["hash"].clone();
     node.write("auth/token/revoke-accessor", json!({ "accessor": hash })).await;
     assert!(node.call(Operation::Read, "auth/token/lookup-self", &token, json!({})).await.is_err());
 
     // A device that is enabled again has other hashes.
-    let (_, accessor) = node.token(&node.root, json!({ "policies": "default" })).await;
+    let (_, accessor) = node.create_token(&node.root, json!({ "policies": "default" })).await;
     let hash = node.write("sys/audit-hash/file", json!({ "input": accessor })).await["hash"].clone();
     node.call(Operation::Delete, "sys/audit/file", &node.root, json!({})).await.expect("it is disabled");
     let device = json!({ "type": "file", "options": { "file_path": path.display().to_string() } });
@@ -65,7 +65,7 @@ async fn requests_and_answers_are_in_the_log() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_request_is_in_an_audit_log() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let folder = tempfile::tempdir().expect("a folder");
     let device = |name: &str, more: Value| {
         let mut options = json!({ "file_path": folder.path().join(name).display().to_string() });
@@ -104,7 +104,7 @@ fn collect(path: &Path) -> JoinHandle<()> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_that_no_device_accepts_has_no_effect() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let folder = tempfile::tempdir().expect("a folder");
     let path = folder.path().join("collector");
     let collector = collect(&path);

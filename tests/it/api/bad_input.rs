@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use crate::support::http::raw;
-use crate::support::{Cluster, Node, Shape, call};
+use crate::support::http::send_raw;
+use crate::support::{Cluster, ExtraConfig, Node, call};
 
 #[test]
 fn too_large_requests_get_a_clear_error() {
-    let shape = Shape { listener: "max_request_size = 1048576".into(), ..Shape::default() };
-    let cluster = Cluster::formed_as(1, &shape);
+    let shape = ExtraConfig { listener: "max_request_size = 1048576".into(), ..ExtraConfig::default() };
+    let cluster = Cluster::start_ready_with(1, &shape);
     let (node, root) = (&cluster.nodes[0], cluster.root.as_str());
     let headers = [("X-Vault-Token", root)];
     let post = |path: &str, body: &[u8]| call(node.api, "POST", path, &headers, body).expect("an answer");
-    let refused = |answer: &crate::support::Answer, status: u16| {
+    let refused = |answer: &crate::support::HttpResponse, status: u16| {
         assert_eq!(answer.status, status, "{}", answer.text());
         assert!(answer.json()["errors"][0].as_str().is_some_and(|text| !text.is_empty()), "{}", answer.text());
     };
@@ -34,7 +34,7 @@ fn too_large_requests_get_a_clear_error() {
         chunked.extend_from_slice(b"\r\n");
     }
     chunked.extend_from_slice(b"0\r\n\r\n");
-    refused(&raw(node.api, &chunked).expect("an answer"), 413);
+    refused(&send_raw(node.api, &chunked).expect("an answer"), 413);
 
     let deep = format!("{{\"data\":{{\"value\":{}{}}}}}", "[".repeat(10_000), "]".repeat(10_000));
     refused(&post("secret/data/app", deep.as_bytes()), 400);
@@ -60,7 +60,7 @@ fn too_large_requests_get_a_clear_error() {
         b"\0\0\0\0\0\0\0\0\r\n\r\n",
         b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\nnonsense",
     ] {
-        let _ = raw(node.api, bytes);
+        let _ = send_raw(node.api, bytes);
     }
     assert_eq!(node.health(), 200);
     assert!(!node.log().contains("panicked"), "{}", node.log());
@@ -68,8 +68,8 @@ fn too_large_requests_get_a_clear_error() {
 
 #[test]
 fn many_large_bodies_use_bounded_memory() {
-    let shape = Shape { listener: "max_request_size = 8388608".into(), ..Shape::default() };
-    let cluster = Cluster::formed_as(1, &shape);
+    let shape = ExtraConfig { listener: "max_request_size = 8388608".into(), ..ExtraConfig::default() };
+    let cluster = Cluster::start_ready_with(1, &shape);
     let (node, root) = (&cluster.nodes[0], cluster.root.as_str());
     let mut body = json!({ "data": { "value": "" } }).to_string().into_bytes();
     body.splice(18..18, vec![b'x'; 8_388_608 - body.len()]);
@@ -110,7 +110,7 @@ fn many_large_bodies_use_bounded_memory() {
 
 #[test]
 fn the_path_that_is_checked_is_the_path_that_is_served() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let (node, root) = (&cluster.nodes[0], cluster.root.as_str());
     for secret in ["app/mine", "other", "app"] {
         assert!(cluster.put(0, secret, "x"));
@@ -178,15 +178,15 @@ fn is_a_plain_name(path: &str) -> bool {
 
 #[test]
 fn a_wrong_configuration_is_named_by_file_line_and_key() {
-    let mut cluster = Cluster::prepare(1, &Shape::default());
+    let mut cluster = Cluster::prepare(1, &ExtraConfig::default());
     let node = &mut cluster.nodes[0];
-    let good = std::fs::read_to_string(node.config()).expect("a file");
+    let good = std::fs::read_to_string(node.config_path()).expect("a file");
     let file = "vault.hcl";
     let fails = |node: &mut Node, text: &str, parts: &[&str]| {
-        std::fs::write(node.config(), text).expect("a file");
+        std::fs::write(node.config_path(), text).expect("a file");
         let before = node.log().len();
-        node.spawn(&[&format!("-config={}", node.config().display())]);
-        let status = node.wait_until_it_ends(20);
+        node.spawn(&[&format!("-config={}", node.config_path().display())]);
+        let status = node.wait_for_exit(20);
         let log = node.log()[before..].to_string();
         assert_eq!(status.code(), Some(1), "{log}");
         for part in parts {
@@ -213,14 +213,14 @@ fn a_wrong_configuration_is_named_by_file_line_and_key() {
     );
     fails(node, &good.replace("storage \"raft\"", "storage \"consul\""), &[file, "consul"]);
     fails(node, "", &["storage"]);
-    std::fs::remove_file(node.config()).expect("a file");
-    node.spawn(&[&format!("-config={}", node.config().display())]);
-    assert_eq!(node.wait_until_it_ends(20).code(), Some(1));
+    std::fs::remove_file(node.config_path()).expect("a file");
+    node.spawn(&[&format!("-config={}", node.config_path().display())]);
+    assert_eq!(node.wait_for_exit(20).code(), Some(1));
     assert!(node.log().contains("vault.hcl"));
     // A port that is in use.
     let taken = std::net::TcpListener::bind(("127.0.0.1", node.api)).expect("a free port");
     fails(node, &good, &[&node.api.to_string()]);
     drop(taken);
-    std::fs::write(node.config(), good).expect("a file");
+    std::fs::write(node.config_path(), good).expect("a file");
     node.start();
 }

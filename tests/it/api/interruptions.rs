@@ -7,20 +7,20 @@ use std::sync::{Arc, Weak};
 use futures_util::future::BoxFuture;
 use holdfast::limits::Limits;
 use holdfast::logical::Operation;
-use holdfast::runtime::delay::{DelaySource, Wait, install};
+use holdfast::runtime::delay::{DelayPoint, DelaySource, install};
 use serde_json::json;
 
-use crate::support::Local;
+use crate::support::LocalNode;
 
 /// Writes a new version of the secret when the test's own task has waited for this number of reads.
 struct Interruption {
-    node: Weak<Local>,
+    node: Weak<LocalNode>,
     after: Rc<Cell<Option<usize>>>,
 }
 
 impl DelaySource for Interruption {
-    fn delay(&self, wait: Wait) -> Option<BoxFuture<'static, ()>> {
-        let left = self.after.get().filter(|_| wait == Wait::Read && tokio::task::try_id().is_none())?;
+    fn delay(&self, wait: DelayPoint) -> Option<BoxFuture<'static, ()>> {
+        let left = self.after.get().filter(|_| wait == DelayPoint::Read && tokio::task::try_id().is_none())?;
         self.after.set(left.checked_sub(1));
         if left > 0 {
             return None;
@@ -37,7 +37,7 @@ impl DelaySource for Interruption {
 
 #[tokio::test]
 async fn a_request_starts_again_if_its_version_is_deleted_meanwhile() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     node.write("sys/mounts/kv", json!({ "type": "kv", "options": { "version": "2" } })).await;
     node.write("kv/config", json!({ "max_versions": 1 })).await;
     node.write("kv/data/a", json!({ "data": { "by": "the first" } })).await;
@@ -60,8 +60,8 @@ async fn a_request_starts_again_if_its_version_is_deleted_meanwhile() {
 struct LateProposal(Cell<bool>);
 
 impl DelaySource for LateProposal {
-    fn delay(&self, wait: Wait) -> Option<BoxFuture<'static, ()>> {
-        let is_first = wait == Wait::Proposal && tokio::task::try_id().is_none() && !self.0.replace(true);
+    fn delay(&self, wait: DelayPoint) -> Option<BoxFuture<'static, ()>> {
+        let is_first = wait == DelayPoint::Proposal && tokio::task::try_id().is_none() && !self.0.replace(true);
         is_first.then(|| Box::pin(std::future::pending()) as BoxFuture<'static, ()>)
     }
 
@@ -73,7 +73,7 @@ impl DelaySource for LateProposal {
 #[tokio::test]
 async fn a_late_seal_is_proposed_again_if_the_disk_cannot_keep_it() {
     let data = tempfile::tempdir().expect("a directory");
-    let node = Local::start_in(Some(data.path()), &[], Limits::PRODUCTION).await;
+    let node = LocalNode::start_in(Some(data.path()), &[], Limits::PRODUCTION).await;
     // The file of a pending seal cannot be written, as on a full disk.
     std::fs::create_dir(data.path().join("pending-seal.new")).expect("a directory");
     install(LateProposal(Cell::new(false)));

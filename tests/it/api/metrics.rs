@@ -6,9 +6,9 @@ use std::time::Duration;
 use holdfast::logical::Operation::{Delete, List, Read, Update};
 use serde_json::json;
 
-use crate::support::local::Local;
+use crate::support::local::LocalNode;
 use crate::support::mock_server::MockServer;
-use crate::support::{Cluster, Shape, assert_has, until};
+use crate::support::{Cluster, ExtraConfig, assert_contains_all, poll_until};
 
 /// Metrics that Zabbix's template "HashiCorp Vault by HTTP", the Grafana dashboard 12904 and the Prometheus mixin read,
 /// as far as a single node without audit devices has them. Each is the first word of a line of `sys/metrics`, or its
@@ -62,7 +62,7 @@ const NAMES: &[&str] = &[
 
 #[tokio::test]
 async fn dashboards_for_vault_find_their_metrics() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let ask = async |operation, path: &str, data| match node.call(operation, path, &node.root, data).await {
         Ok(response) => response,
         Err(error) => panic!("{path}: {error}"),
@@ -98,7 +98,7 @@ async fn dashboards_for_vault_find_their_metrics() {
 
 #[tokio::test]
 async fn the_number_of_leases_follows_each_write() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let leases = async || {
         let shown = node.call(Read, "sys/metrics", &node.root, json!({ "format": "prometheus" })).await;
         let text = String::from_utf8(shown.expect("an answer").raw.expect("a text").body.to_vec()).expect("text");
@@ -112,8 +112,8 @@ async fn the_number_of_leases_follows_each_write() {
     };
     tokio::time::timeout(Duration::from_secs(20), counted).await.expect("all leases are counted");
     // From then on, the number is right at once.
-    let (first, _) = node.token(&node.root, json!({ "policies": "default", "ttl": "1h" })).await;
-    node.token(&node.root, json!({ "policies": "default", "ttl": "1h" })).await;
+    let (first, _) = node.create_token(&node.root, json!({ "policies": "default", "ttl": "1h" })).await;
+    node.create_token(&node.root, json!({ "policies": "default", "ttl": "1h" })).await;
     assert_eq!(leases().await, 2.0);
     node.write("auth/token/renew", json!({ "token": first })).await;
     assert_eq!(leases().await, 2.0);
@@ -153,14 +153,14 @@ fn a_cluster_has_the_metrics_of_the_guide() {
         statsd.local_addr().expect("an address"),
         collector.address
     );
-    let cluster = Cluster::formed_as(3, &Shape { top, ..Shape::default() });
+    let cluster = Cluster::start_ready_with(3, &ExtraConfig { top, ..ExtraConfig::default() });
     let active = cluster.active();
     let file = json!({ "type": "file", "options": { "file_path": cluster.folder.path().join("audit.log") } });
     active.http("PUT", "sys/audit/file", &cluster.root, &file).ok();
     let standby = cluster.standby_index();
     assert!(cluster.put(standby, "app", "a"));
     assert_eq!(active.get("sys/storage/raft/snapshot", &cluster.root).status, 200);
-    let text = until("all metrics of the guide are there", 20, || {
+    let text = poll_until("all metrics of the guide are there", 20, || {
         let text = active.get("sys/metrics?format=prometheus", &cluster.root).text();
         let is_there = |name: &&str| text.lines().any(|line| line.starts_with(*name));
         OF_THE_GUIDE.iter().all(is_there).then_some(text)
@@ -174,14 +174,15 @@ fn a_cluster_has_the_metrics_of_the_guide() {
     // The log line of a request through a standby has the request id that the client got.
     let answer = cluster.nodes[standby].get("sys/mounts", &cluster.root);
     let id = answer.json()["request_id"].as_str().expect("an id").to_string();
-    let line = until("a line about it", 10, || active.log().lines().find(|line| line.contains(&id)).map(String::from));
-    assert_has(&line, &["core.slow: a request took", "operation=read", "path=sys/mounts", "quorum_ms="]);
+    let line =
+        poll_until("a line about it", 10, || active.log().lines().find(|line| line.contains(&id)).map(String::from));
+    assert_contains_all(&line, &["core.slow: a request took", "operation=read", "path=sys/mounts", "quorum_ms="]);
 
     let mut datagram = [0; 2000];
     let length = statsd.recv(&mut datagram).expect("figures");
     assert!(datagram[..length].starts_with(b"vault."), "{:?}", String::from_utf8_lossy(&datagram[..length]));
-    until("the collector has metrics and traces", 20, || {
-        let seen = collector.seen();
+    poll_until("the collector has metrics and traces", 20, || {
+        let seen = collector.requests();
         let has = |path: &str, word: &str| seen.iter().any(|sent| sent.starts_with(path) && sent.contains(word));
         (has("POST /v1/metrics", "vault.raft.apply") && has("POST /v1/traces", &id)).then_some(())
     });

@@ -4,11 +4,11 @@ use holdfast::limits::Limits;
 use holdfast::logical::Operation;
 use serde_json::json;
 
-use crate::support::local::Local;
+use crate::support::local::LocalNode;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_group_counts_all_its_members() {
-    let local = Local::start_as(&[], Limits { scan_page: 1, ..Limits::PRODUCTION }).await;
+    let local = LocalNode::start_with_env(&[], Limits { scan_page: 1, ..Limits::PRODUCTION }).await;
     let mut members = Vec::new();
     for name in ["a", "b", "c"] {
         members.push(local.write("identity/entity", json!({ "name": name })).await["id"].clone());

@@ -5,25 +5,25 @@ use std::time::Duration;
 use holdfast::logical::{Error, Operation};
 use serde_json::{Value, json};
 
-use crate::support::Local;
+use crate::support::LocalNode;
 
 const READ: &str = "path \"cubbyhole/*\" { capabilities = [\"read\"] }";
 
-async fn refused(node: &Local, path: &str, data: Value) -> String {
+async fn refused(node: &LocalNode, path: &str, data: Value) -> String {
     match node.call(Operation::Update, path, &node.root, data).await {
         Err(Error::Invalid(messages)) => messages.join("; "),
         answer => panic!("{path}: {answer:?}"),
     }
 }
 
-async fn shown(node: &Local, path: &str) -> Value {
+async fn shown(node: &LocalNode, path: &str) -> Value {
     let read = node.call(Operation::Read, path, &node.root, json!({})).await;
     Value::Object(read.unwrap_or_else(|error| panic!("{path}: {error}")).data.expect("data"))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_write_can_say_which_version_it_replaces() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let path = "sys/policies/acl/p";
     for (data, error) in [
         (json!({ "cas": 1 }), Some("check-and-set parameter 1 did not match the current version 0")),
@@ -63,7 +63,7 @@ async fn a_write_can_say_which_version_it_replaces() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_policy_grants_until_it_expires_and_is_then_removed() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let path = "sys/policies/acl/short";
     for (data, error) in [
         (json!({ "ttl": "0" }), "refusing to update policy as expiration time has already elapsed"),
@@ -89,7 +89,7 @@ async fn a_policy_grants_until_it_expires_and_is_then_removed() {
     node.write("sys/policies/acl/kept", json!({ "policy": READ })).await;
     node.write(path, json!({ "policy": READ, "ttl": 2 })).await;
     assert!(shown(&node, path).await["expiration"].is_string());
-    let (token, _) = node.token(&node.root, json!({ "policies": ["short"], "no_default_policy": true })).await;
+    let (token, _) = node.create_token(&node.root, json!({ "policies": ["short"], "no_default_policy": true })).await;
     let read = || node.call(Operation::Read, "cubbyhole/a", &token, json!({}));
     assert_eq!(read().await.unwrap_err(), Error::Absent, "allowed");
     while read().await.unwrap_err() == Error::Absent {
@@ -110,7 +110,7 @@ async fn a_policy_grants_until_it_expires_and_is_then_removed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_endpoints_ignore_the_case_of_policy_names() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     for name in ["root", "ROOT", " root", "Root ", "response-wrapping", "Response-Wrapping"] {
         let path = format!("sys/policies/acl/{name}");
         assert!(refused(&node, &path, json!({ "policy": READ })).await.starts_with("cannot update"), "{name:?}");
@@ -136,7 +136,7 @@ async fn all_endpoints_ignore_the_case_of_policy_names() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_slash_at_the_end_does_not_bypass_a_rule() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     node.write("sys/mounts/kept", json!({ "type": "kv" })).await;
     node.write("sys/policies/acl/kept", json!({ "policy": READ })).await;
     let all = "capabilities = [\"read\", \"list\", \"update\", \"delete\", \"sudo\"]";
@@ -147,7 +147,7 @@ async fn a_slash_at_the_end_does_not_bypass_a_rule() {
         };
         let rules = ["sys/mounts", "sys/auth", "sys/policies/acl"].map(of).concat();
         node.write("sys/policies/acl/fenced", json!({ "policy": rules })).await;
-        let (token, _) = node.token(&node.root, json!({ "policies": ["fenced"] })).await;
+        let (token, _) = node.create_token(&node.root, json!({ "policies": ["fenced"] })).await;
         for (operation, path) in [
             (Operation::Read, "sys/mounts/kept/"),
             (Operation::Delete, "sys/mounts/kept/"),
@@ -167,6 +167,6 @@ async fn a_slash_at_the_end_does_not_bypass_a_rule() {
     assert_eq!(shown(&node, "sys/mounts/kept").await["type"], "kv");
     // With rules for both paths, the request is served as before.
     node.write("sys/policies/acl/free", json!({ "policy": rule("sys/mounts/*", all) })).await;
-    let (token, _) = node.token(&node.root, json!({ "policies": ["free"] })).await;
+    let (token, _) = node.create_token(&node.root, json!({ "policies": ["free"] })).await;
     node.call(Operation::Delete, "sys/mounts/kept/", &token, json!({})).await.expect("disabled");
 }

@@ -9,10 +9,10 @@ use holdfast::logical::Operation::{self, Delete, Help, List, Read, Update};
 use holdfast::logical::{Error, Response};
 use serde_json::{Map, Value, json};
 
-use crate::support::{Local, until};
+use crate::support::{LocalNode, poll_until};
 
 /// Returns the result of a request as text: `ok`, the data, or the error.
-async fn said(node: &Local, operation: Operation, path: &str, data: Value) -> String {
+async fn said(node: &LocalNode, operation: Operation, path: &str, data: Value) -> String {
     match node.call(operation, path, &node.root, data).await {
         Ok(Response { data: Some(data), .. }) => Value::Object(data).to_string(),
         Ok(Response { raw: Some(raw), .. }) => String::from_utf8_lossy(&raw.body).into_owned(),
@@ -21,19 +21,19 @@ async fn said(node: &Local, operation: Operation, path: &str, data: Value) -> St
     }
 }
 
-async fn data(node: &Local, operation: Operation, path: &str, data: Value) -> Map<String, Value> {
+async fn data(node: &LocalNode, operation: Operation, path: &str, data: Value) -> Map<String, Value> {
     let response = node.call(operation, path, &node.root, data).await;
     response.unwrap_or_else(|error| panic!("{path}: {error}")).data.unwrap_or_else(|| panic!("{path}: no data"))
 }
 
-async fn document(node: &Local) -> Value {
+async fn document(node: &LocalNode) -> Value {
     let text = said(node, Read, "sys/internal/specs/openapi", json!({})).await;
     serde_json::from_str(&text).unwrap_or_else(|error| panic!("{error}: {text}"))
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn mounts_are_enabled_and_refused_as_by_openbao() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let kv = json!({ "type": "kv" });
     let long = json!({ "type": "kv", "config": { "default_lease_ttl": "3h", "max_lease_ttl": "2h" } });
     let table = [
@@ -112,7 +112,7 @@ async fn mounts_are_enabled_and_refused_as_by_openbao() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tuned_settings_are_returned_by_both_endpoints() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let config = json!({
         "default_lease_ttl": "1h", "max_lease_ttl": 7200, "listing_visibility": "unauth",
         "passthrough_request_headers": ["A", "B"], "allowed_response_headers": "X",
@@ -157,7 +157,7 @@ async fn tuned_settings_are_returned_by_both_endpoints() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mount_moves_with_its_data_and_leaves_nothing_behind() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     node.write("sys/mounts/old", json!({ "type": "kv", "options": { "version": "1" } })).await;
     node.write("old/a", json!({ "x": 1 })).await;
     let uuid = data(&node, Read, "sys/mounts/old", json!({})).await["uuid"].clone();
@@ -187,7 +187,7 @@ async fn a_mount_moves_with_its_data_and_leaves_nothing_behind() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_disabled_mount_frees_its_path_at_once_and_loses_its_data() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     for round in 0..3 {
         node.write("sys/mounts/kv", json!({ "type": "kv" })).await;
         assert_eq!(node.call(List, "kv/", &node.root, json!({})).await.unwrap_err(), Error::Absent, "{round}");
@@ -201,8 +201,8 @@ async fn a_disabled_mount_frees_its_path_at_once_and_loses_its_data() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tokens_have_leases() {
-    let node = Local::start().await;
-    let (token, _) = node.token(&node.root, json!({ "policies": ["default"], "ttl": "1h" })).await;
+    let node = LocalNode::start().await;
+    let (token, _) = node.create_token(&node.root, json!({ "policies": ["default"], "ttl": "1h" })).await;
     let all = data(&node, List, "sys/leases/lookup/", json!({})).await;
     assert_eq!(all["keys"], json!(["auth/"]));
     let names = data(&node, List, "sys/leases/lookup/auth/token/create/", json!({})).await;
@@ -230,10 +230,10 @@ async fn tokens_have_leases() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_prefix_of_leases_is_revoked_and_later_ones_stay() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let mut tokens = Vec::new();
     for _ in 0..250 {
-        tokens.push(node.token(&node.root, json!({ "policies": ["default"], "ttl": "1h" })).await.0);
+        tokens.push(node.create_token(&node.root, json!({ "policies": ["default"], "ttl": "1h" })).await.0);
     }
     let lives = async |token: &str| node.call(Read, "auth/token/lookup-self", token, json!({})).await.is_ok();
     assert_eq!(said(&node, Update, "sys/leases/revoke-prefix/auth/other", json!({ "sync": true })).await, "ok");
@@ -244,7 +244,7 @@ async fn a_prefix_of_leases_is_revoked_and_later_ones_stay() {
         assert!(!lives(token).await);
     }
     assert!(lives(&node.root).await, "the root token belongs to another path");
-    let (later, _) = node.token(&node.root, json!({ "policies": ["default"], "ttl": "1h" })).await;
+    let (later, _) = node.create_token(&node.root, json!({ "policies": ["default"], "ttl": "1h" })).await;
     assert_eq!(said(&node, Update, "sys/revoke-prefix/auth/token/create", json!({})).await, "ok");
     for _ in 0..1000 {
         if !lives(&later).await {
@@ -257,7 +257,7 @@ async fn a_prefix_of_leases_is_revoked_and_later_ones_stay() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unseal_shares_create_a_root_token() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     for family in ["sys/generate-root", "sys/generate-root-token"] {
         let token = if family.ends_with("token") { node.root.clone() } else { String::new() };
         let call = async |operation, path: &str, body: Value| -> Result<Value, Error> {
@@ -330,7 +330,7 @@ const NOT_TRIED: [&str; 5] = [
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_operation_of_the_document_is_served_and_has_help() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     node.write("sys/mounts/kv", json!({ "type": "kv", "options": { "version": "2" } })).await;
     node.write("sys/mounts/kv1", json!({ "type": "kv", "options": { "version": "1" } })).await;
     let document = document(&node).await;
@@ -359,7 +359,7 @@ async fn every_operation_of_the_document_is_served_and_has_help() {
 async fn the_document_is_valid() {
     needs!("openapi-spec-validator");
     let validator = crate::support::programs::find("openapi-spec-validator").expect("the validator");
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     node.write("sys/mounts/deep/kv", json!({ "type": "kv", "options": { "version": "2" } })).await;
     let folder = tempfile::tempdir().expect("a folder");
     for generic in [false, true] {
@@ -374,7 +374,7 @@ async fn the_document_is_valid() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_server_describes_itself() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let status = data(&node, Read, "sys/key-status", json!({})).await;
     assert_eq!(status["term"], 1);
     assert_eq!(said(&node, Update, "sys/rotate/keyring", json!({})).await, "ok");
@@ -409,10 +409,10 @@ async fn the_server_describes_itself() {
 }
 
 /// Returns the version history, once background work has written this version.
-async fn history(node: Arc<Local>) -> Map<String, Value> {
+async fn history(node: Arc<LocalNode>) -> Map<String, Value> {
     let runtime = tokio::runtime::Handle::current();
     tokio::task::spawn_blocking(move || {
-        until("a version in the history", 20, || {
+        poll_until("a version in the history", 20, || {
             let read = runtime.block_on(data(&node, List, "sys/version-history/", json!({})));
             read["keys"].as_array().is_some_and(|keys| !keys.is_empty()).then_some(read)
         })
@@ -423,7 +423,7 @@ async fn history(node: Arc<Local>) -> Map<String, Value> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unknown_and_replaced_fields_get_a_warning() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let warnings =
         async |path: &str, body: Value| node.call(Update, path, &node.root, body).await.expect("an answer").warnings;
     assert_eq!(

@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast::logical::{Error, Operation};
 use serde_json::{Value, json};
 
-use crate::support::Local;
+use crate::support::LocalNode;
 
 use Operation::{Delete, List, Read, Update};
 
@@ -15,17 +15,17 @@ const CREATE: &str = "auth/token/create";
 const LOOKUP: &str = "auth/token/lookup-self";
 
 /// Starts a node with two policies: `maker` may create tokens, and `web`.
-async fn start() -> (Arc<Local>, String) {
-    let node = Local::start().await;
+async fn start() -> (Arc<LocalNode>, String) {
+    let node = LocalNode::start().await;
     let maker = "path \"auth/token/*\" { capabilities = [\"create\", \"update\", \"read\", \"list\"] }";
     node.write("sys/policies/acl/maker", json!({ "policy": maker })).await;
     node.write("sys/policies/acl/web", json!({ "policy": "path \"secret/*\" { capabilities = [\"read\"] }" })).await;
-    let (maker, _) = node.token(&node.root, json!({ "policies": ["maker", "web"] })).await;
+    let (maker, _) = node.create_token(&node.root, json!({ "policies": ["maker", "web"] })).await;
     (node, maker)
 }
 
 /// Returns a short form of an answer: its error, or the TTL, policies and warnings of its token.
-async fn said(node: &Local, path: &str, token: &str, data: Value) -> String {
+async fn said(node: &LocalNode, path: &str, token: &str, data: Value) -> String {
     match node.call(Update, path, token, data).await {
         Err(Error::Invalid(words)) => words.concat(),
         Err(error) => format!("{error:?}"),
@@ -45,17 +45,17 @@ async fn said(node: &Local, path: &str, token: &str, data: Value) -> String {
     }
 }
 
-async fn shown(node: &Local, token: &str) -> Value {
+async fn shown(node: &LocalNode, token: &str) -> Value {
     let found = node.call(Update, "auth/token/lookup", &node.root, json!({ "token": token })).await.expect("it lives");
     Value::Object(found.data.expect("data"))
 }
 
-async fn is_alive(node: &Local, token: &str) -> bool {
+async fn is_alive(node: &LocalNode, token: &str) -> bool {
     node.call(Read, LOOKUP, token, json!({})).await.is_ok()
 }
 
 /// Waits until this number of accessors is left.
-async fn until_accessors(node: &Local, count: usize) {
+async fn until_accessors(node: &LocalNode, count: usize) {
     loop {
         let listed = node.call(List, "auth/token/accessors/", &node.root, json!({})).await.expect("a list");
         if listed.data.expect("data")["keys"].as_array().expect("a list").len() == count {
@@ -106,7 +106,7 @@ async fn a_new_token_cannot_have_more_rights_than_its_creator() {
         let token = if root { &node.root } else { &maker };
         assert_eq!(said(&node, CREATE, token, data.clone()).await, expected, "{data}");
     }
-    let (mortal, _) = node.token(&node.root, json!({ "policies": ["root"], "ttl": "1h" })).await;
+    let (mortal, _) = node.create_token(&node.root, json!({ "policies": ["root"], "ttl": "1h" })).await;
     let refused = "expiring root tokens cannot create non-expiring root tokens";
     assert_eq!(said(&node, CREATE, &mortal, json!({})).await, refused);
     assert_eq!(said(&node, CREATE, &mortal, json!({ "ttl": "5h" })).await, "service 18000 root");
@@ -205,7 +205,7 @@ async fn a_role_passes_its_settings_to_its_tokens() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_invalid_role_is_refused() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let suffix = "given role path suffix contains invalid characters; must match \\w[\\w-.]+\\w";
     let orphans = "'token_type' cannot be 'batch' when role is set to generate non-orphan tokens";
     for (data, expected) in [
@@ -264,7 +264,8 @@ async fn a_batch_token_has_no_record_and_ends_with_its_parent() {
     ] {
         assert_eq!(said(&node, CREATE, &node.root, data.clone()).await, expected, "{data}");
     }
-    let (token, accessor) = node.token(&maker, batch(json!({ "policies": ["maker"], "meta": { "a": "b" } }))).await;
+    let (token, accessor) =
+        node.create_token(&maker, batch(json!({ "policies": ["maker"], "meta": { "a": "b" } }))).await;
     assert!(token.starts_with("hvb.") && accessor.is_empty());
     let found = shown(&node, &token).await;
     assert_eq!((&found["type"], &found["meta"]["a"], &found["orphan"]), (&json!("batch"), &json!("b"), &json!(false)));
@@ -284,7 +285,7 @@ async fn a_batch_token_has_no_record_and_ends_with_its_parent() {
     let cubbyhole = "cubbyhole operations are only supported by 'service' type tokens";
     assert_eq!(said(&node, "cubbyhole/x", &token, json!({ "a": 1 })).await, cubbyhole);
 
-    let (orphan, _) = node.token(&node.root, batch(json!({ "no_parent": true }))).await;
+    let (orphan, _) = node.create_token(&node.root, batch(json!({ "no_parent": true }))).await;
     node.call(Update, "auth/token/revoke-self", &maker, json!({})).await.expect("revoked");
     assert!(!is_alive(&node, &token).await);
     let looked_up = node.call(Update, "auth/token/lookup", &node.root, named).await;
@@ -353,7 +354,7 @@ async fn a_renewal_follows_the_role_and_ends_with_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_limits_of_a_mount_apply_to_its_tokens() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     node.write("sys/policies/acl/web", json!({ "policy": "path \"x\" { capabilities = [\"read\"] }" })).await;
     node.write("sys/auth/token/tune", json!({ "default_lease_ttl": "1h", "max_lease_ttl": "2h" })).await;
     for (data, expected) in [
@@ -367,7 +368,7 @@ async fn the_limits_of_a_mount_apply_to_its_tokens() {
     ] {
         assert_eq!(said(&node, CREATE, &node.root, data.clone()).await, expected, "{data}");
     }
-    let (token, _) = node.token(&node.root, json!({ "policies": ["web"] })).await;
+    let (token, _) = node.create_token(&node.root, json!({ "policies": ["web"] })).await;
     let renewed = said(&node, "auth/token/renew", &node.root, json!({ "token": token, "increment": "3h" })).await;
     assert!(renewed.starts_with("service 7200 default,web; TTL of \"3h\" exceeded"), "{renewed}");
 }
@@ -377,10 +378,10 @@ async fn a_revoked_tree_is_invalid_at_once_and_removed_later() {
     let (node, maker) = start().await;
     let mut family = Vec::new();
     for number in 0..130 {
-        let (child, _) = node.token(&maker, json!({ "policies": ["maker", "default"], "ttl": "1h" })).await;
+        let (child, _) = node.create_token(&maker, json!({ "policies": ["maker", "default"], "ttl": "1h" })).await;
         if number % 10 == 0 {
             node.call(Update, "cubbyhole/x", &child, json!({ "a": 1 })).await.expect("written");
-            family.push(node.token(&child, json!({ "policies": ["default"] })).await.0);
+            family.push(node.create_token(&child, json!({ "policies": ["default"] })).await.0);
         }
         family.push(child);
     }
@@ -396,11 +397,11 @@ async fn orphaned_children_stay_valid() {
     let (node, _) = start().await;
     // Numbers of children below and above the limit of one commit.
     for count in [3, 130] {
-        let (grandparent, _) = node.token(&node.root, json!({ "policies": ["maker"] })).await;
-        let (parent, _) = node.token(&grandparent, json!({ "policies": ["maker"] })).await;
+        let (grandparent, _) = node.create_token(&node.root, json!({ "policies": ["maker"] })).await;
+        let (parent, _) = node.create_token(&grandparent, json!({ "policies": ["maker"] })).await;
         let mut children = Vec::new();
         for _ in 0..count {
-            children.push(node.token(&parent, json!({ "policies": ["default"] })).await.0);
+            children.push(node.create_token(&parent, json!({ "policies": ["default"] })).await.0);
         }
         let alone = json!({ "token": parent });
         node.call(Update, "auth/token/revoke-orphan", &node.root, alone.clone()).await.expect("revoked");
@@ -428,9 +429,9 @@ async fn revoke_orphan_does_not_revive_children_of_a_dead_token() {
     let (node, maker) = start().await;
     let mut children = Vec::new();
     for _ in 0..400 {
-        children.push(node.token(&maker, json!({ "policies": ["maker"] })).await.0);
+        children.push(node.create_token(&maker, json!({ "policies": ["maker"] })).await.0);
     }
-    let (grandchild, _) = node.token(&children[0], json!({ "policies": ["default"] })).await;
+    let (grandchild, _) = node.create_token(&children[0], json!({ "policies": ["default"] })).await;
     node.call(Update, "auth/token/revoke", &node.root, json!({ "token": maker })).await.expect("revoked");
     let alone = json!({ "token": children[0] });
     assert_eq!(said(&node, "auth/token/revoke-orphan", &node.root, alone).await, "token to revoke not found");
@@ -439,18 +440,18 @@ async fn revoke_orphan_does_not_revive_children_of_a_dead_token() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_expired_token_is_removed() {
-    let node = Local::start().await;
-    let (token, _) = node.token(&node.root, json!({ "policies": ["default"], "ttl": "1s" })).await;
+    let node = LocalNode::start().await;
+    let (token, _) = node.create_token(&node.root, json!({ "policies": ["default"], "ttl": "1s" })).await;
     node.call(Update, "cubbyhole/x", &token, json!({ "a": 1 })).await.expect("written");
-    node.token(&node.root, json!({ "policies": ["default"], "ttl": "1s" })).await;
+    node.create_token(&node.root, json!({ "policies": ["default"], "ttl": "1s" })).await;
     until_accessors(&node, 1).await;
     assert!(!is_alive(&node, &token).await);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tokens_and_accessors_in_a_path_get_a_warning() {
-    let node = Local::start().await;
-    let (token, accessor) = node.token(&node.root, json!({ "policies": ["default"] })).await;
+    let node = LocalNode::start().await;
+    let (token, accessor) = node.create_token(&node.root, json!({ "policies": ["default"] })).await;
     for (operation, path) in [
         (Read, format!("lookup/{token}")),
         (Update, format!("lookup-accessor/{accessor}")),
@@ -467,7 +468,7 @@ async fn tokens_and_accessors_in_a_path_get_a_warning() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn unknown_paths_and_operations_are_refused() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     for (operation, path, route) in [
         (Read, "create", true),
         (Delete, "revoke", true),
@@ -494,7 +495,7 @@ async fn unknown_paths_and_operations_are_refused() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_tidy_operation_runs_once_at_a_time() {
     let (node, maker) = start().await;
-    let (child, _) = node.token(&maker, json!({ "policies": ["web"] })).await;
+    let (child, _) = node.create_token(&maker, json!({ "policies": ["web"] })).await;
     let tidy = async || node.call(Update, "auth/token/tidy", &node.root, json!({})).await.expect("an answer");
     let begun = tidy().await;
     assert!(begun.accepted && begun.warnings[0].starts_with("Tidy operation successfully started."));

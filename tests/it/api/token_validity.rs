@@ -3,17 +3,17 @@
 use holdfast::logical::{Error, Operation};
 use serde_json::json;
 
-use crate::support::{Cluster, Local, Shape, until};
+use crate::support::{Cluster, ExtraConfig, LocalNode, poll_until};
 
 const LOOKUP: &str = "auth/token/lookup-self";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_with_conflicts_takes_one_use() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let rules = "path \"secret/*\" { capabilities = [\"create\", \"update\", \"read\"] }";
     node.write("sys/policies/acl/writer", json!({ "policy": rules })).await;
     node.write("sys/mounts/secret", json!({ "type": "kv", "options": { "version": "2" } })).await;
-    let (token, _) = node.token(&node.root, json!({ "policies": ["writer"], "num_uses": 20 })).await;
+    let (token, _) = node.create_token(&node.root, json!({ "policies": ["writer"], "num_uses": 20 })).await;
     let writes = (0..30).map(|_| {
         let (node, token) = (node.clone(), token.clone());
         tokio::spawn(async move {
@@ -34,8 +34,8 @@ async fn a_request_with_conflicts_takes_one_use() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_last_use_still_reads_the_cubbyhole_and_nothing_comes_after_it() {
-    let node = Local::start().await;
-    let (token, accessor) = node.token(&node.root, json!({ "policies": ["default"], "num_uses": 3 })).await;
+    let node = LocalNode::start().await;
+    let (token, accessor) = node.create_token(&node.root, json!({ "policies": ["default"], "num_uses": 3 })).await;
     node.call(Operation::Update, "cubbyhole/a", &token, json!({ "x": 1 })).await.expect("the first use");
     assert!(
         node.call(Operation::Read, "sys/mounts", &token, json!({})).await.is_err(),
@@ -54,17 +54,17 @@ async fn the_last_use_still_reads_the_cubbyhole_and_nothing_comes_after_it() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_token_with_limited_uses_creates_no_children() {
-    let node = Local::start().await;
-    let (token, _) = node.token(&node.root, json!({ "policies": ["root"], "num_uses": 2 })).await;
+    let node = LocalNode::start().await;
+    let (token, _) = node.create_token(&node.root, json!({ "policies": ["root"], "num_uses": 2 })).await;
     let made = node.call(Operation::Update, "auth/token/create", &token, json!({})).await;
     assert_eq!(made.unwrap_err(), Error::invalid("restricted use token cannot generate child tokens"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_endpoint_refuses_children_of_a_revoked_parent() {
-    let node = Local::start().await;
-    let (parent, _) = node.token(&node.root, json!({ "policies": ["root"], "ttl": "1h" })).await;
-    let (child, accessor) = node.token(&parent, json!({ "policies": ["default"], "ttl": "1h" })).await;
+    let node = LocalNode::start().await;
+    let (parent, _) = node.create_token(&node.root, json!({ "policies": ["root"], "ttl": "1h" })).await;
+    let (child, accessor) = node.create_token(&parent, json!({ "policies": ["default"], "ttl": "1h" })).await;
     node.call(Operation::Update, "auth/token/revoke-self", &parent, json!({})).await.expect("revoked");
     for (path, data) in [
         ("lookup", json!({ "token": child })),
@@ -83,11 +83,11 @@ async fn every_endpoint_refuses_children_of_a_revoked_parent() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn revoke_orphan_needs_sudo() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let rules = "path \"auth/token/*\" { capabilities = [\"update\"] }";
     node.write("sys/policies/acl/plain", json!({ "policy": rules })).await;
-    let (plain, _) = node.token(&node.root, json!({ "policies": ["plain"] })).await;
-    let (other, _) = node.token(&node.root, json!({ "policies": ["default"] })).await;
+    let (plain, _) = node.create_token(&node.root, json!({ "policies": ["plain"] })).await;
+    let (other, _) = node.create_token(&node.root, json!({ "policies": ["default"] })).await;
     let revoked = node.call(Operation::Update, "auth/token/revoke-orphan", &plain, json!({ "token": other })).await;
     assert!(matches!(revoked.unwrap_err(), Error::Invalid(_)));
     node.call(Operation::Read, LOOKUP, &other, json!({})).await.expect("it lives");
@@ -95,9 +95,9 @@ async fn revoke_orphan_needs_sudo() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrapped_answer_can_be_read_once() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let unwrap = "sys/wrapping/unwrap";
-    let wrap = || node.wrapped(Operation::Update, "sys/wrapping/wrap", &node.root, json!({ "a": 1 }));
+    let wrap = || node.call_wrapped(Operation::Update, "sys/wrapping/wrap", &node.root, json!({ "a": 1 }));
 
     // Two clients unwrap at the same time: one gets the answer.
     let token = wrap().await;
@@ -133,13 +133,13 @@ async fn a_wrapped_answer_can_be_read_once() {
 
     // The unwrapped answer is wrapped again.
     let token = wrap().await;
-    let again = node.wrapped(Operation::Update, unwrap, &node.root, json!({ "token": token })).await;
+    let again = node.call_wrapped(Operation::Update, unwrap, &node.root, json!({ "token": token })).await;
     node.call(Operation::Update, unwrap, &again, json!({})).await.expect("the answer");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn simultaneous_rotations_lose_no_key() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     node.write("sys/mounts/secret", json!({ "type": "kv", "options": { "version": "1" } })).await;
     let rotations = (0..8).map(|number| {
         let node = node.clone();
@@ -164,7 +164,7 @@ async fn simultaneous_rotations_lose_no_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_period_is_limited_and_unknown_fields_get_a_warning() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let made =
         node.call(Operation::Update, "auth/token/create", &node.root, json!({ "period": "999999h", "bogus": 1 }));
     let made = made.await.expect("a token");
@@ -175,7 +175,7 @@ async fn a_period_is_limited_and_unknown_fields_get_a_warning() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_policy_is_written_only_if_its_condition_holds() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let write = async |condition: serde_json::Value| {
         let mut data = json!({ "policy": "path \"x\" { capabilities = [\"read\"] }" });
         data.as_object_mut().expect("an object").extend(condition.as_object().expect("an object").clone());
@@ -189,7 +189,7 @@ async fn a_policy_is_written_only_if_its_condition_holds() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_token_a_mount_shows_only_type_and_description() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let config = json!({ "listing_visibility": "unauth" });
     node.write("sys/mounts/open", json!({ "type": "kv", "config": config, "description": "d" })).await;
     let shown = node.call(Operation::Read, "sys/internal/ui/mounts", "", json!({})).await.expect("an answer");
@@ -199,13 +199,13 @@ async fn without_a_token_a_mount_shows_only_type_and_description() {
 
 #[test]
 fn expired_tokens_are_removed_even_with_small_log_entries() {
-    let shape = Shape { storage: "max_entry_size = 4096".into(), ..Shape::default() };
-    let cluster = Cluster::formed_as(1, &shape);
+    let shape = ExtraConfig { storage: "max_entry_size = 4096".into(), ..ExtraConfig::default() };
+    let cluster = Cluster::start_ready_with(1, &shape);
     let (node, root) = (&cluster.nodes[0], cluster.root.as_str());
     for _ in 0..40 {
         node.http("POST", "auth/token/create", root, &json!({ "ttl": "1s", "policies": "default" })).ok();
     }
-    until("only the root token is left", 20, || {
+    poll_until("only the root token is left", 20, || {
         let accessors = node.http("LIST", "auth/token/accessors", root, &json!(null)).ok();
         (accessors["data"]["keys"].as_array()?.len() == 1).then_some(())
     });

@@ -6,7 +6,7 @@ use std::time::Duration;
 use holdfast::logical::{Error, Operation};
 use serde_json::json;
 
-use crate::support::Local;
+use crate::support::LocalNode;
 
 fn invalid() -> Error {
     Error::invalid("wrapping token is not valid or does not exist")
@@ -14,9 +14,9 @@ fn invalid() -> Error {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_jwt_in_body_or_header_is_unwrapped_once() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     for by_header in [false, true] {
-        let jwt = node.wrapped_as_jwt("sys/wrapping/wrap", json!({ "x": 1 })).await;
+        let jwt = node.write_wrapped_jwt("sys/wrapping/wrap", json!({ "x": 1 })).await;
         assert!(jwt.starts_with("eyJ") && jwt.split('.').count() == 3);
         let looked_up = node.write("sys/wrapping/lookup", json!({ "token": jwt })).await;
         assert_eq!(
@@ -59,8 +59,8 @@ async fn a_jwt_in_body_or_header_is_unwrapped_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wrapped_answer_has_its_envelope() {
-    let node = Local::start().await;
-    let token = node.wrapped(Operation::Read, "sys/policy", &node.root, json!({})).await;
+    let node = LocalNode::start().await;
+    let token = node.call_wrapped(Operation::Read, "sys/policy", &node.root, json!({})).await;
     let unwrapped = node.call(Operation::Update, "sys/wrapping/unwrap", &token, json!({})).await.expect("unwrapped");
     let text = String::from_utf8(unwrapped.raw.expect("as wrapped").body.to_vec()).expect("text");
     let body: serde_json::Value = serde_json::from_str(&text).expect("JSON");
@@ -70,8 +70,8 @@ async fn a_wrapped_answer_has_its_envelope() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rewrapping_ends_the_old_token_and_keeps_path_and_ttl() {
-    let node = Local::start().await;
-    let old = node.wrapped(Operation::Update, "sys/wrapping/wrap", &node.root, json!({ "x": 1 })).await;
+    let node = LocalNode::start().await;
+    let old = node.call_wrapped(Operation::Update, "sys/wrapping/wrap", &node.root, json!({ "x": 1 })).await;
     let rewrapped = node.call(Operation::Update, "sys/wrapping/rewrap", &node.root, json!({ "token": old })).await;
     let info = rewrapped.expect("rewrapped").wrap_info.expect("wrapped");
     assert_eq!((info.creation_path.as_str(), info.ttl), ("sys/wrapping/wrap", Duration::from_secs(60)));

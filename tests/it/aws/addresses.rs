@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::mock_services::{MACHINE_REGION, partition};
 use super::{KEY, KEYS, MACHINE, Machine, WEB_IDENTITY, WEB_TOKEN};
-use crate::support::assert_has;
+use crate::support::assert_contains_all;
 
 const FIPS: (&str, &str) = ("AWS_USE_FIPS_ENDPOINT", "true");
 
@@ -36,15 +36,15 @@ fn a_key_in_the_default_region_still_unseals_on_a_machine_in_another_one() {
     machine.set(&MACHINE);
     machine.restart();
     machine.aws.state().signed.clear();
-    crate::support::until("two checks of the seal", 60, || (machine.aws.state().signed.len() > 4).then_some(()));
+    crate::support::poll_until("two checks of the seal", 60, || (machine.aws.state().signed.len() > 4).then_some(()));
     assert_eq!(machine.aws.state().signed.last().expect("a call").region, "us-east-1");
-    assert_has(&machine.node().log(), &["add the region to the stanza"]);
+    assert_contains_all(&machine.node().log(), &["add the region to the stanza"]);
 }
 
 #[test]
 fn a_key_that_only_the_default_region_has_still_encrypts() {
     let machine = Machine::open("kms_key_id = \"alias/virginia\"", &[KEYS, MACHINE].concat(), &[]);
-    assert_has(&machine.node().log(), &["add the region to the stanza"]);
+    assert_contains_all(&machine.node().log(), &["add the region to the stanza"]);
 }
 
 #[test]
@@ -54,7 +54,7 @@ fn fips_applies_only_to_kms_in_a_region_without_other_fips_hosts() {
     assert_eq!(machine.snapshot("eu-west-1", &json!({})), "");
     let hosts = ["backups.s3", "kms-fips", "sts"].map(|name| format!("{name}.eu-west-1.amazonaws.com"));
     assert_eq!(Vec::from_iter(machine.aws.state().hosts.clone()), hosts);
-    assert_has(&machine.node().log(), &["AWS S3 has no FIPS address", "AWS STS has no FIPS address"]);
+    assert_contains_all(&machine.node().log(), &["AWS S3 has no FIPS address", "AWS STS has no FIPS address"]);
 }
 
 /// The releases did not read it, and it may be meant for a backup script.
@@ -128,7 +128,7 @@ fn clients_of_several_regions_log_in() {
     let machine = Machine::open(KEY, &KEYS, &[(".aws/config", "[default]\nregion = eu-north-1\n")]);
     machine.allow("aws", "AKIA-env", &json!({}));
     let refused = machine.login(&["region=eu-west-1"]);
-    assert_has(&String::from_utf8_lossy(&refused.stderr), &["use_sts_region_from_client"]);
+    assert_contains_all(&String::from_utf8_lossy(&refused.stderr), &["use_sts_region_from_client"]);
     machine.write("auth/aws/config/client", &json!({ "use_sts_region_from_client": true }));
     for arguments in [&["region=eu-west-1"][..], &["region=auto"], &[]] {
         machine.logs_in(arguments);

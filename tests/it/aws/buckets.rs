@@ -4,8 +4,8 @@ use serde_json::json;
 
 use super::mock_services::HOST_STYLE_STORE;
 use super::{KEY, KEYS, Machine};
-use crate::support::assert_has;
-use crate::support::cluster::kv2;
+use crate::support::assert_contains_all;
+use crate::support::cluster::kv2_mount_body;
 
 #[test]
 fn a_bucket_with_object_lock_takes_snapshots_whole_and_in_parts() {
@@ -13,14 +13,14 @@ fn a_bucket_with_object_lock_takes_snapshots_whole_and_in_parts() {
     let locked = json!({ "aws_s3_bucket": "locked", "retain": 5 });
     assert_eq!(machine.snapshot("eu-west-1", &locked), "");
     // The stored data is encrypted, so it stays longer than one part.
-    machine.write("sys/mounts/secret", &kv2());
+    machine.write("sys/mounts/secret", &kv2_mount_body());
     for number in 0..13 {
         assert!(machine.cluster.put(0, &format!("large/{number}"), &"x".repeat(700 << 10)));
     }
     let locked = json!({ "aws_s3_bucket": "locked", "file_prefix": "large" });
     assert_eq!(machine.snapshot("eu-west-1", &locked), "");
     assert_eq!(machine.aws.state().objects.len(), 2);
-    assert_has(&machine.aws.seen("s3", |signed| &signed.line).concat(), &["partNumber=2"]);
+    assert_contains_all(&machine.aws.seen("s3", |signed| &signed.line).concat(), &["partNumber=2"]);
 }
 
 #[test]
@@ -30,7 +30,7 @@ fn a_store_that_wants_the_bucket_in_the_host_name_takes_snapshots() {
     let objects = machine.aws.state().objects.clone();
     assert!(objects.len() == 1 && objects.keys().all(|name| name.starts_with("backups/a vault/")), "{objects:?}");
     let forced = json!({ "aws_s3_endpoint": HOST_STYLE_STORE, "aws_s3_force_path_style": true });
-    assert_has(&machine.snapshot("cn-hangzhou", &forced), &["403", "SecondLevelDomainForbidden"]);
+    assert_contains_all(&machine.snapshot("cn-hangzhou", &forced), &["403", "SecondLevelDomainForbidden"]);
 }
 
 /// Schedules for MinIO worked with the releases without the flag, and Terraform writes it as false.

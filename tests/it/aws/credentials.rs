@@ -5,7 +5,7 @@ use sha1::{Digest, Sha1};
 
 use super::mock_services::secret_of;
 use super::{KEY, KEYS, MACHINE, Machine, WEB_IDENTITY, WEB_TOKEN};
-use crate::support::{assert_has, until};
+use crate::support::{assert_contains_all, poll_until};
 
 const CONTAINER: [(&str, &str); 2] = [
     ("AWS_CONTAINER_CREDENTIALS_FULL_URI", "http://localhost:{port}/container"),
@@ -45,7 +45,7 @@ fn all_work_as(key: &str, variables: &[(&str, &str)], files: &[(&str, &str)]) {
     }
     let log = machine.node().log();
     // Debug lines of libraries appear only at the level trace.
-    assert_has(&log, &["[DEBUG] openraft", "using these AWS credentials", key]);
+    assert_contains_all(&log, &["[DEBUG] openraft", "using these AWS credentials", key]);
     let secrets = ["secret-of-", "token-of-", "sso-token", "container-token", "machine-token"].map(String::from);
     let plaintexts = machine.aws.state().plaintexts.clone();
     for secret in secrets.iter().chain(&plaintexts) {
@@ -153,7 +153,7 @@ fn credentials_are_replaced_before_they_expire_and_last_while_their_source_is_do
     let signs = |key: &str| {
         machine.aws.state().signed.clear();
         // More calls than a check makes that had already begun.
-        until(key, 60, || {
+        poll_until(key, 60, || {
             (machine.aws.state().signed.iter().filter(|signed| signed.key == key).count() > 2).then_some(())
         });
     };
@@ -184,7 +184,7 @@ fn unusable_credentials_are_explained() {
     ] {
         let machine = Machine::start(KEY, variables, files);
         let refused = machine.init().text();
-        assert_has(&refused, said);
+        assert_contains_all(&refused, said);
         assert!(!refused.contains("marked") && !machine.node().log().contains("marked"), "{refused}");
     }
 }

@@ -15,7 +15,7 @@ use md5::Md5;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 
-use crate::support::tls::Authority;
+use crate::support::tls::TestCa;
 
 /// The region of the simulated machine.
 pub const MACHINE_REGION: &str = "eu-central-1";
@@ -74,7 +74,7 @@ impl MockAws {
     /// Starts the service, and writes the certificate of its CA into a file.
     pub fn start(port: u16, ca_file: &Path) -> MockAws {
         let listener = TcpListener::bind(("127.0.0.1", port)).expect("a free port");
-        let (state, authority) = (Arc::<Mutex<State>>::default(), Arc::new(Authority::new("stand-in")));
+        let (state, authority) = (Arc::<Mutex<State>>::default(), Arc::new(TestCa::new("stand-in")));
         std::fs::write(ca_file, authority.pem()).expect("a file");
         let shared = Arc::clone(&state);
         std::thread::spawn(move || {
@@ -98,13 +98,13 @@ impl MockAws {
     }
 }
 
-fn serve(mut stream: TcpStream, state: &Mutex<State>, authority: &Authority) -> Option<()> {
+fn serve(mut stream: TcpStream, state: &Mutex<State>, authority: &TestCa) -> Option<()> {
     let asked = read(&mut stream)?;
     if asked.method != "CONNECT" {
         return reply(&mut stream, &asked, state);
     }
     stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").ok()?;
-    let connection = rustls::ServerConnection::new(authority.server(asked.path.split(':').next()?)).ok()?;
+    let connection = rustls::ServerConnection::new(authority.server_config(asked.path.split(':').next()?)).ok()?;
     let mut stream = rustls::StreamOwned::new(connection, stream);
     let asked = read(&mut stream)?;
     reply(&mut stream, &asked, state)

@@ -9,7 +9,7 @@ use std::process::{Command, Output};
 
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, NO_METADATA, Node, Shape, tested_program, until};
+use crate::support::{Cluster, ExtraConfig, NO_METADATA, Node, poll_until, tested_program};
 use mock_services::MockAws;
 
 /// Keys in the environment.
@@ -38,7 +38,7 @@ impl Machine {
     /// working directory. `{aws}` in a variable is the URL of the stand-in, `{port}` its port.
     fn start(seal: &str, variables: &[(&str, &str)], files: &[(&str, &str)]) -> Machine {
         let top = format!("seal \"awskms\" {{\n{seal}\n}}");
-        let mut cluster = Cluster::prepare(1, &Shape { top, ..Shape::default() });
+        let mut cluster = Cluster::prepare(1, &ExtraConfig { top, ..ExtraConfig::default() });
         let aws = MockAws::start(cluster.ports.next(), &cluster.nodes[0].folder.join("aws-ca.pem"));
         for (name, text) in files {
             let path = cluster.nodes[0].folder.join(name);
@@ -74,7 +74,7 @@ impl Machine {
         &self.cluster.nodes[0]
     }
 
-    fn init(&self) -> crate::support::Answer {
+    fn init(&self) -> crate::support::HttpResponse {
         self.node().http("PUT", "sys/init", "", &json!({ "recovery_shares": 1, "recovery_threshold": 1 }))
     }
 
@@ -102,7 +102,7 @@ impl Machine {
         settings.as_object().into_iter().flatten().for_each(|(name, value)| schedule[name] = value.clone());
         let path = "sys/storage/raft/snapshot-auto/config/offsite";
         self.write(path, &schedule);
-        let error = until("the snapshot has ended", 120, || {
+        let error = poll_until("the snapshot has ended", 120, || {
             let status = self.node().get(&path.replace("config", "status"), &self.cluster.root).json();
             let error = status["data"]["last_snapshot_error"].as_str()?.to_string();
             (!error.is_empty() || status["data"]["last_snapshot_end"].is_string()).then_some(error)

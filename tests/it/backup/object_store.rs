@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::support::cloud::{Moto, Relay};
-use crate::support::{Cluster, assert_has, until};
+use crate::support::{Cluster, assert_contains_all, poll_until};
 
 /// A cluster of one node with a snapshot schedule, and the store behind a relay that the test can cut.
 struct Backed {
@@ -16,10 +16,10 @@ const CONFIG: &str = "sys/storage/raft/snapshot-auto/config/offsite";
 
 impl Backed {
     fn formed(count: usize) -> Backed {
-        let mut cluster = Cluster::formed(count);
+        let mut cluster = Cluster::start_ready(count);
         let moto = Moto::start(cluster.ports.next(), cluster.folder.path());
         let relay = Relay::start(cluster.ports.next(), moto.port);
-        moto.s3("PUT", "/backups").ok();
+        moto.call_s3("PUT", "/backups").ok();
         let backed = Backed { cluster, moto, relay };
         backed.set(&json!({
             "interval": "1s", "retain": 2, "path_prefix": "vault", "storage_type": "aws-s3", "aws_s3_bucket": "backups",
@@ -43,7 +43,7 @@ impl Backed {
     #[track_caller]
     fn next(&self, is_good: bool) -> Value {
         let before = self.status()["last_snapshot_start"].clone();
-        until("the next snapshot", 60, || {
+        poll_until("the next snapshot", 60, || {
             let status = self.status();
             let is_new = status["last_snapshot_start"] != before && status["last_snapshot_start"].is_string();
             (is_new && (status["last_snapshot_error"] == "") == is_good).then_some(status)
@@ -53,7 +53,7 @@ impl Backed {
     /// Waits until the metrics of the active node have this line.
     #[track_caller]
     fn wait_for_figure(&self, line: &str) {
-        until(line, 20, || {
+        poll_until(line, 20, || {
             let text = self.cluster.active().get("sys/metrics?format=prometheus", &self.cluster.root).text();
             text.lines().any(|shown| shown == line).then_some(())
         });
@@ -61,7 +61,7 @@ impl Backed {
 
     /// Returns the names and sizes of the stored objects.
     fn objects(&self) -> Vec<(String, u64)> {
-        let text = self.moto.s3("GET", "/backups?list-type=2").text();
+        let text = self.moto.call_s3("GET", "/backups?list-type=2").text();
         let inside = |text: &str, name: &str| {
             let (_, rest) = text.split_once(&format!("<{name}>"))?;
             rest.split_once("</").map(|(inside, _)| inside.to_string())
@@ -80,7 +80,7 @@ fn failures_are_reported_and_the_next_snapshot_succeeds() {
     assert!(name.starts_with("vault/vault-snapshot-"), "{url}");
     let shown = backed.cluster.active().get(CONFIG, &backed.cluster.root).text();
     assert!(!shown.contains("test-secret"), "{shown}");
-    until("old snapshots are deleted", 30, || {
+    poll_until("old snapshots are deleted", 30, || {
         let objects = backed.objects();
         (objects.len() <= 2 && objects.iter().all(|(known, _)| *known != name)).then_some(())
     });
@@ -93,29 +93,32 @@ fn failures_are_reported_and_the_next_snapshot_succeeds() {
     backed.set(&json!({ "interval": "1h" }));
     assert!(backed.cluster.put(0, "app", "later"));
     let saved = backed.cluster.folder.path().join("fetched.snap");
-    std::fs::write(&saved, backed.moto.s3("GET", &target).body).expect("a file");
-    backed.cluster.bao(0).run(&format!("operator raft snapshot restore {}", saved.display())).ok();
-    until("the old value", 20, || (backed.cluster.read(0, "app").as_deref() == Some("then")).then_some(()));
+    std::fs::write(&saved, backed.moto.call_s3("GET", &target).body).expect("a file");
+    backed.cluster.bao(0).run(&format!("operator raft snapshot restore {}", saved.display())).expect_success();
+    poll_until("the old value", 20, || (backed.cluster.read(0, "app").as_deref() == Some("then")).then_some(()));
     backed.set(&json!({ "interval": "1s" }));
 
     backed.relay.cut();
     let status = backed.next(false);
-    assert_has(status["last_snapshot_error"].as_str().unwrap_or_default(), &["connection refused"]);
-    assert_has(status["last_snapshot_url"].as_str().unwrap_or_default(), &["s3://backups/vault/"]);
+    assert_contains_all(status["last_snapshot_error"].as_str().unwrap_or_default(), &["connection refused"]);
+    assert_contains_all(status["last_snapshot_url"].as_str().unwrap_or_default(), &["s3://backups/vault/"]);
     backed.wait_for_figure("vault_autosnapshots_failing{snapshot_config_name=\"offsite\"} 1");
-    backed.relay.mend();
+    backed.relay.reconnect();
     backed.next(true);
     backed.wait_for_figure("vault_autosnapshots_failing{snapshot_config_name=\"offsite\"} 0");
 
     backed.set(&json!({ "aws_s3_bucket": "gone" }));
     let status = backed.next(false);
-    assert_has(status["last_snapshot_error"].as_str().unwrap_or_default(), &["s3://gone/", "404", "NoSuchBucket"]);
-    backed.moto.s3("PUT", "/gone").ok();
-    assert_has(backed.next(true)["last_snapshot_url"].as_str().unwrap_or_default(), &["s3://gone/vault/"]);
+    assert_contains_all(
+        status["last_snapshot_error"].as_str().unwrap_or_default(),
+        &["s3://gone/", "404", "NoSuchBucket"],
+    );
+    backed.moto.call_s3("PUT", "/gone").ok();
+    assert_contains_all(backed.next(true)["last_snapshot_url"].as_str().unwrap_or_default(), &["s3://gone/vault/"]);
 
     backed.set(&json!({ "latest": true }));
-    until("the newest one under its fixed name", 30, || {
-        let answer = backed.moto.s3("GET", "/gone/vault/latest.snap");
+    poll_until("the newest one under its fixed name", 30, || {
+        let answer = backed.moto.call_s3("GET", "/gone/vault/latest.snap");
         (answer.status == 200 && answer.body.starts_with(&[0x1f, 0x8b])).then_some(())
     });
 }
@@ -133,8 +136,8 @@ fn a_node_that_dies_during_an_upload_leaves_no_partial_object() {
     }
     backed.next(true);
     backed.next(true);
-    until("an upload in parts", 60, || {
-        backed.moto.s3("GET", "/backups?uploads").text().contains("<UploadId>").then_some(())
+    poll_until("an upload in parts", 60, || {
+        backed.moto.call_s3("GET", "/backups?uploads").text().contains("<UploadId>").then_some(())
     });
     let active = backed.cluster.active_index();
     backed.cluster.nodes[active].kill();

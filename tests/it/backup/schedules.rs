@@ -4,11 +4,11 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use crate::support::{Answer, Cluster, assert_has, until};
+use crate::support::{Cluster, HttpResponse, assert_contains_all, poll_until};
 
 const CONFIG: &str = "sys/storage/raft/snapshot-auto/config/daily";
 
-fn schedule(cluster: &Cluster, directory: &Path, space: u64) -> Answer {
+fn schedule(cluster: &Cluster, directory: &Path, space: u64) -> HttpResponse {
     let body =
         json!({ "interval": "24h", "storage_type": "local", "path_prefix": directory, "local_max_space": space });
     cluster.active().http("POST", CONFIG, &cluster.root, &body)
@@ -16,7 +16,7 @@ fn schedule(cluster: &Cluster, directory: &Path, space: u64) -> Answer {
 
 /// Waits until the status has a text in this field.
 fn status_with(cluster: &Cluster, field: &str) -> Value {
-    until(field, 20, || {
+    poll_until(field, 20, || {
         let status = cluster.active().get("sys/storage/raft/snapshot-auto/status/daily", &cluster.root).json();
         status["data"][field].as_str().is_some_and(|text| !text.is_empty()).then(|| status["data"].clone())
     })
@@ -24,17 +24,17 @@ fn status_with(cluster: &Cluster, field: &str) -> Value {
 
 #[test]
 fn a_directory_that_cannot_be_written_is_refused() {
-    let cluster = Cluster::formed(1);
-    let below_a_file = cluster.nodes[0].config().join("backup");
+    let cluster = Cluster::start_ready(1);
+    let below_a_file = cluster.nodes[0].config_path().join("backup");
     let refused = schedule(&cluster, &below_a_file, 0);
-    assert_eq!(refused.status, 400, "{}", refused.shown());
-    assert_has(&refused.text(), &["path_prefix", "node vault-1 cannot write to", "vault.hcl/backup"]);
+    assert_eq!(refused.status, 400, "{}", refused.status_and_body());
+    assert_contains_all(&refused.text(), &["path_prefix", "node vault-1 cannot write to", "vault.hcl/backup"]);
     assert_eq!(cluster.active().get(CONFIG, &cluster.root).status, 404);
 }
 
 #[test]
 fn a_failed_snapshot_is_tried_again_soon_and_at_once_after_a_change() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let directory = cluster.folder.path().join("backup");
     schedule(&cluster, &directory, 1).ok();
     let failed = status_with(&cluster, "last_snapshot_error");

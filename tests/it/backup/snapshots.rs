@@ -5,12 +5,12 @@ use std::io::Read;
 use flate2::Compression;
 use flate2::read::GzDecoder;
 use flate2::write::GzEncoder;
-use holdfast::archive::pairs::{self, Pairs};
+use holdfast::archive::pairs::{self, PairReader};
 use holdfast::archive::{META, STATE, SUMS};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-use crate::support::{Cluster, assert_has, call, program, until};
+use crate::support::{Cluster, assert_contains_all, call, find_program, poll_until};
 
 const BACKUP_SCRIPT: &str = include_str!("../fixtures/vault-backup.sh");
 
@@ -27,36 +27,36 @@ const AWS: &str = r#"aws() {
 #[test]
 fn a_snapshot_restores_all_nodes_and_a_damaged_one_is_refused() {
     needs!("bao");
-    let mut cluster = Cluster::formed(3);
+    let mut cluster = Cluster::start_ready(3);
     let folder = tempfile::tempdir().expect("a folder");
     let path = |name: &str| folder.path().join(name).display().to_string();
     assert!(cluster.put(0, "app", "then"));
     let (saved, cut) = (path("saved.snap"), path("cut.snap"));
-    cluster.bao(cluster.standby_index()).run(&format!("operator raft snapshot save {saved}")).ok();
+    cluster.bao(cluster.standby_index()).run(&format!("operator raft snapshot save {saved}")).expect_success();
     assert!(cluster.put(0, "app", "later") && cluster.put(0, "new", "later"));
 
-    let (code, text) = cluster.own(0, &format!("operator raft snapshot inspect {saved}"));
+    let (code, text) = cluster.run_own_cli(0, &format!("operator raft snapshot inspect {saved}"));
     assert_eq!(code, Some(0), "{text}");
-    assert_has(&text, &["Index", "Version", "Key Name", "Count", "sys/token ", "Total Size"]);
+    assert_contains_all(&text, &["Index", "Version", "Key Name", "Count", "sys/token ", "Total Size"]);
     assert!(text.lines().any(|line| line.starts_with("logical/") && line.ends_with(" secret/")), "{text}");
-    if let Some(vault) = program("vault") {
+    if let Some(vault) = find_program("vault") {
         let read = std::process::Command::new(vault).args(["operator", "raft", "snapshot", "inspect", &saved]).output();
         let read = read.expect("it runs");
         let text = String::from_utf8_lossy(&[read.stdout, read.stderr].concat()).into_owned();
         assert!(read.status.success(), "{text}");
-        assert_has(&text, &["core/mounts", "sys/token", "logical/"]);
+        assert_contains_all(&text, &["core/mounts", "sys/token", "logical/"]);
     }
     let bytes = std::fs::read(&saved).expect("the snapshot");
     assert!(!bytes.windows(4).any(|part| part == b"then"), "a secret in plain text");
     std::fs::write(&cut, &bytes[..bytes.len() - 700]).expect("a file");
-    assert_eq!(cluster.own(0, &format!("operator raft snapshot inspect {cut}")).0, Some(1));
+    assert_eq!(cluster.run_own_cli(0, &format!("operator raft snapshot inspect {cut}")).0, Some(1));
     let refused = cluster.bao(0).run(&format!("operator raft snapshot restore {cut}"));
-    refused.fails(2);
+    refused.expect_failure(2);
     assert_eq!(cluster.read(0, "app").as_deref(), Some("later"), "nothing was replaced");
 
-    cluster.bao(cluster.standby_index()).run(&format!("operator raft snapshot restore {saved}")).ok();
+    cluster.bao(cluster.standby_index()).run(&format!("operator raft snapshot restore {saved}")).expect_success();
     for node in 0..3 {
-        until("the old value", 20, || (cluster.read(node, "app").as_deref() == Some("then")).then_some(()));
+        poll_until("the old value", 20, || (cluster.read(node, "app").as_deref() == Some("then")).then_some(()));
         assert_eq!(cluster.read(node, "new"), None);
     }
     assert!(cluster.put(0, "app", "after"));
@@ -64,7 +64,7 @@ fn a_snapshot_restores_all_nodes_and_a_damaged_one_is_refused() {
 
     // Without a server, mounts have only their ids.
     cluster.nodes[0].kill();
-    let (code, text) = cluster.own(0, &format!("operator raft snapshot inspect {saved}"));
+    let (code, text) = cluster.run_own_cli(0, &format!("operator raft snapshot inspect {saved}"));
     assert!(code == Some(0) && text.contains("logical/") && !text.contains("secret/"), "{text}");
 }
 
@@ -98,13 +98,13 @@ impl Files {
     }
 
     fn with_records(mut self, change: fn(&mut Records)) -> Files {
-        let (mut pairs, mut records, mut state) = (Pairs::default(), Vec::new(), Vec::new());
+        let (mut pairs, mut records, mut state) = (PairReader::default(), Vec::new(), Vec::new());
         pairs.push(self.file(STATE));
         while let Some((key, value)) = pairs.next_pair().expect("a record") {
             records.push((key.to_vec(), value.to_vec()));
         }
         change(&mut records);
-        records.iter().for_each(|(key, value)| pairs::put(&mut state, key, value));
+        records.iter().for_each(|(key, value)| pairs::append_record(&mut state, key, value));
         *self.file(STATE) = state;
         self
     }
@@ -130,7 +130,7 @@ impl Files {
 
 #[test]
 fn a_changed_snapshot_is_refused_with_the_reason() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let node = &cluster.nodes[0];
     assert!(cluster.put(0, "app", "then"));
     let saved = node.get("sys/storage/raft/snapshot", &cluster.root);
@@ -171,40 +171,40 @@ fn a_changed_snapshot_is_refused_with_the_reason() {
     };
     for (what, snapshot, reason) in refused {
         let answer = restore(&snapshot);
-        assert!(answer.status == 400 && answer.text().contains(reason), "{what}: {}", answer.shown());
+        assert!(answer.status == 400 && answer.text().contains(reason), "{what}: {}", answer.status_and_body());
         assert_eq!(cluster.read(0, "app").as_deref(), Some("later"), "{what}: nothing is replaced");
-        let left = std::fs::read_dir(node.data().join("restore")).map(Iterator::count);
+        let left = std::fs::read_dir(node.data_dir().join("restore")).map(Iterator::count);
         assert_eq!(left.unwrap_or(0), 0, "{what}: its files were removed");
     }
     // A snapshot that was split and rebuilt without a change is accepted.
     assert_eq!(restore(&files.summed().snapshot()).status, 204);
-    until("the old value", 20, || (cluster.read(0, "app").as_deref() == Some("then")).then_some(()));
+    poll_until("the old value", 20, || (cluster.read(0, "app").as_deref() == Some("then")).then_some(()));
 }
 
 #[test]
 fn a_new_cluster_restores_a_lost_ones_snapshot_and_its_old_nodes_stay_out() {
     needs!("bao");
-    let lost = Cluster::formed(1);
+    let lost = Cluster::start_ready(1);
     let folder = tempfile::tempdir().expect("a folder");
     let saved = folder.path().join("saved.snap").display().to_string();
     assert!(lost.put(0, "app", "kept"));
-    lost.bao(0).run(&format!("operator raft snapshot save {saved}")).ok();
+    lost.bao(0).run(&format!("operator raft snapshot save {saved}")).expect_success();
 
-    let mut cluster = Cluster::formed(3);
+    let mut cluster = Cluster::start_ready(3);
     let refused = cluster.bao(0).run(&format!("operator raft snapshot restore {saved}"));
-    assert_has(refused.fails(2), &["different set of unseal keys", "snapshot-force"]);
-    cluster.bao(cluster.active_index()).run(&format!("operator raft snapshot restore -force {saved}")).ok();
+    assert_contains_all(refused.expect_failure(2), &["different set of unseal keys", "snapshot-force"]);
+    cluster.bao(cluster.active_index()).run(&format!("operator raft snapshot restore -force {saved}")).expect_success();
     for node in &cluster.nodes {
-        until("sealed", 20, || (node.health() == 503).then_some(()));
+        poll_until("sealed", 20, || (node.health() == 503).then_some(()));
     }
     (cluster.shares, cluster.root) = (lost.shares.clone(), lost.root.clone());
     cluster.unseal_all();
     for node in 0..3 {
-        until("the old secrets", 30, || (cluster.read(node, "app").as_deref() == Some("kept")).then_some(()));
+        poll_until("the old secrets", 30, || (cluster.read(node, "app").as_deref() == Some("kept")).then_some(()));
     }
     // A node that joins now gets the key that came with the snapshot.
     let target = format!("retry_join {{ leader_api_addr = \"{}\" }}", cluster.nodes[0].address());
-    let mut another = cluster.another("d", &target);
+    let mut another = cluster.prepare_extra_node("d", &target);
     another.start();
     cluster.unseal(&another);
     cluster.wait_for_voters(4);
@@ -213,17 +213,20 @@ fn a_new_cluster_restores_a_lost_ones_snapshot_and_its_old_nodes_stay_out() {
 #[test]
 fn autopilot_can_be_configured_and_reports_its_state() {
     needs!("bao");
-    let cluster = Cluster::formed(3);
+    let cluster = Cluster::start_ready(3);
     let bao = cluster.bao(0);
-    assert_has(bao.run("operator raft autopilot get-config").ok(), &["Cleanup Dead Servers", "24h0m0s"]);
-    bao.run("operator raft autopilot set-config -cleanup-dead-servers=true").fails(2);
+    assert_contains_all(
+        bao.run("operator raft autopilot get-config").expect_success(),
+        &["Cleanup Dead Servers", "24h0m0s"],
+    );
+    bao.run("operator raft autopilot set-config -cleanup-dead-servers=true").expect_failure(2);
     let line =
         "operator raft autopilot set-config cleanup-dead-servers=true min-quorum=3 server-stabilization-time=10s";
-    assert_eq!(cluster.own(0, line).0, Some(0));
-    assert_has(bao.run("operator raft autopilot get-config").ok(), &["true"]);
-    let state = || bao.run("operator raft autopilot state").ok().to_string();
-    until("all healthy", 20, || state().contains("Failure Tolerance:               1").then_some(()));
-    assert_has(&state(), &["Healthy:                         true", "Voters:", "Node Status:       alive"]);
+    assert_eq!(cluster.run_own_cli(0, line).0, Some(0));
+    assert_contains_all(bao.run("operator raft autopilot get-config").expect_success(), &["true"]);
+    let state = || bao.run("operator raft autopilot state").expect_success().to_string();
+    poll_until("all healthy", 20, || state().contains("Failure Tolerance:               1").then_some(()));
+    assert_contains_all(&state(), &["Healthy:                         true", "Voters:", "Node Status:       alive"]);
 
     // During an upgrade, operators see here which nodes are upgraded.
     let told = cluster.active().get("sys/storage/raft/autopilot/state", &cluster.root).json();
@@ -240,7 +243,7 @@ fn autopilot_can_be_configured_and_reports_its_state() {
 #[test]
 fn the_guides_backup_script_saves_a_restorable_snapshot() {
     needs!("bao", "jq");
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     assert!(cluster.put(0, "app", "then"));
     let home = cluster.folder.path().join("backup");
     let bucket = home.join("vault-backups/snapshots");
@@ -263,13 +266,13 @@ fn the_guides_backup_script_saves_a_restorable_snapshot() {
         .expect("bash");
     let said = String::from_utf8_lossy(&done.stdout);
     assert!(done.status.success(), "{said}{}", String::from_utf8_lossy(&done.stderr));
-    assert_has(&said, &["Snapshot verification passed", "Backup complete"]);
+    assert_contains_all(&said, &["Snapshot verification passed", "Backup complete"]);
     assert!(!bucket.join("old.snap").exists(), "an old snapshot is deleted");
     let asked = std::fs::read_to_string(home.join("asked")).expect("calls");
-    assert_has(&asked, &["--sse aws:kms", &format!("vault-version={}", holdfast::VERSION)]);
+    assert_contains_all(&asked, &["--sse aws:kms", &format!("vault-version={}", holdfast::VERSION)]);
 
     assert!(cluster.put(0, "app", "later"));
     let latest = bucket.join("latest.snap");
-    cluster.bao(0).run(&format!("operator raft snapshot restore {}", latest.display())).ok();
-    until("the old value", 20, || (cluster.read(0, "app").as_deref() == Some("then")).then_some(()));
+    cluster.bao(0).run(&format!("operator raft snapshot restore {}", latest.display())).expect_success();
+    poll_until("the old value", 20, || (cluster.read(0, "app").as_deref() == Some("then")).then_some(()));
 }

@@ -6,13 +6,14 @@ use std::process::{Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, assert_has, tested_program, until};
+use crate::support::{Cluster, assert_contains_all, poll_until, tested_program};
 
 #[test]
 fn bench_measures_the_disk_of_a_running_server() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let node = &cluster.nodes[0];
-    let output = bench(&["-duration=100ms", "-writers=4", "-format=json"], &node.data()).output().expect("the program");
+    let output =
+        bench(&["-duration=100ms", "-writers=4", "-format=json"], &node.data_dir()).output().expect("the program");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 
     let report: Value = serde_json::from_slice(&output.stdout).expect("JSON");
@@ -27,9 +28,9 @@ fn bench_measures_the_disk_of_a_running_server() {
         let quantiles = ["p50_us", "p90_us", "p99_us", "p999_us", "max_us"].map(|field| number(&latencies[field]));
         assert!(quantiles.is_sorted() && quantiles[4] > 0, "{latencies}");
     }
-    assert_has(report["summary"].as_str().expect("a text"), &["on three nodes", "vault.raft.commitTime"]);
+    assert_contains_all(report["summary"].as_str().expect("a text"), &["on three nodes", "vault.raft.commitTime"]);
 
-    assert!(names(&node.data()).iter().all(|name| !name.contains("bench")));
+    assert!(names(&node.data_dir()).iter().all(|name| !name.contains("bench")));
     node.http("PUT", "cubbyhole/after", &cluster.root, &json!({ "the": "benchmark" })).ok();
 }
 
@@ -38,12 +39,12 @@ fn an_interrupted_bench_leaves_no_file() {
     let directory = tempfile::tempdir().expect("a directory");
     let child = bench(&["-duration=2s"], directory.path()).stderr(Stdio::piped()).spawn().expect("the program");
     let has_nodes = |folder: &String| directory.path().join(folder).join("3").exists();
-    until("the files of three nodes", 120, || names(directory.path()).iter().any(has_nodes).then_some(()));
+    poll_until("the files of three nodes", 120, || names(directory.path()).iter().any(has_nodes).then_some(()));
     kill_process(Pid::from_child(&child), Signal::INT).expect("the process is there");
 
     let output = child.wait_with_output().expect("its end");
     assert_eq!(output.status.code(), Some(1));
-    assert_has(&String::from_utf8_lossy(&output.stderr), &["interrupted"]);
+    assert_contains_all(&String::from_utf8_lossy(&output.stderr), &["interrupted"]);
     assert_eq!(names(directory.path()), [""; 0]);
 }
 
@@ -61,7 +62,7 @@ fn bench_names_bad_input() {
     ] {
         let output = bench(&[flag], path).output().expect("the program");
         assert_eq!(output.status.code(), Some(1));
-        assert_has(&String::from_utf8_lossy(&output.stderr), &[words]);
+        assert_contains_all(&String::from_utf8_lossy(&output.stderr), &[words]);
     }
     assert_eq!(names(directory.path()), ["file"]);
 }

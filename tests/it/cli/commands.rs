@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use crate::support::assert_has;
+use crate::support::assert_contains_all;
 use crate::support::mock_server::MockServer;
 
 /// A command, its requests (with the body of the last one, if it matters), the answers, and the output.
@@ -331,7 +331,7 @@ fn commands_send_and_print_the_same_as_bao() {
     for case in cases() {
         let server = MockServer::start(case.answers);
         let done = server.run(case.args, &[]);
-        assert_eq!(done.lines(), case.lines, "{:?}: {done:?}", case.args);
+        assert_eq!(done.request_lines(), case.lines, "{:?}: {done:?}", case.args);
         assert_eq!(done.code, case.code, "{:?}: {done:?}", case.args);
         assert!(done.stdout.starts_with(case.prints), "{:?} prints\n{}\n{}", case.args, done.stdout, done.stderr);
         if let Some(body) = case.body {
@@ -344,7 +344,10 @@ fn commands_send_and_print_the_same_as_bao() {
 #[test]
 fn a_patch_is_a_merge_patch() {
     let done = MockServer::start(&[(204, "")]).run(&["patch", "a/b", "c=d"], &[]);
-    assert_has(&done.requests[0].to_ascii_lowercase(), &["\r\ncontent-type: application/merge-patch+json\r\n"]);
+    assert_contains_all(
+        &done.requests[0].to_ascii_lowercase(),
+        &["\r\ncontent-type: application/merge-patch+json\r\n"],
+    );
 }
 
 #[test]
@@ -361,12 +364,12 @@ fn flags_and_variables_become_headers() {
         "x-vault-token: root",
         "x-vault-request: true",
     ];
-    assert_has(&head, &headers);
+    assert_contains_all(&head, &headers);
     let env = [("BAO_NAMESPACE", "n2"), ("VAULT_WRAP_TTL", "30"), ("VAULT_TOKEN", "other"), ("VAULT_FORMAT", "json")];
     let done = MockServer::start(&[(200, r#"{"request_id":"1","data":{"a":1}}"#)]).run(&["read", "a/b"], &env);
     let head = done.requests[0].to_ascii_lowercase();
-    assert_has(&head, &["x-vault-namespace: n2/", "x-vault-wrap-ttl: 30s", "x-vault-token: other"]);
-    assert_has(&done.stdout, &["\"request_id\": \"1\""]);
+    assert_contains_all(&head, &["x-vault-namespace: n2/", "x-vault-wrap-ttl: 30s", "x-vault-token: other"]);
+    assert_contains_all(&done.stdout, &["\"request_id\": \"1\""]);
 }
 
 #[test]
@@ -379,8 +382,8 @@ fn an_unseal_key_comes_from_standard_input() {
         let bytes: Vec<u8> = "\u{feff}key\r\n".encode_utf16().flat_map(u16::to_le_bytes).collect();
         std::io::Write::write_all(&mut file, &bytes).expect("a write");
         std::io::Seek::rewind(&mut file).expect("a rewind");
-        let done = MockServer::start(&[(200, STATUS)]).run_by(args, &[], file);
-        assert_has(&done.requests[0], &["PUT /v1/sys/unseal", r#""key":"key""#]);
+        let done = MockServer::start(&[(200, STATUS)]).run_with_stdin(args, &[], file);
+        assert_contains_all(&done.requests[0], &["PUT /v1/sys/unseal", r#""key":"key""#]);
     }
 }
 
@@ -400,7 +403,7 @@ fn log_in_by_browser(request: &'static str) {
     let port = std::net::TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port").port();
     let browser = std::thread::spawn(move || {
         let mut stream =
-            crate::support::until("the listener", 20, || std::net::TcpStream::connect(("127.0.0.1", port)).ok());
+            crate::support::poll_until("the listener", 20, || std::net::TcpStream::connect(("127.0.0.1", port)).ok());
         std::io::Write::write_all(&mut stream, request.as_bytes()).expect("a write");
         std::io::read_to_string(stream).expect("an answer")
     });
@@ -408,13 +411,13 @@ fn log_in_by_browser(request: &'static str) {
     let args = ["login", "-method=oidc", "role=dev", "listenaddress=127.0.0.1", "skip_browser=true", &at];
     let done = MockServer::start(&[(200, URL), (200, AUTH)]).run(&args, &[]);
     assert_eq!(done.code, 0, "{done:?}");
-    assert_has(&browser.join().expect("no panic"), &["HTTP/1.1 200", "You can close this page"]);
-    assert_has(
+    assert_contains_all(&browser.join().expect("no panic"), &["HTTP/1.1 200", "You can close this page"]);
+    assert_contains_all(
         &done.requests[0],
         &["PUT /v1/auth/oidc/oidc/auth_url", &format!("http://localhost:{port}/oidc/callback")],
     );
-    assert_has(&done.requests[1], &["GET /v1/auth/oidc/oidc/callback?client_nonce=", "code=a%2Fb&state=s"]);
-    assert_has(&done.stderr, &["https://provider.example/authorize?x"]);
+    assert_contains_all(&done.requests[1], &["GET /v1/auth/oidc/oidc/callback?client_nonce=", "code=a%2Fb&state=s"]);
+    assert_contains_all(&done.stderr, &["https://provider.example/authorize?x"]);
 }
 
 /// The server gets a signed request to AWS that only this server can use, and no AWS key.
@@ -426,7 +429,7 @@ fn an_aws_login_sends_a_signed_request() {
         [("AWS_ACCESS_KEY_ID", "AKIA1"), ("AWS_SECRET_ACCESS_KEY", "sesame"), ("AWS_EC2_METADATA_DISABLED", "true")];
     let args = ["login", "-method=aws", "-path=cloud", "role=dev", "header_value=vault.test"];
     let done = MockServer::start(&[(200, AUTH)]).run(&args, &env);
-    assert_eq!((done.code, done.lines()), (0, vec!["PUT /v1/auth/cloud/login"]), "{done:?}");
+    assert_eq!((done.code, done.request_lines()), (0, vec!["PUT /v1/auth/cloud/login"]), "{done:?}");
     let body = done.requests[0].split("\r\n\r\n").nth(1).expect("a body");
     let sent: Value = serde_json::from_str(body).expect("JSON");
     let decoded = |field: &str| STANDARD.decode(sent[field].as_str().expect("text")).expect("base64");
@@ -435,11 +438,11 @@ fn an_aws_login_sends_a_signed_request() {
         (&json!("dev"), &b"https://sts.amazonaws.com/"[..])
     );
     let headers = String::from_utf8(decoded("iam_request_headers")).expect("text");
-    assert_has(&headers, &["Credential=AKIA1/", "x-vault-aws-iam-server-id", "vault.test"]);
+    assert_contains_all(&headers, &["Credential=AKIA1/", "x-vault-aws-iam-server-id", "vault.test"]);
     assert!(!headers.contains("sesame"));
     let done = MockServer::start(&[]).run(&args, &env[2..]);
     assert_eq!(done.code, 1, "{done:?}");
-    assert_has(&done.stderr, &["no AWS credentials"]);
+    assert_contains_all(&done.stderr, &["no AWS credentials"]);
 }
 
 /// The client wraps the key before it sends it.
@@ -454,7 +457,7 @@ fn an_imported_key_is_wrapped() {
     let args = ["transit", "import", "team/transit/keys/app", &text, "exportable=true"];
     let done = MockServer::start(&[(200, &answer), (204, "")]).run(&args, &[]);
     assert_eq!((done.code, done.stdout.as_str()), (0, "Success!\n"), "{done:?}");
-    assert_eq!(done.lines(), ["GET /v1/team/transit/wrapping_key", "PUT /v1/team/transit/keys/app/import"]);
+    assert_eq!(done.request_lines(), ["GET /v1/team/transit/wrapping_key", "PUT /v1/team/transit/keys/app/import"]);
     let body = done.requests[1].split("\r\n\r\n").nth(1).expect("a body");
     let sent: Value = serde_json::from_str(body).expect("JSON");
     let wrapped = STANDARD.decode(sent["ciphertext"].as_str().expect("text")).expect("base64");
@@ -477,9 +480,9 @@ fn openssh_gets_the_certificate() {
     let args = ["ssh", "-mode=ca", "-role=admin", &program, &key, "ann@a.test", "-p", "2222"];
     let signed = r#"{"request_id":"1","data":{"signed_key":"signed for ann"}}"#;
     let done = MockServer::start(&[(200, signed)]).run(&args, &[("TMPDIR", &folder.path().display().to_string())]);
-    assert_eq!((done.code, done.lines()), (7, vec!["PUT /v1/ssh/sign/admin"]), "{done:?}");
-    assert_has(&done.requests[0], &["\"valid_principals\":\"ann\"", "ssh-ed25519 AAAA"]);
-    assert_has(&done.stdout, &[&format!("-i {} ", at("id")), "ann@a.test -p 2222", "signed for ann"]);
+    assert_eq!((done.code, done.request_lines()), (7, vec!["PUT /v1/ssh/sign/admin"]), "{done:?}");
+    assert_contains_all(&done.requests[0], &["\"valid_principals\":\"ann\"", "ssh-ed25519 AAAA"]);
+    assert_contains_all(&done.stdout, &[&format!("-i {} ", at("id")), "ann@a.test -p 2222", "signed for ann"]);
     assert_eq!(done.stderr, "");
     assert_eq!(std::fs::read_dir(folder.path()).expect("a folder").count(), 3, "the certificate is gone");
 }
@@ -497,16 +500,16 @@ fn a_token_helper_keeps_the_token() {
     assert_eq!(done.code, 0, "{done:?}");
     assert_eq!(std::fs::read_to_string(at("kept")).expect("the helper was called"), "mine");
     let done = MockServer::start(&[(200, token)]).run(&["read", "a/b"], &env);
-    assert_has(&done.requests[0].to_ascii_lowercase(), &["x-vault-token: mine"]);
+    assert_contains_all(&done.requests[0].to_ascii_lowercase(), &["x-vault-token: mine"]);
     std::fs::write(at("helper.sh"), "exit 3").expect("a file");
     let done = MockServer::start(&[]).run(&["read", "a/b"], &env);
-    assert_has(&done.stderr, &["token helper", "exit status: 3"]);
+    assert_contains_all(&done.stderr, &["token helper", "exit status: 3"]);
 }
 
 #[test]
 fn input_without_a_known_length_is_read_completely() {
     let done = MockServer::start(&[(204, "")]).run(&["write", "a/b", "system=@/proc/sys/kernel/ostype"], &[]);
-    assert_has(&done.requests[0], &[r#"{"system":"Linux\n"}"#]);
+    assert_contains_all(&done.requests[0], &[r#"{"system":"Linux\n"}"#]);
 }
 
 #[test]
@@ -518,7 +521,7 @@ fn requests_go_through_a_proxy() {
         let proxy = MockServer::start(&[(200, r#"{"request_id":"1","data":{"a":1}}"#)]);
         let address = proxy.address.replace("http://", &format!("http://{user}"));
         let done = proxy.run(&["read", "-address=http://vault.test:8200", "-field=a", "x/y"], &[(variable, &address)]);
-        assert_eq!(done.lines(), ["GET http://vault.test:8200/v1/x/y"], "{variable}: {done:?}");
+        assert_eq!(done.request_lines(), ["GET http://vault.test:8200/v1/x/y"], "{variable}: {done:?}");
         assert_eq!(done.stdout, "1");
         let authorized = done.requests[0].to_ascii_lowercase().contains("proxy-authorization: basic dtpw");
         assert_eq!(authorized, !user.is_empty(), "{variable}");
@@ -526,16 +529,16 @@ fn requests_go_through_a_proxy() {
     // A proxy in front of the server may have the API below a path.
     let proxy = MockServer::start(&[(200, r#"{"request_id":"1","data":{"a":1}}"#)]);
     let done = proxy.run(&["read", &format!("-address={}/vault/", proxy.address), "x/y"], &[]);
-    assert_eq!(done.lines(), ["GET /vault/v1/x/y"], "{done:?}");
+    assert_eq!(done.request_lines(), ["GET /vault/v1/x/y"], "{done:?}");
     // With TLS the proxy only connects.
     let proxy = MockServer::start(&[(403, "")]);
     let done = proxy.run(&["read", "-address=https://vault.test:8200", "x/y"], &[("VAULT_HTTP_PROXY", &proxy.address)]);
-    assert_eq!(done.lines(), ["CONNECT vault.test:8200"], "{done:?}");
-    assert_has(&done.stderr, &["proxyconnect tcp: HTTP/1.1 403"]);
+    assert_eq!(done.request_lines(), ["CONNECT vault.test:8200"], "{done:?}");
+    assert_contains_all(&done.stderr, &["proxyconnect tcp: HTTP/1.1 403"]);
     // A local address uses no proxy, unless the configuration asks for it.
     let server = MockServer::start(&[(200, r#"{"request_id":"1","data":{"a":1}}"#)]);
     let done = server.run(&["read", "x/y"], &[("HTTP_PROXY", "http://127.0.0.1:1")]);
-    assert_eq!((done.code, done.lines()), (0, vec!["GET /v1/x/y"]));
+    assert_eq!((done.code, done.request_lines()), (0, vec!["GET /v1/x/y"]));
 }
 
 #[test]
@@ -552,7 +555,7 @@ fn typing_errors_get_a_suggestion() {
     ] {
         let done = server.run(args, &[]);
         assert_eq!(done.code, code, "{args:?}: {done:?}");
-        assert_has(&done.stderr, &[says]);
+        assert_contains_all(&done.stderr, &[says]);
         assert_eq!(done.stdout, "", "{args:?}");
     }
 }
@@ -571,7 +574,7 @@ fn the_answer_of_another_service_is_an_error() {
         let server = MockServer::start(&[page; 3]);
         let done = server.run(args, &[]);
         assert_eq!((done.code, done.requests.len()), (2, 1), "{args:?}: {done:?}");
-        assert_has(&done.stderr, &["invalid character '<' looking for beginning of value"]);
+        assert_contains_all(&done.stderr, &["invalid character '<' looking for beginning of value"]);
     }
     let server = MockServer::start(&[(200, "# HELP a b")]);
     assert_eq!(server.run(&["read", "-format=raw", "sys/metrics"], &[]).stdout, "# HELP a b\n");
@@ -584,7 +587,7 @@ fn a_script_may_leave_a_flag_empty() {
     let done = server.run(&["token", "create", "-ttl=", "-use-limit=", "-format=", "-wrap-ttl", "", "-address="], &[]);
     assert_eq!(done.code, 0, "{done:?}");
     let server = MockServer::start(&[(204, "")]);
-    assert_eq!(server.run(&["secrets", "enable", "-path=", "kv"], &[]).lines(), ["POST /v1/sys/mounts/kv"]);
+    assert_eq!(server.run(&["secrets", "enable", "-path=", "kv"], &[]).request_lines(), ["POST /v1/sys/mounts/kv"]);
     // An empty `-cas` must not mean any version.
     assert_eq!(server.run(&["kv", "put", "-cas=", "a/b", "c=d"], &[]).code, 1);
 }
@@ -599,7 +602,7 @@ fn wrong_environment_variables_are_named() {
     ] {
         let done = server.run(&["read", "a"], &[(name, value)]);
         assert_eq!(done.code, 2, "{done:?}");
-        assert_has(&done.stderr, &[says]);
+        assert_contains_all(&done.stderr, &[says]);
     }
 }
 
@@ -609,7 +612,7 @@ fn command_and_flag_print_the_version() {
     for word in ["version", "-version", "--version", "-v"] {
         let done = server.run(&[word], &[]);
         assert_eq!(done.code, 0, "{word}");
-        assert_has(&done.stdout, &["Vault v2.0.1 (Holdfast 0.1), built 2"]);
+        assert_contains_all(&done.stdout, &["Vault v2.0.1 (Holdfast 0.1), built 2"]);
     }
 }
 
@@ -630,7 +633,7 @@ fn a_shell_gets_completions() {
     for shell in ["bash", "zsh", "fish"] {
         let done = server.run(&["completion", shell], &[]);
         // The shell must call the program for completions.
-        assert_has(&done.stdout, &["vault"]);
+        assert_contains_all(&done.stdout, &["vault"]);
         assert_eq!(done.code, 0);
     }
 }

@@ -5,9 +5,9 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::{Value, json};
 
-use crate::support::http::raw;
+use crate::support::http::send_raw;
 use crate::support::ports::Ports;
-use crate::support::{Cluster, assert_has, until};
+use crate::support::{Cluster, assert_contains_all, poll_until};
 
 /// A user with a token file in the home directory.
 struct User {
@@ -55,7 +55,7 @@ impl User {
 
 #[test]
 fn intermediate_cas_are_created_and_checked_across_mounts() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let user = User::of(&cluster);
     for mount in ["pki-root", "pki-team"] {
         user.ok(&["secrets", "enable", &format!("-path={mount}"), "-max-lease-ttl=87600h", "pki"]);
@@ -68,13 +68,13 @@ fn intermediate_cas_are_created_and_checked_across_mounts() {
     assert_eq!((&made["data"]["issuer_name"], &made["data"]["ca_chain"][2]), (&json!("team"), &Value::Null), "{made}");
     let refused = user.run(&issue);
     assert_eq!(refused.status.code(), Some(1), "{refused:?}");
-    assert_has(&String::from_utf8_lossy(&refused.stderr), &["already has an issuer with the name team"]);
+    assert_contains_all(&String::from_utf8_lossy(&refused.stderr), &["already has an issuer with the name team"]);
     assert!(made["data"]["ca_chain"][1].is_string(), "the chain has the root: {made}");
     assert_eq!(user.json(&["read", "-format=json", "pki-team/issuer/root"])["data"]["issuer_name"], "root");
 
     // `vault pki health-check` leaves out issuers with this error, and stops at others.
     let list = cluster.active().get("pki-team/issuer/root/crl", "");
-    assert!(list.status == 400 && list.text().contains("unable to find"), "{}", list.shown());
+    assert!(list.status == 400 && list.text().contains("unable to find"), "{}", list.status_and_body());
 
     let compare = ["pki", "verify-sign", "-format=json", root, "pki-team/issuer/team"];
     let all = json!({ "subject_match": true, "path_match": true, "trust_match": true, "key_id_match": true, "signature_match": true });
@@ -130,21 +130,21 @@ fn intermediate_cas_are_created_and_checked_across_mounts() {
 /// The program `env` prints its variables and ends, and with it the agent.
 #[test]
 fn a_generated_configuration_runs_a_program_with_secrets() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let user = User::of(&cluster);
     user.ok(&["kv", "put", "secret/app", "user=ann", "db-pass=x y"]);
     user.ok(&["kv", "put", "secret/team/api", "key=k1"]);
     let made = user.ok(&["agent", "generate-config", "-type=env-template", "-path=secret/*"]);
     assert_eq!(made, "Successfully generated \"agent.hcl\" configuration file!\n");
     let printed = user.ok(&["agent", "-config=agent.hcl"]);
-    assert_has(&printed, &["APP_USER=ann\n", "APP_DB_PASS=x y\n", "API_KEY=k1\n"]);
+    assert_contains_all(&printed, &["APP_USER=ann\n", "APP_DB_PASS=x y\n", "API_KEY=k1\n"]);
     let missing = user.run(&["agent", "generate-config", "-type=env-template", "-path=secret/none", "none.hcl"]);
     assert!(missing.status.code() == Some(2) && !Path::new(&user.home.join("none.hcl")).exists(), "{missing:?}");
 }
 
 #[test]
 fn a_proxy_forwards_requests_and_has_paths_of_its_own() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let user = User::of(&cluster);
     let mut ports = Ports::reserve();
     let port = ports.next();
@@ -158,13 +158,13 @@ fn a_proxy_forwards_requests_and_has_paths_of_its_own() {
     let mut proxy = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().expect("the proxy starts");
     let send = |method: &str, path: &str| {
         let head = format!("{method} {path} HTTP/1.1\r\nHost: proxy\r\nConnection: close\r\nContent-Length: 0\r\n\r\n");
-        raw(port, head.as_bytes())
+        send_raw(port, head.as_bytes())
     };
-    until("it forwards requests with its token", 20, || {
+    poll_until("it forwards requests with its token", 20, || {
         send("GET", "/v1/auth/token/lookup-self").ok().filter(|answer| answer.status == 200)
     });
     assert_eq!(send("GET", "/proxy/v1/metrics").expect("an answer").status, 200);
     assert_eq!(send("POST", "/proxy/v1/quit").expect("an answer").status, 200);
-    let status = until("it ends", 40, || proxy.try_wait().expect("a child"));
+    let status = poll_until("it ends", 40, || proxy.try_wait().expect("a child"));
     assert!(status.success() && !user.home.join("file").exists());
 }

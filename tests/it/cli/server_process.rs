@@ -10,10 +10,10 @@ use std::process::Command;
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::support::cluster::kv2;
+use crate::support::cluster::kv2_mount_body;
 use crate::support::ports::Ports;
-use crate::support::tls::Authority;
-use crate::support::{Bao, Cluster, Node, Shape, assert_has, until};
+use crate::support::tls::TestCa;
+use crate::support::{Bao, Cluster, ExtraConfig, Node, assert_contains_all, poll_until};
 
 #[test]
 fn development_servers_are_ready_to_use() {
@@ -23,33 +23,33 @@ fn development_servers_are_ready_to_use() {
     let mut dev = Node::new("dev", folder.path().join("dev"), ports.next(), ports.next());
     let address = format!("-dev-listen-address=127.0.0.1:{}", dev.api);
     dev.spawn(&["-dev", "-dev-root-token-id=root", &address]);
-    dev.wait_until_it_answers();
-    until("it is ready", 20, || dev.log().contains("Root Token").then_some(()));
-    assert_has(&dev.log(), &["root", &dev.address(), "Unseal Key"]);
+    dev.wait_for_api();
+    poll_until("it is ready", 20, || dev.log().contains("Root Token").then_some(()));
+    assert_contains_all(&dev.log(), &["root", &dev.address(), "Unseal Key"]);
     // The client finds the development server's token without configuration.
     assert_eq!(std::fs::read_to_string(dev.folder.join(".vault-token")).expect("a token file"), "root");
     let bao = dev.bao();
-    bao.run("kv put secret/app a=b").ok();
-    assert_eq!(bao.run("kv get -field=a secret/app").ok(), "b");
-    assert_has(bao.run("status").ok(), &["inmem", "false"]);
+    bao.run("kv put secret/app a=b").expect_success();
+    assert_eq!(bao.run("kv get -field=a secret/app").expect_success(), "b");
+    assert_contains_all(bao.run("status").expect_success(), &["inmem", "false"]);
     dev.terminate();
-    let left: Vec<_> = crate::support::node::tree(&dev.folder).into_iter().filter(|path| path.is_file()).collect();
+    let left: Vec<_> = crate::support::node::list_tree(&dev.folder).into_iter().filter(|path| path.is_file()).collect();
     assert_eq!(left.len(), 2, "nothing but the token and this test's output: {left:?}");
 
     std::fs::remove_file(dev.folder.join(".vault-token")).expect("a file");
     dev.spawn(&["-dev", "-dev-no-store-token", &address]);
-    until("it is ready", 20, || (dev.log().matches("Root Token").count() == 2).then_some(()));
+    poll_until("it is ready", 20, || (dev.log().matches("Root Token").count() == 2).then_some(()));
     assert!(!dev.folder.join(".vault-token").exists());
     let log = dev.log();
     let token =
         log.lines().rev().find(|line| line.contains("Root Token")).and_then(|line| line.split_whitespace().last());
-    dev.bao().token(token.expect("a token")).run("kv put secret/app a=b").ok();
+    dev.bao().token(token.expect("a token")).run("kv put secret/app a=b").expect_success();
     dev.terminate();
 
     dev.spawn(&["-dev-tls", "-dev-tls-cert-dir=tls", "-dev-root-token-id=root", &address]);
-    until("it is ready", 20, || (dev.log().matches("Root Token").count() == 3).then_some(()));
+    poll_until("it is ready", 20, || (dev.log().matches("Root Token").count() == 3).then_some(()));
     dev.ca = Some(dev.folder.join("tls/vault-ca.pem"));
-    dev.bao().run("kv put secret/app a=b").ok();
+    dev.bao().run("kv put secret/app a=b").expect_success();
     dev.terminate();
 }
 
@@ -69,10 +69,13 @@ fn a_development_server_is_ready_when_it_answers() {
     for _ in 0..5 {
         dev.spawn(&["-dev", "-dev-root-token-id=root", "-config=more.hcl", &address]);
         let first =
-            until("an answer", 20, || Some(dev.get("secret/config", "root")).filter(|answer| answer.status != 0));
+            poll_until("an answer", 20, || Some(dev.get("secret/config", "root")).filter(|answer| answer.status != 0));
         assert_eq!(first.status, 200, "{first:?}");
         assert_eq!(std::fs::read_to_string(dev.folder.join(".vault-token")).expect("a token file"), "root");
-        Bao::new(&format!("http://127.0.0.1:{further}"), folder.path()).token("root").run("kv put secret/app a=b").ok();
+        Bao::new(&format!("http://127.0.0.1:{further}"), folder.path())
+            .token("root")
+            .run("kv put secret/app a=b")
+            .expect_success();
         dev.terminate();
     }
     assert!(!dev.folder.join("data").exists());
@@ -89,13 +92,13 @@ fn a_development_server_accepts_a_configuration() {
         "storage \"file\" {{\n  path = \"data\"\n}}\nmax_lease_ttl = \"2h\"\ndefault_lease_ttl = \"1h\"\nlog_file = \"dev.log\"\n\
          listener \"tcp\" {{\n  address = \"127.0.0.1:{second}\"\n  cluster_address = \"127.0.0.1:{third}\"\n  tls_disable = 1\n}}\n"
     );
-    std::fs::write(dev.config(), text).expect("a file");
+    std::fs::write(dev.config_path(), text).expect("a file");
     let address = format!("-dev-listen-address=127.0.0.1:{}", dev.api);
     // Vault's container passes a directory that may be empty, and a root token that may be empty.
     std::fs::create_dir(dev.folder.join("empty")).expect("a folder");
     dev.spawn(&["-dev", "-config=empty", "-config=vault.hcl", "-dev-root-token-id=", &address]);
-    until("it is ready", 20, || dev.log().contains("Root Token").then_some(()));
-    assert_has(&dev.log(), &["server started!", "vault.hcl:1: \"storage\" is left out"]);
+    poll_until("it is ready", 20, || dev.log().contains("Root Token").then_some(()));
+    assert_contains_all(&dev.log(), &["server started!", "vault.hcl:1: \"storage\" is left out"]);
     let token = std::fs::read_to_string(dev.folder.join(".vault-token")).expect("a token file");
     let made = Bao::new(&format!("http://127.0.0.1:{second}"), &dev.folder).run("token create -format=json").json();
     assert!(token.starts_with("hvs.") && made["auth"]["client_token"].is_string(), "{token} {made}");
@@ -142,7 +145,7 @@ fn a_server_continues_after_its_output_was_closed() {
         rustix::process::kill_process(pid, signal).expect("it runs");
     }
     // `Type=notify-reload` waits for these messages. They also show that the server has survived the three signals.
-    assert_has(&told(), &["RELOADING=1\n", "MONOTONIC_USEC="]);
+    assert_contains_all(&told(), &["RELOADING=1\n", "MONOTONIC_USEC="]);
     assert_eq!(told(), "READY=1");
     rustix::process::kill_process(pid, Signal::TERM).expect("it runs");
     assert_eq!(told(), "STOPPING=1");
@@ -152,40 +155,40 @@ fn a_server_continues_after_its_output_was_closed() {
 /// A common mistake during a migration: the new server starts with the old server's configuration and data.
 #[test]
 fn data_of_another_server_is_recognised() {
-    let mut cluster = Cluster::prepare(1, &Shape::default());
+    let mut cluster = Cluster::prepare(1, &ExtraConfig::default());
     let node = &mut cluster.nodes[0];
-    std::fs::create_dir_all(node.data().join("raft")).expect("a folder");
-    std::fs::write(node.data().join("vault.db"), "x").expect("a file");
-    let data = node.data();
+    std::fs::create_dir_all(node.data_dir().join("raft")).expect("a folder");
+    std::fs::write(node.data_dir().join("vault.db"), "x").expect("a file");
+    let data = node.data_dir();
     let mode = || std::fs::metadata(&data).expect("a folder").permissions().mode();
     let before = mode();
-    node.spawn(&[&format!("-config={}", node.config().display())]);
-    assert!(!node.wait_until_it_ends(20).success());
-    assert_has(&node.log(), &["data of another server (vault.db)", "an empty directory"]);
+    node.spawn(&[&format!("-config={}", node.config_path().display())]);
+    assert!(!node.wait_for_exit(20).success());
+    assert_contains_all(&node.log(), &["data of another server (vault.db)", "an empty directory"]);
     assert_eq!(mode(), before);
-    assert_eq!(crate::support::node::tree(&node.data()).len(), 3, "the directory, `raft` and the file");
+    assert_eq!(crate::support::node::list_tree(&node.data_dir()).len(), 3, "the directory, `raft` and the file");
 
     std::fs::remove_dir_all(&data).expect("a folder");
     std::fs::write(&data, "x").expect("a file");
-    node.spawn(&[&format!("-config={}", node.config().display())]);
-    assert!(!node.wait_until_it_ends(20).success());
-    assert_has(&node.log(), &["is a file: give a directory"]);
+    node.spawn(&[&format!("-config={}", node.config_path().display())]);
+    assert!(!node.wait_for_exit(20).success());
+    assert_contains_all(&node.log(), &["is a file: give a directory"]);
 }
 
 /// `-config=<(...)` gives a pipe, which can be read only once.
 #[test]
 fn a_configuration_may_come_from_a_pipe() {
-    let mut cluster = Cluster::prepare(1, &Shape::default());
+    let mut cluster = Cluster::prepare(1, &ExtraConfig::default());
     let node = &mut cluster.nodes[0];
-    let (pipe, text) = (node.folder.join("pipe"), std::fs::read_to_string(node.config()).expect("a file"));
+    let (pipe, text) = (node.folder.join("pipe"), std::fs::read_to_string(node.config_path()).expect("a file"));
     assert!(Command::new("mkfifo").arg(&pipe).status().expect("mkfifo").success());
     let flag = format!("-config={}", pipe.display());
     let writer = std::thread::spawn(move || std::fs::write(pipe, text));
     node.spawn(&[&flag]);
-    node.wait_until_it_answers();
+    node.wait_for_api();
     writer.join().expect("a thread").expect("the server has read the pipe");
     node.signal(Signal::HUP);
-    until("the old configuration stays", 10, || {
+    poll_until("the old configuration stays", 10, || {
         node.log().contains("is a pipe, which can be read only once").then_some(())
     });
     node.terminate();
@@ -206,10 +209,10 @@ fn a_development_server_sees_its_environment() {
     ];
     dev.environment = variables.map(|(name, value)| (name.to_string(), value.to_string())).to_vec();
     let text = "service_registration \"kubernetes\" {\n  namespace = \"vault\"\n  pod_name = \"vault-0\"\n}\n";
-    std::fs::write(dev.config(), text).expect("a file");
+    std::fs::write(dev.config_path(), text).expect("a file");
     dev.spawn(&["-dev", "-config=vault.hcl", &format!("-dev-listen-address=127.0.0.1:{}", dev.api)]);
     let pod = format!("https://127.0.0.1:{port}/api/v1/namespaces/vault/pods/vault-0");
-    until("it knows the API server", 20, || dev.log().contains(&pod).then_some(()));
+    poll_until("it knows the API server", 20, || dev.log().contains(&pod).then_some(()));
 }
 
 #[test]
@@ -220,12 +223,12 @@ fn three_development_nodes_are_a_cluster() {
     let mut dev = Node::new("dev", folder.path().join("dev"), ports.next(), ports.next());
     let address = format!("-dev-listen-address=127.0.0.1:{}", dev.api);
     dev.spawn(&["-dev-three-node", "-dev-root-token-id=root", "-dev-cluster-json=cluster.json", &address]);
-    until("it is ready", 30, || dev.log().contains("Root Token").then_some(()));
+    poll_until("it is ready", 30, || dev.log().contains("Root Token").then_some(()));
     let others = [dev.api + 2, dev.api + 4]
         .map(|port| Bao::new(&format!("http://127.0.0.1:{port}"), folder.path()).token("root"));
-    others[0].run("kv put secret/app a=b").ok();
-    assert_eq!(others[1].run("kv get -field=a secret/app").ok(), "b");
-    assert_eq!(dev.bao().run("operator raft list-peers").ok().matches("true").count(), 3, "voters");
+    others[0].run("kv put secret/app a=b").expect_success();
+    assert_eq!(others[1].run("kv get -field=a secret/app").expect_success(), "b");
+    assert_eq!(dev.bao().run("operator raft list-peers").expect_success().matches("true").count(), 3, "voters");
     let described = std::fs::read_to_string(dev.folder.join("cluster.json")).expect("a file");
     let described: serde_json::Value = serde_json::from_str(&described).expect("JSON");
     assert_eq!(described["nodes"][2]["api_address"], format!("http://127.0.0.1:{}", dev.api + 4));
@@ -233,13 +236,13 @@ fn three_development_nodes_are_a_cluster() {
     dev.terminate();
     // All three nodes with TLS.
     dev.spawn(&["-dev-three-node", "-dev-tls", "-dev-root-token-id=root", &address]);
-    until("it is ready", 30, || (dev.log().matches("Root Token").count() == 2).then_some(()));
+    poll_until("it is ready", 30, || (dev.log().matches("Root Token").count() == 2).then_some(()));
     let log = dev.log();
     let (_, ca) = log.split_once("VAULT_CACERT='").expect("a place for the certificates");
     let ca = ca.split('\'').next().expect("a path").to_string();
     let bao =
         Bao::new(&format!("https://127.0.0.1:{}", dev.api + 4), folder.path()).token("root").env("VAULT_CACERT", &ca);
-    bao.run("kv put secret/app a=b").ok();
+    bao.run("kv put secret/app a=b").expect_success();
     dev.terminate();
     assert!(!Path::new(&ca).exists(), "the server removes its temporary files");
 }
@@ -247,12 +250,12 @@ fn three_development_nodes_are_a_cluster() {
 #[test]
 fn other_storage_and_directories_of_configuration() {
     needs!("bao");
-    let mut cluster = Cluster::prepare(1, &Shape::default());
+    let mut cluster = Cluster::prepare(1, &ExtraConfig::default());
     let node = &mut cluster.nodes[0];
-    let text = std::fs::read_to_string(node.config()).expect("a file");
+    let text = std::fs::read_to_string(node.config_path()).expect("a file");
     // Storage `file`, with the configuration in two files of a directory, one of them in JSON.
     let from = text.find("listener").expect("a listener");
-    let file = format!("storage \"file\" {{\n  path = \"{}\"\n}}\n{}", node.data().display(), &text[from..]);
+    let file = format!("storage \"file\" {{\n  path = \"{}\"\n}}\n{}", node.data_dir().display(), &text[from..]);
     let folder = node.folder.join("conf.d");
     std::fs::create_dir(&folder).expect("a folder");
     std::fs::write(folder.join("a.hcl"), file.replace("cluster_name  = \"vault-prod\"", "")).expect("a file");
@@ -260,27 +263,27 @@ fn other_storage_and_directories_of_configuration() {
     std::fs::write(folder.join("readme.txt"), "not a configuration").expect("a file");
     let flag = format!("-config={}", folder.display());
     node.spawn(&[&flag]);
-    node.wait_until_it_answers();
+    node.wait_for_api();
     cluster.init(1, 1);
     cluster.unseal(&cluster.nodes[0]);
-    cluster.active().http("POST", "sys/mounts/secret", &cluster.root, &crate::support::cluster::kv2()).ok();
+    cluster.active().http("POST", "sys/mounts/secret", &cluster.root, &crate::support::cluster::kv2_mount_body()).ok();
     assert!(cluster.put(0, "app", "kept"));
     assert_eq!(cluster.nodes[0].get("sys/health", "").json()["cluster_name"], "from-json");
     cluster.nodes[0].kill();
     cluster.nodes[0].spawn(&[&flag]);
-    cluster.nodes[0].wait_until_it_answers();
-    until("initialised and sealed", 20, || (cluster.nodes[0].health() == 503).then_some(()));
+    cluster.nodes[0].wait_for_api();
+    poll_until("initialised and sealed", 20, || (cluster.nodes[0].health() == 503).then_some(()));
     cluster.unseal(&cluster.nodes[0]);
-    until("active", 20, || (cluster.nodes[0].health() == 200).then_some(()));
+    poll_until("active", 20, || (cluster.nodes[0].health() == 200).then_some(()));
     assert_eq!(cluster.read(0, "app").as_deref(), Some("kept"));
     assert_eq!(cluster.nodes[0].get("sys/seal-status", "").json()["storage_type"], "file");
     cluster.nodes[0].terminate();
     // The same directory becomes the first node of a cluster, with the `node_id` that it gets now.
     let raft = text.replace("node_id", "node_id = \"renamed\" # ");
-    std::fs::write(cluster.nodes[0].config(), raft).expect("a file");
+    std::fs::write(cluster.nodes[0].config_path(), raft).expect("a file");
     cluster.nodes[0].start();
     cluster.unseal(&cluster.nodes[0]);
-    until("the node is listed with its name", 20, || {
+    poll_until("the node is listed with its name", 20, || {
         let peers = cluster.bao(0).run("operator raft list-peers");
         peers.stdout.contains("renamed ").then_some(())
     });
@@ -288,12 +291,12 @@ fn other_storage_and_directories_of_configuration() {
     cluster.nodes[0].terminate();
     // Storage `inmem` loses its data.
     let node = &mut cluster.nodes[0];
-    std::fs::write(node.config(), format!("storage \"inmem\" {{}}\n{}", &text[from..])).expect("a file");
+    std::fs::write(node.config_path(), format!("storage \"inmem\" {{}}\n{}", &text[from..])).expect("a file");
     node.start();
     assert_eq!(node.health(), 501);
     cluster.init(1, 1);
     cluster.unseal(&cluster.nodes[0]);
-    until("active", 20, || (cluster.nodes[0].health() == 200).then_some(()));
+    poll_until("active", 20, || (cluster.nodes[0].health() == 200).then_some(()));
     cluster.nodes[0].terminate();
     cluster.nodes[0].start();
     assert_eq!(cluster.nodes[0].health(), 501);
@@ -302,14 +305,14 @@ fn other_storage_and_directories_of_configuration() {
 #[test]
 fn a_sighup_reloads_certificates_or_keeps_the_old_ones() {
     needs!("curl");
-    let mut cluster = Cluster::prepare(1, &Shape::default());
+    let mut cluster = Cluster::prepare(1, &ExtraConfig::default());
     let tls = cluster.folder.path().join("tls");
     let old = cluster.folder.path().join("old.crt");
-    std::fs::rename(Authority::new("first CA").write(&tls, "vault"), &old).expect("a file");
+    std::fs::rename(TestCa::new("first CA").write_files(&tls, "vault"), &old).expect("a file");
     let node = &mut cluster.nodes[0];
-    let text = std::fs::read_to_string(node.config()).expect("a file").replace("http://", "https://");
+    let text = std::fs::read_to_string(node.config_path()).expect("a file").replace("http://", "https://");
     let files = format!("tls_cert_file = \"{0}/vault.crt\"\n  tls_key_file = \"{0}/vault.key\"", tls.display());
-    std::fs::write(node.config(), text.replace("tls_disable     = true", &files)).expect("a file");
+    std::fs::write(node.config_path(), text.replace("tls_disable     = true", &files)).expect("a file");
     node.ca = Some(old.clone());
     node.start();
     let api = node.api;
@@ -319,32 +322,32 @@ fn a_sighup_reloads_certificates_or_keeps_the_old_ones() {
         output.status.success()
     };
     assert!(trusts(&old));
-    let new = Authority::new("second CA").write(&tls, "vault");
+    let new = TestCa::new("second CA").write_files(&tls, "vault");
     assert!(trusts(&old), "nothing changes before the signal");
     node.signal(Signal::HUP);
-    until("the new certificate is served", 10, || trusts(&new).then_some(()));
+    poll_until("the new certificate is served", 10, || trusts(&new).then_some(()));
     assert!(!trusts(&old));
     // A key that does not belong to the certificate, and a file that is no certificate.
     let log = node.log().len();
-    Authority::new("third CA").write(&cluster.folder.path().join("third"), "vault");
+    TestCa::new("third CA").write_files(&cluster.folder.path().join("third"), "vault");
     std::fs::copy(cluster.folder.path().join("third/vault.key"), tls.join("vault.key")).expect("a file");
     node.signal(Signal::HUP);
-    until("the event is in the log", 10, || node.log()[log..].contains("the old certificates stay").then_some(()));
+    poll_until("the event is in the log", 10, || node.log()[log..].contains("the old certificates stay").then_some(()));
     assert!(trusts(&new));
     std::fs::write(tls.join("vault.crt"), "-----BEGIN NONSENSE-----").expect("a file");
     let log = node.log().len();
     node.signal(Signal::HUP);
-    until("the event is in the log", 10, || node.log()[log..].contains("vault.crt").then_some(()));
+    poll_until("the event is in the log", 10, || node.log()[log..].contains("vault.crt").then_some(()));
     assert!(trusts(&new));
     // Valid files are loaded again.
-    let fourth = Authority::new("fourth CA").write(&tls, "vault");
+    let fourth = TestCa::new("fourth CA").write_files(&tls, "vault");
     node.signal(Signal::HUP);
-    until("the new certificate is served", 10, || trusts(&fourth).then_some(()));
+    poll_until("the new certificate is served", 10, || trusts(&fourth).then_some(()));
 }
 
 #[test]
 fn a_stopping_server_completes_its_requests() {
-    let mut cluster = Cluster::formed(1);
+    let mut cluster = Cluster::start_ready(1);
     let (api, root) = (cluster.nodes[0].api, cluster.root.clone());
     let body = json!({ "data": { "value": "x".repeat(1000) } }).to_string();
     let head = format!(
@@ -357,21 +360,23 @@ fn a_stopping_server_completes_its_requests() {
     // A request on another connection shows that the server has read the headers of the first one.
     assert!(cluster.put(0, "other", "x"));
     cluster.nodes[0].signal(Signal::TERM);
-    until("the node accepts no new requests", 10, || TcpStream::connect(("127.0.0.1", api)).is_err().then_some(()));
-    assert!(cluster.nodes[0].runs());
+    poll_until("the node accepts no new requests", 10, || {
+        TcpStream::connect(("127.0.0.1", api)).is_err().then_some(())
+    });
+    assert!(cluster.nodes[0].is_running());
     stream.write_all(&body.as_bytes()[500..]).expect("sent");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("an answer");
     assert!(answer.starts_with("HTTP/1.1 200"), "{answer}");
-    assert!(cluster.nodes[0].wait_until_it_ends(15).success());
+    assert!(cluster.nodes[0].wait_for_exit(15).success());
     cluster.nodes[0].start();
     cluster.unseal(&cluster.nodes[0]);
-    until("acknowledged data is there", 20, || cluster.read(0, "app").filter(|value| value.len() == 1000));
+    poll_until("acknowledged data is there", 20, || cluster.read(0, "app").filter(|value| value.len() == 1000));
 }
 
 #[test]
 fn pid_file_log_file_and_rotation() {
-    let mut cluster = Cluster::prepare(1, &Shape::default());
+    let mut cluster = Cluster::prepare(1, &ExtraConfig::default());
     let folder = cluster.folder.path().to_path_buf();
     let (pid, log) = (folder.join("vault.pid"), folder.join("logs/vault.log"));
     // A relative path starts at the directory in which the server was started.
@@ -380,11 +385,12 @@ fn pid_file_log_file_and_rotation() {
         log.display()
     );
     let node = &mut cluster.nodes[0];
-    let text = std::fs::read_to_string(node.config()).expect("a file");
-    std::fs::write(node.config(), format!("{text}\n{top}")).expect("a file");
+    let text = std::fs::read_to_string(node.config_path()).expect("a file");
+    std::fs::write(node.config_path(), format!("{text}\n{top}")).expect("a file");
     std::fs::create_dir(folder.join("logs")).expect("a folder");
     node.start();
-    let written = until("a pid file", 10, || std::fs::read_to_string(&pid).ok().filter(|text| text.ends_with('\n')));
+    let written =
+        poll_until("a pid file", 10, || std::fs::read_to_string(&pid).ok().filter(|text| text.ends_with('\n')));
     assert_eq!(written.trim(), node.pid().to_string());
     cluster.init(1, 1);
     cluster.unseal(&cluster.nodes[0]);
@@ -392,7 +398,7 @@ fn pid_file_log_file_and_rotation() {
         let entries = std::fs::read_dir(folder.join("logs")).expect("a folder");
         entries.map(|entry| entry.expect("an entry").path()).filter(|path| *path != log).collect::<Vec<_>>()
     };
-    until("the log has rotated twice", 30, || {
+    poll_until("the log has rotated twice", 30, || {
         for _ in 0..20 {
             cluster.nodes[0].http("PUT", "sys/unseal", "", &json!({ "reset": true }));
             cluster.nodes[0].http("PUT", "sys/policies/acl/p", &cluster.root, &json!({ "policy": "" }));
@@ -406,18 +412,19 @@ fn pid_file_log_file_and_rotation() {
             assert!(line["@message"].is_string() && line["@level"].is_string(), "{line}");
         }
     }
-    until("only two old log files are kept", 10, || (rotated().len() <= 2).then_some(()));
+    poll_until("only two old log files are kept", 10, || (rotated().len() <= 2).then_some(()));
     // Another program moves the file away, as logrotate does.
     // During a rotation there is no file for a moment.
-    until("a file to move away", 10, || std::fs::rename(&log, folder.join("moved.log")).ok());
+    poll_until("a file to move away", 10, || std::fs::rename(&log, folder.join("moved.log")).ok());
     cluster.nodes[0].signal(Signal::HUP);
-    until("a new log file", 10, || log.exists().then_some(()));
+    poll_until("a new log file", 10, || log.exists().then_some(()));
     // A SIGHUP applies the configured log level.
-    let text = std::fs::read_to_string(cluster.nodes[0].config()).expect("a file").replace("\"trace\"", "\"error\"");
-    std::fs::write(cluster.nodes[0].config(), text).expect("a file");
+    let text =
+        std::fs::read_to_string(cluster.nodes[0].config_path()).expect("a file").replace("\"trace\"", "\"error\"");
+    std::fs::write(cluster.nodes[0].config_path(), text).expect("a file");
     cluster.nodes[0].signal(Signal::HUP);
     let size = || std::fs::metadata(&log).map_or(0, |metadata| metadata.len());
-    until("the log is quiet", 10, || {
+    poll_until("the log is quiet", 10, || {
         let before = size();
         cluster.nodes[0].http("PUT", "sys/policies/acl/p", &cluster.root, &json!({ "policy": "" }));
         // The log is written in the background, and no event shows that a line will not come.
@@ -427,30 +434,31 @@ fn pid_file_log_file_and_rotation() {
     cluster.nodes[0].terminate();
     assert!(!pid.exists(), "the pid file goes with the process");
     // Flags have priority over the configuration file.
-    let text = std::fs::read_to_string(cluster.nodes[0].config()).expect("a file").replace("../vault.pid", "vault.pid");
-    std::fs::write(cluster.nodes[0].config(), text).expect("a file");
-    let flag = format!("-config={}", cluster.nodes[0].config().display());
+    let text =
+        std::fs::read_to_string(cluster.nodes[0].config_path()).expect("a file").replace("../vault.pid", "vault.pid");
+    std::fs::write(cluster.nodes[0].config_path(), text).expect("a file");
+    let flag = format!("-config={}", cluster.nodes[0].config_path().display());
     cluster.nodes[0].spawn(&[&flag, "-log-file", &folder.join("other.log").display().to_string(), "-log-level=info"]);
-    cluster.nodes[0].wait_until_it_answers();
+    cluster.nodes[0].wait_for_api();
     assert!(cluster.nodes[0].folder.join("vault.pid").exists());
-    until("the other log has entries", 10, || folder.join("other.log").exists().then_some(()));
+    poll_until("the other log has entries", 10, || folder.join("other.log").exists().then_some(()));
 }
 
 #[test]
 fn background_work_continues_after_a_panic() {
-    let mut cluster = Cluster::prepare(1, &Shape::default());
+    let mut cluster = Cluster::prepare(1, &ExtraConfig::default());
     let node = &mut cluster.nodes[0];
     node.environment = vec![("HOLDFAST_TEST_PANIC_AT".into(), "data of a disabled mount".into())];
     node.start();
     cluster.init(1, 1);
     cluster.unseal_all();
     let (node, root) = (&cluster.nodes[0], &cluster.root);
-    until("it is active", 20, || (node.health() == 200).then_some(()));
-    node.http("POST", "sys/mounts/gone", root, &kv2()).ok();
+    poll_until("it is active", 20, || (node.health() == 200).then_some(()));
+    node.http("POST", "sys/mounts/gone", root, &kv2_mount_body()).ok();
     assert_eq!(node.http("DELETE", "sys/mounts/gone", root, &json!(null)).status, 204);
-    until("the work has ended", 20, || node.log().contains("a test requested this panic").then_some(()));
+    poll_until("the work has ended", 20, || node.log().contains("a test requested this panic").then_some(()));
     node.http("POST", "auth/token/create", root, &json!({ "ttl": "1s" })).ok();
-    until("the token that expired is removed", 20, || {
+    poll_until("the token that expired is removed", 20, || {
         let counted = node.get("sys/internal/counters/tokens", root).json();
         (counted["data"]["counters"]["service_tokens"]["total"] == 1).then_some(())
     });

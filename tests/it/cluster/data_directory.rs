@@ -3,12 +3,12 @@
 use std::os::unix::fs::{FileExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
-use crate::support::node::tree;
-use crate::support::{Cluster, Shape, until};
+use crate::support::node::list_tree;
+use crate::support::{Cluster, ExtraConfig, poll_until};
 
 #[test]
 fn a_damaged_directory_is_reported_and_does_not_affect_other_nodes() {
-    let mut cluster = Cluster::formed(3);
+    let mut cluster = Cluster::start_ready(3);
     for number in 0..30 {
         assert!(cluster.put(number % 3, &format!("app/{number}"), "kept"));
     }
@@ -16,15 +16,15 @@ fn a_damaged_directory_is_reported_and_does_not_affect_other_nodes() {
     let node = 2;
     cluster.nodes[node].terminate();
     let kept = cluster.folder.path().join("kept");
-    copy(&cluster.nodes[node].data(), &kept);
+    copy(&cluster.nodes[node].data_dir(), &kept);
     let damages: [(&str, Damage); 2] = [("flipped", flip), ("cut", cut)];
     for kind in
         ["/raft/log/0", "/identity", "/node-key", "/state/CURRENT", "/MANIFEST-", "/state/1/CURRENT", ".sst", "/peers"]
     {
         for (what, damage) in damages {
-            let files = tree(&kept).into_iter().filter(|path| path.is_file());
+            let files = list_tree(&kept).into_iter().filter(|path| path.is_file());
             let found: Vec<PathBuf> = files.filter(|path| named(path, kind)).collect();
-            assert!(!found.is_empty(), "no file with {kind}: {:#?}", tree(&kept));
+            assert!(!found.is_empty(), "no file with {kind}: {:#?}", list_tree(&kept));
             let noticed = damage_and_start(&mut cluster, node, &kept, &found[0], damage);
             println!("{} {what}: {noticed:?}", found[0].strip_prefix(&kept).expect("inside").display());
             // The other nodes also know the contents of the peers file, so the node sets a damaged file aside.
@@ -34,24 +34,24 @@ fn a_damaged_directory_is_reported_and_does_not_affect_other_nodes() {
                 // After each start that other nodes have seen, older copies of the directory are invalid.
                 cluster.nodes[node].terminate();
                 std::fs::remove_dir_all(&kept).expect("a folder");
-                copy(&cluster.nodes[node].data(), &kept);
+                copy(&cluster.nodes[node].data_dir(), &kept);
             }
         }
     }
     // The unchanged directory is valid.
-    restore(&cluster.nodes[node].data(), &kept);
+    restore(&cluster.nodes[node].data_dir(), &kept);
     cluster.nodes[node].start();
     cluster.unseal(&cluster.nodes[node]);
     check(&cluster, node);
     // An older copy is refused with this reason.
     cluster.nodes[node].kill();
-    restore(&cluster.nodes[node].data(), &kept);
+    restore(&cluster.nodes[node].data_dir(), &kept);
     cluster.nodes[node].start();
-    until("the copy is refused", 20, || cluster.nodes[node].log().contains("wipe it").then_some(()));
+    poll_until("the copy is refused", 20, || cluster.nodes[node].log().contains("wipe it").then_some(()));
     assert_ne!(cluster.nodes[node].health(), 429);
     cluster.nodes[node].kill();
     // With an empty directory, the node joins again.
-    std::fs::remove_dir_all(cluster.nodes[node].data()).expect("a folder");
+    std::fs::remove_dir_all(cluster.nodes[node].data_dir()).expect("a folder");
     cluster.nodes[node].start();
     cluster.unseal(&cluster.nodes[node]);
     check(&cluster, node);
@@ -59,7 +59,7 @@ fn a_damaged_directory_is_reported_and_does_not_affect_other_nodes() {
 
 #[test]
 fn a_node_whose_log_ends_in_zeros_does_not_vote() {
-    let mut cluster = Cluster::formed(3);
+    let mut cluster = Cluster::start_ready(3);
     for number in 0..30 {
         assert!(cluster.put(number % 3, &format!("app/{number}"), "kept"));
     }
@@ -68,29 +68,29 @@ fn a_node_whose_log_ends_in_zeros_does_not_vote() {
     // After a normal stop, the node itself notices that data is missing.
     cluster.nodes[node].terminate();
     let kept = cluster.folder.path().join("kept");
-    copy(&cluster.nodes[node].data(), &kept);
-    let log = tree(&kept).into_iter().find(|path| named(path, "/raft/log/0")).expect("a log");
+    copy(&cluster.nodes[node].data_dir(), &kept);
+    let log = list_tree(&kept).into_iter().find(|path| named(path, "/raft/log/0")).expect("a log");
     assert_eq!(damage_and_start(&mut cluster, node, &kept, &log, zeros), Noticed::AndStays);
     // The unchanged directory is valid. After a crash, only the nodes that got its acknowledgements know that data is
     // missing.
-    restore(&cluster.nodes[node].data(), &kept);
+    restore(&cluster.nodes[node].data_dir(), &kept);
     cluster.nodes[node].start();
     cluster.unseal(&cluster.nodes[node]);
     for number in 0..30 {
         assert!(cluster.put(other, &format!("app/{number}"), "kept"));
     }
-    until("the node has all data", 20, || (cluster.read(node, "app/29").as_deref() == Some("kept")).then_some(()));
+    poll_until("the node has all data", 20, || (cluster.read(node, "app/29").as_deref() == Some("kept")).then_some(()));
     cluster.nodes[node].kill();
-    std::fs::remove_file(cluster.nodes[node].data().join("raft/log-end")).expect("a file");
-    let log = cluster.nodes[node].data().join(log.strip_prefix(&kept).expect("inside"));
+    std::fs::remove_file(cluster.nodes[node].data_dir().join("raft/log-end")).expect("a file");
+    let log = cluster.nodes[node].data_dir().join(log.strip_prefix(&kept).expect("inside"));
     std::fs::write(&log, zeros(std::fs::read(&log).expect("a file"))).expect("a file");
     cluster.nodes[node].start();
-    until("the node reports why it does not take part", 20, || {
+    poll_until("the node reports why it does not take part", 20, || {
         let answer = cluster.nodes[node].get("sys/health", "");
         let reason = answer.json()["reason"].as_str().unwrap_or_default().to_string();
         (answer.status == 503 && reason.contains("has acknowledged") && reason.contains("wipe")).then_some(())
     });
-    until("the log has the message", 10, || {
+    poll_until("the log has the message", 10, || {
         cluster.nodes[node].log().contains("raft/log: the log is damaged").then_some(())
     });
     // The damaged node belongs to no quorum.
@@ -103,7 +103,7 @@ fn a_node_whose_log_ends_in_zeros_does_not_vote() {
     check(&cluster, other);
     // With an empty directory, the node joins again.
     cluster.nodes[node].kill();
-    std::fs::remove_dir_all(cluster.nodes[node].data()).expect("a folder");
+    std::fs::remove_dir_all(cluster.nodes[node].data_dir()).expect("a folder");
     cluster.nodes[node].start();
     cluster.unseal(&cluster.nodes[node]);
     check(&cluster, node);
@@ -112,10 +112,10 @@ fn a_node_whose_log_ends_in_zeros_does_not_vote() {
 #[test]
 fn a_leader_that_cannot_read_its_log_gives_up_leadership_and_reports_why() {
     needs!("bao");
-    let mut cluster = Cluster::formed(3);
+    let mut cluster = Cluster::start_ready(3);
     let used = |bytes: &[u8]| bytes.iter().rposition(|byte| *byte != 0).unwrap_or(0);
     let log_of = |cluster: &Cluster, node: usize| {
-        tree(&cluster.nodes[node].data()).into_iter().find(|path| named(path, "/raft/log/0")).expect("a log")
+        list_tree(&cluster.nodes[node].data_dir()).into_iter().find(|path| named(path, "/raft/log/0")).expect("a log")
     };
     let late = cluster.standby_index();
     cluster.nodes[late].kill();
@@ -146,11 +146,11 @@ fn a_leader_that_cannot_read_its_log_gives_up_leadership_and_reports_why() {
     // This node needs the entries that the leader must read from its disk.
     cluster.nodes[late].start();
     cluster.unseal(&cluster.nodes[late]);
-    until("the leader reports the damage", 20, || {
+    poll_until("the leader reports the damage", 20, || {
         let health = cluster.nodes[rotten].get("sys/health", "");
         (health.status == 503 && health.json()["reason"].as_str()?.contains("entry")).then_some(())
     });
-    until("another node leads, and all data is there", 20, || {
+    poll_until("another node leads, and all data is there", 20, || {
         (cluster.read(late, "app/29").as_deref() == Some("kept")).then_some(())
     });
     // Without this node, the cluster would have no quorum, because the node with the damaged log does not count.
@@ -174,22 +174,22 @@ fn check(cluster: &Cluster, node: usize) {
 /// Restores the kept directory with one damaged file and starts the node. The node must end with exit code 1 and name
 /// the file, or serve the old data.
 fn damage_and_start(cluster: &mut Cluster, node: usize, kept: &Path, file: &Path, damage: Damage) -> Noticed {
-    let data = cluster.nodes[node].data();
+    let data = cluster.nodes[node].data_dir();
     restore(&data, kept);
     let inside = file.strip_prefix(kept).expect("a file of the kept ones");
     let bytes = std::fs::read(data.join(inside)).expect("a file");
     let bytes = damage(bytes);
     std::fs::write(data.join(inside), bytes).expect("a file");
     let before = cluster.nodes[node].log().len();
-    let flag = format!("-config={}", cluster.nodes[node].config().display());
+    let flag = format!("-config={}", cluster.nodes[node].config_path().display());
     cluster.nodes[node].spawn(&[&flag]);
-    let running = until("it runs or ends", 20, || match cluster.nodes[node].runs() {
+    let running = poll_until("it runs or ends", 20, || match cluster.nodes[node].is_running() {
         false => Some(false),
         true => (cluster.nodes[node].health() != 0).then_some(true),
     });
     let name = inside.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     if !running {
-        let status = cluster.nodes[node].wait_until_it_ends(5);
+        let status = cluster.nodes[node].wait_for_exit(5);
         let log = cluster.nodes[node].log()[before..].to_string();
         // If the node ended for another reason, the test would say nothing about the damage.
         assert!(!log.contains("in use"), "{}: {log}", inside.display());
@@ -204,8 +204,8 @@ fn damage_and_start(cluster: &mut Cluster, node: usize, kept: &Path, file: &Path
         check(cluster, cluster.active_index());
         return Noticed::AndStays;
     }
-    cluster.give_shares(&cluster.nodes[node]);
-    let serves = until("the node serves or reports why not", 20, || {
+    cluster.enter_shares(&cluster.nodes[node]);
+    let serves = poll_until("the node serves or reports why not", 20, || {
         let log = &cluster.nodes[node].log()[before..];
         match cluster.nodes[node].health() {
             429 => Some(true),
@@ -272,7 +272,7 @@ fn restore(data: &Path, kept: &Path) {
 /// Checks that all files are private. All test servers run with umask 0.
 fn private(cluster: &Cluster) {
     for node in &cluster.nodes {
-        for path in tree(&node.data()) {
+        for path in list_tree(&node.data_dir()) {
             let mode = std::fs::metadata(&path).map(|metadata| metadata.permissions().mode() & 0o777);
             // State files may disappear meanwhile.
             let Ok(mode) = mode else { continue };
@@ -284,7 +284,7 @@ fn private(cluster: &Cluster) {
 
 #[test]
 fn a_node_knows_its_cluster_after_the_record_moved_from_memory_to_disk() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let node = &cluster.nodes[0];
     let value = "x".repeat(250_000);
     // Several times the data that is kept in memory before it is written to files.
@@ -299,10 +299,10 @@ fn a_node_knows_its_cluster_after_the_record_moved_from_memory_to_disk() {
 #[test]
 fn a_second_process_does_not_change_a_directory_in_use() {
     let top = "pid_file = \"../vault.pid\"\n".to_string();
-    let mut cluster = Cluster::formed_as(1, &Shape { top, ..Shape::default() });
+    let mut cluster = Cluster::start_ready_with(1, &ExtraConfig { top, ..ExtraConfig::default() });
     let pid_file = cluster.nodes[0].folder.join("../vault.pid");
     let pid = std::fs::read_to_string(&pid_file).expect("a pid file");
-    let config = format!("-config={}", cluster.nodes[0].config().display());
+    let config = format!("-config={}", cluster.nodes[0].config_path().display());
     std::thread::scope(|scope| {
         let cluster = &cluster;
         let writers: Vec<_> = (0..4)

@@ -6,11 +6,11 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::support::{Cluster, call, until};
+use crate::support::{Cluster, call, poll_until};
 
 #[test]
 fn a_read_through_any_node_sees_every_acknowledged_write() {
-    let cluster = Cluster::formed_quick(3);
+    let cluster = Cluster::start_ready_quick(3);
     for round in 0..60 {
         let value = round.to_string();
         assert!(cluster.put(round % 3, "app", &value));
@@ -25,7 +25,7 @@ fn a_read_through_any_node_sees_every_acknowledged_write() {
 
 #[test]
 fn no_acknowledged_write_is_lost_when_leaders_die() {
-    let mut cluster = Cluster::formed_quick(3);
+    let mut cluster = Cluster::start_ready_quick(3);
     let mut acknowledged = Vec::new();
     for round in 0..3 {
         let leader = cluster.active_index();
@@ -39,7 +39,7 @@ fn no_acknowledged_write_is_lost_when_leaders_die() {
         assert!(gap < Duration::from_secs(5), "no write was accepted for {gap:?}");
         cluster.nodes[leader].start();
         cluster.unseal(&cluster.nodes[leader]);
-        until("the node is a standby again", 20, || (cluster.nodes[leader].health() == 429).then_some(()));
+        poll_until("the node is a standby again", 20, || (cluster.nodes[leader].health() == 429).then_some(()));
     }
     check(&cluster, &acknowledged);
     // All nodes are killed and started at the same time.
@@ -50,9 +50,9 @@ fn no_acknowledged_write_is_lost_when_leaders_die() {
         node.start();
     }
     for node in &cluster.nodes {
-        until("initialised and sealed", 20, || (node.health() == 503).then_some(()));
+        poll_until("initialised and sealed", 20, || (node.health() == 503).then_some(()));
     }
-    until("a sealed leader", 20, || {
+    poll_until("a sealed leader", 20, || {
         let found = |node: &crate::support::Node| !node.get("sys/leader", "").text().is_empty();
         cluster.nodes.iter().any(found).then_some(())
     });
@@ -63,18 +63,18 @@ fn no_acknowledged_write_is_lost_when_leaders_die() {
 
 #[test]
 fn writes_do_not_wait_for_a_suspended_node() {
-    let mut cluster = Cluster::formed_quick(3);
+    let mut cluster = Cluster::start_ready_quick(3);
     let leader = cluster.active_index();
     let others: Vec<usize> = (0..3).filter(|node| *node != leader).collect();
     // The node stops without notice, like a machine that hangs.
     cluster.nodes[leader].pause();
     let from = Instant::now();
-    until("a write is accepted", 10, || cluster.put(others[0], "app", "after").then_some(()));
+    poll_until("a write is accepted", 10, || cluster.put(others[0], "app", "after").then_some(()));
     println!("writes were accepted again after {} ms", from.elapsed().as_millis());
     cluster.nodes[leader].signal(Signal::CONT);
     // From now on, the old leader must not return old data.
-    until("the old leader answers", 10, || cluster.read(leader, "app").map(|value| assert_eq!(value, "after")));
-    until("the old leader is a standby", 10, || (cluster.nodes[leader].health() == 429).then_some(()));
+    poll_until("the old leader answers", 10, || cluster.read(leader, "app").map(|value| assert_eq!(value, "after")));
+    poll_until("the old leader is a standby", 10, || (cluster.nodes[leader].health() == 429).then_some(()));
     // After SIGTERM, the node completes its requests and ends soon with exit code 0.
     let took = cluster.nodes[leader].terminate();
     assert!(took < Duration::from_secs(12), "SIGTERM took {took:?}");
@@ -92,7 +92,7 @@ fn write_while(
     let (root, stop, written) = (cluster.root.clone(), AtomicBool::new(false), AtomicUsize::new(0));
     let wait_for_writes = |when: &str| {
         let enough = written.load(Ordering::SeqCst) + 10;
-        until(&format!("ten writes {when}"), 20, || (written.load(Ordering::SeqCst) >= enough).then_some(()));
+        poll_until(&format!("ten writes {when}"), 20, || (written.load(Ordering::SeqCst) >= enough).then_some(()));
     };
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| {
@@ -118,8 +118,8 @@ fn write_while(
         });
         wait_for_writes("before the disturbance");
         disturb(cluster);
-        until("a write after it", 10, || {
-            let alive = cluster.nodes.iter_mut().position(|node| node.runs())?;
+        poll_until("a write after it", 10, || {
+            let alive = cluster.nodes.iter_mut().position(|node| node.is_running())?;
             cluster.put(alive, "after", "it").then_some(())
         });
         wait_for_writes("after the disturbance");

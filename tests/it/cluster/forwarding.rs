@@ -7,11 +7,11 @@ use std::time::Duration;
 use rustix::process::Signal;
 use serde_json::json;
 
-use crate::support::{Answer, Cluster, Node, Shape, assert_has, call, until};
+use crate::support::{Cluster, ExtraConfig, HttpResponse, Node, assert_contains_all, call, poll_until};
 
 #[test]
 fn standbys_forward_or_redirect() {
-    let cluster = Cluster::formed(3);
+    let cluster = Cluster::start_ready(3);
     let (active, standby) = (cluster.active_index(), cluster.standby_index());
     assert!(cluster.put(standby, "app", "through a standby"));
     assert_eq!(cluster.read(standby, "app").as_deref(), Some("through a standby"));
@@ -57,7 +57,7 @@ fn standbys_forward_or_redirect() {
     let name = node.get("sys/seal-status", "").json()["cluster_name"].as_str().expect("a name").to_string();
     for (asked, active) in [(node, 0), (cluster.active(), 1)] {
         let figure = format!("vault_core_active{{cluster=\"{name}\"}} {active}\n");
-        assert_has(&asked.get("sys/metrics?format=prometheus", &cluster.root).text(), &[&figure]);
+        assert_contains_all(&asked.get("sys/metrics?format=prometheus", &cluster.root).text(), &[&figure]);
         assert_eq!(asked.get("sys/metrics?format=prometheus", "wrong").status, 403);
     }
 }
@@ -66,7 +66,7 @@ fn standbys_forward_or_redirect() {
 /// the active node.
 #[test]
 fn standbys_answer_reads_themselves() {
-    let cluster = Cluster::formed(2);
+    let cluster = Cluster::start_ready(2);
     let standby = &cluster.nodes[cluster.standby_index()];
     let ask = |token: &str, more: &[(&str, &str)], method: &str, path: &str, body: &serde_json::Value| {
         let own = [("X-Vault-Token", token), ("X-Vault-No-Request-Forwarding", "true")];
@@ -99,20 +99,20 @@ fn standbys_answer_reads_themselves() {
     assert_eq!(standby.get("secret/data/app", &once).status, 200);
     assert_eq!(standby.get("secret/data/app", &once).status, 403, "it had one use");
     assert_eq!(standby.http("POST", "sys/quotas/rate-limit/all", root, &json!({"rate": 1000})).status, 204);
-    until("this node knows the limit", 10, || (read(root, &[]).status == 307).then_some(()));
+    poll_until("this node knows the limit", 10, || (read(root, &[]).status == 307).then_some(()));
     assert_eq!(standby.get("secret/data/app", root).status, 200);
 }
 
 /// A node that was suspended while the cluster was sealed still has its keys when it continues. It must not use them.
 #[test]
 fn a_standby_that_missed_a_seal_reveals_nothing() {
-    let cluster = Cluster::formed(3);
+    let cluster = Cluster::start_ready(3);
     let standby = &cluster.nodes[cluster.standby_index()];
     assert!(cluster.put(cluster.active_index(), "app", "a secret"));
     assert_eq!(standby.get("secret/data/app", &cluster.root).status, 200);
     standby.pause();
     let sealed = cluster.active().http("PUT", "sys/seal", &cluster.root, &json!({}));
-    assert_has(&sealed.text(), &["not confirmed sealed yet"]);
+    assert_contains_all(&sealed.text(), &["not confirmed sealed yet"]);
     let mut stream = TcpStream::connect(("127.0.0.1", standby.api)).expect("the kernel takes it");
     let head = format!("Host: x\r\nConnection: close\r\nX-Vault-Token: {}", cluster.root);
     write!(stream, "GET /v1/secret/data/app HTTP/1.1\r\n{head}\r\n\r\n").expect("it is sent");
@@ -123,7 +123,7 @@ fn a_standby_that_missed_a_seal_reveals_nothing() {
 
 #[test]
 fn every_node_knows_which_pages_may_use_the_api_and_shows_its_own_log() {
-    let cluster = Cluster::formed(2);
+    let cluster = Cluster::start_ready(2);
     let (active, standby) = (&cluster.nodes[cluster.active_index()], &cluster.nodes[cluster.standby_index()]);
     pages_of_other_sites(&cluster, active, standby);
     followers_of_the_log(&cluster, standby);
@@ -133,7 +133,7 @@ fn pages_of_other_sites(cluster: &Cluster, active: &Node, standby: &Node) {
     let ask = |node: &Node, origin: &str| {
         call(node.api, "GET", "sys/seal-status", &[("Origin", origin)], b"").expect("an answer")
     };
-    let allowed = |answer: &Answer| answer.header("access-control-allow-origin").map(String::from);
+    let allowed = |answer: &HttpResponse| answer.header("access-control-allow-origin").map(String::from);
     let page = "https://app.example";
     for node in [active, standby] {
         assert_eq!((ask(node, page).status, allowed(&ask(node, page))), (200, None));
@@ -141,7 +141,7 @@ fn pages_of_other_sites(cluster: &Cluster, active: &Node, standby: &Node) {
     let body = json!({ "allowed_origins": page });
     assert_eq!(standby.http("POST", "sys/config/cors", &cluster.root, &body).status, 204);
     for node in [active, standby] {
-        until("the node has applied it", 10, || allowed(&ask(node, page)));
+        poll_until("the node has applied it", 10, || allowed(&ask(node, page)));
         assert_eq!(allowed(&ask(node, page)).as_deref(), Some(page));
         assert_eq!(ask(node, "https://other.example").status, 403);
         // Other clients get no additional headers.
@@ -157,13 +157,13 @@ fn pages_of_other_sites(cluster: &Cluster, active: &Node, standby: &Node) {
     assert_eq!((forwarded.status, count), (200, 1));
     assert_eq!(active.http("DELETE", "sys/config/cors", &cluster.root, &json!(null)).status, 204);
     for node in [active, standby] {
-        until("the node has applied it", 10, || (ask(node, "https://other.example").status == 200).then_some(()));
+        poll_until("the node has applied it", 10, || (ask(node, "https://other.example").status == 200).then_some(()));
     }
 }
 
 fn followers_of_the_log(cluster: &Cluster, node: &Node) {
     let follow = |query: &str| {
-        until("another token is allowed", 10, || {
+        poll_until("another token is allowed", 10, || {
             let mut stream = TcpStream::connect(("127.0.0.1", node.api)).expect("a connection");
             let headers = format!("Host: x\r\nConnection: close\r\nX-Vault-Token: {}", cluster.root);
             write!(stream, "GET /v1/sys/monitor?{query} HTTP/1.1\r\n{headers}\r\n\r\n").expect("it is sent");
@@ -192,7 +192,7 @@ fn followers_of_the_log(cluster: &Cluster, node: &Node) {
 
 #[test]
 fn health_has_a_code_for_every_state() {
-    let mut cluster = Cluster::start(3, &Shape::default());
+    let mut cluster = Cluster::start(3, &ExtraConfig::default());
     let health = |cluster: &Cluster, node: usize, query: &str| {
         let get = cluster.nodes[node].get(&format!("sys/health{query}"), "");
         let head = cluster.nodes[node].http("HEAD", &format!("sys/health{query}"), "", &json!(null));
@@ -207,7 +207,7 @@ fn health_has_a_code_for_every_state() {
     };
     assert_eq!((health(&cluster, 0, ""), health(&cluster, 0, "?uninitcode=244")), (501, 244));
     cluster.init(1, 1);
-    until("sealed", 10, || becomes(&cluster, 0, 503));
+    poll_until("sealed", 10, || becomes(&cluster, 0, 503));
     assert_eq!(health(&cluster, 0, "?sealedcode=298&uninitcode=244"), 298);
     cluster.unseal_all();
     cluster.wait_for_voters(3);
@@ -229,7 +229,7 @@ fn health_has_a_code_for_every_state() {
             cluster.nodes[node].kill();
         }
     }
-    until("a standby without a leader says so", 10, || becomes(&cluster, standby, 474));
+    poll_until("a standby without a leader says so", 10, || becomes(&cluster, standby, 474));
     assert_eq!(health(&cluster, standby, "?haunhealthycode=285"), 285);
     let answer = cluster.nodes[standby].get("sys/mounts", &cluster.root);
     assert_eq!(answer.status, 503, "{}", answer.text());

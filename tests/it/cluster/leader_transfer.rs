@@ -5,20 +5,20 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, call, until};
+use crate::support::{Cluster, call, poll_until};
 
 const WRITERS: usize = 32;
 
 #[test]
 fn a_leader_steps_down_under_load() {
-    let cluster = Cluster::formed(3);
+    let cluster = Cluster::start_ready(3);
     let ports: Vec<u16> = cluster.nodes.iter().map(|node| node.api).collect();
     let failures = under_writers(&ports, &cluster.root, |written| {
         for _ in 0..4 {
             let old = cluster.active_index();
             let asked = &cluster.nodes[(old + 1) % 3];
-            assert_eq!(asked.http("PUT", "sys/step-down", &cluster.root, &Value::Null).shown(), "204 ");
-            until("another leader", 20, || (cluster.active_index() != old).then_some(()));
+            assert_eq!(asked.http("PUT", "sys/step-down", &cluster.root, &Value::Null).status_and_body(), "204 ");
+            poll_until("another leader", 20, || (cluster.active_index() != old).then_some(()));
             written.go_on();
         }
     });
@@ -27,7 +27,7 @@ fn a_leader_steps_down_under_load() {
 
 #[test]
 fn a_stopping_leader_answers_forwarded_requests() {
-    let mut cluster = Cluster::formed(3);
+    let mut cluster = Cluster::start_ready(3);
     let leader = cluster.active_index();
     let ports: Vec<u16> = (0..3).filter(|node| *node != leader).map(|node| cluster.nodes[node].api).collect();
     let root = cluster.root.clone();
@@ -46,16 +46,16 @@ fn a_stopping_leader_answers_forwarded_requests() {
 #[test]
 fn any_node_can_remove_the_leader() {
     needs!("bao");
-    let cluster = Cluster::formed(3);
+    let cluster = Cluster::start_ready(3);
     for asks_itself in [false, true] {
         let leader = cluster.active_index();
         let at = if asks_itself { leader } else { cluster.standby_index() };
         let name = cluster.nodes[leader].name.clone();
-        cluster.bao(at).run(&format!("operator raft remove-peer {name}")).ok();
-        until("the node is removed", 20, || {
+        cluster.bao(at).run(&format!("operator raft remove-peer {name}")).expect_success();
+        poll_until("the node is removed", 20, || {
             (!cluster.peers().iter().any(|(label, _, _)| *label == name)).then_some(())
         });
-        until("the node reports it", 20, || (cluster.nodes[leader].health() == 530).then_some(()));
+        poll_until("the node reports it", 20, || (cluster.nodes[leader].health() == 530).then_some(()));
     }
     assert_eq!(cluster.peers().len(), 1);
     assert!(cluster.put(cluster.active_index(), "app", "alone"));
@@ -69,7 +69,7 @@ impl Written<'_> {
     #[track_caller]
     fn go_on(&self) {
         let from = self.0.load(Ordering::SeqCst);
-        until("writes go on", 40, || (self.0.load(Ordering::SeqCst) > from + 2 * WRITERS).then_some(()));
+        poll_until("writes go on", 40, || (self.0.load(Ordering::SeqCst) > from + 2 * WRITERS).then_some(()));
     }
 }
 
@@ -88,7 +88,7 @@ fn under_writers(ports: &[u16], root: &str, disturb: impl FnOnce(&Written<'_>)) 
             match call(ports[writer % ports.len()], "POST", &path, &headers, body.as_bytes()) {
                 Ok(answer) if answer.status == 200 => drop(written.fetch_add(1, Ordering::SeqCst)),
                 Ok(answer) if answer.status == 503 && answer.text().contains("no active node") => {}
-                Ok(answer) => failures.push(answer.shown()),
+                Ok(answer) => failures.push(answer.status_and_body()),
                 Err(error) => failures.push(error.to_string()),
             }
         }

@@ -2,18 +2,18 @@
 
 use serde_json::json;
 
-use crate::support::{Cluster, Node, assert_has, until};
+use crate::support::{Cluster, Node, assert_contains_all, poll_until};
 
 #[test]
 fn a_leader_steps_down_and_a_removed_node_stays_out() {
     needs!("bao");
-    let mut cluster = Cluster::formed(3);
+    let mut cluster = Cluster::start_ready(3);
     assert!(cluster.put(0, "app", "kept"));
     let old = cluster.active_index();
-    cluster.bao(old).run("operator step-down").ok();
-    until("the log has the reason", 10, || cluster.nodes[old].log().contains("no longer active").then_some(()));
+    cluster.bao(old).run("operator step-down").expect_success();
+    poll_until("the log has the reason", 10, || cluster.nodes[old].log().contains("no longer active").then_some(()));
     // On a busy machine, the old leader may win the next election.
-    until("another leader", 40, || {
+    poll_until("another leader", 40, || {
         let active = cluster.active_index();
         if active == old {
             cluster.bao(old).run("operator step-down");
@@ -25,21 +25,23 @@ fn a_leader_steps_down_and_a_removed_node_stays_out() {
     let gone = cluster.standby_index();
     let name = cluster.nodes[gone].name.clone();
     let other = cluster.active_index();
-    cluster.bao(other).run(&format!("operator raft remove-peer {name}")).ok();
+    cluster.bao(other).run(&format!("operator raft remove-peer {name}")).expect_success();
     // A script may remove the node twice.
-    cluster.bao(other).run(&format!("operator raft remove-peer {name}")).ok();
+    cluster.bao(other).run(&format!("operator raft remove-peer {name}")).expect_success();
     assert_eq!(cluster.bao(other).run("operator raft remove-peer nobody").code, 2);
     assert!(!cluster.peers().iter().any(|(label, _, _)| *label == name));
-    until("the removed node reports its removal", 20, || (cluster.nodes[gone].health() == 530).then_some(()));
-    until("the log has the message", 10, || cluster.nodes[gone].log().contains("removed").then_some(()));
+    poll_until("the removed node reports its removal", 20, || (cluster.nodes[gone].health() == 530).then_some(()));
+    poll_until("the log has the message", 10, || cluster.nodes[gone].log().contains("removed").then_some(()));
     tells_that_it_was_removed(&cluster, gone);
     let stood = cluster.nodes[gone].log().matches("starts an election").count();
 
     // With its old directory, the node cannot come back.
     cluster.nodes[gone].kill();
     cluster.nodes[gone].start();
-    until("the removed node still reports its removal", 20, || (cluster.nodes[gone].health() == 530).then_some(()));
-    until("the log still has the message", 10, || {
+    poll_until("the removed node still reports its removal", 20, || {
+        (cluster.nodes[gone].health() == 530).then_some(())
+    });
+    poll_until("the log still has the message", 10, || {
         (cluster.nodes[gone].log().matches("removed").count() > 1).then_some(())
     });
     assert_eq!(cluster.peers().len(), 2);
@@ -52,11 +54,11 @@ fn a_leader_steps_down_and_a_removed_node_stays_out() {
 
     // With an empty directory, the node joins again.
     cluster.nodes[gone].kill();
-    std::fs::remove_dir_all(cluster.nodes[gone].data()).expect("its data");
+    std::fs::remove_dir_all(cluster.nodes[gone].data_dir()).expect("its data");
     cluster.nodes[gone].start();
     cluster.unseal(&cluster.nodes[gone]);
     cluster.wait_for_voters(3);
-    until("it is a standby", 20, || (cluster.nodes[gone].health() == 429).then_some(()));
+    poll_until("it is a standby", 20, || (cluster.nodes[gone].health() == 429).then_some(()));
     assert_eq!(cluster.read(gone, "app").as_deref(), Some("kept"));
 }
 
@@ -64,7 +66,7 @@ fn a_leader_steps_down_and_a_removed_node_stays_out() {
 fn tells_that_it_was_removed(cluster: &Cluster, gone: usize) {
     let node = &cluster.nodes[gone];
     let text = "this node was removed from the cluster; to bring it back, stop it, empty its data directory";
-    until("it has no keys", 10, || (node.get("sys/seal-status", "").json()["sealed"] == true).then_some(()));
+    poll_until("it has no keys", 10, || (node.get("sys/seal-status", "").json()["sealed"] == true).then_some(()));
     let share = json!({ "key": cluster.shares[0] });
     let target = json!({ "leader_api_addr": cluster.active().address() });
     for (answer, status) in [
@@ -74,14 +76,14 @@ fn tells_that_it_was_removed(cluster: &Cluster, gone: usize) {
         (node.http("POST", "sys/storage/raft/join", "", &target), 400),
     ] {
         assert_eq!(answer.status, status, "{}", answer.text());
-        assert_has(&answer.text(), &[text]);
+        assert_contains_all(&answer.text(), &[text]);
     }
-    assert_has(&node.log(), &[text]);
+    assert_contains_all(&node.log(), &[text]);
 }
 
 #[test]
 fn a_wiped_node_comes_back_and_a_duplicate_node_is_refused() {
-    let mut cluster = Cluster::formed(3);
+    let mut cluster = Cluster::start_ready(3);
     assert!(cluster.put(0, "app", "kept"));
     // Start second nodes with the names of running ones: of a standby, and of the active node itself.
     for of in [cluster.standby_index(), cluster.active_index()] {
@@ -90,10 +92,10 @@ fn a_wiped_node_comes_back_and_a_duplicate_node_is_refused() {
 
     // `vault-2` loses its disk. The new node with its name joins as a new incarnation and replaces the old one.
     cluster.nodes[1].kill();
-    std::fs::remove_dir_all(cluster.nodes[1].data()).expect("its data");
+    std::fs::remove_dir_all(cluster.nodes[1].data_dir()).expect("its data");
     cluster.nodes[1].start();
     cluster.unseal(&cluster.nodes[1]);
-    until("the new incarnation has replaced the old one", 20, || {
+    poll_until("the new incarnation has replaced the old one", 20, || {
         let peers = cluster.peers();
         (peers.len() == 3 && peers.iter().all(|(_, _, voter)| *voter)).then_some(())
     });
@@ -106,19 +108,19 @@ fn refuse_double(cluster: &mut Cluster, of: usize) {
     let folder = cluster.folder.path().join(&name);
     let mut double = Node::new(&name, folder, cluster.ports.next(), cluster.ports.next());
     let node = &cluster.nodes[of];
-    let text = std::fs::read_to_string(node.config())
+    let text = std::fs::read_to_string(node.config_path())
         .expect("a file")
-        .replace(&node.data().display().to_string(), &double.data().display().to_string())
+        .replace(&node.data_dir().display().to_string(), &double.data_dir().display().to_string())
         .replace(&format!("127.0.0.1:{}", node.api), &format!("127.0.0.1:{}", double.api))
         .replace(&format!("127.0.0.1:{}", node.cluster), &format!("127.0.0.1:{}", double.cluster));
-    std::fs::write(double.config(), text).expect("a file");
+    std::fs::write(double.config_path(), text).expect("a file");
     double.start();
-    until("the duplicate node knows the cluster", 20, || {
+    poll_until("the duplicate node knows the cluster", 20, || {
         (double.get("sys/seal-status", "").json()["t"].as_u64() > Some(0)).then_some(())
     });
-    cluster.give_shares(&double);
+    cluster.enter_shares(&double);
     let label = &cluster.nodes[of].name;
-    until("the duplicate node is refused with the reason", 20, || {
+    poll_until("the duplicate node is refused with the reason", 20, || {
         let log = double.log();
         (log.contains(label.as_str()) && log.contains("connected")).then_some(())
     });
@@ -130,20 +132,20 @@ fn refuse_double(cluster: &mut Cluster, of: usize) {
 #[test]
 fn a_node_joins_on_request() {
     needs!("bao");
-    let mut cluster = Cluster::formed(1);
+    let mut cluster = Cluster::start_ready(1);
     assert!(cluster.put(0, "app", "kept"));
-    let mut second = cluster.another("vault-2", "");
+    let mut second = cluster.prepare_extra_node("vault-2", "");
     let first = &cluster.nodes[0];
     second.start();
     assert_eq!(second.health(), 501);
     // Without `-retry`, the node asks the target once and returns the result.
     let nobody = second.bao().run("operator raft join http://127.0.0.1:1");
     assert_eq!(nobody.code, 2);
-    assert_has(&nobody.stderr, &["failed to join raft cluster: failed to get raft challenge", "127.0.0.1:1"]);
+    assert_contains_all(&nobody.stderr, &["failed to join raft cluster: failed to get raft challenge", "127.0.0.1:1"]);
     // The target may be ready soon. Clients repeat a request after this status.
-    assert_has(&nobody.stderr, &["Code: 503"]);
+    assert_contains_all(&nobody.stderr, &["Code: 503"]);
     let joined = second.bao().run(&format!("operator raft join {}", first.address()));
-    assert_has(joined.ok(), &["Joined", "true"]);
+    assert_contains_all(joined.expect_success(), &["Joined", "true"]);
     cluster.unseal(&second);
     cluster.nodes.push(second);
     cluster.wait_for_voters(2);
@@ -157,7 +159,7 @@ fn a_node_joins_on_request() {
 
 #[test]
 fn a_removal_whose_leader_dies_in_the_middle_is_finished_by_the_next() {
-    let mut cluster = Cluster::formed(3);
+    let mut cluster = Cluster::start_ready(3);
     assert!(cluster.put(0, "app", "kept"));
     // Each node would die between the change of the members and the record of the removal.
     for node in 0..3 {
@@ -169,11 +171,11 @@ fn a_removal_whose_leader_dies_in_the_middle_is_finished_by_the_next() {
     let (active, gone) = (cluster.active_index(), cluster.standby_index());
     let name = cluster.nodes[gone].name.clone();
     cluster.nodes[active].http("POST", "sys/storage/raft/remove-peer", &cluster.root, &json!({ "server_id": name }));
-    assert_eq!(cluster.nodes[active].wait_until_it_ends(20).code(), Some(99));
+    assert_eq!(cluster.nodes[active].wait_for_exit(20).code(), Some(99));
     cluster.nodes[active].environment.clear();
     cluster.nodes[active].start();
     cluster.unseal(&cluster.nodes[active]);
-    until("the removal is finished", 40, || (cluster.nodes[gone].health() == 530).then_some(()));
+    poll_until("the removal is finished", 40, || (cluster.nodes[gone].health() == 530).then_some(()));
     let peers = cluster.peers();
     assert!(peers.len() == 2 && !peers.iter().any(|(label, _, _)| *label == name), "{peers:?}");
     assert_eq!(cluster.read(active, "app").as_deref(), Some("kept"));
@@ -181,7 +183,7 @@ fn a_removal_whose_leader_dies_in_the_middle_is_finished_by_the_next() {
 
 #[test]
 fn a_removal_that_would_cost_the_quorum_is_refused() {
-    let mut cluster = Cluster::formed(3);
+    let mut cluster = Cluster::start_ready(3);
     assert!(cluster.put(0, "app", "kept"));
     let (active, dead) = (cluster.active_index(), cluster.standby_index());
     cluster.nodes[dead].kill();
@@ -193,7 +195,7 @@ fn a_removal_that_would_cost_the_quorum_is_refused() {
     // The operator named the wrong node: only one running node would be left.
     let refused = remove(3 - active - dead);
     assert_eq!(refused.status, 400, "{}", refused.text());
-    assert_has(&refused.text(), &["there would be no quorum", "Remove dead nodes first"]);
+    assert_contains_all(&refused.text(), &["there would be no quorum", "Remove dead nodes first"]);
     assert!(cluster.put(active, "app", "still writable"));
     remove(dead).ok();
     assert_eq!(cluster.peers().len(), 2);
@@ -203,7 +205,7 @@ fn a_removal_that_would_cost_the_quorum_is_refused() {
 /// The cluster can lose either node. Without both, one running and one dead node would be left.
 #[test]
 fn two_removals_at_once_leave_a_quorum() {
-    let mut cluster = Cluster::formed(4);
+    let mut cluster = Cluster::start_ready(4);
     let (active, dead) = (cluster.active_index(), cluster.standby_index());
     cluster.nodes[dead].kill();
     assert!(cluster.put(active, "app", "kept"));
@@ -223,7 +225,7 @@ fn two_removals_at_once_leave_a_quorum() {
 #[test]
 fn a_dead_learner_does_not_block_other_nodes() {
     needs!("bao");
-    let mut cluster = Cluster::formed(1);
+    let mut cluster = Cluster::start_ready(1);
     assert!(cluster.put(0, "app", "kept"));
     // Any node can request a challenge. The answer does not contain the wrapped root key.
     let asked = json!({ "label": "vault-9", "incarnation": 9 });
@@ -232,21 +234,21 @@ fn a_dead_learner_does_not_block_other_nodes() {
     let mut added = Vec::new();
     for name in ["vault-2", "vault-3"] {
         let target = format!("retry_join {{ leader_api_addr = \"{}\" }}", cluster.nodes[0].address());
-        let mut node = cluster.another(name, &target);
+        let mut node = cluster.prepare_extra_node(name, &target);
         // The first node dies as soon as the cluster has accepted it.
         if added.is_empty() {
             node.environment = vec![("HOLDFAST_TEST_DIE_AT".into(), "granted".into())];
         }
         node.start();
-        until("it knows that there is a cluster", 20, || {
+        poll_until("it knows that there is a cluster", 20, || {
             (node.get("sys/seal-status", "").json()["t"].as_u64() > Some(0)).then_some(())
         });
         for share in &cluster.shares[..cluster.threshold] {
             node.http("PUT", "sys/unseal", "", &json!({ "key": share }));
         }
         if added.is_empty() {
-            assert_eq!(node.wait_until_it_ends(20).code(), Some(99));
-            until("it is a learner", 10, || (cluster.peers().len() == 2).then_some(()));
+            assert_eq!(node.wait_for_exit(20).code(), Some(99));
+            poll_until("it is a learner", 10, || (cluster.peers().len() == 2).then_some(()));
             assert!(cluster.put(0, "app", "still writable"));
         }
         added.push(node);
@@ -255,13 +257,13 @@ fn a_dead_learner_does_not_block_other_nodes() {
     cluster.wait_for_voters(2);
     let peers = cluster.peers();
     assert!(peers.iter().any(|(label, _, voter)| label == "vault-2" && !voter), "{peers:?}");
-    cluster.bao(0).run("operator raft remove-peer vault-2").ok();
+    cluster.bao(0).run("operator raft remove-peer vault-2").expect_success();
     assert_eq!(cluster.peers().len(), 2);
     assert_eq!(cluster.read(0, "app").as_deref(), Some("still writable"));
     // If the node starts later, it learns that it was removed.
     added[0].environment.clear();
     added[0].start();
-    until("the node reports that it was removed", 20, || {
+    poll_until("the node reports that it was removed", 20, || {
         added[0].log().contains("was removed from the cluster").then_some(())
     });
 }

@@ -2,12 +2,12 @@
 
 use serde_json::json;
 
-use crate::support::{Cluster, Node, assert_has, until};
+use crate::support::{Cluster, Node, assert_contains_all, poll_until};
 
 /// Runs `operator raft recover` with the configuration of this node.
 fn recover(node: &Node) -> (Option<i32>, String) {
     let done = std::process::Command::new(env!("CARGO_BIN_EXE_holdfast"))
-        .args(["operator", "raft", "recover", &format!("-config={}", node.config().display())])
+        .args(["operator", "raft", "recover", &format!("-config={}", node.config_path().display())])
         .output()
         .expect("it runs");
     (done.status.code(), String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned())
@@ -21,42 +21,42 @@ fn voters(cluster: &Cluster, node: usize) -> usize {
 
 #[test]
 fn one_node_continues_without_a_quorum_and_the_lost_nodes_stay_out() {
-    let mut cluster = Cluster::formed(3);
+    let mut cluster = Cluster::start_ready(3);
     assert!(cluster.put(0, "app", "kept"));
-    until("all nodes have the data", 20, || (0..3).all(|node| cluster.read(node, "app").is_some()).then_some(()));
-    assert_has(&recover(&cluster.nodes[0]).1, &["another process uses this data directory"]);
+    poll_until("all nodes have the data", 20, || (0..3).all(|node| cluster.read(node, "app").is_some()).then_some(()));
+    assert_contains_all(&recover(&cluster.nodes[0]).1, &["another process uses this data directory"]);
     cluster.nodes[0].kill();
     let (code, text) = recover(&cluster.nodes[0]);
     assert_eq!(code, Some(1), "{text}");
-    assert_has(&text, &["Nothing was changed", "a quorum of the cluster is running"]);
+    assert_contains_all(&text, &["Nothing was changed", "a quorum of the cluster is running"]);
 
     cluster.nodes[1].kill();
     cluster.nodes[2].kill();
     let (code, text) = recover(&cluster.nodes[0]);
     assert_eq!(code, Some(0), "{text}");
-    assert_has(&text, &["only voter", "vault-2, vault-3"]);
+    assert_contains_all(&text, &["only voter", "vault-2, vault-3"]);
     cluster.nodes[0].start();
     cluster.unseal(&cluster.nodes[0]);
-    until("it is active", 30, || (cluster.nodes[0].health() == 200).then_some(()));
+    poll_until("it is active", 30, || (cluster.nodes[0].health() == 200).then_some(()));
     assert_eq!(cluster.read(0, "app").as_deref(), Some("kept"));
     assert!(cluster.put(0, "app", "new"));
     assert_eq!(voters(&cluster, 0), 1);
 
     for lost in [1, 2] {
         cluster.nodes[lost].start();
-        until("the node reports that it was removed", 40, || (cluster.nodes[lost].health() == 530).then_some(()));
+        poll_until("the node reports that it was removed", 40, || (cluster.nodes[lost].health() == 530).then_some(()));
         cluster.nodes[lost].kill();
-        std::fs::remove_dir_all(cluster.nodes[lost].data()).expect("its data");
+        std::fs::remove_dir_all(cluster.nodes[lost].data_dir()).expect("its data");
         cluster.nodes[lost].start();
         cluster.unseal(&cluster.nodes[lost]);
     }
-    until("all vote again", 60, || (voters(&cluster, 0) == 3).then_some(()));
+    poll_until("all vote again", 60, || (voters(&cluster, 0) == 3).then_some(()));
     assert_eq!(cluster.read(2, "app").as_deref(), Some("new"));
 }
 
 #[test]
 fn a_node_without_a_quorum_shows_the_members_that_it_knows() {
-    let mut cluster = Cluster::formed(3);
+    let mut cluster = Cluster::start_ready(3);
     let active = cluster.active_index();
     let others: Vec<usize> = (0..3).filter(|node| *node != active).collect();
     others.iter().for_each(|node| cluster.nodes[*node].kill());
@@ -65,10 +65,13 @@ fn a_node_without_a_quorum_shows_the_members_that_it_knows() {
         let answer = node.get(&format!("sys/storage/raft/{path}"), &cluster.root);
         (answer.status == 200).then(|| answer.json()).filter(|answer| answer["warnings"].is_array())
     };
-    let answer = until("it answers with its own view", 60, || ask("configuration"));
-    assert_has(&answer["warnings"].to_string(), &["the quorum is lost: 2 of 3 voters", "only what node vault-"]);
+    let answer = poll_until("it answers with its own view", 60, || ask("configuration"));
+    assert_contains_all(
+        &answer["warnings"].to_string(),
+        &["the quorum is lost: 2 of 3 voters", "only what node vault-"],
+    );
     assert_eq!(answer["data"]["config"]["servers"].as_array().map(Vec::len), Some(3));
-    let state = until("it shows the health of the members", 60, || ask("autopilot/state"))["data"].take();
+    let state = poll_until("it shows the health of the members", 60, || ask("autopilot/state"))["data"].take();
     let healthy = state["servers"].as_object().expect("members").values().filter(|member| member["healthy"] == true);
     assert_eq!((&state["healthy"], &state["leader"], healthy.count()), (&json!(false), &json!(""), 1), "{state}");
     // Other requests still need a quorum.
@@ -78,41 +81,43 @@ fn a_node_without_a_quorum_shows_the_members_that_it_knows() {
 /// Follows the documents of other servers: all remaining nodes get the same `peers.json` and are started.
 #[test]
 fn two_of_five_continue_with_a_peers_file() {
-    let mut cluster = Cluster::formed(5);
+    let mut cluster = Cluster::start_ready(5);
     assert!(cluster.put(0, "app", "kept"));
-    until("all nodes have the data", 20, || (0..5).all(|node| cluster.read(node, "app").is_some()).then_some(()));
+    poll_until("all nodes have the data", 20, || (0..5).all(|node| cluster.read(node, "app").is_some()).then_some(()));
     for node in &mut cluster.nodes {
         node.kill();
     }
     let left = json!([{ "id": "vault-1" }, { "id": "vault-2", "non_voter": false }]).to_string();
     for node in &mut cluster.nodes[..2] {
-        std::fs::write(node.data().join("raft/peers.json"), &left).expect("a file");
-        node.spawn(&[&format!("-config={}", node.config().display())]);
+        std::fs::write(node.data_dir().join("raft/peers.json"), &left).expect("a file");
+        node.spawn(&[&format!("-config={}", node.config_path().display())]);
     }
     for node in &mut cluster.nodes[..2] {
-        until("it answers", 60, || crate::support::call(node.api, "GET", "sys/seal-status", &[], b"").ok().map(drop));
-        assert!(!node.data().join("raft/peers.json").exists());
+        poll_until("it answers", 60, || {
+            crate::support::call(node.api, "GET", "sys/seal-status", &[], b"").ok().map(drop)
+        });
+        assert!(!node.data_dir().join("raft/peers.json").exists());
     }
     // The node with the shorter log waits for the other one.
     for node in &cluster.nodes[..2] {
-        cluster.give_shares(node);
+        cluster.enter_shares(node);
     }
     for node in &cluster.nodes[..2] {
         cluster.wait_unsealed(node);
     }
-    until("both vote", 60, || (voters(&cluster, 0) == 2 || voters(&cluster, 1) == 2).then_some(()));
+    poll_until("both vote", 60, || (voters(&cluster, 0) == 2 || voters(&cluster, 1) == 2).then_some(()));
     for node in 0..2 {
-        until("it serves", 30, || (cluster.read(node, "app").as_deref() == Some("kept")).then_some(()));
+        poll_until("it serves", 30, || (cluster.read(node, "app").as_deref() == Some("kept")).then_some(()));
     }
 }
 
 #[test]
 fn a_node_can_start_with_a_snapshot_or_test_one() {
     needs!("bao");
-    let mut cluster = Cluster::formed(1);
+    let mut cluster = Cluster::start_ready(1);
     let saved = cluster.folder.path().join("saved.snap").display().to_string();
     assert!(cluster.put(0, "app", "then") && cluster.put(0, "gone", "then"));
-    cluster.bao(0).run(&format!("operator raft snapshot save {saved}")).ok();
+    cluster.bao(0).run(&format!("operator raft snapshot save {saved}")).expect_success();
     assert!(cluster.put(0, "app", "now") && cluster.put(0, "new", "now"));
     cluster.nodes[0].http("DELETE", "secret/metadata/gone", &cluster.root, &json!(null));
 
@@ -125,19 +130,19 @@ fn a_node_can_start_with_a_snapshot_or_test_one() {
         .expect("it runs");
     let text = String::from_utf8_lossy(&tried.stdout).into_owned();
     assert!(tried.status.success(), "{text}{}", String::from_utf8_lossy(&tried.stderr));
-    assert_has(&text, &["Would come back", "secret/"]);
+    assert_contains_all(&text, &["Would come back", "secret/"]);
     assert_eq!(cluster.read(0, "app").as_deref(), Some("now"), "nothing was changed");
 
     cluster.nodes[0].kill();
-    std::fs::remove_dir_all(cluster.nodes[0].data()).expect("its data");
-    let flags = [format!("-config={}", cluster.nodes[0].config().display()), format!("-restore={saved}")];
+    std::fs::remove_dir_all(cluster.nodes[0].data_dir()).expect("its data");
+    let flags = [format!("-config={}", cluster.nodes[0].config_path().display()), format!("-restore={saved}")];
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
     for _ in 0..2 {
         // A service manager starts the node with the same flags again. The node keeps its data.
         cluster.nodes[0].spawn(&flags);
-        cluster.nodes[0].wait_until_it_answers();
+        cluster.nodes[0].wait_for_api();
         cluster.unseal(&cluster.nodes[0]);
-        until("it is active", 30, || (cluster.nodes[0].health() == 200).then_some(()));
+        poll_until("it is active", 30, || (cluster.nodes[0].health() == 200).then_some(()));
         assert_eq!(cluster.read(0, "gone").as_deref(), Some("then"));
         assert!(cluster.put(0, "app", "after"));
         cluster.nodes[0].kill();
@@ -147,31 +152,31 @@ fn a_node_can_start_with_a_snapshot_or_test_one() {
 #[test]
 fn a_non_voter_has_all_data_and_can_be_promoted() {
     needs!("bao");
-    let mut cluster = Cluster::formed(3);
+    let mut cluster = Cluster::start_ready(3);
     let target = format!(
         "retry_join {{ leader_api_addr = \"{}\" }}\n retry_join_as_non_voter = true",
         cluster.nodes[0].address()
     );
-    let mut reader = cluster.another("reader", &target);
+    let mut reader = cluster.prepare_extra_node("reader", &target);
     reader.start();
     cluster.unseal(&reader);
     cluster.nodes.push(reader);
     assert!(cluster.put(0, "app", "kept"));
-    until("it serves", 30, || (cluster.read(3, "app").as_deref() == Some("kept")).then_some(()));
+    poll_until("it serves", 30, || (cluster.read(3, "app").as_deref() == Some("kept")).then_some(()));
     let voting = |name: &str| cluster.peers().iter().any(|(label, _, voter)| label == name && *voter);
     assert!(!voting("reader"));
     let bao = cluster.bao(0);
-    bao.run("operator raft promote reader").ok();
+    bao.run("operator raft promote reader").expect_success();
     assert!(voting("reader"));
-    bao.run("operator raft demote vault-2").ok();
+    bao.run("operator raft demote vault-2").expect_success();
     assert!(!voting("vault-2") && cluster.peers().len() == 4);
     assert!(cluster.put(1, "app", "through a node without a vote"));
-    bao.run("operator raft demote nobody").fails(2);
+    bao.run("operator raft demote nobody").expect_failure(2);
 }
 
 #[test]
 fn health_checks_of_orchestrators_work() {
-    let mut cluster = Cluster::formed(1);
+    let mut cluster = Cluster::start_ready(1);
     let probe = |cluster: &Cluster, what: &str| cluster.nodes[0].get(&format!("sys/health/{what}"), "").status;
     let all = |cluster: &Cluster| ["live", "ready", "write"].map(|what| probe(cluster, what));
     assert_eq!(all(&cluster), [200; 3]);

@@ -2,20 +2,20 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, assert_has, until};
+use crate::support::{Cluster, assert_contains_all, poll_until};
 
 #[test]
 fn sealed_members_are_shown_and_do_not_count_for_the_tolerance() {
     needs!("bao");
-    let mut cluster = Cluster::formed(3);
+    let mut cluster = Cluster::start_ready(3);
     let state = |cluster: &Cluster, tolerance: u64| -> Value {
-        until(&format!("a tolerance of {tolerance}"), 30, || {
+        poll_until(&format!("a tolerance of {tolerance}"), 30, || {
             let state = cluster.active().get("sys/storage/raft/autopilot/state", &cluster.root).json();
             (state["data"]["failure_tolerance"] == tolerance).then(|| state["data"].clone())
         })
     };
     let lines_with_sealed = |cluster: &Cluster, command: &str| -> Vec<String> {
-        let (code, text) = cluster.own(cluster.active_index(), command);
+        let (code, text) = cluster.run_own_cli(cluster.active_index(), command);
         assert_eq!(code, Some(0), "{text}");
         text.lines().filter(|line| line.contains("sealed")).map(String::from).collect()
     };
@@ -35,15 +35,15 @@ fn sealed_members_are_shown_and_do_not_count_for_the_tolerance() {
     }
     // Other clients read these answers as before.
     let stock = cluster.bao(cluster.active_index());
-    assert_has(stock.run("operator raft autopilot state").ok(), &["Node Status:       sealed"]);
-    assert_has(stock.run("operator raft list-peers").ok(), &[&name]);
+    assert_contains_all(stock.run("operator raft autopilot state").expect_success(), &["Node Status:       sealed"]);
+    assert_contains_all(stock.run("operator raft list-peers").expect_success(), &[&name]);
 
     // A node that was stopped is not shown as sealed. After its start it is sealed again.
     cluster.nodes[one].kill();
-    until("it is gone", 30, || lines_with_sealed(&cluster, "operator raft list-peers").is_empty().then_some(()));
+    poll_until("it is gone", 30, || lines_with_sealed(&cluster, "operator raft list-peers").is_empty().then_some(()));
     assert_eq!(state(&cluster, 0)["servers"][&name]["healthy"], false);
     cluster.nodes[one].start();
-    until("it is back", 30, || (state(&cluster, 0)["servers"][&name]["node_status"] == "sealed").then_some(()));
+    poll_until("it is back", 30, || (state(&cluster, 0)["servers"][&name]["node_status"] == "sealed").then_some(()));
     cluster.unseal(&cluster.nodes[one]);
     assert_eq!(state(&cluster, 1)["healthy"], true);
     for command in ["operator raft autopilot state", "operator raft list-peers", "operator members"] {
@@ -58,15 +58,15 @@ fn the_recommended_scrape_sees_that_a_node_is_sealed() {
     let params = params.filter(|(name, _)| !name.starts_with('-'));
     let query: Vec<String> = params.map(|(name, value)| format!("{name}={}", value.trim_matches('"'))).collect();
     let path = format!("sys/metrics?{}", query.join("&"));
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let node = &cluster.nodes[0];
-    assert_has(&node.get(&path, &cluster.root).text(), &["vault_core_unsealed{", "vault_raft_"]);
+    assert_contains_all(&node.get(&path, &cluster.root).text(), &["vault_core_unsealed{", "vault_raft_"]);
     assert_eq!(node.get(&path, "").status, 403, "an unsealed node needs the token");
 
     node.http("PUT", "sys/seal", &cluster.root, &json!({})).ok();
-    until("it is sealed", 20, || (node.health() == 503).then_some(()));
+    poll_until("it is sealed", 20, || (node.health() == 503).then_some(()));
     let answer = node.get(&path, &cluster.root);
-    assert_eq!(answer.status, 200, "{}", answer.shown());
+    assert_eq!(answer.status, 200, "{}", answer.status_and_body());
     let text = answer.text();
     let series: Vec<&str> = text.lines().filter(|line| !line.starts_with('#')).collect();
     assert_eq!(series, ["vault_core_unsealed 0", "vault_core_active 0"]);

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use crate::support::ports::Ports;
 use crate::support::root;
-use crate::support::{Cluster, Node, assert_has, until};
+use crate::support::{Cluster, Node, assert_contains_all, poll_until};
 
 #[test]
 fn data_of_one_node_of_9ed32c6_is_served_whole() {
@@ -67,7 +67,7 @@ fn run(program: &str, arguments: &[&str]) {
 #[tokio::test]
 async fn a_program_written_for_9ed32c6_runs() {
     let runtime = Runtime::real();
-    let (node, token) = holdfast::server::in_memory(runtime.clone()).await.expect("a server in memory");
+    let (node, token) = holdfast::server::start_in_memory(runtime.clone()).await.expect("a server in memory");
     let address = node.addresses().into_iter().flatten().next().expect("an address");
     let mut config = ClientConfig::at(format!("http://{address}"));
     config.token = token.as_str().into();
@@ -108,7 +108,7 @@ fn new_features_wait_until_all_members_have_this_release() {
             config = config.replace(&format!("221{number}0"), &other.api.to_string());
             config = config.replace(&format!("221{number}1"), &other.cluster.to_string());
         }
-        std::fs::write(node.config(), config).expect("a file");
+        std::fs::write(node.config_path(), config).expect("a file");
     }
     let token = keys["root_token"].as_str().expect("a token").to_string();
     let mut cluster = Cluster { nodes, shares, threshold: 3, root: token, ports, folder };
@@ -116,16 +116,16 @@ fn new_features_wait_until_all_members_have_this_release() {
         cluster.nodes[node].start();
     }
     for node in &cluster.nodes[..2] {
-        cluster.give_shares(node);
+        cluster.enter_shares(node);
     }
     let device = json!({ "type": "file", "options": { "file_path": cluster.folder.path().join("audit.log") } });
     let enable = |cluster: &Cluster| cluster.active().http("PUT", "sys/audit/file", &cluster.root, &device);
     let refused = enable(&cluster);
-    assert_eq!(refused.status, 503, "{}", refused.shown());
+    assert_eq!(refused.status, 503, "{}", refused.status_and_body());
     let away = "this needs version 2 of the cluster, which has 1: start or remove the nodes that are away: n3";
-    assert_has(&refused.text(), &[away]);
+    assert_contains_all(&refused.text(), &[away]);
     cluster.active().http("PUT", "sys/mounts/new", &cluster.root, &json!({ "type": "kv" })).ok();
 
     cluster.nodes[2].start();
-    until("the cluster version is upgraded", 30, || (enable(&cluster).status == 204).then_some(()));
+    poll_until("the cluster version is upgraded", 30, || (enable(&cluster).status == 204).then_some(()));
 }

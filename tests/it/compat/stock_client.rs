@@ -4,8 +4,8 @@ use std::process::Command;
 
 use serde_json::json;
 
-use crate::support::tls::Authority;
-use crate::support::{Bao, Cluster, Shape, assert_has, until};
+use crate::support::tls::TestCa;
+use crate::support::{Bao, Cluster, ExtraConfig, assert_contains_all, poll_until};
 
 const GUIDE_CONFIG: &str = include_str!("../fixtures/guide.hcl");
 const HEALTH_SCRIPT: &str = include_str!("../fixtures/vault-health-check.sh");
@@ -14,13 +14,13 @@ const VAULT_ADMIN: &str = include_str!("../fixtures/vault-admin.hcl");
 #[test]
 fn a_stock_client_forms_a_cluster_and_works_on_it() {
     needs!("bao");
-    let mut cluster = Cluster::start(3, &Shape::default());
+    let mut cluster = Cluster::start(3, &ExtraConfig::default());
     form_with_the_client(&mut cluster);
     let bao = cluster.bao(0);
     keys_and_values(&bao);
     // The commands also work on a standby.
     let standby = cluster.bao(cluster.standby_index());
-    assert_has(standby.run("kv get -field=password secret/app").ok(), &["second"]);
+    assert_contains_all(standby.run("kv get -field=password secret/app").expect_success(), &["second"]);
     tokens(&bao);
     wrapping(&bao);
     status(&cluster);
@@ -29,7 +29,7 @@ fn a_stock_client_forms_a_cluster_and_works_on_it() {
 #[test]
 fn the_guides_configuration_forms_a_cluster_over_tls_1_3() {
     needs!("bao", "curl", "jq");
-    let mut cluster = Cluster::prepare(3, &Shape::default());
+    let mut cluster = Cluster::prepare(3, &ExtraConfig::default());
     follow_the_guide(&mut cluster);
     for node in &mut cluster.nodes {
         node.start();
@@ -41,17 +41,17 @@ fn the_guides_configuration_forms_a_cluster_over_tls_1_3() {
     let refused = Command::new("curl").args(old).output().expect("curl");
     assert!(!refused.status.success(), "TLS 1.2 was taken although tls_min_version is tls13");
     let stranger = Bao::new(&cluster.nodes[0].address(), cluster.folder.path());
-    assert_has(stranger.run("status").fails(1), &["certificate"]);
+    assert_contains_all(stranger.run("status").expect_failure(1), &["certificate"]);
 }
 
 #[test]
 fn the_guides_admin_policy_is_enforced() {
     needs!("bao");
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let root = cluster.bao(0);
-    root.feed("policy write vault-admin -", VAULT_ADMIN).ok();
-    root.run("kv put secret/app password=x").ok();
-    let token = root.run("token create -policy=vault-admin -field=token").ok().trim().to_string();
+    root.run_with_stdin("policy write vault-admin -", VAULT_ADMIN).expect_success();
+    root.run("kv put secret/app password=x").expect_success();
+    let token = root.run("token create -policy=vault-admin -field=token").expect_success().trim().to_string();
     let admin = cluster.nodes[0].bao().token(&token);
     for denied in [
         "kv get secret/app",
@@ -61,7 +61,7 @@ fn the_guides_admin_policy_is_enforced() {
         "kv delete secret/app",
     ] {
         // The client first asks for the mount, and prints the server's answer, which has OpenBao's words.
-        assert_has(admin.run(denied).fails(2), &["403", "grant access to path \"secret/"]);
+        assert_contains_all(admin.run(denied).expect_failure(2), &["403", "grant access to path \"secret/"]);
     }
     // The policy seems to grant these paths, but root-protected paths also need sudo.
     for (method, path) in [
@@ -77,26 +77,28 @@ fn the_guides_admin_policy_is_enforced() {
         assert_eq!(answer.status, 403, "{method} {path}: {}", answer.text());
     }
     for denied in ["operator step-down", "operator seal", "operator raft remove-peer vault-1"] {
-        assert_has(admin.run(denied).fails(2), &["permission denied"]);
+        assert_contains_all(admin.run(denied).expect_failure(2), &["permission denied"]);
     }
     // The policy grants these requests.
-    assert_has(admin.run("operator raft list-peers").ok(), &["vault-1"]);
+    assert_contains_all(admin.run("operator raft list-peers").expect_success(), &["vault-1"]);
     for (method, path) in [("GET", "sys/storage/raft/snapshot"), ("POST", "sys/auth/approle"), ("GET", "sys/metrics")] {
         let answer = cluster.nodes[0].http(method, path, &token, &json!({ "type": "approle" }));
         assert_ne!(answer.status, 403, "{method} {path}: {}", answer.text());
     }
-    admin.run("secrets enable -path=other kv").ok();
-    admin.run("secrets list").ok();
-    admin.run("secrets disable other").ok();
-    admin.feed("policy write app -", "path \"secret/data/app\" { capabilities = [\"read\"] }").ok();
-    assert_has(admin.run("policy list").ok(), &["app", "vault-admin", "default"]);
-    admin.run("policy delete app").ok();
+    admin.run("secrets enable -path=other kv").expect_success();
+    admin.run("secrets list").expect_success();
+    admin.run("secrets disable other").expect_success();
+    admin
+        .run_with_stdin("policy write app -", "path \"secret/data/app\" { capabilities = [\"read\"] }")
+        .expect_success();
+    assert_contains_all(admin.run("policy list").expect_success(), &["app", "vault-admin", "default"]);
+    admin.run("policy delete app").expect_success();
 }
 
 #[test]
 fn clusters_of_five_and_seven_nodes_work() {
     for count in [5, 7] {
-        let cluster = Cluster::formed(count);
+        let cluster = Cluster::start_ready(count);
         assert!(cluster.put(count - 1, "app", "there"));
         assert_eq!(cluster.read(count - 2, "app").as_deref(), Some("there"));
     }
@@ -108,17 +110,21 @@ fn form_with_the_client(cluster: &mut Cluster) {
     assert_eq!(first.run("status").code, 2, "not initialised counts as sealed");
     let init = first.run("operator init -key-shares=5 -key-threshold=3");
     let after = |label: &str| {
-        let line = init.ok().lines().find(|line| line.starts_with(label)).unwrap_or_else(|| panic!("{label}: {init}"));
+        let line = init
+            .expect_success()
+            .lines()
+            .find(|line| line.starts_with(label))
+            .unwrap_or_else(|| panic!("{label}: {init}"));
         line.rsplit(' ').next().unwrap_or_default().to_string()
     };
     cluster.shares = (1..=5).map(|number| after(&format!("Unseal Key {number}: "))).collect();
     cluster.root = after("Initial Root Token: ");
     cluster.threshold = 3;
     assert!(cluster.root.starts_with("hvs."), "{}", cluster.root);
-    assert_has(first.run("operator init").fails(2), &["already initialized"]);
+    assert_contains_all(first.run("operator init").expect_failure(2), &["already initialized"]);
     for (number, node) in cluster.nodes.iter().enumerate() {
         let bao = node.bao();
-        until("the node knows the cluster", 20, || {
+        poll_until("the node knows the cluster", 20, || {
             let status = bao.run("status -format=json");
             let status: serde_json::Value = serde_json::from_str(&status.stdout).unwrap_or_default();
             (status["initialized"] == true || status["t"] == 3).then_some(())
@@ -129,12 +135,12 @@ fn form_with_the_client(cluster: &mut Cluster) {
             let pending = status["sealed"] == true && given == 2;
             assert!(status["sealed"] == (given < 2) || pending, "{status}");
         }
-        until(&format!("{} is unsealed", node.name), 30, || (bao.run("status").code == 0).then_some(()));
+        poll_until(&format!("{} is unsealed", node.name), 30, || (bao.run("status").code == 0).then_some(()));
     }
     let bao = cluster.bao(0);
-    let peers = until("three voters", 30, || {
+    let peers = poll_until("three voters", 30, || {
         let peers = bao.run("operator raft list-peers");
-        (peers.ok().matches("true").count() == 3).then(|| peers.stdout.clone())
+        (peers.expect_success().matches("true").count() == 3).then(|| peers.stdout.clone())
     });
     let lines: Vec<Vec<&str>> = peers.lines().map(|line| line.split_whitespace().collect()).collect();
     assert_eq!(lines[0], ["Node", "Address", "State", "Voter"]);
@@ -147,71 +153,78 @@ fn form_with_the_client(cluster: &mut Cluster) {
 }
 
 fn keys_and_values(bao: &Bao) {
-    bao.run("secrets enable -version=2 -path=secret kv").ok();
-    assert_has(bao.run("secrets list").ok(), &["secret/", "kv", "cubbyhole/", "sys/"]);
-    assert_has(bao.run("kv put secret/app user=web password=first").ok(), &["secret/data/app", "version", "1"]);
-    assert_has(bao.run("kv get secret/app").ok(), &["user", "web", "password", "first"]);
-    bao.run("kv put -cas=1 secret/app user=web password=second").ok();
-    assert_has(bao.run("kv put -cas=1 secret/app password=third").fails(2), &["check-and-set"]);
-    assert_eq!(bao.run("kv get -version=1 -field=password secret/app").ok(), "first");
-    bao.run("kv patch secret/app extra=more").ok();
+    bao.run("secrets enable -version=2 -path=secret kv").expect_success();
+    assert_contains_all(bao.run("secrets list").expect_success(), &["secret/", "kv", "cubbyhole/", "sys/"]);
+    assert_contains_all(
+        bao.run("kv put secret/app user=web password=first").expect_success(),
+        &["secret/data/app", "version", "1"],
+    );
+    assert_contains_all(bao.run("kv get secret/app").expect_success(), &["user", "web", "password", "first"]);
+    bao.run("kv put -cas=1 secret/app user=web password=second").expect_success();
+    assert_contains_all(bao.run("kv put -cas=1 secret/app password=third").expect_failure(2), &["check-and-set"]);
+    assert_eq!(bao.run("kv get -version=1 -field=password secret/app").expect_success(), "first");
+    bao.run("kv patch secret/app extra=more").expect_success();
     assert_eq!(bao.run("kv get -format=json secret/app").json()["data"]["data"]["user"], "web");
     let metadata = bao.run("kv metadata get -format=json secret/app").json();
     assert_eq!(metadata["data"]["current_version"], 3);
-    bao.run("kv metadata put -max-versions=5 -custom-metadata=owner=team secret/app").ok();
-    assert_has(bao.run("kv metadata get secret/app").ok(), &["max_versions", "5", "team"]);
-    bao.run("kv delete secret/app").ok();
+    bao.run("kv metadata put -max-versions=5 -custom-metadata=owner=team secret/app").expect_success();
+    assert_contains_all(bao.run("kv metadata get secret/app").expect_success(), &["max_versions", "5", "team"]);
+    bao.run("kv delete secret/app").expect_success();
     let deleted = bao.run("kv get secret/app").stdout;
     assert!(deleted.contains("deletion_time") && !deleted.contains("second"), "{deleted}");
-    bao.run("kv undelete -versions=3 secret/app").ok();
-    assert_eq!(bao.run("kv get -field=extra secret/app").ok(), "more");
-    bao.run("kv rollback -version=2 secret/app").ok();
+    bao.run("kv undelete -versions=3 secret/app").expect_success();
+    assert_eq!(bao.run("kv get -field=extra secret/app").expect_success(), "more");
+    bao.run("kv rollback -version=2 secret/app").expect_success();
     let rolled_back = bao.run("kv get -format=json secret/app").json();
     assert_eq!(rolled_back["data"]["metadata"]["version"], 4);
     assert_eq!(rolled_back["data"]["data"], json!({ "user": "web", "password": "second" }));
-    bao.run("kv put secret/folder/inner a=b").ok();
+    bao.run("kv put secret/folder/inner a=b").expect_success();
     assert_eq!(bao.run("kv list -format=json secret/").json(), json!(["app", "folder/"]));
-    bao.run("kv destroy -versions=1 secret/app").ok();
+    bao.run("kv destroy -versions=1 secret/app").expect_success();
     let destroyed = bao.run("kv get -version=1 secret/app").stdout;
     assert!(destroyed.contains("destroyed") && !destroyed.contains("first"), "{destroyed}");
-    bao.run("kv metadata delete secret/folder/inner").ok();
+    bao.run("kv metadata delete secret/folder/inner").expect_success();
     assert_eq!(bao.run("kv get secret/folder/inner").code, 2);
-    bao.run("write cubbyhole/mine a=1").ok();
-    assert_eq!(bao.run("read -field=a cubbyhole/mine").ok(), "1");
+    bao.run("write cubbyhole/mine a=1").expect_success();
+    assert_eq!(bao.run("read -field=a cubbyhole/mine").expect_success(), "1");
 }
 
 fn tokens(bao: &Bao) {
     let read = "path \"secret/data/app\" { capabilities = [\"read\"] }";
-    bao.feed("policy write reader -", read).ok();
-    assert_eq!(bao.run("policy read reader").ok().trim(), read);
+    bao.run_with_stdin("policy write reader -", read).expect_success();
+    assert_eq!(bao.run("policy read reader").expect_success().trim(), read);
     let made = bao.run("token create -format=json -policy=reader -ttl=1h").json();
     let text = |pointer: &str| made.pointer(pointer).and_then(|value| value.as_str()).unwrap_or_default().to_string();
     let (token, accessor) = (text("/auth/client_token"), text("/auth/accessor"));
     assert_eq!(made["auth"]["lease_duration"], 3600);
     let reader = bao.clone().token(&token);
-    assert_eq!(reader.run("kv get -field=password secret/app").ok(), "second");
-    assert_has(reader.run("kv put secret/app a=b").fails(2), &["permission denied"]);
-    assert_has(reader.run("token lookup").ok(), &["reader", &accessor]);
-    assert_eq!(reader.run("token capabilities secret/data/app").ok().trim(), "read");
-    assert_has(bao.run(&format!("token lookup -accessor {accessor}")).ok(), &["reader"]);
+    assert_eq!(reader.run("kv get -field=password secret/app").expect_success(), "second");
+    assert_contains_all(reader.run("kv put secret/app a=b").expect_failure(2), &["permission denied"]);
+    assert_contains_all(reader.run("token lookup").expect_success(), &["reader", &accessor]);
+    assert_eq!(reader.run("token capabilities secret/data/app").expect_success().trim(), "read");
+    assert_contains_all(bao.run(&format!("token lookup -accessor {accessor}")).expect_success(), &["reader"]);
     let renewed = reader.run("token renew -format=json -increment=2h").json();
     assert_eq!(renewed["auth"]["lease_duration"], 7200);
-    bao.run(&format!("token revoke {token}")).ok();
-    assert_has(reader.run("kv get secret/app").fails(2), &["permission denied"]);
+    bao.run(&format!("token revoke {token}")).expect_success();
+    assert_contains_all(reader.run("kv get secret/app").expect_failure(2), &["permission denied"]);
     // A revoked token's children are revoked too.
-    let parent = bao.run("token create -policy=root -field=token").ok().to_string();
-    let child = bao.clone().token(&parent).run("token create -policy=default -field=token").ok().to_string();
-    bao.clone().token(&child).run("token lookup").ok();
-    bao.clone().token(&parent).run("token revoke -self").ok();
-    bao.clone().token(&child).run("token lookup").fails(2);
+    let parent = bao.run("token create -policy=root -field=token").expect_success().to_string();
+    let child =
+        bao.clone().token(&parent).run("token create -policy=default -field=token").expect_success().to_string();
+    bao.clone().token(&child).run("token lookup").expect_success();
+    bao.clone().token(&parent).run("token revoke -self").expect_success();
+    bao.clone().token(&child).run("token lookup").expect_failure(2);
 }
 
 fn wrapping(bao: &Bao) {
     let wrapped = bao.run("read -format=json -wrap-ttl=60s secret/data/app").json();
     let token = wrapped["wrap_info"]["token"].as_str().expect("a wrapping token").to_string();
     assert!(wrapped["data"].is_null(), "{wrapped}");
-    assert_has(bao.run(&format!("unwrap {token}")).ok(), &["second"]);
-    assert_has(bao.run(&format!("unwrap {token}")).fails(2), &["wrapping token is not valid or does not exist"]);
+    assert_contains_all(bao.run(&format!("unwrap {token}")).expect_success(), &["second"]);
+    assert_contains_all(
+        bao.run(&format!("unwrap {token}")).expect_failure(2),
+        &["wrapping token is not valid or does not exist"],
+    );
 }
 
 fn status(cluster: &Cluster) {
@@ -219,20 +232,23 @@ fn status(cluster: &Cluster) {
     let unsealed = cluster.bao(active).run("status -format=json").json();
     assert_eq!((&unsealed["sealed"], &unsealed["t"], &unsealed["n"]), (&json!(false), &json!(3), &json!(5)));
     assert_eq!(unsealed["cluster_name"], "vault-prod");
-    assert_has(cluster.bao(active).run("status").ok(), &["HA Mode", "active", "raft"]);
+    assert_contains_all(cluster.bao(active).run("status").expect_success(), &["HA Mode", "active", "raft"]);
     let standby = cluster.standby_index();
-    assert_has(cluster.bao(standby).run("status").ok(), &["standby", &cluster.nodes[active].address()]);
+    assert_contains_all(
+        cluster.bao(standby).run("status").expect_success(),
+        &["standby", &cluster.nodes[active].address()],
+    );
     let sealed = cluster.nodes[standby].http("PUT", "sys/seal?scope=node", &cluster.root, &json!({}));
     assert_eq!(sealed.status, 204, "{}", sealed.text());
     let output = cluster.bao(standby).run("status");
     assert_eq!(output.code, 2, "{output}");
-    assert_has(&output.stdout, &["Sealed", "true", "0/3"]);
+    assert_contains_all(&output.stdout, &["Sealed", "true", "0/3"]);
 }
 
 /// Gives the prepared nodes the configuration of the guide's three nodes, on loopback addresses.
 fn follow_the_guide(cluster: &mut Cluster) {
     let tls = cluster.folder.path().join("tls");
-    let ca = Authority::new("test CA").write(&tls, "vault");
+    let ca = TestCa::new("test CA").write_files(&tls, "vault");
     let at: Vec<(u16, u16)> = cluster.nodes.iter().map(|node| (node.api, node.cluster)).collect();
     for (own, node) in cluster.nodes.iter_mut().enumerate() {
         let mut text = GUIDE_CONFIG.to_string();
@@ -250,11 +266,11 @@ fn follow_the_guide(cluster: &mut Cluster) {
         replace("0.0.0.0:8201", &format!("127.0.0.1:{}", at[own].1));
         replace("node_id = \"vault-1\"", &format!("node_id = \"{}\"", node.name));
         replace("/opt/vault/tls", &tls.display().to_string());
-        replace("/opt/vault/data", &node.data().display().to_string());
+        replace("/opt/vault/data", &node.data_dir().display().to_string());
         replace("/var/log/vault", &node.folder.join("log").display().to_string());
         // Not every test machine allows locked memory.
         replace("# disable_mlock", "disable_mlock");
-        std::fs::write(node.config(), text).expect("a file");
+        std::fs::write(node.config_path(), text).expect("a file");
         node.ca = Some(ca.clone());
     }
 }
@@ -265,7 +281,7 @@ fn ca(cluster: &Cluster) -> String {
 
 /// Returns the active node of a cluster with TLS.
 fn cluster_active(cluster: &Cluster) -> usize {
-    until("an active node", 20, || {
+    poll_until("an active node", 20, || {
         (0..cluster.nodes.len()).find(|node| {
             let status = cluster.bao(*node).run("status -format=json");
             serde_json::from_str::<serde_json::Value>(&status.stdout).unwrap_or_default()["is_self"] == true
@@ -304,13 +320,16 @@ fn health_script(cluster: &Cluster) {
     let text = run();
     assert_eq!(text.matches(": ACTIVE (leader) (v2.").count(), 1, "{text}");
     assert_eq!(text.matches(": STANDBY (v2.").count(), 2, "{text}");
-    assert_has(&text, &["vault-1 ", "vault-2 ", "vault-3 ", "leader", "follower"]);
+    assert_contains_all(&text, &["vault-1 ", "vault-2 ", "vault-3 ", "leader", "follower"]);
 
-    let primary = Cluster::formed(1);
-    primary.bao(0).run("write -f sys/replication/dr/primary/enable").ok();
+    let primary = Cluster::start_ready(1);
+    primary.bao(0).run("write -f sys/replication/dr/primary/enable").expect_success();
     let made = primary.bao(0).run("write -field=wrapping_token sys/replication/dr/primary/secondary-token id=dr");
-    cluster.bao(0).run(&format!("write sys/replication/dr/secondary/enable token={}", made.ok().trim())).ok();
-    until("the script shows three secondaries", 60, || {
+    cluster
+        .bao(0)
+        .run(&format!("write sys/replication/dr/secondary/enable token={}", made.expect_success().trim()))
+        .expect_success();
+    poll_until("the script shows three secondaries", 60, || {
         (run().matches(": DR SECONDARY (v2.").count() == 3).then_some(())
     });
 }

@@ -9,8 +9,8 @@ use serde_json::{Value, json};
 use crate::engines::database::Postgres;
 use crate::support::ports::Ports;
 use crate::support::root;
-use crate::support::tls::Authority;
-use crate::support::{Node, assert_has, program, until};
+use crate::support::tls::TestCa;
+use crate::support::{Node, assert_contains_all, find_program, poll_until};
 
 /// Resources that the provider cannot import, or that it changes after each import, also at Vault: their secrets and
 /// some settings are not in the server's answers, or they refer to such a resource. An entry is a type or a resource.
@@ -110,7 +110,7 @@ fn imports(state: &Value) -> (String, usize) {
 #[test]
 fn resources_apply_plan_without_a_change_import_and_end() {
     needs!("postgresql");
-    let Some(program) = program("terraform") else { return };
+    let Some(program) = find_program("terraform") else { return };
     let database = Postgres::start();
     for user in ["static", "static2"] {
         database.sql("root", "first", &format!("CREATE ROLE {user} LOGIN PASSWORD 'x'")).expect("a role");
@@ -125,9 +125,9 @@ fn resources_apply_plan_without_a_change_import_and_end() {
         "-dev-no-store-token",
         &format!("-dev-listen-address={address}"),
     ]);
-    until("the server serves", 30, || (server.get("secret/config", "root").status == 200).then_some(()));
+    poll_until("the server serves", 30, || (server.get("secret/config", "root").status == 200).then_some(()));
 
-    let certificate = Authority::new("imported").write(&folder.path().join("tls"), "server");
+    let certificate = TestCa::new("imported").write_files(&folder.path().join("tls"), "server");
     let read = |path: &Path| std::fs::read_to_string(path).expect("a file");
     let variables = json!({
         "address": address,
@@ -165,7 +165,7 @@ fn resources_apply_plan_without_a_change_import_and_end() {
     std::fs::write(again.folder.join("imports.tf"), blocks).expect("a file");
     let plan = again.must(&["plan", "-parallelism=30"]);
     assert!(plan.contains(&format!("Plan: {count} to import, ")), "{}", changes(&plan));
-    assert_has(&changes(&plan), &[" 0 to destroy."]);
+    assert_contains_all(&changes(&plan), &[" 0 to destroy."]);
     // A value may change only because a resource that cannot be imported is not there yet.
     let changed: Vec<&str> =
         plan.lines().filter(|line| line.trim_start().starts_with("~ ") && line.contains("->")).collect();

@@ -13,7 +13,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 
 use crate::support::http::call;
-use crate::support::{Cluster, Shape, assert_has, until};
+use crate::support::{Cluster, ExtraConfig, assert_contains_all, poll_until};
 
 /// Starts a log collector. Returns its address and the lines that it receives.
 fn collector() -> (String, Receiver<String>) {
@@ -78,7 +78,7 @@ fn objects(text: &str) -> Vec<Value> {
 fn the_guides_devices_and_queries_work() {
     needs!("bao", "jq");
     let forwarded = "x_forwarded_for_authorized_addrs = \"127.0.0.1\"\n x_forwarded_for_reject_not_present = false";
-    let cluster = Cluster::formed_as(1, &Shape { listener: forwarded.into(), ..Shape::default() });
+    let cluster = Cluster::start_ready_with(1, &ExtraConfig { listener: forwarded.into(), ..ExtraConfig::default() });
     let folder = cluster.folder.path();
     let log = folder.join("audit.log");
     let (address, collected) = collector();
@@ -98,12 +98,12 @@ fn the_guides_devices_and_queries_work() {
     let bao = cluster.bao(0);
     for line in &enable {
         let said = bao.run(line);
-        assert!(said.ok().contains("Success! Enabled the "), "{said}");
+        assert!(said.expect_success().contains("Success! Enabled the "), "{said}");
     }
-    let listed = bao.run("audit list -detailed").ok().to_string();
+    let listed = bao.run("audit list -detailed").expect_success().to_string();
     for name in ["file-primary/", "syslog-backup/", "socket-elk/"] {
         assert!(listed.contains(name), "{listed}");
-        bao.run(&format!("audit disable {name}")).ok();
+        bao.run(&format!("audit disable {name}")).expect_success();
     }
     enable.iter().for_each(|line| assert!(ours(&cluster, line).contains("Success! Enabled the ")));
     assert_eq!(ours(&cluster, "audit list -detailed").lines().filter(|line| line.contains("replicated")).count(), 3);
@@ -175,14 +175,14 @@ fn the_guides_devices_and_queries_work() {
     let accessors = shell(&format!("cat {at}/compromised-accessors.txt"));
     let accessors: Vec<&str> = accessors.lines().filter(|accessor| *accessor != "null").collect();
     assert_eq!(accessors.len(), 1, "{accessors:?}");
-    bao.args(&["token", "revoke", "-accessor", accessors[0]], "").ok();
+    bao.run_args(&["token", "revoke", "-accessor", accessors[0]], "").expect_success();
     assert_eq!(say("GET", secret, &token, "10.0.1.45", Value::Null).status, 403);
 
     // Each audit device has the same entries.
     let last = text.lines().last().expect("a line");
     let id = serde_json::from_str::<Value>(last).expect("JSON")["request"]["id"].as_str().expect("an id").to_string();
     let has = |lines: &Receiver<String>| {
-        until("the log has the entry", 20, || lines.recv().ok().filter(|line| line.contains(&id)))
+        poll_until("the log has the entry", 20, || lines.recv().ok().filter(|line| line.contains(&id)))
     };
     assert!(has(&collected).starts_with('{'));
     assert!(has(&messages).starts_with("<38>"), "facility auth, severity info");
@@ -191,12 +191,12 @@ fn the_guides_devices_and_queries_work() {
 #[test]
 fn unusable_audit_devices_are_refused_with_the_reason() {
     needs!("bao");
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let folder = cluster.folder.path();
     std::fs::write(folder.join("notes.txt"), "not an audit log\n").expect("a file");
     let closed = TcpListener::bind("127.0.0.1:0").expect("a port").local_addr().expect("an address");
     let at = |name: &str| folder.join(name).display().to_string();
-    let data = cluster.nodes[0].data();
+    let data = cluster.nodes[0].data_dir();
     for (device, word) in [
         (format!("file file_path={}", at("notes.txt/audit.log")), "Not a directory"),
         (format!("file file_path={}", at("")), "Is a directory"),
@@ -211,7 +211,7 @@ fn unusable_audit_devices_are_refused_with_the_reason() {
         ("nonsense".to_string(), "unknown backend type"),
     ] {
         let said = cluster.bao(0).run(&format!("audit enable {device}"));
-        assert!(said.fails(2).contains(word), "{device}: {said}");
+        assert!(said.expect_failure(2).contains(word), "{device}: {said}");
         assert_eq!(cluster.nodes[0].get("sys/audit", &cluster.root).ok()["data"], json!({}), "{device}");
     }
     let left: Vec<PathBuf> = ["a", "none"].iter().map(|name| folder.join(name)).filter(|path| path.exists()).collect();
@@ -223,7 +223,8 @@ fn unusable_audit_devices_are_refused_with_the_reason() {
 /// The contents of a malformed body may only reach its sender.
 #[test]
 fn no_part_of_a_malformed_body_is_written() {
-    let cluster = Cluster::formed_as(1, &Shape { top: "log_level = \"trace\"".into(), ..Shape::default() });
+    let cluster =
+        Cluster::start_ready_with(1, &ExtraConfig { top: "log_level = \"trace\"".into(), ..ExtraConfig::default() });
     let log = cluster.folder.path().join("audit.log");
     ours(&cluster, &format!("audit enable file file_path={}", log.display()));
     cluster.nodes[0].http("POST", "sys/auth/userpass", &cluster.root, &json!({ "type": "userpass" })).ok();
@@ -248,7 +249,7 @@ fn no_part_of_a_malformed_body_is_written() {
     for (path, body) in paths.iter().flat_map(|path| bodies.iter().map(move |body| (path, body))) {
         let headers = [("X-Vault-Token", cluster.root.as_str()), ("Content-Type", "application/json")];
         let answer = call(cluster.nodes[0].api, "POST", path, &headers, body.as_bytes()).expect("an answer");
-        assert!(answer.status >= 200 && answer.status < 500, "{path} {body}: {}", answer.shown());
+        assert!(answer.status >= 200 && answer.status < 500, "{path} {body}: {}", answer.status_and_body());
     }
     for (name, text) in
         [("audit log", std::fs::read_to_string(&log).expect("the log")), ("log", cluster.nodes[0].log())]
@@ -273,7 +274,7 @@ fn logrotate_loses_no_entry() {
     let folder = tempfile::tempdir().expect("a folder");
     let (log, pid) = (folder.path().join("audit.log"), folder.path().join("vault.pid"));
     let top = format!("pid_file = \"{}\"", pid.display());
-    let cluster = Cluster::formed_as(1, &Shape { top, ..Shape::default() });
+    let cluster = Cluster::start_ready_with(1, &ExtraConfig { top, ..ExtraConfig::default() });
     ours(&cluster, &format!("audit enable file file_path={}", log.display()));
     let recipe = |how: &str| {
         let recipe = format!(
@@ -302,7 +303,7 @@ fn logrotate_loses_no_entry() {
             recipe(&hang_up);
             written += writer.join().expect("it ends");
         });
-        until("the new file is used", 20, || {
+        poll_until("the new file is used", 20, || {
             written += usize::from(cluster.put(0, "app", "served"));
             std::fs::metadata(&log).is_ok_and(|log| log.len() > 0).then_some(())
         });
@@ -320,7 +321,7 @@ fn logrotate_loses_no_entry() {
 /// After a restore on another site, the restored audit devices may not work there, and nobody could disable them.
 #[test]
 fn an_audit_override_replaces_unusable_devices() {
-    let mut cluster = Cluster::formed(1);
+    let mut cluster = Cluster::start_ready(1);
     let folder = cluster.folder.path().to_path_buf();
     let socket = folder.join("collector");
     let collector = UnixDatagram::bind(&socket).expect("a socket");
@@ -333,16 +334,16 @@ fn an_audit_override_replaces_unusable_devices() {
     cluster.nodes[0].start();
     cluster.unseal_all();
     let refused = cluster.nodes[0].http("PUT", "sys/audit/new", &cluster.root, &lost);
-    assert!(refused.status >= 500 && refused.text().contains("lost/"), "{}", refused.shown());
-    assert_has(&refused.text(), &["operator audit-override"]);
+    assert!(refused.status >= 500 && refused.text().contains("lost/"), "{}", refused.status_and_body());
+    assert_contains_all(&refused.text(), &["operator audit-override"]);
 
-    let config = cluster.nodes[0].config().display().to_string();
+    let config = cluster.nodes[0].config_path().display().to_string();
     let log = folder.join("override.log");
     let override_with = |device: &str| ours(&cluster, &format!("operator audit-override -config={config} {device}"));
     override_with(&format!("file file_path={}", log.display()));
     assert!(override_with("").contains("override.log"));
     cluster.nodes[0].signal(Signal::HUP);
-    until("it serves", 20, || cluster.put(0, "app", "served").then_some(()));
+    poll_until("it serves", 20, || cluster.put(0, "app", "served").then_some(()));
     let text = std::fs::read_to_string(&log).expect("the log");
     let first: Value = serde_json::from_str(text.lines().next().expect("a line")).expect("JSON");
     assert_eq!(first["type"], "override", "{first}");
@@ -354,7 +355,7 @@ fn an_audit_override_replaces_unusable_devices() {
     cluster.nodes[0].http("PUT", "sys/audit/new", &cluster.root, &found).ok();
     override_with("-end");
     cluster.nodes[0].signal(Signal::HUP);
-    until("the new device is used", 20, || {
+    poll_until("the new device is used", 20, || {
         assert!(cluster.put(0, "app", "served"));
         std::fs::read_to_string(folder.join("new.log")).is_ok_and(|text| text.contains("secret/data/app")).then_some(())
     });

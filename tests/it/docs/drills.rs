@@ -8,8 +8,8 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::support::cloud::Moto;
-use crate::support::tls::Authority;
-use crate::support::{Bao, Cluster, Shape, until};
+use crate::support::tls::TestCa;
+use crate::support::{Bao, Cluster, ExtraConfig, poll_until};
 
 /// Three nodes that shell functions start and stop, as in `deploy/drills/example.conf`.
 struct Staging {
@@ -56,9 +56,9 @@ opened() {
 impl Staging {
     /// Creates nodes with auto-unseal.
     fn formed() -> Staging {
-        let mut cluster = Cluster::prepare(3, &Shape::default());
+        let mut cluster = Cluster::prepare(3, &ExtraConfig::default());
         let moto = Moto::start(cluster.ports.next(), cluster.folder.path());
-        let (old, new, kms) = (moto.key(), moto.key(), format!("http://127.0.0.1:{}", moto.port));
+        let (old, new, kms) = (moto.create_key(), moto.create_key(), format!("http://127.0.0.1:{}", moto.port));
         let seal = format!(
             "seal \"awskms\" {{\n  region = \"eu-west-1\"\n  kms_key_id = \"{old}\"\n  endpoint = \"{kms}\"\n  access_key = \
              \"test\"\n  secret_key = \"test\"\n}}\n"
@@ -72,7 +72,7 @@ impl Staging {
 
     /// Creates nodes that run the program `old` and have a Shamir seal.
     fn of_release(old: &str) -> Staging {
-        let cluster = Cluster::prepare(3, &Shape::default());
+        let cluster = Cluster::prepare(3, &ExtraConfig::default());
         let mut staging = Staging::prepared(cluster, old, "", &(FUNCTIONS.to_string() + BY_SHARE));
         let made = staging.begin("-key-shares=1 -key-threshold=1");
         let share = made["unseal_keys_b64"][0].as_str().expect("a share");
@@ -84,11 +84,11 @@ impl Staging {
     /// Creates nodes without starting them.
     fn prepared(mut cluster: Cluster, old: &str, seal: &str, facts: &str) -> Staging {
         let folder = cluster.folder.path().to_path_buf();
-        let ca = Authority::new("staging CA").write(&folder.join("tls"), "vault");
+        let ca = TestCa::new("staging CA").write_files(&folder.join("tls"), "vault");
         let mut addresses = String::new();
         for node in &mut cluster.nodes {
             let tls = folder.join("tls").display().to_string();
-            let text = std::fs::read_to_string(node.config()).expect("a file");
+            let text = std::fs::read_to_string(node.config_path()).expect("a file");
             let text = text
                 .replace("http://", "https://")
                 .replace(
@@ -96,7 +96,7 @@ impl Staging {
                     &format!("tls_cert_file = \"{tls}/vault.crt\"\n  tls_key_file = \"{tls}/vault.key\""),
                 )
                 .replace("\" }", &format!("\"\n    leader_ca_cert_file = \"{tls}/ca.crt\"\n  }}"));
-            std::fs::write(node.config(), text + seal).expect("a file");
+            std::fs::write(node.config_path(), text + seal).expect("a file");
             std::os::unix::fs::symlink("../old-version", node.folder.join("vault")).expect("a link");
             node.ca = Some(ca.clone());
             addresses += &format!("{}) echo {};; ", node.name, node.address());
@@ -115,7 +115,7 @@ impl Staging {
     fn begin(&mut self, shares: &str) -> Value {
         self.run(&[". \"$DRILL\"; for node in $NODES; do start $node; done"]);
         let first = self.client(0);
-        until("the first node answers", 30, || (first.run("status").code == 2).then_some(()));
+        poll_until("the first node answers", 30, || (first.run("status").code == 2).then_some(()));
         let made = first.run(&format!("operator init -format=json {shares}")).json();
         self.token = made["root_token"].as_str().expect("a token").to_string();
         made
@@ -151,7 +151,7 @@ impl Staging {
 
     #[track_caller]
     fn drill(&self, name: &str, argument: &str) {
-        until("a node is active", 60, || (self.client(0).run("operator raft list-peers").code == 0).then_some(()));
+        poll_until("a node is active", 60, || (self.client(0).run("operator raft list-peers").code == 0).then_some(()));
         self.run(&["exec \"$0\" $1", &drill(name), argument]);
     }
 }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::process::Command;
 
 use crate::support::root;
-use crate::support::{assert_has, program};
+use crate::support::{assert_contains_all, find_program};
 
 /// Returns the objects of the chart with these settings.
 fn rendered(helm: &Path, settings: &[&str]) -> String {
@@ -17,18 +17,21 @@ fn rendered(helm: &Path, settings: &[&str]) -> String {
 
 #[test]
 fn the_settings_of_the_chart_replace_its_defaults() {
-    let Some(helm) = program("helm") else { return };
+    let Some(helm) = find_program("helm") else { return };
     let usual = rendered(&helm, &[]);
-    assert_has(&usual, &["vault-access: \"true\"", "port: 5432", "requiredDuringSchedulingIgnoredDuringExecution"]);
+    assert_contains_all(
+        &usual,
+        &["vault-access: \"true\"", "port: 5432", "requiredDuringSchedulingIgnoredDuringExecution"],
+    );
 
     let closed = rendered(&helm, &["networkPolicy.egressPorts=[]", "networkPolicy.clients.team=a"]);
     let policy = closed.split("\n---\n").find(|object| object.contains("kind: NetworkPolicy")).expect("a policy");
-    assert_has(policy, &["team: a", "port: 53", "port: 8201"]);
+    assert_contains_all(policy, &["team: a", "port: 53", "port: 8201"]);
     // A rule without ports would allow all of them.
     assert!(!policy.contains("vault-access") && !policy.contains("Other services"), "{policy}");
 
     let together = rendered(&helm, &["separateMachines=preferred"]);
-    assert_has(&together, &["preferredDuringSchedulingIgnoredDuringExecution"]);
+    assert_contains_all(&together, &["preferredDuringSchedulingIgnoredDuringExecution"]);
     assert!(!together.contains("requiredDuringSchedulingIgnoredDuringExecution"));
     let own = rendered(&helm, &["affinity.nodeAffinity.own=rule"]);
     assert!(own.contains("own: rule") && !own.contains("podAntiAffinity"), "{own}");
@@ -37,6 +40,6 @@ fn the_settings_of_the_chart_replace_its_defaults() {
         rendered(&helm, &["monitoring.scrape=true", "monitoring.alerts=true", "monitoring.labels.release=kps"]);
     for kind in ["kind: ServiceMonitor", "kind: PrometheusRule"] {
         let object = watched.split("\n---\n").find(|object| object.contains(kind)).expect("an object");
-        assert_has(object, &["release: kps"]);
+        assert_contains_all(object, &["release: kps"]);
     }
 }

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use serde_json::{Value, json};
 
 use super::{file, must, run};
-use crate::support::{Cluster, Node, assert_has};
+use crate::support::{Cluster, Node, assert_contains_all};
 
 /// A DNS server that only knows TXT records, which are the files of a folder, one for each name.
 fn resolver(port: u16, folder: PathBuf) {
@@ -91,7 +91,7 @@ fn serve(node: &Node, root: &str, resolver: u16) {
 #[test]
 fn certbot_gets_renews_and_revokes_certificates() {
     needs!("certbot", "openssl");
-    let mut cluster = Cluster::formed(1);
+    let mut cluster = Cluster::start_ready(1);
     let (port, root) = (cluster.ports.next(), cluster.root.clone());
     let (home, names) = (cluster.folder.path().join("certbot"), cluster.folder.path().join("names"));
     for folder in [&home, &names] {
@@ -145,7 +145,7 @@ fn certbot_gets_renews_and_revokes_certificates() {
     assert!(!client.run(&directory, &["certonly", "--cert-name=second", "-d", "a.example.org"]).0);
     // The output for an error depends on the version of certbot, so the test reads its log.
     let log = std::fs::read_to_string(home.join("logs/letsencrypt.log")).expect("a log");
-    assert_has(&log, &["rejectedIdentifier", "a.example.org not allowed by this role"]);
+    assert_contains_all(&log, &["rejectedIdentifier", "a.example.org not allowed by this role"]);
     node.http("POST", "pki/config/acme", &root, &json!({ "eab_policy": "always-required" })).ok();
     let wanted = ["certonly", "--cert-name=second", "-d", "a.example.com"];
     assert!(!client.run(&directory, &wanted).0);

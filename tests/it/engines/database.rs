@@ -8,9 +8,9 @@ use std::time::Duration;
 use holdfast::logical::Operation;
 use serde_json::{Value, json};
 
-use crate::support::local::Local;
+use crate::support::local::LocalNode;
 use crate::support::ports::Ports;
-use crate::support::tls::Authority;
+use crate::support::tls::TestCa;
 
 pub const CREATE: &str = r#"CREATE ROLE "{{name}}" LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}'; GRANT SELECT, INSERT ON kept TO "{{name}}""#;
 
@@ -27,7 +27,7 @@ impl Postgres {
         let mut ports = Ports::reserve();
         let made = run(&["mktemp", "-d", "/tmp/holdfast-pg-XXXXXX"]);
         let folder = PathBuf::from(String::from_utf8_lossy(&made.stdout).trim());
-        Authority::new("databases").write(&folder.join("tls"), "database");
+        TestCa::new("databases").write_files(&folder.join("tls"), "database");
         // The server requires that only its user can read the key.
         run(&["sh", "-c", &format!("umask 077; cat {0}/tls/vault.key > {0}/server.key", folder.display())]);
         Postgres { port: ports.next(), folder, _ports: ports }
@@ -142,8 +142,9 @@ fn begin(mut client: Command) -> Child {
 
 /// Waits until the server has ended a client's session.
 fn until_out(client: &mut Child) {
-    let ended =
-        crate::support::until("the session of a removed user is closed", 20, || client.try_wait().expect("a child"));
+    let ended = crate::support::poll_until("the session of a removed user is closed", 20, || {
+        client.try_wait().expect("a child")
+    });
     assert!(!ended.success(), "the session was ended before the statement was complete");
 }
 
@@ -189,7 +190,7 @@ impl Maria {
             Command::new("mariadb-install-db").args(&common).arg("--auth-root-authentication-method=normal").output();
         let made = made.expect("MariaDB is installed");
         assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stdout));
-        Authority::new("databases").write(&folder.path().join("tls"), "database");
+        TestCa::new("databases").write_files(&folder.path().join("tls"), "database");
         let tls = |option: &str, file: &str| format!("--ssl-{option}={}/tls/{file}", folder.path().display());
         let tls = [tls("ca", "ca.crt"), tls("cert", "vault.crt"), tls("key", "vault.key")];
         let log = std::fs::File::create(folder.path().join("log")).expect("a file");
@@ -205,7 +206,7 @@ impl Maria {
             .expect("MariaDB is installed");
         let server = Maria { port, folder, process, _ports: ports };
         let boss = "CREATE USER 'boss'@'%' IDENTIFIED BY 'first'; GRANT ALL ON *.* TO 'boss'@'%' WITH GRANT OPTION";
-        crate::support::until("MariaDB answers", 60, || server.sql(None, boss).ok());
+        crate::support::poll_until("MariaDB answers", 60, || server.sql(None, boss).ok());
         server
     }
 
@@ -239,13 +240,13 @@ impl Drop for Maria {
 }
 
 /// Starts a node with the engine at `database/` and a role `app`.
-async fn engine(server: &Postgres) -> Arc<Local> {
+async fn engine(server: &Postgres) -> Arc<LocalNode> {
     let url = format!("postgresql://{{{{username}}}}:{{{{password}}}}@127.0.0.1:{}/postgres", server.port);
     engine_with("postgresql-database-plugin", &url, "root", CREATE).await
 }
 
-async fn engine_with(kind: &str, url: &str, username: &str, create: &str) -> Arc<Local> {
-    let node = Local::start().await;
+async fn engine_with(kind: &str, url: &str, username: &str, create: &str) -> Arc<LocalNode> {
+    let node = LocalNode::start().await;
     let config = json!({
         "plugin_name": kind,
         "connection_url": url,
@@ -265,7 +266,7 @@ async fn engine_with(kind: &str, url: &str, username: &str, create: &str) -> Arc
 }
 
 /// Returns user, password and lease.
-async fn credentials(node: &Local, token: &str, role: &str) -> (String, String, String) {
+async fn credentials(node: &LocalNode, token: &str, role: &str) -> (String, String, String) {
     let made =
         node.call(Operation::Read, &format!("database/creds/{role}"), token, json!({})).await.expect("credentials");
     let data = made.data.expect("data");
@@ -371,7 +372,7 @@ async fn credentials_end_and_passwords_change_although_the_database_was_down() {
 
 /// Starts a primary, its standby, and a node that knows both and has several sessions with the primary. Also returns a
 /// lease whose user the standby has received.
-async fn replicated() -> (Postgres, Postgres, Arc<Local>, String) {
+async fn replicated() -> (Postgres, Postgres, Arc<LocalNode>, String) {
     let primary = Postgres::start();
     let standby = primary.standby();
     let hosts = format!("127.0.0.1:{},127.0.0.1:{}", primary.port, standby.port);

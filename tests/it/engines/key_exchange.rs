@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{file, must, run};
 use crate::compat::differential::pair::{Pair, Side};
-use crate::support::assert_has;
+use crate::support::assert_contains_all;
 
 /// "plain text" in base64.
 const TEXT: &str = "cGxhaW4gdGV4dA==";
@@ -167,7 +167,7 @@ fn openssl_verifies_signatures() {
         let signature = file(home, "signature", made);
         let args = ["dgst", "-sha256", "-verify", &public, "-signature", &signature];
         let args = [&args[..], options, &[text.as_str()]].concat();
-        assert_has(&must(home, "openssl", &args), &["Verified OK"]);
+        assert_contains_all(&must(home, "openssl", &args), &["Verified OK"]);
     }
 }
 
@@ -214,12 +214,12 @@ fn one_servers_ca_can_be_an_intermediate_of_the_others() {
         let options = ["-crl_check", "-CRLfile", list.as_str()];
         let (is_well, said) = accepts(home, &options, &root, &between, &leaf["certificate"]);
         assert!(!is_well);
-        assert_has(&said, &["certificate revoked"]);
+        assert_contains_all(&said, &["certificate revoked"]);
         let (issuer, leaf) =
             (home.join("between.pem").display().to_string(), home.join("leaf.pem").display().to_string());
         let url = format!("{}/v1/below/ocsp", below.address());
         let args = ["ocsp", "-issuer", &issuer, "-cert", &leaf, "-url", &url, "-CAfile", &issuer, "-partial_chain"];
-        assert_has(&must(home, "openssl", &args), &["Response verify OK", "leaf.pem: revoked"]);
+        assert_contains_all(&must(home, "openssl", &args), &["Response verify OK", "leaf.pem: revoked"]);
     }
 }
 

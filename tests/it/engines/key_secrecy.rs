@@ -8,7 +8,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, Node, Shape};
+use crate::support::{Cluster, ExtraConfig, Node};
 
 /// Parts of a key by which the test finds it: a part of its text, and one of its bytes.
 struct Mark {
@@ -85,7 +85,8 @@ fn marks(node: &Node, root: &str) -> Vec<Mark> {
 
 #[test]
 fn keys_are_nowhere_in_plain_text() {
-    let mut cluster = Cluster::formed_as(1, &Shape { top: "log_level = \"trace\"".into(), ..Shape::default() });
+    let mut cluster =
+        Cluster::start_ready_with(1, &ExtraConfig { top: "log_level = \"trace\"".into(), ..ExtraConfig::default() });
     let root = cluster.root.clone();
     let node = &cluster.nodes[0];
     let (folder, log) = (cluster.folder.path().to_path_buf(), cluster.folder.path().join("audit.log"));

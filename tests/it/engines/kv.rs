@@ -7,19 +7,19 @@ use holdfast::limits::LIST_PAGE;
 use holdfast::logical::{Error, Operation, Response};
 use serde_json::{Value, json};
 
-use crate::support::Local;
+use crate::support::LocalNode;
 
 const UPGRADING: &str = "Upgrading from non-versioned to versioned data. This backend will be unavailable for a brief \
                          period and will resume service shortly.";
 
-async fn upgrade(node: &Local, mount: &str) {
+async fn upgrade(node: &LocalNode, mount: &str) {
     let (path, options) = (format!("sys/mounts/{mount}/tune"), json!({ "options": { "version": "2" } }));
     let tuned = node.call(Operation::Update, &path, &node.root, options).await;
     assert!(tuned.expect("tuned").warnings[0].starts_with("Upgrading mount from version 1 to version 2."));
 }
 
 /// Reads repeatedly until the mount serves again.
-async fn read(node: &Local, path: &str) -> Response {
+async fn read(node: &LocalNode, path: &str) -> Response {
     loop {
         match node.call(Operation::Read, path, &node.root, json!({})).await {
             Err(error) if error == Error::invalid(UPGRADING) => tokio::time::sleep(Duration::from_millis(5)).await,
@@ -28,14 +28,14 @@ async fn read(node: &Local, path: &str) -> Response {
     }
 }
 
-async fn names(node: &Local, path: &str, data: Value) -> Vec<String> {
+async fn names(node: &LocalNode, path: &str, data: Value) -> Vec<String> {
     let listed = node.call(Operation::List, path, &node.root, data).await.expect("a list");
     serde_json::from_value(listed.data.expect("data")["keys"].clone()).expect("names")
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn each_object_of_version_1_is_the_first_version_of_a_key() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     node.write("sys/mounts/kv", json!({ "type": "kv" })).await;
     for n in 0..450 {
         node.write(&format!("kv/d{}/k{n}", n % 7), json!({ "n": n })).await;
@@ -68,7 +68,7 @@ async fn each_object_of_version_1_is_the_first_version_of_a_key() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_write_is_lost_to_an_upgrade() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     node.write("sys/mounts/kv", json!({ "type": "kv-v1" })).await;
     let writers = (0..8).map(|writer| {
         let node = Arc::clone(&node);
@@ -110,7 +110,7 @@ async fn sent(answer: Response) -> Vec<String> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_long_folder_is_listed_whole_and_in_pages() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     node.write("sys/mounts/kv", json!({ "type": "kv-v2" })).await;
     for n in 0..=LIST_PAGE {
         node.write(&format!("kv/data/f/k{n:04}"), json!({ "data": {} })).await;
@@ -124,7 +124,7 @@ async fn a_long_folder_is_listed_whole_and_in_pages() {
     let most = json!({ "limit": LIST_PAGE + 1 });
     assert_eq!(sent(node.call(Operation::List, "kv/metadata/f/", &node.root, most).await.expect("a list")).await, all);
     // A wrapped answer has all names.
-    let token = node.wrapped(Operation::List, "kv/metadata/f/", &node.root, json!({})).await;
+    let token = node.call_wrapped(Operation::List, "kv/metadata/f/", &node.root, json!({})).await;
     let wrapped = node.call(Operation::Update, "sys/wrapping/unwrap", &token, json!({})).await.expect("an answer");
     let wrapped: Value = serde_json::from_slice(&wrapped.raw.expect("a body").body).expect("an envelope");
     assert_eq!(wrapped["data"]["keys"], json!(all));
@@ -141,7 +141,7 @@ async fn a_long_folder_is_listed_whole_and_in_pages() {
 /// For any path and body, the answer must not be an internal error.
 #[tokio::test(flavor = "multi_thread")]
 async fn no_path_and_no_body_is_an_internal_error() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     node.write("sys/mounts/one", json!({ "type": "kv" })).await;
     node.write("sys/mounts/two", json!({ "type": "kv-v2" })).await;
     let rests = [

@@ -3,11 +3,11 @@
 use holdfast::logical::Operation::{Read, Update};
 use serde_json::{Value, json};
 
-use crate::support::Local;
+use crate::support::LocalNode;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_certificate_is_revoked_with_its_lease() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     node.write("sys/mounts/pki", json!({"type": "pki"})).await;
     node.write("pki/root/generate/internal", json!({"common_name": "Root CA", "key_type": "ec"})).await;
     node.write("pki/roles/web", json!({"allow_any_name": true, "key_type": "ec", "generate_lease": true})).await;

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{Running, file, must, run};
 use crate::support::ports::Ports;
-use crate::support::{Local, assert_has, until};
+use crate::support::{LocalNode, assert_contains_all, poll_until};
 
 /// Starts an SSH server on loopback that accepts users with certificates of these keys and has this host certificate.
 fn serve(home: &Path, port: u16, trusted: &str) -> Running {
@@ -23,7 +23,7 @@ fn serve(home: &Path, port: u16, trusted: &str) -> Running {
     let mut command = Command::new("/usr/sbin/sshd");
     command.args(["-D", "-e", "-f", &settings]).stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     let mut server = Running(command.spawn().expect("sshd is there: run `ci/setup --tests`"));
-    until("sshd listens", 20, || {
+    poll_until("sshd listens", 20, || {
         assert!(server.0.try_wait().expect("a child").is_none(), "sshd ended: {settings}");
         std::net::TcpStream::connect(("127.0.0.1", port)).ok().map(drop)
     });
@@ -33,7 +33,7 @@ fn serve(home: &Path, port: u16, trusted: &str) -> Running {
 #[tokio::test(flavor = "multi_thread")]
 async fn ssh_logs_in_with_a_signed_key() {
     needs!("ssh", "sshd");
-    let (node, mut ports) = (Local::start().await, Ports::reserve());
+    let (node, mut ports) = (LocalNode::start().await, Ports::reserve());
     let folder = tempfile::tempdir().expect("a folder");
     let (home, port) = (folder.path(), ports.next());
     let who = must(home, "id", &["-un"]).trim().to_string();
@@ -89,7 +89,7 @@ async fn ssh_logs_in_with_a_signed_key() {
         assert!(is_in && said.contains("logged in"), "{kind}: {said}");
         let (is_in, said) = log_in("person", "web.example.org");
         assert!(!is_in, "{kind}: the host has no certificate for this name");
-        assert_has(&said, &["Host key verification failed"]);
+        assert_contains_all(&said, &["Host key verification failed"]);
 
         let issued = node.write(&format!("ssh/issue/{kind}"), json!({ "key_type": "ed25519" })).await;
         let _ = std::fs::remove_file(home.join("issued"));
@@ -103,5 +103,5 @@ async fn ssh_logs_in_with_a_signed_key() {
     file(home, "person-cert.pub", text(&node.write("ssh/sign/ec", wish).await, "signed_key"));
     let (is_in, said) = log_in("person", "web.example.com");
     assert!(!is_in, "a certificate for somebody else");
-    assert_has(&said, &["Permission denied"]);
+    assert_contains_all(&said, &["Permission denied"]);
 }

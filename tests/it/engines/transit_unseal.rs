@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 use serde_json::json;
 
 use super::{Running, file};
-use crate::support::{Cluster, bao, call, until};
+use crate::support::{Cluster, bao, call, poll_until};
 
 /// Starts OpenBao with its output in the file `output`.
 fn peer(home: &Path, settings: &str) -> Running {
@@ -28,7 +28,7 @@ fn peer(home: &Path, settings: &str) -> Running {
 #[test]
 fn openbao_is_unsealed_by_our_transit_engine() {
     needs!("bao");
-    let mut cluster = Cluster::formed(1);
+    let mut cluster = Cluster::start_ready(1);
     let (port, beside) = (cluster.ports.next(), cluster.ports.next());
     let home = cluster.folder.path().join("peer");
     std::fs::create_dir_all(home.join("data")).expect("a folder");
@@ -54,13 +54,13 @@ fn openbao_is_unsealed_by_our_transit_engine() {
 
     let first = peer(&home, &settings);
     let wish = json!({ "recovery_shares": 1, "recovery_threshold": 1 }).to_string();
-    until("the peer is initialised", 60, || {
+    poll_until("the peer is initialised", 60, || {
         call(port, "PUT", "sys/init", &[], wish.as_bytes()).ok().filter(|answer| answer.status == 200)
     });
-    until("OpenBao is unsealed", 60, || is_open().then_some(()));
+    poll_until("OpenBao is unsealed", 60, || is_open().then_some(()));
     drop(first);
     // After a rotation, the new version of the key encrypts, and old ciphertext can still be decrypted.
     node.http("POST", "transit/keys/unseal/rotate", root, &json!({})).ok();
     let _second = peer(&home, &settings);
-    until("OpenBao unseals itself", 60, || is_open().then_some(()));
+    poll_until("OpenBao unseals itself", 60, || is_open().then_some(()));
 }

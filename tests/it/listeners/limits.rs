@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
 
-use crate::support::http::raw;
-use crate::support::{Cluster, Shape, until};
+use crate::support::http::send_raw;
+use crate::support::{Cluster, ExtraConfig, poll_until};
 
 fn connect(port: u16) -> TcpStream {
     let stream = TcpStream::connect(("127.0.0.1", port)).expect("a connection");
@@ -29,7 +29,7 @@ fn until_closed(stream: &mut impl Read) -> (Duration, String) {
 #[test]
 fn slow_clients_are_disconnected_before_idle_ones() {
     let listener = "http_read_header_timeout = \"1s\"\n http_idle_timeout = \"6s\"\n max_request_duration = \"2s\"";
-    let cluster = Cluster::start(1, &Shape { listener: listener.into(), ..Shape::default() });
+    let cluster = Cluster::start(1, &ExtraConfig { listener: listener.into(), ..ExtraConfig::default() });
     let node = &cluster.nodes[0];
     // Headers that never end, although more data arrives regularly.
     let mut slow = connect(node.api);
@@ -65,7 +65,7 @@ fn slow_clients_are_disconnected_before_idle_ones() {
 
 #[test]
 fn huge_headers_are_refused() {
-    let cluster = Cluster::start(1, &Shape::default());
+    let cluster = Cluster::start(1, &ExtraConfig::default());
     let node = &cluster.nodes[0];
     let head = |more: &str| format!("GET /v1/sys/seal-status HTTP/1.1\r\nHost: x\r\nConnection: close\r\n{more}\r\n");
     for (what, more) in [
@@ -73,11 +73,11 @@ fn huge_headers_are_refused() {
         ("many headers", "X-A: b\r\n".repeat(10_000)),
         ("a token of 1 MB", format!("X-Vault-Token: {}\r\n", "a".repeat(1 << 20))),
     ] {
-        let answer = raw(node.api, head(&more).as_bytes()).expect("an answer");
+        let answer = send_raw(node.api, head(&more).as_bytes()).expect("an answer");
         assert_eq!(answer.status, 431, "{what}: {}", answer.text());
     }
     let long = format!("GET /v1/{} HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n", "a".repeat(100_000));
-    let answer = raw(node.api, long.as_bytes()).expect("an answer");
+    let answer = send_raw(node.api, long.as_bytes()).expect("an answer");
     assert!([414, 431].contains(&answer.status), "{}", answer.status);
     assert_eq!(node.get("sys/seal-status", "").status, 200);
     assert!(node.peak_resident() < 300 << 20, "{}", node.peak_resident());
@@ -104,7 +104,7 @@ fn headers() -> Vec<u8> {
 
 #[test]
 fn rapid_resets_end_the_connection() {
-    let mut cluster = Cluster::prepare(1, &Shape::default());
+    let mut cluster = Cluster::prepare(1, &ExtraConfig::default());
     let (port, ca) = cluster.add_tls_listener();
     cluster.nodes[0].start();
     let node = &cluster.nodes[0];
@@ -142,7 +142,7 @@ fn rapid_resets_end_the_connection() {
         }
         assert!(sent < 100_000, "the server did not end the connection");
     }
-    until("the connections are gone", 20, || {
+    poll_until("the connections are gone", 20, || {
         let open = node.log().contains("panicked");
         (!open).then_some(())
     });

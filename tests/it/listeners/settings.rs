@@ -8,20 +8,23 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::support::http::raw;
-use crate::support::{Answer, Cluster, Node, Shape, call, until};
+use crate::support::http::send_raw;
+use crate::support::{Cluster, ExtraConfig, HttpResponse, Node, call, poll_until};
 
 /// Starts a cluster with additional lines for its listeners. Its log names the sender of each request.
 fn cluster(count: usize, listener: &str) -> Cluster {
     let listener = listener.to_string();
-    Cluster::formed_as(count, &Shape { top: "log_level = \"debug\"".into(), listener, ..Shape::default() })
+    Cluster::start_ready_with(
+        count,
+        &ExtraConfig { top: "log_level = \"debug\"".into(), listener, ..ExtraConfig::default() },
+    )
 }
 
 /// Returns the sender that the log of `node` names for the request that `make` sends.
-fn sender(node: &Node, make: impl FnOnce() -> Answer) -> Option<String> {
+fn sender(node: &Node, make: impl FnOnce() -> HttpResponse) -> Option<String> {
     let before = node.log().len();
     assert_eq!(make().status, 200);
-    until("the request is in the log", 10, || {
+    poll_until("the request is in the log", 10, || {
         let log = node.log()[before..].to_string();
         let line = log.lines().rev().find(|line| line.contains("http: request:") && line.contains("client="))?;
         let client = line.split("client=").nth(1)?.split(' ').next()?;
@@ -30,11 +33,11 @@ fn sender(node: &Node, make: impl FnOnce() -> Answer) -> Option<String> {
 }
 
 /// Sends `GET auth/token/lookup-self` with additional bytes before the request and additional headers.
-fn lookup(node: &Node, token: &str, before: &[u8], headers: &str) -> Answer {
+fn lookup(node: &Node, token: &str, before: &[u8], headers: &str) -> HttpResponse {
     let request = format!(
         "GET /v1/auth/token/lookup-self HTTP/1.1\r\nHost: x\r\nConnection: close\r\nX-Vault-Token: {token}\r\n{headers}\r\n"
     );
-    raw(node.api, &[before, request.as_bytes()].concat()).unwrap_or_default()
+    send_raw(node.api, &[before, request.as_bytes()].concat()).unwrap_or_default()
 }
 
 #[test]
@@ -58,7 +61,7 @@ fn an_authorised_balancer_names_the_client_also_through_a_standby() {
 fn headers_of_unauthorised_proxies_are_refused_or_ignored() {
     let listener =
         "x_forwarded_for_authorized_addrs = \"127.0.0.1\"\n x_forwarded_for_reject_not_present = true".into();
-    let refuses = Cluster::start(1, &Shape { listener, ..Shape::default() });
+    let refuses = Cluster::start(1, &ExtraConfig { listener, ..ExtraConfig::default() });
     let answer = lookup(&refuses.nodes[0], "", b"", "");
     assert_eq!(answer.status, 400);
     assert_eq!(answer.json()["errors"][0], "missing x-forwarded-for header and configured to reject when not present");
@@ -66,12 +69,12 @@ fn headers_of_unauthorised_proxies_are_refused_or_ignored() {
     for (reject, status) in [("true", 400), ("false", 200)] {
         let mut cluster = Cluster::prepare(
             1,
-            &Shape {
+            &ExtraConfig {
                 listener: format!(
                     "x_forwarded_for_authorized_addrs = \"192.0.2.0/24\"\n \
                      x_forwarded_for_reject_not_authorized = {reject}"
                 ),
-                ..Shape::default()
+                ..ExtraConfig::default()
             },
         );
         cluster.nodes[0].start();
@@ -102,10 +105,10 @@ fn the_proxy_protocol_names_the_client() {
         let lines =
             format!("proxy_protocol_behavior = \"{behavior}\"\n proxy_protocol_authorized_addrs = \"{authorized}\"");
         if closes {
-            let mut cluster = Cluster::prepare(1, &Shape { listener: lines, ..Shape::default() });
+            let mut cluster = Cluster::prepare(1, &ExtraConfig { listener: lines, ..ExtraConfig::default() });
             let node = &mut cluster.nodes[0];
-            node.spawn(&[&format!("-config={}", node.config().display())]);
-            until("the listener closes the connection", 20, || {
+            node.spawn(&[&format!("-config={}", node.config_path().display())]);
+            poll_until("the listener closes the connection", 20, || {
                 node.log().contains("not in proxy_protocol_authorized_addrs").then_some(()).or_else(|| {
                     assert_eq!(lookup(node, "", &v1, "").status, 0);
                     None
@@ -153,14 +156,14 @@ fn answers_carry_the_operators_headers() {
             assert_eq!(answer.header("cache-control"), Some("no-store"));
         }
         let outside =
-            raw(node.api, b"GET /elsewhere HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").expect("an answer");
+            send_raw(node.api, b"GET /elsewhere HTTP/1.1\r\nHost: x\r\nConnection: close\r\n\r\n").expect("an answer");
         assert_eq!((outside.status, outside.header("x-site")), (404, Some("nowhere")));
     }
     // A SIGHUP reloads the headers.
-    let text = std::fs::read_to_string(standby.config()).expect("a file");
-    std::fs::write(standby.config(), text.replace("\"fine\"", "\"finer\"")).expect("a file");
+    let text = std::fs::read_to_string(standby.config_path()).expect("a file");
+    std::fs::write(standby.config_path(), text.replace("\"fine\"", "\"finer\"")).expect("a file");
     standby.signal(rustix::process::Signal::HUP);
-    until("answers have the new headers", 10, || {
+    poll_until("answers have the new headers", 10, || {
         (standby.get("sys/seal-status", "").header("x-site") == Some("finer")).then_some(())
     });
     drop(cluster);
@@ -178,10 +181,10 @@ fn answers_carry_the_operators_headers() {
         (r#""default" = { "X A" = ["1"] }"#, "X A"),
     ] {
         let listener = format!("custom_response_headers {{\n {lines}\n }}");
-        let mut cluster = Cluster::prepare(1, &Shape { listener, ..Shape::default() });
+        let mut cluster = Cluster::prepare(1, &ExtraConfig { listener, ..ExtraConfig::default() });
         let node = &mut cluster.nodes[0];
-        node.spawn(&[&format!("-config={}", node.config().display())]);
-        assert_eq!(node.wait_until_it_ends(20).code(), Some(1));
+        node.spawn(&[&format!("-config={}", node.config_path().display())]);
+        assert_eq!(node.wait_for_exit(20).code(), Some(1));
         assert!(node.log().contains(part), "{lines}: {}", node.log());
     }
 }
@@ -192,13 +195,13 @@ const SCRAPER: &str = "application/openmetrics-text;version=1.0.0,text/plain;ver
 #[test]
 fn metrics_need_no_token_only_on_the_configured_listener() {
     let top = "telemetry { usage_gauge_period = \"1s\" }".into();
-    let mut cluster = Cluster::prepare(1, &Shape { top, ..Shape::default() });
+    let mut cluster = Cluster::prepare(1, &ExtraConfig { top, ..ExtraConfig::default() });
     let open = cluster.add_listener("tls_disable = true\n telemetry { unauthenticated_metrics_access = true }");
     cluster.nodes[0].start();
     cluster.init(1, 1);
     cluster.unseal_all();
     let node = &cluster.nodes[0];
-    until("it is active", 20, || (node.health() == 200).then_some(()));
+    poll_until("it is active", 20, || (node.health() == 200).then_some(()));
     let metrics = |port: u16, headers: &[(&str, &str)]| {
         call(port, "GET", "sys/metrics?format=prometheus", headers, b"").expect("an answer").status
     };
@@ -206,7 +209,7 @@ fn metrics_need_no_token_only_on_the_configured_listener() {
     assert_eq!(metrics(node.api, &[]), 403);
     assert_eq!(metrics(node.api, &[("X-Vault-Token", &cluster.root)]), 200);
     // The root token never expires, so there is no lease yet.
-    until("tokens and leases are counted", 20, || {
+    poll_until("tokens and leases are counted", 20, || {
         let text = call(open, "GET", "sys/metrics", &[("Accept", SCRAPER)], b"").expect("an answer").text();
         (text.contains(",namespace=\"root\"} 1\n") && text.contains("vault_expire_num_leases 0\n")).then_some(())
     });
@@ -241,7 +244,7 @@ fn a_token_can_be_in_either_header() {
 #[test]
 fn a_panic_ends_only_its_own_request() {
     needs!("curl");
-    let mut cluster = Cluster::prepare(1, &Shape::default());
+    let mut cluster = Cluster::prepare(1, &ExtraConfig::default());
     let (port, ca) = cluster.add_tls_listener();
     let ca = ca.display().to_string();
     let node = &mut cluster.nodes[0];
@@ -250,8 +253,8 @@ fn a_panic_ends_only_its_own_request() {
     cluster.init(1, 1);
     cluster.unseal_all();
     let node = &cluster.nodes[0];
-    until("it is active", 20, || (node.health() == 200).then_some(()));
-    node.http("POST", "sys/mounts/secret", &cluster.root, &crate::support::cluster::kv2()).ok();
+    poll_until("it is active", 20, || (node.health() == 200).then_some(()));
+    node.http("POST", "sys/mounts/secret", &cluster.root, &crate::support::cluster::kv2_mount_body()).ok();
     assert!(cluster.put(0, "fine", "kept"));
 
     // HTTP/1.1: the connection stays open.
@@ -296,20 +299,20 @@ fn a_panic_ends_only_its_own_request() {
 
 #[test]
 fn addresses_may_be_templates() {
-    let mut cluster = Cluster::prepare(1, &Shape::default());
+    let mut cluster = Cluster::prepare(1, &ExtraConfig::default());
     let node = &mut cluster.nodes[0];
-    let text = std::fs::read_to_string(node.config()).expect("a file");
+    let text = std::fs::read_to_string(node.config_path()).expect("a file");
     let local =
         "{{ GetAllInterfaces | include \"flags\" \"loopback\" | include \"type\" \"IPv4\" | attr \"address\" }}";
     let quoted = local.replace('"', "\\\"");
-    std::fs::write(node.config(), text.replace("127.0.0.1:", &format!("{quoted}:"))).expect("a file");
+    std::fs::write(node.config_path(), text.replace("127.0.0.1:", &format!("{quoted}:"))).expect("a file");
     node.start();
     assert!(node.log().contains(&format!("Listener 1: 127.0.0.1:{}", node.api)), "{}", node.log());
     node.terminate();
-    let text = std::fs::read_to_string(node.config()).expect("a file").replace("\"loopback\\", "\"sideways\\");
-    std::fs::write(node.config(), text.replace("loopback", "sideways")).expect("a file");
-    node.spawn(&[&format!("-config={}", node.config().display())]);
-    assert_eq!(node.wait_until_it_ends(20).code(), Some(1));
+    let text = std::fs::read_to_string(node.config_path()).expect("a file").replace("\"loopback\\", "\"sideways\\");
+    std::fs::write(node.config_path(), text.replace("loopback", "sideways")).expect("a file");
+    node.spawn(&[&format!("-config={}", node.config_path().display())]);
+    assert_eq!(node.wait_for_exit(20).code(), Some(1));
     let log = node.log();
     assert!(log.contains("\"sideways\" is not a flag") && log.contains("vault.hcl:"), "{log}");
 }

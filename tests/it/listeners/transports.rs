@@ -3,21 +3,21 @@
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-use crate::support::tls::Authority;
-use crate::support::{Cluster, Shape, assert_has, until};
+use crate::support::tls::TestCa;
+use crate::support::{Cluster, ExtraConfig, assert_contains_all, poll_until};
 
 #[test]
 fn several_listeners_each_with_its_own_rules() {
     needs!("bao", "curl");
-    let mut cluster = Cluster::prepare(1, &Shape::default());
+    let mut cluster = Cluster::prepare(1, &ExtraConfig::default());
     let tls = cluster.folder.path().join("tls");
-    let ca = Authority::new("test CA").write(&tls, "vault").display().to_string();
+    let ca = TestCa::new("test CA").write_files(&tls, "vault").display().to_string();
     let stranger = cluster.folder.path().join("stranger");
-    Authority::new("another CA").write(&stranger, "vault");
+    TestCa::new("another CA").write_files(&stranger, "vault");
     let ports: Vec<u16> = (0..4).map(|_| cluster.ports.next()).collect();
     let socket = cluster.folder.path().join("vault.sock");
     let node = &mut cluster.nodes[0];
-    let mut text = std::fs::read_to_string(node.config()).expect("a file");
+    let mut text = std::fs::read_to_string(node.config_path()).expect("a file");
     let files = format!("tls_cert_file = \"{0}/vault.crt\"\n tls_key_file = \"{0}/vault.key\"", tls.display());
     for (port, more) in ports.chunks(2).zip([
         format!("tls_require_and_verify_client_cert = true\n tls_client_ca_file = \"{ca}\""),
@@ -33,7 +33,7 @@ fn several_listeners_each_with_its_own_rules() {
     let owner = format!("socket_user = \"{}\"\n socket_group = \"{}\"", user.trim(), group.trim());
     let lines = format!("socket_mode = \"600\"\n {owner}");
     text.push_str(&format!("listener \"unix\" {{\n address = \"{}\"\n {lines}\n}}\n", socket.display()));
-    std::fs::write(node.config(), text).expect("a file");
+    std::fs::write(node.config_path(), text).expect("a file");
     node.start();
     let curl = |args: &[&str]| {
         let output = Command::new("curl").args(["-sS", "-i"]).args(args).output().expect("curl");
@@ -45,13 +45,13 @@ fn several_listeners_each_with_its_own_rules() {
     let (cert, key) = (file(&tls, "vault.crt"), file(&tls, "vault.key"));
     let (ok, text) = curl(&["--cacert", &ca, "--cert", &cert, "--key", &key, &url(ports[0])]);
     assert!(ok, "{text}");
-    assert_has(&text, &["HTTP/2 200", "strict-transport-security", "no-store"]);
+    assert_contains_all(&text, &["HTTP/2 200", "strict-transport-security", "no-store"]);
     assert!(!curl(&["--cacert", &ca, &url(ports[0])]).0, "without a client certificate");
-    until("the log says why", 10, || node.log().contains("TLS handshake error from 127.0.0.1:").then_some(()));
+    poll_until("the log says why", 10, || node.log().contains("TLS handshake error from 127.0.0.1:").then_some(()));
     // A client that uses `http` instead of `https`.
     let (ok, text) = curl(&[&url(ports[0]).replace("https", "http")]);
     assert!(ok, "{text}");
-    assert_has(&text, &["400 Bad Request", "Client sent an HTTP request to an HTTPS server."]);
+    assert_contains_all(&text, &["400 Bad Request", "Client sent an HTTP request to an HTTPS server."]);
     // A self-signed certificate, as `openssl req -x509` creates it, must be in the CA file itself.
     let (cert, key) = (file(&tls, "ca.crt"), file(&tls, "ca.key"));
     assert!(
@@ -85,19 +85,19 @@ fn several_listeners_each_with_its_own_rules() {
     cluster.nodes[0].start();
     assert!(curl(&["--unix-socket", &path, "http://localhost/v1/sys/seal-status"]).0);
     // A second server does not take over the socket of a running one. A server that stops removes its socket.
-    let mut second = Cluster::prepare(1, &Shape::default());
-    let config = second.nodes[0].config();
+    let mut second = Cluster::prepare(1, &ExtraConfig::default());
+    let config = second.nodes[0].config_path();
     let text = std::fs::read_to_string(&config).expect("a file");
     std::fs::write(&config, format!("{text}listener \"unix\" {{\n address = \"{path}\"\n}}\n")).expect("a file");
     second.nodes[0].spawn(&[&format!("-config={}", config.display())]);
-    assert!(!second.nodes[0].wait_until_it_ends(20).success());
-    assert_has(&second.nodes[0].log(), &["another process listens on this socket"]);
+    assert!(!second.nodes[0].wait_for_exit(20).success());
+    assert_contains_all(&second.nodes[0].log(), &["another process listens on this socket"]);
     assert!(curl(&["--unix-socket", &path, "http://localhost/v1/sys/seal-status"]).0);
     cluster.nodes[0].terminate();
     assert!(!socket.exists());
     // A file that is no socket is not replaced.
     std::fs::write(&socket, "kept").expect("a file");
     second.nodes[0].spawn(&[&format!("-config={}", config.display())]);
-    assert!(!second.nodes[0].wait_until_it_ends(20).success());
+    assert!(!second.nodes[0].wait_for_exit(20).success());
     assert_eq!(std::fs::read_to_string(&socket).expect("a file"), "kept");
 }

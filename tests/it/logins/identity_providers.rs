@@ -18,7 +18,7 @@ use sha2::{Digest, Sha256};
 use super::accessor;
 use super::http_proxy::Proxy;
 use super::mock_services::{Asked, serve};
-use crate::support::Local;
+use crate::support::LocalNode;
 
 const CLIENT: &str = "my-app";
 
@@ -197,7 +197,7 @@ impl Provider {
 }
 
 /// Logs in like the console, and returns the token.
-async fn log_in(node: &Local, provider: Provider, service: &Service) -> Result<holdfast::logical::Auth, String> {
+async fn log_in(node: &LocalNode, provider: Provider, service: &Service) -> Result<holdfast::logical::Auth, String> {
     let mount = format!("auth/{}", provider.name);
     let page = format!("https://vault.test/ui/vault/{mount}/oidc/callback");
     let begin = json!({ "role": "staff", "redirect_uri": page, "client_nonce": "mine" });
@@ -230,7 +230,7 @@ async fn people_log_in_at_gitlab_authentik_and_keycloak() {
         format!("-----BEGIN PRIVATE KEY-----\n{}\n-----END PRIVATE KEY-----\n", STANDARD.encode(private.as_ref()));
     let key = EncodingKey::from_rsa_pem(private.as_bytes()).expect("a key");
     let proxy = Proxy::start();
-    let node = Local::start_as(&[("HTTP_PROXY", &proxy.url)], Limits::PRODUCTION).await;
+    let node = LocalNode::start_with_env(&[("HTTP_PROXY", &proxy.url)], Limits::PRODUCTION).await;
     let reader = json!({"policy": "path \"secret/*\" { capabilities = [\"read\"] }"});
     node.write("sys/policies/acl/reader", reader).await;
     for provider in PROVIDERS {

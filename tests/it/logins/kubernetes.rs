@@ -13,12 +13,12 @@ use tempfile::TempDir;
 
 use super::http_proxy::Proxy;
 use super::log_in;
-use crate::support::local::Local;
+use crate::support::find_program;
+use crate::support::local::LocalNode;
 use crate::support::ports::Ports;
-use crate::support::program;
-use crate::support::tls::Authority;
+use crate::support::tls::TestCa;
 
-/// Name of the API server for clients that reach it through a proxy. It is in the certificates of [`Authority`].
+/// Name of the API server for clients that reach it through a proxy. It is in the certificates of [`TestCa`].
 const BEHIND_PROXY: &str = "vault-1.internal";
 
 const ISSUER: &str = "https://kubernetes.test";
@@ -61,11 +61,11 @@ fn spawn(program: &Path, folder: &Path, flags: &[String]) -> Child {
 impl Cluster {
     /// Starts an API server that lets the user `admin` do everything. Returns `None` if its programs are missing.
     async fn start() -> Option<Cluster> {
-        let (etcd, server) = (program("etcd")?, program("kube-apiserver")?);
+        let (etcd, server) = (find_program("etcd")?, find_program("kube-apiserver")?);
         let mut ports = Ports::reserve();
         let (clients, peers, port) = (ports.next(), ports.next(), ports.next());
         let folder = tempfile::Builder::new().prefix("holdfast-it-").tempdir().expect("a folder");
-        let ca = Authority::new("cluster CA").write(folder.path(), "kubernetes");
+        let ca = TestCa::new("cluster CA").write_files(folder.path(), "kubernetes");
         let ca = std::fs::read_to_string(ca).expect("a certificate");
         let key = rcgen::KeyPair::generate().expect("a key");
         for (name, text) in [
@@ -119,7 +119,7 @@ impl Cluster {
     }
 
     async fn is_ready(&self) -> bool {
-        let answer = self.http.ask(Request::get(format!("{}/readyz", self.url()))).await;
+        let answer = self.http.send_idempotent(Request::get(format!("{}/readyz", self.url()))).await;
         answer.is_ok_and(|answer| answer.status.is_success())
     }
 
@@ -195,7 +195,7 @@ async fn pods_log_in_at_a_real_cluster() {
     let reviewer = cluster.token("vault", "reviewer", &[]).await;
 
     let proxy = Proxy::start();
-    let node = Local::start_as(&[("HTTPS_PROXY", &proxy.url)], Limits::PRODUCTION).await;
+    let node = LocalNode::start_with_env(&[("HTTPS_PROXY", &proxy.url)], Limits::PRODUCTION).await;
     node.write("sys/auth/kubernetes", json!({"type": "kubernetes"})).await;
     let configure = async |changes: Value| {
         let mut config = json!({

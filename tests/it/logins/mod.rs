@@ -13,16 +13,16 @@ mod weaknesses;
 use holdfast::logical::Operation::{Delete, List, Read, Update};
 use serde_json::{Value, json};
 
-use crate::support::local::Local;
+use crate::support::local::LocalNode;
 
 /// Returns the accessor of an auth mount.
-async fn accessor(node: &Local, kind: &str) -> Value {
+async fn accessor(node: &LocalNode, kind: &str) -> Value {
     let mount = node.call(Read, &format!("sys/auth/{kind}"), &node.root, json!({})).await.expect("a mount");
     mount.data.expect("its settings")["accessor"].clone()
 }
 
-async fn enabled(kind: &str) -> std::sync::Arc<Local> {
-    let node = Local::start().await;
+async fn enabled(kind: &str) -> std::sync::Arc<LocalNode> {
+    let node = LocalNode::start().await;
     node.write(&format!("sys/auth/{kind}"), json!({ "type": kind })).await;
     node.write("sys/policies/acl/reader", json!({"policy": "path \"secret/*\" { capabilities = [\"read\"] }"})).await;
     node.write("sys/mounts/secret", json!({"type": "kv"})).await;
@@ -31,7 +31,7 @@ async fn enabled(kind: &str) -> std::sync::Arc<Local> {
 }
 
 /// Returns the `auth` of a login.
-async fn log_in(node: &Local, path: &str, data: Value) -> Result<holdfast::logical::Auth, String> {
+async fn log_in(node: &LocalNode, path: &str, data: Value) -> Result<holdfast::logical::Auth, String> {
     let answer = node.call(Update, path, "", data).await.map_err(|error| error.to_string())?;
     answer.auth.ok_or_else(|| "no token".into())
 }
@@ -96,7 +96,7 @@ async fn a_child_token_loses_policies_that_the_parents_entity_loses() {
     let auth = log_in(&node, "auth/userpass/login/ann", json!({"password": "sesame"})).await.unwrap();
     let staff = json!({"name": "staff", "policies": "reader", "member_entity_ids": [auth.entity_id]});
     node.write("identity/group", staff).await;
-    let (child, _) = node.token(&auth.client_token, json!({})).await;
+    let (child, _) = node.create_token(&auth.client_token, json!({})).await;
     let made = node.call(Update, "auth/token/create", &auth.client_token, json!({})).await.unwrap().auth.unwrap();
     assert_eq!(made.identity_policies, ["reader"]);
     let reads = async || node.call(Read, "secret/a", &child, json!({})).await.is_ok();

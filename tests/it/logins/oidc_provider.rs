@@ -6,12 +6,12 @@ use jsonwebtoken::{Algorithm, DecodingKey, Validation, decode, decode_header};
 use serde_json::{Value, json};
 
 use super::{enabled, log_in};
-use crate::support::Local;
+use crate::support::LocalNode;
 
 const PROVIDER: &str = "identity/oidc/provider/default";
 
 /// Returns status and body of an answer without Vault's usual envelope.
-async fn ask(node: &Local, operation: Operation, path: &str, token: &str, data: Value) -> (u16, Value) {
+async fn ask(node: &LocalNode, operation: Operation, path: &str, token: &str, data: Value) -> (u16, Value) {
     let answer = node.call(operation, &format!("{PROVIDER}/{path}"), token, data).await.expect("an answer");
     let raw = answer.raw.expect("a body of its own");
     (raw.status, serde_json::from_slice(&raw.body).expect("JSON"))

@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::log_in;
-use crate::support::local::Local;
+use crate::support::local::LocalNode;
+use crate::support::poll_until;
 use crate::support::ports::Ports;
-use crate::support::tls::Authority;
-use crate::support::until;
+use crate::support::tls::TestCa;
 
 /// Like Active Directory, the directory returns only some entries at once, and the rest in pages. Its users cannot search
 /// `ou=closed`. Three wrong passwords lock an account.
@@ -81,7 +81,7 @@ impl Directory {
         let mut ports = Ports::reserve();
         let (plain, tls) = (ports.next(), ports.next());
         let folder = tempfile::Builder::new().prefix("holdfast-it-").tempdir().expect("a folder");
-        let ca = Authority::new("directory CA").write(folder.path(), "directory");
+        let ca = TestCa::new("directory CA").write_files(folder.path(), "directory");
         let ca = std::fs::read_to_string(ca).expect("a certificate");
         let entries: String = ENTRIES.iter().map(|(name, class, more)| entry(name, class, more)).collect();
         std::fs::write(folder.path().join("slapd.conf"), CONFIG).expect("a file");
@@ -97,7 +97,7 @@ impl Directory {
         assert!(filled.success(), "{}", std::fs::read_to_string(folder.path().join("log")).unwrap_or_default());
         let addresses = format!("ldap://127.0.0.1:{plain} ldaps://127.0.0.1:{tls}");
         let server = run("/usr/sbin/slapd", &["-h", &addresses, "-d", "none"]);
-        until("the directory listens", 20, || std::net::TcpStream::connect(("127.0.0.1", tls)).ok().map(drop));
+        poll_until("the directory listens", 20, || std::net::TcpStream::connect(("127.0.0.1", tls)).ok().map(drop));
         Directory { server, plain, tls, ca, _folder: folder, _ports: ports }
     }
 }
@@ -116,7 +116,7 @@ const STAFF: &str = "(&({{.UserAttr}}={{.Username}})(!(employeeType=contractor))
 async fn people_log_in_at_a_real_directory() {
     needs!("slapd");
     let directory = Directory::start();
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     node.write("sys/auth/ldap", json!({"type": "ldap"})).await;
     node.write("auth/ldap/groups/dev", json!({"policies": "of-dev"})).await;
     let plain = format!("ldap://127.0.0.1:{}", directory.plain);

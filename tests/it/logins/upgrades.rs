@@ -9,10 +9,10 @@ use holdfast::logical::Operation::{Read, Update};
 use serde_json::{Value, json};
 
 use super::accessor;
-use crate::support::local::Local;
+use crate::support::local::LocalNode;
 
-async fn of_version_3(data: &Path) -> Arc<Local> {
-    let node = Local::start_with(Some(data), &[], Limits::PRODUCTION, |_, tuning| tuning.knows = 3).await;
+async fn of_version_3(data: &Path) -> Arc<LocalNode> {
+    let node = LocalNode::start_with(Some(data), &[], Limits::PRODUCTION, |_, tuning| tuning.knows = 3).await;
     for kind in ["approle", "cert"] {
         node.write(&format!("sys/auth/{kind}"), json!({ "type": kind })).await;
     }
@@ -37,13 +37,13 @@ async fn aliases_keep_their_entities_and_leave_the_storage_keys() {
             json!({"role_id": format!("{role}-role-id"), "bind_secret_id": false, "token_bound_cidrs": "10.0.0.0/8"});
         node.write(&format!("auth/approle/role/{role}"), settings).await;
     }
-    let entity_of = async |node: &Local, role_id: &str| {
+    let entity_of = async |node: &LocalNode, role_id: &str| {
         let login = node.call_from("10.0.0.1", Update, "auth/approle/login", "", json!({ "role_id": role_id })).await;
         login.expect("a login").auth.expect("a token").entity_id
     };
     let program = entity_of(&node, "old-role-id").await;
     let cert = accessor(&node, "cert").await;
-    let alias = async |node: &Local, name: &str| {
+    let alias = async |node: &LocalNode, name: &str| {
         node.write("identity/entity-alias", json!({"name": name, "mount_accessor": cert})).await["canonical_id"].clone()
     };
     let admin = alias(&node, "Admin").await;

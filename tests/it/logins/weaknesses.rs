@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::mock_services::{self, Issuer};
 use super::{accessor, enabled, log_in};
-use crate::support::Local;
+use crate::support::LocalNode;
 
 /// Two names that a directory treats as equal belong to one entity.
 #[tokio::test]
@@ -38,7 +38,7 @@ async fn names_with_other_capitals_are_the_same_user() {
     assert_eq!(json!(again.entity_id), moved["canonical_id"]);
 }
 
-async fn other(node: &Local) -> Value {
+async fn other(node: &LocalNode) -> Value {
     node.write("identity/entity", json!({"name": "other"})).await["id"].clone()
 }
 
@@ -316,14 +316,14 @@ async fn groups_of_google_workspace_are_requested() {
 const REDIRECT: &str = "http://localhost:8250/oidc/callback";
 
 /// Gives the policy `reader` to the provider's group with this name.
-async fn staff_may_read(node: &Local, name: &str) {
+async fn staff_may_read(node: &LocalNode, name: &str) {
     let group = node.write("identity/group", json!({"name": "staff", "type": "external", "policies": "reader"})).await;
     let alias = json!({"name": name, "canonical_id": group["id"], "mount_accessor": accessor(node, "oidc").await});
     node.write("identity/group-alias", alias).await;
 }
 
 /// Logs in with the role `dev`. The claims are those of the provider for this user.
-async fn by_browser(node: &Local, issuer: &Issuer, mut claims: Value) -> Auth {
+async fn by_browser(node: &LocalNode, issuer: &Issuer, mut claims: Value) -> Auth {
     let begin = json!({"role": "dev", "redirect_uri": REDIRECT, "client_nonce": "mine"});
     let answer = node.call(Update, "auth/oidc/oidc/auth_url", "", begin).await.expect("an answer").data;
     let url = answer.expect("data")["auth_url"].as_str().expect("a URL").replace("%2D", "-").replace("%5F", "_");
@@ -354,7 +354,7 @@ async fn a_slash_at_the_end_does_not_bypass_a_rule() {
                   path \"auth/userpass/users/ann\" { capabilities = [\"deny\"] } path \"auth/userpass/*\" { capabilities = [\"read\", \"update\", \"create\"] }";
     node.write("sys/policies/acl/some", json!({ "policy": policy })).await;
     node.write("auth/userpass/users/ann", json!({"password": "sesame"})).await;
-    let (token, _) = node.token(&node.root, json!({"policies": ["some"]})).await;
+    let (token, _) = node.create_token(&node.root, json!({"policies": ["some"]})).await;
     for path in [
         "sys/seal",
         "sys/seal/",
@@ -469,7 +469,7 @@ async fn the_tokens_of_an_auth_method_can_be_limited() {
     let shown = node.call(Read, "sys/quotas/lease-count/few", &node.root, json!({})).await.unwrap().data.unwrap();
     assert_eq!((&shown["counter"], &shown["max_leases"]), (&json!(2), &json!(2)));
     // Other tokens are still allowed, and logins work again after tokens expired.
-    node.token(&node.root, json!({})).await;
+    node.create_token(&node.root, json!({})).await;
     node.write("auth/token/revoke", json!({ "token": first.client_token })).await;
     let deadline = Instant::now() + std::time::Duration::from_secs(20);
     while begin().await.is_err() {

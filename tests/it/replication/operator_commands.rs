@@ -6,7 +6,7 @@ use std::path::Path;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 
-use crate::support::{Answer, Bao, Cluster, Node, Shape, assert_has, program, until};
+use crate::support::{Bao, Cluster, ExtraConfig, HttpResponse, Node, assert_contains_all, find_program, poll_until};
 
 const OURS: &str = env!("CARGO_BIN_EXE_holdfast");
 const ATTEMPT: &str = "sys/replication/dr/secondary/generate-operation-token/attempt";
@@ -16,7 +16,7 @@ fn status(node: &Node) -> Value {
 }
 
 fn wait_in_step(secondary: &Cluster, primary: &Cluster) {
-    until("the secondary has the primary's data", 60, || {
+    poll_until("the secondary has the primary's data", 60, || {
         let (own, theirs) = (status(&secondary.nodes[0]), status(&primary.nodes[0]));
         let is_shown = secondary.nodes.iter().all(|node| node.health() == 472);
         (is_shown && own["state"] == "stream-wals" && own["merkle_root"] == theirs["merkle_root"]).then_some(())
@@ -24,17 +24,21 @@ fn wait_in_step(secondary: &Cluster, primary: &Cluster) {
 }
 
 /// Returns a primary with the secret `before`, and its secondary with this number of nodes.
-fn connected(client: &Path, nodes: usize, shape: &Shape) -> (Cluster, Cluster) {
-    connect(client, Cluster::formed_as(1, shape), Cluster::formed_as(nodes, shape))
+fn connected(client: &Path, nodes: usize, shape: &ExtraConfig) -> (Cluster, Cluster) {
+    connect(client, Cluster::start_ready_with(1, shape), Cluster::start_ready_with(nodes, shape))
 }
 
 fn connect(client: &Path, a: Cluster, b: Cluster) -> (Cluster, Cluster) {
     assert!(a.put(0, "before", "kept"));
-    let at_a = a.bao(0).by(client);
-    at_a.run("write -f sys/replication/dr/primary/enable").ok();
+    let at_a = a.bao(0).with_program(client);
+    at_a.run("write -f sys/replication/dr/primary/enable").expect_success();
     let made = at_a.run("write sys/replication/dr/primary/secondary-token id=dr-secondary");
-    let token = made.ok().lines().find_map(|line| line.strip_prefix("wrapping_token:")).expect("a token").trim();
-    b.bao(b.nodes.len() - 1).by(client).run(&format!("write sys/replication/dr/secondary/enable token={token}")).ok();
+    let token =
+        made.expect_success().lines().find_map(|line| line.strip_prefix("wrapping_token:")).expect("a token").trim();
+    b.bao(b.nodes.len() - 1)
+        .with_program(client)
+        .run(&format!("write sys/replication/dr/secondary/enable token={token}"))
+        .expect_success();
     wait_in_step(&b, &a);
     (a, b)
 }
@@ -49,50 +53,60 @@ fn operation_token(client: &Bao, shares: &[String], with_nonce: bool) -> String 
         done = client.run(&format!("operator generate-root -dr-token -format=json {nonce} {share}")).json();
     }
     let (encoded, otp) = (text(&done["encoded_token"]), text(&begun["otp"]));
-    client.run(&format!("operator generate-root -dr-token -decode={encoded} -otp={otp}")).ok().trim().to_string()
+    client
+        .run(&format!("operator generate-root -dr-token -decode={encoded} -otp={otp}"))
+        .expect_success()
+        .trim()
+        .to_string()
 }
 
 /// Calls an endpoint of a secondary, with a new operation token from these shares.
-fn operate(node: &Node, shares: &[String], path: &str, body: &Value) -> Answer {
-    let token = operation_token(&node.bao().by(Path::new(OURS)), shares, false);
+fn operate(node: &Node, shares: &[String], path: &str, body: &Value) -> HttpResponse {
+    let token = operation_token(&node.bao().with_program(Path::new(OURS)), shares, false);
     node.http("POST", &format!("sys/replication/dr/secondary/{path}"), &token, body)
 }
 
 fn follow_the_guide(client: &Path, with_nonce: bool) {
-    let (mut a, b) = connected(client, 3, &Shape::default());
-    let token = a.bao(0).run("token create -field=token").ok().trim().to_string();
+    let (mut a, b) = connected(client, 3, &ExtraConfig::default());
+    let token = a.bao(0).run("token create -field=token").expect_success().trim().to_string();
     wait_in_step(&b, &a);
-    let operator = b.nodes[1].bao().by(client);
-    assert_has(operator.run("read sys/replication/dr/status").ok(), &["secondary", "stream-wals", "dr-secondary"]);
-    assert_has(b.bao(0).by(client).run("secrets list").fails(2), &["400", "path disabled in replication DR secondary"]);
+    let operator = b.nodes[1].bao().with_program(client);
+    assert_contains_all(
+        operator.run("read sys/replication/dr/status").expect_success(),
+        &["secondary", "stream-wals", "dr-secondary"],
+    );
+    assert_contains_all(
+        b.bao(0).with_program(client).run("secrets list").expect_failure(2),
+        &["400", "path disabled in replication DR secondary"],
+    );
     let operation = operation_token(&operator, &a.shares[..2], with_nonce);
     let raft = |command: &str| operator.run(&format!("operator raft {command} -dr-token={operation}"));
-    assert_has(raft("list-peers").ok(), &["vault-3", "leader"]);
-    assert_has(raft("autopilot state").ok(), &["vault-3"]);
-    raft("autopilot set-config -max-trailing-logs=4321").ok();
-    assert_has(raft("autopilot get-config").ok(), &["4321"]);
+    assert_contains_all(raft("list-peers").expect_success(), &["vault-3", "leader"]);
+    assert_contains_all(raft("autopilot state").expect_success(), &["vault-3"]);
+    raft("autopilot set-config -max-trailing-logs=4321").expect_success();
+    assert_contains_all(raft("autopilot get-config").expect_success(), &["4321"]);
     let promote = format!("write sys/replication/dr/secondary/promote dr_operation_token={operation}");
-    assert_has(operator.run(&promote).fails(2), &["has not been demoted"]);
+    assert_contains_all(operator.run(&promote).expect_failure(2), &["has not been demoted"]);
 
     a.nodes[0].kill();
-    operator.run(&promote).ok();
+    operator.run(&promote).expect_success();
     for node in &b.nodes {
-        let read = node.bao().by(client).token(&token).run("kv get -field=value secret/before");
-        assert_eq!(read.ok().trim(), "kept");
+        let read = node.bao().with_program(client).token(&token).run("kv get -field=value secret/before");
+        assert_eq!(read.expect_success().trim(), "kept");
     }
 
     // The old primary serves nothing when it returns, and then follows the new one.
     a.nodes[0].start();
     a.unseal(&a.nodes[0]);
     assert!(!a.put(0, "late", "lost"));
-    until("the old primary is a secondary", 30, || (status(&a.nodes[0])["mode"] == "secondary").then_some(()));
+    poll_until("the old primary is a secondary", 30, || (status(&a.nodes[0])["mode"] == "secondary").then_some(()));
     assert_eq!(a.nodes[0].health(), 472);
-    let at_a = a.nodes[0].bao().by(client);
+    let at_a = a.nodes[0].bao().with_program(client);
     let invite = "write -field=wrapping_token sys/replication/dr/primary/secondary-token id=first";
-    let activation = operator.token(&a.root).run(invite).ok().trim().to_string();
+    let activation = operator.token(&a.root).run(invite).expect_success().trim().to_string();
     let operation = operation_token(&at_a, &a.shares[1..], with_nonce);
     let path = "sys/replication/dr/secondary/update-primary";
-    at_a.run(&format!("write {path} dr_operation_token={operation} token={activation}")).ok();
+    at_a.run(&format!("write {path} dr_operation_token={operation} token={activation}")).expect_success();
     wait_in_step(&a, &b);
     assert_eq!(a.nodes[0].get("sys/ha-status", &operation).status, 403, "a new primary ends the token");
 }
@@ -106,7 +120,7 @@ fn the_guide_works_with_our_client() {
 #[test]
 fn the_guide_works_with_the_client_of_vault() {
     needs!("bao");
-    if let Some(vault) = program("vault") {
+    if let Some(vault) = find_program("vault") {
         follow_the_guide(&vault, true);
     }
 }
@@ -114,76 +128,79 @@ fn the_guide_works_with_the_client_of_vault() {
 #[test]
 fn a_secondary_obeys_only_operation_tokens() {
     needs!("bao");
-    let (a, mut b) = connected(Path::new(OURS), 1, &Shape::default());
+    let (a, mut b) = connected(Path::new(OURS), 1, &ExtraConfig::default());
     let (primary, node) = (&a.nodes[0], &b.nodes[0]);
     let log = a.folder.path().join("audit.log");
-    a.bao(0).run(&format!("audit enable file file_path={}", log.display())).ok();
-    a.bao(0).feed("policy write peers -", r#"path "sys/storage/raft/configuration" { capabilities = ["read"] }"#).ok();
-    let batch = a.bao(0).run("token create -type=batch -orphan -policy=peers -field=token").ok().trim().to_string();
+    a.bao(0).run(&format!("audit enable file file_path={}", log.display())).expect_success();
+    a.bao(0)
+        .run_with_stdin("policy write peers -", r#"path "sys/storage/raft/configuration" { capabilities = ["read"] }"#)
+        .expect_success();
+    let batch =
+        a.bao(0).run("token create -type=batch -orphan -policy=peers -field=token").expect_success().trim().to_string();
     wait_in_step(&b, &a);
     let call = |path: &str, token: &str| {
         let body = json!({ "dr_operation_token": token, "force": true });
         let answer = node.http("POST", &format!("sys/replication/dr/secondary/{path}"), "", &body);
         format!("{} {}", answer.status, answer.text())
     };
-    assert_has(&call("promote", ""), &["400", "DR operation token was not provided"]);
+    assert_contains_all(&call("promote", ""), &["400", "DR operation token was not provided"]);
     for token in [a.root.as_str(), b.root.as_str(), "hvb.nonsense"] {
-        assert_has(&call("promote", token), &["403", "invalid dr operation token: permission denied"]);
+        assert_contains_all(&call("promote", token), &["403", "invalid dr operation token: permission denied"]);
     }
-    assert_has(&call("promote", &batch), &["403", "permission denied"]);
+    assert_contains_all(&call("promote", &batch), &["403", "permission denied"]);
     assert_eq!(node.get("sys/storage/raft/configuration", &batch).status, 200);
     assert_eq!(node.get("sys/metrics", &a.root).status, 200);
-    assert_has(&primary.http("POST", ATTEMPT, "", &json!({})).text(), &["not a DR secondary"]);
+    assert_contains_all(&primary.http("POST", ATTEMPT, "", &json!({})).text(), &["not a DR secondary"]);
 
     // The former shares of the secondary no longer count.
-    let client = node.bao().by(Path::new(OURS));
-    client.run("operator generate-root -dr-token -init").ok();
-    client.run(&format!("operator generate-root -dr-token {}", b.shares[0])).ok();
-    client.run(&format!("operator generate-root -dr-token {}", b.shares[1])).fails(2);
-    client.run("operator generate-root -dr-token -cancel").ok();
+    let client = node.bao().with_program(Path::new(OURS));
+    client.run("operator generate-root -dr-token -init").expect_success();
+    client.run(&format!("operator generate-root -dr-token {}", b.shares[0])).expect_success();
+    client.run(&format!("operator generate-root -dr-token {}", b.shares[1])).expect_failure(2);
+    client.run("operator generate-root -dr-token -cancel").expect_success();
 
     let (deleted, kept) =
         (operation_token(&client, &a.shares[..2], false), operation_token(&client, &a.shares[1..], false));
-    assert_has(&call("operation-token/delete", &deleted), &["204"]);
-    assert_has(&call("promote", &deleted), &["403"]);
+    assert_contains_all(&call("operation-token/delete", &deleted), &["204"]);
+    assert_contains_all(&call("promote", &deleted), &["403"]);
     assert_eq!(node.get("secret/data/before", &kept).status, 400);
-    assert_has(&call("promote", &kept), &["200"]);
+    assert_contains_all(&call("promote", &kept), &["200"]);
     assert_eq!(node.get("secret/data/before", &kept).status, 403);
     node.http("POST", "sys/replication/dr/primary/demote", &a.root, &json!({})).ok();
-    assert_has(&call("promote", &kept), &["403"]);
+    assert_contains_all(&call("promote", &kept), &["403"]);
     let log = std::fs::read_to_string(log).expect("an audit log");
     assert!(log.contains("dr-operation-token") && !log.contains(&kept) && !log.contains(&a.shares[1]), "{log}");
 
     b.nodes[0].terminate();
-    let config = std::fs::read_to_string(b.nodes[0].config()).expect("a file");
+    let config = std::fs::read_to_string(b.nodes[0].config_path()).expect("a file");
     let closed = config.replace("tls_disable", "disable_unauthed_generate_root_endpoints = true\n  tls_disable");
-    std::fs::write(b.nodes[0].config(), closed).expect("a file");
+    std::fs::write(b.nodes[0].config_path(), closed).expect("a file");
     b.nodes[0].start();
     assert_eq!(b.nodes[0].http("POST", ATTEMPT, "", &json!({})).status, 405);
 }
 
 #[test]
 fn diagnose_and_the_console_show_the_other_site() {
-    let (mut a, b) = connected(Path::new(OURS), 1, &Shape { top: "ui = true".into(), ..Shape::default() });
+    let (mut a, b) = connected(Path::new(OURS), 1, &ExtraConfig { top: "ui = true".into(), ..ExtraConfig::default() });
     let diagnose = |node: &Node| {
-        let command = format!("operator diagnose -skip=listen -skip=disk -config={}", node.config().display());
-        node.bao().by(Path::new(OURS)).run(&command).stdout
+        let command = format!("operator diagnose -skip=listen -skip=disk -config={}", node.config_path().display());
+        node.bao().with_program(Path::new(OURS)).run(&command).stdout
     };
     let port = format!("the primary's cluster port 127.0.0.1:{}", a.nodes[0].cluster);
-    assert_has(&diagnose(&b.nodes[0]), &[&format!("{port} accepts")]);
-    assert_has(&diagnose(&a.nodes[0]), &["the secondary's cluster port"]);
+    assert_contains_all(&diagnose(&b.nodes[0]), &[&format!("{port} accepts")]);
+    assert_contains_all(&diagnose(&a.nodes[0]), &["the secondary's cluster port"]);
     if let Some(mut person) = crate::console::browser("tests/sites.mjs") {
         person.env("PRIMARY", a.nodes[0].address()).env("SECONDARY", b.nodes[0].address()).env("VAULT_TOKEN", &a.root);
         let output = person.output().expect("node");
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     }
     a.nodes[0].kill();
-    assert_has(&diagnose(&b.nodes[0]), &[&format!("{port} cannot be reached")]);
+    assert_contains_all(&diagnose(&b.nodes[0]), &[&format!("{port} cannot be reached")]);
 }
 
 #[test]
 fn a_rehearsal_does_not_stop_the_primary() {
-    let (mut a, b) = connected(Path::new(OURS), 1, &Shape::default());
+    let (mut a, b) = connected(Path::new(OURS), 1, &ExtraConfig::default());
     let (shares, second) = (a.shares[..2].to_vec(), &b.nodes[0]);
     a.nodes[0].kill();
     operate(second, &shares, "promote", &json!({ "force": true })).ok();
@@ -191,7 +208,7 @@ fn a_rehearsal_does_not_stop_the_primary() {
     a.nodes[0].start();
     a.unseal(&a.nodes[0]);
     assert!(a.put(a.active_index(), "after", "kept"));
-    assert_has(&operate(second, &shares, "promote", &json!({})).text(), &["has not been demoted"]);
+    assert_contains_all(&operate(second, &shares, "promote", &json!({})).text(), &["has not been demoted"]);
 
     let made =
         a.nodes[0].http("POST", "sys/replication/dr/primary/secondary-token", &a.root, &json!({ "id": "again" }));
@@ -203,10 +220,10 @@ fn a_rehearsal_does_not_stop_the_primary() {
 
 #[test]
 fn a_node_that_missed_the_end_of_a_rehearsal_does_not_stop_the_primary() {
-    let (mut a, mut b) = connected(Path::new(OURS), 3, &Shape::default());
+    let (mut a, mut b) = connected(Path::new(OURS), 3, &ExtraConfig::default());
     a.nodes[0].kill();
     operate(&b.nodes[0], &a.shares[..2], "promote", &json!({ "force": true })).ok();
-    until("all nodes know of the promotion", 60, || b.nodes.iter().all(|node| node.health() != 472).then_some(()));
+    poll_until("all nodes know of the promotion", 60, || b.nodes.iter().all(|node| node.health() != 472).then_some(()));
     let (active, stale) = (b.active_index(), b.standby_index());
     b.nodes[stale].terminate();
     b.nodes[active].http("POST", "sys/replication/dr/primary/demote", &a.root, &json!({})).ok();
@@ -221,9 +238,9 @@ fn a_node_that_missed_the_end_of_a_rehearsal_does_not_stop_the_primary() {
 #[test]
 fn the_handover_of_the_root_key_and_a_demotion_by_a_claim_are_audited() {
     needs!("bao");
-    let (a, b) = (Cluster::formed(1), Cluster::formed(1));
+    let (a, b) = (Cluster::start_ready(1), Cluster::start_ready(1));
     let log = a.folder.path().join("audit.log");
-    a.bao(0).run(&format!("audit enable file file_path={}", log.display())).ok();
+    a.bao(0).run(&format!("audit enable file file_path={}", log.display())).expect_success();
     let (mut a, b) = connect(Path::new(OURS), a, b);
     let event = |name: &str| {
         let text = std::fs::read_to_string(&log).expect("an audit log");
@@ -237,15 +254,15 @@ fn the_handover_of_the_root_key_and_a_demotion_by_a_claim_are_audited() {
     a.nodes[0].kill();
     operate(&b.nodes[0], &a.shares[..2], "promote", &json!({ "force": true })).ok();
     a.nodes[0].start();
-    until("the old primary yields", 60, || (status(&a.nodes[0])["role"] == "superseded").then_some(()));
+    poll_until("the old primary yields", 60, || (status(&a.nodes[0])["role"] == "superseded").then_some(()));
     a.unseal(&a.nodes[0]);
-    let demotion = until("the demotion is audited", 60, || event("demotion"));
+    let demotion = poll_until("the demotion is audited", 60, || event("demotion"));
     assert_eq!((&demotion["cluster_id"], &demotion["reign"]), (&handover["cluster_id"], &json!(2)));
 }
 
 #[test]
 fn an_old_primary_reports_that_two_of_its_secondaries_serve() {
-    let ((mut a, b), c) = (connected(Path::new(OURS), 1, &Shape::default()), Cluster::formed(1));
+    let ((mut a, b), c) = (connected(Path::new(OURS), 1, &ExtraConfig::default()), Cluster::start_ready(1));
     let made = a.nodes[0].http("POST", "sys/replication/dr/primary/secondary-token", &a.root, &json!({ "id": "c" }));
     let activation = json!({ "token": made.ok()["wrap_info"]["token"] });
     c.nodes[0].http("POST", "sys/replication/dr/secondary/enable", &c.root, &activation).ok();
@@ -256,7 +273,7 @@ fn an_old_primary_reports_that_two_of_its_secondaries_serve() {
     }
     a.nodes[0].start();
     a.unseal(&a.nodes[0]);
-    until("the old primary raises the alert", 60, || {
+    poll_until("the old primary raises the alert", 60, || {
         let metrics = a.nodes[0].get("sys/metrics?format=prometheus", &a.root).text();
         let is_raised = |line: &str| line.starts_with("vault_replication_two_primaries") && line.ends_with(" 1");
         (a.nodes[0].log().contains("several secondaries") && metrics.lines().any(is_raised)).then_some(())
@@ -265,9 +282,9 @@ fn an_old_primary_reports_that_two_of_its_secondaries_serve() {
 
 #[test]
 fn a_claim_that_reaches_one_standby_stops_all_nodes() {
-    let (a, b) = connect(Path::new(OURS), Cluster::formed(3), Cluster::formed(1));
+    let (a, b) = connect(Path::new(OURS), Cluster::start_ready(3), Cluster::start_ready(1));
     let (standby, second) = (&a.nodes[a.standby_index()], &b.nodes[0]);
-    let token = operation_token(&second.bao().by(Path::new(OURS)), &a.shares[..2], false);
+    let token = operation_token(&second.bao().with_program(Path::new(OURS)), &a.shares[..2], false);
     let call =
         |path: &str, body: Value| second.http("POST", &format!("sys/replication/dr/secondary/{path}"), &token, &body);
     // A primary that answers would tell the secondary all its addresses again.
@@ -276,29 +293,32 @@ fn a_claim_that_reaches_one_standby_stops_all_nodes() {
     call("promote", json!({ "force": true })).ok();
     a.nodes.iter().for_each(|node| node.signal(Signal::CONT));
     for node in &a.nodes {
-        until("the old primary's node is a secondary", 60, || (status(node)["role"] == "superseded").then_some(()));
+        poll_until("the old primary's node is a secondary", 60, || {
+            (status(node)["role"] == "superseded").then_some(())
+        });
         assert_eq!((node.health(), node.get("sys/health/ready", "").status), (472, 503));
     }
 }
 
 #[test]
 fn a_secondary_with_retired_shares_is_not_promotable_until_it_has_a_kms() {
-    let (mut a, mut b) = connected(Path::new(OURS), 1, &Shape::default());
+    let (mut a, mut b) = connected(Path::new(OURS), 1, &ExtraConfig::default());
     let old = a.shares[..2].to_vec();
     let migrate = |site: &mut Cluster| {
         let node = &mut site.nodes[0];
         node.terminate();
         let seal =
             format!("\nseal \"static\" {{\n  current_key_id = \"k\"\n  current_key = \"{}\"\n}}", "ab".repeat(32));
-        std::fs::write(node.config(), std::fs::read_to_string(node.config()).expect("a file") + &seal).expect("a file");
+        std::fs::write(node.config_path(), std::fs::read_to_string(node.config_path()).expect("a file") + &seal)
+            .expect("a file");
         node.start();
-        until("the migration begins", 30, || {
+        poll_until("the migration begins", 30, || {
             (node.get("sys/seal-status", "").json()["migration"] == true).then_some(())
         });
         for share in &old {
             node.http("PUT", "sys/unseal", "", &json!({ "key": share, "migrate": true })).ok();
         }
-        until("the migration ends", 60, || {
+        poll_until("the migration ends", 60, || {
             let seal = node.get("sys/seal-status", "").json();
             (seal["migration"] == false && seal["sealed"] == false).then_some(())
         });
@@ -310,21 +330,24 @@ fn a_secondary_with_retired_shares_is_not_promotable_until_it_has_a_kms() {
     let answers: Vec<Value> =
         old.iter().map(|share| primary.http("PUT", "sys/rekey-recovery-key/update", "", &give(share)).ok()).collect();
     let new = [answers[1]["keys"][0].as_str().expect("a share").to_string()];
-    until("the secondary knows that its shares are retired", 60, || {
+    poll_until("the secondary knows that its shares are retired", 60, || {
         status(&b.nodes[0])["not_promotable_reason"].to_string().contains("retired shares").then_some(())
     });
-    let of_old_shares = operation_token(&b.nodes[0].bao().by(Path::new(OURS)), &old, false);
+    let of_old_shares = operation_token(&b.nodes[0].bao().with_program(Path::new(OURS)), &old, false);
 
     migrate(&mut b);
-    until("the secondary has the new shares", 60, || (status(&b.nodes[0])["promotable"] == true).then_some(()));
+    poll_until("the secondary has the new shares", 60, || (status(&b.nodes[0])["promotable"] == true).then_some(()));
     assert_eq!(b.nodes[0].get("sys/ha-status", &of_old_shares).status, 403);
     assert_eq!(operate(&b.nodes[0], &new, "operation-token/delete", &json!({})).status, 204);
 }
 
 #[test]
 fn the_status_hides_addresses_if_the_listener_says_so() {
-    let (a, b) =
-        connected(Path::new(OURS), 1, &Shape { listener: "redact_addresses = true".into(), ..Shape::default() });
+    let (a, b) = connected(
+        Path::new(OURS),
+        1,
+        &ExtraConfig { listener: "redact_addresses = true".into(), ..ExtraConfig::default() },
+    );
     for node in [&a.nodes[0], &b.nodes[0]] {
         for path in ["sys/replication/status", "sys/replication/dr/status"] {
             let text = node.get(path, "").text();

@@ -9,14 +9,14 @@ use holdfast::logical::{Error, Operation, Response};
 use holdfast::raft::version::KNOWN;
 use serde_json::{Value, json};
 
-use crate::support::local::Local;
-use crate::support::relay::{Passage, Relay};
+use crate::support::local::LocalNode;
+use crate::support::relay::{Relay, RelayMode};
 
 const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A cluster, and the root token that it accepts at present.
 struct Site {
-    node: std::sync::Arc<Local>,
+    node: std::sync::Arc<LocalNode>,
     root: String,
     data: tempfile::TempDir,
     /// The only way to the cluster port.
@@ -34,8 +34,8 @@ impl Site {
         // Ranges are so small that a copy has many.
         let limits = Limits { replication_range_bytes: 256, replication_ranges_page: 3, ..Limits::PRODUCTION };
         let relay = Relay::start().await;
-        let node = Local::start_with(Some(data.path()), &[], limits, |config, tuning| {
-            relay.lead_to(config.cluster_addr.to_string());
+        let node = LocalNode::start_with(Some(data.path()), &[], limits, |config, tuning| {
+            relay.set_target(config.cluster_addr.to_string());
             config.cluster_addr = HostPort::parse("127.0.0.1", Some(relay.port)).expect("an address");
             tuning.knows = version;
         })
@@ -53,7 +53,7 @@ impl Site {
 
     /// Drops all connections to this primary, and waits until its secondary has noticed that.
     async fn cut_off(&self, secondary: &Site) {
-        self.relay.allow(Passage::Nothing);
+        self.relay.set_mode(RelayMode::Nothing);
         secondary.until(async |status| status["connection_state"] == "transientfailure").await;
     }
 
@@ -129,7 +129,8 @@ async fn sites_of_version(version: u32) -> (Site, Site, String) {
         path "sys/step-down" { capabilities = ["update", "sudo"] }
         path "sys/seal" { capabilities = ["update", "sudo"] }"#;
     a.post("sys/policies/acl/dr", json!({ "policy": policy })).await.expect("a policy");
-    let (token, _) = a.node.token(&a.root, json!({ "type": "batch", "policies": ["dr"], "no_parent": true })).await;
+    let (token, _) =
+        a.node.create_token(&a.root, json!({ "type": "batch", "policies": ["dr"], "no_parent": true })).await;
     a.dr("primary/enable", json!({})).await.expect("a primary");
     let b = b.follow(&a, "b").await;
     (a, b, token)
@@ -198,7 +199,7 @@ async fn a_failback_lists_and_keeps_the_writes_that_it_undoes() {
     assert!(matches!(b.read("lost").await, Err(Error::Absent)));
     let mut rescue = Site::start().await;
     let kept = std::fs::read(a.data.path().join("lost-in-reign-1.snap")).expect("a snapshot");
-    rescue.node.restore(kept).await.expect("a restore");
+    rescue.node.restore_snapshot(kept).await.expect("a restore");
     rescue.node.unseal_with(&a.node.share).await;
     rescue.root.clone_from(&a.root);
     rescue.read("lost-too").await.expect("the snapshot has the write");
@@ -249,7 +250,7 @@ async fn a_demotion_names_the_secondary_that_lacks_writes() {
     let data = demoted.data.expect("data");
     assert_eq!((&data["secondaries_in_step"], &data["lagging_secondaries"]), (&json!(false), &json!(["b"])));
     assert!(demoted.warnings[1].contains("may lack its last writes: b"), "{:?}", demoted.warnings);
-    a.relay.allow(Passage::All);
+    a.relay.set_mode(RelayMode::All);
     a.until(async |status| status["secondaries_in_step"] == true).await;
     a.cut_off(&b).await;
     b.operate("promote", json!({}), &token).await.expect("a promotion");
@@ -259,7 +260,7 @@ async fn a_demotion_names_the_secondary_that_lacks_writes() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_secondary_that_still_receives_is_promoted_only_after_the_demotion() {
     let (a, b, token) = sites().await;
-    a.relay.allow(Passage::Established);
+    a.relay.set_mode(RelayMode::Established);
     assert_refused(b.operate("promote", json!({}), &token).await, "still sends");
     a.write("last").await;
     a.dr("primary/demote", json!({})).await.expect("a demotion");
@@ -281,7 +282,7 @@ async fn an_overruled_primary_needs_force() {
     let (a, b, token) = sites().await;
     b.operate("promote", json!({ "force": true }), &token).await.expect("a promotion");
     a.until(async |status| status["role"] == "superseded").await;
-    b.relay.allow(Passage::Nothing);
+    b.relay.set_mode(RelayMode::Nothing);
     a.assert_not_promotable(&token, "later reign").await;
     a.operate("update-primary", json!({ "token": "" }), &token).await.expect("no primary");
     a.assert_not_promotable(&token, "later reign").await;
@@ -296,7 +297,7 @@ async fn the_secondary_of_an_overruled_primary_asks_for_the_new_one() {
     b.operate("promote", json!({ "force": true }), &token).await.expect("a promotion");
     c.until(async |status| status["last_error"].to_string().contains("update-primary")).await;
     c.until(async |status| status["reign"] == 2 && status["lag_seconds"].as_f64() > Some(2.0)).await;
-    a.relay.allow(Passage::Nothing);
+    a.relay.set_mode(RelayMode::Nothing);
     c.assert_not_promotable(&token, "later reign").await;
     // The turn empties the leader's memory, like a restart.
     c.operate("update-primary", json!({ "token": "" }), &token).await.expect("no primary");
@@ -320,9 +321,9 @@ async fn a_primary_that_returns_yields_to_the_successor_of_its_successor() {
     let (a, b, token) = sites().await;
     a.cut_off(&b).await;
     // The first site knows only the old address of the second.
-    b.relay.allow(Passage::Nothing);
+    b.relay.set_mode(RelayMode::Nothing);
     let entrance = Relay::start().await;
-    entrance.lead_to(b.relay.target());
+    entrance.set_target(b.relay.target());
     let promotion = json!({ "primary_cluster_addr": format!("127.0.0.1:{}", entrance.port) });
     b.operate("promote", promotion, &token).await.expect("a promotion");
     let c = Site::start().await.follow(&b, "c").await;
@@ -331,7 +332,7 @@ async fn a_primary_that_returns_yields_to_the_successor_of_its_successor() {
     c.operate("promote", json!({}), &token).await.expect("a promotion");
     b.operate("update-primary", json!({ "token": c.token_for("b").await }), &token).await.expect("a new primary");
     a.write("unaware").await;
-    a.relay.allow(Passage::All);
+    a.relay.set_mode(RelayMode::All);
     a.until(async |status| status["role"] == "superseded").await;
     c.write("at-c").await;
 }
@@ -342,10 +343,10 @@ async fn a_promotion_warns_if_another_secondary_may_serve() {
     let c = Site::start().await.follow(&a, "c").await;
     a.dr("primary/demote", json!({})).await.expect("a demotion");
     a.cut_off(&b).await;
-    b.relay.allow(Passage::Nothing);
+    b.relay.set_mode(RelayMode::Nothing);
     b.operate("update-primary", json!({ "token": "" }), &token).await.expect("no primary");
     b.operate("promote", json!({}), &token).await.expect("a promotion");
-    a.relay.allow(Passage::All);
+    a.relay.set_mode(RelayMode::All);
     let promoted = c.operate("promote", json!({}), &token).await.expect("a promotion");
     assert!(promoted.warnings.concat().contains("another of its secondaries"), "{:?}", promoted.warnings);
 }
@@ -381,15 +382,15 @@ async fn a_new_key_ends_the_batch_tokens_of_a_revoked_secondary() {
     let batch = json!({ "type": "batch", "policies": ["default"], "no_parent": true });
     let is_valid =
         async |token: &str| a.node.call(Operation::Read, "auth/token/lookup-self", token, json!({})).await.is_ok();
-    assert!(is_valid(&b.node.token(&b.root, batch.clone()).await.0).await);
+    assert!(is_valid(&b.node.create_token(&b.root, batch.clone()).await.0).await);
     let policy = r#"path "sys/rotate/*" { capabilities = ["update"] }"#;
     a.post("sys/policies/acl/no-sudo", json!({ "policy": policy })).await.expect("a policy");
-    let (without_sudo, _) = a.node.token(&a.root, json!({ "policies": ["no-sudo"] })).await;
+    let (without_sudo, _) = a.node.create_token(&a.root, json!({ "policies": ["no-sudo"] })).await;
     let denied = a.node.call(Operation::Update, "sys/rotate/batch-token-key", &without_sudo, json!({})).await;
     assert_refused(denied, "permission denied");
     a.post("sys/rotate/batch-token-key", json!({})).await.expect("a new key");
-    assert!(!is_valid(&b.node.token(&b.root, batch.clone()).await.0).await);
-    assert!(is_valid(&a.node.token(&a.root, batch).await.0).await);
+    assert!(!is_valid(&b.node.create_token(&b.root, batch.clone()).await.0).await);
+    assert!(is_valid(&a.node.create_token(&a.root, batch).await.0).await);
     a.post("sys/auth/approle", json!({ "type": "approle" })).await.expect("an auth method");
     let role = json!({ "role_id": "r", "token_type": "batch" });
     a.post("auth/approle/role/r", role).await.expect("a role");
@@ -401,7 +402,10 @@ async fn a_new_key_ends_the_batch_tokens_of_a_revoked_secondary() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_operator_saves_and_seals_a_secondary() {
     let (_a, b, token) = sites().await;
-    assert!(b.node.save(&b.root).await.is_err() && !b.node.save(&token).await.expect("a snapshot").is_empty());
+    assert!(
+        b.node.save_snapshot(&b.root).await.is_err()
+            && !b.node.save_snapshot(&token).await.expect("a snapshot").is_empty()
+    );
     for (operation, path) in
         [(Operation::Read, "sys/ha-status"), (Operation::Update, "sys/step-down"), (Operation::Update, "sys/seal")]
     {
@@ -422,14 +426,17 @@ async fn an_older_secondary_never_serves_a_newer_copy() {
         assert_refused(old.operate("disable", json!({}), &token).await, "needs version 4");
         old.operate("update-primary", json!({ "token": "" }), &token).await.expect("no primary");
     }
-    let (copy, other) = (old.node.save(&token).await.expect("a snapshot"), Site::of_version(3).await);
-    assert_refused(other.node.restore(copy).await, "this snapshot needs version 4 of the cluster, which has 3");
+    let (copy, other) = (old.node.save_snapshot(&token).await.expect("a snapshot"), Site::of_version(3).await);
+    assert_refused(
+        other.node.restore_snapshot(copy).await,
+        "this snapshot needs version 4 of the cluster, which has 3",
+    );
     assert_refused(other.post("sys/rotate/batch-token-key", json!({})).await, "needs version 4");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_secondary_needs_a_cluster_port() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     let enabled =
         node.call(Operation::Update, "sys/replication/dr/secondary/enable", &node.root, json!({ "token": "t" }));
     assert_refused(enabled.await, "a secondary needs the storage");

@@ -9,7 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use crate::support::{Cluster, Node, Shape, assert_has};
+use crate::support::{Cluster, ExtraConfig, Node, assert_contains_all};
 
 /// A temporary keyring.
 struct Gpg(TempDir);
@@ -92,7 +92,7 @@ fn shown(path: &Path) -> String {
 #[test]
 fn encrypted_shares_can_be_decrypted_and_unseal() {
     needs!("bao", "gpg");
-    let mut cluster = Cluster::start(1, &Shape::default());
+    let mut cluster = Cluster::start(1, &ExtraConfig::default());
     let gpg = Gpg::new();
     let ann = gpg.make("ann@example.com", "rsa2048", "rsa2048");
     let bob = gpg.make("bob@example.com", "ed25519", "cv25519");
@@ -117,18 +117,18 @@ fn encrypted_shares_can_be_decrypted_and_unseal() {
     let begun = bao.run(&format!("operator rekey -init {both} -backup -format=json")).json();
     assert_eq!(begun["pgp_fingerprints"], json!([&ann, &bob]));
     let nonce = begun["nonce"].as_str().expect("a nonce");
-    bao.run(&format!("operator rekey -nonce={nonce} {}", old[0])).ok();
-    let new = printed(bao.run(&format!("operator rekey -nonce={nonce} {}", old[1])).ok());
+    bao.run(&format!("operator rekey -nonce={nonce} {}", old[0])).expect_success();
+    let new = printed(bao.run(&format!("operator rekey -nonce={nonce} {}", old[1])).expect_success());
     assert_eq!(new.len(), 2);
     let kept = cluster.nodes[0].get("sys/rotate/root/backup", &cluster.root).ok();
     for (fingerprint, message) in &new {
         assert_eq!(kept["data"]["keys_base64"][fingerprint], json!([message]), "{kept}");
     }
-    assert_has(
+    assert_contains_all(
         &vault(&cluster.nodes[0], &cluster.root, "operator rekey -backup-retrieve"),
         &["keys_base64", &new[0].1],
     );
-    bao.run("operator rekey -backup-delete").ok();
+    bao.run("operator rekey -backup-delete").expect_success();
     assert_eq!(cluster.nodes[0].get("sys/rekey/backup", &cluster.root).status, 400);
     cluster.shares = new.iter().map(|(_, message)| gpg.read(message)).collect();
 
@@ -136,7 +136,7 @@ fn encrypted_shares_can_be_decrypted_and_unseal() {
     // after the verification.
     let (node, root) = (&cluster.nodes[0], &cluster.root);
     let begun = vault(node, root, &format!("operator rotate-keys -init {both} -backup -verify"));
-    assert_has(&begun, &["PGP Fingerprints", &ann, "Backup                   true"]);
+    assert_contains_all(&begun, &["PGP Fingerprints", &ann, "Backup                   true"]);
     let status = |what: &str| node.get(&format!("sys/rotate/root/{what}"), root).ok();
     let nonce = status("init")["data"]["nonce"].as_str().expect("a nonce").to_string();
     vault(node, root, &format!("operator rotate-keys -nonce={nonce} {}", cluster.shares[0]));
@@ -168,18 +168,18 @@ fn encrypted_shares_can_be_decrypted_and_unseal() {
 
 #[test]
 fn an_unusable_key_is_refused_before_any_change() {
-    let cluster = Cluster::start(1, &Shape::default());
+    let cluster = Cluster::start(1, &ExtraConfig::default());
     let keys: toml::Table = include_str!("../fixtures/pgp.toml").parse().expect("TOML");
     let init = |shares: Value, root: &str| {
         let body = json!({ "secret_shares": 2, "secret_threshold": 2, "pgp_keys": shares, "root_token_pgp_key": root });
         let answer = cluster.nodes[0].http("PUT", "sys/init", "", &body);
-        assert_eq!(answer.status, 400, "{}", answer.shown());
+        assert_eq!(answer.status, 400, "{}", answer.status_and_body());
         assert_eq!(cluster.nodes[0].get("sys/init", "").ok()["initialized"], false);
         answer.text()
     };
     let (ann, expired) = (keys["ann"].as_str().expect("a key"), keys["expired"].as_str().expect("a key"));
-    assert_has(&init(json!([ann, expired]), ""), &["it has expired", "(PGP key 2 of 2)"]);
-    assert_has(&init(json!([ann]), ""), &["count mismatch"]);
-    assert_has(&init(json!([ann, ann]), "x"), &["illegal base64"]);
-    assert_has(&init(Value::Null, expired), &["it has expired"]);
+    assert_contains_all(&init(json!([ann, expired]), ""), &["it has expired", "(PGP key 2 of 2)"]);
+    assert_contains_all(&init(json!([ann]), ""), &["count mismatch"]);
+    assert_contains_all(&init(json!([ann, ann]), "x"), &["illegal base64"]);
+    assert_contains_all(&init(Value::Null, expired), &["it has expired"]);
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, Node, call, until};
+use crate::support::{Cluster, Node, call, poll_until};
 
 /// Returns the shares in a client's output.
 fn keys(printed: &str) -> Vec<String> {
@@ -38,22 +38,22 @@ fn remade(node: &Node, root: &str, old: &[String], wanted: &Value) -> (String, V
 #[test]
 fn new_shares_replace_the_old_ones_on_every_node() {
     needs!("bao");
-    let mut cluster = Cluster::formed(3);
+    let mut cluster = Cluster::start_ready(3);
     assert!(cluster.put(cluster.active_index(), "app", "kept"));
     let old = cluster.shares[..2].to_vec();
     let down = cluster.standby_index();
     cluster.nodes[down].kill();
-    until("a leader", 20, || cluster.nodes.iter().any(|node| node.health() == 200).then_some(()));
+    poll_until("a leader", 20, || cluster.nodes.iter().any(|node| node.health() == 200).then_some(()));
     let up = (0..3).find(|node| *node != down).expect("one");
 
     // OpenBao's client works with any node.
     let bao = cluster.bao(up);
     let begun = bao.run("operator rotate-keys -init -key-shares=5 -key-threshold=3 -format=json").json();
     let nonce = begun["nonce"].as_str().expect("a nonce");
-    bao.run(&format!("operator rotate-keys -nonce={nonce} {}", old[0])).ok();
-    let printed = bao.feed(&format!("operator rotate-keys -nonce={nonce} -"), &old[1]);
-    let new = keys(printed.ok());
-    assert_eq!(new.len(), 5, "{}", printed.ok());
+    bao.run(&format!("operator rotate-keys -nonce={nonce} {}", old[0])).expect_success();
+    let printed = bao.run_with_stdin(&format!("operator rotate-keys -nonce={nonce} -"), &old[1]);
+    let new = keys(printed.expect_success());
+    assert_eq!(new.len(), 5, "{}", printed.expect_success());
     assert!(cluster.put(up, "app", "still"), "requests are served during a rekey");
 
     // Only the new shares unseal a restarted node, and the one that was down.
@@ -66,34 +66,34 @@ fn new_shares_replace_the_old_ones_on_every_node() {
         refuses(node, &old);
         assert!(!is_open(node), "the old shares unsealed the node");
         refuses(node, &new[..3]);
-        until("the new shares unseal the node", 30, || is_open(node).then_some(()));
+        poll_until("the new shares unseal the node", 30, || is_open(node).then_some(()));
     }
-    until("it serves", 20, || (cluster.read(down, "app").as_deref() == Some("still")).then_some(()));
+    poll_until("it serves", 20, || (cluster.read(down, "app").as_deref() == Some("still")).then_some(()));
 
     // A node that joins now.
     cluster.shares = new;
     cluster.threshold = 3;
-    let mut fourth = cluster.another("vault-9", "");
+    let mut fourth = cluster.prepare_extra_node("vault-9", "");
     fourth.start();
     cluster.unseal(&fourth);
-    until("it serves", 30, || ([200, 429].contains(&fourth.health())).then_some(()));
+    poll_until("it serves", 30, || ([200, 429].contains(&fourth.health())).then_some(()));
 }
 
 #[test]
 fn the_old_shares_are_valid_until_the_new_ones_are_verified() {
     needs!("bao");
-    let mut cluster = Cluster::formed(1);
+    let mut cluster = Cluster::start_ready(1);
     let old = cluster.shares[..2].to_vec();
     let bao = cluster.bao(0);
     // The endpoints without a token, which `vault operator rekey` uses.
     let begun = bao.run("operator rekey -init -verify -key-shares=3 -key-threshold=3 -format=json").json();
     let nonce = begun["nonce"].as_str().expect("a nonce");
-    bao.run(&format!("operator rekey -nonce={nonce} {}", old[0])).ok();
-    let new = keys(bao.run(&format!("operator rekey -nonce={nonce} {}", old[1])).ok());
+    bao.run(&format!("operator rekey -nonce={nonce} {}", old[0])).expect_success();
+    let new = keys(bao.run(&format!("operator rekey -nonce={nonce} {}", old[1])).expect_success());
     assert_eq!(new.len(), 3);
     let proof =
         bao.run("operator rekey -verify -status -format=json").json()["nonce"].as_str().expect("one").to_string();
-    bao.run(&format!("operator rekey -verify -nonce={proof} {}", new[0])).ok();
+    bao.run(&format!("operator rekey -verify -nonce={proof} {}", new[0])).expect_success();
 
     // The node ends, which ends the attempt. The old shares unseal it.
     cluster.nodes[0].kill();
@@ -101,7 +101,7 @@ fn the_old_shares_are_valid_until_the_new_ones_are_verified() {
     let node = &cluster.nodes[0];
     assert!(refuses(node, &new), "the new shares were not verified");
     refuses(node, &old);
-    until("the old shares unseal the node", 20, || (node.health() == 200).then_some(()));
+    poll_until("the old shares unseal the node", 20, || (node.health() == 200).then_some(()));
     assert_eq!(node.get("sys/rekey/init", "").ok()["started"], false);
 
     // Wrapped shares are refused, because they could be lost after the old shares became invalid.
@@ -125,12 +125,12 @@ fn the_old_shares_are_valid_until_the_new_ones_are_verified() {
     node.http("PUT", "sys/seal", &cluster.root, &json!({})).ok();
     assert!(refuses(node, &old), "the old shares must not end a deliberate seal");
     refuses(node, &new);
-    until("the new shares end the seal", 20, || (node.health() == 200).then_some(()));
+    poll_until("the new shares end the seal", 20, || (node.health() == 200).then_some(()));
 }
 
 #[test]
 fn a_power_cut_leaves_the_old_shares_or_the_new_ones() {
-    let mut cluster = Cluster::formed_quick(3);
+    let mut cluster = Cluster::start_ready_quick(3);
     let mut shares = cluster.shares[..2].to_vec();
     let mut outcomes = [0, 0];
     for milliseconds in [0, 1, 2, 4, 8, 16] {
@@ -157,7 +157,7 @@ fn a_power_cut_leaves_the_old_shares_or_the_new_ones() {
             node.start();
         }
         // All nodes must get the same shares: a node that they unseal makes them valid for the others.
-        let holds = until("one set of shares unseals the nodes", 60, || {
+        let holds = poll_until("one set of shares unseals the nodes", 60, || {
             [&new, &shares].into_iter().position(|set| {
                 for node in &cluster.nodes {
                     refuses(node, set);
@@ -174,7 +174,7 @@ fn a_power_cut_leaves_the_old_shares_or_the_new_ones() {
         if holds == 0 {
             shares = new;
         }
-        until("it serves", 30, || cluster.nodes.iter().any(|node| node.health() == 200).then_some(()));
+        poll_until("it serves", 30, || cluster.nodes.iter().any(|node| node.health() == 200).then_some(()));
     }
     println!("new {} old {}", outcomes[0], outcomes[1]);
 }

@@ -7,15 +7,15 @@ use holdfast::limits::Limits;
 use holdfast::logical::Operation;
 use serde_json::json;
 
-use crate::support::local::Local;
-use crate::support::{Cluster, Shape, assert_has, until};
+use crate::support::local::LocalNode;
+use crate::support::{Cluster, ExtraConfig, assert_contains_all, poll_until};
 
 #[test]
 fn all_nodes_stay_sealed_until_the_shares_unseal_them() {
     needs!("bao");
-    let mut cluster = Cluster::formed(3);
+    let mut cluster = Cluster::start_ready(3);
     assert!(cluster.put(0, "app", "kept"));
-    cluster.bao(cluster.standby_index()).run("operator seal").ok();
+    cluster.bao(cluster.standby_index()).run("operator seal").expect_success();
     all_sealed(&cluster);
     // Restarting one node, or all of them, does not unseal the cluster.
     cluster.nodes[0].kill();
@@ -29,7 +29,7 @@ fn all_nodes_stay_sealed_until_the_shares_unseal_them() {
     }
     all_sealed(&cluster);
     cluster.unseal_all();
-    until("it serves again", 20, || (cluster.read(2, "app").as_deref() == Some("kept")).then_some(()));
+    poll_until("it serves again", 20, || (cluster.read(2, "app").as_deref() == Some("kept")).then_some(()));
 
     // If only one node is sealed, the others continue.
     let one = cluster.standby_index();
@@ -50,7 +50,7 @@ fn all_nodes_stay_sealed_until_the_shares_unseal_them() {
 
 #[test]
 fn a_seal_without_a_quorum_works_at_once_and_reaches_the_others_later() {
-    let mut cluster = Cluster::formed(3);
+    let mut cluster = Cluster::start_ready(3);
     assert!(cluster.put(0, "app", "kept"));
     let one = cluster.standby_index();
     for other in (0..3).filter(|other| *other != one) {
@@ -64,32 +64,34 @@ fn a_seal_without_a_quorum_works_at_once_and_reaches_the_others_later() {
         .env("VAULT_TOKEN", &cluster.root)
         .output()
         .expect("the client");
-    assert_has(&String::from_utf8_lossy(&sealed.stdout), &["Success! Vault is sealed."]);
-    assert_has(&String::from_utf8_lossy(&sealed.stderr), &["WARNING!", "not confirmed sealed yet: vault-"]);
+    assert_contains_all(&String::from_utf8_lossy(&sealed.stdout), &["Success! Vault is sealed."]);
+    assert_contains_all(&String::from_utf8_lossy(&sealed.stderr), &["WARNING!", "not confirmed sealed yet: vault-"]);
     assert!(from.elapsed() < Duration::from_secs(5), "it took {:?}", from.elapsed());
     assert_eq!(cluster.nodes[one].health(), 503);
     // The node stays sealed after a restart. Shares that are entered before the seal is committed do not undo it.
     cluster.nodes[one].kill();
     cluster.nodes[one].start();
     assert_eq!(cluster.nodes[one].health(), 503);
-    assert!(cluster.nodes[one].data().join("pending-seal").exists());
+    assert!(cluster.nodes[one].data_dir().join("pending-seal").exists());
     for other in (0..3).filter(|other| *other != one) {
         cluster.nodes[other].start();
     }
-    until("the seal is committed", 20, || (!cluster.nodes[one].data().join("pending-seal").exists()).then_some(()));
+    poll_until("the seal is committed", 20, || {
+        (!cluster.nodes[one].data_dir().join("pending-seal").exists()).then_some(())
+    });
     all_sealed(&cluster);
     cluster.unseal_all();
-    until("it serves again", 20, || (cluster.read(one, "app").as_deref() == Some("kept")).then_some(()));
+    poll_until("it serves again", 20, || (cluster.read(one, "app").as_deref() == Some("kept")).then_some(()));
 }
 
 #[test]
 fn a_reset_drops_pending_shares() {
-    let mut cluster = Cluster::formed(3);
+    let mut cluster = Cluster::start_ready(3);
     for node in &mut cluster.nodes {
         node.kill();
     }
     cluster.nodes[0].start();
-    assert_eq!(cluster.give_shares(&cluster.nodes[0])["sealed"], true);
+    assert_eq!(cluster.enter_shares(&cluster.nodes[0])["sealed"], true);
     cluster.nodes[0].http("PUT", "sys/unseal", "", &json!({ "reset": true })).ok();
     cluster.nodes[1].start();
     cluster.nodes[2].start();
@@ -100,7 +102,7 @@ fn a_reset_drops_pending_shares() {
 
 #[test]
 fn wrong_shares_get_a_clear_error() {
-    let mut cluster = Cluster::start(1, &Shape::default());
+    let mut cluster = Cluster::start(1, &ExtraConfig::default());
     cluster.init(5, 3);
     let node = &cluster.nodes[0];
     let give = |share: &str| node.http("PUT", "sys/unseal", "", &json!({ "key": share }));
@@ -116,7 +118,7 @@ fn wrong_shares_get_a_clear_error() {
     assert_eq!(node.get("sys/seal-status", "").json()["progress"], 0);
 
     // The shares of another cluster combine to a wrong key.
-    let mut other = Cluster::start(1, &Shape::default());
+    let mut other = Cluster::start(1, &ExtraConfig::default());
     other.init(5, 3);
     for share in &other.shares[..2] {
         give(share).ok();
@@ -140,15 +142,15 @@ fn wrong_shares_get_a_clear_error() {
 #[test]
 fn shares_given_without_a_quorum_are_used_later() {
     needs!("bao");
-    let mut cluster = Cluster::formed(3);
+    let mut cluster = Cluster::start_ready(3);
     assert!(cluster.put(0, "app", "kept"));
     for node in &mut cluster.nodes {
         node.kill();
     }
     cluster.nodes[0].start();
-    until("it knows the cluster", 20, || (cluster.nodes[0].health() == 503).then_some(()));
+    poll_until("it knows the cluster", 20, || (cluster.nodes[0].health() == 503).then_some(()));
     let from = Instant::now();
-    let status = cluster.give_shares(&cluster.nodes[0]);
+    let status = cluster.enter_shares(&cluster.nodes[0]);
     assert!(from.elapsed() < Duration::from_secs(2), "the shares were answered after {:?}", from.elapsed());
     assert_eq!(status["sealed"], true, "{status}");
     assert!(status["warnings"][0].as_str().is_some_and(|text| text.contains("pending")), "{status}");
@@ -157,10 +159,10 @@ fn shares_given_without_a_quorum_are_used_later() {
     cluster.nodes[0].http("PUT", "sys/unseal", "", &json!({ "reset": true })).ok();
     let status = cluster.nodes[0].get("sys/seal-status", "").json();
     assert!(status["warnings"].is_null(), "{status}");
-    cluster.give_shares(&cluster.nodes[0]);
+    cluster.enter_shares(&cluster.nodes[0]);
     // A second node makes the quorum, although it is sealed.
     cluster.nodes[1].start();
-    until("the pending shares are used", 20, || (cluster.nodes[0].health() == 200).then_some(()));
+    poll_until("the pending shares are used", 20, || (cluster.nodes[0].health() == 200).then_some(()));
     assert_eq!(cluster.nodes[1].health(), 503);
     assert_eq!(cluster.read(0, "app").as_deref(), Some("kept"));
 
@@ -168,7 +170,7 @@ fn shares_given_without_a_quorum_are_used_later() {
     cluster.nodes[0].kill();
     cluster.nodes[1].kill();
     cluster.nodes[2].start();
-    until("it knows the cluster", 20, || (cluster.nodes[2].health() == 503).then_some(()));
+    poll_until("it knows the cluster", 20, || (cluster.nodes[2].health() == 503).then_some(()));
     let mut wrong = cluster.shares[0].clone().into_bytes();
     wrong[5] = if wrong[5] == b'A' { b'B' } else { b'A' };
     let node = &cluster.nodes[2];
@@ -177,10 +179,10 @@ fn shares_given_without_a_quorum_are_used_later() {
         assert!(matches!(answer.status, 200 | 400), "{}", answer.text());
     }
     cluster.nodes[1].start();
-    assert_has(cluster.nodes[2].bao().run("status").stdout.as_str(), &["Sealed", "true"]);
+    assert_contains_all(cluster.nodes[2].bao().run("status").stdout.as_str(), &["Sealed", "true"]);
     cluster.unseal(&cluster.nodes[1]);
-    until("it serves", 20, || (cluster.read(1, "app").as_deref() == Some("kept")).then_some(()));
-    until("the wrong shares are dropped", 20, || {
+    poll_until("it serves", 20, || (cluster.read(1, "app").as_deref() == Some("kept")).then_some(()));
+    poll_until("the wrong shares are dropped", 20, || {
         (cluster.nodes[2].get("sys/seal-status", "").json()["progress"] == 0).then_some(())
     });
     assert_eq!(cluster.nodes[2].health(), 503);
@@ -189,7 +191,7 @@ fn shares_given_without_a_quorum_are_used_later() {
 
 #[test]
 fn pending_shares_do_not_undo_a_later_seal() {
-    let mut cluster = Cluster::formed(3);
+    let mut cluster = Cluster::start_ready(3);
     assert!(cluster.put(0, "app", "kept"));
     // A node that is cut off has pending shares. Meanwhile, the others are sealed with sys/seal.
     let late = cluster.standby_index();
@@ -199,32 +201,32 @@ fn pending_shares_do_not_undo_a_later_seal() {
         cluster.nodes[*other].pause();
     }
     cluster.nodes[late].start();
-    assert_eq!(cluster.give_shares(&cluster.nodes[late])["pending"], true);
+    assert_eq!(cluster.enter_shares(&cluster.nodes[late])["pending"], true);
     cluster.nodes[late].pause();
     for other in &others {
         cluster.nodes[*other].signal(rustix::process::Signal::CONT);
     }
-    let active = until("one of them is active", 30, || {
+    let active = poll_until("one of them is active", 30, || {
         others.iter().copied().find(|other| cluster.nodes[*other].health() == 200)
     });
     cluster.nodes[active].http("PUT", "sys/seal", &cluster.root, &json!({}));
     for other in &others {
-        until("sealed", 20, || (cluster.nodes[*other].health() == 503).then_some(()));
+        poll_until("sealed", 20, || (cluster.nodes[*other].health() == 503).then_some(()));
     }
     cluster.nodes[late].signal(rustix::process::Signal::CONT);
-    until("the shares are dropped", 20, || {
+    poll_until("the shares are dropped", 20, || {
         cluster.nodes[late].log().contains("sealed after these shares were entered").then_some(())
     });
     all_sealed(&cluster);
     assert!(cluster.nodes[late].get("sys/seal-status", "").json()["progress"] == 0);
     // An operator who knows of the seal enters the shares again, and they unseal the nodes.
     cluster.unseal_all();
-    until("it serves again", 20, || (cluster.read(late, "app").as_deref() == Some("kept")).then_some(()));
+    poll_until("it serves again", 20, || (cluster.read(late, "app").as_deref() == Some("kept")).then_some(()));
 }
 
 #[test]
 fn a_pending_seal_refuses_shares_and_happens_once() {
-    let cluster = Cluster::formed(3);
+    let cluster = Cluster::start_ready(3);
     assert!(cluster.put(0, "app", "kept"));
     // Use the active node, so that its own log already has the seal when the request gives up.
     let one = cluster.active_index();
@@ -233,7 +235,7 @@ fn a_pending_seal_refuses_shares_and_happens_once() {
         cluster.nodes[*other].pause();
     }
     cluster.nodes[one].http("PUT", "sys/seal", &cluster.root, &json!({}));
-    assert!(cluster.nodes[one].data().join("pending-seal").exists());
+    assert!(cluster.nodes[one].data_dir().join("pending-seal").exists());
     for share in &cluster.shares[..cluster.threshold] {
         let answer = cluster.nodes[one].http("PUT", "sys/unseal", "", &json!({ "key": share }));
         assert_eq!(answer.status, 503, "{}", answer.text());
@@ -242,16 +244,18 @@ fn a_pending_seal_refuses_shares_and_happens_once() {
     for other in &others {
         cluster.nodes[*other].signal(rustix::process::Signal::CONT);
     }
-    until("the seal is committed", 30, || (!cluster.nodes[one].data().join("pending-seal").exists()).then_some(()));
+    poll_until("the seal is committed", 30, || {
+        (!cluster.nodes[one].data_dir().join("pending-seal").exists()).then_some(())
+    });
     all_sealed(&cluster);
     cluster.unseal_all();
-    until("it serves again", 20, || (cluster.read(one, "app").as_deref() == Some("kept")).then_some(()));
+    poll_until("it serves again", 20, || (cluster.read(one, "app").as_deref() == Some("kept")).then_some(()));
 }
 
 /// Waits until every node is sealed, and checks that it answers no path that needs a token.
 fn all_sealed(cluster: &Cluster) {
     for node in &cluster.nodes {
-        until("sealed", 20, || (node.health() == 503).then_some(()));
+        poll_until("sealed", 20, || (node.health() == 503).then_some(()));
         for path in ["secret/data/app", "sys/mounts", "auth/token/lookup-self", "cubbyhole/x"] {
             let answer = node.get(path, &cluster.root);
             assert_eq!(answer.status, 503, "{path}: {}", answer.text());
@@ -262,7 +266,7 @@ fn all_sealed(cluster: &Cluster) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_is_active_when_the_unseal_is_acknowledged() {
-    let node = Local::start().await;
+    let node = LocalNode::start().await;
     for _ in 0..5 {
         node.write("sys/seal", json!({})).await;
         let share = json!({ "key": node.share });
@@ -274,7 +278,7 @@ async fn a_node_is_active_when_the_unseal_is_acknowledged() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_committed_seal_succeeds_without_its_answer_and_without_a_disk() {
     let data = tempfile::tempdir().expect("a directory");
-    let node = Local::start_in(Some(data.path()), &[], Limits { lost_answers: 1, ..Limits::PRODUCTION }).await;
+    let node = LocalNode::start_in(Some(data.path()), &[], Limits { lost_answers: 1, ..Limits::PRODUCTION }).await;
     // The file of a pending seal cannot be written, as on a full disk.
     std::fs::create_dir(data.path().join("pending-seal.new")).expect("a directory");
     node.write("sys/seal", json!({})).await;

@@ -19,7 +19,7 @@ path "secret/data/mixed/*"             { capabilities = ["deny", "read", "sudo"]
 
 #[test]
 fn a_deny_holds_for_every_method_list_and_spelling() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let (node, root) = (&cluster.nodes[0], cluster.root.as_str());
     let secrets = ["denied/one", "shut/one", "exact", "any/segment", "globular/one", "mixed/one", "open/one"];
     for secret in secrets {
@@ -94,7 +94,7 @@ path "sys/policies/acl/Admin"  { capabilities = ["deny"] }
 
 #[test]
 fn a_deny_holds_for_old_paths_other_letters_and_values_in_lists() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let (node, root) = (&cluster.nodes[0], cluster.root.as_str());
     let token = token_with(node, root, "system", SYSTEM_RULES);
     let other = super::token(node, root, &json!({ "policies": ["default"] }));
@@ -130,7 +130,7 @@ path "auth/approle/role/+/secret-id" { capabilities = ["deny"] }
 
 #[test]
 fn a_slash_does_not_avoid_a_deny_on_secret_ids() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let (node, root) = (&cluster.nodes[0], cluster.root.as_str());
     assert_eq!(node.http("POST", "sys/auth/approle", root, &json!({ "type": "approle" })).status, 204);
     assert_eq!(node.http("POST", "auth/approle/role/web", root, &json!({})).status, 204);
@@ -143,7 +143,7 @@ fn a_slash_does_not_avoid_a_deny_on_secret_ids() {
 
 #[test]
 fn the_path_of_one_setting_changes_no_other_setting() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let (node, root) = (&cluster.nodes[0], cluster.root.as_str());
     let write = |path: &str, body: serde_json::Value| node.http("POST", path, root, &body).status;
     let read = |path: &str| node.http("GET", path, root, &json!({})).ok()["data"].clone();
@@ -171,7 +171,7 @@ fn the_path_of_one_setting_changes_no_other_setting() {
 
 #[test]
 fn the_body_names_no_other_lease_than_the_path() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let (node, root) = (&cluster.nodes[0], cluster.root.as_str());
     let token = token_with(node, root, "own", "path \"sys/leases/revoke/own/*\" { capabilities = [\"update\"] }");
     let revoke =

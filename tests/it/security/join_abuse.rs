@@ -9,13 +9,13 @@ use bytes::Bytes;
 use holdfast::node::admit::JoinReply;
 use holdfast::raft::identity::Identity;
 use holdfast::raft::join::decode;
-use holdfast::raft::transport::{Kind, Transport, TransportConfig};
+use holdfast::raft::transport::{MessageKind, Transport, TransportConfig};
 use holdfast::runtime::Runtime;
 use serde_json::json;
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpSocket;
 
-use crate::support::{Cluster, Shape, call, until};
+use crate::support::{Cluster, ExtraConfig, call, poll_until};
 
 /// Creates a node with its own key that belongs to no cluster and speaks the cluster protocol.
 async fn stranger(folder: &std::path::Path, port: u16) -> Transport {
@@ -36,7 +36,7 @@ async fn from_elsewhere(port: u16) -> std::io::Result<tokio::net::TcpStream> {
 
 #[test]
 fn strangers_must_prove_themselves_and_learn_nothing() {
-    let mut cluster = Cluster::formed(1);
+    let mut cluster = Cluster::start_ready(1);
     let port = cluster.ports.next();
     let target = format!("127.0.0.1:{}", cluster.nodes[0].cluster);
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
@@ -48,8 +48,9 @@ fn strangers_must_prove_themselves_and_learn_nothing() {
             async move { stranger.join_call(&target, kind, body, Duration::from_secs(3)).await }
         };
         // Strangers may send only these kinds. All others are refused, whatever the contents, and so is every new kind.
-        let for_strangers = [Kind::Ping, Kind::JoinChallenge, Kind::JoinAnswer, Kind::Activate];
-        for kind in (0..=u8::MAX).filter_map(Kind::from_u8).filter(|kind| !for_strangers.contains(kind)) {
+        let for_strangers =
+            [MessageKind::Ping, MessageKind::JoinChallenge, MessageKind::JoinAnswer, MessageKind::Activate];
+        for kind in (0..=u8::MAX).filter_map(MessageKind::from_u8).filter(|kind| !for_strangers.contains(kind)) {
             for body in [&b""[..], &[0; 64], &[255; 64]] {
                 let answer = ask(kind, body).await;
                 assert!(answer.is_err(), "{kind:?} was served: {answer:?}");
@@ -58,12 +59,12 @@ fn strangers_must_prove_themselves_and_learn_nothing() {
         // The cluster refuses answers without a proof, and messages that are longer than any message of a join.
         let long = vec![7; 300 << 10];
         for body in [&b""[..], &[0; 300], &long] {
-            let _ = ask(Kind::JoinChallenge, body).await;
-            let granted = ask(Kind::JoinAnswer, body).await.map(|reply| decode::<JoinReply>(&reply.body));
+            let _ = ask(MessageKind::JoinChallenge, body).await;
+            let granted = ask(MessageKind::JoinAnswer, body).await.map(|reply| decode::<JoinReply>(&reply.body));
             assert!(!matches!(granted, Ok(Ok(JoinReply::Granted(_)))), "{granted:?}");
         }
         // The cluster refuses the stranger as a member.
-        assert!(stranger.introduce(&target).await.is_err());
+        assert!(stranger.discover_peer(&target).await.is_err());
     });
     // The same over HTTP: anyone gets a challenge, but it is useless without the shares.
     let node = &cluster.nodes[0];
@@ -88,11 +89,11 @@ fn strangers_must_prove_themselves_and_learn_nothing() {
 
 #[test]
 fn a_flood_of_joins_uses_bounded_memory_and_blocks_no_node() {
-    let mut cluster = Cluster::prepare(2, &Shape::default());
+    let mut cluster = Cluster::prepare(2, &ExtraConfig::default());
     cluster.nodes[0].start();
     cluster.init(3, 2);
     cluster.unseal(&cluster.nodes[0]);
-    until("active", 20, || (cluster.nodes[0].health() == 200).then_some(()));
+    poll_until("active", 20, || (cluster.nodes[0].health() == 200).then_some(()));
     let port = cluster.ports.next();
     let (api, target) = (cluster.nodes[0].api, cluster.nodes[0].cluster);
     let folder = cluster.folder.path().join("stranger");
@@ -115,14 +116,13 @@ fn a_flood_of_joins_uses_bounded_memory_and_blocks_no_node() {
                         let _ = stream.write_all(hello).await;
                         held.push(stream);
                     }
-                    let calls =
-                        (0..20).map(|_| {
-                            let at = format!("127.0.0.1:{target}");
-                            let (stranger, body) = (stranger.clone(), Bytes::from(vec![1; 100 << 10]));
-                            async move {
-                                stranger.join_call(&at, Kind::JoinChallenge, body, Duration::from_millis(300)).await
-                            }
-                        });
+                    let calls = (0..20).map(|_| {
+                        let at = format!("127.0.0.1:{target}");
+                        let (stranger, body) = (stranger.clone(), Bytes::from(vec![1; 100 << 10]));
+                        async move {
+                            stranger.join_call(&at, MessageKind::JoinChallenge, body, Duration::from_millis(300)).await
+                        }
+                    });
                     futures_util::future::join_all(calls).await;
                     counted.fetch_add(120, Ordering::Relaxed);
                     if held.len() > 2000 {
@@ -147,7 +147,7 @@ fn a_flood_of_joins_uses_bounded_memory_and_blocks_no_node() {
             });
         }
         let flooded = std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| {
-            until("the flood runs", 20, || (counted.load(Ordering::Relaxed) > 500).then_some(()));
+            poll_until("the flood runs", 20, || (counted.load(Ordering::Relaxed) > 500).then_some(()));
             cluster.nodes[1].start();
             cluster.unseal(&cluster.nodes[1]);
             cluster.wait_for_voters(2);

@@ -4,8 +4,8 @@
 use serde_json::{Value, json};
 
 use super::{endpoints, ends_the_run, send};
-use crate::support::node::tree;
-use crate::support::{Cluster, Node, Shape, until};
+use crate::support::node::list_tree;
+use crate::support::{Cluster, ExtraConfig, Node, poll_until};
 
 /// A text in each secret of this test.
 const MARK: &str = "canary7f3a9e";
@@ -13,9 +13,9 @@ const MARK: &str = "canary7f3a9e";
 #[tokio::test]
 async fn the_lease_of_a_wrapped_lookup_does_not_name_the_token() {
     use holdfast::logical::Operation::{List, Read};
-    let node = crate::support::local::Local::start().await;
-    let (token, _) = node.token(&node.root, json!({})).await;
-    let wrapping = node.wrapped(Read, &format!("auth/token/lookup/{token}"), &node.root, json!({})).await;
+    let node = crate::support::local::LocalNode::start().await;
+    let (token, _) = node.create_token(&node.root, json!({})).await;
+    let wrapping = node.call_wrapped(Read, &format!("auth/token/lookup/{token}"), &node.root, json!({})).await;
     let listed = node.call(List, "sys/leases/lookup/auth/token/lookup/", &node.root, json!({})).await;
     assert_eq!(listed.expect("a list").data.expect("its names")["keys"], json!(["[hidden]/"]));
     assert!(!node.write("sys/wrapping/lookup", json!({ "token": wrapping })).await.to_string().contains(&token));
@@ -23,12 +23,12 @@ async fn the_lease_of_a_wrapped_lookup_does_not_name_the_token() {
 
 #[test]
 fn marked_secrets_do_not_leak() {
-    let shape = Shape {
+    let shape = ExtraConfig {
         top: "log_level = \"trace\"\ntelemetry {\n  prometheus_retention_time = \"1h\"\n  disable_hostname = true\n}"
             .into(),
-        ..Shape::default()
+        ..ExtraConfig::default()
     };
-    let mut cluster = Cluster::formed_as(1, &shape);
+    let mut cluster = Cluster::start_ready_with(1, &shape);
     let root = cluster.root.clone();
     let node = &cluster.nodes[0];
     // Marks a token's id, a value, a wrapped answer, a token's metadata, and names that are data.
@@ -115,7 +115,7 @@ fn marked_secrets_do_not_leak() {
     // Values, keys of values, metadata and tokens are not.
     let files_with = |marks: &[String]| {
         let patterns = marks.iter().flat_map(|mark| ["-e", mark.as_str()]);
-        let found = std::process::Command::new("grep").args(["-rlaF"]).args(patterns).arg(node.data()).output();
+        let found = std::process::Command::new("grep").args(["-rlaF"]).args(patterns).arg(node.data_dir()).output();
         String::from_utf8_lossy(&found.expect("grep").stdout).into_owned()
     };
     assert_eq!(files_with(&marks), "");
@@ -146,11 +146,11 @@ fn holds(content: &[u8], mark: &[u8]) -> bool {
 
 #[test]
 fn the_client_does_not_reveal_its_token() {
-    let mut cluster = Cluster::prepare(1, &Shape::default());
+    let mut cluster = Cluster::prepare(1, &ExtraConfig::default());
     cluster.nodes[0].start();
     cluster.init(1, 1);
     cluster.unseal(&cluster.nodes[0]);
-    until("active", 20, || (cluster.nodes[0].health() == 200).then_some(()));
+    poll_until("active", 20, || (cluster.nodes[0].health() == 200).then_some(()));
     let node = &cluster.nodes[0];
     let home = cluster.folder.path().join("home");
     std::fs::create_dir(&home).expect("a folder");
@@ -193,7 +193,7 @@ fn the_client_does_not_reveal_its_token() {
     let (ok, output) = run(&["login", "-no-print", "-"], &cluster.root, "", &node.address());
     assert!(ok, "{}", text(&output));
     assert!(!text(&output).contains(&cluster.root), "{}", text(&output));
-    let files: Vec<_> = tree(&home).into_iter().filter(|path| path.is_file()).collect();
+    let files: Vec<_> = list_tree(&home).into_iter().filter(|path| path.is_file()).collect();
     assert_eq!(files, [home.join(".vault-token")]);
     use std::os::unix::fs::PermissionsExt;
     let mode = std::fs::metadata(&files[0]).expect("a file").permissions().mode() & 0o777;

@@ -17,7 +17,7 @@ mod unseal_interference;
 
 use serde_json::{Value, json};
 
-use crate::support::{Answer, Node, call};
+use crate::support::{HttpResponse, Node, call};
 
 /// Writes a policy and creates a token that has only this policy.
 #[track_caller]
@@ -33,7 +33,7 @@ fn token(node: &Node, parent: &str, wish: &Value) -> String {
 }
 
 /// Sends a request with any bytes as its body.
-fn send(node: &Node, method: &str, path: &str, token: &str, body: &[u8]) -> Answer {
+fn send(node: &Node, method: &str, path: &str, token: &str, body: &[u8]) -> HttpResponse {
     let patch = [("Content-Type", "application/merge-patch+json"), ("X-Vault-Token", token)];
     let headers = if method == "PATCH" { &patch[..] } else { &patch[1..] };
     let headers = if token.is_empty() { &headers[..headers.len() - 1] } else { headers };

@@ -43,7 +43,7 @@ fn is_root(node: &Node, token: &str) -> bool {
 
 #[test]
 fn no_spelling_of_root_grants_root() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let (node, root) = (&cluster.nodes[0], cluster.root.as_str());
     let maker = token_with(
         node,
@@ -106,7 +106,7 @@ fn no_spelling_of_root_grants_root() {
 
 #[test]
 fn all_spellings_of_a_policys_name_mean_the_same_policy() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let (node, root) = (&cluster.nodes[0], cluster.root.as_str());
     assert!(cluster.put(0, "app", "x"));
     // The name is written with one spelling, granted with a second and deleted with a third.

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::json;
 
-use crate::support::{Cluster, Shape, until};
+use crate::support::{Cluster, ExtraConfig, poll_until};
 
 /// Answers every request with the same text and keeps the requests.
 fn listener(port: u16, answer: String) -> Arc<Mutex<Vec<String>>> {
@@ -27,7 +27,7 @@ fn listener(port: u16, answer: String) -> Arc<Mutex<Vec<String>>> {
 
 #[test]
 fn a_join_follows_no_redirect_of_its_target() {
-    let mut cluster = Cluster::prepare(1, &Shape::default());
+    let mut cluster = Cluster::prepare(1, &ExtraConfig::default());
     // Uses every second port, because the port after a target's port is its cluster port.
     let [target, elsewhere, another] = std::array::from_fn(|_| (cluster.ports.next(), cluster.ports.next()).0);
     cluster.nodes[0].start();
@@ -52,7 +52,7 @@ fn a_join_follows_no_redirect_of_its_target() {
     let body = json!({ "leader_api_addr": format!("http://127.0.0.1:{another}") });
     let answer = node.http("POST", "sys/storage/raft/join", "", &body);
     assert!(answer.text().contains("403") && !answer.text().contains("canary"), "{}", answer.text());
-    until("the target got several requests", 20, || {
+    poll_until("the target got several requests", 20, || {
         (asked.lock().expect("a lock").iter().filter(|head| head.contains("bootstrap/challenge")).count() > 2)
             .then_some(())
     });

@@ -36,7 +36,7 @@ impl Drop for Ending<'_> {
 
 #[test]
 fn no_operation_panics_whatever_its_fields_are() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let (node, root) = (&cluster.nodes[0], cluster.root.as_str());
     assert!(cluster.put(0, "app", "kept"));
     let mut all = Vec::new();

@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-use crate::support::{Cluster, Node, call, until};
+use crate::support::{Cluster, Node, call, poll_until};
 
 /// Maximum memory of a server in these tests. An idle server uses less, and any attack of these tests would need more
 /// without the limits.
@@ -13,7 +13,7 @@ const PEAK_MIB: u64 = 448;
 
 #[test]
 fn json_bombs_are_refused_without_using_more_memory_than_their_length() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let node = &cluster.nodes[0];
     let mib = |part: &str| part.repeat((4 << 20) / part.len());
     let objects = || (0..90_000).map(|number| format!("\"k{number}\":{{}},")).collect::<String>();
@@ -51,7 +51,7 @@ fn json_bombs_are_refused_without_using_more_memory_than_their_length() {
 
 #[test]
 fn headers_connections_and_unread_answers_use_bounded_memory() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let node = &cluster.nodes[0];
     let connect = || {
         let stream = TcpStream::connect(("127.0.0.1", node.api)).expect("a connection");
@@ -97,7 +97,7 @@ fn headers_connections_and_unread_answers_use_bounded_memory() {
     drop(held);
     println!("{connections} connections");
     // The server frees all of this.
-    until("the connections are gone", 20, || {
+    poll_until("the connections are gone", 20, || {
         let figures = node.get("sys/metrics?format=prometheus", &cluster.root).text();
         let open = figures.lines().find(|line| line.contains("connections") && !line.starts_with('#'))?.to_string();
         let count: f64 = open.split_whitespace().last()?.parse().ok()?;
@@ -107,7 +107,7 @@ fn headers_connections_and_unread_answers_use_bounded_memory() {
 
 #[test]
 fn announced_bodies_that_never_arrive_block_no_other_client() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let node = &cluster.nodes[0];
     // Together, the bodies would exceed the memory for all small bodies.
     let held: Vec<TcpStream> = (0..1200)
@@ -138,11 +138,11 @@ fn calm(node: &Node, cluster: &Cluster) {
 
 #[test]
 fn slow_and_silent_clients_are_disconnected() {
-    let shape = crate::support::Shape {
+    let shape = crate::support::ExtraConfig {
         listener: "http_idle_timeout = \"1s\"\n  max_request_duration = \"2s\"".into(),
-        ..crate::support::Shape::default()
+        ..crate::support::ExtraConfig::default()
     };
-    let cluster = Cluster::formed_as(1, &shape);
+    let cluster = Cluster::start_ready_with(1, &shape);
     let node = &cluster.nodes[0];
     for (what, sent) in [
         ("nothing", ""),

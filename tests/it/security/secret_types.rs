@@ -57,7 +57,7 @@ fn secret_types_neither_compare_nor_print_nor_serialize() {
         ("ClusterKey", has!(ClusterKey)),
         ("Salt", has!(Salt)),
         ("UnsealProgress", has!(UnsealProgress)),
-        ("seal::Init", has!(seal::Init)),
+        ("seal::Init", has!(seal::InitResult)),
     ] {
         assert_eq!(has, (false, false, false, false), "{name}: Debug, Display, PartialEq, Serialize");
     }

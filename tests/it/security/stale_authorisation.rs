@@ -11,7 +11,7 @@ const DENY: &str = "path \"secret/data/app\" { capabilities = [\"deny\"] }";
 
 #[test]
 fn revoked_rights_end_on_all_nodes_at_once() {
-    let cluster = Cluster::formed(3);
+    let cluster = Cluster::start_ready(3);
     let root = cluster.root.as_str();
     assert!(cluster.put(0, "app", "x"));
     let status = |node: usize, token: &str| cluster.nodes[node].get("secret/data/app", token).status;

@@ -4,11 +4,11 @@ use serde_json::{Value, json};
 
 use super::{token, token_with};
 use crate::support::Cluster;
-use crate::support::cluster::kv2;
+use crate::support::cluster::kv2_mount_body;
 
 #[test]
 fn a_token_without_rights_reaches_only_itself() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let (node, root) = (&cluster.nodes[0], cluster.root.as_str());
     let made = node.http("POST", "auth/token/create", root, &json!({ "policies": ["default"], "ttl": "1h" })).ok();
     let (victim, accessor) = (made["auth"]["client_token"].clone(), made["auth"]["accessor"].clone());
@@ -58,19 +58,19 @@ fn a_token_without_rights_reaches_only_itself() {
 
 #[test]
 fn deleted_data_does_not_come_back_with_its_name() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let (node, root) = (&cluster.nodes[0], cluster.root.as_str());
     // A new mount, or a moved one, does not see the data of the old mount at the same path.
     assert!(cluster.put(0, "app", "old"));
     node.http("DELETE", "sys/mounts/secret", root, &Value::Null).ok();
-    node.http("POST", "sys/mounts/secret", root, &kv2()).ok();
+    node.http("POST", "sys/mounts/secret", root, &kv2_mount_body()).ok();
     assert_eq!(cluster.read(0, "app"), None);
     assert_eq!(node.http("LIST", "secret/metadata", root, &Value::Null).status, 404);
     // A revoked token with a custom id is created again. It must not get any data of the first one.
     let wish = json!({ "id": "again", "policies": ["root"], "ttl": "1h" });
     let mut orphans: Vec<String> = Vec::new();
     for round in 0..6 {
-        crate::support::until("the id may be used again", 10, || {
+        crate::support::poll_until("the id may be used again", 10, || {
             let made = node.http("POST", "auth/token/create", root, &wish).status == 200;
             for child in &orphans {
                 assert_eq!(

@@ -7,7 +7,7 @@ use crate::support::{Cluster, call};
 
 #[test]
 fn a_request_that_fails_issues_no_token() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let (node, root) = (&cluster.nodes[0], cluster.root.as_str());
     let maker = token_with(node, root, "maker", "path \"auth/token/create\" { capabilities = [\"update\"] }");
     let limited = super::token(node, root, &json!({ "policies": ["root"], "num_uses": 50, "ttl": "1h" }));
@@ -75,7 +75,7 @@ fn a_request_that_fails_issues_no_token() {
 
 #[test]
 fn clients_cannot_call_internal_operations() {
-    let cluster = Cluster::formed(1);
+    let cluster = Cluster::start_ready(1);
     let (node, root) = (&cluster.nodes[0], cluster.root.as_str());
     let default = super::token(node, root, &json!({ "policies": ["default"] }));
     // Methods and headers that might select an internal operation or another caller.

@@ -4,11 +4,11 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, Shape, until};
+use crate::support::{Cluster, ExtraConfig, poll_until};
 
 #[test]
 fn clients_without_shares_and_token_cannot_seal_or_unseal() {
-    let mut cluster = Cluster::prepare(1, &Shape::default());
+    let mut cluster = Cluster::prepare(1, &ExtraConfig::default());
     cluster.nodes[0].start();
     cluster.init(3, 2);
     let node = &cluster.nodes[0];
@@ -36,7 +36,7 @@ fn clients_without_shares_and_token_cannot_seal_or_unseal() {
     }
     unseal(&json!({ "reset": true })).ok();
     cluster.unseal(node);
-    until("active", 20, || (node.health() == 200).then_some(()));
+    poll_until("active", 20, || (node.health() == 200).then_some(()));
 
     // While the node is unsealed, none of these requests may seal it, reveal a share or start an attempt.
     for body in [json!({ "reset": true }), json!({ "key": cluster.shares[0] }), json!({ "key": "00".repeat(33) })] {
@@ -173,12 +173,12 @@ fn a_rekey_attempt_is_protected_and_a_listener_can_disable_it() {
 
 /// Starts an active node with an additional listener that has this line of configuration. Returns the listener's port.
 fn with_listener(line: &str) -> (Cluster, u16) {
-    let mut cluster = Cluster::prepare(1, &Shape::default());
+    let mut cluster = Cluster::prepare(1, &ExtraConfig::default());
     let port = cluster.add_listener(&format!("tls_disable = true\n {line}"));
     cluster.nodes[0].start();
     cluster.init(3, 2);
     cluster.unseal(&cluster.nodes[0]);
-    until("active", 20, || (cluster.nodes[0].health() == 200).then_some(()));
+    poll_until("active", 20, || (cluster.nodes[0].health() == 200).then_some(()));
     (cluster, port)
 }
 

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::json;
 
-use super::{Cluster, until};
+use super::{Cluster, poll_until};
 
 /// A running agent. It is killed when it is dropped. Its log is printed if the test failed.
 pub struct Agent {
@@ -41,8 +41,8 @@ impl Agent {
 
     /// Waits until the agent accepts connections on a port.
     #[track_caller]
-    pub fn wait_for(&mut self, port: u16) {
-        until("the agent listens", 20, || {
+    pub fn wait_for_port(&mut self, port: u16) {
+        poll_until("the agent listens", 20, || {
             if let Some(status) = self.child.try_wait().expect("a child") {
                 panic!("the agent ended with {status}:\n{}", self.log());
             }
@@ -55,13 +55,13 @@ impl Agent {
     pub fn terminate(&mut self) -> Option<i32> {
         let pid = i32::try_from(self.child.id()).ok().and_then(Pid::from_raw).expect("a process id");
         kill_process(pid, Signal::TERM).expect("it runs");
-        self.wait_until_it_ends()
+        self.wait_for_exit()
     }
 
     /// Waits until the agent ends by itself and returns its exit code.
     #[track_caller]
-    pub fn wait_until_it_ends(&mut self) -> Option<i32> {
-        until("the agent ends", 40, || self.child.try_wait().expect("a child")).code()
+    pub fn wait_for_exit(&mut self) -> Option<i32> {
+        poll_until("the agent ends", 40, || self.child.try_wait().expect("a child")).code()
     }
 
     /// Returns the output of all agents in this folder.
@@ -83,7 +83,7 @@ impl Drop for Agent {
 }
 
 /// Creates an AppRole whose tokens have these rules. Returns the `auto_auth` method for an agent in `folder`.
-pub fn approle(cluster: &Cluster, folder: &Path, rules: &str) -> String {
+pub fn create_approle(cluster: &Cluster, folder: &Path, rules: &str) -> String {
     let write = |path: &str, body| cluster.active().http("POST", path, &cluster.root, &body).ok();
     write("sys/auth/approle", json!({ "type": "approle" }));
     write("sys/policies/acl/agent", json!({ "policy": rules }));

@@ -27,14 +27,14 @@ pub struct Output {
 impl Output {
     /// Returns the standard output of a command that must have succeeded.
     #[track_caller]
-    pub fn ok(&self) -> &str {
+    pub fn expect_success(&self) -> &str {
         assert!(self.code == 0, "{self}");
         &self.stdout
     }
 
     /// Returns the standard error of a command that must have failed with this exit code.
     #[track_caller]
-    pub fn fails(&self, code: i32) -> &str {
+    pub fn expect_failure(&self, code: i32) -> &str {
         assert!(self.code == code, "expected exit code {code}: {self}");
         &self.stderr
     }
@@ -42,7 +42,7 @@ impl Output {
     /// Returns the standard output as JSON.
     #[track_caller]
     pub fn json(&self) -> serde_json::Value {
-        serde_json::from_str(self.ok()).unwrap_or_else(|error| panic!("{error}: {self}"))
+        serde_json::from_str(self.expect_success()).unwrap_or_else(|error| panic!("{error}: {self}"))
     }
 }
 
@@ -72,7 +72,7 @@ impl Bao {
     }
 
     /// Uses another client, such as ours or Vault's.
-    pub fn by(self, program: &Path) -> Bao {
+    pub fn with_program(self, program: &Path) -> Bao {
         Bao { program: Some(program.into()), ..self }
     }
 
@@ -84,17 +84,17 @@ impl Bao {
     /// Runs a command. The words of `line` are separated by spaces.
     #[track_caller]
     pub fn run(&self, line: &str) -> Output {
-        self.args(&line.split_whitespace().collect::<Vec<_>>(), "")
+        self.run_args(&line.split_whitespace().collect::<Vec<_>>(), "")
     }
 
     /// Runs a command with this text on its standard input.
     #[track_caller]
-    pub fn feed(&self, line: &str, input: &str) -> Output {
-        self.args(&line.split_whitespace().collect::<Vec<_>>(), input)
+    pub fn run_with_stdin(&self, line: &str, input: &str) -> Output {
+        self.run_args(&line.split_whitespace().collect::<Vec<_>>(), input)
     }
 
     #[track_caller]
-    pub fn args(&self, args: &[&str], input: &str) -> Output {
+    pub fn run_args(&self, args: &[&str], input: &str) -> Output {
         let mut command = Command::new(self.program.as_deref().unwrap_or_else(|| binary()));
         command
             .env_clear()

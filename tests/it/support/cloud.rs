@@ -12,17 +12,17 @@ use std::sync::{Arc, Mutex};
 
 use serde_json::{Value, json};
 
-use super::http::raw;
+use super::http::send_raw;
 use super::ports::Ports;
 use super::programs::find;
-use super::{Answer, bao, until};
+use super::{HttpResponse, bao, poll_until};
 
 struct Program(Child);
 
 impl Program {
     /// Fails if the program has ended: then another program answers on its port.
     #[track_caller]
-    fn must_run(&mut self) {
+    fn assert_running(&mut self) {
         let ended = self.0.try_wait().expect("a child");
         assert!(ended.is_none(), "it ended with {ended:?}: is its port taken?");
     }
@@ -47,7 +47,7 @@ impl Relay {
     /// Starts a relay from one port to another.
     pub fn start(port: u16, to: u16) -> Relay {
         let relay = Relay { port, to, listening: Arc::default(), open: Arc::default() };
-        relay.mend();
+        relay.reconnect();
         relay
     }
 
@@ -60,15 +60,15 @@ impl Relay {
         self.listening.store(false, Ordering::SeqCst);
         // This connection wakes the listener, which then notices the change.
         drop(TcpStream::connect(("127.0.0.1", self.port)));
-        until("the port is closed", 10, || TcpStream::connect(("127.0.0.1", self.port)).is_err().then_some(()));
+        poll_until("the port is closed", 10, || TcpStream::connect(("127.0.0.1", self.port)).is_err().then_some(()));
         for stream in self.open.lock().expect("no panic").drain(..) {
             let _ = stream.shutdown(Shutdown::Both);
         }
     }
 
     /// Forwards connections again.
-    pub fn mend(&self) {
-        let listener = until("the port is free", 10, || TcpListener::bind(("127.0.0.1", self.port)).ok());
+    pub fn reconnect(&self) {
+        let listener = poll_until("the port is free", 10, || TcpListener::bind(("127.0.0.1", self.port)).ok());
         self.listening.store(true, Ordering::SeqCst);
         let (to, listening, open) = (self.to, Arc::clone(&self.listening), Arc::clone(&self.open));
         std::thread::spawn(move || {
@@ -112,8 +112,8 @@ impl Moto {
         command.env_clear().env("PATH", "/usr/bin:/bin").env("HOME", folder).env("AWS_EC2_METADATA_DISABLED", "true");
         command.stdout(output.try_clone().expect("a file")).stderr(output);
         let mut process = Program(command.spawn().expect("`moto` is there: run `ci/setup --tests`"));
-        until("moto answers", 60, || {
-            process.must_run();
+        poll_until("moto answers", 60, || {
+            process.assert_running();
             TcpStream::connect(("127.0.0.1", port)).ok().map(drop)
         });
         Moto { port, _process: process }
@@ -130,22 +130,22 @@ impl Moto {
              Signature=0\r\nContent-Length: {}\r\n\r\n",
             body.len()
         );
-        raw(self.port, &[head.as_bytes(), body.as_bytes()].concat()).expect("an answer").ok()
+        send_raw(self.port, &[head.as_bytes(), body.as_bytes()].concat()).expect("an answer").ok()
     }
 
     /// Sends a request to its S3. `target` is `/bucket/name?query`.
     #[track_caller]
-    pub fn s3(&self, method: &str, target: &str) -> Answer {
+    pub fn call_s3(&self, method: &str, target: &str) -> HttpResponse {
         let scope = "Credential=test/20260101/us-east-1/s3/aws4_request";
         let head = format!(
             "{method} {target} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Length: 0\r\nConnection: close\r\nAuthorization: \
              AWS4-HMAC-SHA256 {scope}, SignedHeaders=host, Signature=0\r\n\r\n"
         );
-        raw(self.port, head.as_bytes()).expect("an answer")
+        send_raw(self.port, head.as_bytes()).expect("an answer")
     }
 
     /// Creates a key and returns its ARN.
-    pub fn key(&self) -> String {
+    pub fn create_key(&self) -> String {
         let made = self.call("CreateKey", &json!({}));
         made["KeyMetadata"]["Arn"].as_str().expect("an ARN").to_string()
     }
@@ -172,40 +172,40 @@ impl TransitServer {
         command.stdout(output.try_clone().expect("a file")).stderr(output);
         let mut server = TransitServer { port, root, process: Program(command.spawn().expect("the peer starts")) };
         let mount = json!({ "type": "transit" });
-        until("the peer serves", 60, || {
-            server.process.must_run();
-            (server.ask("POST", "sys/mounts/transit", &mount).status == 204).then_some(())
+        poll_until("the peer serves", 60, || {
+            server.process.assert_running();
+            (server.call("POST", "sys/mounts/transit", &mount).status == 204).then_some(())
         });
         server
     }
 
     /// Sends a request with the root token. Returns an answer with status 0 if there is none.
-    pub fn ask(&self, method: &str, path: &str, body: &Value) -> Answer {
+    pub fn call(&self, method: &str, path: &str, body: &Value) -> HttpResponse {
         let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
         super::call(self.port, method, path, &[("X-Vault-Token", &self.root)], &body).unwrap_or_default()
     }
 
     /// Creates a token that allows only what a seal needs for a key.
-    pub fn token_for(&self, key: &str) -> String {
+    pub fn create_seal_token(&self, key: &str) -> String {
         let rules = ["encrypt", "decrypt"]
             .map(|verb| format!("path \"transit/{verb}/{key}\" {{ capabilities = [\"update\"] }}\n"));
-        self.ask("PUT", "sys/policies/acl/unseal", &json!({ "policy": rules.concat() })).ok();
+        self.call("PUT", "sys/policies/acl/unseal", &json!({ "policy": rules.concat() })).ok();
         let wish = json!({ "policies": ["unseal"], "period": "24h", "no_parent": true });
-        let made = self.ask("POST", "auth/token/create", &wish).ok();
+        let made = self.call("POST", "auth/token/create", &wish).ok();
         made["auth"]["client_token"].as_str().expect("a token").to_string()
     }
 }
 
 /// A request to a simulated service.
 #[derive(Clone, Debug)]
-pub struct Asked {
+pub struct MockRequest {
     /// Method, path and query.
     pub line: String,
     pub headers: Vec<(String, String)>,
     pub body: String,
 }
 
-impl Asked {
+impl MockRequest {
     /// Returns a header by its lower-case name, or an empty text if it is missing.
     pub fn header(&self, name: &str) -> &str {
         self.headers.iter().find(|(known, _)| known == name).map_or("", |(_, value)| value)
@@ -218,14 +218,14 @@ impl Asked {
 }
 
 /// Starts a service that answers each request with this function, and ends with the test's process.
-pub fn serve(port: u16, answer: impl Fn(&Asked) -> (u16, Value) + Send + Sync + 'static) {
+pub fn serve(port: u16, answer: impl Fn(&MockRequest) -> (u16, Value) + Send + Sync + 'static) {
     let listener = TcpListener::bind(("127.0.0.1", port)).expect("a free port");
     let answer = Arc::new(answer);
     std::thread::spawn(move || {
         for stream in listener.incoming().flatten() {
             let answer = Arc::clone(&answer);
             std::thread::spawn(move || {
-                let Some(asked) = read(&stream) else { return };
+                let Some(asked) = read_request(&stream) else { return };
                 let (status, body) = answer(&asked);
                 let body = body.to_string();
                 let length = body.len();
@@ -238,7 +238,7 @@ pub fn serve(port: u16, answer: impl Fn(&Asked) -> (u16, Value) + Send + Sync + 
     });
 }
 
-fn read(stream: &TcpStream) -> Option<Asked> {
+fn read_request(stream: &TcpStream) -> Option<MockRequest> {
     let mut reader = BufReader::new(stream);
     let mut line = String::new();
     reader.read_line(&mut line).ok()?;
@@ -255,21 +255,21 @@ fn read(stream: &TcpStream) -> Option<Asked> {
     let length = headers.iter().find(|(name, _)| name == "content-length").and_then(|(_, value)| value.parse().ok());
     let mut body = vec![0; length.unwrap_or(0)];
     reader.read_exact(&mut body).ok()?;
-    Some(Asked { line, headers, body: String::from_utf8(body).ok()? })
+    Some(MockRequest { line, headers, body: String::from_utf8(body).ok()? })
 }
 
 /// Data that a test shares with its simulated service: a failure to return next, and the errors that the service found
 /// in requests.
 #[derive(Default)]
-pub struct Desk {
+pub struct MockState {
     failure: Mutex<Option<(u16, Value)>>,
-    wrong: Mutex<Vec<String>>,
-    plain: Mutex<Vec<Vec<u8>>>,
+    request_errors: Mutex<Vec<String>>,
+    plaintexts: Mutex<Vec<Vec<u8>>>,
 }
 
-impl Desk {
+impl MockState {
     /// Answers each request with this failure from now on. `None` ends the failure.
-    pub fn fail(&self, failure: Option<(u16, Value)>) {
+    pub fn set_failure(&self, failure: Option<(u16, Value)>) {
         *self.failure.lock().expect("no panic") = failure;
     }
 
@@ -279,26 +279,26 @@ impl Desk {
     }
 
     /// Notes an error in a request that the vendor's documentation does not allow, unless `is_right`.
-    pub fn check(&self, is_right: bool, what: impl Into<String>) {
+    pub fn check_request(&self, is_right: bool, what: impl Into<String>) {
         if !is_right {
-            self.wrong.lock().expect("no panic").push(what.into());
+            self.request_errors.lock().expect("no panic").push(what.into());
         }
     }
 
     /// Keeps a plain text that the service was asked to wrap.
-    pub fn saw(&self, plain: &[u8]) {
-        self.plain.lock().expect("no panic").push(plain.to_vec());
+    pub fn record_plaintext(&self, plain: &[u8]) {
+        self.plaintexts.lock().expect("no panic").push(plain.to_vec());
     }
 
     /// Returns all plain texts that the service was asked to wrap.
-    pub fn seen(&self) -> Vec<Vec<u8>> {
-        self.plain.lock().expect("no panic").clone()
+    pub fn plaintexts(&self) -> Vec<Vec<u8>> {
+        self.plaintexts.lock().expect("no panic").clone()
     }
 
     /// Checks that every request was as documented.
     #[track_caller]
-    pub fn all_were_right(&self) {
-        let wrong = self.wrong.lock().expect("no panic");
+    pub fn assert_requests_valid(&self) {
+        let wrong = self.request_errors.lock().expect("no panic");
         assert!(wrong.is_empty(), "{}", wrong.join("\n"));
     }
 }

@@ -6,12 +6,12 @@ use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use super::ports::Ports;
-use super::tls::Authority;
-use super::{Bao, Node, until};
+use super::tls::TestCa;
+use super::{Bao, Node, poll_until};
 
 /// Additional lines for the configuration.
 #[derive(Clone, Debug, Default)]
-pub struct Shape {
+pub struct ExtraConfig {
     pub top: String,
     pub storage: String,
     /// Uses the guide's timeouts, which are the shortest. The default timeouts are for a busy machine.
@@ -31,7 +31,7 @@ pub struct Cluster {
 
 impl Cluster {
     /// Creates nodes with their configuration files, without starting them.
-    pub fn prepare(count: usize, shape: &Shape) -> Cluster {
+    pub fn prepare(count: usize, shape: &ExtraConfig) -> Cluster {
         let mut ports = Ports::reserve();
         let folder = tempfile::Builder::new().prefix("holdfast-it-").tempdir().expect("a folder");
         let mut nodes = Vec::new();
@@ -41,13 +41,13 @@ impl Cluster {
         }
         let targets: Vec<(String, String)> = nodes.iter().map(|node| (node.name.clone(), node.address())).collect();
         for node in &nodes {
-            std::fs::write(node.config(), config(node, &targets, shape)).expect("a file");
+            std::fs::write(node.config_path(), format_config(node, &targets, shape)).expect("a file");
         }
         Cluster { nodes, shares: Vec::new(), threshold: 0, root: String::new(), ports, folder }
     }
 
     /// Starts nodes without initialising them.
-    pub fn start(count: usize, shape: &Shape) -> Cluster {
+    pub fn start(count: usize, shape: &ExtraConfig) -> Cluster {
         let mut cluster = Cluster::prepare(count, shape);
         for node in &mut cluster.nodes {
             node.start();
@@ -56,44 +56,44 @@ impl Cluster {
     }
 
     /// Creates a running cluster that is initialised and unsealed. All nodes are voters, and KV v2 is at `secret/`.
-    pub fn formed(count: usize) -> Cluster {
-        Cluster::formed_as(count, &Shape::default())
+    pub fn start_ready(count: usize) -> Cluster {
+        Cluster::start_ready_with(count, &ExtraConfig::default())
     }
 
-    /// Does the same as [`Cluster::formed`] with the shortest timeouts.
-    pub fn formed_quick(count: usize) -> Cluster {
-        Cluster::formed_as(count, &Shape { quick: true, ..Shape::default() })
+    /// Does the same as [`Cluster::start_ready`] with the shortest timeouts.
+    pub fn start_ready_quick(count: usize) -> Cluster {
+        Cluster::start_ready_with(count, &ExtraConfig { quick: true, ..ExtraConfig::default() })
     }
 
-    /// Does the same as [`Cluster::formed`] with additional lines of configuration.
-    pub fn formed_as(count: usize, shape: &Shape) -> Cluster {
+    /// Does the same as [`Cluster::start_ready`] with additional lines of configuration.
+    pub fn start_ready_with(count: usize, shape: &ExtraConfig) -> Cluster {
         let mut cluster = Cluster::start(count, shape);
         cluster.init(3, 2);
         cluster.unseal_all();
         cluster.wait_for_voters(count);
-        cluster.active().http("POST", "sys/mounts/secret", &cluster.root, &kv2()).ok();
+        cluster.active().http("POST", "sys/mounts/secret", &cluster.root, &kv2_mount_body()).ok();
         cluster
     }
 
     /// Creates another node without starting it. It has the configuration of the first node with these `retry_join`
     /// blocks.
-    pub fn another(&mut self, name: &str, targets: &str) -> Node {
+    pub fn prepare_extra_node(&mut self, name: &str, targets: &str) -> Node {
         let node = Node::new(name, self.folder.path().join(name), self.ports.next(), self.ports.next());
         let first = &self.nodes[0];
-        let text = std::fs::read_to_string(first.config()).expect("a file");
+        let text = std::fs::read_to_string(first.config_path()).expect("a file");
         let text = text
             .replace(&first.name, name)
             .replace(&format!(":{}", first.api), &format!(":{}", node.api))
             .replace(&format!(":{}", first.cluster), &format!(":{}", node.cluster))
             .replace("performance_multiplier", &format!("{targets}\n  performance_multiplier"));
-        std::fs::write(node.config(), text).expect("a file");
+        std::fs::write(node.config_path(), text).expect("a file");
         node
     }
 
     /// Adds a listener with these lines to the first node, which must not run yet. Returns the listener's port.
     pub fn add_listener(&mut self, lines: &str) -> u16 {
         let (port, other) = (self.ports.next(), self.ports.next());
-        let config = self.nodes[0].config();
+        let config = self.nodes[0].config_path();
         let text = std::fs::read_to_string(&config).expect("a file");
         let more = format!(
             "listener \"tcp\" {{\n address = \"127.0.0.1:{port}\"\n cluster_address = \"127.0.0.1:{other}\"\n {lines}\n}}\n"
@@ -105,7 +105,7 @@ impl Cluster {
     /// Does the same as [`Cluster::add_listener`] with TLS. Also returns the path of the CA certificate.
     pub fn add_tls_listener(&mut self) -> (u16, PathBuf) {
         let tls = self.folder.path().join("tls");
-        let ca = Authority::new("test CA").write(&tls, "vault");
+        let ca = TestCa::new("test CA").write_files(&tls, "vault");
         let files = format!("tls_cert_file = \"{0}/vault.crt\"\n tls_key_file = \"{0}/vault.key\"", tls.display());
         (self.add_listener(&files), ca)
     }
@@ -121,7 +121,7 @@ impl Cluster {
 
     /// Enters shares on a node until it accepts no more. Returns its last answer.
     #[track_caller]
-    pub fn give_shares(&self, node: &Node) -> Value {
+    pub fn enter_shares(&self, node: &Node) -> Value {
         let mut status = Value::Null;
         for share in &self.shares[..self.threshold] {
             status = node.http("PUT", "sys/unseal", "", &json!({ "key": share })).ok();
@@ -133,17 +133,17 @@ impl Cluster {
     #[track_caller]
     pub fn unseal(&self, node: &Node) {
         // A node that has not contacted a cluster yet refuses shares.
-        until(&format!("{} knows that there is a cluster", node.name), 20, || {
+        poll_until(&format!("{} knows that there is a cluster", node.name), 20, || {
             let status = node.get("sys/seal-status", "").json();
             (status["initialized"] == true || status["t"].as_u64() > Some(0)).then_some(())
         });
-        self.give_shares(node);
+        self.enter_shares(node);
         self.wait_unsealed(node);
     }
 
     #[track_caller]
     pub fn wait_unsealed(&self, node: &Node) {
-        until(&format!("{} is unsealed", node.name), 30, || {
+        poll_until(&format!("{} is unsealed", node.name), 30, || {
             (node.get("sys/seal-status", "").json()["sealed"] == false).then_some(())
         });
     }
@@ -163,13 +163,13 @@ impl Cluster {
     /// Returns the number of the active node, once there is one.
     #[track_caller]
     pub fn active_index(&self) -> usize {
-        until("an active node", 30, || self.nodes.iter().position(|node| node.health() == 200))
+        poll_until("an active node", 30, || self.nodes.iter().position(|node| node.health() == 200))
     }
 
     /// Returns the number of a node that says that it is a standby.
     #[track_caller]
     pub fn standby_index(&self) -> usize {
-        until("a standby", 30, || self.nodes.iter().position(|node| node.health() == 429))
+        poll_until("a standby", 30, || self.nodes.iter().position(|node| node.health() == 429))
     }
 
     /// Returns the stock client for a node, with the root token.
@@ -178,7 +178,7 @@ impl Cluster {
     }
 
     /// Runs our own client for a node, with the root token. Returns its exit code and all its output.
-    pub fn own(&self, node: usize, line: &str) -> (Option<i32>, String) {
+    pub fn run_own_cli(&self, node: usize, line: &str) -> (Option<i32>, String) {
         let done = std::process::Command::new(env!("CARGO_BIN_EXE_holdfast"))
             .args(line.split(' '))
             .env("VAULT_ADDR", self.nodes[node].address())
@@ -206,7 +206,7 @@ impl Cluster {
     /// Waits until this number of nodes are voters.
     #[track_caller]
     pub fn wait_for_voters(&self, count: usize) {
-        until(&format!("{count} voters"), 40, || {
+        poll_until(&format!("{count} voters"), 40, || {
             (self.peers().iter().filter(|(_, _, voter)| *voter).count() == count).then_some(())
         });
     }
@@ -224,18 +224,18 @@ impl Cluster {
 }
 
 /// Returns the body of a request that mounts KV v2.
-pub fn kv2() -> Value {
+pub fn kv2_mount_body() -> Value {
     json!({ "type": "kv", "options": { "version": "2" } })
 }
 
 /// Returns a configuration like that of the guide, with loopback addresses.
-fn config(node: &Node, targets: &[(String, String)], shape: &Shape) -> String {
+fn format_config(node: &Node, targets: &[(String, String)], shape: &ExtraConfig) -> String {
     let others = targets.iter().filter(|(name, _)| *name != node.name);
     let joins: String =
         others.map(|(_, address)| format!("  retry_join {{ leader_api_addr = \"{address}\" }}\n")).collect();
     let Node { name, api, cluster, .. } = node;
-    let data = display(&node.data());
-    let Shape { top, storage, listener, quick } = shape;
+    let data = display(&node.data_dir());
+    let ExtraConfig { top, storage, listener, quick } = shape;
     let multiplier = if *quick { 1 } else { 3 };
     format!(
         r#"storage "raft" {{

@@ -7,13 +7,13 @@ use std::time::Duration;
 use serde_json::Value;
 
 #[derive(Clone, Debug, Default)]
-pub struct Answer {
+pub struct HttpResponse {
     pub status: u16,
     pub headers: Vec<(String, String)>,
     pub body: Vec<u8>,
 }
 
-impl Answer {
+impl HttpResponse {
     /// Returns the body as JSON, or null if it is no JSON.
     pub fn json(&self) -> Value {
         serde_json::from_slice(&self.body).unwrap_or_default()
@@ -29,7 +29,7 @@ impl Answer {
     }
 
     /// Returns status and body in one line.
-    pub fn shown(&self) -> String {
+    pub fn status_and_body(&self) -> String {
         format!("{} {}", self.status, self.text().trim_end())
     }
 
@@ -42,7 +42,7 @@ impl Answer {
 }
 
 /// Sends a request for `/v1/path` on a new connection and returns the answer.
-pub fn call(port: u16, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> io::Result<Answer> {
+pub fn call(port: u16, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> io::Result<HttpResponse> {
     let mut head = format!("{method} /v1/{path} HTTP/1.1\r\nHost: 127.0.0.1:{port}\r\nConnection: close\r\n");
     for (name, value) in headers {
         head.push_str(&format!("{name}: {value}\r\n"));
@@ -51,11 +51,11 @@ pub fn call(port: u16, method: &str, path: &str, headers: &[(&str, &str)], body:
         head.push_str(&format!("Content-Length: {}\r\n", body.len()));
     }
     head.push_str("\r\n");
-    raw(port, &[head.as_bytes(), body].concat())
+    send_raw(port, &[head.as_bytes(), body].concat())
 }
 
 /// Sends these bytes and returns the answer.
-pub fn raw(port: u16, bytes: &[u8]) -> io::Result<Answer> {
+pub fn send_raw(port: u16, bytes: &[u8]) -> io::Result<HttpResponse> {
     let to = SocketAddr::from(([127, 0, 0, 1], port));
     let mut stream = TcpStream::connect_timeout(&to, Duration::from_secs(5))?;
     stream.set_read_timeout(Some(Duration::from_secs(60)))?;
@@ -64,13 +64,13 @@ pub fn raw(port: u16, bytes: &[u8]) -> io::Result<Answer> {
     let sent = stream.write_all(bytes);
     let mut all = Vec::new();
     let read = stream.read_to_end(&mut all);
-    match parse(&all) {
+    match parse_response(&all) {
         Some(answer) => Ok(answer),
         None => Err(sent.and(read.map(drop)).err().unwrap_or_else(|| io::ErrorKind::UnexpectedEof.into())),
     }
 }
 
-fn parse(bytes: &[u8]) -> Option<Answer> {
+fn parse_response(bytes: &[u8]) -> Option<HttpResponse> {
     let end = bytes.windows(4).position(|window| window == b"\r\n\r\n")?;
     let head = std::str::from_utf8(&bytes[..end]).ok()?;
     let mut lines = head.split("\r\n");
@@ -79,7 +79,7 @@ fn parse(bytes: &[u8]) -> Option<Answer> {
         .filter_map(|line| line.split_once(':'))
         .map(|(name, value)| (name.to_ascii_lowercase(), value.trim().to_string()))
         .collect();
-    let mut answer = Answer { status, headers, body: Vec::new() };
+    let mut answer = HttpResponse { status, headers, body: Vec::new() };
     let body = &bytes[end + 4..];
     answer.body = match answer.header("transfer-encoding") {
         Some(coding) if coding.contains("chunked") => unchunk(body)?,

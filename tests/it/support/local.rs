@@ -17,7 +17,7 @@ use serde_json::{Value, json};
 use super::ports::Ports;
 
 /// An unsealed node in memory with its root token.
-pub struct Local {
+pub struct LocalNode {
     node: Node,
     pub root: String,
     /// The only unseal share.
@@ -27,28 +27,28 @@ pub struct Local {
     _ports: Ports,
 }
 
-impl Local {
-    pub async fn start() -> Arc<Local> {
-        Local::start_as(&[], Limits::PRODUCTION).await
+impl LocalNode {
+    pub async fn start() -> Arc<LocalNode> {
+        LocalNode::start_with_env(&[], Limits::PRODUCTION).await
     }
 
-    /// Does the same as [`Local::start`] with these environment variables and limits.
-    pub async fn start_as(variables: &[(&str, &str)], limits: Limits) -> Arc<Local> {
-        Local::start_in(None, variables, limits).await
+    /// Does the same as [`LocalNode::start`] with these environment variables and limits.
+    pub async fn start_with_env(variables: &[(&str, &str)], limits: Limits) -> Arc<LocalNode> {
+        LocalNode::start_in(None, variables, limits).await
     }
 
-    /// Does the same as [`Local::start_as`]. With `data`, the node keeps its files in that directory.
-    pub async fn start_in(data: Option<&Path>, variables: &[(&str, &str)], limits: Limits) -> Arc<Local> {
-        Local::start_with(data, variables, limits, |_, _| {}).await
+    /// Does the same as [`LocalNode::start_with_env`]. With `data`, the node keeps its files in that directory.
+    pub async fn start_in(data: Option<&Path>, variables: &[(&str, &str)], limits: Limits) -> Arc<LocalNode> {
+        LocalNode::start_with(data, variables, limits, |_, _| {}).await
     }
 
-    /// Does the same as [`Local::start_in`], after `adjust` has changed the node's settings.
+    /// Does the same as [`LocalNode::start_in`], after `adjust` has changed the node's settings.
     pub async fn start_with(
         data: Option<&Path>,
         variables: &[(&str, &str)],
         limits: Limits,
         adjust: impl FnOnce(&mut Config, &mut Tuning),
-    ) -> Arc<Local> {
+    ) -> Arc<LocalNode> {
         let mut ports = Ports::reserve();
         // The cluster port is the next one after the API port.
         let (api, _cluster) = (ports.next(), ports.next());
@@ -69,8 +69,8 @@ impl Local {
         adjust(&mut config, &mut tuning);
         let runtime = Runtime { limits: Box::leak(Box::new(limits)), ..Runtime::real() };
         let node = Node::start(config.clone(), runtime, tuning.clone()).await.expect("the node starts");
-        let mut local = Local { node, root: String::new(), share: String::new(), config, tuning, _ports: ports };
-        let made = local.raw("sys/init", json!({ "secret_shares": 1, "secret_threshold": 1 })).await;
+        let mut local = LocalNode { node, root: String::new(), share: String::new(), config, tuning, _ports: ports };
+        let made = local.write_unauthenticated("sys/init", json!({ "secret_shares": 1, "secret_threshold": 1 })).await;
         local.root = made["root_token"].as_str().expect("a token").to_string();
         local.share = made["keys"][0].as_str().expect("a share").to_string();
         local.unseal().await;
@@ -78,18 +78,18 @@ impl Local {
     }
 
     /// Starts a node with a data directory again, with all cluster versions, and unseals it.
-    pub async fn upgrade(self: Arc<Local>) -> Arc<Local> {
+    pub async fn upgrade(self: Arc<LocalNode>) -> Arc<LocalNode> {
         self.restart_with(|tuning| tuning.knows = Tuning::default().knows).await
     }
 
     /// Starts a node with a data directory again, after `adjust` has changed its settings, and unseals it.
-    pub async fn restart_with(self: Arc<Local>, adjust: impl FnOnce(&mut Tuning)) -> Arc<Local> {
+    pub async fn restart_with(self: Arc<LocalNode>, adjust: impl FnOnce(&mut Tuning)) -> Arc<LocalNode> {
         let old = Arc::into_inner(self).expect("nobody else has the node");
         old.node.shutdown().await;
         let mut tuning = old.tuning.clone();
         adjust(&mut tuning);
         let node = Node::start(old.config.clone(), Runtime::real(), tuning).await.expect("the node starts");
-        let local = Local { node, ..old };
+        let local = LocalNode { node, ..old };
         local.unseal().await;
         Arc::new(local)
     }
@@ -106,7 +106,7 @@ impl Local {
     }
 
     pub async fn unseal_with(&self, share: &str) {
-        assert_eq!(self.raw("sys/unseal", json!({ "key": share })).await["sealed"], false);
+        assert_eq!(self.write_unauthenticated("sys/unseal", json!({ "key": share })).await["sealed"], false);
         while !self.is_active() {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -123,10 +123,11 @@ impl Local {
 
     /// Sends a request and returns the answer.
     pub async fn call(&self, operation: Operation, path: &str, token: &str, data: Value) -> Result<Response, Error> {
-        holdfast::request::pipeline::process_request(self.node.core(), &request(operation, path, token, data)).await
+        holdfast::request::pipeline::process_request(self.node.core(), &build_request(operation, path, token, data))
+            .await
     }
 
-    /// Does the same as [`Local::call`] for a client with this address.
+    /// Does the same as [`LocalNode::call`] for a client with this address.
     pub async fn call_from(
         &self,
         address: &str,
@@ -138,13 +139,13 @@ impl Local {
         let client = Client { address: address.into(), port: 1, ..Client::default() };
         holdfast::request::pipeline::process_request(
             self.node.core(),
-            &Request { client, ..request(operation, path, token, data) },
+            &Request { client, ..build_request(operation, path, token, data) },
         )
         .await
     }
 
     /// Returns a snapshot.
-    pub async fn save(&self, token: &str) -> Result<Vec<u8>, Error> {
+    pub async fn save_snapshot(&self, token: &str) -> Result<Vec<u8>, Error> {
         let response = self.call(Operation::Read, "sys/storage/raft/snapshot", token, json!({})).await?;
         let (mut parts, mut archive) = (response.rest.expect("a body"), Vec::new());
         while let Some(part) = parts.recv().await {
@@ -154,16 +155,16 @@ impl Local {
     }
 
     /// Restores the snapshot of any cluster.
-    pub async fn restore(&self, archive: Vec<u8>) -> Result<Response, Error> {
+    pub async fn restore_snapshot(&self, archive: Vec<u8>) -> Result<Response, Error> {
         let upload = Some(Upload::new(futures_util::stream::iter([Ok(archive.into())])));
-        let request = request(Operation::Update, "sys/storage/raft/snapshot-force", &self.root, json!({}));
+        let request = build_request(Operation::Update, "sys/storage/raft/snapshot-force", &self.root, json!({}));
         holdfast::request::pipeline::process_request(self.node.core(), &Request { upload, ..request }).await
     }
 
     /// Sends a request with a wrapped answer and returns the wrapping token.
-    pub async fn wrapped(&self, operation: Operation, path: &str, token: &str, data: Value) -> String {
+    pub async fn call_wrapped(&self, operation: Operation, path: &str, token: &str, data: Value) -> String {
         let wrap_ttl = Some(Duration::from_secs(60));
-        let request = Request { wrap_ttl, ..request(operation, path, token, data) };
+        let request = Request { wrap_ttl, ..build_request(operation, path, token, data) };
         let response =
             holdfast::request::pipeline::process_request(self.node.core(), &request).await.expect("an answer");
         response.wrap_info.expect("it was wrapped").token
@@ -171,9 +172,11 @@ impl Local {
 
     /// Sends a write with the root token and a wrapped answer. Returns the wrapping token as a JWT, which is valid for
     /// a minute.
-    pub async fn wrapped_as_jwt(&self, path: &str, data: Value) -> String {
-        let mut request =
-            Request { wrap_ttl: Some(Duration::from_secs(60)), ..request(Operation::Update, path, &self.root, data) };
+    pub async fn write_wrapped_jwt(&self, path: &str, data: Value) -> String {
+        let mut request = Request {
+            wrap_ttl: Some(Duration::from_secs(60)),
+            ..build_request(Operation::Update, path, &self.root, data)
+        };
         request.headers.insert("x-vault-wrap-format".into(), "jwt".into());
         let response =
             holdfast::request::pipeline::process_request(self.node.core(), &request).await.expect("an answer");
@@ -187,19 +190,19 @@ impl Local {
     }
 
     /// Creates a token and returns its id and accessor.
-    pub async fn token(&self, parent: &str, data: Value) -> (String, String) {
+    pub async fn create_token(&self, parent: &str, data: Value) -> (String, String) {
         let made = self.call(Operation::Update, "auth/token/create", parent, data).await.expect("a token");
         let auth = made.auth.expect("a token");
         (auth.client_token, auth.accessor)
     }
 
-    async fn raw(&self, path: &str, data: Value) -> Value {
+    async fn write_unauthenticated(&self, path: &str, data: Value) -> Value {
         let response = self.call(Operation::Update, path, "", data).await.expect("an answer");
         serde_json::from_slice(&response.raw.expect("a bare answer").body).expect("JSON")
     }
 }
 
-fn request(operation: Operation, path: &str, token: &str, data: Value) -> Request {
+fn build_request(operation: Operation, path: &str, token: &str, data: Value) -> Request {
     Request {
         id: "test".into(),
         operation,

@@ -11,12 +11,12 @@ use tempfile::TempDir;
 pub struct MockServer {
     /// `http://127.0.0.1:port`.
     pub address: String,
-    seen: Arc<Mutex<Vec<String>>>,
+    requests: Arc<Mutex<Vec<String>>>,
 }
 
 /// Result of a command.
 #[derive(Debug)]
-pub struct Done {
+pub struct CommandOutput {
     pub code: i32,
     pub stdout: String,
     pub stderr: String,
@@ -54,23 +54,23 @@ impl MockServer {
                 let _ = stream.write_all(answer.as_bytes());
             }
         });
-        MockServer { address, seen }
+        MockServer { address, requests: seen }
     }
 
     /// Returns the received requests with headers and body.
-    pub fn seen(&self) -> Vec<String> {
-        self.seen.lock().expect("no panic").clone()
+    pub fn requests(&self) -> Vec<String> {
+        self.requests.lock().expect("no panic").clone()
     }
 
     /// Runs our client under the name `vault`, with these words and only these environment variables.
     #[track_caller]
-    pub fn run(&self, args: &[&str], env: &[(&str, &str)]) -> Done {
-        self.run_by(args, env, Stdio::null())
+    pub fn run(&self, args: &[&str], env: &[(&str, &str)]) -> CommandOutput {
+        self.run_with_stdin(args, env, Stdio::null())
     }
 
     /// Does the same as [`MockServer::run`] with this file as standard input.
     #[track_caller]
-    pub fn run_by(&self, args: &[&str], env: &[(&str, &str)], input: impl Into<Stdio>) -> Done {
+    pub fn run_with_stdin(&self, args: &[&str], env: &[(&str, &str)], input: impl Into<Stdio>) -> CommandOutput {
         let home = TempDir::new().expect("a folder");
         let link = home.path().join("vault");
         std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_holdfast"), &link).expect("a link");
@@ -83,18 +83,18 @@ impl MockServer {
             .env("VAULT_ADDR", &self.address);
         command.env("VAULT_TOKEN", "root").envs(env.iter().copied()).stdin(input);
         let output = command.output().expect("the client runs");
-        Done {
+        CommandOutput {
             code: output.status.code().unwrap_or(-1),
             stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
             stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
-            requests: std::mem::take(&mut *self.seen.lock().expect("no panic")),
+            requests: std::mem::take(&mut *self.requests.lock().expect("no panic")),
         }
     }
 }
 
-impl Done {
+impl CommandOutput {
     /// Returns the methods and paths of the requests.
-    pub fn lines(&self) -> Vec<&str> {
+    pub fn request_lines(&self) -> Vec<&str> {
         self.requests.iter().map(|request| request.split(" HTTP/1.1").next().unwrap_or_default()).collect()
     }
 }

@@ -19,9 +19,9 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 pub use bao::Bao;
-pub use cluster::{Cluster, Shape};
-pub use http::{Answer, call};
-pub use local::Local;
+pub use cluster::{Cluster, ExtraConfig};
+pub use http::{HttpResponse, call};
+pub use local::LocalNode;
 pub use node::Node;
 pub use programs::program;
 
@@ -41,7 +41,7 @@ pub fn tested_program() -> PathBuf {
 
 /// Repeats `look` until it returns something. Fails with the text `what` after `seconds`.
 #[track_caller]
-pub fn until<T>(what: &str, seconds: u64, mut look: impl FnMut() -> Option<T>) -> T {
+pub fn poll_until<T>(what: &str, seconds: u64, mut look: impl FnMut() -> Option<T>) -> T {
     let deadline = Instant::now() + Duration::from_secs(seconds);
     loop {
         if let Some(found) = look() {
@@ -54,7 +54,7 @@ pub fn until<T>(what: &str, seconds: u64, mut look: impl FnMut() -> Option<T>) -
 
 /// Checks that `text` contains all `parts`.
 #[track_caller]
-pub fn assert_has(text: &str, parts: &[&str]) {
+pub fn assert_contains_all(text: &str, parts: &[&str]) {
     for part in parts {
         assert!(text.contains(part), "{part:?} is not in:\n{text}");
     }

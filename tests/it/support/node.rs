@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
-use super::http::{Answer, call};
-use super::{Bao, until};
+use super::http::{HttpResponse, call};
+use super::{Bao, poll_until};
 
 /// A server of the tested program, running or not. It is killed when it is dropped. Its log is printed if the test
 /// failed.
@@ -33,12 +33,12 @@ impl Node {
     }
 
     /// Returns the path of the configuration file.
-    pub fn config(&self) -> PathBuf {
+    pub fn config_path(&self) -> PathBuf {
         self.folder.join("vault.hcl")
     }
 
     /// Returns the path of the data directory.
-    pub fn data(&self) -> PathBuf {
+    pub fn data_dir(&self) -> PathBuf {
         self.folder.join("data")
     }
 
@@ -50,8 +50,8 @@ impl Node {
     /// Starts `holdfast server -config=...` and waits until it answers.
     #[track_caller]
     pub fn start(&mut self) {
-        self.spawn(&[&format!("-config={}", self.config().display())]);
-        self.wait_until_it_answers();
+        self.spawn(&[&format!("-config={}", self.config_path().display())]);
+        self.wait_for_api();
     }
 
     pub fn spawn(&mut self, flags: &[&str]) {
@@ -75,8 +75,8 @@ impl Node {
     }
 
     /// Waits until the API answers with any status.
-    pub fn wait_until_it_answers(&mut self) {
-        until(&format!("{} answers", self.name), 20, || {
+    pub fn wait_for_api(&mut self) {
+        poll_until(&format!("{} answers", self.name), 20, || {
             if let Some(Ok(Some(status))) = self.child.as_mut().map(Child::try_wait) {
                 panic!("{} ended with {status}:\n{}", self.name, self.log());
             }
@@ -88,15 +88,15 @@ impl Node {
     }
 
     #[track_caller]
-    pub fn wait_until_it_ends(&mut self, seconds: u64) -> ExitStatus {
+    pub fn wait_for_exit(&mut self, seconds: u64) -> ExitStatus {
         let name = self.name.clone();
         let child = self.child.as_mut().expect("it runs");
-        let status = until(&format!("{name} ends"), seconds, || child.try_wait().expect("a child"));
+        let status = poll_until(&format!("{name} ends"), seconds, || child.try_wait().expect("a child"));
         self.child = None;
         status
     }
 
-    pub fn runs(&mut self) -> bool {
+    pub fn is_running(&mut self) -> bool {
         self.child.as_mut().is_some_and(|child| matches!(child.try_wait(), Ok(None)))
     }
 
@@ -113,7 +113,7 @@ impl Node {
     pub fn pause(&self) {
         self.signal(Signal::STOP);
         let tasks = format!("/proc/{}/task", self.pid());
-        until(&format!("{} stands still", self.name), 20, || {
+        poll_until(&format!("{} stands still", self.name), 20, || {
             let stands = |task: std::io::Result<std::fs::DirEntry>| {
                 let status = std::fs::read_to_string(task.expect("a thread").path().join("status")).unwrap_or_default();
                 status.is_empty() || status.lines().any(|line| line.starts_with("State:\tT"))
@@ -135,7 +135,7 @@ impl Node {
     pub fn terminate(&mut self) -> Duration {
         let from = Instant::now();
         self.signal(Signal::TERM);
-        let status = self.wait_until_it_ends(30);
+        let status = self.wait_for_exit(30);
         assert!(status.success(), "{} ended with {status}:\n{}", self.name, self.log());
         from.elapsed()
     }
@@ -161,7 +161,7 @@ impl Node {
     }
 
     /// Sends a request in plain HTTP. Returns an answer with status 0 if there is none.
-    pub fn http(&self, method: &str, path: &str, token: &str, body: &Value) -> Answer {
+    pub fn http(&self, method: &str, path: &str, token: &str, body: &Value) -> HttpResponse {
         let body = if body.is_null() { Vec::new() } else { body.to_string().into_bytes() };
         let headers = [("X-Vault-Token", token)];
         let headers = if token.is_empty() { &headers[..0] } else { &headers[..] };
@@ -169,7 +169,7 @@ impl Node {
     }
 
     /// Sends a GET without a body.
-    pub fn get(&self, path: &str, token: &str) -> Answer {
+    pub fn get(&self, path: &str, token: &str) -> HttpResponse {
         self.http("GET", path, token, &Value::Null)
     }
 
@@ -191,7 +191,7 @@ impl Drop for Node {
 }
 
 /// Returns all files and folders below a folder, and the folder itself.
-pub fn tree(folder: &Path) -> Vec<PathBuf> {
+pub fn list_tree(folder: &Path) -> Vec<PathBuf> {
     let mut found = vec![folder.to_path_buf()];
     let mut at = 0;
     while at < found.len() {

@@ -27,7 +27,7 @@ impl Ports {
 
     /// Waits until the block with this port is free, and reserves it.
     pub fn reserve_around(port: u16) -> Ports {
-        super::until(&format!("port {port} is free"), 120, || Ports::try_block((port - FIRST) / PER_BLOCK))
+        super::poll_until(&format!("port {port} is free"), 120, || Ports::try_block((port - FIRST) / PER_BLOCK))
     }
 
     fn try_block(block: u16) -> Option<Ports> {

@@ -5,7 +5,7 @@ use tokio::sync::watch;
 
 /// What the relay lets through.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Passage {
+pub enum RelayMode {
     All,
     /// Only connections that exist already, like a balancer that has taken the node out of its pool.
     Established,
@@ -15,7 +15,7 @@ pub enum Passage {
 /// The relay stops when it is dropped.
 pub struct Relay {
     pub port: u16,
-    passage: watch::Sender<Passage>,
+    mode: watch::Sender<RelayMode>,
     target: watch::Sender<String>,
     task: tokio::task::JoinHandle<()>,
 }
@@ -24,18 +24,18 @@ impl Relay {
     pub async fn start() -> Relay {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let port = listener.local_addr().expect("an address").port();
-        let ((passage, allowed), (target, address)) = (watch::channel(Passage::All), watch::channel(String::new()));
+        let ((passage, allowed), (target, address)) = (watch::channel(RelayMode::All), watch::channel(String::new()));
         let task = tokio::spawn(async move {
             while let Ok((client, _)) = listener.accept().await {
-                if *allowed.borrow() == Passage::All {
-                    tokio::spawn(pass(client, address.borrow().clone(), allowed.clone()));
+                if *allowed.borrow() == RelayMode::All {
+                    tokio::spawn(forward_connection(client, address.borrow().clone(), allowed.clone()));
                 }
             }
         });
-        Relay { port, passage, target, task }
+        Relay { port, mode: passage, target, task }
     }
 
-    pub fn lead_to(&self, address: String) {
+    pub fn set_target(&self, address: String) {
         self.target.send_replace(address);
     }
 
@@ -43,8 +43,8 @@ impl Relay {
         self.target.borrow().clone()
     }
 
-    pub fn allow(&self, passage: Passage) {
-        self.passage.send_replace(passage);
+    pub fn set_mode(&self, passage: RelayMode) {
+        self.mode.send_replace(passage);
     }
 }
 
@@ -54,11 +54,11 @@ impl Drop for Relay {
     }
 }
 
-async fn pass(mut client: TcpStream, address: String, mut allowed: watch::Receiver<Passage>) {
+async fn forward_connection(mut client: TcpStream, address: String, mut allowed: watch::Receiver<RelayMode>) {
     let Ok(mut server) = TcpStream::connect(address).await else { return };
     tokio::select! {
         biased;
-        _ = allowed.wait_for(|passage| *passage == Passage::Nothing) => {}
+        _ = allowed.wait_for(|passage| *passage == RelayMode::Nothing) => {}
         _ = tokio::io::copy_bidirectional(&mut client, &mut server) => {}
     }
 }

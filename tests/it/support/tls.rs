@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose};
 
-pub struct Authority {
+pub struct TestCa {
     issuer: Issuer<'static, KeyPair>,
     pem: String,
     key: String,
 }
 
-impl Authority {
-    pub fn new(name: &str) -> Authority {
+impl TestCa {
+    pub fn new(name: &str) -> TestCa {
         let mut params = CertificateParams::new(Vec::<String>::new()).expect("parameters");
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
@@ -20,7 +20,7 @@ impl Authority {
         let key = KeyPair::generate().expect("a key");
         let pem = params.self_signed(&key).expect("a certificate").pem();
         let text = key.serialize_pem();
-        Authority { issuer: Issuer::new(params, key), pem, key: text }
+        TestCa { issuer: Issuer::new(params, key), pem, key: text }
     }
 
     /// Returns the CA's own certificate.
@@ -29,7 +29,7 @@ impl Authority {
     }
 
     /// Returns the settings of a server with a new certificate for a host.
-    pub fn server(&self, host: &str) -> Arc<rustls::ServerConfig> {
+    pub fn server_config(&self, host: &str) -> Arc<rustls::ServerConfig> {
         let key = KeyPair::generate().expect("a key");
         let params = CertificateParams::new([host.to_string()]).expect("parameters");
         let chain = vec![params.signed_by(&key, &self.issuer).expect("a certificate").der().clone()];
@@ -38,7 +38,7 @@ impl Authority {
     }
 
     /// Writes `ca.crt`, `ca.key`, `vault.crt` and `vault.key` into a folder. Returns the path of `ca.crt`.
-    pub fn write(&self, folder: &Path, name: &str) -> PathBuf {
+    pub fn write_files(&self, folder: &Path, name: &str) -> PathBuf {
         let names = ["localhost".to_string(), "127.0.0.1".to_string(), "vault-1.internal".to_string()];
         let mut params = CertificateParams::new(names).expect("parameters");
         params.distinguished_name.push(DnType::CommonName, name);

@@ -175,7 +175,7 @@ fn requests() -> BTreeSet<(String, String)> {
 /// Returns the method and path of each operation that may change state and that no kind calls.
 fn uncalled() -> BTreeSet<String> {
     let (requests, mut uncalled) = (requests(), BTreeSet::new());
-    for (mount, rows) in holdfast::api::rows() {
+    for (mount, rows) in holdfast::api::builtin_endpoint_rows() {
         // As in the server, a path belongs to the first row that fits.
         let row_of = |path: &str| rows.iter().find(|row| path.strip_prefix(mount).is_some_and(|rest| row.fits(rest)));
         let called: BTreeSet<(&str, &str)> =

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use serde_json::{Map, Value, json};
 
 use crate::api::endpoint::EndpointContext;
-use crate::api::identity::oidc::checked_names;
+use crate::api::identity::oidc::list_in_read_set;
 use crate::api::identity::{optional_text, required_text};
 use crate::backend::{MountTxn, json as record};
 use crate::core::Core;
@@ -16,7 +16,7 @@ use crate::engines::totp::key::{Algorithm, Key};
 use crate::engines::totp::qr;
 use crate::identity::store;
 use crate::logical::{Error, Response, Result};
-use crate::request::second_factor::{ENFORCEMENTS, Enforcement, METHODS, Method, secret_key};
+use crate::request::second_factor::{ENFORCEMENTS, Enforcement, METHODS, MfaMethod, secret_key};
 use crate::secret::Secret;
 
 pub(super) use routes::ENDPOINTS;
@@ -24,7 +24,7 @@ pub(super) use routes::ENDPOINTS;
 const ENFORCEMENTS_MAX: usize = 100;
 
 /// Returns a list with the details of each entry.
-fn with_info(all: Map<String, Value>) -> Result<Response> {
+fn build_list_response(all: Map<String, Value>) -> Result<Response> {
     match all.is_empty() {
         true => Err(Error::Absent),
         false => Ok(Response::data(json!({ "keys": all.keys().collect::<Vec<_>>(), "key_info": all }))),
@@ -35,21 +35,21 @@ pub(super) async fn list_methods(_: &Core, context: &mut EndpointContext<'_>) ->
     let mut all = Map::new();
     for id in context.mount_view().list(METHODS, "", usize::MAX).await? {
         if let Some(method) = find_method(context, &id).await? {
-            let shown = method.shown(&id);
+            let shown = method.to_json(&id);
             all.insert(id, shown);
         }
     }
-    with_info(all)
+    build_list_response(all)
 }
 
 /// Creates a secret for the caller's entity.
-pub(super) async fn generate_own(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+pub(super) async fn generate_caller_secret(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let entity = context.authorized.caller()?.entry.entity_id.clone();
     generate_secret(core, context, &entity).await
 }
 
 /// Creates a secret for any entity.
-pub(super) async fn generate_for(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+pub(super) async fn generate_entity_secret(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let entity = required_text(context, "entity_id")?;
     generate_secret(core, context, &entity).await
 }
@@ -62,12 +62,12 @@ pub(super) async fn destroy_secret(_: &Core, context: &mut EndpointContext<'_>) 
 
 pub(super) async fn list_enforcements(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let all = all_enforcements(context).await?.into_iter();
-    with_info(all.map(|(name, mut one)| (name.clone(), one.shown(&name))).collect())
+    build_list_response(all.map(|(name, mut one)| (name.clone(), one.build_json(&name))).collect())
 }
 
 pub(super) async fn read_enforcement(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let found = all_enforcements(context).await?.remove(context.param());
-    Ok(Response::data(found.ok_or(Error::Absent)?.shown(context.param())))
+    Ok(Response::data(found.ok_or(Error::Absent)?.build_json(context.param())))
 }
 
 pub(super) async fn delete_enforcement(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -77,7 +77,7 @@ pub(super) async fn delete_enforcement(_: &Core, context: &mut EndpointContext<'
     Ok(Response::empty())
 }
 
-async fn find_method(context: &mut EndpointContext<'_>, id: &str) -> Result<Option<Method>> {
+async fn find_method(context: &mut EndpointContext<'_>, id: &str) -> Result<Option<MfaMethod>> {
     record::get(&mut context.mount_view(), &format!("{METHODS}{id}")).await
 }
 
@@ -91,12 +91,12 @@ pub(super) async fn write_method(core: &Core, context: &mut EndpointContext<'_>)
         id => id.to_string(),
     };
     let mut method = match (context.param().is_empty(), find_method(context, &id).await?) {
-        (true, _) => Method::default(),
+        (true, _) => MfaMethod::default(),
         (false, Some(method)) => method,
         (false, None) => return Err(Error::invalid(format!("there is no MFA method {id:?}"))),
     };
     if let Some(name) = optional_text(context, "method_name")? {
-        for other in checked_names(context, METHODS).await? {
+        for other in list_in_read_set(context, METHODS).await? {
             if other != id && find_method(context, &other).await?.is_some_and(|method| method.name == name) {
                 return Err(Error::invalid(format!("a method with the name {name:?} already exists")));
             }
@@ -147,7 +147,7 @@ pub(super) async fn write_method(core: &Core, context: &mut EndpointContext<'_>)
 }
 
 pub(super) async fn read_method(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    Ok(Response::data(find_method(context, context.param()).await?.ok_or(Error::Absent)?.shown(context.param())))
+    Ok(Response::data(find_method(context, context.param()).await?.ok_or(Error::Absent)?.to_json(context.param())))
 }
 
 pub(super) async fn delete_method(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -190,7 +190,7 @@ async fn generate_secret(core: &Core, context: &mut EndpointContext<'_>, entity:
     let url = key.url();
     Ok(Response::data(match method.qr_size {
         0 => json!({ "url": url }),
-        size => json!({ "barcode": qr::draw(&url, size)?, "url": url }),
+        size => json!({ "barcode": qr::render_png(&url, size)?, "url": url }),
     }))
 }
 
@@ -198,7 +198,7 @@ pub(super) async fn write_enforcement(core: &Core, context: &mut EndpointContext
     let mut all = all_enforcements(context).await?;
     let fresh = || Enforcement { id: core.runtime.entropy.uuid(), ..Enforcement::default() };
     let mut one = all.get(context.param()).cloned().unwrap_or_else(fresh);
-    for (field, list) in one.lists() {
+    for (field, list) in one.list_fields_mut() {
         if let Some(given) = context.request.list(field)? {
             *list = given;
         }
@@ -206,7 +206,7 @@ pub(super) async fn write_enforcement(core: &Core, context: &mut EndpointContext
     if one.mfa_method_ids.is_empty() {
         return Err(Error::invalid("missing method ids"));
     }
-    let bound = one.lists().iter().skip(1).any(|(_, list)| !list.is_empty());
+    let bound = one.list_fields_mut().iter().skip(1).any(|(_, list)| !list.is_empty());
     if !bound {
         return Err(Error::invalid(
             "One of auth_method_accessors, auth_method_types, identity_group_ids, identity_entity_ids must be specified",

@@ -2,30 +2,30 @@
 
 use crate::api::endpoint::{Endpoint, Serve, delete, list, read, serve, update};
 use crate::api::identity::mfa::{
-    delete_enforcement, delete_method, destroy_secret, generate_for, generate_own, list_enforcements, list_methods,
-    read_enforcement, read_method, write_enforcement, write_method,
+    delete_enforcement, delete_method, destroy_secret, generate_caller_secret, generate_entity_secret,
+    list_enforcements, list_methods, read_enforcement, read_method, write_enforcement, write_method,
 };
 use crate::backend::fields;
-use crate::logical::endpoint::Served;
-use crate::logical::route::{Field, Kind};
+use crate::logical::endpoint::OperationHandler;
+use crate::logical::route::{Field, FieldKind};
 
 const METHOD_FIELDS: &[Field] = &[
-    Field::new("method_name", Kind::Text, "Name of the method, in addition to its id."),
-    Field::new("issuer", Kind::Text, "Name that authenticator apps show with the codes."),
-    Field::new("period", Kind::Duration, "Time until a code expires; 30 seconds by default."),
-    Field::new("key_size", Kind::Integer, "Length of a secret in bytes; 20 by default."),
-    Field::new("qr_size", Kind::Integer, "Width and height of the QR code in pixels; 0 for no QR code."),
+    Field::new("method_name", FieldKind::Text, "Name of the method, in addition to its id."),
+    Field::new("issuer", FieldKind::Text, "Name that authenticator apps show with the codes."),
+    Field::new("period", FieldKind::Duration, "Time until a code expires; 30 seconds by default."),
+    Field::new("key_size", FieldKind::Integer, "Length of a secret in bytes; 20 by default."),
+    Field::new("qr_size", FieldKind::Integer, "Width and height of the QR code in pixels; 0 for no QR code."),
     Field::new(
         "algorithm",
-        Kind::Text,
+        FieldKind::Text,
         "Hash algorithm: SHA1 (the default; many apps support no other), SHA256 or SHA512.",
     )
     .one_of(&["SHA1", "SHA256", "SHA512"]),
-    Field::new("digits", Kind::Integer, "Number of digits in a code: 6 or 8."),
-    Field::new("skew", Kind::Integer, "1 to accept also the codes before and after the current one, else 0."),
+    Field::new("digits", FieldKind::Integer, "Number of digits in a code: 6 or 8."),
+    Field::new("skew", FieldKind::Integer, "1 to accept also the codes before and after the current one, else 0."),
     Field::new(
         "max_validation_attempts",
-        Kind::Integer,
+        FieldKind::Integer,
         "Number of wrong codes in a row before all codes are refused for a while.",
     ),
 ];
@@ -38,26 +38,26 @@ const METHOD_SHOWN: &[Field] = &[
     METHOD_FIELDS[6],
     METHOD_FIELDS[7],
     METHOD_FIELDS[8],
-    Field::new("id", Kind::Text, "Id of the method or rule."),
-    Field::new("name", Kind::Text, "Name of the method, in addition to its id."),
-    Field::new("type", Kind::Text, "Always `totp`."),
+    Field::new("id", FieldKind::Text, "Id of the method or rule."),
+    Field::new("name", FieldKind::Text, "Name of the method, in addition to its id."),
+    Field::new("type", FieldKind::Text, "Always `totp`."),
     NAMESPACE_ID,
     NAMESPACE_PATH,
 ];
-const NAMESPACE_ID: Field = Field::new("namespace_id", Kind::Text, "Always `root`.");
-const NAMESPACE_PATH: Field = Field::new("namespace_path", Kind::Text, "Always empty.");
-const METHOD_ID: Field = Field::new("method_id", Kind::Text, "Id of the method.");
-const ENTITY_ID: Field = Field::new("entity_id", Kind::Text, "Id of the entity.");
+const NAMESPACE_ID: Field = Field::new("namespace_id", FieldKind::Text, "Always `root`.");
+const NAMESPACE_PATH: Field = Field::new("namespace_path", FieldKind::Text, "Always empty.");
+const METHOD_ID: Field = Field::new("method_id", FieldKind::Text, "Id of the method.");
+const ENTITY_ID: Field = Field::new("entity_id", FieldKind::Text, "Id of the entity.");
 const SECRET: &[Field] = &[
-    Field::new("url", Kind::Text, "URL with the secret for authenticator apps."),
-    Field::new("barcode", Kind::Text, "The URL as a QR code: PNG in base64."),
+    Field::new("url", FieldKind::Text, "URL with the secret for authenticator apps."),
+    Field::new("barcode", FieldKind::Text, "The URL as a QR code: PNG in base64."),
 ];
 const ENFORCEMENT_FIELDS: &[Field] = &[
-    Field::new("mfa_method_ids", Kind::List, "Ids of the methods. A login needs one of them."),
-    Field::new("auth_method_accessors", Kind::List, "Accessors of auth mounts whose logins need a second factor."),
-    Field::new("auth_method_types", Kind::List, "Types of auth methods whose logins need a second factor."),
-    Field::new("identity_group_ids", Kind::List, "Ids of groups whose members need a second factor."),
-    Field::new("identity_entity_ids", Kind::List, "Ids of entities that need a second factor."),
+    Field::new("mfa_method_ids", FieldKind::List, "Ids of the methods. A login needs one of them."),
+    Field::new("auth_method_accessors", FieldKind::List, "Accessors of auth mounts whose logins need a second factor."),
+    Field::new("auth_method_types", FieldKind::List, "Types of auth methods whose logins need a second factor."),
+    Field::new("identity_group_ids", FieldKind::List, "Ids of groups whose members need a second factor."),
+    Field::new("identity_entity_ids", FieldKind::List, "Ids of entities that need a second factor."),
 ];
 
 const ENFORCEMENT_SHOWN: &[Field] = &[
@@ -66,16 +66,16 @@ const ENFORCEMENT_SHOWN: &[Field] = &[
     ENFORCEMENT_FIELDS[2],
     ENFORCEMENT_FIELDS[3],
     ENFORCEMENT_FIELDS[4],
-    Field::new("id", Kind::Text, "Id of the method or rule."),
-    Field::new("name", Kind::Text, "Name of the rule."),
+    Field::new("id", FieldKind::Text, "Id of the method or rule."),
+    Field::new("name", FieldKind::Text, "Name of the rule."),
     NAMESPACE_ID,
     NAMESPACE_PATH,
 ];
 
-const INFO: Field = Field::new("key_info", Kind::Any, "Details of each entry by its key.");
-const LIST: Served<Serve> = list("Lists the methods.", serve!(list_methods)).answers(&[fields::KEYS, INFO]);
+const INFO: Field = Field::new("key_info", FieldKind::Any, "Details of each entry by its key.");
+const LIST: OperationHandler<Serve> = list("Lists the methods.", serve!(list_methods)).answers(&[fields::KEYS, INFO]);
 
-const fn generate(serve: Serve) -> [Served<Serve>; 1] {
+const fn generate_secret_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
     [update("Creates a secret, unless the entity already has one.", serve).answers(SECRET)]
 }
 
@@ -91,13 +91,13 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "mfa/method/totp/generate",
         about: "Secret of the caller's entity.",
         fields: &[METHOD_ID.required()],
-        verbs: &generate(serve!(generate_own)),
+        verbs: &generate_secret_operations(serve!(generate_caller_secret)),
     },
     Endpoint {
         path: "mfa/method/totp/admin-generate",
         about: "Secret of any entity.",
         fields: &[METHOD_ID.required(), ENTITY_ID.required()],
-        verbs: &generate(serve!(generate_for)),
+        verbs: &generate_secret_operations(serve!(generate_entity_secret)),
     },
     Endpoint {
         path: "mfa/method/totp/admin-destroy",

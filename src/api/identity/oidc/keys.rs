@@ -9,10 +9,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::api::endpoint::EndpointContext;
-use crate::api::identity::oidc::provider::{DEFAULT, expect_key_unused, expect_unused};
-use crate::api::identity::oidc::{DAY, ROLES, Role, checked_names};
+use crate::api::identity::oidc::provider::{DEFAULT, check_key_unused, check_unused};
+use crate::api::identity::oidc::{DAY, ROLES, Role, list_in_read_set};
 use crate::api::identity::optional_text;
-use crate::backend::jws::{ES512, Es512};
+use crate::backend::jws::{ES512, Es512Key};
 use crate::backend::{MountTxn, json as record};
 use crate::core::Core;
 use crate::logical::{Error, Response, Result};
@@ -31,18 +31,18 @@ pub(super) const ALGORITHMS: [&str; 7] = ["RS256", "RS384", "RS512", "ES256", "E
 /// Record of a named key.
 #[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(super) struct Key {
+pub(super) struct NamedKey {
     pub algorithm: String,
     pub rotation_period: Duration,
     pub verification_ttl: Duration,
     pub allowed_client_ids: Vec<String>,
-    pub signing: Pair,
-    pub next: Pair,
-    pub old: Vec<Old>,
+    pub signing: SigningKeyPair,
+    pub next: SigningKeyPair,
+    pub old: Vec<RetiredKey>,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct Pair {
+pub(super) struct SigningKeyPair {
     /// PKCS #8 in PEM.
     pem: String,
     /// Public key as a JWK, with its id.
@@ -53,25 +53,25 @@ pub(super) struct Pair {
 
 /// Public key of a pair that no longer signs tokens.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Old {
+pub(super) struct RetiredKey {
     pub public: Value,
     until: UnixTime,
 }
 
-impl Pair {
+impl SigningKeyPair {
     /// Generates a key pair. This is slow for RSA.
-    async fn generate(algorithm: &str, entropy: &Entropy, offload: &Offload) -> Result<Pair> {
+    async fn generate(algorithm: &str, entropy: &Entropy, offload: &Offload) -> Result<SigningKeyPair> {
         let id = entropy.uuid();
         let seed: [u8; 32] = entropy.bytes();
         let name = algorithm.to_string();
-        let made = offload.run(Pool::Compute, move || new_pem(&name, &seed)).await;
-        let mut pair = Pair { pem: made?, ..Pair::default() };
+        let made = offload.run(Pool::Compute, move || generate_pem(&name, &seed)).await;
+        let mut pair = SigningKeyPair { pem: made?, ..SigningKeyPair::default() };
         let mut public = match algorithm {
-            ES512 => Es512::of_pem(&pair.pem).ok_or_else(broken)?.public(),
+            ES512 => Es512Key::from_pem(&pair.pem).ok_or_else(key_error)?.public_jwk(),
             _ => {
-                let (key, algorithm) = pair.key(algorithm)?;
-                let jwk = Jwk::from_encoding_key(&key, algorithm).map_err(|_| broken())?;
-                serde_json::to_value(jwk).map_err(|_| broken())?
+                let (key, algorithm) = pair.load_key(algorithm)?;
+                let jwk = Jwk::from_encoding_key(&key, algorithm).map_err(|_| key_error())?;
+                serde_json::to_value(jwk).map_err(|_| key_error())?
             }
         };
         (public["kid"], public["use"]) = (id.into(), "sig".into());
@@ -83,25 +83,25 @@ impl Pair {
     pub(super) fn sign(&self, algorithm: &str, claims: &Map<String, Value>) -> Result<String> {
         let id = self.public["kid"].as_str().unwrap_or_default();
         if algorithm == ES512 {
-            return Es512::of_pem(&self.pem).and_then(|key| key.sign(id, claims)).ok_or_else(broken);
+            return Es512Key::from_pem(&self.pem).and_then(|key| key.sign(id, claims)).ok_or_else(key_error);
         }
-        let (key, algorithm) = self.key(algorithm)?;
-        encode(&Header { kid: Some(id.into()), ..Header::new(algorithm) }, claims, &key).map_err(|_| broken())
+        let (key, algorithm) = self.load_key(algorithm)?;
+        encode(&Header { kid: Some(id.into()), ..Header::new(algorithm) }, claims, &key).map_err(|_| key_error())
     }
 
     /// Returns the private key and its algorithm for signing.
-    fn key(&self, algorithm: &str) -> Result<(EncodingKey, Algorithm)> {
+    fn load_key(&self, algorithm: &str) -> Result<(EncodingKey, Algorithm)> {
         let pem = self.pem.as_bytes();
         let key = match algorithm.as_bytes() {
             [b'R', ..] => EncodingKey::from_rsa_pem(pem),
             [b'E', b'S', ..] => EncodingKey::from_ec_pem(pem),
             _ => EncodingKey::from_ed_pem(pem),
         };
-        Ok((key.map_err(|_| broken())?, algorithm.parse().map_err(|_| broken())?))
+        Ok((key.map_err(|_| key_error())?, algorithm.parse().map_err(|_| key_error())?))
     }
 }
 
-fn new_pem(algorithm: &str, seed: &[u8; 32]) -> Result<String> {
+fn generate_pem(algorithm: &str, seed: &[u8; 32]) -> Result<String> {
     let algorithm = match algorithm {
         "ES256" => &rcgen::PKCS_ECDSA_P256_SHA256,
         "ES384" => &rcgen::PKCS_ECDSA_P384_SHA384,
@@ -113,21 +113,27 @@ fn new_pem(algorithm: &str, seed: &[u8; 32]) -> Result<String> {
         }
         _ => &rcgen::PKCS_RSA_SHA256,
     };
-    rcgen::KeyPair::generate_for(algorithm).map(|pair| pair.serialize_pem()).map_err(|_| broken())
+    rcgen::KeyPair::generate_for(algorithm).map(|pair| pair.serialize_pem()).map_err(|_| key_error())
 }
 
-fn broken() -> Error {
+fn key_error() -> Error {
     Error::Internal("a key for identity tokens could not be generated or read".into())
 }
 
-impl Key {
+impl NamedKey {
     /// Replaces both key pairs: the present one and the next one.
-    async fn renew(&mut self, algorithm: &str, now: UnixTime, entropy: &Entropy, offload: &Offload) -> Result<()> {
-        let signing = Pair::generate(algorithm, entropy, offload).await?;
-        let next = Pair::generate(algorithm, entropy, offload).await?;
-        let last = std::mem::replace(&mut self.signing, Pair { since: now, ..signing });
+    async fn replace_key_pairs(
+        &mut self,
+        algorithm: &str,
+        now: UnixTime,
+        entropy: &Entropy,
+        offload: &Offload,
+    ) -> Result<()> {
+        let signing = SigningKeyPair::generate(algorithm, entropy, offload).await?;
+        let next = SigningKeyPair::generate(algorithm, entropy, offload).await?;
+        let last = std::mem::replace(&mut self.signing, SigningKeyPair { since: now, ..signing });
         if !last.pem.is_empty() {
-            self.old.insert(0, Old { public: last.public, until: now.plus(self.verification_ttl) });
+            self.old.insert(0, RetiredKey { public: last.public, until: now.plus(self.verification_ttl) });
         }
         (self.next, self.algorithm) = (next, algorithm.into());
         Ok(())
@@ -135,42 +141,54 @@ impl Key {
 
     /// Makes the next key pair the signing one. The old public key is kept for `keep`.
     async fn rotate(&mut self, keep: Duration, now: UnixTime, entropy: &Entropy, offload: &Offload) -> Result<()> {
-        let fresh = Pair::generate(&self.algorithm, entropy, offload).await?;
-        let next = Pair { since: now, ..std::mem::replace(&mut self.next, fresh) };
+        let fresh = SigningKeyPair::generate(&self.algorithm, entropy, offload).await?;
+        let next = SigningKeyPair { since: now, ..std::mem::replace(&mut self.next, fresh) };
         let last = std::mem::replace(&mut self.signing, next);
         self.old.retain(|old| old.until > now);
-        self.old.insert(0, Old { public: last.public, until: now.plus(keep) });
+        self.old.insert(0, RetiredKey { public: last.public, until: now.plus(keep) });
         self.old.truncate(OLD_MAX);
         Ok(())
     }
 
     /// Returns all public keys that verify tokens now or after the next rotation.
-    pub(super) fn public(&self, now: UnixTime) -> impl Iterator<Item = &Value> {
+    pub(super) fn public_jwks(&self, now: UnixTime) -> impl Iterator<Item = &Value> {
         let old = self.old.iter().filter(move |old| old.until > now).map(|old| &old.public);
         [&self.signing.public, &self.next.public].into_iter().chain(old)
     }
 }
 
-pub(super) async fn find_key(context: &mut EndpointContext<'_>, name: &str) -> Result<Option<Key>> {
+pub(super) async fn find_key(context: &mut EndpointContext<'_>, name: &str) -> Result<Option<NamedKey>> {
     record::get(&mut context.mount_view(), &format!("{KEYS}{name}")).await
 }
 
 /// Like [`find_key`], but creates the default key if it does not exist.
-pub(super) async fn key_or_default(core: &Core, context: &mut EndpointContext<'_>, name: &str) -> Result<Option<Key>> {
+pub(super) async fn load_key_or_default(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    name: &str,
+) -> Result<Option<NamedKey>> {
     let found = find_key(context, name).await?;
     if found.is_some() || name != DEFAULT {
         return Ok(found);
     }
-    let mut key =
-        Key { rotation_period: DAY, verification_ttl: DAY, allowed_client_ids: vec!["*".into()], ..Key::default() };
+    let mut key = NamedKey {
+        rotation_period: DAY,
+        verification_ttl: DAY,
+        allowed_client_ids: vec!["*".into()],
+        ..NamedKey::default()
+    };
     let runtime = &core.runtime;
-    key.renew(ALGORITHMS[0], context.now, &runtime.entropy, &runtime.offload).await?;
+    key.replace_key_pairs(ALGORITHMS[0], context.now, &runtime.entropy, &runtime.offload).await?;
     record::put(&mut context.mount_view(), &format!("{KEYS}{name}"), &key);
     Ok(Some(key))
 }
 
 /// Returns a named key for signing. Rotates the key first if it is too old.
-pub(super) async fn key_to_sign(core: &Core, context: &mut EndpointContext<'_>, name: &str) -> Result<Option<Key>> {
+pub(super) async fn load_signing_key(
+    core: &Core,
+    context: &mut EndpointContext<'_>,
+    name: &str,
+) -> Result<Option<NamedKey>> {
     let Some(mut key) = find_key(context, name).await? else { return Ok(None) };
     if context.now.since(key.signing.since) >= key.rotation_period {
         let runtime = &core.runtime;
@@ -185,7 +203,7 @@ pub(super) async fn public_keys(context: &mut EndpointContext<'_>) -> Result<Vec
     let mut all = Vec::new();
     for name in context.mount_view().list(KEYS, "", KEYS_MAX).await? {
         if let Some(key) = find_key(context, &name).await? {
-            all.extend(key.public(context.now).cloned());
+            all.extend(key.public_jwks(context.now).cloned());
         }
     }
     Ok(all)
@@ -204,7 +222,8 @@ pub(super) async fn read_key(_: &Core, context: &mut EndpointContext<'_>) -> Res
 pub(super) async fn write_key(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let found = find_key(context, context.param()).await?;
     let is_new = found.is_none();
-    let mut key = found.unwrap_or_else(|| Key { rotation_period: DAY, verification_ttl: DAY, ..Key::default() });
+    let mut key =
+        found.unwrap_or_else(|| NamedKey { rotation_period: DAY, verification_ttl: DAY, ..NamedKey::default() });
     if let Some(period) = context.request.duration("rotation_period")? {
         key.rotation_period = period;
     }
@@ -226,12 +245,12 @@ pub(super) async fn write_key(core: &Core, context: &mut EndpointContext<'_>) ->
     if !ALGORITHMS.contains(&algorithm.as_str()) {
         return Err(Error::invalid(format!("unknown signing algorithm {algorithm:?}")));
     }
-    if is_new && checked_names(context, KEYS).await?.len() >= KEYS_MAX {
+    if is_new && list_in_read_set(context, KEYS).await?.len() >= KEYS_MAX {
         return Err(Error::invalid(format!("there are already {KEYS_MAX} keys, which is the maximum")));
     }
     if algorithm != key.algorithm {
         let runtime = &core.runtime;
-        key.renew(&algorithm, context.now, &runtime.entropy, &runtime.offload).await?;
+        key.replace_key_pairs(&algorithm, context.now, &runtime.entropy, &runtime.offload).await?;
     }
     let place = format!("{KEYS}{}", context.param());
     record::put(&mut context.mount_view(), &place, &key);
@@ -250,14 +269,14 @@ pub(super) async fn rotate_key(core: &Core, context: &mut EndpointContext<'_>) -
 
 pub(super) async fn delete_key(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let mut users = Vec::new();
-    for name in checked_names(context, ROLES).await? {
+    for name in list_in_read_set(context, ROLES).await? {
         let role: Option<Role> = record::get(&mut context.mount_view(), &format!("{ROLES}{name}")).await?;
         if role.is_some_and(|role| role.key == context.param()) {
             users.push(name);
         }
     }
-    expect_unused("key", context.param(), "roles", users)?;
-    expect_key_unused(context).await?;
+    check_unused("key", context.param(), "roles", users)?;
+    check_key_unused(context).await?;
     let place = format!("{KEYS}{}", context.param());
     context.mount_view().delete(&place);
     Ok(Response::empty())
@@ -273,13 +292,14 @@ mod tests {
     fn the_next_key_is_published_before_it_signs() {
         let (entropy, offload) = (Entropy::seeded_u64(1), Offload::inline());
         for algorithm in ["ES256", "ES384", "ES512", "EdDSA"] {
-            let pair = || Pair::generate(algorithm, &entropy, &offload).now_or_never().unwrap().unwrap();
-            let mut key = Key { algorithm: algorithm.into(), signing: pair(), next: pair(), ..Key::default() };
-            let published: Vec<Value> = key.public(UnixTime(0)).cloned().collect();
+            let pair = || SigningKeyPair::generate(algorithm, &entropy, &offload).now_or_never().unwrap().unwrap();
+            let mut key =
+                NamedKey { algorithm: algorithm.into(), signing: pair(), next: pair(), ..NamedKey::default() };
+            let published: Vec<Value> = key.public_jwks(UnixTime(0)).cloned().collect();
             key.rotate(Duration::from_secs(1), UnixTime(5), &entropy, &offload).now_or_never().unwrap().unwrap();
             assert_eq!(key.signing.public, published[1]);
-            assert!(key.public(UnixTime(5)).any(|public| *public == published[0]));
-            assert!(!key.public(UnixTime(5).plus(Duration::from_secs(1))).any(|public| *public == published[0]));
+            assert!(key.public_jwks(UnixTime(5)).any(|public| *public == published[0]));
+            assert!(!key.public_jwks(UnixTime(5).plus(Duration::from_secs(1))).any(|public| *public == published[0]));
         }
     }
 }

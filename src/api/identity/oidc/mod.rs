@@ -21,7 +21,7 @@ use crate::core::Core;
 use crate::logical::{Error, Operation, Response, Result};
 use crate::mounts::table::Mount;
 use crate::mounts::view::MountView;
-use crate::node::seal::bare;
+use crate::node::seal::bare_response;
 use crate::runtime::failpoint::mutant;
 
 pub(super) use provider::ENDPOINTS as PROVIDER_ENDPOINTS;
@@ -59,7 +59,7 @@ pub(crate) async fn exists(txn: &mut BarrierTxn, mount: &Mount, path: &str) -> R
 
 /// Returns the names in a folder. Unlike a list, this makes the commit fail if another request adds a name
 /// meanwhile, so a write may depend on it.
-pub(crate) async fn checked_names(context: &mut EndpointContext<'_>, folder: &str) -> Result<Vec<String>> {
+pub(crate) async fn list_in_read_set(context: &mut EndpointContext<'_>, folder: &str) -> Result<Vec<String>> {
     match context.request.operation == Operation::Read || mutant("names-not-checked") {
         true => context.mount_view().list(folder, "", usize::MAX).await,
         false => context.mount_view().list_checked(folder).await,
@@ -77,9 +77,9 @@ pub(crate) async fn delete_role(_: &Core, context: &mut EndpointContext<'_>) -> 
     Ok(Response::empty())
 }
 
-pub(crate) async fn discover(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+pub(crate) async fn read_discovery(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let issuer = issuer_url(core, context).await?;
-    Ok(bare(json!({
+    Ok(bare_response(json!({
         "issuer": issuer,
         "jwks_uri": format!("{issuer}/.well-known/keys"),
         "response_types_supported": ["id_token"],
@@ -89,12 +89,12 @@ pub(crate) async fn discover(core: &Core, context: &mut EndpointContext<'_>) -> 
 }
 
 pub(crate) async fn list_public_keys(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    Ok(bare(json!({ "keys": public_keys(context).await? })))
+    Ok(bare_response(json!({ "keys": public_keys(context).await? })))
 }
 
 pub(crate) async fn list_names(_: &Core, context: &mut EndpointContext<'_>, folder: &str) -> Result<Response> {
-    let names = context.mount_view().list(folder, "", usize::MAX).await?;
-    if names.is_empty() { Err(Error::Absent) } else { Ok(Response::keys(names)) }
+    let list_folder = context.mount_view().list(folder, "", usize::MAX).await?;
+    if list_folder.is_empty() { Err(Error::Absent) } else { Ok(Response::keys(list_folder)) }
 }
 
 /// Returns the `iss` claim of tokens: the URL below which verifiers find the keys.
@@ -106,7 +106,7 @@ async fn issuer_url(core: &Core, context: &mut EndpointContext<'_>) -> Result<St
 }
 
 pub(crate) async fn write_config(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let issuer = checked_issuer(&context.request.text("issuer")?.unwrap_or_default())?;
+    let issuer = parse_issuer(&context.request.text("issuer")?.unwrap_or_default())?;
     let response = match issuer.is_empty() {
         true => Response::empty(),
         false => Response::empty()
@@ -142,7 +142,7 @@ pub(crate) async fn write_role(core: &Core, context: &mut EndpointContext<'_>) -
         role.ttl = ttl;
     }
     if let Some(given) = context.request.text("template")? {
-        role.template = template::read(&given)?;
+        role.template = template::parse_template(&given)?;
     }
     if role.key.is_empty() {
         return Err(Error::invalid("the key parameter is required"));
@@ -160,7 +160,7 @@ pub(crate) async fn write_role(core: &Core, context: &mut EndpointContext<'_>) -
 }
 
 /// Checks an issuer: scheme and host at which other systems reach this server. Empty means the server's own address.
-fn checked_issuer(given: &str) -> Result<String> {
+fn parse_issuer(given: &str) -> Result<String> {
     let issuer = given.trim_end_matches('/').to_string();
     let host = issuer.strip_prefix("https://").or(issuer.strip_prefix("http://"));
     let is_host = |host: &str| !host.is_empty() && !host.contains(['/', '?', '#', '@', ' ']);

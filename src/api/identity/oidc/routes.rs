@@ -2,42 +2,51 @@
 
 use crate::api::endpoint::{Endpoint, Serve, delete, list, read, serve, update};
 use crate::api::identity::oidc::{
-    ROLES, delete_role, discover, keys, list_names, list_public_keys, read_config, read_role, tokens, write_config,
-    write_role,
+    ROLES, delete_role, keys, list_names, list_public_keys, read_config, read_discovery, read_role, tokens,
+    write_config, write_role,
 };
 use crate::backend::fields;
-use crate::logical::endpoint::Served;
-use crate::logical::route::{Field, Kind};
+use crate::logical::endpoint::OperationHandler;
+use crate::logical::route::{Field, FieldKind};
 
 const ISSUER: &[Field] = &[Field::new(
     "issuer",
-    Kind::Text,
+    FieldKind::Text,
     "Scheme and host at which other systems reach this server; by default its api_addr.",
 )];
 const VERIFICATION: Field = Field::new(
     "verification_ttl",
-    Kind::Duration,
+    FieldKind::Duration,
     "Time for which the public key stays available after a rotation; a day by default.",
 );
 const KEY_FIELDS: &[Field] = &[
     Field::new(
         "algorithm",
-        Kind::Text,
+        FieldKind::Text,
         "Signature algorithm: RS256 (the default), RS384, RS512, ES256, ES384, ES512 or EdDSA.",
     )
     .one_of(&keys::ALGORITHMS),
-    Field::new("allowed_client_ids", Kind::List, "Client ids of the roles that may use the key; `*` allows all."),
-    Field::new("rotation_period", Kind::Duration, "Time until the key is rotated; a day by default."),
+    Field::new("allowed_client_ids", FieldKind::List, "Client ids of the roles that may use the key; `*` allows all."),
+    Field::new("rotation_period", FieldKind::Duration, "Time until the key is rotated; a day by default."),
     VERIFICATION,
 ];
 const ROLE_FIELDS: &[Field] = &[
-    Field::new("key", Kind::Text, "Name of the key that signs the tokens."),
-    Field::new("client_id", Kind::Text, "Client id for the `aud` claim of the tokens; random by default."),
-    Field::new("template", Kind::Text, "Additional claims: JSON with placeholders such as `{{identity.entity.name}}`."),
-    Field::new("ttl", Kind::Duration, "TTL of the tokens; a day by default."),
+    Field::new("key", FieldKind::Text, "Name of the key that signs the tokens."),
+    Field::new("client_id", FieldKind::Text, "Client id for the `aud` claim of the tokens; random by default."),
+    Field::new(
+        "template",
+        FieldKind::Text,
+        "Additional claims: JSON with placeholders such as `{{identity.entity.name}}`.",
+    ),
+    Field::new("ttl", FieldKind::Duration, "TTL of the tokens; a day by default."),
 ];
 
-pub(super) const fn verbs(answer: &'static [Field], show: Serve, write: Serve, remove: Serve) -> [Served<Serve>; 3] {
+pub(super) const fn crud_operations(
+    answer: &'static [Field],
+    show: Serve,
+    write: Serve,
+    remove: Serve,
+) -> [OperationHandler<Serve>; 3] {
     [
         read("Returns the object.", show).answers(answer),
         update("Creates the object, or changes its given fields.", write).creates(),
@@ -45,7 +54,7 @@ pub(super) const fn verbs(answer: &'static [Field], show: Serve, write: Serve, r
     ]
 }
 
-pub(super) const fn names(serve: Serve) -> [Served<Serve>; 1] {
+pub(super) const fn list_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
     [list("Lists the names.", serve).answers(&[fields::KEYS])]
 }
 
@@ -63,13 +72,13 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "oidc/key",
         about: "Names of all keys that sign identity tokens.",
         fields: &[],
-        verbs: &names(serve!(list_names, keys::KEYS)),
+        verbs: &list_operations(serve!(list_names, keys::KEYS)),
     },
     Endpoint {
         path: "oidc/key/{name}",
         about: "A key that signs identity tokens. The server rotates it automatically.",
         fields: KEY_FIELDS,
-        verbs: &verbs(KEY_FIELDS, serve!(keys::read_key), serve!(keys::write_key), serve!(keys::delete_key)),
+        verbs: &crud_operations(KEY_FIELDS, serve!(keys::read_key), serve!(keys::write_key), serve!(keys::delete_key)),
     },
     Endpoint {
         path: "oidc/key/{name}/rotate",
@@ -81,35 +90,35 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "oidc/role",
         about: "Names of all roles for identity tokens.",
         fields: &[],
-        verbs: &names(serve!(list_names, ROLES)),
+        verbs: &list_operations(serve!(list_names, ROLES)),
     },
     Endpoint {
         path: "oidc/role/{name}",
         about: "A role, which defines the properties of identity tokens.",
         fields: ROLE_FIELDS,
-        verbs: &verbs(ROLE_FIELDS, serve!(read_role), serve!(write_role), serve!(delete_role)),
+        verbs: &crud_operations(ROLE_FIELDS, serve!(read_role), serve!(write_role), serve!(delete_role)),
     },
     Endpoint {
         path: "oidc/token/{name}",
         about: "A signed token that proves the caller's identity to other systems.",
         fields: &[],
         verbs: &[read("Returns a new signed token.", serve!(tokens::sign_token)).answers(&[
-            Field::new("token", Kind::Text, "The token (JWT)."),
-            Field::new("client_id", Kind::Text, "Client id in the `aud` claim of the token."),
-            Field::new("ttl", Kind::Integer, "Seconds until the token expires."),
+            Field::new("token", FieldKind::Text, "The token (JWT)."),
+            Field::new("client_id", FieldKind::Text, "Client id in the `aud` claim of the token."),
+            Field::new("ttl", FieldKind::Integer, "Seconds until the token expires."),
         ])],
     },
     Endpoint {
         path: "oidc/introspect",
         about: "Check of an identity token: its signature, its expiry, and whether its entity still exists.",
         fields: &[
-            Field::new("token", Kind::Text, "The token.").required(),
-            Field::new("client_id", Kind::Text, "Client id that the token must have in its `aud` claim."),
+            Field::new("token", FieldKind::Text, "The token.").required(),
+            Field::new("client_id", FieldKind::Text, "Client id that the token must have in its `aud` claim."),
         ],
         verbs: &[update("Returns whether the token is valid.", serve!(tokens::introspect))
             .answers(&[
-                Field::new("active", Kind::Flag, "Whether the token is valid."),
-                Field::new("error", Kind::Text, "Why the token is not valid."),
+                Field::new("active", FieldKind::Flag, "Whether the token is valid."),
+                Field::new("error", FieldKind::Text, "Why the token is not valid."),
             ])
             .bare()],
     },
@@ -117,8 +126,8 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "oidc/.well-known/openid-configuration",
         about: "Metadata for OpenID Connect libraries.",
         fields: &[],
-        verbs: &[read("Returns the OpenID Connect metadata.", serve!(discover))
-            .answers(&[Field::new("*", Kind::Any, "The fields of OpenID Connect Discovery.")])
+        verbs: &[read("Returns the OpenID Connect metadata.", serve!(read_discovery))
+            .answers(&[Field::new("*", FieldKind::Any, "The fields of OpenID Connect Discovery.")])
             .open()
             .bare()],
     },
@@ -127,7 +136,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         about: "The public keys that verify tokens.",
         fields: &[],
         verbs: &[read("Returns the public keys.", serve!(list_public_keys))
-            .answers(&[Field::new("keys", Kind::Any, "A JWK set.")])
+            .answers(&[Field::new("keys", FieldKind::Any, "A JWK set.")])
             .open()
             .bare()],
     },

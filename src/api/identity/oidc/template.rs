@@ -15,13 +15,13 @@ const OWN: [&str; 10] = ["iss", "sub", "aud", "exp", "iat", "nonce", "at_hash", 
 ///
 /// # Errors
 /// 400 if the template is not a JSON object with valid placeholders, or if it sets a claim that only the server sets.
-pub(crate) fn read(given: &str) -> Result<String> {
+pub(crate) fn parse_template(given: &str) -> Result<String> {
     let decoded = STANDARD.decode(given.trim()).ok().and_then(|bytes| String::from_utf8(bytes).ok());
     let text = decoded.unwrap_or_else(|| given.to_string());
     if text.trim().is_empty() {
         return Ok(String::new());
     }
-    let claims = filled(&text, &|_| Ok(Value::Null))?;
+    let claims = fill_placeholders(&text, &|_| Ok(Value::Null))?;
     match claims.keys().find(|name| OWN.contains(&name.as_str())) {
         Some(name) => {
             Err(Error::invalid(format!("top level key {name:?} not allowed. Restricted keys: {}", OWN.join(", "))))
@@ -31,22 +31,22 @@ pub(crate) fn read(given: &str) -> Result<String> {
 }
 
 /// Returns the names of the claims in a template.
-pub(super) fn names(template: &str) -> Result<Vec<String>> {
+pub(super) fn claim_names(template: &str) -> Result<Vec<String>> {
     match template.is_empty() {
         true => Ok(Vec::new()),
-        false => Ok(filled(template, &|_| Ok(Value::Null))?.into_iter().map(|(name, _)| name).collect()),
+        false => Ok(fill_placeholders(template, &|_| Ok(Value::Null))?.into_iter().map(|(name, _)| name).collect()),
     }
 }
 
 /// Returns the claims of a template for a caller.
-pub(super) fn claims(template: &str, identity: &Identity, now: UnixTime) -> Result<Map<String, Value>> {
+pub(super) fn render_claims(template: &str, identity: &Identity, now: UnixTime) -> Result<Map<String, Value>> {
     match template.is_empty() {
         true => Ok(Map::new()),
-        false => filled(template, &|name| value(name, identity, now)),
+        false => fill_placeholders(template, &|name| placeholder_value(name, identity, now)),
     }
 }
 
-fn filled(text: &str, value: &dyn Fn(&str) -> Result<Value>) -> Result<Map<String, Value>> {
+fn fill_placeholders(text: &str, value: &dyn Fn(&str) -> Result<Value>) -> Result<Map<String, Value>> {
     let unfit = |what: &str| Error::invalid(format!("error parsing template: {what}"));
     let (mut json, mut rest) = (String::with_capacity(text.len()), text);
     while let Some((before, behind)) = rest.split_once("{{") {
@@ -63,7 +63,7 @@ fn filled(text: &str, value: &dyn Fn(&str) -> Result<Value>) -> Result<Map<Strin
     }
 }
 
-fn value(name: &str, identity: &Identity, now: UnixTime) -> Result<Value> {
+fn placeholder_value(name: &str, identity: &Identity, now: UnixTime) -> Result<Value> {
     if let Some(rest) = name.strip_prefix("time.now") {
         let by = |text: &str| {
             let by = crate::duration::parse(text).and_then(|by| i64::try_from(by.as_secs()).ok());
@@ -94,7 +94,7 @@ fn value(name: &str, identity: &Identity, now: UnixTime) -> Result<Value> {
         _ if name.ends_with("metadata") && name.starts_with("identity.entity.aliases.") => {
             of_alias().unwrap_or(json!({}))
         }
-        _ => identity.value(name).unwrap_or_default().into(),
+        _ => identity.template_value(name).unwrap_or_default().into(),
     })
 }
 
@@ -104,7 +104,7 @@ mod tests {
 
     use super::*;
     use crate::identity::{Entity, Group};
-    use crate::state::views::Found;
+    use crate::state::views::VersionedRecord;
 
     #[test]
     fn a_template_becomes_claims() {
@@ -117,12 +117,13 @@ mod tests {
         let group = Group { name: "staff".into(), ..Group::default() };
         let identity = Identity {
             policies: Vec::new(),
-            entity: Some(Found { revision: 1, record: Arc::new(entity) }),
-            groups: vec![Found { revision: 1, record: Arc::new(group) }],
+            entity: Some(VersionedRecord { revision: 1, record: Arc::new(entity) }),
+            groups: vec![VersionedRecord { revision: 1, record: Arc::new(group) }],
         };
         let text = r#"{"n": {{identity.entity.name}}, "t": {"m": {{ identity.entity.metadata }}, "x": {{identity.entity.metadata.x}}},
             "g": {{identity.entity.groups.names}}, "nbf": {{time.now}}, "a": {{time.now.plus.1m}}, "b": {{time.now.minus.5s}}}"#;
-        let made = claims(&read(&STANDARD.encode(text)).unwrap(), &identity, UnixTime(60_000_000_000)).unwrap();
+        let made = render_claims(&parse_template(&STANDARD.encode(text)).unwrap(), &identity, UnixTime(60_000_000_000))
+            .unwrap();
         let expected =
             json!({"n": "an\"n", "t": {"m": {"team": "a"}, "x": ""}, "g": ["staff"], "nbf": 60, "a": 120, "b": 55});
         assert_eq!(Value::from(made), expected);
@@ -132,7 +133,7 @@ mod tests {
             ("[]", "object"),
             ("{{a", "without"),
         ] {
-            assert!(read(unfit).unwrap_err().to_string().contains(reason), "{unfit}");
+            assert!(parse_template(unfit).unwrap_err().to_string().contains(reason), "{unfit}");
         }
     }
 }

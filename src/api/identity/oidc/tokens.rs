@@ -5,17 +5,17 @@ use jsonwebtoken::jwk::Jwk;
 use serde_json::{Map, Value, json};
 
 use crate::api::endpoint::EndpointContext;
-use crate::api::identity::oidc::keys::{Key, key_to_sign, public_keys};
+use crate::api::identity::oidc::keys::{NamedKey, load_signing_key, public_keys};
 use crate::api::identity::oidc::{find_role, issuer_url, template};
 use crate::api::identity::{optional_text, required_text};
-use crate::backend::jws::{self, Head};
+use crate::backend::jws::{self, JwsHeader};
 use crate::core::Core;
 use crate::identity::store;
 use crate::logical::{Error, Response, Result};
-use crate::node::seal::bare;
+use crate::node::seal::bare_response;
 
 /// Returns a token with these claims, signed by the key.
-pub(super) fn signed(key: &Key, claims: &Map<String, Value>) -> Result<String> {
+pub(super) fn sign_claims(key: &NamedKey, claims: &Map<String, Value>) -> Result<String> {
     key.signing.sign(&key.algorithm, claims)
 }
 
@@ -23,7 +23,7 @@ pub(super) fn signed(key: &Key, claims: &Map<String, Value>) -> Result<String> {
 pub(super) async fn sign_token(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let role = find_role(context).await?;
     let role = role.ok_or_else(|| Error::invalid(format!("role {:?} not found", context.param())))?;
-    let found = key_to_sign(core, context, &role.key).await?;
+    let found = load_signing_key(core, context, &role.key).await?;
     let key = found.ok_or_else(|| Error::invalid(format!("key {:?} not found", role.key)))?;
     if !key.allowed_client_ids.iter().any(|id| id == "*" || *id == role.client_id) {
         return Err(Error::invalid(format!(
@@ -35,7 +35,7 @@ pub(super) async fn sign_token(core: &Core, context: &mut EndpointContext<'_>) -
     let identity = &context.authorized.caller()?.identity;
     let entity =
         identity.entity.as_ref().ok_or_else(|| Error::invalid("no entity associated with the request's token"))?;
-    let mut claims = template::claims(&role.template, identity, context.now)?;
+    let mut claims = template::render_claims(&role.template, identity, context.now)?;
     let ttl = i64::try_from(role.ttl.as_secs()).unwrap_or(i64::MAX);
     for (name, value) in [
         ("iss", issuer_url(core, context).await?.into()),
@@ -47,7 +47,7 @@ pub(super) async fn sign_token(core: &Core, context: &mut EndpointContext<'_>) -
     ] {
         claims.insert(name.into(), value);
     }
-    let token = signed(&key, &claims)?;
+    let token = sign_claims(&key, &claims)?;
     Ok(Response::data(json!({ "client_id": role.client_id, "token": token, "ttl": role.ttl.as_secs() })))
 }
 
@@ -55,7 +55,7 @@ pub(super) async fn sign_token(core: &Core, context: &mut EndpointContext<'_>) -
 pub(super) async fn introspect(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let token = required_text(context, "token")?;
     let audience = optional_text(context, "client_id")?;
-    Ok(bare(match is_active(core, context, &token, audience.as_deref()).await? {
+    Ok(bare_response(match is_active(core, context, &token, audience.as_deref()).await? {
         Ok(()) => json!({ "active": true }),
         Err(reason) => json!({ "active": false, "error": reason }),
     }))
@@ -63,14 +63,17 @@ pub(super) async fn introspect(core: &Core, context: &mut EndpointContext<'_>) -
 
 /// Returns the claims of a token; `None` if it was not signed with a key of this server. The token may have
 /// expired.
-pub(super) async fn claims_of(context: &mut EndpointContext<'_>, token: &str) -> Result<Option<Map<String, Value>>> {
-    let Some(wanted) = Head::of(token).and_then(|head| head.key_id) else { return Ok(None) };
+pub(super) async fn verified_claims(
+    context: &mut EndpointContext<'_>,
+    token: &str,
+) -> Result<Option<Map<String, Value>>> {
+    let Some(wanted) = JwsHeader::from_token(token).and_then(|head| head.key_id) else { return Ok(None) };
     let keys = public_keys(context).await?;
     Ok(keys.into_iter().find(|key| key["kid"] == wanted.as_str()).and_then(|key| {
         // The algorithm comes from the key. The one in the token's header cannot be trusted.
         let algorithm = key["alg"].as_str()?.to_string();
         let key: Jwk = serde_json::from_value(key).ok()?;
-        jws::verified(token, &algorithm, &DecodingKey::from_jwk(&key).ok()?)
+        jws::verify(token, &algorithm, &DecodingKey::from_jwk(&key).ok()?)
     }))
 }
 
@@ -80,10 +83,10 @@ async fn is_active(
     token: &str,
     audience: Option<&str>,
 ) -> Result<Result<(), &'static str>> {
-    if Head::of(token).is_none() {
+    if JwsHeader::from_token(token).is_none() {
         return Ok(Err("error parsing token"));
     }
-    let Some(claims) = claims_of(context, token).await? else {
+    let Some(claims) = verified_claims(context, token).await? else {
         return Ok(Err("unable to validate the token signature"));
     };
     let text = |name: &str| claims.get(name).and_then(Value::as_str).unwrap_or_default();

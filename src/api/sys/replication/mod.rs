@@ -8,7 +8,7 @@ use crate::api::endpoint::{Endpoint, EndpointContext, read, serve, update};
 use crate::config::address::HostPort;
 use crate::core::Core;
 use crate::logical::response::WrapInfo;
-use crate::logical::route::{Audit, Field, Kind};
+use crate::logical::route::{AuditMode, Field, FieldKind};
 use crate::logical::{Error, Request, Response, Result};
 use crate::raft::sites::Mode;
 use crate::request::operation_token::{self, FIELD as OPERATION_TOKEN};
@@ -24,23 +24,27 @@ const ADDRESSES_MAX: usize = 64;
 
 const CLUSTER_ADDR: Field = Field::new(
     "primary_cluster_addr",
-    Kind::Text,
+    FieldKind::Text,
     "Address of a TCP load balancer in front of this cluster's cluster ports; by default secondaries connect to the members.",
 );
-const ID: Field = Field::new("id", Kind::Text, "Name of the secondary.").required();
-const TOKEN: Field = Field::new("token", Kind::Text, "Activation token from the primary.").secret();
-const API_ADDR: Field = Field::new("primary_api_addr", Kind::Text, "Has no effect: sites use only the cluster port.");
-const CA_FILE: Field = Field::new("ca_file", Kind::Text, "Has no effect: the token contains the primary's keys.");
-const CA_PATH: Field = Field::new("ca_path", Kind::Text, "Has no effect: the token contains the primary's keys.");
+const ID: Field = Field::new("id", FieldKind::Text, "Name of the secondary.").required();
+const TOKEN: Field = Field::new("token", FieldKind::Text, "Activation token from the primary.").secret();
+const API_ADDR: Field =
+    Field::new("primary_api_addr", FieldKind::Text, "Has no effect: sites use only the cluster port.");
+const CA_FILE: Field = Field::new("ca_file", FieldKind::Text, "Has no effect: the token contains the primary's keys.");
+const CA_PATH: Field = Field::new("ca_path", FieldKind::Text, "Has no effect: the token contains the primary's keys.");
 
 const IN_STEP: Field = Field::new(
     "secondaries_in_step",
-    Kind::Flag,
+    FieldKind::Flag,
     "After a demotion: whether there is a secondary, and each has confirmed that it has all writes.",
 );
-const LAGGING: Field =
-    Field::new("lagging_secondaries", Kind::List, "After a demotion: ids of the secondaries that may lack writes.");
-const LAST_WAL: Field = Field::new("last_wal", Kind::Integer, "Position of a primary.");
+const LAGGING: Field = Field::new(
+    "lagging_secondaries",
+    FieldKind::List,
+    "After a demotion: ids of the secondaries that may lack writes.",
+);
+const LAST_WAL: Field = Field::new("last_wal", FieldKind::Integer, "Position of a primary.");
 
 const REVOKED: &str = "The revoked site gets no more writes. It keeps the root key, the encryption keys and all secrets that \
                        it has, and it can create batch tokens that this cluster accepts. If you do not trust it, call \
@@ -51,48 +55,64 @@ const FORMER_MAY_SERVE: &str = "The primary before this one does not follow it. 
                                 promoted.";
 
 const STATUS: &[Field] = &[
-    Field::new("mode", Kind::Text, "`disabled`, `primary` or `secondary`."),
-    Field::new("role", Kind::Text, "The mode in detail, such as `following`, `final`, `demoted` or `superseded`."),
-    Field::new("cluster_id", Kind::Text, "Id that a primary and its secondaries share."),
+    Field::new("mode", FieldKind::Text, "`disabled`, `primary` or `secondary`."),
+    Field::new("role", FieldKind::Text, "The mode in detail, such as `following`, `final`, `demoted` or `superseded`."),
+    Field::new("cluster_id", FieldKind::Text, "Id that a primary and its secondaries share."),
     Field::new(
         "state",
-        Kind::Text,
+        FieldKind::Text,
         "`running` on a primary; else `stream-wals`, `merkle-diff`, `merkle-sync` or `idle`.",
     ),
-    Field::new("reign", Kind::Integer, "Number of the primary; it rises with each promotion."),
-    Field::new("merkle_root", Kind::Text, "Hash of the replicated data; equal at both sites at the same position."),
+    Field::new("reign", FieldKind::Integer, "Number of the primary; it rises with each promotion."),
+    Field::new(
+        "merkle_root",
+        FieldKind::Text,
+        "Hash of the replicated data; equal at both sites at the same position.",
+    ),
     LAST_WAL,
     IN_STEP,
     LAGGING,
-    Field::new("last_dr_wal", Kind::Integer, "The same as `last_wal`."),
-    Field::new("last_remote_wal", Kind::Integer, "The primary's position that a secondary has reached."),
-    Field::new("known_secondaries", Kind::List, "Ids of all activation tokens that are not revoked."),
-    Field::new("secondaries", Kind::Any, "One object for each secondary, with its connection and last heartbeat."),
-    Field::new("primaries", Kind::Any, "One object for the primary, with its connection and last heartbeat."),
-    Field::new("secondary_id", Kind::Text, "The primary's name for this secondary."),
+    Field::new("last_dr_wal", FieldKind::Integer, "The same as `last_wal`."),
+    Field::new("last_remote_wal", FieldKind::Integer, "The primary's position that a secondary has reached."),
+    Field::new("known_secondaries", FieldKind::List, "Ids of all activation tokens that are not revoked."),
+    Field::new("secondaries", FieldKind::Any, "One object for each secondary, with its connection and last heartbeat."),
+    Field::new("primaries", FieldKind::Any, "One object for the primary, with its connection and last heartbeat."),
+    Field::new("secondary_id", FieldKind::Text, "The primary's name for this secondary."),
     Field::new(
         "connection_state",
-        Kind::Text,
+        FieldKind::Text,
         "`ready`, `connecting`, `transientfailure`, or `idle` without a primary.",
     ),
-    Field::new("primary_cluster_addr", Kind::Text, "The first address that secondaries try."),
-    Field::new("known_primary_cluster_addrs", Kind::List, "All known cluster addresses of the primary."),
-    Field::new("last_start", Kind::Moment, "When the present stream began."),
-    Field::new("last_error", Kind::Text, "Why the secondary does not follow its primary; empty while it does."),
-    Field::new("lag_seconds", Kind::Any, "Writes of this many last seconds may be missing; null if that is unknown."),
-    Field::new("lag_entries", Kind::Any, "Log entries that were missing at the primary's last answer, or null."),
-    Field::new("sync_progress", Kind::Integer, "Number of records that the present copy has compared."),
-    Field::new("sync_total_keys", Kind::Integer, "Number of all records of the present copy."),
-    Field::new("diverged", Kind::Flag, "Whether the secondary's data differs from the primary's at the same position."),
-    Field::new("corrupted_merkle_tree", Kind::Flag, "The same as `diverged`."),
-    Field::new("last_corruption_check_epoch", Kind::Text, "A constant: the sites compare their data all the time."),
-    Field::new("last_reindex_epoch", Kind::Text, "Always 0."),
+    Field::new("primary_cluster_addr", FieldKind::Text, "The first address that secondaries try."),
+    Field::new("known_primary_cluster_addrs", FieldKind::List, "All known cluster addresses of the primary."),
+    Field::new("last_start", FieldKind::Moment, "When the present stream began."),
+    Field::new("last_error", FieldKind::Text, "Why the secondary does not follow its primary; empty while it does."),
+    Field::new(
+        "lag_seconds",
+        FieldKind::Any,
+        "Writes of this many last seconds may be missing; null if that is unknown.",
+    ),
+    Field::new("lag_entries", FieldKind::Any, "Log entries that were missing at the primary's last answer, or null."),
+    Field::new("sync_progress", FieldKind::Integer, "Number of records that the present copy has compared."),
+    Field::new("sync_total_keys", FieldKind::Integer, "Number of all records of the present copy."),
+    Field::new(
+        "diverged",
+        FieldKind::Flag,
+        "Whether the secondary's data differs from the primary's at the same position.",
+    ),
+    Field::new("corrupted_merkle_tree", FieldKind::Flag, "The same as `diverged`."),
+    Field::new(
+        "last_corruption_check_epoch",
+        FieldKind::Text,
+        "A constant: the sites compare their data all the time.",
+    ),
+    Field::new("last_reindex_epoch", FieldKind::Text, "Always 0."),
     Field::new(
         "promotable",
-        Kind::Flag,
+        FieldKind::Flag,
         "Whether the secondary could take over without `force` if the primary were lost.",
     ),
-    Field::new("not_promotable_reason", Kind::Text, "Why the secondary could not take over; empty if it could."),
+    Field::new("not_promotable_reason", FieldKind::Text, "Why the secondary could not take over; empty if it could."),
 ];
 
 pub(super) static ENDPOINTS: &[Endpoint] = &[
@@ -101,10 +121,14 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "State of all kinds of replication.",
         fields: &[],
         verbs: &[read("Returns the state of each kind of replication.", serve!(openly all_statuses))
-            .audited(Audit::Silent)
+            .audited(AuditMode::Silent)
             .answers(&[
-                Field::new("dr", Kind::Any, "The data of `sys/replication/dr/status`."),
-                Field::new("performance", Kind::Any, "Mode of performance replication, which is always `disabled`."),
+                Field::new("dr", FieldKind::Any, "The data of `sys/replication/dr/status`."),
+                Field::new(
+                    "performance",
+                    FieldKind::Any,
+                    "Mode of performance replication, which is always `disabled`.",
+                ),
             ])
             .open()
             .on_secondary()],
@@ -114,7 +138,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "State of disaster-recovery replication.",
         fields: &[],
         verbs: &[read("Returns the mode, the position and the lag.", serve!(openly status))
-            .audited(Audit::Silent)
+            .audited(AuditMode::Silent)
             .answers(STATUS)
             .open()
             .on_secondary()],
@@ -143,10 +167,10 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
         about: "Activation token for a new secondary. Its holder gets the root key and all data.",
         fields: &[
             ID,
-            Field::new("ttl", Kind::Duration, "Time in which the token must be used; 30 minutes by default."),
-            Field::new("secondary_public_key", Kind::Text, "Not supported: must be empty."),
+            Field::new("ttl", FieldKind::Duration, "Time in which the token must be used; 30 minutes by default."),
+            Field::new("secondary_public_key", FieldKind::Text, "Not supported: must be empty."),
         ],
-        verbs: &[update("Returns the token in `wrap_info`.", serve!(secondary_token)).sudo()],
+        verbs: &[update("Returns the token in `wrap_info`.", serve!(create_secondary_token)).sudo()],
     },
     Endpoint {
         path: "replication/dr/primary/revoke-secondary",
@@ -168,7 +192,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             CLUSTER_ADDR,
             Field::new(
                 "force",
-                Kind::Flag,
+                FieldKind::Flag,
                 "Whether to promote although another site may serve, or writes are known to be missing.",
             ),
         ],
@@ -182,7 +206,7 @@ pub(super) static ENDPOINTS: &[Endpoint] = &[
             TOKEN,
             Field::new(
                 "update_primary_addrs",
-                Kind::List,
+                FieldKind::List,
                 "Cluster addresses of the present primary; not with `token`.",
             ),
             API_ADDR,
@@ -217,13 +241,13 @@ async fn status(core: &Core, _: &Request) -> Result<Response> {
 }
 
 async fn enable_primary(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    expect_cluster_port(core, Mode::Primary)?;
+    require_cluster_port(core, Mode::Primary)?;
     core.replication.enable_primary(cluster_addr(context.request)?).await?;
     Ok(Response::empty().warn("This cluster is now the DR primary. It keeps serving."))
 }
 
 /// A secondary needs the port too: after its promotion, the other site follows it.
-fn expect_cluster_port(core: &Core, mode: Mode) -> Result<()> {
+fn require_cluster_port(core: &Core, mode: Mode) -> Result<()> {
     if core.settings.node.storage_type != "raft" {
         let mode = mode.name();
         return Err(Error::invalid(format!("a {mode} needs the storage \"raft\": with others it has no cluster port")));
@@ -253,14 +277,17 @@ async fn demote(core: &Core, _: &mut EndpointContext<'_>) -> Result<Response> {
     })
 }
 
-async fn secondary_token(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+async fn create_secondary_token(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     if context.request.text("secondary_public_key")?.is_some_and(|key| !key.is_empty()) {
         return Err(Error::field("secondary_public_key", "is not supported: leave it out, and keep the token secret"));
     }
     let ttl = context.request.duration("ttl")?.filter(|ttl| !ttl.is_zero()).unwrap_or(TOKEN_TTL);
     let ttl = ttl.min(core.settings.max_lease_ttl);
     let info = WrapInfo {
-        token: core.replication.invite(context.unsealed, context.txn, &id(context.request)?, ttl).await?,
+        token: core
+            .replication
+            .create_activation_token(context.unsealed, context.txn, &requested_secondary_id(context.request)?, ttl)
+            .await?,
         accessor: String::new(),
         ttl,
         creation_time: core.runtime.clock.now(),
@@ -271,14 +298,14 @@ async fn secondary_token(core: &Core, context: &mut EndpointContext<'_>) -> Resu
 }
 
 async fn revoke_secondary(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    let had_copy = core.replication.revoke(context.txn, &id(context.request)?).await?;
+    let had_copy = core.replication.revoke_secondary(context.txn, &requested_secondary_id(context.request)?).await?;
     Ok(if had_copy { Response::empty().warn(REVOKED) } else { Response::empty() })
 }
 
 async fn enable_secondary(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    expect_cluster_port(core, Mode::Secondary)?;
+    require_cluster_port(core, Mode::Secondary)?;
     core.replication
-        .join(context.unsealed, Mode::Disabled, &context.request.text("token")?.unwrap_or_default())
+        .join_as_secondary(context.unsealed, Mode::Disabled, &context.request.text("token")?.unwrap_or_default())
         .await?;
     Ok(Response::empty().warn(
         "This cluster is now a DR secondary and serves no clients. The first copy replaces its data, tokens and shares by \
@@ -301,12 +328,12 @@ async fn update_primary(core: &Core, context: &mut EndpointContext<'_>) -> Resul
         (None, 0) => return Err(Error::invalid("send either token or update_primary_addrs")),
         (Some(""), 0) => core.replication.forget_primary().await.map(|()| "This secondary has no primary now."),
         (Some(token), 0) => {
-            let joined = core.replication.join(context.unsealed, Mode::Secondary, token).await;
+            let joined = core.replication.join_as_secondary(context.unsealed, Mode::Secondary, token).await;
             joined.map(|()| "This secondary follows the new primary. Writes that only this cluster has are undone.")
         }
         (None | Some(""), ..=ADDRESSES_MAX) => {
-            let addresses = addresses.iter().map(|text| address(FIELD, text)).collect::<Result<_>>()?;
-            core.replication.move_primary(addresses).await.map(|()| "This secondary uses the new addresses.")
+            let addresses = addresses.iter().map(|text| parse_cluster_address(FIELD, text)).collect::<Result<_>>()?;
+            core.replication.set_primary_addresses(addresses).await.map(|()| "This secondary uses the new addresses.")
         }
         (None | Some(""), _) => {
             return Err(Error::field(FIELD, &format!("expected at most {ADDRESSES_MAX} addresses")));
@@ -318,13 +345,13 @@ async fn update_primary(core: &Core, context: &mut EndpointContext<'_>) -> Resul
 
 async fn delete_operation_token(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     if !core.replication.is_secondary() {
-        return Err(operation_token::not_a_secondary());
+        return Err(operation_token::not_secondary_error());
     }
     operation_token::delete(context.txn, context.authorized.caller()?)?;
     Ok(Response::empty())
 }
 
-fn id(request: &Request) -> Result<String> {
+fn requested_secondary_id(request: &Request) -> Result<String> {
     let is_name = |id: &String| (1..=ID_BYTES).contains(&id.len()) && !id.chars().any(char::is_control);
     request
         .text("id")?
@@ -334,11 +361,11 @@ fn id(request: &Request) -> Result<String> {
 
 fn cluster_addr(request: &Request) -> Result<Option<String>> {
     let text = request.text(CLUSTER_ADDR.name)?.filter(|text| !text.is_empty());
-    text.map(|text| address(CLUSTER_ADDR.name, &text)).transpose()
+    text.map(|text| parse_cluster_address(CLUSTER_ADDR.name, &text)).transpose()
 }
 
 /// Returns `host:port` of a cluster address, which may be a URL.
-fn address(field: &str, text: &str) -> Result<String> {
+fn parse_cluster_address(field: &str, text: &str) -> Result<String> {
     let bare = text.split_once("://").map_or(text, |(_, rest)| rest).trim_end_matches('/');
     HostPort::parse(bare, Some(8201)).map(|address| address.to_string()).map_err(|reason| Error::field(field, &reason))
 }

@@ -51,50 +51,50 @@ pub struct Reissue {
 }
 
 pub async fn issue(context: &Context, issue: Issue) -> Outcome {
-    let [parent, mount, options @ ..] = &issue.args[..] else { return Err(too_few(3, issue.args.len())) };
+    let [parent, mount, options @ ..] = &issue.args[..] else { return Err(too_few_args_error(3, issue.args.len())) };
     if options.is_empty() {
-        return Err(too_few(3, issue.args.len()));
+        return Err(too_few_args_error(3, issue.args.len()));
     }
     let options = data::parse(&context.runtime, options).await?;
-    let client = client(context).await?;
-    let parent = parent_at(context, &client, parent).await?;
-    create(context, &client, &parent, mount, &issue.flags, options).await
+    let client = client_without_wrapping(context).await?;
+    let parent = read_parent(context, &client, parent).await?;
+    create_intermediate(context, &client, &parent, mount, &issue.flags, options).await
 }
 
 pub async fn reissue(context: &Context, reissue: Reissue) -> Outcome {
     let [parent, template, mount, changes @ ..] = &reissue.args[..] else {
-        return Err(too_few(3, reissue.args.len()));
+        return Err(too_few_args_error(3, reissue.args.len()));
     };
     let changes = data::parse(&context.runtime, changes).await?;
-    let client = client(context).await?;
-    let parent = parent_at(context, &client, parent).await?;
+    let client = client_without_wrapping(context).await?;
+    let parent = read_parent(context, &client, parent).await?;
     let template = Issuer::read(context, &client, template).await?;
-    let mut options = options_like(&template.parsed()?)?;
+    let mut options = copy_options(&template.parse_certificate()?)?;
     if reissue.flags.kind == "existing" {
         options.retain(|field, _| !["key_type", "key_bits"].contains(&field.as_str()));
         options.insert("key_ref".to_string(), json!(template.key_id));
     }
     options.extend(changes);
-    create(context, &client, &parent, mount, &reissue.flags, options).await
+    create_intermediate(context, &client, &parent, mount, &reissue.flags, options).await
 }
 
-fn too_few(expected: usize, got: usize) -> Failure {
+fn too_few_args_error(expected: usize, got: usize) -> Failure {
     Failure::local(format!("Not enough arguments (expected at least {expected}, got {got})"))
 }
 
 /// The steps need their answers, so none of them may be wrapped.
-async fn client(context: &Context) -> Result<Client, Failure> {
+async fn client_without_wrapping(context: &Context) -> Result<Client, Failure> {
     Ok(context.client().await?.with(|config| config.wrap_ttl = None))
 }
 
-async fn parent_at(context: &Context, client: &Client, path: &str) -> Result<Issuer, Failure> {
+async fn read_parent(context: &Context, client: &Client, path: &str) -> Result<Issuer, Failure> {
     if !clean_path(path).contains("/issuer/") {
         return Err(Failure::local(format!("{path} is not the path of an issuer, such as pki/issuer/default")));
     }
     Issuer::read(context, client, path).await
 }
 
-async fn create(
+async fn create_intermediate(
     context: &Context,
     client: &Client,
     parent: &Issuer,
@@ -105,7 +105,8 @@ async fn create(
     let mount = clean_path(mount);
     let write = async |path: String, body: &Value, doing: &str| {
         let written = context.write(client, ApiRequest::put(path, body.clone())).await;
-        let written = written.map_err(|failure| failure.context(format!("Error {doing}")).exit(EXIT_LOCAL))?;
+        let written =
+            written.map_err(|failure| failure.context(format!("Error {doing}")).with_exit_code(EXIT_LOCAL))?;
         Ok::<_, Failure>(written.unwrap_or_default())
     };
     // Otherwise the command would fail at its last step, and leave an issuer without a name.
@@ -116,11 +117,11 @@ async fn create(
     }
     let path = format!("{mount}/intermediate/generate/{}", flags.kind);
     let requested = write(path, &json!(options), &format!("creating a CSR in {mount}")).await?;
-    options.insert("csr".to_string(), json!(text(&requested, "csr")));
+    options.insert("csr".to_string(), json!(field_text(&requested, "csr")));
     let path = format!("{}/sign-intermediate", parent.path);
     let signed = write(path, &json!(options), &format!("signing the CSR of {mount} by {}", parent.path)).await?;
 
-    let certificate = text(&signed, "certificate");
+    let certificate = field_text(&signed, "certificate");
     let import = |pem: &str| json!({ "pem_bundle": pem });
     let import_path = format!("{mount}/issuers/import/cert");
     let imported = write(import_path.clone(), &import(certificate), &format!("importing into {mount}")).await;
@@ -132,17 +133,17 @@ async fn create(
             ..failure
         }
     })?;
-    let issuer = id(&imported, &["imported_issuers", "existing_issuers"]);
+    let issuer = first_id(&imported, &["imported_issuers", "existing_issuers"]);
     let issuer =
         issuer.ok_or_else(|| Failure::local(format!("{mount} did not import the certificate:\n{certificate}")))?;
     let new = format!("{mount}/issuer/{issuer}");
 
     // The new issuer is complete only with the certificates above it.
     let above = write(import_path.clone(), &import(&parent.pem), &format!("importing the parent into {mount}")).await?;
-    if let Some(imported) = id(&above, &["imported_issuers"]).filter(|_| !parent.name.is_empty())
+    if let Some(imported) = first_id(&above, &["imported_issuers"]).filter(|_| !parent.name.is_empty())
         && let Err(failure) = set_name(context, client, &format!("{mount}/issuer/{imported}"), &parent.name).await
     {
-        output::err(&failure.message);
+        output::print_error(&failure.message);
     }
     let further: Vec<&str> = parent.chain.iter().filter(|pem| **pem != parent.pem).map(String::as_str).collect();
     if !further.is_empty() {
@@ -151,51 +152,52 @@ async fn create(
     if let Some(name) = &flags.issuer_name {
         set_name(context, client, &new, name).await?;
     }
-    let answer = context.logical(client, ApiRequest::get(&new)).await;
-    let answer = answer.map_err(|failure| failure.context(format!("Error reading {new}")).exit(EXIT_LOCAL))?;
-    output::secret(context, &answer.unwrap_or_default())
+    let answer = context.send_optional(client, ApiRequest::get(&new)).await;
+    let answer =
+        answer.map_err(|failure| failure.context(format!("Error reading {new}")).with_exit_code(EXIT_LOCAL))?;
+    output::print_secret(context, &answer.unwrap_or_default())
 }
 
 async fn set_name(context: &Context, client: &Client, issuer: &str, name: &str) -> Result<(), Failure> {
     let named = context.send(client, ApiRequest::merge_patch(issuer, json!({ "issuer_name": name }))).await;
     named.map(drop).map_err(|failure| {
         let remedy = format!("`{} patch {issuer} issuer_name=NAME`", context.brand.program);
-        failure.context(format!("{issuer} has no name yet, set one by {remedy}")).exit(EXIT_LOCAL)
+        failure.context(format!("{issuer} has no name yet, set one by {remedy}")).with_exit_code(EXIT_LOCAL)
     })
 }
 
-fn text<'a>(answer: &'a ApiSecret, field: &str) -> &'a str {
+fn field_text<'a>(answer: &'a ApiSecret, field: &str) -> &'a str {
     answer.get(field).and_then(Value::as_str).unwrap_or_default()
 }
 
 /// Returns the first id in these lists.
-fn id(answer: &ApiSecret, lists: &[&str]) -> Option<String> {
+fn first_id(answer: &ApiSecret, lists: &[&str]) -> Option<String> {
     lists.iter().find_map(|list| answer.get(list)?.as_array()?.first()?.as_str().map(String::from))
 }
 
 /// Returns the options for a certificate with the same fields, apart from those that the API does not have.
 ///
 /// # Errors
-/// See [`constraints_like`].
-fn options_like(template: &X509Certificate<'_>) -> Result<Map<String, Value>, Failure> {
+/// See [`copy_name_constraints`].
+fn copy_options(template: &X509Certificate<'_>) -> Result<Map<String, Value>, Failure> {
     let subject = template.subject();
-    let other = |oid: &Oid<'static>| texts(subject.iter_by_oid(oid));
+    let other = |oid: &Oid<'static>| attribute_strings(subject.iter_by_oid(oid));
     let alternative = template.subject_alternative_name().ok().flatten();
     let (mut names, mut addresses, mut uris) = (Vec::new(), Vec::new(), Vec::new());
     for name in alternative.iter().flat_map(|names| &names.value.general_names) {
         match name {
             GeneralName::DNSName(name) | GeneralName::RFC822Name(name) => names.push(name.to_string()),
             GeneralName::URI(uri) => uris.push(uri.to_string()),
-            GeneralName::IPAddress(bytes) => addresses.extend(address(bytes)),
+            GeneralName::IPAddress(bytes) => addresses.extend(format_ip(bytes)),
             _ => {}
         }
     }
     let lists = [
-        ("country", texts(subject.iter_country())),
-        ("organization", texts(subject.iter_organization())),
-        ("ou", texts(subject.iter_organizational_unit())),
-        ("locality", texts(subject.iter_locality())),
-        ("province", texts(subject.iter_state_or_province())),
+        ("country", attribute_strings(subject.iter_country())),
+        ("organization", attribute_strings(subject.iter_organization())),
+        ("ou", attribute_strings(subject.iter_organizational_unit())),
+        ("locality", attribute_strings(subject.iter_locality())),
+        ("province", attribute_strings(subject.iter_state_or_province())),
         ("street_address", other(&OID_X509_STREET_ADDRESS)),
         ("postal_code", other(&OID_X509_POSTAL_CODE)),
         ("alt_names", names),
@@ -204,9 +206,9 @@ fn options_like(template: &X509Certificate<'_>) -> Result<Map<String, Value>, Fa
     ];
     let filled = lists.into_iter().filter(|(_, values)| !values.is_empty());
     let mut options: Map<String, Value> = filled.map(|(name, values)| (name.to_string(), json!(values))).collect();
-    options.extend(constraints_like(template)?.into_iter().map(|(field, names)| (field, json!(names))));
+    options.extend(copy_name_constraints(template)?.into_iter().map(|(field, names)| (field, json!(names))));
     let mut add = |name: &str, value: Value| drop(options.insert(name.to_string(), value));
-    add("common_name", json!(texts(subject.iter_common_name()).first()));
+    add("common_name", json!(attribute_strings(subject.iter_common_name()).first()));
     if let Some(serial) = other(&OID_X509_SERIALNUMBER).first() {
         add("serial_number", json!(serial));
     }
@@ -218,7 +220,7 @@ fn options_like(template: &X509Certificate<'_>) -> Result<Map<String, Value>, Fa
     if let Some(length) = constraints.and_then(|found| found.value.path_len_constraint) {
         add("max_path_length", json!(length));
     }
-    if let Some((kind, bits)) = key(template) {
+    if let Some((kind, bits)) = key_type_and_bits(template) {
         add("key_type", json!(kind));
         add("key_bits", json!(bits));
     }
@@ -236,7 +238,7 @@ fn options_like(template: &X509Certificate<'_>) -> Result<Map<String, Value>, Fa
 ///
 /// # Errors
 /// If the API has no field for one of them: without it, the new CA could issue certificates for more names.
-fn constraints_like(template: &X509Certificate<'_>) -> Result<BTreeMap<String, Vec<String>>, Failure> {
+fn copy_name_constraints(template: &X509Certificate<'_>) -> Result<BTreeMap<String, Vec<String>>, Failure> {
     use x509_cert::ext::pkix::name::GeneralName;
     let mut fields = BTreeMap::<String, Vec<String>>::new();
     for extension in template.extensions().iter().filter(|known| known.oid == OID_X509_EXT_NAME_CONSTRAINTS) {
@@ -248,7 +250,7 @@ fn constraints_like(template: &X509Certificate<'_>) -> Result<BTreeMap<String, V
                     GeneralName::DnsName(name) => Some(("dns_domains", name.to_string())),
                     GeneralName::Rfc822Name(name) => Some(("email_addresses", name.to_string())),
                     GeneralName::UniformResourceIdentifier(name) => Some(("uri_domains", name.to_string())),
-                    GeneralName::IpAddress(bytes) => block(bytes.as_bytes()).map(|block| ("ip_ranges", block)),
+                    GeneralName::IpAddress(bytes) => format_cidr(bytes.as_bytes()).map(|block| ("ip_ranges", block)),
                     _ => None,
                 };
                 let (end, text) = known.ok_or_else(|| {
@@ -266,20 +268,20 @@ fn constraints_like(template: &X509Certificate<'_>) -> Result<BTreeMap<String, V
 }
 
 /// Returns an address with its mask as a block such as `10.0.0.0/8`; `None` if the mask has gaps.
-fn block(bytes: &[u8]) -> Option<String> {
+fn format_cidr(bytes: &[u8]) -> Option<String> {
     let (network, mask) = bytes.split_at(bytes.len() / 2);
     let bits: u32 = mask.iter().map(|byte| byte.count_ones()).sum();
     let front: u32 = mask.iter().map(|byte| byte.leading_ones()).take_while(|ones| *ones == 8).sum();
     let next = mask.get(front as usize / 8).map_or(0, |byte| byte.leading_ones());
     (network.len() == mask.len() && front + next == bits).then_some(())?;
-    Some(format!("{}/{bits}", address(network)?))
+    Some(format!("{}/{bits}", format_ip(network)?))
 }
 
-fn texts<'n, 'a: 'n>(attributes: impl Iterator<Item = &'n AttributeTypeAndValue<'a>>) -> Vec<String> {
+fn attribute_strings<'n, 'a: 'n>(attributes: impl Iterator<Item = &'n AttributeTypeAndValue<'a>>) -> Vec<String> {
     attributes.filter_map(|attribute| attribute.as_str().ok()).map(String::from).collect()
 }
 
-fn address(bytes: &[u8]) -> Option<String> {
+fn format_ip(bytes: &[u8]) -> Option<String> {
     let address = match bytes.len() {
         4 => IpAddr::from(<[u8; 4]>::try_from(bytes).ok()?),
         _ => IpAddr::from(<[u8; 16]>::try_from(bytes).ok()?),
@@ -288,7 +290,7 @@ fn address(bytes: &[u8]) -> Option<String> {
 }
 
 /// Returns type and length of the key, in the words of the API.
-fn key(template: &X509Certificate<'_>) -> Option<(&'static str, usize)> {
+fn key_type_and_bits(template: &X509Certificate<'_>) -> Option<(&'static str, usize)> {
     if let Ok(PublicKey::RSA(key)) = template.public_key().parsed() {
         return Some(("rsa", key.key_size()));
     }
@@ -332,13 +334,13 @@ mod tests {
         let made = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
         let answer =
             ApiSecret { data: json!({ "certificate": made.pem() }).as_object().cloned(), ..ApiSecret::default() };
-        let template = Issuer::of("pki/issuer/a", &answer).unwrap();
+        let template = Issuer::from_response("pki/issuer/a", &answer).unwrap();
         let expected = json!({
             "alt_names": ["ca.example"], "common_name": "Team CA", "exclude_cn_from_sans": true, "ip_sans": ["10.0.0.1"],
             "key_bits": 256, "key_type": "ec", "max_path_length": 1, "organization": ["Acme"],
             "permitted_dns_domains": ["example"], "ttl": "864000s",
         });
-        assert_eq!(Value::Object(options_like(&template.parsed().unwrap()).unwrap()), expected);
+        assert_eq!(Value::Object(copy_options(&template.parse_certificate().unwrap()).unwrap()), expected);
     }
 
     #[test]
@@ -355,7 +357,7 @@ mod tests {
             let mut params = CertificateParams::default();
             params.custom_extensions.push(CustomExtension::from_oid_content(&[2, 5, 29, 30], limits.to_der().unwrap()));
             let made = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
-            constraints_like(&X509Certificate::from_der(made.der()).unwrap().1)
+            copy_name_constraints(&X509Certificate::from_der(made.der()).unwrap().1)
         };
         let wide = [[0x20_u8, 1, 0x0d, 0xb8].as_slice(), &[0; 12], &[0xff, 0xff, 0xff, 0xff, 0x80], &[0; 11]].concat();
         let found = options(

@@ -59,18 +59,19 @@ impl Relation {
 impl Issuer {
     pub async fn read(context: &Context, client: &Client, path: &str) -> Result<Issuer, Failure> {
         let path = clean_path(path);
-        let answer = context.logical(client, ApiRequest::get(&path)).await;
-        let answer =
-            answer.map_err(|failure| failure.context(format!("Error reading the issuer {path}")).exit(EXIT_LOCAL))?;
-        Issuer::of(&path, &answer.unwrap_or_default())
+        let answer = context.send_optional(client, ApiRequest::get(&path)).await;
+        let answer = answer.map_err(|failure| {
+            failure.context(format!("Error reading the issuer {path}")).with_exit_code(EXIT_LOCAL)
+        })?;
+        Issuer::from_response(&path, &answer.unwrap_or_default())
     }
 
     /// # Errors
     /// If the answer contains no certificate.
-    pub fn of(path: &str, answer: &ApiSecret) -> Result<Issuer, Failure> {
+    pub fn from_response(path: &str, answer: &ApiSecret) -> Result<Issuer, Failure> {
         let text = |field| answer.get(field).and_then(Value::as_str).unwrap_or_default().to_string();
         let pem = text("certificate");
-        let Some(der) = certificate(&pem) else {
+        let Some(der) = pem_to_der(&pem) else {
             return Err(Failure::local(format!(
                 "There is no issuer at {path}: expected a path such as pki/issuer/default"
             )));
@@ -80,15 +81,15 @@ impl Issuer {
         Ok(Issuer { path: path.to_string(), name: text("issuer_name"), key_id: text("key_id"), pem, chain, der })
     }
 
-    pub fn parsed(&self) -> Result<X509Certificate<'_>, Failure> {
+    pub fn parse_certificate(&self) -> Result<X509Certificate<'_>, Failure> {
         let parsed = X509Certificate::from_der(&self.der);
         parsed.map(|(_, read)| read).map_err(|error| Failure::local(format!("{}: {error}", self.path)))
     }
 
     /// Returns the relation of this issuer, the child, to another.
-    pub fn relation(&self, parent: &Issuer, now: UnixTime) -> Result<Relation, Failure> {
-        let (child, above) = (self.parsed()?, parent.parsed()?);
-        let chain: Vec<Vec<u8>> = self.chain.iter().filter_map(|pem| certificate(pem)).collect();
+    pub fn relation_to(&self, parent: &Issuer, now: UnixTime) -> Result<Relation, Failure> {
+        let (child, above) = (self.parse_certificate()?, parent.parse_certificate()?);
+        let chain: Vec<Vec<u8>> = self.chain.iter().filter_map(|pem| pem_to_der(pem)).collect();
         let parsed: Vec<X509Certificate<'_>> =
             chain.iter().filter_map(|der| Some(X509Certificate::from_der(der).ok()?.1)).collect();
         Ok(Relation {
@@ -102,7 +103,7 @@ impl Issuer {
 }
 
 /// Returns the content of a PEM certificate.
-pub fn certificate(text: &str) -> Option<Vec<u8>> {
+pub fn pem_to_der(text: &str) -> Option<Vec<u8>> {
     pem::parse(text).ok().filter(|block| block.tag() == "CERTIFICATE").map(pem::Pem::into_contents)
 }
 
@@ -178,10 +179,7 @@ pub(super) mod tests {
 
     pub const NOW: UnixTime = UnixTime(1_800_000_000_000_000_000);
 
-    pub fn authority(
-        name: &str,
-        above: Option<&CertifiedIssuer<'static, KeyPair>>,
-    ) -> CertifiedIssuer<'static, KeyPair> {
+    pub fn make_ca(name: &str, above: Option<&CertifiedIssuer<'static, KeyPair>>) -> CertifiedIssuer<'static, KeyPair> {
         let mut params = CertificateParams::new(Vec::new()).unwrap();
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -194,21 +192,21 @@ pub(super) mod tests {
     }
 
     /// Returns the issuer as the server shows it.
-    pub fn shown(path: &str, chain: &[&CertifiedIssuer<'static, KeyPair>]) -> Issuer {
+    pub fn make_issuer(path: &str, chain: &[&CertifiedIssuer<'static, KeyPair>]) -> Issuer {
         let chain: Vec<String> = chain.iter().map(|issuer| issuer.pem()).collect();
         let data = json!({ "certificate": chain[0], "ca_chain": chain }).as_object().cloned();
-        Issuer::of(path, &ApiSecret { data, ..ApiSecret::default() }).unwrap()
+        Issuer::from_response(path, &ApiSecret { data, ..ApiSecret::default() }).unwrap()
     }
 
     #[test]
     fn relations_follow_signatures_and_chains() {
-        let root = authority("Root", None);
-        let middle = authority("Middle", Some(&root));
-        let last = authority("Last", Some(&middle));
-        let other = authority("Root", None);
-        let [of_root, of_other] = [&root, &other].map(|issuer| shown("pki/issuer/a", &[issuer]));
+        let root = make_ca("Root", None);
+        let middle = make_ca("Middle", Some(&root));
+        let last = make_ca("Last", Some(&middle));
+        let other = make_ca("Root", None);
+        let [of_root, of_other] = [&root, &other].map(|issuer| make_issuer("pki/issuer/a", &[issuer]));
         let found = |child: &[&CertifiedIssuer<'static, KeyPair>], parent: &Issuer| {
-            let relation = shown("pki/issuer/b", child).relation(parent, NOW).unwrap();
+            let relation = make_issuer("pki/issuer/b", child).relation_to(parent, NOW).unwrap();
             relation.fields().map(|(_, holds)| holds)
         };
         assert_eq!(found(&[&middle, &root], &of_root), [true; 5]);
@@ -217,6 +215,6 @@ pub(super) mod tests {
         assert_eq!(found(&[&last], &of_root), [false; 5], "the chain is missing");
         assert_eq!(found(&[&middle, &root], &of_other), [true, false, false, false, false], "another CA of that name");
         let answer = ApiSecret { data: json!({ "csr": "" }).as_object().cloned(), ..ApiSecret::default() };
-        assert!(Issuer::of("pki", &answer).unwrap_err().message.contains("no issuer at pki"));
+        assert!(Issuer::from_response("pki", &answer).unwrap_err().message.contains("no issuer at pki"));
     }
 }

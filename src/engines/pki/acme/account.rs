@@ -5,10 +5,10 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::jws::{self, Signed};
+use super::jws::{self, SignedRequest};
 use super::nonce::Nonces;
-use super::problem::{Failure, Kind, Problem, malformed};
-use super::{Answer, Place, binding, order};
+use super::problem::{AcmeError, Problem, ProblemKind, malformed_error};
+use super::{AcmeResponse, DirectoryContext, binding, order};
 use crate::backend::{Call, json};
 use crate::limits;
 use crate::runtime::UnixTime;
@@ -35,11 +35,11 @@ pub(super) struct Account {
 }
 
 impl Account {
-    fn url(&self, place: &Place) -> String {
+    fn url(&self, place: &DirectoryContext) -> String {
         place.url_of(&format!("account/{}", self.id))
     }
 
-    fn answer(&self, place: &Place, status: u16) -> Answer {
+    fn to_response(&self, place: &DirectoryContext, status: u16) -> AcmeResponse {
         let mut shown = Map::new();
         shown.insert("status".into(), json!(self.status));
         shown.insert("orders".into(), json!(place.url_of("orders")));
@@ -49,46 +49,52 @@ impl Account {
         if let Some(binding) = &self.binding {
             shown.insert("externalAccountBinding".into(), binding.clone());
         }
-        Answer::json(status, &Value::Object(shown)).at(self.url(place))
+        AcmeResponse::json(status, &Value::Object(shown)).with_location(self.url(place))
     }
 }
 
 /// Loads the account with this URL.
-pub(super) async fn find(call: &mut Call<'_>, place: &Place, url: &str) -> Result<Account, Failure> {
-    let missing = || Failure::from(Problem::new(Kind::AccountDoesNotExist, "the account does not exist"));
+pub(super) async fn find(call: &mut Call<'_>, place: &DirectoryContext, url: &str) -> Result<Account, AcmeError> {
+    let missing = || AcmeError::from(Problem::new(ProblemKind::AccountDoesNotExist, "the account does not exist"));
     let id = url.strip_prefix(&place.url_of("account/")).filter(|id| !id.is_empty() && !id.contains('/'));
     let account: Option<Account> = json::get(call.txn, &format!("{ACCOUNTS}{}", id.ok_or_else(missing)?)).await?;
     account.filter(|account| account.directory == place.directory).ok_or_else(missing)
 }
 
 /// Creates an account for the key that signed the request, or returns the key's existing account.
-pub(super) async fn create(call: &mut Call<'_>, place: &Place, nonces: &Nonces) -> Result<Answer, Failure> {
-    let signed = Signed::open(call, place, nonces).await?;
+pub(super) async fn create(
+    call: &mut Call<'_>,
+    place: &DirectoryContext,
+    nonces: &Nonces,
+) -> Result<AcmeResponse, AcmeError> {
+    let signed = SignedRequest::verify(call, place, nonces).await?;
     if signed.account_if_named(place)?.is_some() {
-        return Err(malformed("a request for a new account must contain its key as 'jwk'"));
+        return Err(malformed_error("a request for a new account must contain its key as 'jwk'"));
     }
     let payload = signed.payload.clone().unwrap_or_default();
-    let of_key = of_key(&signed.thumbprint, &place.directory);
+    let of_key = thumbprint_index_key(&signed.thumbprint, &place.directory);
     if let Some(id) = json::get::<String>(call.txn, &of_key).await? {
         let known: Option<Account> = json::get(call.txn, &format!("{ACCOUNTS}{id}")).await?;
         if let Some(known) = known {
             return match known.status.as_str() {
-                "valid" => Ok(known.answer(place, 200)),
-                status => Err(Problem::new(Kind::Unauthorized, format!("the account of this key is {status}")).into()),
+                "valid" => Ok(known.to_response(place, 200)),
+                status => {
+                    Err(Problem::new(ProblemKind::Unauthorized, format!("the account of this key is {status}")).into())
+                }
             };
         }
     }
     if payload.get("onlyReturnExisting").and_then(Value::as_bool).unwrap_or(false) {
-        return Err(Problem::new(Kind::AccountDoesNotExist, "an account with this key does not exist").into());
+        return Err(Problem::new(ProblemKind::AccountDoesNotExist, "an account with this key does not exist").into());
     }
-    let contact = contact(&payload)?.unwrap_or_default();
+    let contact = parse_contacts(&payload)?.unwrap_or_default();
     let bound = payload.get("externalAccountBinding").filter(|binding| !binding.is_null());
     if let Some(bound) = bound {
-        let (id, check) = jws::binding(bound, place, &signed.key)?;
+        let (id, check) = jws::parse_account_binding(bound, place, &signed.key)?;
         binding::redeem(call, place, &id, check).await?;
-    } else if place.settings.wants_binding() {
+    } else if place.settings.requires_binding() {
         let text = "the request must include a value for the 'externalAccountBinding' field";
-        return Err(Problem::new(Kind::ExternalAccountRequired, text).into());
+        return Err(Problem::new(ProblemKind::ExternalAccountRequired, text).into());
     }
     let account = Account {
         id: call.entropy.uuid(),
@@ -103,36 +109,36 @@ pub(super) async fn create(call: &mut Call<'_>, place: &Place, nonces: &Nonces) 
     };
     json::put(call.txn, &of_key, &account.id);
     json::put(call.txn, &format!("{ACCOUNTS}{}", account.id), &account);
-    Ok(account.answer(place, 201))
+    Ok(account.to_response(place, 201))
 }
 
 /// Returns an account after changing its contacts or deactivating it, if the request says so.
 pub(super) fn update(
     call: &mut Call<'_>,
-    place: &Place,
+    place: &DirectoryContext,
     account: &Account,
     id: &str,
     payload: Option<&Map<String, Value>>,
-) -> Result<Answer, Failure> {
+) -> Result<AcmeResponse, AcmeError> {
     if account.id != id {
-        return Err(Problem::new(Kind::Unauthorized, "the account belongs to another key").into());
+        return Err(Problem::new(ProblemKind::Unauthorized, "the account belongs to another key").into());
     }
     let mut changed = account.clone();
     if let Some(payload) = payload {
-        changed.contact = contact(payload)?.unwrap_or(changed.contact);
+        changed.contact = parse_contacts(payload)?.unwrap_or(changed.contact);
         match payload.get("status").and_then(Value::as_str) {
             None | Some("valid") => {}
             Some("deactivated") => changed.status = "deactivated".into(),
-            Some(other) => return Err(malformed(format!("the status of an account cannot be set to {other:?}"))),
+            Some(other) => return Err(malformed_error(format!("the status of an account cannot be set to {other:?}"))),
         }
         json::put(call.txn, &format!("{ACCOUNTS}{id}"), &changed);
     }
-    Ok(changed.answer(place, 200))
+    Ok(changed.to_response(place, 200))
 }
 
 /// Keeps the account at least until the certificate ends. Adds a day, so that not every new
 /// certificate changes the record.
-pub(super) fn want(call: &mut Call<'_>, account: &Account, end: UnixTime) {
+pub(super) fn extend_retention(call: &mut Call<'_>, account: &Account, end: UnixTime) {
     if account.wanted.is_none_or(|wanted| wanted < end) {
         let wanted = Some(end.plus(Duration::from_secs(24 * 3600)));
         json::put(call.txn, &format!("{ACCOUNTS}{}", account.id), &Account { wanted, ..account.clone() });
@@ -154,7 +160,7 @@ pub(in super::super) async fn tidy(
         let has_orders = order::tidy(call, &account, "").await?;
         if !has_orders && call.now.since(account.wanted.unwrap_or(account.created)) > buffer {
             call.txn.delete(&path);
-            call.txn.delete(&of_key(&account.thumbprint, &account.directory));
+            call.txn.delete(&thumbprint_index_key(&account.thumbprint, &account.directory));
             removed += 1;
         }
     }
@@ -162,13 +168,13 @@ pub(in super::super) async fn tidy(
 }
 
 /// Returns the storage key under which the account of a public key is found.
-fn of_key(thumbprint: &str, directory: &str) -> String {
+fn thumbprint_index_key(thumbprint: &str, directory: &str) -> String {
     format!("acme/keys/{thumbprint}/{directory}")
 }
 
-fn contact(payload: &Map<String, Value>) -> Result<Option<Vec<String>>, Failure> {
+fn parse_contacts(payload: &Map<String, Value>) -> Result<Option<Vec<String>>, AcmeError> {
     let Some(given) = payload.get("contact").filter(|given| !given.is_null()) else { return Ok(None) };
-    let wrong = |text: &str| Failure::from(Problem::new(Kind::InvalidContact, text));
+    let wrong = |text: &str| AcmeError::from(Problem::new(ProblemKind::InvalidContact, text));
     let list: Vec<String> = serde_json::from_value(given.clone()).map_err(|_| wrong("expected a list of URLs"))?;
     match list.len() <= limits::ACME_CONTACTS && list.iter().all(|url| url.len() <= 500 && url.contains(':')) {
         true => Ok(Some(list)),

@@ -13,7 +13,7 @@ use crate::runtime::{Listener, Network, Runtime, Stream};
 
 /// A network that connects only to permitted addresses. It checks the address itself, not the name, because a name may
 /// get another address at any time.
-struct Fence {
+struct RestrictedNetwork {
     net: Network,
     /// Permitted blocks; empty for all addresses except [`LOCAL`] ones.
     permitted: Vec<String>,
@@ -21,13 +21,16 @@ struct Fence {
 }
 
 /// Returns the runtime with a network that connects only to addresses in `permitted`, unless they are in `excluded`.
-pub(super) fn around(runtime: &Runtime, permitted: &Value, excluded: &Value) -> Runtime {
+pub(super) fn restrict_network(runtime: &Runtime, permitted: &Value, excluded: &Value) -> Runtime {
     let listed = |value: &Value| {
         let texts = value.as_array().into_iter().flatten().filter_map(Value::as_str);
         texts.map(String::from).collect::<Vec<_>>()
     };
-    let net =
-        Network::new(Fence { net: runtime.net.clone(), permitted: listed(permitted), excluded: listed(excluded) });
+    let net = Network::new(RestrictedNetwork {
+        net: runtime.net.clone(),
+        permitted: listed(permitted),
+        excluded: listed(excluded),
+    });
     Runtime { net, ..runtime.clone() }
 }
 
@@ -36,17 +39,21 @@ pub(super) fn around(runtime: &Runtime, permitted: &Value, excluded: &Value) -> 
 const LOCAL: [&str; 8] =
     ["0.0.0.0/8", "127.0.0.0/8", "169.254.0.0/16", "100.100.100.200", "::", "::1", "fe80::/10", "fd00:ec2::/32"];
 
-impl Fence {
+impl RestrictedNetwork {
     fn permits(&self, address: IpAddr) -> bool {
-        let is_in = |ranges: &[String]| ranges.iter().any(|range| cidr::holds(range, address));
-        let is_local = LOCAL.iter().any(|range| cidr::holds(range, address));
+        let is_in = |ranges: &[String]| ranges.iter().any(|range| cidr::block_contains(range, address));
+        let is_local = LOCAL.iter().any(|range| cidr::block_contains(range, address));
         (self.permitted.is_empty() && !is_local || is_in(&self.permitted)) && !is_in(&self.excluded)
     }
 }
 
-impl NetworkSource for Fence {
+impl NetworkSource for RestrictedNetwork {
     fn connect(&self, address: String) -> BoxFuture<'static, io::Result<Stream>> {
-        let fence = Fence { net: self.net.clone(), permitted: self.permitted.clone(), excluded: self.excluded.clone() };
+        let fence = RestrictedNetwork {
+            net: self.net.clone(),
+            permitted: self.permitted.clone(),
+            excluded: self.excluded.clone(),
+        };
         Box::pin(async move {
             let mut failed = io::Error::new(
                 io::ErrorKind::PermissionDenied,
@@ -86,7 +93,7 @@ mod tests {
     /// This test opens no connection.
     #[test]
     fn local_addresses_are_not_permitted_by_default() {
-        let fence = Fence { net: Runtime::real().net, permitted: Vec::new(), excluded: Vec::new() };
+        let fence = RestrictedNetwork { net: Runtime::real().net, permitted: Vec::new(), excluded: Vec::new() };
         let permits = |address: &&str| fence.permits(address.parse().expect("an address"));
         assert!(["10.0.0.1", "192.0.2.1", "fd12::1"].iter().all(permits));
         assert!(!["0.0.0.0", "127.0.0.2", "::ffff:127.0.0.1", "::1", "169.254.1.1", "fe80::1"].iter().any(permits));
@@ -96,7 +103,7 @@ mod tests {
     async fn only_permitted_addresses_are_reached() {
         let runtime = Runtime::real();
         let server = runtime.net.listen("127.0.0.1:0").await.expect("a free port");
-        let port = server.local().expect("an address").port();
+        let port = server.local_addr().expect("an address").port();
         for (permitted, excluded, is_reached) in [
             (json!([]), json!([]), false),
             (json!(["127.0.0.0/8"]), json!([]), true),
@@ -104,7 +111,7 @@ mod tests {
             (json!([]), json!(["127.0.0.1"]), false),
             (json!(["127.0.0.0/8"]), json!(["127.0.0.1"]), false),
         ] {
-            let fenced = around(&runtime, &permitted, &excluded);
+            let fenced = restrict_network(&runtime, &permitted, &excluded);
             let reached = fenced.net.connect(&format!("127.0.0.1:{port}")).await;
             assert_eq!(reached.is_ok(), is_reached, "{permitted} {excluded}");
         }

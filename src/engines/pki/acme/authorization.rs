@@ -7,8 +7,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::account::Account;
-use super::problem::{Failure, malformed};
-use super::{Answer, Place, path_of};
+use super::problem::{AcmeError, malformed_error};
+use super::{AcmeResponse, DirectoryContext, account_record_key};
 use crate::backend::{Call, json};
 use crate::runtime::{Entropy, UnixTime};
 
@@ -82,7 +82,7 @@ impl Authorization {
         }
     }
 
-    fn to_json(&self, place: &Place, now: UnixTime) -> Value {
+    fn to_json(&self, place: &DirectoryContext, now: UnixTime) -> Value {
         json!({
             "status": self.status(now),
             "expires": self.expires.rfc3339(),
@@ -94,7 +94,7 @@ impl Authorization {
 }
 
 impl Challenge {
-    pub fn to_json(&self, place: &Place, authorization: &str) -> Value {
+    pub fn to_json(&self, place: &DirectoryContext, authorization: &str) -> Value {
         let mut shown = Map::from_iter([
             ("type".to_string(), json!(self.kind)),
             ("url".to_string(), json!(place.url_of(&format!("challenge/{authorization}/{}", self.kind)))),
@@ -108,23 +108,23 @@ impl Challenge {
 }
 
 /// Loads an authorization of this account.
-pub(super) async fn load(call: &mut Call<'_>, account: &Account, id: &str) -> Result<Authorization, Failure> {
-    let found: Option<Authorization> = json::get(call.txn, &path_of(AUTHORIZATIONS, account, id)).await?;
-    found.ok_or_else(|| malformed("the authorization does not exist"))
+pub(super) async fn load(call: &mut Call<'_>, account: &Account, id: &str) -> Result<Authorization, AcmeError> {
+    let found: Option<Authorization> = json::get(call.txn, &account_record_key(AUTHORIZATIONS, account, id)).await?;
+    found.ok_or_else(|| malformed_error("the authorization does not exist"))
 }
 
 pub(super) fn store(call: &mut Call<'_>, account: &Account, authorization: &Authorization) {
-    json::put(call.txn, &path_of(AUTHORIZATIONS, account, &authorization.id), authorization);
+    json::put(call.txn, &account_record_key(AUTHORIZATIONS, account, &authorization.id), authorization);
 }
 
 /// Returns an authorization, after deactivating it if the request says so.
 pub(super) async fn read(
     call: &mut Call<'_>,
-    place: &Place,
+    place: &DirectoryContext,
     account: &Account,
     id: &str,
     payload: Option<&Map<String, Value>>,
-) -> Result<Answer, Failure> {
+) -> Result<AcmeResponse, AcmeError> {
     let mut found = load(call, account, id).await?;
     match payload.and_then(|payload| payload.get("status")).and_then(Value::as_str) {
         None => {}
@@ -132,9 +132,11 @@ pub(super) async fn read(
             found.status = "deactivated".into();
             store(call, account, &found);
         }
-        Some(other) => return Err(malformed(format!("the status of an authorization cannot be set to {other:?}"))),
+        Some(other) => {
+            return Err(malformed_error(format!("the status of an authorization cannot be set to {other:?}")));
+        }
     }
-    Ok(Answer::json(200, &found.to_json(place, call.now)))
+    Ok(AcmeResponse::json(200, &found.to_json(place, call.now)))
 }
 
 pub(super) const AUTHORIZATIONS: &str = "authorizations";

@@ -5,8 +5,8 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
-use super::Place;
-use super::problem::{Failure, Kind, Problem};
+use super::DirectoryContext;
+use super::problem::{AcmeError, Problem, ProblemKind};
 use crate::backend::{Call, fields, json};
 use crate::logical::{Response, Result};
 use crate::runtime::UnixTime;
@@ -44,7 +44,7 @@ pub(super) fn create(call: Call<'_>, directory: &str) -> Result<Response> {
 
 /// Lists the unused secrets by id, without their keys.
 pub(in super::super) async fn list(call: Call<'_>) -> Result<Response> {
-    let (after, limit) = fields::page(call.request)?;
+    let (after, limit) = fields::parse_page_params(call.request)?;
     let ids = fields::list(call.txn, BINDINGS, "", &after, limit.min(crate::limits::LIST_PAGE)).await?;
     let mut info = Map::new();
     for id in &ids {
@@ -65,10 +65,10 @@ pub(in super::super) async fn delete(call: Call<'_>, id: &str) -> Result<Respons
 /// Uses up a secret for a new account, if the secret signed the binding.
 pub(super) async fn redeem(
     call: &mut Call<'_>,
-    place: &Place,
+    place: &DirectoryContext,
     id: &str,
     is_signed: impl Fn(&[u8]) -> bool,
-) -> Result<(), Failure> {
+) -> Result<(), AcmeError> {
     let path = format!("{BINDINGS}{id}");
     let known = !id.is_empty() && !id.contains('/');
     let binding: Option<Binding> = if known { json::get(call.txn, &path).await? } else { None };
@@ -77,9 +77,11 @@ pub(super) async fn redeem(
         !key.is_empty() && is_signed(key.danger_expose())
     });
     if !fits {
-        return Err(
-            Problem::new(Kind::Unauthorized, "the external account binding is invalid in this directory").into()
-        );
+        return Err(Problem::new(
+            ProblemKind::Unauthorized,
+            "the external account binding is invalid in this directory",
+        )
+        .into());
     }
     call.txn.delete(&path);
     Ok(())

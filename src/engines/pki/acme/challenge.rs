@@ -10,9 +10,9 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
 use super::account::Account;
-use super::problem::{Failure, Kind, Problem, malformed};
-use super::{Answer, Outcome, Place, authorization, dns, allowed_addresses, tls_alpn};
-use crate::backend::{Call, Outside};
+use super::problem::{AcmeError, Problem, ProblemKind, malformed_error};
+use super::{AcmeOutcome, AcmeResponse, DirectoryContext, allowed_addresses, authorization, dns, tls_alpn};
+use crate::backend::{Call, ExternalContext};
 use crate::logical::Result as Handled;
 use crate::outbound::{Address, Http, HttpOptions, Request, TlsFiles};
 use crate::runtime::Runtime;
@@ -33,26 +33,26 @@ const REDIRECTS: usize = 10;
 const ANSWER_BYTES: usize = 16 * 1024;
 
 /// Returns a challenge. If the client says that it is ready, checks the name first.
-pub(super) async fn answer(
+pub(super) async fn serve_challenge(
     call: &mut Call<'_>,
-    place: &Place,
+    place: &DirectoryContext,
     account: &Account,
     id: &str,
     kind: &str,
     payload: Option<&Map<String, Value>>,
-) -> Result<Outcome, Failure> {
+) -> Result<AcmeOutcome, AcmeError> {
     let mut found = authorization::load(call, account, id).await?;
     let status = found.status(call.now).to_string();
     let expires = call.now.plus(VALID);
-    let missing = || malformed("the authorization has no such challenge");
+    let missing = || malformed_error("the authorization has no such challenge");
     let challenge = found.challenges.iter_mut().find(|challenge| challenge.kind == kind).ok_or_else(missing)?;
     let expected = format!("{}.{}", challenge.token, account.thumbprint);
     if payload.is_some() {
         if status != "pending" {
-            return Err(malformed(format!("the authorization is {status} and accepts no more challenges")));
+            return Err(malformed_error(format!("the authorization is {status} and accepts no more challenges")));
         }
         let Some(told) = call.told else {
-            return Ok(Outcome::Ask(json!({
+            return Ok(AcmeOutcome::Ask(json!({
                 "kind": kind,
                 "name": found.identifier.value,
                 "token": challenge.token,
@@ -71,7 +71,7 @@ pub(super) async fn answer(
             }
             Some(failure) => {
                 let text = format!("the challenge failed: {failure}");
-                challenge.error = Some(Problem::new(Kind::IncorrectResponse, text).to_json());
+                challenge.error = Some(Problem::new(ProblemKind::IncorrectResponse, text).to_json());
                 challenge.status = "invalid".into();
                 found.status = "invalid".into();
             }
@@ -79,23 +79,23 @@ pub(super) async fn answer(
         authorization::store(call, account, &found);
     }
     let challenge = found.challenges.iter().find(|challenge| challenge.kind == kind).ok_or_else(missing)?;
-    let shown = Answer::json(200, &challenge.to_json(place, id));
-    Ok(Answer { up: Some(place.url_of(&format!("authorization/{id}"))), ..shown }.into())
+    let shown = AcmeResponse::json(200, &challenge.to_json(place, id));
+    Ok(AcmeResponse { up: Some(place.url_of(&format!("authorization/{id}"))), ..shown }.into())
 }
 
 /// Checks whether a name answers a challenge as expected. Returns the reason in `failure` if not.
-pub(in super::super) async fn ask(question: &Value, outside: Outside<'_>) -> Handled<Value> {
+pub(in super::super) async fn validate(question: &Value, outside: ExternalContext<'_>) -> Handled<Value> {
     let text = |name: &str| question[name].as_str().unwrap_or_default();
     let (name, expected) = (text("name"), text("expected"));
     let mut failure = String::new();
-    let runtime = allowed_addresses::around(outside.runtime, &question["permitted"], &question["excluded"]);
+    let runtime = allowed_addresses::restrict_network(outside.runtime, &question["permitted"], &question["excluded"]);
     for pause in PAUSES {
         tokio::time::sleep(pause).await;
         let attempt = async {
             match text("kind") {
-                "dns-01" => by_dns(outside.runtime, name, text("resolver"), expected).await,
+                "dns-01" => validate_dns(outside.runtime, name, text("resolver"), expected).await,
                 "tls-alpn-01" => tls_alpn::check(&runtime, name, expected).await,
-                _ => by_http(&runtime, name, text("token"), expected).await,
+                _ => validate_http(&runtime, name, text("token"), expected).await,
             }
         };
         match tokio::time::timeout(DEADLINE, attempt).await {
@@ -109,7 +109,7 @@ pub(in super::super) async fn ask(question: &Value, outside: Outside<'_>) -> Han
 
 /// Checks by HTTP (RFC 8555, section 8.3). Follows redirects to ports 80 and 443 only, and accepts any certificate,
 /// because the host may not have a valid one yet.
-async fn by_http(runtime: &Runtime, name: &str, token: &str, expected: &str) -> Result<(), String> {
+async fn validate_http(runtime: &Runtime, name: &str, token: &str, expected: &str) -> Result<(), String> {
     let host =
         if name.parse::<IpAddr>().is_ok_and(|address| address.is_ipv6()) { format!("[{name}]") } else { name.into() };
     let mut url = format!("http://{host}/.well-known/acme-challenge/{token}");
@@ -143,10 +143,10 @@ async fn by_http(runtime: &Runtime, name: &str, token: &str, expected: &str) -> 
 }
 
 /// Checks by DNS (RFC 8555, section 8.4): a TXT record must contain the hash of the expected text.
-async fn by_dns(runtime: &Runtime, name: &str, resolver: &str, expected: &str) -> Result<(), String> {
+async fn validate_dns(runtime: &Runtime, name: &str, resolver: &str, expected: &str) -> Result<(), String> {
     let expected = URL_SAFE_NO_PAD.encode(Sha256::digest(expected));
     let name = format!("_acme-challenge.{}", name.trim_end_matches('.'));
-    let found = dns::texts(runtime, resolver, &name).await?;
+    let found = dns::look_up_txt(runtime, resolver, &name).await?;
     match found.iter().any(|text| *text == expected.as_bytes()) {
         true => Ok(()),
         false => Err(format!("none of the {} TXT records of {name} has the expected value", found.len())),
@@ -166,9 +166,9 @@ pub(super) mod tests {
     use crate::runtime::{Listener, Network, Stream};
 
     /// A network whose hosts serve a connection if they exist.
-    struct Hosts<F>(F);
+    struct FakeNetwork<F>(F);
 
-    impl<F: Fn(&str, DuplexStream) -> bool + Send + Sync + 'static> NetworkSource for Hosts<F> {
+    impl<F: Fn(&str, DuplexStream) -> bool + Send + Sync + 'static> NetworkSource for FakeNetwork<F> {
         fn connect(&self, address: String) -> BoxFuture<'static, io::Result<Stream>> {
             let (client, server) = tokio::io::duplex(64 * 1024);
             let connected = match (self.0)(&address, server) {
@@ -193,7 +193,7 @@ pub(super) mod tests {
 
     /// Returns a runtime whose network has a single server.
     pub fn server(address: &'static str, serve: impl Fn(DuplexStream) + Send + Sync + 'static) -> Runtime {
-        let hosts = Hosts(move |asked: &str, stream: DuplexStream| {
+        let hosts = FakeNetwork(move |asked: &str, stream: DuplexStream| {
             let is_it = asked == address;
             if is_it {
                 serve(stream);
@@ -212,7 +212,7 @@ pub(super) mod tests {
             ("astray:80", "HTTP/1.1 301 Moved\r\nLocation: http://right:8080/x\r\nContent-Length: 0\r\n\r\n"),
             ("round:80", "HTTP/1.1 301 Moved\r\nLocation: /again\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"),
         ];
-        let hosts = Hosts(|asked: &str, mut stream: DuplexStream| {
+        let hosts = FakeNetwork(|asked: &str, mut stream: DuplexStream| {
             let Some((_, answer)) = HOSTS.iter().find(|(host, _)| *host == asked) else { return false };
             tokio::spawn(async move {
                 let _ = stream.read(&mut vec![0; 4096]).await;
@@ -221,7 +221,7 @@ pub(super) mod tests {
             true
         });
         let runtime = Runtime { net: Network::new(hosts), ..Runtime::real() };
-        let asking = async { by_http(&runtime, name, "t", "t.key").await };
+        let asking = async { validate_http(&runtime, name, "t", "t.key").await };
         tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime").block_on(asking)
     }
 

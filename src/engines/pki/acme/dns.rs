@@ -13,13 +13,13 @@ const INTERNET: u16 = 1;
 
 /// Returns the texts of all TXT records of a name. Asks the given recursive resolver (`HOST:PORT`), or the system's
 /// first one. The caller must set a timeout.
-pub(super) async fn texts(runtime: &Runtime, resolver: &str, name: &str) -> Result<Vec<Vec<u8>>, String> {
+pub(super) async fn look_up_txt(runtime: &Runtime, resolver: &str, name: &str) -> Result<Vec<Vec<u8>>, String> {
     let resolver = match resolver {
-        "" => of_system(runtime).await?,
+        "" => system_resolver(runtime).await?,
         given => given.to_string(),
     };
     let id = u16::from_be_bytes(runtime.entropy.bytes());
-    let query = query(id, name).ok_or_else(|| format!("{name} is too long for a DNS name"))?;
+    let query = encode_query(id, name).ok_or_else(|| format!("{name} is too long for a DNS name"))?;
     let exchange = async {
         let mut stream = runtime.net.connect(&resolver).await?;
         stream.write_all(&query).await?;
@@ -30,15 +30,15 @@ pub(super) async fn texts(runtime: &Runtime, resolver: &str, name: &str) -> Resu
         Ok::<_, std::io::Error>(answer)
     };
     let answer = exchange.await.map_err(|error| format!("could not ask the resolver {resolver}: {error}"))?;
-    read(&answer, id).ok_or_else(|| format!("the resolver {resolver} sent an invalid answer"))?.map_err(|code| {
-        match code {
+    parse_response(&answer, id).ok_or_else(|| format!("the resolver {resolver} sent an invalid answer"))?.map_err(
+        |code| match code {
             3 => format!("{name} does not exist"),
             code => format!("the resolver {resolver} answered with error code {code}"),
-        }
-    })
+        },
+    )
 }
 
-async fn of_system(runtime: &Runtime) -> Result<String, String> {
+async fn system_resolver(runtime: &Runtime) -> Result<String, String> {
     let unread = |error: std::io::Error| format!("could not read /etc/resolv.conf: {error}");
     let text = runtime.disk.read(Path::new("/etc/resolv.conf")).await.map_err(unread)?;
     let text = String::from_utf8_lossy(&text);
@@ -48,7 +48,7 @@ async fn of_system(runtime: &Runtime) -> Result<String, String> {
 }
 
 /// Encodes the query, with its length in front.
-fn query(id: u16, name: &str) -> Option<Vec<u8>> {
+fn encode_query(id: u16, name: &str) -> Option<Vec<u8>> {
     let mut message = Vec::new();
     // Flags: recursion desired. One question.
     for number in [id, 0x0100, 1, 0, 0, 0] {
@@ -68,7 +68,7 @@ fn query(id: u16, name: &str) -> Option<Vec<u8>> {
 }
 
 /// Returns the texts of an answer, or its error code; `None` if the message does not answer the query.
-fn read(message: &[u8], id: u16) -> Option<Result<Vec<Vec<u8>>, u8>> {
+fn parse_response(message: &[u8], id: u16) -> Option<Result<Vec<Vec<u8>>, u8>> {
     let number = |at: usize| Some(u16::from_be_bytes(message.get(at..at + 2)?.try_into().ok()?));
     let (flags, questions, answers) = (number(2)?, number(4)?, number(6)?);
     if number(0)? != id || flags & 0x8000 == 0 {
@@ -79,23 +79,23 @@ fn read(message: &[u8], id: u16) -> Option<Result<Vec<Vec<u8>>, u8>> {
     }
     let mut at = 12;
     for _ in 0..questions {
-        at = behind_name(message, at)? + 4;
+        at = skip_name(message, at)? + 4;
     }
     let mut texts = Vec::new();
     for _ in 0..answers {
-        at = behind_name(message, at)?;
+        at = skip_name(message, at)?;
         let (kind, length) = (number(at)?, usize::from(number(at + 8)?));
         let data = message.get(at + 10..at + 10 + length)?;
         at += 10 + length;
         if kind == TXT {
-            texts.push(joined(data)?);
+            texts.push(join_txt_strings(data)?);
         }
     }
     Some(Ok(texts))
 }
 
 /// Returns the position after a name. A pointer to an earlier name ends it.
-fn behind_name(message: &[u8], mut at: usize) -> Option<usize> {
+fn skip_name(message: &[u8], mut at: usize) -> Option<usize> {
     loop {
         match *message.get(at)? {
             0 => return Some(at + 1),
@@ -107,7 +107,7 @@ fn behind_name(message: &[u8], mut at: usize) -> Option<usize> {
 }
 
 /// Joins the strings of a TXT record.
-fn joined(mut data: &[u8]) -> Option<Vec<u8>> {
+fn join_txt_strings(mut data: &[u8]) -> Option<Vec<u8>> {
     let mut text = Vec::new();
     while let Some((length, rest)) = data.split_first() {
         text.extend_from_slice(rest.get(..usize::from(*length))?);
@@ -127,13 +127,16 @@ mod tests {
 
     #[test]
     fn answers_are_read() {
-        assert_eq!(query(7, "a.b").expect("a query"), b"\0\x15\0\x07\x01\0\0\x01\0\0\0\0\0\0\x01a\x01b\0\0\x10\0\x01");
-        assert_eq!(query(7, "a..b"), None);
-        assert_eq!(read(ANSWER, 7), Some(Ok(vec![b"hey".to_vec()])));
-        assert_eq!(read(ANSWER, 8), None);
+        assert_eq!(
+            encode_query(7, "a.b").expect("a query"),
+            b"\0\x15\0\x07\x01\0\0\x01\0\0\0\0\0\0\x01a\x01b\0\0\x10\0\x01"
+        );
+        assert_eq!(encode_query(7, "a..b"), None);
+        assert_eq!(parse_response(ANSWER, 7), Some(Ok(vec![b"hey".to_vec()])));
+        assert_eq!(parse_response(ANSWER, 8), None);
         let mut none = ANSWER.to_vec();
         none[3] |= 3;
-        assert_eq!(read(&none, 7), Some(Err(3)));
+        assert_eq!(parse_response(&none, 7), Some(Err(3)));
     }
 
     proptest::proptest! {
@@ -141,7 +144,7 @@ mod tests {
         fn no_bytes_panic(at in 0..ANSWER.len(), byte: u8, end in 0..=ANSWER.len()) {
             let mut changed = ANSWER.to_vec();
             changed[at] = byte;
-            let _ = read(&changed[..end], 7);
+            let _ = parse_response(&changed[..end], 7);
         }
     }
 }

@@ -9,8 +9,8 @@ use serde_json::{Map, Value};
 
 use super::account::Account;
 use super::nonce::Nonces;
-use super::problem::{Failure, Kind, Problem, malformed};
-use super::{Place, account};
+use super::problem::{AcmeError, Problem, ProblemKind, malformed_error};
+use super::{DirectoryContext, account};
 use crate::backend::Call;
 use crate::limits;
 use crate::text::json::parse_field;
@@ -19,7 +19,7 @@ pub(super) const ALGORITHMS: [&str; 9] =
     ["RS256", "RS384", "RS512", "PS256", "PS384", "PS512", "ES256", "ES384", "EdDSA"];
 
 /// A request with a valid signature.
-pub(super) struct Signed {
+pub(super) struct SignedRequest {
     /// Key that signed the request.
     pub key: Jwk,
     /// Thumbprint of the key (RFC 7638).
@@ -42,22 +42,26 @@ struct Header {
     jwk: Option<Value>,
 }
 
-impl Signed {
+impl SignedRequest {
     /// Checks the signature, the URL and the nonce of a request.
-    pub async fn open(call: &mut Call<'_>, place: &Place, nonces: &Nonces) -> Result<Signed, Failure> {
+    pub async fn verify(
+        call: &mut Call<'_>,
+        place: &DirectoryContext,
+        nonces: &Nonces,
+    ) -> Result<SignedRequest, AcmeError> {
         let field = |name: &str| match call.request.data.get(name).and_then(Value::as_str) {
             Some(text) => Ok(text.to_string()),
-            None => Err(malformed(format!("missing required field '{name}'"))),
+            None => Err(malformed_error(format!("missing required field '{name}'"))),
         };
         let (protected, payload, signature) = (field("protected")?, field("payload")?, field("signature")?);
-        let header: Header = decoded("protected", &protected)?;
+        let header: Header = decode_json("protected", &protected)?;
         if !ALGORITHMS.contains(&header.alg.as_str()) {
             let text = format!("the signature algorithm {:?} is not supported", header.alg);
-            return Err(Problem::new(Kind::BadSignatureAlgorithm, text).into());
+            return Err(Problem::new(ProblemKind::BadSignatureAlgorithm, text).into());
         }
-        if header.url != place.own {
-            let text = format!("the request is signed for {:?}, not for {:?}", header.url, place.own);
-            return Err(Problem::new(Kind::Unauthorized, text).into());
+        if header.url != place.request_url {
+            let text = format!("the request is signed for {:?}, not for {:?}", header.url, place.request_url);
+            return Err(Problem::new(ProblemKind::Unauthorized, text).into());
         }
         let (key, account) = match (header.jwk, header.kid) {
             (Some(key), None) => (read_key(key)?, None),
@@ -65,60 +69,67 @@ impl Signed {
                 let account = account::find(call, place, &url).await?;
                 (read_key(account.key.clone())?, Some(account))
             }
-            (None, None) => return Err(malformed("the header has neither 'kid' nor 'jwk'")),
-            (Some(_), Some(_)) => return Err(malformed("the header has both 'kid' and 'jwk'")),
+            (None, None) => return Err(malformed_error("the header has neither 'kid' nor 'jwk'")),
+            (Some(_), Some(_)) => return Err(malformed_error("the header has both 'kid' and 'jwk'")),
         };
         if !is_signed(&key, &header.alg, &format!("{protected}.{payload}"), &signature) {
-            return Err(malformed("the signature does not match the key"));
+            return Err(malformed_error("the signature does not match the key"));
         }
         if !nonces.redeem(&header.nonce, &call.request.id) {
-            return Err(Problem::new(Kind::BadNonce, "invalid or reused nonce").into());
+            return Err(Problem::new(ProblemKind::BadNonce, "invalid or reused nonce").into());
         }
-        let payload = if payload.is_empty() { None } else { Some(decoded("payload", &payload)?) };
-        Ok(Signed { thumbprint: thumbprint(&key)?, key, account, payload })
+        let payload = if payload.is_empty() { None } else { Some(decode_json("payload", &payload)?) };
+        Ok(SignedRequest { thumbprint: thumbprint(&key)?, key, account, payload })
     }
 
     /// Returns the account that the request names. Refuses deactivated accounts, and accounts
     /// without a required binding.
-    pub fn account(&self, place: &Place) -> Result<&Account, Failure> {
-        let account = self.account.as_ref().ok_or_else(|| malformed("the request must name its account in 'kid'"))?;
+    pub fn account(&self, place: &DirectoryContext) -> Result<&Account, AcmeError> {
+        let account =
+            self.account.as_ref().ok_or_else(|| malformed_error("the request must name its account in 'kid'"))?;
         if account.status != "valid" {
             let text = format!("the account is {}", account.status);
-            return Err(Problem::new(Kind::Unauthorized, text).into());
+            return Err(Problem::new(ProblemKind::Unauthorized, text).into());
         }
         if place.settings.eab_policy == "always-required" && account.binding.is_none() {
-            return Err(
-                Problem::new(Kind::ExternalAccountRequired, "the account has no external account binding").into()
-            );
+            return Err(Problem::new(
+                ProblemKind::ExternalAccountRequired,
+                "the account has no external account binding",
+            )
+            .into());
         }
         Ok(account)
     }
 
-    /// Does the same as [`Signed::account`], if the request names an account.
-    pub fn account_if_named(&self, place: &Place) -> Result<Option<&Account>, Failure> {
+    /// Does the same as [`SignedRequest::account`], if the request names an account.
+    pub fn account_if_named(&self, place: &DirectoryContext) -> Result<Option<&Account>, AcmeError> {
         self.account.is_some().then(|| self.account(place)).transpose()
     }
 }
 
 /// Checks an external account binding: the account's key, signed with the secret that a user was given (RFC 8555,
 /// section 7.3.4). Returns the id of the secret, and a function that checks the signature with it.
-pub(super) fn binding(binding: &Value, place: &Place, key: &Jwk) -> Result<(String, impl Fn(&[u8]) -> bool), Failure> {
+pub(super) fn parse_account_binding(
+    binding: &Value,
+    place: &DirectoryContext,
+    key: &Jwk,
+) -> Result<(String, impl Fn(&[u8]) -> bool), AcmeError> {
     let field = |name: &str| match binding.get(name).and_then(Value::as_str) {
         Some(text) => Ok(text.to_string()),
-        None => Err(malformed(format!("missing required field '{name}' of externalAccountBinding"))),
+        None => Err(malformed_error(format!("missing required field '{name}' of externalAccountBinding"))),
     };
     let (protected, payload, signature) = (field("protected")?, field("payload")?, field("signature")?);
-    let header: Header = decoded("protected", &protected)?;
-    if header.alg != "HS256" || header.url != place.own || !header.nonce.is_empty() {
-        return Err(malformed(
+    let header: Header = decode_json("protected", &protected)?;
+    if header.alg != "HS256" || header.url != place.request_url || !header.nonce.is_empty() {
+        return Err(malformed_error(
             "the binding must be signed with HS256, for the URL of the request, and without a nonce",
         ));
     }
-    let bound = read_key(Value::Object(decoded("payload", &payload)?))?;
+    let bound = read_key(Value::Object(decode_json("payload", &payload)?))?;
     if thumbprint(&bound)? != thumbprint(key)? {
-        return Err(malformed("the binding is for a key other than the account's"));
+        return Err(malformed_error("the binding is for a key other than the account's"));
     }
-    let id = header.kid.ok_or_else(|| malformed("the binding has no 'kid'"))?;
+    let id = header.kid.ok_or_else(|| malformed_error("the binding has no 'kid'"))?;
     let check = move |secret: &[u8]| {
         let text = format!("{protected}.{payload}");
         DecodingKey::from_secret(secret)
@@ -129,7 +140,7 @@ pub(super) fn binding(binding: &Value, place: &Place, key: &Jwk) -> Result<(Stri
 }
 
 /// Returns whether a certificate has this public key.
-pub(super) fn is_same(key: &Jwk, public: &x509_cert::spki::SubjectPublicKeyInfoOwned) -> bool {
+pub(super) fn is_same_public_key(key: &Jwk, public: &x509_cert::spki::SubjectPublicKeyInfoOwned) -> bool {
     let bits = public.subject_public_key.raw_bytes();
     let bytes = |text: &str| URL_SAFE_NO_PAD.decode(text).unwrap_or_default();
     match &key.algorithm {
@@ -149,30 +160,31 @@ pub(super) fn is_same(key: &Jwk, public: &x509_cert::spki::SubjectPublicKeyInfoO
 }
 
 /// Decodes base64url without padding.
-pub(super) fn bytes(name: &str, text: &str) -> Result<Vec<u8>, Failure> {
-    URL_SAFE_NO_PAD.decode(text).map_err(|_| malformed(format!("'{name}' is not base64url without padding")))
+pub(super) fn decode_base64url(name: &str, text: &str) -> Result<Vec<u8>, AcmeError> {
+    URL_SAFE_NO_PAD.decode(text).map_err(|_| malformed_error(format!("'{name}' is not base64url without padding")))
 }
 
-fn decoded<T: serde::de::DeserializeOwned>(name: &str, text: &str) -> Result<T, Failure> {
+fn decode_json<T: serde::de::DeserializeOwned>(name: &str, text: &str) -> Result<T, AcmeError> {
     if text.len() > limits::JWT_BYTES {
-        return Err(malformed(format!("'{name}' is longer than {} bytes", limits::JWT_BYTES)));
+        return Err(malformed_error(format!("'{name}' is longer than {} bytes", limits::JWT_BYTES)));
     }
-    parse_field(bytes(name, text)?).map_err(|error| malformed(format!("'{name}' is invalid: {error}")))
+    parse_field(decode_base64url(name, text)?).map_err(|error| malformed_error(format!("'{name}' is invalid: {error}")))
 }
 
 /// Reads a public key that can verify signatures.
-fn read_key(key: Value) -> Result<Jwk, Failure> {
-    let key: Jwk = serde_json::from_value(key).map_err(|error| malformed(format!("the key is invalid: {error}")))?;
+fn read_key(key: Value) -> Result<Jwk, AcmeError> {
+    let key: Jwk =
+        serde_json::from_value(key).map_err(|error| malformed_error(format!("the key is invalid: {error}")))?;
     match &key.algorithm {
         AlgorithmParameters::RSA(_) | AlgorithmParameters::EllipticCurve(_) | AlgorithmParameters::OctetKeyPair(_) => {
             Ok(key)
         }
-        _ => Err(malformed("unsupported key type, expected RSA, EC or OKP")),
+        _ => Err(malformed_error("unsupported key type, expected RSA, EC or OKP")),
     }
 }
 
-fn thumbprint(key: &Jwk) -> Result<String, Failure> {
-    key.thumbprint(ThumbprintHash::SHA256).map_err(|_| malformed("the key is not supported"))
+fn thumbprint(key: &Jwk) -> Result<String, AcmeError> {
+    key.thumbprint(ThumbprintHash::SHA256).map_err(|_| malformed_error("the key is not supported"))
 }
 
 fn is_signed(key: &Jwk, algorithm: &str, text: &str, signature: &str) -> bool {

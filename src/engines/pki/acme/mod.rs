@@ -5,11 +5,11 @@
 //! it. Requests need no token: the signature identifies the client. `serve` builds every response, with its nonce and links.
 
 mod account;
+mod allowed_addresses;
 mod authorization;
 mod binding;
 mod challenge;
 mod dns;
-mod allowed_addresses;
 mod jws;
 mod nonce;
 mod order;
@@ -23,32 +23,32 @@ mod tls_alpn;
 use serde_json::{Value, json};
 
 use self::account::Account;
-use self::jws::Signed;
+use self::jws::SignedRequest;
 use self::nonce::Nonces;
 use self::policy::Policy;
-use self::problem::Failure;
+use self::problem::AcmeError;
 use self::settings::Settings;
 use super::authority::Authority;
 use crate::backend::{Call, Effect};
-use crate::logical::{Raw, Response, Result};
+use crate::logical::{RawBody, Response, Result};
 
 pub(super) use self::account::tidy;
-pub(super) use self::challenge::ask;
-pub(super) use self::routes::{COUNT, all as with_endpoints};
+pub(super) use self::challenge::validate;
+pub(super) use self::routes::{COUNT, with_directory_endpoints as with_endpoints};
 pub(super) use self::settings::serve as config;
 
 /// Directory of a request, with its URLs and settings.
-struct Place {
+struct DirectoryContext {
     /// Path relative to the mount: `acme`, `roles/web/acme`, ...
     directory: String,
     /// URL of the directory, as clients use it.
     url: String,
     /// URL of the request, as clients use it.
-    own: String,
+    request_url: String,
     settings: Settings,
 }
 
-impl Place {
+impl DirectoryContext {
     /// Returns the URL of a path in this directory.
     fn url_of(&self, path: &str) -> String {
         format!("{}/{path}", self.url)
@@ -56,7 +56,7 @@ impl Place {
 }
 
 /// A response to an ACME client.
-struct Answer {
+struct AcmeResponse {
     status: u16,
     content_type: &'static str,
     body: Vec<u8>,
@@ -66,42 +66,42 @@ struct Answer {
     up: Option<String>,
 }
 
-impl Answer {
-    fn json(status: u16, body: &Value) -> Answer {
+impl AcmeResponse {
+    fn json(status: u16, body: &Value) -> AcmeResponse {
         let body = body.to_string().into_bytes();
-        Answer { status, content_type: "application/json", body, location: None, up: None }
+        AcmeResponse { status, content_type: "application/json", body, location: None, up: None }
     }
 
-    fn at(self, location: String) -> Answer {
-        Answer { location: Some(location), ..self }
+    fn with_location(self, location: String) -> AcmeResponse {
+        AcmeResponse { location: Some(location), ..self }
     }
 }
 
-enum Outcome {
-    Answer(Answer),
+enum AcmeOutcome {
+    Respond(AcmeResponse),
     /// A check of a challenge is needed first.
     Ask(Value),
 }
 
-impl From<Answer> for Outcome {
-    fn from(answer: Answer) -> Outcome {
-        Outcome::Answer(answer)
+impl From<AcmeResponse> for AcmeOutcome {
+    fn from(answer: AcmeResponse) -> AcmeOutcome {
+        AcmeOutcome::Respond(answer)
     }
 }
 
 /// Operations of a directory. Their rows in [`routes`] have the paths.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Step {
+enum DirectoryOperation {
     Directory,
     NewNonce,
     NewAccount,
     RevokeCertificate,
-    OfAccount(AccountStep),
+    OfAccount(AccountOperation),
 }
 
 /// Operations of an account, which signs the request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum AccountStep {
+enum AccountOperation {
     Update,
     NewOrder,
     ListOrders,
@@ -114,104 +114,104 @@ enum AccountStep {
 
 /// Returns the path of the directory whose endpoints begin with `front`, and splits the parameters into those of the
 /// directory and the others.
-fn directory_of<'a, 'p>(front: &str, params: &'a [&'p str]) -> (String, &'a [&'p str], &'a [&'p str]) {
+fn split_directory_path<'a, 'p>(front: &str, params: &'a [&'p str]) -> (String, &'a [&'p str], &'a [&'p str]) {
     let (own, others) = params.split_at(front.matches('{').count().min(params.len()));
-    (format!("{}acme", fill(front, own)), own, others)
+    (format!("{}acme", fill_placeholders(front, own)), own, others)
 }
 
 /// Creates a secret for external account binding in a directory.
-async fn bind(call: Call<'_>, front: &str, params: &[&str]) -> Result<Response> {
-    binding::create(call, &directory_of(front, params).0)
+async fn create_account_binding(call: Call<'_>, front: &str, params: &[&str]) -> Result<Response> {
+    binding::create(call, &split_directory_path(front, params).0)
 }
 
 /// Serves an operation of the directory whose endpoints begin with `front`.
-async fn serve(mut call: Call<'_>, front: &str, step: Step, params: &[&str]) -> Result<Effect> {
-    let (directory, of_directory, params) = directory_of(front, params);
+async fn serve(mut call: Call<'_>, front: &str, step: DirectoryOperation, params: &[&str]) -> Result<Effect> {
+    let (directory, of_directory, params) = split_directory_path(front, params);
     let settings = Settings::load(call.txn).await?;
     let authority = Authority::load(call.txn).await?;
     if !settings.enabled || authority.cluster_path.is_empty() {
-        let raw = Raw { content_type: "application/json", body: Vec::new().into(), status: 404 };
+        let raw = RawBody { content_type: "application/json", body: Vec::new().into(), status: 404 };
         return Ok(Response { raw: Some(raw), ..Response::default() }.into());
     }
     let base = authority.cluster_path.trim_end_matches('/');
     let (url, own) = (format!("{base}/{directory}"), format!("{base}/{}", call.path));
-    let place = Place { directory, url, own, settings };
+    let place = DirectoryContext { directory, url, request_url: own, settings };
     let nonces = call.kept.get_or_make("acme nonces", || Nonces::new(call.entropy));
     let role = front.contains("{role}").then(|| of_directory.last().copied().unwrap_or_default());
     let issuer = front.contains("{issuer_ref}").then(|| of_directory[0]);
     let outcome = match Policy::load(&mut call, &authority, &place.settings, issuer, role).await {
-        Ok(policy) => answer(&mut call, &place, &policy, &nonces, step, params).await,
+        Ok(policy) => dispatch(&mut call, &place, &policy, &nonces, step, params).await,
         Err(failure) => Err(failure),
     };
     let answer = match outcome {
-        Ok(Outcome::Ask(question)) => return Ok(Effect::Ask(question)),
-        Ok(Outcome::Answer(answer)) => answer,
-        Err(Failure::Server(error)) => return Err(error),
-        Err(Failure::Client(problem)) => problem.answer(),
+        Ok(AcmeOutcome::Ask(question)) => return Ok(Effect::Ask(question)),
+        Ok(AcmeOutcome::Respond(answer)) => answer,
+        Err(AcmeError::Server(error)) => return Err(error),
+        Err(AcmeError::Client(problem)) => problem.into_response(),
     };
     let mut headers = Vec::new();
-    if step != Step::Directory {
+    if step != DirectoryOperation::Directory {
         let index = format!("<{}>;rel=\"index\"", place.url_of("directory"));
         let up = answer.up.map(|up| format!("<{up}>;rel=\"up\", ")).unwrap_or_default();
-        headers = vec![("Replay-Nonce", nonces.make(call.entropy, call.now)), ("Link", format!("{up}{index}"))];
+        headers = vec![("Replay-Nonce", nonces.generate(call.entropy, call.now)), ("Link", format!("{up}{index}"))];
     }
     headers.extend(answer.location.map(|location| ("Location", location)));
-    let raw = Raw { content_type: answer.content_type, body: answer.body.into(), status: answer.status };
+    let raw = RawBody { content_type: answer.content_type, body: answer.body.into(), status: answer.status };
     Ok(Response { raw: Some(raw), headers, ..Response::default() }.into())
 }
 
 /// Answers a request in a directory. Checks everything before the first write, so that a
 /// refused request changes nothing.
-async fn answer(
+async fn dispatch(
     call: &mut Call<'_>,
-    place: &Place,
+    place: &DirectoryContext,
     policy: &Policy,
     nonces: &Nonces,
-    step: Step,
+    step: DirectoryOperation,
     params: &[&str],
-) -> Result<Outcome, Failure> {
+) -> Result<AcmeOutcome, AcmeError> {
     let first = params.first().copied().unwrap_or_default();
     let step = match step {
-        Step::Directory => return Ok(Answer::json(200, &directory(place)).into()),
-        Step::NewNonce => {
-            let empty = Answer { status: 204, content_type: "", body: Vec::new(), location: None, up: None };
+        DirectoryOperation::Directory => return Ok(AcmeResponse::json(200, &directory_to_json(place)).into()),
+        DirectoryOperation::NewNonce => {
+            let empty = AcmeResponse { status: 204, content_type: "", body: Vec::new(), location: None, up: None };
             return Ok(empty.into());
         }
-        Step::NewAccount => return Ok(account::create(call, place, nonces).await?.into()),
-        Step::RevokeCertificate => return Ok(revocation::revoke(call, place, nonces).await?.into()),
-        Step::OfAccount(step) => step,
+        DirectoryOperation::NewAccount => return Ok(account::create(call, place, nonces).await?.into()),
+        DirectoryOperation::RevokeCertificate => return Ok(revocation::revoke(call, place, nonces).await?.into()),
+        DirectoryOperation::OfAccount(step) => step,
     };
-    let signed = Signed::open(call, place, nonces).await?;
+    let signed = SignedRequest::verify(call, place, nonces).await?;
     let account = signed.account(place)?;
     let payload = signed.payload.as_ref();
     Ok(match step {
-        AccountStep::Update => account::update(call, place, account, first, payload)?.into(),
-        AccountStep::NewOrder => order::create(call, place, policy, account, payload).await?.into(),
-        AccountStep::ListOrders => order::list(call, place, account).await?.into(),
-        AccountStep::ReadOrder => order::read(call, place, account, first).await?.into(),
-        AccountStep::Finalize => order::finalize(call, place, policy, account, first, payload).await?.into(),
-        AccountStep::Certificate => order::certificate(call, account, first).await?.into(),
-        AccountStep::Authorization => authorization::read(call, place, account, first, payload).await?.into(),
-        AccountStep::Challenge => {
+        AccountOperation::Update => account::update(call, place, account, first, payload)?.into(),
+        AccountOperation::NewOrder => order::create(call, place, policy, account, payload).await?.into(),
+        AccountOperation::ListOrders => order::list(call, place, account).await?.into(),
+        AccountOperation::ReadOrder => order::read(call, place, account, first).await?.into(),
+        AccountOperation::Finalize => order::finalize(call, place, policy, account, first, payload).await?.into(),
+        AccountOperation::Certificate => order::read_certificate(call, account, first).await?.into(),
+        AccountOperation::Authorization => authorization::read(call, place, account, first, payload).await?.into(),
+        AccountOperation::Challenge => {
             let kind = params.get(1).copied().unwrap_or_default();
-            challenge::answer(call, place, account, first, kind, payload).await?
+            challenge::serve_challenge(call, place, account, first, kind, payload).await?
         }
     })
 }
 
-fn directory(place: &Place) -> Value {
+fn directory_to_json(place: &DirectoryContext) -> Value {
     json!({
         "newNonce": place.url_of("new-nonce"),
         "newAccount": place.url_of("new-account"),
         "newOrder": place.url_of("new-order"),
         "revokeCert": place.url_of("revoke-cert"),
         "keyChange": place.url_of("key-change"),
-        "meta": { "externalAccountRequired": place.settings.wants_binding() },
+        "meta": { "externalAccountRequired": place.settings.requires_binding() },
     })
 }
 
 /// Replaces the placeholders in the first part of a path pattern.
-fn fill(front: &str, params: &[&str]) -> String {
+fn fill_placeholders(front: &str, params: &[&str]) -> String {
     let mut params = params.iter();
     let parts = front.split('/').map(|part| match part.starts_with('{') {
         true => params.next().copied().unwrap_or_default(),
@@ -221,7 +221,7 @@ fn fill(front: &str, params: &[&str]) -> String {
 }
 
 /// Returns the storage key of a record that belongs to an account.
-fn path_of(kind: &str, account: &Account, id: &str) -> String {
+fn account_record_key(kind: &str, account: &Account, id: &str) -> String {
     format!("acme/{kind}/{}/{id}", account.id)
 }
 

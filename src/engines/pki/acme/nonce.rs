@@ -14,19 +14,19 @@ use crate::runtime::{Entropy, UnixTime};
 /// Nonces of a mount on this node.
 pub(super) struct Nonces {
     key: [u8; 32],
-    used: Mutex<Used>,
+    used: Mutex<UsedNonces>,
 }
 
 /// Creation time of a nonce, and random bytes.
-type Made = [u8; 24];
+type NonceId = [u8; 24];
 
 #[derive(Default)]
-struct Used {
+struct UsedNonces {
     /// Used nonces, each with the id of its request. A request that runs again after a conflict may
     /// use its nonce again.
-    by: BTreeMap<Made, String>,
+    by: BTreeMap<NonceId, String>,
     /// Nonces up to this one are refused, because they may be used and forgotten.
-    floor: Option<Made>,
+    floor: Option<NonceId>,
 }
 
 impl Nonces {
@@ -34,8 +34,8 @@ impl Nonces {
         Nonces { key: entropy.bytes(), used: Mutex::default() }
     }
 
-    pub fn make(&self, entropy: &Entropy, now: UnixTime) -> String {
-        let mut made: Made = entropy.bytes();
+    pub fn generate(&self, entropy: &Entropy, now: UnixTime) -> String {
+        let mut made: NonceId = entropy.bytes();
         made[..8].copy_from_slice(&now.0.to_be_bytes());
         URL_SAFE_NO_PAD.encode([&made[..], blake3::keyed_hash(&self.key, &made).as_bytes()].concat())
     }
@@ -71,14 +71,14 @@ mod tests {
     fn a_nonce_is_valid_for_one_request() {
         let entropy = Entropy::seeded_u64(1);
         let nonces = Nonces::new(&entropy);
-        let first = nonces.make(&entropy, UnixTime(5));
+        let first = nonces.generate(&entropy, UnixTime(5));
         assert!(nonces.redeem(&first, "a") && nonces.redeem(&first, "a") && !nonces.redeem(&first, "b"));
-        let of_others = Nonces::new(&entropy).make(&entropy, UnixTime(6));
+        let of_others = Nonces::new(&entropy).generate(&entropy, UnixTime(6));
         for wrong in [of_others.as_str(), "", "x", &first[1..]] {
             assert!(!nonces.redeem(wrong, "c"), "{wrong}");
         }
         // Forgotten nonces and all older ones are refused.
         nonces.used.lock().unwrap().floor = Some([255; 24]);
-        assert!(!nonces.redeem(&nonces.make(&entropy, UnixTime(7)), "d"));
+        assert!(!nonces.redeem(&nonces.generate(&entropy, UnixTime(7)), "d"));
     }
 }

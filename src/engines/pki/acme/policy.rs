@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::super::authority::Authority;
 use super::super::role::Role;
 use super::super::role_path;
-use super::problem::{Failure, Kind, Problem, malformed};
+use super::problem::{AcmeError, Problem, ProblemKind, malformed_error};
 use super::settings::Settings;
 use crate::backend::{Call, json};
 
@@ -26,25 +26,25 @@ impl Policy {
         settings: &Settings,
         issuer: Option<&str>,
         role: Option<&str>,
-    ) -> Result<Policy, Failure> {
-        let refused = |text: &str| Failure::from(Problem::new(Kind::ServerInternal, text));
+    ) -> Result<Policy, AcmeError> {
+        let refused = |text: &str| AcmeError::from(Problem::new(ProblemKind::ServerInternal, text));
         let name = match (role, settings.default_directory_policy.as_str()) {
             (Some(role), _) => Some(role),
             (None, "forbid") => return Err(refused("config/acme forbids the default directory")),
             (None, policy) => policy.strip_prefix("role:"),
         };
         let mut own = match name {
-            None => open(),
+            None => unrestricted_role(),
             Some(name) => {
                 let found: Option<Role> = json::get(call.txn, &role_path(name)).await?;
-                let found = found.ok_or_else(|| malformed("role does not exist"))?;
+                let found = found.ok_or_else(|| malformed_error("role does not exist"))?;
                 if !settings.allows_role(name) {
                     return Err(refused("the role is not in allowed_roles of config/acme"));
                 }
                 if found.no_store {
                     return Err(refused("the role does not store certificates, which ACME requires"));
                 }
-                found.for_caller(call)
+                found.fill_templates(call)
             }
         };
         if !settings.allow_role_ext_key_usage {
@@ -63,7 +63,7 @@ impl Policy {
         own.use_csr_common_name = true;
         own.use_csr_sans = true;
         let issuer = issuer.unwrap_or(&own.issuer_ref);
-        let (id, found) = authority.issuer(issuer).map_err(|_| malformed("issuer does not exist"))?;
+        let (id, found) = authority.issuer(issuer).map_err(|_| malformed_error("issuer does not exist"))?;
         let is_it = |allowed: &String| {
             allowed == "*" || *allowed == found.name || authority.issuer(allowed).is_ok_and(|(known, _)| known == id)
         };
@@ -75,7 +75,7 @@ impl Policy {
 }
 
 /// Returns a role that allows every name. The client must still prove control of each name.
-fn open() -> Role {
+fn unrestricted_role() -> Role {
     Role {
         allow_any_name: true,
         enforce_hostnames: false,

@@ -2,11 +2,11 @@
 
 use serde_json::{Value, json};
 
-use super::Answer;
+use super::AcmeResponse;
 use crate::logical::Error;
 
 /// Reason why a request failed.
-pub(super) enum Failure {
+pub(super) enum AcmeError {
     /// An error for the client, sent as a problem document.
     Client(Problem),
     /// An error that the core handles: it retries the request, forwards it, or reports a fault.
@@ -15,12 +15,12 @@ pub(super) enum Failure {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Problem {
-    kind: Kind,
+    kind: ProblemKind,
     detail: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum ProblemKind {
     AccountDoesNotExist,
     AlreadyRevoked,
     BadCsr,
@@ -38,65 +38,65 @@ pub(super) enum Kind {
     UnsupportedIdentifier,
 }
 
-impl Kind {
+impl ProblemKind {
     /// Returns the name and the HTTP status.
-    fn row(self) -> (&'static str, u16) {
+    fn name_and_status(self) -> (&'static str, u16) {
         match self {
-            Kind::AccountDoesNotExist => ("accountDoesNotExist", 400),
-            Kind::AlreadyRevoked => ("alreadyRevoked", 400),
-            Kind::BadCsr => ("badCSR", 400),
-            Kind::BadNonce => ("badNonce", 400),
-            Kind::BadRevocationReason => ("badRevocationReason", 400),
-            Kind::BadSignatureAlgorithm => ("badSignatureAlgorithm", 400),
-            Kind::ExternalAccountRequired => ("externalAccountRequired", 401),
-            Kind::IncorrectResponse => ("incorrectResponse", 400),
-            Kind::InvalidContact => ("invalidContact", 400),
-            Kind::Malformed => ("malformed", 400),
-            Kind::OrderNotReady => ("orderNotReady", 403),
-            Kind::RejectedIdentifier => ("rejectedIdentifier", 400),
-            Kind::ServerInternal => ("serverInternal", 500),
-            Kind::Unauthorized => ("unauthorized", 401),
-            Kind::UnsupportedIdentifier => ("unsupportedIdentifier", 400),
+            ProblemKind::AccountDoesNotExist => ("accountDoesNotExist", 400),
+            ProblemKind::AlreadyRevoked => ("alreadyRevoked", 400),
+            ProblemKind::BadCsr => ("badCSR", 400),
+            ProblemKind::BadNonce => ("badNonce", 400),
+            ProblemKind::BadRevocationReason => ("badRevocationReason", 400),
+            ProblemKind::BadSignatureAlgorithm => ("badSignatureAlgorithm", 400),
+            ProblemKind::ExternalAccountRequired => ("externalAccountRequired", 401),
+            ProblemKind::IncorrectResponse => ("incorrectResponse", 400),
+            ProblemKind::InvalidContact => ("invalidContact", 400),
+            ProblemKind::Malformed => ("malformed", 400),
+            ProblemKind::OrderNotReady => ("orderNotReady", 403),
+            ProblemKind::RejectedIdentifier => ("rejectedIdentifier", 400),
+            ProblemKind::ServerInternal => ("serverInternal", 500),
+            ProblemKind::Unauthorized => ("unauthorized", 401),
+            ProblemKind::UnsupportedIdentifier => ("unsupportedIdentifier", 400),
         }
     }
 }
 
 impl Problem {
-    pub fn new(kind: Kind, detail: impl Into<String>) -> Problem {
+    pub fn new(kind: ProblemKind, detail: impl Into<String>) -> Problem {
         Problem { kind, detail: detail.into() }
     }
 
     pub fn to_json(&self) -> Value {
-        let name = self.kind.row().0;
+        let name = self.kind.name_and_status().0;
         let mut shown = json!({ "type": format!("urn:ietf:params:acme:error:{name}"), "detail": self.detail });
-        if self.kind == Kind::BadSignatureAlgorithm {
+        if self.kind == ProblemKind::BadSignatureAlgorithm {
             shown["algorithms"] = json!(super::jws::ALGORITHMS);
         }
         shown
     }
 
-    pub fn answer(self) -> Answer {
-        let answer = Answer::json(self.kind.row().1, &self.to_json());
-        Answer { content_type: "application/problem+json", ..answer }
+    pub fn into_response(self) -> AcmeResponse {
+        let answer = AcmeResponse::json(self.kind.name_and_status().1, &self.to_json());
+        AcmeResponse { content_type: "application/problem+json", ..answer }
     }
 }
 
-impl From<Problem> for Failure {
-    fn from(problem: Problem) -> Failure {
-        Failure::Client(problem)
+impl From<Problem> for AcmeError {
+    fn from(problem: Problem) -> AcmeError {
+        AcmeError::Client(problem)
     }
 }
 
-impl From<Error> for Failure {
-    fn from(error: Error) -> Failure {
+impl From<Error> for AcmeError {
+    fn from(error: Error) -> AcmeError {
         match error {
-            Error::Invalid(messages) => Problem::new(Kind::Malformed, messages.join("; ")).into(),
-            error => Failure::Server(error),
+            Error::Invalid(messages) => Problem::new(ProblemKind::Malformed, messages.join("; ")).into(),
+            error => AcmeError::Server(error),
         }
     }
 }
 
 /// Returns the error for an invalid request.
-pub(super) fn malformed(detail: impl Into<String>) -> Failure {
-    Problem::new(Kind::Malformed, detail).into()
+pub(super) fn malformed_error(detail: impl Into<String>) -> AcmeError {
+    Problem::new(ProblemKind::Malformed, detail).into()
 }

@@ -1,10 +1,10 @@
 //! API paths of ACME. Each directory has the same paths.
 
-use super::{AccountStep, Step, binding};
+use super::{AccountOperation, DirectoryOperation, binding};
 use crate::backend::endpoint::{Endpoint, serve};
 use crate::backend::fields::{AFTER, KEYS, LIMIT};
 use crate::logical::endpoint::{delete, list, read, update};
-use crate::logical::route::{Field, Kind};
+use crate::logical::route::{Field, FieldKind};
 
 /// Paths outside of the directories.
 const ENDPOINTS: &[Endpoint] = &[
@@ -12,8 +12,10 @@ const ENDPOINTS: &[Endpoint] = &[
         path: "eab",
         about: "Unused secrets for external account binding.",
         fields: &[AFTER, LIMIT],
-        verbs: &[list("Lists the unused secrets by id.", serve!(binding::list))
-            .answers(&[KEYS, Field::new("key_info", Kind::Any, "Type, directory and creation time of each secret.")])],
+        verbs: &[list("Lists the unused secrets by id.", serve!(binding::list)).answers(&[
+            KEYS,
+            Field::new("key_info", FieldKind::Any, "Type, directory and creation time of each secret."),
+        ])],
     },
     Endpoint {
         path: "eab/{key_id}",
@@ -48,7 +50,7 @@ macro_rules! directory {
                 fields: &[],
                 verbs: &[read(
                     "Returns the URLs that an ACME client needs.",
-                    serve!(super::serve, ($front), (Step::Directory), ..),
+                    serve!(super::serve, ($front), (DirectoryOperation::Directory), ..),
                 )
                 .answers(ANY)
                 .open()
@@ -60,27 +62,37 @@ macro_rules! directory {
                 fields: &[],
                 verbs: &[read(
                     "Returns a new nonce in the header `Replay-Nonce`.",
-                    serve!(super::serve, ($front), (Step::NewNonce), ..),
+                    serve!(super::serve, ($front), (DirectoryOperation::NewNonce), ..),
                 )
                 .open()
                 .bare()
-                .or_nothing()],
+                .may_be_empty()],
             },
             signed!(
                 "Creates an account for the client's key, or returns the existing one.",
                 $front,
                 "new-account",
-                Step::NewAccount
+                DirectoryOperation::NewAccount
             ),
-            signed!("Creates an order for a certificate.", $front, "new-order", Step::OfAccount(AccountStep::NewOrder)),
-            signed!("Lists the account's orders.", $front, "orders", Step::OfAccount(AccountStep::ListOrders)),
+            signed!(
+                "Creates an order for a certificate.",
+                $front,
+                "new-order",
+                DirectoryOperation::OfAccount(AccountOperation::NewOrder)
+            ),
+            signed!(
+                "Lists the account's orders.",
+                $front,
+                "orders",
+                DirectoryOperation::OfAccount(AccountOperation::ListOrders)
+            ),
             Endpoint {
                 path: concat!($front, "acme/revoke-cert"),
                 about: ABOUT,
                 fields: JWS,
                 verbs: &[update(
                     "Revokes a certificate.",
-                    serve!(super::serve, ($front), (Step::RevokeCertificate), ..),
+                    serve!(super::serve, ($front), (DirectoryOperation::RevokeCertificate), ..),
                 )
                 .answers(ANY)
                 .open()
@@ -91,39 +103,47 @@ macro_rules! directory {
                 "Returns, changes or deactivates the account.",
                 $front,
                 "account/{kid}",
-                Step::OfAccount(AccountStep::Update)
+                DirectoryOperation::OfAccount(AccountOperation::Update)
             ),
-            signed!("Returns an order.", $front, "order/{order_id}", Step::OfAccount(AccountStep::ReadOrder)),
+            signed!(
+                "Returns an order.",
+                $front,
+                "order/{order_id}",
+                DirectoryOperation::OfAccount(AccountOperation::ReadOrder)
+            ),
             signed!(
                 "Issues the certificate of an order.",
                 $front,
                 "order/{order_id}/finalize",
-                Step::OfAccount(AccountStep::Finalize)
+                DirectoryOperation::OfAccount(AccountOperation::Finalize)
             ),
             signed!(
                 "Returns the certificate of an order, with its chain.",
                 $front,
                 "order/{order_id}/cert",
-                Step::OfAccount(AccountStep::Certificate)
+                DirectoryOperation::OfAccount(AccountOperation::Certificate)
             ),
             signed!(
                 "Returns or deactivates an authorization.",
                 $front,
                 "authorization/{auth_id}",
-                Step::OfAccount(AccountStep::Authorization)
+                DirectoryOperation::OfAccount(AccountOperation::Authorization)
             ),
             signed!(
                 "Returns a challenge, or checks it if the client is ready.",
                 $front,
                 "challenge/{auth_id}/{challenge_type}",
-                Step::OfAccount(AccountStep::Challenge)
+                DirectoryOperation::OfAccount(AccountOperation::Challenge)
             ),
             Endpoint {
                 path: concat!($front, "acme/new-eab"),
                 about: "A secret for external account binding in this directory.",
                 fields: &[],
-                verbs: &[update("Creates a secret. It is not shown again.", serve!(super::bind, ($front), ..))
-                    .answers(BINDING)],
+                verbs: &[update(
+                    "Creates a secret. It is not shown again.",
+                    serve!(super::create_account_binding, ($front), ..),
+                )
+                .answers(BINDING)],
             },
         ]
     };
@@ -137,7 +157,7 @@ const DIRECTORIES: [[Endpoint; PATHS]; 4] = [
 ];
 
 /// Returns `own` followed by the endpoints of all directories.
-pub(in super::super) const fn all<const ALL: usize>(own: &[Endpoint]) -> [Endpoint; ALL] {
+pub(in super::super) const fn with_directory_endpoints<const ALL: usize>(own: &[Endpoint]) -> [Endpoint; ALL] {
     let mut all = [own[0]; ALL];
     let mut at = 0;
     while at < ALL {
@@ -157,18 +177,18 @@ pub(in super::super) const fn all<const ALL: usize>(own: &[Endpoint]) -> [Endpoi
 /// Number of ACME endpoints.
 pub(in super::super) const COUNT: usize = ENDPOINTS.len() + DIRECTORIES.len() * PATHS;
 
-const ANY: &[Field] = &[Field::new("*", Kind::Any, "Fields of the resource, as in RFC 8555.")];
+const ANY: &[Field] = &[Field::new("*", FieldKind::Any, "Fields of the resource, as in RFC 8555.")];
 const ABOUT: &str =
     "ACME (RFC 8555): issues certificates to clients that prove control of a name. Used by ACME clients.";
 const JWS: &[Field] = &[
-    Field::new("protected", Kind::Text, "Protected header of the signed request (JWS), base64url.").required(),
-    Field::new("payload", Kind::Text, "Payload of the request, base64url; empty to read.").required(),
-    Field::new("signature", Kind::Text, "Signature, base64url.").required(),
+    Field::new("protected", FieldKind::Text, "Protected header of the signed request (JWS), base64url.").required(),
+    Field::new("payload", FieldKind::Text, "Payload of the request, base64url; empty to read.").required(),
+    Field::new("signature", FieldKind::Text, "Signature, base64url.").required(),
 ];
 const BINDING: &[Field] = &[
-    Field::new("id", Kind::Text, "Id of the secret; ACME clients call it the key id."),
-    Field::new("key", Kind::Text, "The secret, base64url."),
-    Field::new("key_type", Kind::Text, "`hs`: a key for HMACs."),
-    Field::new("acme_directory", Kind::Text, "ACME directory in which the secret is valid."),
-    Field::new("created_on", Kind::Text, "Creation time."),
+    Field::new("id", FieldKind::Text, "Id of the secret; ACME clients call it the key id."),
+    Field::new("key", FieldKind::Text, "The secret, base64url."),
+    Field::new("key_type", FieldKind::Text, "`hs`: a key for HMACs."),
+    Field::new("acme_directory", FieldKind::Text, "ACME directory in which the secret is valid."),
+    Field::new("created_on", FieldKind::Text, "Creation time."),
 ];

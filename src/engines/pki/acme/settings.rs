@@ -52,7 +52,7 @@ impl Settings {
     }
 
     /// Returns whether new accounts need an external account binding.
-    pub fn wants_binding(&self) -> bool {
+    pub fn requires_binding(&self) -> bool {
         self.eab_policy != "not-required"
     }
 

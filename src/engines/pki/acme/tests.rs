@@ -6,13 +6,13 @@ use rcgen::{CertificateParams, KeyPair};
 use serde_json::{Value, json};
 
 use crate::backend::Effect;
-use crate::backend::testing::Mount;
+use crate::backend::testing::TestMount;
 use crate::engines::pki::Pki;
 use crate::logical::Operation;
 
 /// Returns a mount with ACME enabled.
-fn mount(settings: Value) -> Mount<Pki> {
-    let mut mount = Mount::new(Pki);
+fn mount(settings: Value) -> TestMount<Pki> {
+    let mut mount = TestMount::new(Pki);
     let root = json!({ "common_name": "Root CA", "key_type": "ec", "ttl": "700h" });
     mount.update("root/generate/internal", root).expect("a root");
     mount
@@ -28,14 +28,14 @@ fn mount(settings: Value) -> Mount<Pki> {
 }
 
 /// A response as a client receives it.
-struct Seen {
+struct ClientResponse {
     status: u16,
     headers: Vec<(&'static str, String)>,
     body: Value,
     text: String,
 }
 
-impl Seen {
+impl ClientResponse {
     fn header(&self, name: &str) -> String {
         self.headers.iter().find(|(known, _)| *known == name).map(|(_, value)| value.clone()).unwrap_or_default()
     }
@@ -49,12 +49,12 @@ impl Seen {
     }
 }
 
-fn seen(effect: Effect) -> Seen {
+fn parse_response(effect: Effect) -> ClientResponse {
     let Effect::Answer(response) = effect else { panic!("not an answer: {effect:?}") };
     let raw = response.raw.expect("a body of its own");
     let body = serde_json::from_slice(&raw.body).unwrap_or_default();
     let text = String::from_utf8_lossy(&raw.body).into_owned();
-    Seen { status: raw.status, headers: response.headers, body, text }
+    ClientResponse { status: raw.status, headers: response.headers, body, text }
 }
 
 /// A client with its own key.
@@ -76,7 +76,7 @@ impl Client {
         Client { key, jwk, account: None, directory }
     }
 
-    fn signed(&self, nonce: &str, url: &str, payload: &Value) -> Value {
+    fn sign_request(&self, nonce: &str, url: &str, payload: &Value) -> Value {
         let encode = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
         let mut header = json!({ "alg": "ES256", "nonce": nonce, "url": url });
         match &self.account {
@@ -89,18 +89,20 @@ impl Client {
         json!({ "protected": protected, "payload": payload, "signature": signature })
     }
 
-    fn effect(&self, mount: &mut Mount<Pki>, url: &str, payload: Value) -> Effect {
-        let nonce = mount.effect(Operation::Read, &format!("{}acme/new-nonce", self.directory), json!({}));
-        let nonce = seen(nonce.expect("an answer")).header("Replay-Nonce");
-        let body = self.signed(&nonce, url, &payload);
-        mount.effect(Operation::Update, url.strip_prefix(BASE).expect("a URL of the mount"), body).expect("an answer")
+    fn post_for_effect(&self, mount: &mut TestMount<Pki>, url: &str, payload: Value) -> Effect {
+        let nonce = mount.run_for_effect(Operation::Read, &format!("{}acme/new-nonce", self.directory), json!({}));
+        let nonce = parse_response(nonce.expect("an answer")).header("Replay-Nonce");
+        let body = self.sign_request(&nonce, url, &payload);
+        mount
+            .run_for_effect(Operation::Update, url.strip_prefix(BASE).expect("a URL of the mount"), body)
+            .expect("an answer")
     }
 
-    fn post(&self, mount: &mut Mount<Pki>, url: &str, payload: Value) -> Seen {
-        seen(self.effect(mount, url, payload))
+    fn post(&self, mount: &mut TestMount<Pki>, url: &str, payload: Value) -> ClientResponse {
+        parse_response(self.post_for_effect(mount, url, payload))
     }
 
-    fn new_account(&mut self, mount: &mut Mount<Pki>, payload: Value) -> Seen {
+    fn new_account(&mut self, mount: &mut TestMount<Pki>, payload: Value) -> ClientResponse {
         let made = self.post(mount, &format!("{BASE}{}acme/new-account", self.directory), payload);
         if made.status < 300 {
             self.account = Some(made.header("Location"));
@@ -108,29 +110,29 @@ impl Client {
         made
     }
 
-    fn order(&self, mount: &mut Mount<Pki>, names: &[&str]) -> Seen {
+    fn order(&self, mount: &mut TestMount<Pki>, names: &[&str]) -> ClientResponse {
         let identifiers: Vec<Value> = names.iter().map(|name| json!({ "type": "dns", "value": name })).collect();
         let url = format!("{BASE}{}acme/new-order", self.directory);
         self.post(mount, &url, json!({ "identifiers": identifiers }))
     }
 
     /// Answers the first challenge of an order's first authorization. `told` is the outcome of the check.
-    fn validate(&self, mount: &mut Mount<Pki>, order: &Seen, told: Value) -> Seen {
+    fn validate(&self, mount: &mut TestMount<Pki>, order: &ClientResponse, told: Value) -> ClientResponse {
         let authorization = order.body["authorizations"][0].as_str().expect("a URL");
         let shown = self.post(mount, authorization, Value::Null);
         let challenge = shown.body["challenges"][0].clone();
         let url = challenge["url"].as_str().expect("a URL");
-        let Effect::Ask(question) = self.effect(mount, url, json!({})) else { panic!("nobody is asked") };
+        let Effect::Ask(question) = self.post_for_effect(mount, url, json!({})) else { panic!("nobody is asked") };
         let thumbprint = self.jwk.thumbprint(ThumbprintHash::SHA256).expect("a key");
         assert_eq!(question["expected"], format!("{}.{thumbprint}", challenge["token"].as_str().expect("a token")));
-        mount.told = Some(told);
+        mount.external_reply = Some(told);
         let answered = self.post(mount, url, json!({}));
-        mount.told = None;
+        mount.external_reply = None;
         answered
     }
 }
 
-fn csr(names: &[&str]) -> Value {
+fn build_csr(names: &[&str]) -> Value {
     let names: Vec<String> = names.iter().map(ToString::to_string).collect();
     let mut params = CertificateParams::new(names).expect("names");
     params.distinguished_name = rcgen::DistinguishedName::new();
@@ -147,13 +149,13 @@ fn a_client_gets_a_certificate_for_proven_names() {
     let order = client.order(&mut mount, &["a.example.com"]);
     assert_eq!((order.status, &order.body["status"]), (201, &json!("pending")));
     let finalize = order.url("finalize");
-    assert_eq!(client.post(&mut mount, &finalize, csr(&["a.example.com"])).problem(), "orderNotReady");
+    assert_eq!(client.post(&mut mount, &finalize, build_csr(&["a.example.com"])).problem(), "orderNotReady");
     assert_eq!(client.validate(&mut mount, &order, json!({})).body["status"], "valid");
     assert_eq!(client.post(&mut mount, &order.header("Location"), Value::Null).body["status"], "ready");
     for names in [&["b.example.com"][..], &["a.example.com", "b.example.com"], &[]] {
-        assert_eq!(client.post(&mut mount, &finalize, csr(names)).problem(), "badCSR", "{names:?}");
+        assert_eq!(client.post(&mut mount, &finalize, build_csr(names)).problem(), "badCSR", "{names:?}");
     }
-    let done = client.post(&mut mount, &finalize, csr(&["a.example.com"]));
+    let done = client.post(&mut mount, &finalize, build_csr(&["a.example.com"]));
     assert_eq!(done.body["status"], "valid", "{}", done.text);
     let chain = client.post(&mut mount, &done.url("certificate"), Value::Null).text;
     let chain = pem::parse_many(chain).expect("PEM");
@@ -205,30 +207,31 @@ fn requests_with_bad_signatures_are_refused() {
     client.new_account(&mut mount, json!({}));
     let url = client.account.clone().expect("an account");
     let path = url.strip_prefix(BASE).expect("a URL of the mount").to_string();
-    let nonce = |mount: &mut Mount<Pki>| {
-        seen(mount.effect(Operation::Read, "acme/new-nonce", json!({})).expect("an answer")).header("Replay-Nonce")
+    let nonce = |mount: &mut TestMount<Pki>| {
+        parse_response(mount.run_for_effect(Operation::Read, "acme/new-nonce", json!({})).expect("an answer"))
+            .header("Replay-Nonce")
     };
-    let send = |mount: &mut Mount<Pki>, body: Value| {
-        seen(mount.effect(Operation::Update, &path, body).expect("an answer")).problem()
+    let send = |mount: &mut TestMount<Pki>, body: Value| {
+        parse_response(mount.run_for_effect(Operation::Update, &path, body).expect("an answer")).problem()
     };
     let once = nonce(&mut mount);
-    let body = client.signed(&once, &url, &Value::Null);
+    let body = client.sign_request(&once, &url, &Value::Null);
     mount.request_id = "first".into();
     assert_eq!(send(&mut mount, body.clone()), "");
     mount.request_id = "second".into();
     assert_eq!(send(&mut mount, body), "badNonce");
     let fresh = nonce(&mut mount);
-    assert_eq!(send(&mut mount, client.signed(&fresh, &format!("{url}x"), &Value::Null)), "unauthorized");
-    let mut spoiled = client.signed(&fresh, &url, &Value::Null);
+    assert_eq!(send(&mut mount, client.sign_request(&fresh, &format!("{url}x"), &Value::Null)), "unauthorized");
+    let mut spoiled = client.sign_request(&fresh, &url, &Value::Null);
     spoiled["payload"] = json!("e30");
     assert_eq!(send(&mut mount, spoiled), "malformed");
     let mut stranger = Client::new("");
     stranger.account = client.account.clone();
-    assert_eq!(send(&mut mount, stranger.signed(&fresh, &url, &Value::Null)), "malformed");
+    assert_eq!(send(&mut mount, stranger.sign_request(&fresh, &url, &Value::Null)), "malformed");
     assert_eq!(send(&mut mount, json!({})), "malformed");
-    assert_eq!(send(&mut mount, client.signed(&fresh, &url, &json!({ "status": "deactivated" }))), "");
+    assert_eq!(send(&mut mount, client.sign_request(&fresh, &url, &json!({ "status": "deactivated" }))), "");
     let fresh = nonce(&mut mount);
-    assert_eq!(send(&mut mount, client.signed(&fresh, &url, &Value::Null)), "unauthorized");
+    assert_eq!(send(&mut mount, client.sign_request(&fresh, &url, &Value::Null)), "unauthorized");
 }
 
 #[test]

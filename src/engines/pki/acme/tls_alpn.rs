@@ -23,10 +23,10 @@ pub(super) async fn check(runtime: &Runtime, name: &str, expected: &str) -> Resu
     let host = if address.is_some_and(|address| address.is_ipv6()) { format!("[{name}]") } else { name.into() };
     let failed = |error: std::io::Error| format!("{name}:443: {error}");
     let stream = runtime.net.connect(&format!("{host}:443")).await.map_err(failed)?;
-    let config = tls::config(runtime, &TlsFiles { skip_verify: true, ..TlsFiles::default() }).await?;
+    let config = tls::build_config(runtime, &TlsFiles { skip_verify: true, ..TlsFiles::default() }).await?;
     let mut config = rustls::ClientConfig::clone(&config);
     config.alpn_protocols = vec![PROTOCOL.to_vec()];
-    let asked = address.map_or_else(|| name.to_string(), reverse);
+    let asked = address.map_or_else(|| name.to_string(), reverse_dns_name);
     let asked = ServerName::try_from(asked).map_err(|_| format!("{name:?} is no host name"))?;
     let stream = tokio_rustls::TlsConnector::from(Arc::new(config)).connect(asked, stream).await.map_err(failed)?;
     let session = stream.get_ref().1;
@@ -34,14 +34,14 @@ pub(super) async fn check(runtime: &Runtime, name: &str, expected: &str) -> Resu
         return Err(format!("{name}:443 does not speak acme-tls/1"));
     }
     let shown = session.peer_certificates().and_then(|chain| chain.first());
-    match shown.is_some_and(|shown| proves(shown, name, address, expected)) {
+    match shown.is_some_and(|shown| is_challenge_certificate(shown, name, address, expected)) {
         true => Ok(()),
         false => Err(format!("{name}:443 has another certificate than the expected one")),
     }
 }
 
 /// Returns whether a certificate is for this name alone, and has the hash of the expected text.
-fn proves(certificate: &[u8], name: &str, address: Option<IpAddr>, expected: &str) -> bool {
+fn is_challenge_certificate(certificate: &[u8], name: &str, address: Option<IpAddr>, expected: &str) -> bool {
     let Ok((_, certificate)) = X509Certificate::from_der(certificate) else { return false };
     let names = certificate.subject_alternative_name().ok().flatten();
     let is_own = match (names.as_ref().map(|names| names.value.general_names.as_slice()), address) {
@@ -57,7 +57,7 @@ fn proves(certificate: &[u8], name: &str, address: Option<IpAddr>, expected: &st
 }
 
 /// Returns the name by which a client asks for an address (RFC 8738, section 6).
-fn reverse(address: IpAddr) -> String {
+fn reverse_dns_name(address: IpAddr) -> String {
     match address {
         IpAddr::V4(address) => {
             let [a, b, c, d] = address.octets();
@@ -74,7 +74,7 @@ fn reverse(address: IpAddr) -> String {
 mod tests {
     use super::*;
 
-    fn made(name: &str, expected: &str) -> Vec<u8> {
+    fn build_certificate(name: &str, expected: &str) -> Vec<u8> {
         let mut params = rcgen::CertificateParams::new(vec![name.to_string()]).unwrap();
         let hash = Sha256::digest(expected);
         params.custom_extensions = vec![rcgen::CustomExtension::new_acme_identifier(hash.as_slice())];
@@ -85,11 +85,11 @@ mod tests {
     fn only_the_expected_certificate_proves_control() {
         let address: IpAddr = "192.0.2.7".parse().unwrap();
         for (certificate, name, address, proves_it) in [
-            (made("a.example", "t.key"), "a.example", None, true),
-            (made("a.example", "t.other"), "a.example", None, false),
-            (made("b.example", "t.key"), "a.example", None, false),
-            (made("192.0.2.7", "t.key"), "192.0.2.7", Some(address), true),
-            (made("192.0.2.8", "t.key"), "192.0.2.7", Some(address), false),
+            (build_certificate("a.example", "t.key"), "a.example", None, true),
+            (build_certificate("a.example", "t.other"), "a.example", None, false),
+            (build_certificate("b.example", "t.key"), "a.example", None, false),
+            (build_certificate("192.0.2.7", "t.key"), "192.0.2.7", Some(address), true),
+            (build_certificate("192.0.2.8", "t.key"), "192.0.2.7", Some(address), false),
             (
                 rcgen::generate_simple_self_signed(["a.example".into()]).unwrap().cert.der().to_vec(),
                 "a.example",
@@ -97,10 +97,10 @@ mod tests {
                 false,
             ),
         ] {
-            assert_eq!(proves(&certificate, name, address, "t.key"), proves_it, "{name}");
+            assert_eq!(is_challenge_certificate(&certificate, name, address, "t.key"), proves_it, "{name}");
         }
-        assert_eq!(reverse(address), "7.2.0.192.in-addr.arpa");
-        let reversed = reverse("2001:db8::1".parse().unwrap());
+        assert_eq!(reverse_dns_name(address), "7.2.0.192.in-addr.arpa");
+        let reversed = reverse_dns_name("2001:db8::1".parse().unwrap());
         assert!(reversed.starts_with("1.0.0.0.") && reversed.ends_with(".8.b.d.0.1.0.0.2.ip6.arpa"), "{reversed}");
     }
 

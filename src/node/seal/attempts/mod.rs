@@ -14,69 +14,72 @@ use std::time::Duration;
 
 use crate::logical::{Error, Request, Result};
 use crate::node::Node;
-use crate::node::seal::attempts::new_shares::NewShares;
-use crate::node::seal::attempts::root_token::Cover;
+use crate::node::seal::attempts::new_shares::RekeyParams;
+use crate::node::seal::attempts::root_token::TokenEncoding;
 use crate::runtime::Entropy;
 use crate::seal::UnsealProgress;
 
 /// All attempts on this node.
 pub(crate) struct Attempts {
     /// Attempts to create a root token.
-    pub root: Families<Cover>,
+    pub root: AttemptSlots<TokenEncoding>,
     /// Attempt to create an operation token on a DR secondary. It never has a token.
-    pub operation: Slot<Cover>,
+    pub operation: AttemptSlot<TokenEncoding>,
     /// Attempts to create new shares.
-    pub shares: Families<NewShares>,
+    pub shares: AttemptSlots<RekeyParams>,
 }
 
 impl Default for Attempts {
     fn default() -> Attempts {
-        Attempts { root: Families::new(), operation: Slot::new(OPEN), shares: Families::new() }
+        Attempts { root: AttemptSlots::new(), operation: AttemptSlot::new(OPEN), shares: AttemptSlots::new() }
     }
 }
 
 /// Place for one attempt without a token, and for one with a token.
-pub(crate) struct Families<T> {
-    open: Slot<T>,
-    token: Slot<T>,
+pub(crate) struct AttemptSlots<T> {
+    open: AttemptSlot<T>,
+    token: AttemptSlot<T>,
 }
 
-impl<T> Families<T> {
-    fn new() -> Families<T> {
-        Families { open: Slot::new(OPEN), token: Slot::new(TOKEN) }
+impl<T> AttemptSlots<T> {
+    fn new() -> AttemptSlots<T> {
+        AttemptSlots { open: AttemptSlot::new(OPEN), token: AttemptSlot::new(TOKEN) }
     }
 
     /// Returns the place for one family.
-    pub fn of(&self, family: Family) -> &Slot<T> {
+    pub fn slot(&self, family: AttemptAuth) -> &AttemptSlot<T> {
         match family {
-            Family::Open => &self.open,
-            Family::Token => &self.token,
+            AttemptAuth::Open => &self.open,
+            AttemptAuth::Token => &self.token,
         }
     }
 }
 
 /// Whether an attempt needs a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Family {
+pub(crate) enum AttemptAuth {
     Open,
     Token,
 }
 
 /// Time limits of attempts.
 #[derive(Clone, Copy, Debug)]
-struct Rule {
+struct AttemptLimits {
     /// Time after which an attempt ends without a new share.
     idle: Duration,
     /// Time after which it ends in any case.
-    whole: Duration,
+    total: Duration,
     /// Time for which the address that started it cannot start another.
-    rest: Duration,
+    cooldown: Duration,
 }
 
-const OPEN: Rule =
-    Rule { idle: Duration::from_secs(600), whole: Duration::from_secs(1800), rest: Duration::from_secs(120) };
-const TOKEN: Rule =
-    Rule { idle: Duration::from_secs(600), whole: Duration::from_secs(24 * 3600), rest: Duration::ZERO };
+const OPEN: AttemptLimits = AttemptLimits {
+    idle: Duration::from_secs(600),
+    total: Duration::from_secs(1800),
+    cooldown: Duration::from_secs(120),
+};
+const TOKEN: AttemptLimits =
+    AttemptLimits { idle: Duration::from_secs(600), total: Duration::from_secs(24 * 3600), cooldown: Duration::ZERO };
 
 /// Time limit for the verification of new shares. It is long because people have to pass the shares on first.
 const VERIFICATION: Duration = Duration::from_secs(24 * 3600);
@@ -85,12 +88,12 @@ const VERIFICATION: Duration = Duration::from_secs(24 * 3600);
 const RESTING_MAX: usize = 1024;
 
 /// Place for one attempt.
-pub(crate) struct Slot<T> {
-    rule: Rule,
-    state: Mutex<State<T>>,
+pub(crate) struct AttemptSlot<T> {
+    rule: AttemptLimits,
+    state: Mutex<SlotState<T>>,
 }
 
-struct State<T> {
+struct SlotState<T> {
     held: Option<Attempt<T>>,
     /// Addresses that cannot start an attempt, with the end of their wait (boot time).
     resting: BTreeMap<Arc<str>, Duration>,
@@ -101,10 +104,10 @@ pub(crate) struct Attempt<T> {
     /// Shares that were entered.
     pub shares: UnsealProgress,
     /// Purpose and its data.
-    pub of: T,
+    pub purpose: T,
     /// Raft term in which it started. Another active node does not know the attempt.
     pub term: u64,
-    by: Arc<str>,
+    started_by: Arc<str>,
     began: Duration,
     last: Duration,
     /// Whether the shares were right, so that only the verification is missing.
@@ -116,7 +119,7 @@ impl<T> Attempt<T> {
     ///
     /// # Errors
     /// If the text is not a share, or the share was entered before. The error then names the `operation`.
-    pub fn give(&mut self, share: &str, operation: &str, now: Duration, entropy: &Entropy) -> Result<()> {
+    pub fn add_share(&mut self, share: &str, operation: &str, now: Duration, entropy: &Entropy) -> Result<()> {
         let before = self.shares.count();
         self.shares.add(share, entropy)?;
         if self.shares.count() == before {
@@ -127,29 +130,29 @@ impl<T> Attempt<T> {
     }
 
     /// Sets that the shares were right, so that the attempt waits for the verification.
-    pub fn prove(&mut self, now: Duration) {
+    pub fn mark_proven(&mut self, now: Duration) {
         (self.proven, self.last) = (true, now);
     }
 
-    fn is_over(&self, rule: Rule, term: u64, now: Duration) -> bool {
+    fn is_expired(&self, rule: AttemptLimits, term: u64, now: Duration) -> bool {
         let since = |then: Duration| now.saturating_sub(then);
         let late = match self.proven {
             true => since(self.last) >= VERIFICATION,
-            false => since(self.last) >= rule.idle || since(self.began) >= rule.whole,
+            false => since(self.last) >= rule.idle || since(self.began) >= rule.total,
         };
         late || self.term != term
     }
 }
 
-impl<T> Slot<T> {
-    fn new(rule: Rule) -> Slot<T> {
-        Slot { rule, state: Mutex::new(State { held: None, resting: BTreeMap::new() }) }
+impl<T> AttemptSlot<T> {
+    fn new(rule: AttemptLimits) -> AttemptSlot<T> {
+        AttemptSlot { rule, state: Mutex::new(SlotState { held: None, resting: BTreeMap::new() }) }
     }
 
     /// Calls `work` with the attempt, if there is one.
-    fn with<R>(&self, term: u64, now: Duration, work: impl FnOnce(&mut Option<Attempt<T>>) -> R) -> R {
+    fn with_attempt<R>(&self, term: u64, now: Duration, work: impl FnOnce(&mut Option<Attempt<T>>) -> R) -> R {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        state.end(self.rule, term, now);
+        state.remove_if_expired(self.rule, term, now);
         work(&mut state.held)
     }
 
@@ -157,10 +160,10 @@ impl<T> Slot<T> {
     ///
     /// # Errors
     /// `busy` if there is one already; another error if this address must wait.
-    fn begin<R>(&self, begun: Begun<'_, T>, busy: &str, shown: impl FnOnce(&Attempt<T>) -> R) -> Result<R> {
-        let Begun { of, term, now, entropy, request } = begun;
+    fn begin<R>(&self, begun: AttemptParams<'_, T>, busy: &str, shown: impl FnOnce(&Attempt<T>) -> R) -> Result<R> {
+        let AttemptParams { purpose: of, term, now, entropy, request } = begun;
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        state.end(self.rule, term, now);
+        state.remove_if_expired(self.rule, term, now);
         if state.held.is_some() {
             return Err(Error::invalid(busy));
         }
@@ -172,16 +175,24 @@ impl<T> Slot<T> {
             )));
         }
         let nonce = entropy.uuid();
-        let attempt =
-            Attempt { nonce, shares: UnsealProgress::new(), of, term, by, began: now, last: now, proven: false };
+        let attempt = Attempt {
+            nonce,
+            shares: UnsealProgress::new(),
+            purpose: of,
+            term,
+            started_by: by,
+            began: now,
+            last: now,
+            proven: false,
+        };
         Ok(shown(state.held.insert(attempt)))
     }
 }
 
 /// Data of a new attempt.
-struct Begun<'a, T> {
+struct AttemptParams<'a, T> {
     /// Purpose and its data.
-    of: T,
+    purpose: T,
     /// Raft term in which this node is active.
     term: u64,
     /// Present boot time.
@@ -192,12 +203,12 @@ struct Begun<'a, T> {
     request: &'a Request,
 }
 
-impl<T> State<T> {
+impl<T> SlotState<T> {
     /// Deletes the attempt if its time is over.
-    fn end(&mut self, rule: Rule, term: u64, now: Duration) {
-        let Some(over) = self.held.take_if(|held| held.is_over(rule, term, now)) else { return };
+    fn remove_if_expired(&mut self, rule: AttemptLimits, term: u64, now: Duration) {
+        let Some(over) = self.held.take_if(|held| held.is_expired(rule, term, now)) else { return };
         // After a change of the active node, the caller does not have to wait.
-        if rule.rest.is_zero() || over.term != term {
+        if rule.cooldown.is_zero() || over.term != term {
             return;
         }
         self.resting.retain(|_, until| *until > now);
@@ -206,7 +217,7 @@ impl<T> State<T> {
         {
             self.resting.remove(&first);
         }
-        self.resting.insert(over.by, now + rule.rest);
+        self.resting.insert(over.started_by, now + rule.cooldown);
     }
 }
 
@@ -216,27 +227,27 @@ impl<T> State<T> {
 /// [`Error::Standby`] if this node is not the active one.
 pub(crate) fn with_attempt<T, R>(
     node: &Node,
-    slot: &Slot<T>,
+    slot: &AttemptSlot<T>,
     work: impl FnOnce(&mut Option<Attempt<T>>) -> R,
 ) -> Result<R> {
-    let term = node.active_in().ok_or(Error::Standby)?;
-    Ok(slot.with(term, node.runtime.clock.boot(), work))
+    let term = node.active_term().ok_or(Error::Standby)?;
+    Ok(slot.with_attempt(term, node.runtime.clock.boot(), work))
 }
 
 /// Starts an attempt for the purpose `of`. Returns the result of `shown`.
 ///
 /// # Errors
-/// As [`Slot::begin`], and [`Error::Standby`] if this node is not the active one.
+/// As [`AttemptSlot::begin`], and [`Error::Standby`] if this node is not the active one.
 pub(crate) fn begin_attempt<T, R>(
     node: &Node,
-    slot: &Slot<T>,
+    slot: &AttemptSlot<T>,
     of: T,
     request: &Request,
     busy: &str,
     shown: impl FnOnce(&Attempt<T>) -> R,
 ) -> Result<R> {
-    let (term, now) = (node.active_in().ok_or(Error::Standby)?, node.runtime.clock.boot());
-    slot.begin(Begun { of, term, now, entropy: &node.runtime.entropy, request }, busy, shown)
+    let (term, now) = (node.active_term().ok_or(Error::Standby)?, node.runtime.clock.boot());
+    slot.begin(AttemptParams { purpose: of, term, now, entropy: &node.runtime.entropy, request }, busy, shown)
 }
 
 #[cfg(test)]
@@ -246,101 +257,112 @@ mod tests {
 
     const SHARE: &str = "abababababababababababababababababababababababababababababababab";
 
-    struct Desk {
-        slot: Slot<()>,
+    struct Fixture {
+        slot: AttemptSlot<()>,
         entropy: Entropy,
     }
 
-    impl Desk {
+    impl Fixture {
         fn begin(&self, by: &str, seconds: u64) -> Result<String> {
             let request = Request {
                 client: Client { address: by.into(), ..Client::default() },
                 ..Request::internal("sys/rekey/init")
             };
             let now = Duration::from_secs(seconds);
-            let begun = Begun { of: (), term: 3, now, entropy: &self.entropy, request: &request };
+            let begun = AttemptParams { purpose: (), term: 3, now, entropy: &self.entropy, request: &request };
             self.slot.begin(begun, "busy", |attempt| attempt.nonce.clone())
         }
 
-        fn lives(&self, term: u64, seconds: u64) -> bool {
-            self.slot.with(term, Duration::from_secs(seconds), |held| held.is_some())
+        fn is_alive(&self, term: u64, seconds: u64) -> bool {
+            self.slot.with_attempt(term, Duration::from_secs(seconds), |held| held.is_some())
         }
 
-        fn give(&self, share: &str, seconds: u64) -> Result<()> {
+        fn add_share(&self, share: &str, seconds: u64) -> Result<()> {
             let now = Duration::from_secs(seconds);
-            self.slot.with(3, now, |held| held.as_mut().expect("one").give(share, "operation", now, &self.entropy))
+            self.slot.with_attempt(3, now, |held| {
+                held.as_mut().expect("one").add_share(share, "operation", now, &self.entropy)
+            })
         }
     }
 
-    fn desk(rule: Rule) -> Desk {
-        Desk { slot: Slot::new(rule), entropy: Entropy::seeded_u64(1) }
+    fn new_fixture(rule: AttemptLimits) -> Fixture {
+        Fixture { slot: AttemptSlot::new(rule), entropy: Entropy::seeded_u64(1) }
     }
 
     #[test]
     fn an_attempt_expires_and_ends_with_its_term() {
         for rule in [OPEN, TOKEN] {
-            let desk = desk(rule);
+            let desk = new_fixture(rule);
             desk.begin("a", 100).expect("begun");
             assert_eq!(desk.begin("b", 101).expect_err("one at a time").to_string(), "busy");
-            assert!(desk.lives(3, 699));
-            assert!(!desk.lives(3, 700));
+            assert!(desk.is_alive(3, 699));
+            assert!(!desk.is_alive(3, 700));
             desk.begin("b", 700).expect("begun");
-            assert!(!desk.lives(4, 701));
+            assert!(!desk.is_alive(4, 701));
             desk.begin("b", 702).expect("no wait after a change of the active node");
         }
     }
 
     #[test]
     fn wrong_shares_prolong_an_attempt_only_up_to_its_limit() {
-        let desk = desk(OPEN);
+        let desk = new_fixture(OPEN);
         desk.begin("stranger", 0).expect("begun");
         for (number, seconds) in (0..2000).step_by(500).enumerate() {
             if seconds < 1800 {
-                assert!(desk.lives(3, seconds));
-                desk.give(&format!("{number:02x}{SHARE}"), seconds).expect("taken");
+                assert!(desk.is_alive(3, seconds));
+                desk.add_share(&format!("{number:02x}{SHARE}"), seconds).expect("taken");
             }
         }
-        assert!(desk.lives(3, 1799));
-        assert!(!desk.lives(3, 1800), "the time limit was reached");
+        assert!(desk.is_alive(3, 1799));
+        assert!(!desk.is_alive(3, 1800), "the time limit was reached");
         let refused = desk.begin("stranger", 1800).expect_err("must wait").to_string();
         assert!(refused.contains("in 121 seconds"), "{refused}");
         desk.begin("operator", 1801).expect("another address need not wait");
-        desk.slot.with(3, Duration::from_secs(1802), |held| *held = None);
+        desk.slot.with_attempt(3, Duration::from_secs(1802), |held| *held = None);
         desk.begin("stranger", 1920).expect("the wait is over");
     }
 
     #[test]
     fn a_repeated_share_does_not_prolong_an_attempt() {
-        let desk = desk(OPEN);
+        let desk = new_fixture(OPEN);
         desk.begin("a", 0).expect("begun");
-        desk.give(SHARE, 1).expect("taken");
-        let again = desk.give(SHARE, 500).expect_err("it is here").to_string();
+        desk.add_share(SHARE, 1).expect("taken");
+        let again = desk.add_share(SHARE, 500).expect_err("it is here").to_string();
         assert_eq!(again, "given key has already been provided during this operation");
-        assert!(!desk.lives(3, 601));
+        assert!(!desk.is_alive(3, 601));
     }
 
     #[test]
     fn new_shares_can_be_verified_for_a_day() {
-        let desk = desk(OPEN);
+        let desk = new_fixture(OPEN);
         desk.begin("a", 0).expect("begun");
-        desk.slot.with(3, Duration::from_secs(10), |held| {
-            held.as_mut().expect("one").prove(Duration::from_secs(10));
+        desk.slot.with_attempt(3, Duration::from_secs(10), |held| {
+            held.as_mut().expect("one").mark_proven(Duration::from_secs(10));
         });
-        assert!(desk.lives(3, 24 * 3600));
-        assert!(!desk.lives(3, 24 * 3600 + 10));
+        assert!(desk.is_alive(3, 24 * 3600));
+        assert!(!desk.is_alive(3, 24 * 3600 + 10));
     }
 
     #[test]
     fn the_number_of_waiting_addresses_is_limited() {
-        let mut state: State<()> = State { held: None, resting: BTreeMap::new() };
+        let mut state: SlotState<()> = SlotState { held: None, resting: BTreeMap::new() };
         let entropy = Entropy::seeded_u64(1);
         for number in 0..2 * RESTING_MAX {
             let now = Duration::from_millis(number as u64);
             let by: Arc<str> = number.to_string().into();
             let nonce = entropy.uuid();
             let shares = UnsealProgress::new();
-            state.held = Some(Attempt { nonce, shares, of: (), term: 3, by, began: now, last: now, proven: false });
-            state.end(OPEN, 3, now + OPEN.idle);
+            state.held = Some(Attempt {
+                nonce,
+                shares,
+                purpose: (),
+                term: 3,
+                started_by: by,
+                began: now,
+                last: now,
+                proven: false,
+            });
+            state.remove_if_expired(OPEN, 3, now + OPEN.idle);
         }
         assert_eq!(state.resting.len(), RESTING_MAX);
         assert!(!state.resting.contains_key("0"));

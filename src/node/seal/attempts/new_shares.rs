@@ -7,16 +7,16 @@ use serde_json::{Value, json};
 
 use crate::barrier::BarrierTxn;
 use crate::records::codec::Record;
-use crate::seal::Params;
-use crate::seal::init::share_texts;
+use crate::seal::ShareParams;
+use crate::seal::init::encode_shares;
 use crate::seal::pgp::Recipients;
 use crate::seal::rekey::NewSeal;
 use crate::secret::Secret;
 use crate::state::settings;
 
 /// Data of an attempt to create new shares.
-pub(crate) struct NewShares {
-    pub params: Params,
+pub(crate) struct RekeyParams {
+    pub params: ShareParams,
     /// Holders of the new shares, with their PGP keys.
     pub holders: Recipients,
     /// Whether the cluster stores the encrypted shares.
@@ -26,22 +26,22 @@ pub(crate) struct NewShares {
     /// Whether the new shares must be verified before they replace the old ones.
     pub verify: bool,
     /// The new seal while it waits for its verification.
-    pub made: Option<Made>,
+    pub unverified: Option<UnverifiedSeal>,
 }
 
-pub(crate) struct Made {
+pub(crate) struct UnverifiedSeal {
     /// Nonce of the verification.
     pub nonce: String,
-    pub new: New,
+    pub new: SealReplacement,
 }
 
 /// A new seal.
-pub(crate) struct New {
+pub(crate) struct SealReplacement {
     pub seal: NewSeal,
     /// Check key of the seal that it replaces.
     pub replaces: [u8; 32],
     /// Encrypted shares to store, if a backup is wanted.
-    pub backup: Option<Backup>,
+    pub backup: Option<SharesBackup>,
 }
 
 /// Name of the setting with the backup.
@@ -49,36 +49,36 @@ pub(crate) const NAME: &str = "unseal-shares-backup";
 
 /// Backup of the encrypted shares.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct Backup {
+pub(crate) struct SharesBackup {
     nonce: String,
     /// Encrypted shares by the fingerprint of the PGP key. One key may have several.
     messages: BTreeMap<String, Vec<Vec<u8>>>,
 }
 
-impl Record for Backup {
+impl Record for SharesBackup {
     const NAME: &'static str = "setting";
 }
 
-impl Backup {
+impl SharesBackup {
     /// Creates the backup of the shares from the attempt with this nonce.
-    pub fn new(nonce: &str, holders: &Recipients, shares: &[Secret]) -> Backup {
+    pub fn new(nonce: &str, holders: &Recipients, shares: &[Secret]) -> SharesBackup {
         let mut messages: BTreeMap<String, Vec<Vec<u8>>> = BTreeMap::new();
         for (fingerprint, share) in holders.fingerprints().into_iter().zip(shares) {
             messages.entry(fingerprint.into()).or_default().push(share.danger_expose().to_vec());
         }
-        Backup { nonce: nonce.into(), messages }
+        SharesBackup { nonce: nonce.into(), messages }
     }
 
     /// Stores the backup. It replaces an earlier one.
-    pub fn keep(&self, txn: &mut BarrierTxn) {
+    pub fn store(&self, txn: &mut BarrierTxn) {
         settings::put(txn, NAME, self);
     }
 
-    pub fn shown(&self) -> Value {
+    pub fn to_json(&self) -> Value {
         let (mut hex, mut base64) = (BTreeMap::new(), BTreeMap::new());
         for (fingerprint, messages) in &self.messages {
             let messages: Vec<Secret> = messages.iter().cloned().map(Secret::new).collect();
-            let texts = share_texts(&messages);
+            let texts = encode_shares(&messages);
             hex.insert(fingerprint, texts.0);
             base64.insert(fingerprint, texts.1);
         }
@@ -92,7 +92,7 @@ mod tests {
 
     #[test]
     fn golden_bytes() {
-        let backup = Backup { nonce: "n".into(), messages: [("f".into(), vec![vec![1, 2]])].into() };
+        let backup = SharesBackup { nonce: "n".into(), messages: [("f".into(), vec![vec![1, 2]])].into() };
         crate::records::codec::assert_stored_as(&backup, "01016e01016601020102");
     }
 }

@@ -4,12 +4,12 @@
 use std::time::Duration;
 
 use crate::node::Node;
-use crate::node::seal::auto_unseal::key_copies::keep_copies;
-use crate::node::seal::auto_unseal::{Schedule, Seal, lock};
+use crate::node::seal::auto_unseal::key_copies::update_key_copies;
+use crate::node::seal::auto_unseal::{CheckSchedule, Seal, lock};
 use crate::records::plain::SealConfig;
 use crate::records::schema::Kind;
 use crate::seal::auto::AutoSeal;
-use crate::seal::kms::{self, KmsError, Remedy};
+use crate::seal::kms::{self, KmsError, RetryClass};
 use crate::telemetry::{LogThrottle, Metric};
 
 /// Time between two tests whether a check is due, because there is no notification when the node becomes active.
@@ -29,7 +29,7 @@ const TEND_MIN: Duration = Duration::from_secs(5);
 
 /// Schedule of the checks.
 #[derive(Default)]
-struct Checks {
+struct CheckTimer {
     /// Time of the next check (boot time).
     next: Duration,
     /// Term in which this node was active at the last check.
@@ -40,27 +40,27 @@ struct Checks {
 
 /// Result of the check of one seal.
 #[derive(Default)]
-struct Checked {
-    /// Id or version of the present KMS key; see [`Health`].
+struct SealCheckResult {
+    /// Id or version of the present KMS key; see [`SealHealth`].
     key_id: String,
-    /// Whether the copy of the seal key can no longer be decrypted; see [`Health`].
+    /// Whether the copy of the seal key can no longer be decrypted; see [`SealHealth`].
     is_stale: bool,
     /// Time until its credential must be renewed.
-    again: Option<Duration>,
+    renew_in: Option<Duration>,
     failure: Option<KmsError>,
 }
 
 /// Checks the seals while the node is unsealed, until it stops.
 pub async fn watch_seals(node: Node) {
-    let mut checks = Checks::default();
+    let mut checks = CheckTimer::default();
     loop {
         // Most clusters have no KMS, so they are checked less often.
         let has_none = node.seals.configured().is_empty() && !node.has_auto_seal().await.unwrap_or(false);
         let pause = if has_none { IDLE } else { LOOK };
-        if !has_none && node.secrets_now().is_some() {
+        if !has_none && node.cached_secrets().is_some() {
             check_when_due(&node, &mut checks).await;
         } else {
-            checks = Checks::default();
+            checks = CheckTimer::default();
         }
         if tokio::time::timeout(pause, node.seals.changed.notified()).await.is_ok() {
             checks.next = Duration::ZERO;
@@ -68,8 +68,8 @@ pub async fn watch_seals(node: Node) {
     }
 }
 
-async fn check_when_due(node: &Node, checks: &mut Checks) {
-    let (now, term) = (node.runtime.clock.boot(), node.active_in());
+async fn check_when_due(node: &Node, checks: &mut CheckTimer) {
+    let (now, term) = (node.runtime.clock.boot(), node.active_term());
     if now < checks.next && (term.is_none() || term == checks.term) {
         return;
     }
@@ -80,7 +80,7 @@ async fn check_when_due(node: &Node, checks: &mut Checks) {
     }
     checks.next = now + check_seals(node).await;
     let Some(term) = term else { return };
-    let again = match keep_copies(node, term).await {
+    let again = match update_key_copies(node, term).await {
         Ok(has_changed) => has_changed,
         Err(error) => {
             let text = error.to_string();
@@ -98,15 +98,15 @@ async fn check_when_due(node: &Node, checks: &mut Checks) {
 /// Checks whether each seal could unseal this cluster now, so that a fault is known before the next restart. Returns
 /// the time until the next check.
 async fn check_seals(node: &Node) -> Duration {
-    let config = node.state.plain::<SealConfig>(Kind::SealConfig).await.ok().flatten();
-    let auto = config.and_then(|config| AutoSeal::of(&config).ok().flatten());
+    let config = node.state.read_plain::<SealConfig>(Kind::SealConfig).await.ok().flatten();
+    let auto = config.and_then(|config| AutoSeal::from_config(&config).ok().flatten());
     let mut pause = CHECK_MAX;
     for seal in node.seals.configured().iter().filter(|seal| seal.kms.is_some()) {
-        let Schedule { working, failing, timeout } = seal.checks;
-        let checked = tokio::time::timeout(timeout, check(node, seal, auto.as_ref())).await;
-        let Checked { key_id, is_stale, again, failure } = checked.unwrap_or_else(|_| {
+        let CheckSchedule { working, failing, timeout } = seal.checks;
+        let checked = tokio::time::timeout(timeout, check_seal(node, seal, auto.as_ref())).await;
+        let SealCheckResult { key_id, is_stale, renew_in: again, failure } = checked.unwrap_or_else(|_| {
             let text = format!("the check took longer than {timeout:?}");
-            Checked { failure: Some(KmsError { remedy: Remedy::Wait, text }), ..Checked::default() }
+            SealCheckResult { failure: Some(KmsError { remedy: RetryClass::Wait, text }), ..SealCheckResult::default() }
         });
         {
             let mut health = lock(&node.seals.health);
@@ -117,7 +117,7 @@ async fn check_seals(node: &Node) -> Duration {
         if let Some(working) = working {
             pause = pause.min(if failure.is_some() { failing } else { working });
         }
-        match (node.seals.note(&node.runtime.clock, &seal.name, failure.clone()), failure) {
+        match (node.seals.record_check(&node.runtime.clock, &seal.name, failure.clone()), failure) {
             (true, None) => tracing::info!(seal = seal.name, "seal: works again"),
             (true, Some(error)) => {
                 let (seal, remedy) = (&seal.name, error.remedy.name());
@@ -126,38 +126,38 @@ async fn check_seals(node: &Node) -> Duration {
             (false, _) => {}
         }
     }
-    node.metrics.set_flag(Metric::SealsHealthy, node.seals.are_well());
+    node.metrics.set_flag(Metric::SealsHealthy, node.seals.are_healthy());
     pause
 }
 
-async fn check(node: &Node, seal: &Seal, auto: Option<&AutoSeal>) -> Checked {
-    let mut checked = Checked::default();
+async fn check_seal(node: &Node, seal: &Seal, auto: Option<&AutoSeal>) -> SealCheckResult {
+    let mut checked = SealCheckResult::default();
     let Some(service) = &seal.kms else { return checked };
     match service.tend().await {
-        Ok(again) => checked.again = again,
+        Ok(again) => checked.renew_in = again,
         Err(error) => checked.failure = Some(error),
     }
     // A disabled seal need not encrypt any more.
     if !seal.disabled {
         match kms::probe(&**service, &node.runtime.entropy).await {
             Ok(key_id) => checked.key_id = key_id,
-            Err(error) => return Checked { failure: Some(error), ..checked },
+            Err(error) => return SealCheckResult { failure: Some(error), ..checked },
         }
     }
     let own = auto.and_then(|auto| {
-        let copy = auto.copies.iter().find(|copy| seal.has_made(copy))?;
+        let copy = auto.copies.iter().find(|copy| seal.has_encrypted(copy))?;
         Some((auto, copy))
     });
     let Some((auto, copy)) = own else { return checked };
     let opened = match service.unwrap(&copy.wrapped()).await {
         Ok(plain) => auto
-            .take(&plain)
+            .verify_seal_key(&plain)
             .map(drop)
             .map_err(|_| KmsError::configuration("its encrypted copy is not the seal key of this cluster")),
         Err(error) => Err(error),
     };
     if let Err(error) = opened {
-        checked.is_stale = error.remedy != Remedy::Wait;
+        checked.is_stale = error.remedy != RetryClass::Wait;
         checked.failure = Some(error);
     }
     checked

@@ -9,12 +9,12 @@ use tokio::time::Instant;
 
 use crate::logical::Result;
 use crate::node::Node;
-use crate::node::seal::auto_unseal::{Migration, Waits, join, lock};
+use crate::node::seal::auto_unseal::{Migration, SealedReason, lock, merge_failures};
 use crate::node::seal::pending_seal;
 use crate::records::plain::SealConfig;
 use crate::seal::SealKey;
 use crate::seal::auto::AutoSeal;
-use crate::seal::kms::{KmsError, Remedy};
+use crate::seal::kms::{KmsError, RetryClass};
 use crate::telemetry::{LogThrottle, Metric};
 
 /// First and longest pause after a KMS did not answer.
@@ -26,7 +26,7 @@ const SLOW: Duration = Duration::from_secs(30);
 
 /// Requests for the seal key: one at a time, with a pause after each failure.
 #[derive(Default)]
-pub(crate) struct Asking {
+pub(crate) struct KmsFetch {
     /// The running request.
     call: Option<BoxFuture<'static, Result<SealKey, KmsError>>>,
     failures: u32,
@@ -35,15 +35,15 @@ pub(crate) struct Asking {
     throttle: LogThrottle,
 }
 
-impl Asking {
+impl KmsFetch {
     /// Returns whether the KMS can be asked now.
     pub(crate) fn is_due(&self) -> bool {
         self.call.is_none() && self.next.is_none()
     }
 
-    /// Returns the end of the pause. The pause lasts until [`Asking::end_pause`], so that an end that nobody waited for is not
+    /// Returns the end of the pause. The pause lasts until [`KmsFetch::end_pause`], so that an end that nobody waited for is not
     /// missed.
-    pub(crate) fn pause(&self) -> Option<Instant> {
+    pub(crate) fn paused_until(&self) -> Option<Instant> {
         self.next
     }
 
@@ -52,7 +52,7 @@ impl Asking {
     }
 
     /// Waits for the answer to the running request. Without a request, it waits forever.
-    pub(crate) async fn answer(&mut self) -> Result<SealKey, KmsError> {
+    pub(crate) async fn wait_for_key(&mut self) -> Result<SealKey, KmsError> {
         let Some(call) = &mut self.call else { return std::future::pending().await };
         let answer = call.await;
         self.call = None;
@@ -61,30 +61,30 @@ impl Asking {
 }
 
 /// Stores the id of a deliberate seal that existed when this process started.
-pub(crate) async fn note_standing_seal(node: &Node) {
+pub(crate) async fn record_startup_seal(node: &Node) {
     if let Ok(Some(record)) = node.seal_record().await {
-        *lock(&node.seals.found) = Some(record.id);
+        *lock(&node.seals.startup_seal) = Some(record.id);
     }
 }
 
-/// Starts a request for the seal key. [`Asking::answer`] returns the answer.
-pub(crate) fn ask_for_seal_key(node: &Node, asking: &mut Asking) {
+/// Starts a request for the seal key. [`KmsFetch::wait_for_key`] returns the answer.
+pub(crate) fn start_key_fetch(node: &Node, asking: &mut KmsFetch) {
     let node = node.clone();
     asking.call = Some(Box::pin(async move {
-        let state = |text: String| KmsError { remedy: Remedy::Wait, text };
+        let state = |text: String| KmsError { remedy: RetryClass::Wait, text };
         let config = node.seal_config().await.map_err(|error| state(error.to_string()))?;
-        let auto = config.map(|config| AutoSeal::of(&config)).transpose();
+        let auto = config.map(|config| AutoSeal::from_config(&config)).transpose();
         let auto = auto.map_err(|error| KmsError::configuration(error.to_string()))?.flatten();
-        unwrap_any(&node, &auto.ok_or_else(|| state("the cluster's seal was changed meanwhile".into()))?).await
+        unwrap_with_any_kms(&node, &auto.ok_or_else(|| state("the cluster's seal was changed meanwhile".into()))?).await
     }));
 }
 
 /// Stores the seal key from the KMS, or the reason of the failure.
-pub(crate) fn take_kms_answer(node: &Node, answer: Result<SealKey, KmsError>, asking: &mut Asking) {
+pub(crate) fn handle_kms_result(node: &Node, answer: Result<SealKey, KmsError>, asking: &mut KmsFetch) {
     match answer {
         Ok(key) => {
             (asking.failures, asking.next) = (0, None);
-            node.seals.forget_failure();
+            node.seals.clear_failure();
             if !node.seals.held_back.load(Ordering::SeqCst) {
                 node.unsealing.hold_key(Arc::new(key));
                 // A node that has not joined yet needs the key for its challenge.
@@ -93,17 +93,17 @@ pub(crate) fn take_kms_answer(node: &Node, answer: Result<SealKey, KmsError>, as
         }
         Err(error) => {
             asking.failures += 1;
-            asking.next = Some(Instant::now() + wait_for_seal(node, error, asking.failures, &asking.throttle));
+            asking.next = Some(Instant::now() + record_kms_failure(node, error, asking.failures, &asking.throttle));
         }
     }
 }
 
 /// Stores the reason why the node is sealed. Returns the pause before the next attempt.
-fn wait_for_seal(node: &Node, error: KmsError, failures: u32, throttle: &LogThrottle) -> Duration {
+fn record_kms_failure(node: &Node, error: KmsError, failures: u32, throttle: &LogThrottle) -> Duration {
     let (first, longest) = PAUSE;
     let pause = match error.remedy {
-        Remedy::Wait => (first * 2_u32.saturating_pow(failures.min(10) - 1)).min(longest),
-        Remedy::Person | Remedy::Configuration => SLOW,
+        RetryClass::Wait => (first * 2_u32.saturating_pow(failures.min(10) - 1)).min(longest),
+        RetryClass::Person | RetryClass::Configuration => SLOW,
     };
     let pause = if crate::runtime::failpoint::mutant("kms-asked-once") { SLOW * 100 } else { pause };
     // A random part, so that all nodes do not ask the KMS at the same time.
@@ -115,12 +115,12 @@ fn wait_for_seal(node: &Node, error: KmsError, failures: u32, throttle: &LogThro
     }
     node.metrics.add_for(Metric::UnsealFailures, &[remedy], 1);
     let next = node.runtime.clock.now().plus(pause);
-    *lock(&node.seals.waits) = Some(Waits { error, next: Some(next) });
+    *lock(&node.seals.sealed_reason) = Some(SealedReason { error, next: Some(next) });
     pause
 }
 
 /// Returns the action that an operator must take before this node can be unsealed, if there is one.
-pub(crate) async fn sealed_on_purpose(node: &Node, config: &SealConfig) -> Result<Option<&'static str>> {
+pub(crate) async fn required_operator_action(node: &Node, config: &SealConfig) -> Result<Option<&'static str>> {
     if node.seals.held_back.load(Ordering::SeqCst) {
         return Ok(Some("an operator sealed this node: restart it, or enter the recovery keys (operator unseal)"));
     }
@@ -134,13 +134,13 @@ pub(crate) async fn sealed_on_purpose(node: &Node, config: &SealConfig) -> Resul
         ));
     }
     Ok(match node.seal_record().await? {
-        Some(_) if node.seals.recovery().is_some() => {
+        Some(_) if node.seals.recovery_key().is_some() => {
             Some("the recovery keys were entered: the seal is lifted as soon as the cluster has a leader")
         }
         Some(_) if config.threshold > 0 => {
             Some("an operator sealed the cluster: enter the recovery keys to lift the seal (operator unseal)")
         }
-        Some(record) if !node.seals.may_lift(&record.id) => {
+        Some(record) if !node.seals.may_lift_seal(&record.id) => {
             Some("an operator sealed the cluster, which has no recovery keys: restart a node to lift the seal")
         }
         _ => None,
@@ -148,19 +148,19 @@ pub(crate) async fn sealed_on_purpose(node: &Node, config: &SealConfig) -> Resul
 }
 
 /// Returns the seal key from the first KMS that can decrypt it.
-pub(crate) async fn unwrap_any(node: &Node, auto: &AutoSeal) -> Result<SealKey, KmsError> {
+pub(crate) async fn unwrap_with_any_kms(node: &Node, auto: &AutoSeal) -> Result<SealKey, KmsError> {
     let configured = node.seals.configured();
     let mut failures = Vec::new();
     for seal in configured.iter() {
         let Some(service) = &seal.kms else { continue };
         // First the copy that this seal has encrypted, then those of other seals with the same type, which may work
         // too.
-        let mut copies: Vec<_> = auto.copies.iter().filter(|copy| seal.may_have_made(copy)).collect();
+        let mut copies: Vec<_> = auto.copies.iter().filter(|copy| seal.may_decrypt(copy)).collect();
         copies.sort_by_key(|copy| copy.name != seal.copy_name());
         let mut failed = None;
         for copy in copies {
             let opened = match service.unwrap(&copy.wrapped()).await {
-                Ok(plain) => auto.take(&plain).map_err(|_| {
+                Ok(plain) => auto.verify_seal_key(&plain).map_err(|_| {
                     KmsError::configuration(
                         "it returned a wrong key: this node may have old data, or belong to another cluster",
                     )
@@ -169,7 +169,7 @@ pub(crate) async fn unwrap_any(node: &Node, auto: &AutoSeal) -> Result<SealKey, 
             };
             match opened {
                 Ok(key) => {
-                    node.seals.note(&node.runtime.clock, &seal.name, None);
+                    node.seals.record_check(&node.runtime.clock, &seal.name, None);
                     return Ok(key);
                 }
                 Err(error) => {
@@ -180,10 +180,10 @@ pub(crate) async fn unwrap_any(node: &Node, auto: &AutoSeal) -> Result<SealKey, 
         }
         // `sys/seal-backend-status` shows the failure on a sealed node too.
         if failed.is_some() {
-            node.seals.note(&node.runtime.clock, &seal.name, failed);
+            node.seals.record_check(&node.runtime.clock, &seal.name, failed);
         }
     }
-    node.metrics.set_flag(Metric::SealsHealthy, node.seals.are_well());
+    node.metrics.set_flag(Metric::SealsHealthy, node.seals.are_healthy());
     if failures.is_empty() {
         let names: Vec<String> = auto.copies.iter().map(|copy| format!("{:?} ({})", copy.name, copy.kind)).collect();
         return Err(KmsError::configuration(format!(
@@ -192,7 +192,7 @@ pub(crate) async fn unwrap_any(node: &Node, auto: &AutoSeal) -> Result<SealKey, 
             names.join(" and ")
         )));
     }
-    Err(join(failures))
+    Err(merge_failures(failures))
 }
 
 #[cfg(test)]
@@ -202,11 +202,11 @@ mod tests {
     /// The driver reads records between `is_due` and `pause`. If the pause ended then, the KMS was never asked again.
     #[test]
     fn a_pause_that_ends_unnoticed_is_not_forgotten() {
-        let mut asking = Asking { next: Some(Instant::now()), ..Asking::default() };
+        let mut asking = KmsFetch { next: Some(Instant::now()), ..KmsFetch::default() };
         assert!(!asking.is_due());
-        let end = asking.pause().expect("the driver still has to wake up at the end of the pause");
+        let end = asking.paused_until().expect("the driver still has to wake up at the end of the pause");
         assert!(end <= Instant::now() && !asking.is_due());
         asking.end_pause();
-        assert!(asking.is_due() && asking.pause().is_none());
+        assert!(asking.is_due() && asking.paused_until().is_none());
     }
 }

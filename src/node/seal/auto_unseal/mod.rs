@@ -17,14 +17,14 @@ use tokio::sync::Notify;
 use crate::config::SealKind;
 use crate::logical::{Error, Response, Result};
 use crate::node::Node;
-use crate::node::seal::bare;
+use crate::node::seal::bare_response;
 use crate::records::plain::SealConfig;
 use crate::runtime::{Clock, UnixTime};
 use crate::seal::auto::{AutoSeal, SealKeyCopy};
-use crate::seal::kms::{Kms, KmsError, Remedy};
+use crate::seal::kms::{Kms, KmsError, RetryClass};
 use crate::seal::{SealError, SealKey};
 
-pub(crate) use fetch_key::Asking;
+pub(crate) use fetch_key::KmsFetch;
 
 /// A seal in the configuration.
 #[derive(Clone)]
@@ -36,12 +36,12 @@ pub struct Seal {
     /// `None` for a seal with shares.
     pub kms: Option<Arc<dyn Kms>>,
     /// Schedule of its checks.
-    pub checks: Schedule,
+    pub checks: CheckSchedule,
 }
 
 /// Schedule for the checks of a seal on an unsealed node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Schedule {
+pub struct CheckSchedule {
     /// Time between two checks of a working seal; `None` turns regular checks off.
     pub working: Option<Duration>,
     /// Time between two checks of a failing seal.
@@ -50,10 +50,10 @@ pub struct Schedule {
     pub timeout: Duration,
 }
 
-impl Default for Schedule {
-    fn default() -> Schedule {
+impl Default for CheckSchedule {
+    fn default() -> CheckSchedule {
         let minute = Duration::from_secs(60);
-        Schedule { working: Some(10 * minute), failing: minute, timeout: minute }
+        CheckSchedule { working: Some(10 * minute), failing: minute, timeout: minute }
     }
 }
 
@@ -64,25 +64,25 @@ impl Seal {
     }
 
     /// Returns whether this seal may be able to decrypt a copy: it has the same type.
-    fn may_have_made(&self, copy: &SealKeyCopy) -> bool {
+    fn may_decrypt(&self, copy: &SealKeyCopy) -> bool {
         self.kind.name() == copy.kind
     }
 
     /// Returns whether this seal has encrypted a copy. For shares the name does not matter, because there is only one
     /// set of them.
-    fn has_made(&self, copy: &SealKeyCopy) -> bool {
-        self.may_have_made(copy) && (self.kms.is_none() || copy.name == self.copy_name())
+    fn has_encrypted(&self, copy: &SealKeyCopy) -> bool {
+        self.may_decrypt(copy) && (self.kms.is_none() || copy.name == self.copy_name())
     }
 }
 
 /// The seals of a node and their state.
 #[derive(Default)]
-pub(crate) struct Seals {
+pub(crate) struct ConfiguredSeals {
     /// Seals in the configuration, in the order in which they are asked.
     configured: RwLock<Arc<Vec<Seal>>>,
-    health: Mutex<BTreeMap<String, Health>>,
+    health: Mutex<BTreeMap<String, SealHealth>>,
     /// Reason why the node is still sealed, in a cluster with a KMS.
-    waits: Mutex<Option<Waits>>,
+    sealed_reason: Mutex<Option<SealedReason>>,
     /// Whether an operator has sealed only this node. It then waits for recovery shares or a restart.
     held_back: AtomicBool,
     /// Key from the recovery shares, until it is used.
@@ -94,7 +94,7 @@ pub(crate) struct Seals {
     /// Reason why the last shares were rejected, until the client that entered them has read it.
     refused: Mutex<Option<Error>>,
     /// Id of a deliberate seal that existed when this process started.
-    found: Mutex<Option<[u8; 16]>>,
+    startup_seal: Mutex<Option<[u8; 16]>>,
     /// Wakes the task that checks the seals of an unsealed node.
     changed: Notify,
     /// Wakes the driver of the seal, so that it asks the KMS again without a pause.
@@ -103,7 +103,7 @@ pub(crate) struct Seals {
 
 /// Result of the last check of a seal.
 #[derive(Clone, Default)]
-struct Health {
+struct SealHealth {
     /// Id or version of the present KMS key; empty if the seal does not encrypt.
     key_id: String,
     /// Whether its copy of the seal key can no longer be decrypted, because the KMS key was replaced or deleted.
@@ -114,13 +114,13 @@ struct Health {
 
 /// Reason why a node with a KMS is still sealed.
 #[derive(Clone)]
-struct Waits {
+struct SealedReason {
     error: KmsError,
     /// Time of the next attempt; `None` if an operator must act first.
     next: Option<UnixTime>,
 }
 
-impl fmt::Display for Waits {
+impl fmt::Display for SealedReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let error = &self.error;
         match self.next {
@@ -143,7 +143,7 @@ fn lock<T>(of: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     of.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Seals {
+impl ConfiguredSeals {
     fn configured(&self) -> Arc<Vec<Seal>> {
         Arc::clone(&self.configured.read().unwrap_or_else(PoisonError::into_inner))
     }
@@ -158,31 +158,31 @@ impl Seals {
         self.configured().iter().any(|seal| !seal.disabled && seal.kms.is_none())
     }
 
-    pub(crate) fn hold_back(&self) {
+    pub(crate) fn suspend_auto_unseal(&self) {
         self.held_back.store(true, Ordering::SeqCst);
     }
 
     /// Sets that the next shares are for a migration of the seal.
-    pub(crate) fn migrate(&self) {
+    pub(crate) fn expect_migration(&self) {
         self.migrates.store(true, Ordering::SeqCst);
     }
 
     /// Stores the key from valid recovery shares.
-    pub(crate) fn recover(&self, key: Arc<SealKey>) {
+    pub(crate) fn set_recovery_key(&self, key: Arc<SealKey>) {
         if self.migrates.swap(false, Ordering::SeqCst) {
             *lock(&self.to_shares) = Some(Arc::clone(&key));
         }
-        *lock(&self.waits) = None;
+        *lock(&self.sealed_reason) = None;
         *lock(&self.recovery) = Some(key);
         self.held_back.store(false, Ordering::SeqCst);
         self.wake();
     }
 
-    pub(crate) fn recovery(&self) -> Option<Arc<SealKey>> {
+    pub(crate) fn recovery_key(&self) -> Option<Arc<SealKey>> {
         lock(&self.recovery).clone()
     }
 
-    pub(crate) fn refuse(&self, error: Option<Error>) {
+    pub(crate) fn set_refusal(&self, error: Option<Error>) {
         *lock(&self.refused) = error;
     }
 
@@ -191,25 +191,25 @@ impl Seals {
     }
 
     /// Deletes the key from the recovery shares.
-    pub(crate) fn forget(&self) {
+    pub(crate) fn clear_recovery_key(&self) {
         *lock(&self.recovery) = None;
     }
 
     /// Deletes all keys from shares, because the node is sealed.
-    pub(crate) fn seal(&self) {
-        self.forget();
+    pub(crate) fn clear_share_keys(&self) {
+        self.clear_recovery_key();
         *lock(&self.to_shares) = None;
         self.wake();
     }
 
     /// Stores the key from recovery shares that will be the unseal key of the cluster.
-    pub(crate) fn go_to_shares(&self, key: Arc<SealKey>) {
+    pub(crate) fn set_migration_key(&self, key: Arc<SealKey>) {
         *lock(&self.to_shares) = Some(key);
         self.wake();
     }
 
     /// Stores the result of a check. Returns whether it differs from the last one.
-    fn note(&self, clock: &Clock, name: &str, failure: Option<KmsError>) -> bool {
+    fn record_check(&self, clock: &Clock, name: &str, failure: Option<KmsError>) -> bool {
         let mut health = lock(&self.health);
         let known = &mut health.entry(name.to_string()).or_default().failure;
         let before = known.take();
@@ -219,7 +219,7 @@ impl Seals {
         is_new
     }
 
-    fn are_well(&self) -> bool {
+    fn are_healthy(&self) -> bool {
         lock(&self.health).values().all(|health| health.failure.is_none())
     }
 
@@ -229,32 +229,32 @@ impl Seals {
         self.retry.notify_one();
     }
 
-    pub(crate) async fn retry_asked(&self) {
+    pub(crate) async fn wait_for_retry(&self) {
         self.retry.notified().await;
     }
 
     /// Stores the action that an operator must take before the next request to the KMS, or deletes it.
-    pub(crate) fn note_operator_wait(&self, text: Option<&str>) {
-        let mut waits = lock(&self.waits);
+    pub(crate) fn set_operator_action(&self, text: Option<&str>) {
+        let mut waits = lock(&self.sealed_reason);
         match text {
-            Some(text) => *waits = Some(Waits { error: KmsError::person(text), next: None }),
+            Some(text) => *waits = Some(SealedReason { error: KmsError::needs_operator(text), next: None }),
             None => _ = waits.take_if(|waits| waits.next.is_none()),
         }
     }
 
     /// Deletes the stored failure of the KMS.
-    pub(crate) fn forget_failure(&self) {
-        lock(&self.waits).take_if(|waits| waits.next.is_some());
+    pub(crate) fn clear_failure(&self) {
+        lock(&self.sealed_reason).take_if(|waits| waits.next.is_some());
     }
 
-    pub(crate) fn why_sealed(&self) -> Option<String> {
-        lock(&self.waits).as_ref().map(Waits::to_string)
+    pub(crate) fn sealed_reason(&self) -> Option<String> {
+        lock(&self.sealed_reason).as_ref().map(SealedReason::to_string)
     }
 
     /// Returns whether this process may lift the seal without recovery shares: only a seal that existed when the
     /// process started. Vault does the same.
-    pub(crate) fn may_lift(&self, id: &[u8; 16]) -> bool {
-        lock(&self.found).as_ref() == Some(id)
+    pub(crate) fn may_lift_seal(&self, id: &[u8; 16]) -> bool {
+        lock(&self.startup_seal).as_ref() == Some(id)
     }
 
     /// Returns whether the cluster may already have migrated to this configuration. Then a request with `migrate` is
@@ -264,7 +264,7 @@ impl Seals {
     }
 
     fn migration(&self, config: &SealConfig) -> Result<Option<Migration>, SealError> {
-        let (is_auto, is_wanted) = (AutoSeal::of(config)?.is_some(), !self.enabled().is_empty());
+        let (is_auto, is_wanted) = (AutoSeal::from_config(config)?.is_some(), !self.enabled().is_empty());
         Ok(match (is_auto, is_wanted) {
             (false, true) => Some(Migration::ToAuto),
             // A configuration without any seal stanza is probably a mistake, not a migration.
@@ -287,7 +287,7 @@ impl Node {
     /// Returns whether the cluster has a KMS.
     pub(crate) async fn has_auto_seal(&self) -> Result<bool> {
         match self.seal_config().await? {
-            Some(config) => Ok(AutoSeal::of(&config)?.is_some()),
+            Some(config) => Ok(AutoSeal::from_config(&config)?.is_some()),
             None => Ok(false),
         }
     }
@@ -315,8 +315,8 @@ impl Node {
     }
 
     /// Adds to `sys/seal-status` why a node with a KMS is sealed.
-    pub(crate) fn explain_wait(&self, status: &mut Value) {
-        if let Some(waits) = &*lock(&self.seals.waits) {
+    pub(crate) fn add_sealed_reason(&self, status: &mut Value) {
+        if let Some(waits) = &*lock(&self.seals.sealed_reason) {
             status["unseal_error"] = json!(waits.error.text);
             status["unseal_remedy"] = json!(waits.error.remedy.name());
             if let Some(next) = waits.next {
@@ -331,7 +331,7 @@ impl Node {
     pub(crate) async fn seal_backend_status(&self) -> Result<Response> {
         let config = self.seal_config().await?;
         let copies = match &config {
-            Some(config) => AutoSeal::of(config)?.map(|auto| auto.copies).unwrap_or_default(),
+            Some(config) => AutoSeal::from_config(config)?.map(|auto| auto.copies).unwrap_or_default(),
             None => Vec::new(),
         };
         let (configured, health) = (self.seals.configured(), lock(&self.seals.health).clone());
@@ -340,7 +340,7 @@ impl Node {
             .iter()
             .map(|seal| {
                 let failing = since(seal);
-                let copy = copies.iter().find(|copy| seal.has_made(copy));
+                let copy = copies.iter().find(|copy| seal.has_encrypted(copy));
                 let mut backend = json!({
                     "name": seal.name,
                     "type": seal.kind.name(),
@@ -356,7 +356,7 @@ impl Node {
                 backend
             })
             .collect();
-        let is_wrapped = |seal: &Seal| seal.disabled || copies.iter().any(|copy| seal.has_made(copy));
+        let is_wrapped = |seal: &Seal| seal.disabled || copies.iter().any(|copy| seal.has_encrypted(copy));
         let first_failure = configured.iter().filter_map(since).min();
         let mut status = json!({
             "healthy": first_failure.is_none(),
@@ -366,13 +366,13 @@ impl Node {
         if let Some(since) = first_failure {
             status["unhealthy_since"] = json!(since.rfc3339());
         }
-        Ok(bare(status))
+        Ok(bare_response(status))
     }
 }
 
 /// Joins the failures of several seals. The pause before the next attempt is that of the quickest remedy.
-fn join(failures: Vec<(String, KmsError)>) -> KmsError {
-    let remedy = failures.iter().map(|(_, error)| error.remedy).min().unwrap_or(Remedy::Configuration);
+fn merge_failures(failures: Vec<(String, KmsError)>) -> KmsError {
+    let remedy = failures.iter().map(|(_, error)| error.remedy).min().unwrap_or(RetryClass::Configuration);
     let texts: Vec<String> = failures.iter().map(|(name, error)| format!("seal {name:?}: {error}")).collect();
     KmsError { remedy, text: texts.join("; ") }
 }

@@ -9,23 +9,23 @@ use zeroize::Zeroizing;
 use super::*;
 use crate::config::SealKind;
 use crate::node::seal::auto_unseal::checks::watch_seals;
-use crate::node::seal::auto_unseal::fetch_key::unwrap_any;
-use crate::node::seal::auto_unseal::{Schedule, Seal};
-use crate::node::seal::driver::follow_seal;
+use crate::node::seal::auto_unseal::fetch_key::unwrap_with_any_kms;
+use crate::node::seal::auto_unseal::{CheckSchedule, Seal};
+use crate::node::seal::driver::run_seal_driver;
 use crate::node::seal::init::init;
-use crate::node::seal::state::WaitsFor;
+use crate::node::seal::state::WaitReason;
 use crate::node::seal::{propose_seal, seal_cluster};
 use crate::node::testing::{self, request};
-use crate::raft::testing::{PATIENCE, setup_at, until};
+use crate::raft::testing::{PATIENCE, setup_at, wait_until};
 use crate::raft::transport::testing::TestNet;
 use crate::runtime::mem_disk::MemDisk;
 use crate::runtime::{Offload, Runtime};
-use crate::seal::kms::{Kms, KmsError, Wrapped};
+use crate::seal::kms::{Kms, KmsError, WrappedKey};
 
 /// A KMS that does not encrypt, and records the key id of each request to decrypt.
 #[derive(Default)]
 struct PlainKms {
-    asked: Mutex<Vec<String>>,
+    requested: Mutex<Vec<String>>,
 }
 
 impl Kms for PlainKms {
@@ -33,23 +33,29 @@ impl Kms for PlainKms {
         "plain".into()
     }
 
-    fn wrap<'a>(&'a self, key: &'a [u8], context: &'a str) -> BoxFuture<'a, Result<Wrapped, KmsError>> {
-        let wrapped = Wrapped { key_id: self.key_id(), context: context.into(), blob: key.to_vec().into() };
+    fn wrap<'a>(&'a self, key: &'a [u8], context: &'a str) -> BoxFuture<'a, Result<WrappedKey, KmsError>> {
+        let wrapped = WrappedKey { key_id: self.key_id(), context: context.into(), blob: key.to_vec().into() };
         Box::pin(std::future::ready(Ok(wrapped)))
     }
 
-    fn unwrap<'a>(&'a self, wrapped: &'a Wrapped) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, KmsError>> {
-        self.asked.lock().expect("no panic").push(wrapped.key_id.clone());
+    fn unwrap<'a>(&'a self, wrapped: &'a WrappedKey) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, KmsError>> {
+        self.requested.lock().expect("no panic").push(wrapped.key_id.clone());
         Box::pin(std::future::ready(Ok(Zeroizing::new(wrapped.blob.to_vec()))))
     }
 }
 
 fn seal(name: &str, kms: Arc<PlainKms>) -> Seal {
-    Seal { name: name.into(), kind: SealKind::Static, disabled: false, kms: Some(kms), checks: Schedule::default() }
+    Seal {
+        name: name.into(),
+        kind: SealKind::Static,
+        disabled: false,
+        kms: Some(kms),
+        checks: CheckSchedule::default(),
+    }
 }
 
 fn shares_as_seal() -> Seal {
-    Seal { name: "shamir".into(), kind: SealKind::Shamir, disabled: false, kms: None, checks: Schedule::default() }
+    Seal { name: "shamir".into(), kind: SealKind::Shamir, disabled: false, kms: None, checks: CheckSchedule::default() }
 }
 
 /// Starts a sealed node, on a network of its own in memory.
@@ -59,11 +65,11 @@ async fn start(disk: &MemDisk) -> Node {
 }
 
 /// Returns the key from the only share in the answer of `sys/init`.
-async fn key_in(node: &Node, made: Response, field: &str) -> SealKey {
+async fn key_from_response(node: &Node, made: Response, field: &str) -> SealKey {
     let made: Value = serde_json::from_slice(&made.raw.expect("a bare answer").body).expect("JSON");
     let mut shares = UnsealProgress::new();
     shares.add(made[field][0].as_str().expect("a share"), &node.runtime.entropy).expect("a share");
-    shares.resolve(&config_of(node).await).expect("it is valid").expect("it is enough")
+    shares.combine(&config_of(node).await).expect("it is valid").expect("it is enough")
 }
 
 async fn config_of(node: &Node) -> plain::SealConfig {
@@ -71,44 +77,44 @@ async fn config_of(node: &Node) -> plain::SealConfig {
 }
 
 /// Starts the only node of a new cluster with shares. Returns the sealed node and its root key.
-async fn initialized() -> (Node, RootKey) {
+async fn start_initialized() -> (Node, RootKey) {
     let node = start(&MemDisk::new()).await;
     let made = init(&node, &request(&json!({ "secret_shares": 1, "secret_threshold": 1 }))).await.expect("a cluster");
-    let root = key_in(&node, made, "keys").await.unwrap_root(&config_of(&node).await).expect("the root key");
+    let root = key_from_response(&node, made, "keys").await.unwrap_root(&config_of(&node).await).expect("the root key");
     (node, root)
 }
 
 /// Starts the only node of a new cluster with the KMS `first`. Returns the active node and its recovery key.
-async fn active_with_kms() -> (Node, SealKey) {
+async fn start_active_with_kms() -> (Node, SealKey) {
     let node = start(&MemDisk::new()).await;
     node.set_seals(vec![(1, seal("first", Arc::default()))]);
     let params = json!({ "recovery_shares": 1, "recovery_threshold": 1 });
     let made = init(&node, &request(&params)).await.expect("a cluster");
-    let recovery = key_in(&node, made, "recovery_keys").await;
-    tokio::spawn(follow_seal(node.clone()));
+    let recovery = key_from_response(&node, made, "recovery_keys").await;
+    tokio::spawn(run_seal_driver(node.clone()));
     tokio::spawn(node.clone().follow_role());
-    until("the node is active", || node.is_active()).await;
+    wait_until("the node is active", || node.is_active()).await;
     (node, recovery)
 }
 
 #[tokio::test]
 async fn a_seal_that_is_applied_during_an_unseal_keeps_the_node_sealed() {
-    let (node, root) = initialized().await;
+    let (node, root) = start_initialized().await;
     propose_seal(&node, [1; 16]).await.unwrap();
     // A request checks the keys after the seal record was applied, and before the unseal stores them.
-    assert!(matches!(node.unsealed().await, Err(Error::Sealed)));
-    open(&node, &root).await.unwrap();
-    assert!(matches!(node.unsealed().await, Err(Error::Sealed)));
+    assert!(matches!(node.require_unsealed().await, Err(Error::Sealed)));
+    unseal_with_root_key(&node, &root).await.unwrap();
+    assert!(matches!(node.require_unsealed().await, Err(Error::Sealed)));
 }
 
 #[tokio::test]
 async fn the_answer_to_an_unseal_waits_only_until_the_leader_is_active() {
-    let (node, root) = initialized().await;
-    open(&node, &root).await.unwrap();
-    assert!(until_active(&node).now_or_never().is_none(), "the node leads, but is not active yet");
+    let (node, root) = start_initialized().await;
+    unseal_with_root_key(&node, &root).await.unwrap();
+    assert!(wait_until_active(&node).now_or_never().is_none(), "the node leads, but is not active yet");
     tokio::spawn(node.clone().follow_role());
-    until("the node is active", || node.is_active()).await;
-    assert!(until_active(&node).now_or_never().is_some());
+    wait_until("the node is active", || node.is_active()).await;
+    assert!(wait_until_active(&node).now_or_never().is_some());
 }
 
 #[tokio::test(start_paused = true)]
@@ -125,23 +131,23 @@ async fn without_recovery_keys_only_a_restart_lifts_a_seal() {
     let start_with_kms = async || {
         let node = start(&disk).await;
         node.set_seals(vec![(1, seal("kms", Arc::default()))]);
-        let driver = tokio::spawn(follow_seal(node.clone()));
+        let driver = tokio::spawn(run_seal_driver(node.clone()));
         (node, driver)
     };
     let (node, driver) = start_with_kms().await;
     init(&node, &request(&json!({ "recovery_shares": 0, "recovery_threshold": 0 }))).await.unwrap();
-    until("the KMS unseals the node", || node.secrets_now().is_some()).await;
+    wait_until("the KMS unseals the node", || node.cached_secrets().is_some()).await;
 
     seal_cluster(&node, &request(&json!({}))).await.unwrap();
-    let asks_for_restart = || node.seals.why_sealed().is_some_and(|why| why.contains("restart a node"));
-    until("the node asks for a restart", asks_for_restart).await;
-    assert!(node.secrets_now().is_none());
-    assert_eq!(*node.unsealing.life.borrow(), Life::Sealed(WaitsFor::Shares));
+    let asks_for_restart = || node.seals.sealed_reason().is_some_and(|why| why.contains("restart a node"));
+    wait_until("the node asks for a restart", asks_for_restart).await;
+    assert!(node.cached_secrets().is_none());
+    assert_eq!(*node.unsealing.seal_state.borrow(), SealState::Sealed(WaitReason::Shares));
 
     driver.abort();
     node.raft.stop().await;
     let (node, _driver) = start_with_kms().await;
-    until("the restart lifts the seal", || node.secrets_now().is_some()).await;
+    wait_until("the restart lifts the seal", || node.cached_secrets().is_some()).await;
     assert!(node.seal_record().await.unwrap().is_none());
 }
 
@@ -153,19 +159,19 @@ async fn a_kms_is_asked_for_its_own_copy_first() {
     let (key, kms) = (SealKey::generate(entropy), Arc::new(PlainKms::default()));
     let mut copies = Vec::new();
     for name in ["east", "own", "west"] {
-        let mut copy = seal(name, Arc::default()).copy(&key, "cluster").await.unwrap();
+        let mut copy = seal(name, Arc::default()).wrap_seal_key(&key, "cluster").await.unwrap();
         copy.key_id = name.into();
         copies.push(copy);
     }
     let auto = AutoSeal::new(&key, &RootKey::generate(entropy), copies, entropy);
     node.set_seals(vec![(1, seal("own", Arc::clone(&kms)))]);
-    assert_eq!(unwrap_any(&node, &auto).await.unwrap().check_key(), key.check_key());
-    assert_eq!(*kms.asked.lock().unwrap(), ["own"]);
+    assert_eq!(unwrap_with_any_kms(&node, &auto).await.unwrap().check_key(), key.check_key());
+    assert_eq!(*kms.requested.lock().unwrap(), ["own"]);
 }
 
 #[tokio::test]
 async fn a_share_for_a_migration_is_refused_if_no_kms_is_configured() {
-    let (node, _) = initialized().await;
+    let (node, _) = start_initialized().await;
     let answer = unseal(&node, &request(&json!({ "key": "ab".repeat(32), "migrate": true }))).await;
     assert!(answer.is_err_and(|error| error.to_string().contains("no seal migration under way")));
 }
@@ -173,14 +179,14 @@ async fn a_share_for_a_migration_is_refused_if_no_kms_is_configured() {
 /// An operator who enters the shares on each node cannot know whether the cluster has already migrated.
 #[tokio::test]
 async fn a_share_for_a_migration_is_accepted_after_the_migration() {
-    let (node, _) = active_with_kms().await;
+    let (node, _) = start_active_with_kms().await;
     node.set_seals(vec![(1, seal("first", Arc::default())), (2, shares_as_seal())]);
     unseal(&node, &request(&json!({ "key": "ab".repeat(32), "migrate": true }))).await.unwrap();
 }
 
 #[tokio::test]
 async fn added_seals_get_copies_of_the_seal_key_and_the_first_seal_keeps_its_copy() {
-    let (node, recovery) = active_with_kms().await;
+    let (node, recovery) = start_active_with_kms().await;
     let before = config_of(&node).await;
     let (first, second) = (seal("first", Arc::default()), seal("second", Arc::default()));
     node.set_seals(vec![(1, first), (2, second), (3, shares_as_seal())]);
@@ -192,7 +198,7 @@ async fn added_seals_get_copies_of_the_seal_key_and_the_first_seal_keeps_its_cop
     };
     tokio::time::timeout(PATIENCE, changed).await.expect("the copies are updated");
 
-    let auto = AutoSeal::of(&config_of(&node).await).unwrap().unwrap();
+    let auto = AutoSeal::from_config(&config_of(&node).await).unwrap().unwrap();
     let names: Vec<&str> = auto.copies.iter().map(|copy| copy.name.as_str()).collect();
     assert_eq!(names, ["first", "second", "shamir"]);
     assert!(auto.open_by_shares(&recovery).is_some());

@@ -8,15 +8,15 @@ use openraft::testing::log::{StoreBuilder, Suite};
 use openraft::type_config::alias::SnapshotOf;
 
 use super::super::Log;
-use super::test_disk::{World, run};
+use super::test_disk::{TestDisk, run};
 use crate::raft::types::{LogId, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// A state machine that is always empty.
-struct Empty;
+struct EmptyStateMachine;
 
-impl RaftStateMachine<TypeConfig> for Empty {
+impl RaftStateMachine<TypeConfig> for EmptyStateMachine {
     type SnapshotData = ();
-    type SnapshotBuilder = Empty;
+    type SnapshotBuilder = EmptyStateMachine;
 
     async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         Ok((None, StoredMembership::default()))
@@ -27,8 +27,8 @@ impl RaftStateMachine<TypeConfig> for Empty {
     {
         Err(io::ErrorKind::Unsupported.into())
     }
-    async fn get_snapshot_builder(&mut self) -> Empty {
-        Empty
+    async fn get_snapshot_builder(&mut self) -> EmptyStateMachine {
+        EmptyStateMachine
     }
     async fn install_snapshot(&mut self, _: &SnapshotMeta, (): ()) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
@@ -38,22 +38,22 @@ impl RaftStateMachine<TypeConfig> for Empty {
     }
 }
 
-impl RaftSnapshotBuilder<TypeConfig> for Empty {
+impl RaftSnapshotBuilder<TypeConfig> for EmptyStateMachine {
     type SnapshotData = ();
     async fn build_snapshot(&mut self) -> io::Result<SnapshotOf<TypeConfig, ()>> {
         Err(io::ErrorKind::Unsupported.into())
     }
 }
 
-struct Builder;
+struct LogBuilder;
 
-impl StoreBuilder<TypeConfig, Log, Empty> for Builder {
-    async fn build(&self) -> Result<((), Log, Empty), openraft::StorageError<TypeConfig>> {
+impl StoreBuilder<TypeConfig, Log, EmptyStateMachine> for LogBuilder {
+    async fn build(&self) -> Result<((), Log, EmptyStateMachine), openraft::StorageError<TypeConfig>> {
         unimplemented!("each test opens its own")
     }
 }
 
-type LogSuite = Suite<TypeConfig, Log, Empty, Builder, ()>;
+type LogSuite = Suite<TypeConfig, Log, EmptyStateMachine, LogBuilder, ()>;
 
 macro_rules! suite {
     ($($test:ident),* $(,)?) => { $(

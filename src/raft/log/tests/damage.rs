@@ -5,20 +5,20 @@ use std::path::{Path, PathBuf};
 use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
 
-use super::super::frame::{GROUP_HEADER, Header};
+use super::super::frame::{GROUP_HEADER, GroupHeader};
 use super::super::{Log, OpenError};
-use super::test_disk::{World, entry, id, run, vote};
+use super::test_disk::{TestDisk, entry, id, run, vote};
 use crate::raft::types::{Entry, LogId, Vote};
 
-type Found = (Option<Vote>, Option<LogId>, Vec<Entry>);
+type LogContents = (Option<Vote>, Option<LogId>, Vec<Entry>);
 
-async fn read(log: &mut Log) -> Found {
+async fn read_contents(log: &mut Log) -> LogContents {
     let purged = log.get_log_state().await.unwrap().last_purged_log_id;
     (log.read_vote().await.unwrap(), purged, log.try_get_log_entries(..).await.unwrap())
 }
 
 /// Builds a log of a few segments that was closed normally.
-async fn build(world: &World) -> Found {
+async fn build_log(world: &TestDisk) -> LogContents {
     let mut log = world.open().await.unwrap();
     log.save_vote(&vote(3)).await.unwrap();
     for index in 0..18 {
@@ -28,7 +28,7 @@ async fn build(world: &World) -> Found {
     world.append(&mut log, (15..19).map(|index| entry(4, index, 10)).collect()).await;
     log.purge(id(3, 1)).await.unwrap();
     log.save_vote(&vote(5)).await.unwrap();
-    let found = read(&mut log).await;
+    let found = read_contents(&mut log).await;
     log.shutdown().await;
     world.kill();
     found
@@ -38,14 +38,14 @@ async fn build(world: &World) -> Found {
 fn groups(bytes: &[u8]) -> Vec<(u64, u64)> {
     let mut groups = Vec::new();
     let mut at = 0;
-    while let Some(header) = bytes.get(at..).and_then(Header::decode) {
+    while let Some(header) = bytes.get(at..).and_then(GroupHeader::decode) {
         groups.push((at as u64, (GROUP_HEADER + header.body as usize) as u64));
         at += header.group_len() as usize;
     }
     groups
 }
 
-fn files(world: &World) -> Vec<(PathBuf, Vec<(u64, u64)>)> {
+fn files(world: &TestDisk) -> Vec<(PathBuf, Vec<(u64, u64)>)> {
     let logs = world.memory.paths().into_iter().filter(|path| path.extension().is_some_and(|ext| ext == "log"));
     logs.map(|path| (path.clone(), groups(&world.memory.bytes(&path).unwrap()))).collect()
 }
@@ -53,8 +53,8 @@ fn files(world: &World) -> Vec<(PathBuf, Vec<(u64, u64)>)> {
 #[test]
 fn damage_to_any_byte_is_reported_or_harmless() {
     run(async {
-        let world = World::new(11);
-        let expected = build(&world).await;
+        let world = TestDisk::new(11);
+        let expected = build_log(&world).await;
         let image = world.memory.image();
         let files = files(&world);
         assert!(files.len() >= 3, "{files:?}");
@@ -68,7 +68,7 @@ fn damage_to_any_byte_is_reported_or_harmless() {
                 // The very last group contains only the mark for the group before it.
                 let is_end = n + 1 == files.len() && group == Some(groups.len() - 1);
                 world.memory.restore(&image);
-                world.memory.rot(path, offset, 1 << (offset % 8)).unwrap();
+                world.memory.flip_bits(path, offset, 1 << (offset % 8)).unwrap();
                 match world.open().await {
                     Err(OpenError::Corrupt { path: named_path, offset: at, .. }) => {
                         assert_eq!(&named_path, path);
@@ -79,7 +79,7 @@ fn damage_to_any_byte_is_reported_or_harmless() {
                     Err(other) => panic!("{} byte {offset}: {other}", path.display()),
                     Ok(mut log) => {
                         assert!(group.is_none() || is_end, "{} byte {offset} went unseen", path.display());
-                        assert_eq!(read(&mut log).await, expected);
+                        assert_eq!(read_contents(&mut log).await, expected);
                         harmless += 1;
                     }
                 }
@@ -92,8 +92,8 @@ fn damage_to_any_byte_is_reported_or_harmless() {
 #[test]
 fn a_lost_file_is_reported() {
     run(async {
-        let world = World::new(12);
-        build(&world).await;
+        let world = TestDisk::new(12);
+        build_log(&world).await;
         let image = world.memory.image();
         let files = files(&world);
         for (path, _) in &files[..files.len() - 1] {
@@ -110,7 +110,7 @@ fn a_lost_file_is_reported() {
 #[test]
 fn a_torn_end_is_cut_and_erased() {
     run(async {
-        let world = World::new(13);
+        let world = TestDisk::new(13);
         let mut log = world.open().await.unwrap();
         world.append(&mut log, vec![entry(1, 0, 100)]).await;
         let path = Path::new("/data/raft/log/000000000000.log").to_path_buf();
@@ -120,7 +120,7 @@ fn a_torn_end_is_cut_and_erased() {
         world.kill();
         // After the last group no mark says that it was durable, so damage to it looks like a torn write.
         let (start, len) = *groups(&world.memory.bytes(&path).unwrap()).last().unwrap();
-        world.memory.rot(&path, start + len - 1, 0xff).unwrap();
+        world.memory.flip_bits(&path, start + len - 1, 0xff).unwrap();
         world.faults().bad_offset = Some(start);
         let error = world.open().await.expect_err("the log must not continue before the torn end is erased");
         assert!(matches!(error, OpenError::Io { .. }), "{error}");
@@ -129,7 +129,7 @@ fn a_torn_end_is_cut_and_erased() {
         assert_eq!(log.try_get_log_entries(..).await.unwrap(), [entry(1, 0, 100)]);
         assert_eq!(world.memory.bytes(&path).unwrap(), before, "erased");
         world.append(&mut log, vec![entry(2, 1, 20)]).await;
-        world.cut(0);
+        world.cut_power(0);
         let mut log = world.open().await.unwrap();
         assert_eq!(log.try_get_log_entries(..).await.unwrap(), [entry(1, 0, 100), entry(2, 1, 20)]);
     });
@@ -139,7 +139,7 @@ fn a_torn_end_is_cut_and_erased() {
 #[test]
 fn a_start_writes_the_unmarked_end_again() {
     run(async {
-        let world = World::new(16);
+        let world = TestDisk::new(16);
         let mut log = world.open().await.unwrap();
         world.append(&mut log, vec![entry(1, 0, 100)]).await;
         world.faults().sync = Some(std::io::ErrorKind::Other);
@@ -157,7 +157,7 @@ fn a_start_writes_the_unmarked_end_again() {
 #[test]
 fn an_idle_log_marks_its_end() {
     run(async {
-        let world = World::new(14);
+        let world = TestDisk::new(14);
         let mut log = world.open().await.unwrap();
         let path = Path::new("/data/raft/log/000000000000.log");
         world.append(&mut log, vec![entry(1, 0, 100)]).await;
@@ -165,8 +165,8 @@ fn an_idle_log_marks_its_end() {
         while files(&world)[0].1.len() < 3 {
             tokio::time::sleep(std::time::Duration::from_millis(1)).await;
         }
-        world.cut(0);
-        world.memory.rot(path, 512 + 60, 1).unwrap();
+        world.cut_power(0);
+        world.memory.flip_bits(path, 512 + 60, 1).unwrap();
         let error = world.open().await.expect_err("damaged");
         assert!(error.to_string().contains("000000000000.log: the log is damaged at byte 556"), "{error}");
     });
@@ -175,7 +175,7 @@ fn an_idle_log_marks_its_end() {
 #[test]
 fn an_interrupted_first_start_is_repeated() {
     run(async {
-        let world = World::new(15);
+        let world = TestDisk::new(15);
         let disk = world.memory.disk();
         let dir = Path::new("/data/raft/log");
         disk.create_dir_all(dir).await.unwrap();

@@ -7,7 +7,7 @@ use openraft::storage::RaftLogStorage;
 use proptest::prelude::*;
 
 use super::super::Log;
-use super::test_disk::{Acknowledged, World, entry, id, run, vote};
+use super::test_disk::{AckReceiver, TestDisk, entry, id, run, vote};
 use crate::raft::types::{Entry, LogId, Vote};
 
 #[derive(Clone, Debug)]
@@ -50,13 +50,13 @@ fn op() -> impl Strategy<Value = Op> {
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-struct State {
+struct LogState {
     vote: Option<Vote>,
     purged: Option<LogId>,
     entries: Vec<Entry>,
 }
 
-impl State {
+impl LogState {
     fn next(&self) -> u64 {
         match (self.entries.last(), self.purged) {
             (Some(entry), _) => entry.log_id.index + 1,
@@ -68,22 +68,22 @@ impl State {
 
 struct Model {
     /// All states since the last start.
-    states: Vec<State>,
+    states: Vec<LogState>,
     /// Index in `states` of the last acknowledged state.
     acknowledged: usize,
     /// Appends that are not acknowledged, with the index of the state after each.
-    pending: Vec<(usize, Acknowledged)>,
+    pending: Vec<(usize, AckReceiver)>,
     committed: Vec<Option<LogId>>,
     term: u64,
 }
 
 impl Model {
-    fn now(&self) -> &State {
+    fn current_state(&self) -> &LogState {
         self.states.last().expect("never empty")
     }
 
-    fn step(&mut self, change: impl FnOnce(&mut State)) {
-        let mut state = self.now().clone();
+    fn step(&mut self, change: impl FnOnce(&mut LogState)) {
+        let mut state = self.current_state().clone();
         change(&mut state);
         self.states.push(state);
     }
@@ -115,8 +115,8 @@ impl Model {
     }
 }
 
-async fn read_state(log: &mut Log) -> State {
-    let state = State {
+async fn read_state(log: &mut Log) -> LogState {
+    let state = LogState {
         vote: log.read_vote().await.unwrap(),
         purged: log.get_log_state().await.unwrap().last_purged_log_id,
         entries: log.try_get_log_entries(..).await.unwrap(),
@@ -126,16 +126,21 @@ async fn read_state(log: &mut Log) -> State {
     state
 }
 
-async fn play(seed: u64, ops: Vec<Op>) -> Result<(), TestCaseError> {
-    let world = World::new(seed);
+async fn run_ops(seed: u64, ops: Vec<Op>) -> Result<(), TestCaseError> {
+    let world = TestDisk::new(seed);
     let mut log = world.open().await.unwrap();
-    let mut model =
-        Model { states: vec![State::default()], acknowledged: 0, pending: Vec::new(), committed: vec![None], term: 1 };
+    let mut model = Model {
+        states: vec![LogState::default()],
+        acknowledged: 0,
+        pending: Vec::new(),
+        committed: vec![None],
+        term: 1,
+    };
     for op in ops.into_iter().chain([Op::Cut(seed)]) {
         model.acknowledge();
         match op {
             Op::Append(sizes) => {
-                let (term, first) = (model.term, model.now().next());
+                let (term, first) = (model.term, model.current_state().next());
                 let entries: Vec<_> = (first..).zip(sizes).map(|(index, len)| entry(term, index, len)).collect();
                 for entry in &entries {
                     model.step(|state| state.entries.push(entry.clone()));
@@ -152,12 +157,12 @@ async fn play(seed: u64, ops: Vec<Op>) -> Result<(), TestCaseError> {
                 prop_assert_eq!(log.read_vote().await.unwrap(), Some(vote));
             }
             Op::Committed => {
-                let committed = model.now().entries.first().map(|entry| entry.log_id);
+                let committed = model.current_state().entries.first().map(|entry| entry.log_id);
                 log.save_committed(committed).await.unwrap();
                 model.committed.push(committed);
             }
             Op::Truncate(count) => {
-                let state = model.now();
+                let state = model.current_state();
                 let kept = state.entries.len().saturating_sub(count as usize);
                 let after = if kept == 0 { state.purged } else { Some(state.entries[kept - 1].log_id) };
                 model.term += 1;
@@ -165,7 +170,7 @@ async fn play(seed: u64, ops: Vec<Op>) -> Result<(), TestCaseError> {
                 log.truncate_after(after).await.unwrap();
             }
             Op::Purge(count) => {
-                let state = model.now();
+                let state = model.current_state();
                 let Some(upto) = state.entries.get(count as usize - 1).or(state.entries.last()) else { continue };
                 let upto = upto.log_id;
                 model.step(|state| {
@@ -175,8 +180,8 @@ async fn play(seed: u64, ops: Vec<Op>) -> Result<(), TestCaseError> {
                 log.purge(upto).await.unwrap();
             }
             Op::PurgeBeyond(count) => {
-                let upto = id(model.term, model.now().next() + count);
-                model.step(|state| *state = State { vote: state.vote, purged: Some(upto), entries: Vec::new() });
+                let upto = id(model.term, model.current_state().next() + count);
+                model.step(|state| *state = LogState { vote: state.vote, purged: Some(upto), entries: Vec::new() });
                 log.purge(upto).await.unwrap();
             }
             Op::Yield(count) => {
@@ -185,23 +190,23 @@ async fn play(seed: u64, ops: Vec<Op>) -> Result<(), TestCaseError> {
                 }
             }
             Op::SyncTo => {
-                let Some(last) = model.now().entries.last().map(|entry| entry.log_id) else { continue };
+                let Some(last) = model.current_state().entries.last().map(|entry| entry.log_id) else { continue };
                 log.sync_to(last.index).await.unwrap();
                 model.acknowledge();
                 // The entry is durable. Later operations may or may not be.
-                let with_last = |state: &State| state.entries.iter().any(|entry| entry.log_id == last);
+                let with_last = |state: &LogState| state.entries.iter().any(|entry| entry.log_id == last);
                 let state = model.states.iter().position(with_last).unwrap();
                 model.acknowledged = model.acknowledged.max(state);
             }
             Op::Idle => tokio::time::sleep(std::time::Duration::from_millis(4)).await,
             Op::Read(from, len) => {
-                let first = model.now().next().saturating_sub(10) + from;
+                let first = model.current_state().next().saturating_sub(10) + from;
                 let in_range = |entry: &&Entry| (first..first + len).contains(&entry.log_id.index);
-                let expected: Vec<_> = model.now().entries.iter().filter(in_range).cloned().collect();
+                let expected: Vec<_> = model.current_state().entries.iter().filter(in_range).cloned().collect();
                 prop_assert_eq!(log.try_get_log_entries(first..first + len).await.unwrap(), expected);
             }
             Op::Cut(seed) => {
-                world.cut(seed);
+                world.cut_power(seed);
                 log = world.open().await.unwrap();
                 model.check_restart(&mut log).await?;
             }
@@ -226,6 +231,6 @@ proptest! {
 
     #[test]
     fn the_recovered_state_is_the_acknowledged_one_or_a_later_one(seed in 1u64.., ops in prop::collection::vec(op(), 1..60)) {
-        run(play(seed, ops))?;
+        run(run_ops(seed, ops))?;
     }
 }

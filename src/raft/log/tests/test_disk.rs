@@ -19,11 +19,11 @@ use openraft::{EntryPayload, RaftLogReader};
 use super::super::{Log, OpenError, Options};
 use crate::raft::command::Command;
 use crate::raft::types::{Entry, LogId, TypeConfig, Vote};
-use crate::runtime::disk::{Disk, DiskSource, Entry as Name, FileSource, Open};
+use crate::runtime::disk::{DirEntry as Name, Disk, DiskSource, FileOptions, FileSource};
 use crate::runtime::mem_disk::MemDisk;
 use crate::runtime::{Entropy, Offload, Runtime};
 
-pub(super) struct World {
+pub(super) struct TestDisk {
     pub(super) memory: MemDisk,
     entropy: Entropy,
     faults: Arc<Mutex<Faults>>,
@@ -43,16 +43,16 @@ pub(super) struct Faults {
 }
 
 /// Acknowledgement of an append.
-pub(super) type Acknowledged = openraft::type_config::alias::OneshotReceiverOf<TypeConfig, io::Result<()>>;
+pub(super) type AckReceiver = openraft::type_config::alias::OneshotReceiverOf<TypeConfig, io::Result<()>>;
 
-impl World {
-    pub(super) fn new(seed: u64) -> World {
+impl TestDisk {
+    pub(super) fn new(seed: u64) -> TestDisk {
         let memory = MemDisk::new();
         let disk = memory.disk();
         // In production the data directory exists before the log is opened.
         disk.create_dir_all(Path::new("/data")).now_or_never().unwrap().unwrap();
         disk.sync_dir(Path::new("/")).now_or_never().unwrap().unwrap();
-        World { memory, entropy: Entropy::seeded_u64(seed), faults: Arc::default(), dead: Mutex::default() }
+        TestDisk { memory, entropy: Entropy::seeded_u64(seed), faults: Arc::default(), dead: Mutex::default() }
     }
 
     pub(super) fn faults(&self) -> MutexGuard<'_, Faults> {
@@ -64,7 +64,7 @@ impl World {
         let dead = Arc::new(AtomicBool::new(false));
         self.dead.lock().unwrap().store(true, Ordering::Relaxed);
         *self.dead.lock().unwrap() = Arc::clone(&dead);
-        let slow = Slow(Layer {
+        let slow = SlowDisk(FaultLayer {
             inner: Arc::new(self.memory.clone()),
             entropy: self.entropy.clone(),
             faults: Arc::clone(&self.faults),
@@ -87,7 +87,7 @@ impl World {
     }
 
     /// Cuts the power: later writes of the process have no effect.
-    pub(super) fn cut(&self, seed: u64) {
+    pub(super) fn cut_power(&self, seed: u64) {
         self.dead.lock().unwrap().store(true, Ordering::Relaxed);
         let draws = Entropy::seeded_u64(seed);
         self.memory.power_cut(&mut |n| if seed == 0 { 0 } else { draws.below(n) });
@@ -100,7 +100,7 @@ impl World {
     }
 
     /// Appends entries without waiting until they are durable.
-    pub(super) async fn submit(&self, log: &mut Log, entries: Vec<Entry>) -> Acknowledged {
+    pub(super) async fn submit(&self, log: &mut Log, entries: Vec<Entry>) -> AckReceiver {
         let (sender, receiver) = TypeConfig::oneshot();
         log.append(entries, IOFlushed::signal(sender)).await.unwrap();
         receiver
@@ -111,7 +111,7 @@ impl World {
     }
 
     /// Waits until the log has nothing to do.
-    pub(super) async fn settle(&self, log: &mut Log) {
+    pub(super) async fn wait_until_idle(&self, log: &mut Log) {
         let vote = log.read_vote().await.unwrap().unwrap_or(vote(0));
         log.save_vote(&vote).await.unwrap();
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -161,18 +161,18 @@ pub(super) fn vote(term: u64) -> Vote {
     Vote::from_leader_id(openraft::impls::leader_id_std::LeaderId { term, voted_for: 1 }, false)
 }
 
-struct Layer<T: ?Sized> {
+struct FaultLayer<T: ?Sized> {
     inner: Arc<T>,
     entropy: Entropy,
     faults: Arc<Mutex<Faults>>,
     dead: Arc<AtomicBool>,
 }
 
-struct Slow(Layer<MemDisk>);
-struct SlowFile(Layer<dyn FileSource>);
+struct SlowDisk(FaultLayer<MemDisk>);
+struct SlowFile(FaultLayer<dyn FileSource>);
 
-impl<T: ?Sized + Send + Sync + 'static> Layer<T> {
-    fn later<R: Send + 'static>(
+impl<T: ?Sized + Send + Sync + 'static> FaultLayer<T> {
+    fn run_delayed<R: Send + 'static>(
         &self,
         fault: impl FnOnce(&Faults) -> Option<io::ErrorKind> + Send + 'static,
         call: impl FnOnce(&T) -> BoxFuture<'static, io::Result<R>> + Send + 'static,
@@ -198,58 +198,59 @@ impl<T: ?Sized + Send + Sync + 'static> Layer<T> {
         })
     }
 
-    fn with<U: ?Sized>(&self, inner: Arc<U>) -> Layer<U> {
+    fn wrap<U: ?Sized>(&self, inner: Arc<U>) -> FaultLayer<U> {
         let (entropy, faults, dead) = (self.entropy.clone(), Arc::clone(&self.faults), Arc::clone(&self.dead));
-        Layer { inner, entropy, faults, dead }
+        FaultLayer { inner, entropy, faults, dead }
     }
 }
 
-fn never(_: &Faults) -> Option<io::ErrorKind> {
+fn no_fault(_: &Faults) -> Option<io::ErrorKind> {
     None
 }
 
-impl DiskSource for Slow {
-    fn open(&self, path: PathBuf, open: Open) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>> {
+impl DiskSource for SlowDisk {
+    fn open(&self, path: PathBuf, open: FileOptions) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>> {
         let create = open.create;
-        let opened = self.0.later(move |faults| faults.create.filter(|_| create), move |disk| disk.open(path, open));
-        let layer = self.0.with::<MemDisk>(Arc::clone(&self.0.inner));
-        Box::pin(async move { Ok(Box::new(SlowFile(layer.with(Arc::from(opened.await?)))) as Box<dyn FileSource>) })
+        let opened =
+            self.0.run_delayed(move |faults| faults.create.filter(|_| create), move |disk| disk.open(path, open));
+        let layer = self.0.wrap::<MemDisk>(Arc::clone(&self.0.inner));
+        Box::pin(async move { Ok(Box::new(SlowFile(layer.wrap(Arc::from(opened.await?)))) as Box<dyn FileSource>) })
     }
     fn rename(&self, from: PathBuf, to: PathBuf) -> BoxFuture<'static, io::Result<()>> {
-        self.0.later(never, move |disk| disk.rename(from, to))
+        self.0.run_delayed(no_fault, move |disk| disk.rename(from, to))
     }
     fn remove(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
-        self.0.later(never, move |disk| disk.remove(path))
+        self.0.run_delayed(no_fault, move |disk| disk.remove(path))
     }
     fn remove_all(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
-        self.0.later(never, move |disk| disk.remove_all(path))
+        self.0.run_delayed(no_fault, move |disk| disk.remove_all(path))
     }
     fn create_dir_all(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
-        self.0.later(never, move |disk| disk.create_dir_all(path))
+        self.0.run_delayed(no_fault, move |disk| disk.create_dir_all(path))
     }
     fn list(&self, path: PathBuf) -> BoxFuture<'static, io::Result<Vec<Name>>> {
-        self.0.later(never, move |disk| disk.list(path))
+        self.0.run_delayed(no_fault, move |disk| disk.list(path))
     }
     fn sync_dir(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
-        self.0.later(never, move |disk| disk.sync_dir(path))
+        self.0.run_delayed(no_fault, move |disk| disk.sync_dir(path))
     }
     fn free_space(&self, path: PathBuf) -> BoxFuture<'static, io::Result<u64>> {
         let free = self.0.faults.lock().unwrap().free;
         match free {
             Some(free) => Box::pin(std::future::ready(Ok(free))),
-            None => self.0.later(never, move |disk| disk.free_space(path)),
+            None => self.0.run_delayed(no_fault, move |disk| disk.free_space(path)),
         }
     }
 }
 
 impl FileSource for SlowFile {
     fn read_at(&self, offset: u64, len: usize) -> BoxFuture<'static, io::Result<Bytes>> {
-        self.0.later(never, move |file| file.read_at(offset, len))
+        self.0.run_delayed(no_fault, move |file| file.read_at(offset, len))
     }
     fn write_at(&self, offset: u64, bytes: Bytes) -> BoxFuture<'static, io::Result<()>> {
         let faults = Arc::clone(&self.0.faults);
         let fault = move |faults: &Faults| (faults.bad_offset == Some(offset)).then_some(io::ErrorKind::Other);
-        self.0.later(fault, move |file| {
+        self.0.run_delayed(fault, move |file| {
             if let Some(writes) = &mut faults.lock().unwrap().writes {
                 writes.push(offset..offset + bytes.len() as u64);
             }
@@ -257,15 +258,15 @@ impl FileSource for SlowFile {
         })
     }
     fn sync(&self) -> BoxFuture<'static, io::Result<()>> {
-        self.0.later(|faults| faults.sync, |file| file.sync())
+        self.0.run_delayed(|faults| faults.sync, |file| file.sync())
     }
     fn len(&self) -> BoxFuture<'static, io::Result<u64>> {
-        self.0.later(never, |file| file.len())
+        self.0.run_delayed(no_fault, |file| file.len())
     }
     fn set_len(&self, len: u64) -> BoxFuture<'static, io::Result<()>> {
-        self.0.later(never, move |file| file.set_len(len))
+        self.0.run_delayed(no_fault, move |file| file.set_len(len))
     }
     fn preallocate(&self, len: u64) -> BoxFuture<'static, io::Result<()>> {
-        self.0.later(never, move |file| file.preallocate(len))
+        self.0.run_delayed(no_fault, move |file| file.preallocate(len))
     }
 }

@@ -3,10 +3,10 @@
 use ed25519_dalek::{Signer, SigningKey};
 
 use super::*;
-use crate::raft::command::{Check, RangeCheck};
+use crate::raft::command::{KeyCheck, RangeCheck};
 use crate::raft::version::KNOWN;
 use crate::records::codec;
-use crate::records::plain::{self, ClusterVersion, Init, SealConfig, SealedCount};
+use crate::records::plain::{self, ClusterVersion, EncryptionCount, Init, SealConfig};
 use crate::records::schema::{self, Kind};
 
 fn conflict(key: &[u8]) -> Outcome {
@@ -22,15 +22,15 @@ async fn checks_epoch_and_term_are_all_or_nothing() {
     for kind in BOTH {
         let mut node = Node::new(kind).await;
         assert_eq!(node.put(b"\x80a", b"1").await, DONE);
-        let check = |revision| vec![Check { key: Bytes::from_static(b"\x80a"), revision }];
+        let check = |revision| vec![KeyCheck { key: Bytes::from_static(b"\x80a"), revision }];
         let writes = vec![put(b"\x80a", b"2"), put(b"\x80b", b"2")];
         let batch = |checks, epoch, term| {
-            Body::Batch(Batch { epoch, term, checks, writes: writes.clone(), ..Batch::default() })
+            CommandBody::Batch(Batch { epoch, term, checks, writes: writes.clone(), ..Batch::default() })
         };
         assert_eq!(node.run(batch(check(0), 0, None)).await, conflict(b"\x80a"));
         assert_eq!(node.run(batch(check(1), 1, None)).await, conflict(b""));
         assert_eq!(node.run(batch(check(1), 0, Some(TERM + 1))).await, conflict(b""));
-        assert_eq!(node.everything().await.len(), 1);
+        assert_eq!(node.all_pairs().await.len(), 1);
         assert_eq!(node.run(batch(check(1), 0, Some(TERM))).await, DONE);
         let found = node.state().get(b"\x80a").await.unwrap().unwrap();
         assert_eq!((found.revision, found.value.as_ref()), (5, b"2".as_slice()));
@@ -45,23 +45,26 @@ async fn entries_of_one_batch_see_the_entries_before_them() {
         node.put(b"\x80m", b"old").await;
         let range = |count, revision| {
             let (from, to) = (Bytes::from_static(b"\x80"), Bytes::from_static(b"\x81"));
-            Body::Batch(Batch { ranges: vec![RangeCheck { from, to, limit: 10, count, revision }], ..Batch::default() })
+            CommandBody::Batch(Batch {
+                ranges: vec![RangeCheck { from, to, limit: 10, count, revision }],
+                ..Batch::default()
+            })
         };
         let bodies = [
-            Body::Batch(Batch { writes: vec![put(b"\x80a", b"1"), put(b"\x80z", b"1")], ..Batch::default() }),
+            CommandBody::Batch(Batch { writes: vec![put(b"\x80a", b"1"), put(b"\x80z", b"1")], ..Batch::default() }),
             range(3, 2),
-            Body::DeletePrefix { epoch: 0, prefix: Bytes::from_static(b"\x80m"), limit: 1 },
+            CommandBody::DeletePrefix { epoch: 0, prefix: Bytes::from_static(b"\x80m"), limit: 1 },
             range(2, 2),
             range(3, 2),
-            Body::DeletePrefix { epoch: 0, prefix: Bytes::from_static(b"\x80"), limit: 1 },
-            Body::DeletePrefix { epoch: 0, prefix: Bytes::from_static(b"\x80"), limit: 9 },
+            CommandBody::DeletePrefix { epoch: 0, prefix: Bytes::from_static(b"\x80"), limit: 1 },
+            CommandBody::DeletePrefix { epoch: 0, prefix: Bytes::from_static(b"\x80"), limit: 9 },
             range(0, 0),
         ];
         let answers = node.apply(bodies.iter().map(|body| EntryPayload::Normal(Command::encode(body))).collect()).await;
         let outcomes: Vec<Outcome> = answers.into_iter().map(|answer| answer.outcome).collect();
         let more = Outcome::Done { more: true };
         assert_eq!(outcomes, [DONE, DONE, DONE, DONE, conflict(b"\x80"), more, DONE, DONE]);
-        assert_eq!(node.everything().await, []);
+        assert_eq!(node.all_pairs().await, []);
         assert_eq!(node.state().set_hash(), super::super::SetHash::default());
     }
 }
@@ -70,13 +73,13 @@ async fn entries_of_one_batch_see_the_entries_before_them() {
 async fn sealed_values_are_counted() {
     let mut node = Node::new(EngineKind::Memory).await;
     for (sealed, expected) in [(vec![(7, 2), (9, 1)], 2), (vec![(7, 5)], 7)] {
-        assert_eq!(node.run(Body::Batch(Batch { sealed, ..Batch::default() })).await, DONE);
+        assert_eq!(node.run(CommandBody::Batch(Batch { sealed, ..Batch::default() })).await, DONE);
         let found = node.state().get(&schema::key(Kind::SealedCount, &7u32.to_be_bytes())).await.unwrap().unwrap();
-        assert_eq!(codec::decode(b"", &found.value), Ok(SealedCount(expected)));
+        assert_eq!(codec::decode(b"", &found.value), Ok(EncryptionCount(expected)));
     }
     let refused = Batch { epoch: 1, sealed: vec![(7, 5)], ..Batch::default() };
-    assert_eq!(node.run(Body::Batch(refused)).await, conflict(b""));
-    assert_eq!(node.everything().await.len(), 2);
+    assert_eq!(node.run(CommandBody::Batch(refused)).await, conflict(b""));
+    assert_eq!(node.all_pairs().await.len(), 2);
 }
 
 #[tokio::test]
@@ -86,10 +89,10 @@ async fn only_the_check_key_removes_a_seal_record() {
     let record = schema::key(Kind::SealRecord, &[]);
     let unseal = |id: [u8; 16], signer: &SigningKey| {
         let signature = signer.sign(&plain::unseal_message("cluster", &id)).to_bytes().to_vec();
-        Body::Unseal { epoch: 0, id, signature: signature.into() }
+        CommandBody::Unseal { epoch: 0, id, signature: signature.into() }
     };
-    assert_eq!(node.run(Body::Seal { epoch: 0, id: [1; 16] }).await, DONE);
-    assert_eq!(node.run(Body::Seal { epoch: 0, id: [2; 16] }).await, conflict(&record));
+    assert_eq!(node.run(CommandBody::Seal { epoch: 0, id: [1; 16] }).await, DONE);
+    assert_eq!(node.run(CommandBody::Seal { epoch: 0, id: [2; 16] }).await, conflict(&record));
     assert!(is_refused(&node.run(unseal([1; 16], &key)).await), "no seal configuration");
 
     let init = Init {
@@ -109,7 +112,7 @@ async fn only_the_check_key_removes_a_seal_record() {
     node.put(&schema::key(Kind::SealConfig, &[]), &codec::encode(&config)).await;
     assert!(is_refused(&node.run(unseal([1; 16], &SigningKey::from_bytes(&[8; 32]))).await));
     assert!(is_refused(
-        &node.run(Body::Unseal { epoch: 0, id: [1; 16], signature: Bytes::from_static(b"short") }).await
+        &node.run(CommandBody::Unseal { epoch: 0, id: [1; 16], signature: Bytes::from_static(b"short") }).await
     ));
     assert_eq!(node.run(unseal([2; 16], &key)).await, DONE);
     assert!(node.state().get(&record).await.unwrap().is_some(), "removing another record does nothing");
@@ -117,9 +120,9 @@ async fn only_the_check_key_removes_a_seal_record() {
     assert!(node.state().get(&record).await.unwrap().is_none());
     assert_eq!(node.run(unseal([1; 16], &key)).await, DONE);
     // A node that does not know that its seal was committed, and removed since, proposes the seal again.
-    assert_eq!(node.run(Body::Seal { epoch: 0, id: [1; 16] }).await, DONE);
+    assert_eq!(node.run(CommandBody::Seal { epoch: 0, id: [1; 16] }).await, DONE);
     assert!(node.state().get(&record).await.unwrap().is_none());
-    assert_eq!(node.run(Body::Seal { epoch: 0, id: [3; 16] }).await, DONE);
+    assert_eq!(node.run(CommandBody::Seal { epoch: 0, id: [3; 16] }).await, DONE);
     assert!(node.state().get(&record).await.unwrap().is_some());
 }
 
@@ -127,7 +130,7 @@ async fn only_the_check_key_removes_a_seal_record() {
 async fn the_cluster_version_only_rises() {
     let mut node = Node::new(EngineKind::Memory).await;
     for (version, expected) in [(1, 1), (KNOWN, KNOWN), (1, KNOWN)] {
-        assert_eq!(node.run(Body::ClusterVersion { epoch: 0, version }).await, DONE);
+        assert_eq!(node.run(CommandBody::ClusterVersion { epoch: 0, version }).await, DONE);
         let found = node.state().get(&schema::key(Kind::ClusterVersion, &[])).await.unwrap().unwrap();
         assert_eq!(codec::decode(b"", &found.value), Ok(ClusterVersion(expected)));
     }
@@ -150,7 +153,7 @@ async fn malformed_commands_are_refused_and_skipped() {
 /// Other nodes may support the command and apply it. This node must not continue with a different state.
 #[tokio::test]
 async fn a_command_of_a_newer_release_stops_this_node() {
-    let newer = Command::encode(&Body::ClusterVersion { epoch: 0, version: KNOWN + 1 });
+    let newer = Command::encode(&CommandBody::ClusterVersion { epoch: 0, version: KNOWN + 1 });
     for (command, named) in [(Command(Bytes::from_static(&[99, 1, 2])), "format 99"), (newer, "version is")] {
         let mut node = Node::new(EngineKind::Memory).await;
         let entry = Entry { log_id: log_id(1), payload: EntryPayload::Normal(command) };
@@ -192,5 +195,5 @@ async fn a_waiter_that_gives_up_is_removed() {
     let node = Node::new(EngineKind::Memory).await;
     let gave_up = tokio::time::timeout(std::time::Duration::from_millis(1), node.state().wait_applied(9)).await;
     assert!(gave_up.is_err());
-    assert_eq!(node.state().shared.waiting(), 0);
+    assert_eq!(node.state().shared.waiter_count(), 0);
 }

@@ -13,7 +13,7 @@ fn entries(term: u64, indexes: std::ops::Range<u64>) -> Vec<Entry> {
     indexes.map(|index| Entry { log_id: id(index), payload: EntryPayload::Blank }).collect()
 }
 
-async fn world() -> (MemDisk, Runtime) {
+async fn memory_runtime() -> (MemDisk, Runtime) {
     let memory = MemDisk::new();
     let runtime = Runtime { disk: memory.disk(), offload: Offload::inline(), ..Runtime::real() };
     runtime.disk.create_dir_all(Path::new("/data")).await.unwrap();
@@ -34,16 +34,16 @@ async fn open(runtime: &Runtime) -> (Log, StateMachine) {
     };
     let options = Options { background_flush: false, ..Options::new(EngineKind::Memory, 1) };
     let (machine, _) = StateMachine::open(runtime, Path::new("/data"), options, log_sync).await.unwrap();
-    assert!(!machine.outruns(log.last()));
+    assert!(!machine.is_ahead_of(log.last()));
     if let Some(applied) = machine.applied() {
-        log.begin_behind(applied);
+        log.start_after(applied);
     }
     (log, machine)
 }
 
 /// Returns a leader's snapshot that ends at index 7 of term 6.
 async fn snapshot() -> Checkpoint {
-    let (_, runtime) = world().await;
+    let (_, runtime) = memory_runtime().await;
     let (mut log, mut leader) = open(&runtime).await;
     let all = [entries(5, 0..5), entries(6, 5..8)].concat();
     log.append(all.clone(), IOFlushed::noop()).await.unwrap();
@@ -56,7 +56,7 @@ async fn snapshot() -> Checkpoint {
 /// to 4.
 async fn power_fails_after_the_installation(tail: Vec<Entry>) {
     let checkpoint = snapshot().await;
-    let (memory, runtime) = world().await;
+    let (memory, runtime) = memory_runtime().await;
     let (mut log, mut machine) = open(&runtime).await;
     let last = tail.last().unwrap().log_id.index;
     log.append([entries(5, 0..5), tail].concat(), IOFlushed::noop()).await.unwrap();

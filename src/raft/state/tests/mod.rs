@@ -18,7 +18,7 @@ use openraft::vote::leader_id_std::CommittedLeaderId;
 use openraft::{EntryPayload, Membership};
 
 use super::{EngineKind, OpenError, State};
-use crate::raft::command::{Applied, Batch, Body, Command, Outcome, Write};
+use crate::raft::command::{ApplyResult, Batch, Command, CommandBody, Outcome, Write};
 use crate::raft::snapshot::Checkpoint;
 use crate::raft::state_machine::{LogSync, Options, StateMachine};
 use crate::raft::types::{Entry, LogId, Member};
@@ -92,7 +92,7 @@ impl Node {
     }
 
     /// Appends and applies payloads.
-    async fn apply(&mut self, payloads: Vec<EntryPayload<Command, u64, Member>>) -> Vec<Applied> {
+    async fn apply(&mut self, payloads: Vec<EntryPayload<Command, u64, Member>>) -> Vec<ApplyResult> {
         let first = self.log.len() as u64;
         let entries: Vec<Entry> = payloads
             .into_iter()
@@ -103,12 +103,12 @@ impl Node {
         self.machine().apply_entries(entries).await.unwrap()
     }
 
-    async fn run(&mut self, body: Body) -> Outcome {
+    async fn run(&mut self, body: CommandBody) -> Outcome {
         self.apply(vec![EntryPayload::Normal(Command::encode(&body))]).await.remove(0).outcome
     }
 
     async fn put(&mut self, key: &[u8], value: &[u8]) -> Outcome {
-        self.run(Body::Batch(Batch { writes: vec![put(key, value)], ..Batch::default() })).await
+        self.run(CommandBody::Batch(Batch { writes: vec![put(key, value)], ..Batch::default() })).await
     }
 
     /// Simulates a power cut and a new start, including the replay of the log. The log must contain everything that
@@ -134,7 +134,7 @@ impl Node {
         self.machine().install_snapshot(&meta, checkpoint).await
     }
 
-    async fn everything(&self) -> Vec<super::Pair> {
+    async fn all_pairs(&self) -> Vec<super::Pair> {
         self.state().scan(&[], &[0xff; 8], usize::MAX).await.unwrap()
     }
 }

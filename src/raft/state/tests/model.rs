@@ -5,9 +5,9 @@ use std::ops::Bound;
 
 use proptest::prelude::*;
 
-use super::super::{Hashes, Versioned};
+use super::super::{Hashes, VersionedValue};
 use super::*;
-use crate::raft::command::{Check, RangeCheck};
+use crate::raft::command::{KeyCheck, RangeCheck};
 use crate::records::schema;
 
 /// A command. The model fills in its read set, either correct or deliberately wrong.
@@ -54,7 +54,7 @@ impl Model {
                 let all: Vec<Vec<u8>> = self.data.keys().filter(|key| key.starts_with(&prefix)).cloned().collect();
                 all.iter().take(*limit as usize).for_each(|key| drop(self.data.remove(key)));
                 let outcome = Outcome::Done { more: all.len() > *limit as usize };
-                (body(&Body::DeletePrefix { epoch: 0, prefix: prefix.into(), limit: *limit }), outcome)
+                (body(&CommandBody::DeletePrefix { epoch: 0, prefix: prefix.into(), limit: *limit }), outcome)
             }
             Op::Batch { checks, ranges, writes, epoch } => self.batch(checks, ranges, writes, *epoch),
         }
@@ -71,7 +71,7 @@ impl Model {
         let mut conflict = (!epoch).then(Bytes::new);
         for (name, right) in checks {
             let revision = self.data.get(&key(*name)).map_or(0, |found| found.0) + u64::from(!right);
-            batch.checks.push(Check { key: key(*name).into(), revision });
+            batch.checks.push(KeyCheck { key: key(*name).into(), revision });
             if !right {
                 conflict.get_or_insert(key(*name).into());
             }
@@ -101,12 +101,12 @@ impl Model {
                 };
             }
         }
-        (body(&Body::Batch(batch)), conflict.map_or(DONE, |key| Outcome::Conflict { key }))
+        (body(&CommandBody::Batch(batch)), conflict.map_or(DONE, |key| Outcome::Conflict { key }))
     }
 
     fn pairs(&self) -> Vec<super::super::Pair> {
         let pair = |(key, (revision, value)): (&Vec<u8>, &(u64, Vec<u8>))| {
-            (Bytes::from(key.clone()), Versioned { revision: *revision, value: Bytes::from(value.clone()) })
+            (Bytes::from(key.clone()), VersionedValue { revision: *revision, value: Bytes::from(value.clone()) })
         };
         self.data.iter().map(pair).collect()
     }
@@ -123,7 +123,7 @@ fn key(name: u8) -> Vec<u8> {
     vec![0x80, name / 4, name % 4]
 }
 
-fn body(body: &Body) -> EntryPayload<Command, u64, Member> {
+fn body(body: &CommandBody) -> EntryPayload<Command, u64, Member> {
     EntryPayload::Normal(Command::encode(body))
 }
 
@@ -173,7 +173,7 @@ async fn check(steps: &[Step]) {
                 Step::Snapshot => assert_eq!(node.snapshot().await.manifest().meta.index(), model.index),
                 Step::PowerCut => node.crash().await,
             }
-            assert_eq!(node.everything().await, model.pairs());
+            assert_eq!(node.all_pairs().await, model.pairs());
             assert_eq!(node.state().fingerprint().hashes, model.hashes());
             assert_eq!(node.state().applied(), model.index);
         }

@@ -1,7 +1,7 @@
 //! Tests restarts: flushed state, faults, damaged directories.
 
 use super::*;
-use crate::runtime::disk::{Entry as Name, Open};
+use crate::runtime::disk::{DirEntry as Name, FileOptions};
 
 #[tokio::test]
 async fn unflushed_state_is_replayed_from_the_log() {
@@ -54,7 +54,7 @@ async fn enough_bytes_cause_a_flush_after_a_sync_of_the_log() {
         node.options.flush_bytes = 64 * 1024;
         node.crash().await;
         for _ in 0..10 {
-            let body = Body::Batch(Batch { writes: vec![put(b"\x80a", &[1; 16 * 1024])], ..Batch::default() });
+            let body = CommandBody::Batch(Batch { writes: vec![put(b"\x80a", &[1; 16 * 1024])], ..Batch::default() });
             let index = node.log.len() as u64;
             let entry = Entry { log_id: log_id(index), payload: EntryPayload::Normal(Command::encode(&body)) };
             node.log.push(entry.clone());
@@ -104,7 +104,7 @@ async fn damage_is_detected_and_reported() {
             node.put(&[0x80, name], &[name; 300]).await;
         }
         node.machine().flush().await.unwrap();
-        let (before, pairs) = (node.state().fingerprint(), node.everything().await);
+        let (before, pairs) = (node.state().fingerprint(), node.all_pairs().await);
         node.close();
         let generation = node.path().join("state/1");
         for file in node.runtime.disk.list(&generation).await.unwrap() {
@@ -149,7 +149,7 @@ enum Damage {
 
 impl Damage {
     async fn inflict(self, node: &Node, path: &Path, file: &Name) {
-        let opened = node.runtime.disk.open(path, Open::WRITE).await.unwrap();
+        let opened = node.runtime.disk.open(path, FileOptions::WRITE).await.unwrap();
         match self {
             Damage::Cut => opened.set_len(file.len / 2).await.unwrap(),
             Damage::Flip => {

@@ -1,29 +1,32 @@
 //! Tests replication without a network: random commands on one state machine, and its steps on another.
 
-use super::restore::{staged, stream, with_fetch};
+use super::restore::{apply_as_stream, install_fetcher, stage_file};
 use super::*;
-use crate::raft::command::Check;
-use crate::raft::sites::{Adopt, Change, Follow, Mode, Position, REFUSAL, SiteWrites, Step, Steps, Turn};
+use crate::raft::command::KeyCheck;
+use crate::raft::sites::{
+    FollowSteps, InstallCopy, Mode, ModeChange, ModeTransition, Position, REFUSAL, ReplicatedStep, SiteWrites,
+    StepBatch,
+};
 use crate::records::schema::{self, Kind};
 use crate::runtime::{Entropy, UnixTime};
 
 impl Node {
-    async fn turn(&mut self, change: Change) -> Outcome {
+    async fn change_mode(&mut self, change: ModeTransition) -> Outcome {
         let site = self.state().site();
-        let turn = Turn { epoch: site.epoch, turn: site.standing.turn, change, writes: Vec::new() };
-        self.run(Body::Turn(Box::new(turn))).await
+        let turn = ModeChange { epoch: site.epoch, turn: site.standing.turn, change, writes: Vec::new() };
+        self.run(CommandBody::Turn(Box::new(turn))).await
     }
 
     /// Returns the command that brings this secondary at most `entries` further in the log of `primary`.
-    fn next_of(&self, primary: &Node, entries: u64) -> Follow {
+    fn next_steps_from(&self, primary: &Node, entries: u64) -> FollowSteps {
         let (site, theirs) = (self.state().site(), primary.state().site());
         let (start, head) = (theirs.standing.source.unwrap().start.position, theirs.head().unwrap());
         let after = site.standing.position().unwrap_or(start);
         let upto = head.position.index.min(after.index + entries);
-        let voids = primary.state().voids(after.index, upto).unwrap();
-        let Steps { steps, upto, .. } =
-            Steps::of(after, &primary.log[after.index as usize + 1..=upto as usize], &voids);
-        Follow {
+        let voids = primary.state().no_op_indexes(after.index, upto).unwrap();
+        let StepBatch { steps, upto, .. } =
+            StepBatch::from_entries(after, &primary.log[after.index as usize + 1..=upto as usize], &voids);
+        FollowSteps {
             epoch: site.epoch,
             turn: site.standing.turn,
             from: site.standing.position(),
@@ -36,13 +39,13 @@ impl Node {
         }
     }
 
-    async fn follow(&mut self, follow: &Follow) -> Outcome {
-        self.run(Body::Follow(Box::new(follow.clone()))).await
+    async fn follow(&mut self, follow: &FollowSteps) -> Outcome {
+        self.run(CommandBody::Follow(Box::new(follow.clone()))).await
     }
 
     async fn shared_records(&self) -> Vec<(Bytes, Bytes)> {
-        let all = self.everything().await.into_iter();
-        all.filter(|(key, _)| !schema::is_of_site(key)).map(|(key, found)| (key, found.value)).collect()
+        let all = self.all_pairs().await.into_iter();
+        all.filter(|(key, _)| !schema::is_site_local(key)).map(|(key, found)| (key, found.value)).collect()
     }
 
     fn is_diverged(&self) -> bool {
@@ -51,21 +54,21 @@ impl Node {
 }
 
 /// Returns a primary and its secondary. They have different records of their own, and different log indexes.
-async fn sites(kind: EngineKind) -> (Node, Node) {
+async fn start_sites(kind: EngineKind) -> (Node, Node) {
     let (mut primary, mut secondary) = (Node::new(kind).await, Node::new(kind).await);
     primary.put(&schema::key(Kind::Init, b""), b"a").await;
-    assert_eq!(primary.turn(Change::Enable { set: "set".into() }).await, DONE);
+    assert_eq!(primary.change_mode(ModeTransition::Enable { set: "set".into() }).await, DONE);
     secondary.put(&schema::key(Kind::Init, b""), b"b").await;
     secondary.put(&schema::key(Kind::ClusterSecret, schema::CLUSTER_KEY), b"b").await;
     // Both have no shared records yet, so a former primary of the set needs no copy.
-    for change in [Change::Enable { set: "set".into() }, Change::Demote { reign: 1 }, join(true)] {
-        assert_eq!(secondary.turn(change).await, DONE);
+    for change in [ModeTransition::Enable { set: "set".into() }, ModeTransition::Demote { reign: 1 }, join(true)] {
+        assert_eq!(secondary.change_mode(change).await, DONE);
     }
     (primary, secondary)
 }
 
-fn join(has_same_root: bool) -> Change {
-    Change::Join { set: "set".into(), reign: 1, has_same_root }
+fn join(has_same_root: bool) -> ModeTransition {
+    ModeTransition::Join { set: "set".into(), reign: 1, has_same_root }
 }
 
 fn any_key(entropy: &Entropy) -> Bytes {
@@ -82,17 +85,17 @@ fn any_key(entropy: &Entropy) -> Bytes {
 }
 
 /// Returns a command, which may mix both kinds of records, and may be a conflict.
-fn any_command(entropy: &Entropy) -> Body {
+fn any_command(entropy: &Entropy) -> CommandBody {
     if entropy.below(8) == 0 {
         let prefix = schema::key(Kind::Data, &[b'a' + entropy.below(3) as u8]);
-        return Body::DeletePrefix { epoch: entropy.below(5) / 4, prefix, limit: 1 + entropy.below(3) as u32 };
+        return CommandBody::DeletePrefix { epoch: entropy.below(5) / 4, prefix, limit: 1 + entropy.below(3) as u32 };
     }
     let write = |_| match entropy.below(4) {
         0 => Write::Delete { key: any_key(entropy) },
         _ => put(&any_key(entropy), &entropy.bytes::<3>()),
     };
-    Body::Batch(Batch {
-        checks: (0..entropy.below(2)).map(|_| Check { key: any_key(entropy), revision: 0 }).collect(),
+    CommandBody::Batch(Batch {
+        checks: (0..entropy.below(2)).map(|_| KeyCheck { key: any_key(entropy), revision: 0 }).collect(),
         writes: (0..=entropy.below(3)).map(write).collect(),
         sealed: (0..entropy.below(2)).map(|_| (1 + entropy.below(2) as u32, 2)).collect(),
         ..Batch::default()
@@ -102,12 +105,12 @@ fn any_command(entropy: &Entropy) -> Body {
 /// Returns whether the secondary has the primary's shared records whenever it has reached the head. It gets each
 /// command twice, runs commands of its own, and loses power now and then.
 async fn stays_equal(kind: EngineKind, seed: u64) -> bool {
-    let (entropy, (mut primary, mut secondary)) = (Entropy::seeded_u64(seed), sites(kind).await);
+    let (entropy, (mut primary, mut secondary)) = (Entropy::seeded_u64(seed), start_sites(kind).await);
     for round in 0..40 {
         let commands = (0..=entropy.below(5)).map(|_| EntryPayload::Normal(Command::encode(&any_command(&entropy))));
         primary.apply(commands.collect()).await;
         while secondary.state().site().standing.position() != primary.state().site().head().map(|head| head.position) {
-            let follow = secondary.next_of(&primary, 1 + entropy.below(4));
+            let follow = secondary.next_steps_from(&primary, 1 + entropy.below(4));
             if secondary.follow(&follow).await != DONE {
                 return false;
             }
@@ -137,12 +140,12 @@ async fn steps_give_the_secondary_the_primarys_content() {
 #[cfg(feature = "mutants")]
 #[tokio::test]
 async fn the_planted_bugs_of_steps_are_seen() {
-    use crate::runtime::failpoint::plant_here;
+    use crate::runtime::failpoint::activate_in_thread;
     let plants: [fn(); 4] = [
-        || plant_here("ships-void-entries"),
-        || plant_here("follow-twice"),
-        || plant_here("sends-site-keys"),
-        || plant_here("secondary-runs-jobs"),
+        || activate_in_thread("ships-void-entries"),
+        || activate_in_thread("follow-twice"),
+        || activate_in_thread("sends-site-keys"),
+        || activate_in_thread("secondary-runs-jobs"),
     ];
     for (number, plant) in plants.iter().enumerate() {
         plant();
@@ -151,10 +154,10 @@ async fn the_planted_bugs_of_steps_are_seen() {
 }
 
 async fn notices_a_wrong_record() -> bool {
-    let (mut primary, mut secondary) = sites(EngineKind::Memory).await;
+    let (mut primary, mut secondary) = start_sites(EngineKind::Memory).await;
     primary.put(b"\x80a", b"1").await;
-    let steps = vec![Step::Write { writes: vec![put(b"\x80a", b"2")], sealed: Vec::new() }];
-    let wrong = Follow { steps, ..secondary.next_of(&primary, 9) };
+    let steps = vec![ReplicatedStep::Write { writes: vec![put(b"\x80a", b"2")], sealed: Vec::new() }];
+    let wrong = FollowSteps { steps, ..secondary.next_steps_from(&primary, 9) };
     assert_eq!(secondary.follow(&wrong).await, DONE, "one wrong record is better than no copy");
     secondary.is_diverged()
 }
@@ -164,28 +167,28 @@ async fn a_wrong_record_marks_the_secondary_as_diverged() {
     assert!(notices_a_wrong_record().await);
     #[cfg(feature = "mutants")]
     {
-        crate::runtime::failpoint::plant_here("content-not-compared");
+        crate::runtime::failpoint::activate_in_thread("content-not-compared");
         assert!(!notices_a_wrong_record().await);
     }
 }
 
 #[tokio::test]
 async fn steps_cannot_change_the_records_of_the_site() {
-    let (primary, mut secondary) = sites(EngineKind::Memory).await;
+    let (primary, mut secondary) = start_sites(EngineKind::Memory).await;
     let own = schema::key(Kind::Removed, b"12");
     assert_eq!(secondary.put(&own, b"own").await, DONE);
-    let delete = |prefix| Step::DeletePrefix { prefix, limit: 9 };
-    let write = Step::Write { writes: vec![put(&own, b"its")], sealed: Vec::new() };
+    let delete = |prefix| ReplicatedStep::DeletePrefix { prefix, limit: 9 };
+    let write = ReplicatedStep::Write { writes: vec![put(&own, b"its")], sealed: Vec::new() };
     for step in [write, delete(Bytes::new()), delete(schema::key(Kind::Removed, b"1"))] {
-        let follow = Follow { steps: vec![step], ..secondary.next_of(&primary, 9) };
+        let follow = FollowSteps { steps: vec![step], ..secondary.next_steps_from(&primary, 9) };
         assert!(matches!(secondary.follow(&follow).await, Outcome::Refused { .. }), "{:?}", follow.steps);
         assert_eq!(secondary.state().get(&own).await.unwrap().unwrap().value, "own");
     }
 }
 
 async fn write_after_demotion() -> Outcome {
-    let (mut primary, _) = sites(EngineKind::Memory).await;
-    assert_eq!(primary.turn(Change::Demote { reign: 1 }).await, DONE);
+    let (mut primary, _) = start_sites(EngineKind::Memory).await;
+    assert_eq!(primary.change_mode(ModeTransition::Demote { reign: 1 }).await, DONE);
     let end = primary.state().site().head();
     assert_eq!(primary.put(&schema::key(Kind::Removed, b"1"), b"1").await, DONE, "it still looks after its members");
     assert_eq!(primary.state().site().head(), end);
@@ -197,26 +200,26 @@ async fn a_demotion_is_the_last_entry_of_its_reign() {
     assert_eq!(write_after_demotion().await, Outcome::Refused { reason: REFUSAL.into() });
     #[cfg(feature = "mutants")]
     {
-        crate::runtime::failpoint::plant_here("demotion-forgets-in-flight");
+        crate::runtime::failpoint::activate_in_thread("demotion-forgets-in-flight");
         assert_eq!(write_after_demotion().await, DONE);
     }
 }
 
 #[tokio::test]
 async fn a_primary_with_another_root_key_changes_nothing_before_its_copy() {
-    let (primary, mut secondary) = sites(EngineKind::Memory).await;
-    assert_eq!(secondary.turn(join(false)).await, DONE);
-    assert!(matches!(secondary.follow(&secondary.next_of(&primary, 9)).await, Outcome::Conflict { .. }));
-    assert!(matches!(secondary.turn(Change::Promote { reign: 2 }).await, Outcome::Refused { .. }));
+    let (primary, mut secondary) = start_sites(EngineKind::Memory).await;
+    assert_eq!(secondary.change_mode(join(false)).await, DONE);
+    assert!(matches!(secondary.follow(&secondary.next_steps_from(&primary, 9)).await, Outcome::Conflict { .. }));
+    assert!(matches!(secondary.change_mode(ModeTransition::Promote { reign: 2 }).await, Outcome::Refused { .. }));
 }
 
 #[tokio::test]
 async fn steps_that_were_pulled_before_a_promotion_are_a_conflict() {
-    let (mut primary, mut secondary) = sites(EngineKind::Memory).await;
-    secondary.follow(&secondary.next_of(&primary, 9)).await;
+    let (mut primary, mut secondary) = start_sites(EngineKind::Memory).await;
+    secondary.follow(&secondary.next_steps_from(&primary, 9)).await;
     primary.put(b"\x80a", b"1").await;
-    let late = secondary.next_of(&primary, 9);
-    assert_eq!(secondary.turn(Change::Promote { reign: 2 }).await, DONE);
+    let late = secondary.next_steps_from(&primary, 9);
+    assert_eq!(secondary.change_mode(ModeTransition::Promote { reign: 2 }).await, DONE);
     assert!(matches!(secondary.follow(&late).await, Outcome::Conflict { .. }));
     let standing = secondary.state().site().standing;
     assert_eq!((standing.mode, standing.reign, standing.source.unwrap().fork), (Mode::Primary, 2, late.from));
@@ -227,21 +230,21 @@ async fn a_copy_replaces_the_shared_records_and_keeps_those_of_the_site() {
     let (init, seal) = (schema::key(Kind::Init, b""), schema::key(Kind::SealConfig, b""));
     for kind in BOTH {
         let mut node = Node::new(kind).await;
-        with_fetch(&mut node);
+        install_fetcher(&mut node);
         node.put(&init, b"own").await;
         node.put(b"\x80gone", b"1").await;
-        node.turn(join(false)).await;
-        let (file, site) = (staged(&node, &[(&init, b"its"), (b"\x80a", b"1")]).await, node.state().site());
+        node.change_mode(join(false)).await;
+        let (file, site) = (stage_file(&node, &[(&init, b"its"), (b"\x80a", b"1")]).await, node.state().site());
         let at = Position { reign: 1, term: 7, index: 70 };
         let adopt = |before| {
             let site = SiteWrites { before, writes: vec![put(&seal, b"new")] };
             let turn = node.state().site().standing.turn;
-            Body::Adopt(Box::new(Adopt { epoch: 0, turn, file, at, current_at: UnixTime(1), site }))
+            CommandBody::Adopt(Box::new(InstallCopy { epoch: 0, turn, file, at, current_at: UnixTime(1), site }))
         };
         let (outdated, right) = (adopt(site.content), adopt(site.own));
-        stream(&mut node, &[outdated, Body::Restore { epoch: 0, file, foreign: false }]).await.unwrap();
+        apply_as_stream(&mut node, &[outdated, CommandBody::Restore { epoch: 0, file, foreign: false }]).await.unwrap();
         assert_eq!(node.state().epoch(), 0, "neither an outdated copy nor an archive replaces a secondary's state");
-        stream(&mut node, &[right]).await.unwrap();
+        apply_as_stream(&mut node, &[right]).await.unwrap();
         let content = node.state().site().content;
         node.crash().await;
         assert_eq!(node.shared_records().await, [(Bytes::from_static(b"\x80a"), Bytes::from_static(b"1"))]);
@@ -249,6 +252,6 @@ async fn a_copy_replaces_the_shared_records_and_keeps_those_of_the_site() {
         assert_eq!(node.state().get(&seal).await.unwrap().unwrap().value, "new");
         let site = node.state().site();
         assert_eq!((site.epoch, site.content, site.standing.position()), (1, content, Some(at)));
-        assert_eq!(node.state().voids(0, 1), None, "no steps lead across a replaced state");
+        assert_eq!(node.state().no_op_indexes(0, 1), None, "no steps lead across a replaced state");
     }
 }

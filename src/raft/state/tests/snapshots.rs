@@ -1,12 +1,12 @@
 //! Tests snapshots that one node sends to another: chunks, interruptions, damage, installation.
 
 use super::*;
-use crate::raft::snapshot::{Contents, Staging, StagingError};
-use crate::raft::state::Extent;
-use crate::runtime::disk::Open;
+use crate::raft::snapshot::{CheckpointReader, IncomingSnapshot, StagingError};
+use crate::raft::state::StateSize;
+use crate::runtime::disk::FileOptions;
 
 /// Returns a node with some state in several files.
-async fn filled(kind: EngineKind) -> Node {
+async fn node_with_data(kind: EngineKind) -> Node {
     let mut node = Node::new(kind).await;
     node.apply(vec![membership(7)]).await;
     for round in 0..3u8 {
@@ -19,7 +19,7 @@ async fn filled(kind: EngineKind) -> Node {
 }
 
 /// Sends missing parts in chunks of `chunk` bytes, at most `most` of them. Returns whether everything was sent.
-async fn send(from: &Checkpoint, to: &mut Staging, chunk: usize, most: usize) -> bool {
+async fn send_chunks(from: &Checkpoint, to: &mut IncomingSnapshot, chunk: usize, most: usize) -> bool {
     let mut sent = 0;
     while let Some((file, offset)) = to.missing().first().cloned() {
         if sent == most {
@@ -32,46 +32,46 @@ async fn send(from: &Checkpoint, to: &mut Staging, chunk: usize, most: usize) ->
     true
 }
 
-async fn begin(node: &Node, from: &Checkpoint) -> Staging {
+async fn begin_staging(node: &Node, from: &Checkpoint) -> IncomingSnapshot {
     let manifest = crate::raft::snapshot::Manifest::decode(&from.manifest().encode()).unwrap();
-    Staging::begin(&node.runtime, node.path(), manifest).await.unwrap()
+    IncomingSnapshot::begin(&node.runtime, node.path(), manifest).await.unwrap()
 }
 
 #[tokio::test]
 async fn the_extent_is_counted_once_and_stays_correct() {
     for kind in BOTH {
-        let mut node = filled(kind).await;
+        let mut node = node_with_data(kind).await;
         let checkpoint = node.snapshot().await;
-        assert_eq!(checkpoint.counted().known(), None);
-        Contents::open(&node.runtime.offload, checkpoint).await.unwrap().extent().await.unwrap();
+        assert_eq!(checkpoint.size_counter().total(), None);
+        CheckpointReader::open(&node.runtime.offload, checkpoint).await.unwrap().state_size().await.unwrap();
         let writes = vec![put(b"\x80new", &[7; 200]), put(b"\x80new", b"shorter"), put(b"\x80gone", b"soon")];
-        node.run(Body::Batch(Batch { writes, ..Batch::default() })).await;
+        node.run(CommandBody::Batch(Batch { writes, ..Batch::default() })).await;
         let writes = vec![Write::Delete { key: Bytes::from_static(b"\x80gone") }];
-        node.run(Body::Batch(Batch { writes, ..Batch::default() })).await;
-        let mut there = Extent::default();
-        node.everything().await.iter().for_each(|(key, found)| there.insert(key, &found.value));
-        assert_eq!(node.snapshot().await.counted().known(), Some(there));
+        node.run(CommandBody::Batch(Batch { writes, ..Batch::default() })).await;
+        let mut there = StateSize::default();
+        node.all_pairs().await.iter().for_each(|(key, found)| there.insert(key, &found.value));
+        assert_eq!(node.snapshot().await.size_counter().total(), Some(there));
     }
 }
 
 #[tokio::test]
 async fn an_interrupted_transfer_resumes_and_installs() {
     for kind in BOTH {
-        let (mut leader, mut follower) = (filled(kind).await, Node::new(kind).await);
+        let (mut leader, mut follower) = (node_with_data(kind).await, Node::new(kind).await);
         follower.put(b"\x80gone", b"1").await;
         let checkpoint = leader.snapshot().await;
-        let mut staging = begin(&follower, &checkpoint).await;
-        assert!(!send(&checkpoint, &mut staging, 777, 20).await);
+        let mut staging = begin_staging(&follower, &checkpoint).await;
+        assert!(!send_chunks(&checkpoint, &mut staging, 777, 20).await);
         let left = staging.missing();
         drop(staging);
 
-        let mut staging = begin(&follower, &checkpoint).await;
+        let mut staging = begin_staging(&follower, &checkpoint).await;
         assert_eq!(staging.missing(), left, "what was received stays");
-        assert!(send(&checkpoint, &mut staging, 100_000, usize::MAX).await);
+        assert!(send_chunks(&checkpoint, &mut staging, 100_000, usize::MAX).await);
         follower.install(staging.finish().await.unwrap()).await.unwrap();
 
         assert_eq!(follower.state().fingerprint(), leader.state().fingerprint());
-        assert_eq!(follower.everything().await, leader.everything().await);
+        assert_eq!(follower.all_pairs().await, leader.all_pairs().await);
         assert_eq!(follower.machine().applied_state().await.unwrap(), leader.machine().applied_state().await.unwrap());
         assert_eq!(follower.state().get(b"\x80gone").await.unwrap(), None);
         let current = follower.machine().get_current_snapshot().await.unwrap().unwrap();
@@ -94,22 +94,22 @@ async fn an_interrupted_transfer_resumes_and_installs() {
 #[tokio::test]
 async fn a_damaged_chunk_is_found_and_sent_again() {
     for kind in BOTH {
-        let (mut leader, mut follower) = (filled(kind).await, Node::new(kind).await);
+        let (mut leader, mut follower) = (node_with_data(kind).await, Node::new(kind).await);
         let checkpoint = leader.snapshot().await;
-        let mut staging = begin(&follower, &checkpoint).await;
+        let mut staging = begin_staging(&follower, &checkpoint).await;
         let (file, offset) = staging.missing()[0].clone();
         let mut bytes = checkpoint.read_chunk(&file, offset, 10).await.unwrap().to_vec();
         bytes[3] ^= 1;
         staging.write_chunk(&file, offset, bytes.into()).await.unwrap();
-        send(&checkpoint, &mut staging, usize::MAX, usize::MAX).await;
+        send_chunks(&checkpoint, &mut staging, usize::MAX, usize::MAX).await;
         match staging.finish().await {
             Err(StagingError::Damaged { file: named }) => assert_eq!(named, file),
             other => panic!("{other:?}"),
         }
         checkpoint.verify().await.unwrap();
-        let mut staging = begin(&follower, &checkpoint).await;
+        let mut staging = begin_staging(&follower, &checkpoint).await;
         assert_eq!(staging.missing(), [(file, 0)]);
-        send(&checkpoint, &mut staging, usize::MAX, usize::MAX).await;
+        send_chunks(&checkpoint, &mut staging, usize::MAX, usize::MAX).await;
         follower.install(staging.finish().await.unwrap()).await.unwrap();
         assert_eq!(follower.state().fingerprint(), leader.state().fingerprint());
     }
@@ -117,9 +117,9 @@ async fn a_damaged_chunk_is_found_and_sent_again() {
 
 #[tokio::test]
 async fn chunks_that_do_not_fit_are_refused() {
-    let (mut leader, follower) = (filled(EngineKind::Memory).await, Node::new(EngineKind::Memory).await);
+    let (mut leader, follower) = (node_with_data(EngineKind::Memory).await, Node::new(EngineKind::Memory).await);
     let checkpoint = leader.snapshot().await;
-    let mut staging = begin(&follower, &checkpoint).await;
+    let mut staging = begin_staging(&follower, &checkpoint).await;
     let len = checkpoint.manifest().bytes();
     for (file, offset, bytes) in [
         ("other", 0, vec![1]),
@@ -137,7 +137,7 @@ async fn chunks_that_do_not_fit_are_refused() {
 
 #[tokio::test]
 async fn another_engines_snapshot_is_refused() {
-    let (mut leader, mut follower) = (filled(EngineKind::Memory).await, Node::new(EngineKind::Rocks).await);
+    let (mut leader, mut follower) = (node_with_data(EngineKind::Memory).await, Node::new(EngineKind::Rocks).await);
     let error = follower.install(leader.snapshot().await).await.unwrap_err().to_string();
     assert!(error.contains("engine memory") && error.contains("rocksdb"), "{error}");
 }
@@ -145,10 +145,10 @@ async fn another_engines_snapshot_is_refused() {
 #[tokio::test]
 async fn an_installation_that_was_cut_short_is_completed_from_the_checkpoint() {
     for kind in BOTH {
-        let (mut leader, mut follower) = (filled(kind).await, Node::new(kind).await);
+        let (mut leader, mut follower) = (node_with_data(kind).await, Node::new(kind).await);
         let checkpoint = leader.snapshot().await;
-        let mut staging = begin(&follower, &checkpoint).await;
-        send(&checkpoint, &mut staging, usize::MAX, usize::MAX).await;
+        let mut staging = begin_staging(&follower, &checkpoint).await;
+        send_chunks(&checkpoint, &mut staging, usize::MAX, usize::MAX).await;
         let current = follower.runtime.disk.read(&follower.path().join("state/CURRENT")).await.unwrap();
         follower.install(staging.finish().await.unwrap()).await.unwrap();
         follower.close();
@@ -177,7 +177,7 @@ async fn an_installation_that_was_cut_short_is_completed_from_the_checkpoint() {
 #[tokio::test]
 async fn only_the_newest_checkpoint_and_those_being_sent_are_kept() {
     for kind in BOTH {
-        let mut node = filled(kind).await;
+        let mut node = node_with_data(kind).await;
         let names = async |node: &Node| {
             let names = node.runtime.disk.list(&node.path().join("snapshots")).await.unwrap();
             names.into_iter().map(|entry| entry.name).collect::<Vec<_>>()
@@ -205,11 +205,11 @@ async fn only_the_newest_checkpoint_and_those_being_sent_are_kept() {
 
 #[tokio::test]
 async fn a_damaged_manifest_only_removes_the_checkpoint() {
-    let mut node = filled(EngineKind::Rocks).await;
+    let mut node = node_with_data(EngineKind::Rocks).await;
     node.snapshot().await;
     node.close();
     let path = node.path().join("snapshots/151/manifest");
-    let file = node.runtime.disk.open(&path, Open::WRITE).await.unwrap();
+    let file = node.runtime.disk.open(&path, FileOptions::WRITE).await.unwrap();
     file.set_len(9).await.unwrap();
     node.open().await.unwrap();
     assert!(node.machine().get_current_snapshot().await.unwrap().is_none());
@@ -219,7 +219,7 @@ async fn a_damaged_manifest_only_removes_the_checkpoint() {
 #[tokio::test]
 async fn readers_of_a_replaced_generation_can_finish() {
     for kind in BOTH {
-        let (mut leader, mut follower) = (filled(kind).await, Node::new(kind).await);
+        let (mut leader, mut follower) = (node_with_data(kind).await, Node::new(kind).await);
         follower.put(b"\x80old", b"1").await;
         let everything: Arc<AtomicBool> = Arc::default();
         let heard = Arc::clone(&everything);
@@ -244,7 +244,7 @@ async fn a_checkpoint_waits_for_a_flush_in_the_background() {
     node.crash().await;
     for round in 0..6u8 {
         let writes = (0..8).map(|name| put(&[0x80, round, name], &[round; 100_000])).collect();
-        let command = Command::encode(&Body::Batch(Batch { writes, ..Batch::default() }));
+        let command = Command::encode(&CommandBody::Batch(Batch { writes, ..Batch::default() }));
         let entry = Entry { log_id: log_id(node.log.len() as u64), payload: EntryPayload::Normal(command) };
         node.log.push(entry.clone());
         let stream = futures_util::stream::iter([Ok((entry, None))]);
@@ -264,7 +264,7 @@ async fn a_checkpoint_is_written_in_pages_of_bounded_size() {
         node.put(&[0x80, number], &vec![number; 600_000]).await;
     }
     let checkpoint = node.snapshot().await;
-    let contents = Contents::open(&node.runtime.offload, checkpoint).await.unwrap();
+    let contents = CheckpointReader::open(&node.runtime.offload, checkpoint).await.unwrap();
     let (mut next, mut pages) = (Some(Vec::new()), Vec::new());
     while let Some(from) = next {
         let page;

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use futures_util::future::BoxFuture;
 use zeroize::Zeroizing;
 
-use super::{Kms, KmsError, Remedy, Wrapped};
+use super::{Kms, KmsError, RetryClass, WrappedKey};
 use crate::aws::{self, DEFAULT_REGION, Endpoint, Refusal, Service};
 use crate::outbound::Http;
 use crate::runtime::{Clock, Runtime, UnixTime};
@@ -75,24 +75,26 @@ impl AwsKms {
         let to = self.client.endpoint(Service::Kms, region, self.endpoint.as_deref()).await?;
         let mut result = call(to.clone()).await;
         if matches!(&result, Err(aws::Error::Refused(refusal)) if CREDENTIALS_ENDED.contains(&refusal.code.as_str())) {
-            self.client.forget();
+            self.client.clear_cache();
             result = call(to.clone()).await;
         }
         let error = match result {
             Ok(done) => return Ok(done),
-            Err(aws::Error::Refused(refusal)) => self.explained(&to, key, refused(&refusal, self.clock.now())).await,
+            Err(aws::Error::Refused(refusal)) => {
+                self.explain_key_error(&to, key, classify_error(&refusal, self.clock.now())).await
+            }
             Err(error) => error.into(),
         };
         // The region may be wrong only because the machine's metadata service did not answer at the start.
         if !self.is_region_named && self.client.region().await.is_none() {
-            self.client.forget();
+            self.client.clear_cache();
         }
         Err(error)
     }
 
     /// Replaces the error by the state of the key, if it is disabled or being deleted.
-    async fn explained(&self, to: &Endpoint, key: &str, error: KmsError) -> KmsError {
-        if error.remedy == Remedy::Wait {
+    async fn explain_key_error(&self, to: &Endpoint, key: &str, error: KmsError) -> KmsError {
+        if error.remedy == RetryClass::Wait {
             return error;
         }
         let Ok(state) = self.client.describe_key(to, key).await else { return error };
@@ -105,7 +107,7 @@ impl AwsKms {
             ),
             (state, _) => format!("the key is in the state {state}"),
         };
-        KmsError::person(format!("{text}: {error}"))
+        KmsError::needs_operator(format!("{text}: {error}"))
     }
 
     /// Releases up to d7c4f37 read no region from the profile or the machine, and used keys in the default region.
@@ -125,7 +127,7 @@ impl AwsKms {
         }
     }
 
-    fn keep_to_default_region(&self, region: &str) {
+    fn switch_to_default_region(&self, region: &str) {
         self.is_in_default_region.store(true, Ordering::Relaxed);
         tracing::warn!(
             "seal \"awskms\": the key is in {DEFAULT_REGION}, not in this machine's region {region}; using \
@@ -133,15 +135,15 @@ impl AwsKms {
         );
     }
 
-    async fn encrypt(&self, region: &str, key: &[u8], context: &str) -> Result<Wrapped, KmsError> {
+    async fn encrypt(&self, region: &str, key: &[u8], context: &str) -> Result<WrappedKey, KmsError> {
         let encrypt = |to| async move { self.client.encrypt(&to, &self.key, key, (CONTEXT, context)).await };
         // An alias may point to another key later, so the ARN of the key itself is stored.
         let (key_id, blob) = self.call(region, &self.key, encrypt).await?;
-        Ok(Wrapped { key_id, context: context.into(), blob: blob.into() })
+        Ok(WrappedKey { key_id, context: context.into(), blob: blob.into() })
     }
 
-    async fn decrypt(&self, region: &str, wrapped: &Wrapped) -> Result<Zeroizing<Vec<u8>>, KmsError> {
-        let key = &in_region(&wrapped.key_id, region);
+    async fn decrypt(&self, region: &str, wrapped: &WrappedKey) -> Result<Zeroizing<Vec<u8>>, KmsError> {
+        let key = &arn_for_region(&wrapped.key_id, region);
         let context = (CONTEXT, wrapped.context.as_str());
         self.call(region, key, |to| async move { self.client.decrypt(&to, key, &wrapped.blob, context).await }).await
     }
@@ -153,21 +155,21 @@ impl From<aws::Error> for KmsError {
     fn from(error: aws::Error) -> KmsError {
         match error {
             aws::Error::Settings(text) => KmsError::configuration(text),
-            aws::Error::Credentials { text, passes: false } => KmsError::person(text),
+            aws::Error::Credentials { text, passes: false } => KmsError::needs_operator(text),
             aws::Error::Unanswered(broken) => broken.into(),
-            aws::Error::Credentials { .. } | aws::Error::Refused(_) => KmsError::wait(error.to_string()),
+            aws::Error::Credentials { .. } | aws::Error::Refused(_) => KmsError::transient(error.to_string()),
         }
     }
 }
 
 /// Classifies an error by its name, because the status is mostly 400.
-fn refused(refusal: &Refusal, now: UnixTime) -> KmsError {
+fn classify_error(refusal: &Refusal, now: UnixTime) -> KmsError {
     let Refusal { code, message, identity, .. } = refusal;
     let text = format!("{code}: {message}");
     match code.as_str() {
-        "DisabledException" => KmsError::person(format!("{text}: enable the key")),
-        "KMSInvalidStateException" => KmsError::person(text),
-        "AccessDeniedException" => KmsError::person(format!(
+        "DisabledException" => KmsError::needs_operator(format!("{text}: enable the key")),
+        "KMSInvalidStateException" => KmsError::needs_operator(text),
+        "AccessDeniedException" => KmsError::needs_operator(format!(
             "{text}: {identity} needs kms:Encrypt, kms:Decrypt and kms:DescribeKey by its own policy, the key's and the \
              endpoint's; a key that does not exist in this region looks the same"
         )),
@@ -178,15 +180,17 @@ fn refused(refusal: &Refusal, now: UnixTime) -> KmsError {
         "InvalidArnException" | "ValidationException" | "InvalidKeyUsageException" | "IncorrectKeyException" => {
             KmsError::configuration(text)
         }
-        code if CREDENTIALS_ENDED.contains(&code) => KmsError::person(format!("{text}: credentials from {identity}")),
+        code if CREDENTIALS_ENDED.contains(&code) => {
+            KmsError::needs_operator(format!("{text}: credentials from {identity}"))
+        }
         // KMS refuses a signature both for a wrong secret and for a wrong clock; the date of the answer shows which.
         "InvalidSignatureException" | "RequestExpired" | "SignatureDoesNotMatch" => {
-            KmsError::person(match refusal.date.map(|date| now.seconds() - date.seconds()) {
+            KmsError::needs_operator(match refusal.date.map(|date| now.seconds() - date.seconds()) {
                 Some(off) if off.abs() > 240 => format!("{text}: the clock of this machine is {off} s off"),
                 _ => format!("{text}: the secret key is wrong"),
             })
         }
-        _ => KmsError::wait(text),
+        _ => KmsError::transient(text),
     }
 }
 
@@ -195,7 +199,7 @@ fn region_of(key: &str) -> Option<&str> {
 }
 
 /// Returns the ARN of the key for a call in `region`: a replica of a multi-Region key has the same id there.
-fn in_region(arn: &str, region: &str) -> String {
+fn arn_for_region(arn: &str, region: &str) -> String {
     match region_of(arn) {
         Some(other) if other != region && arn.contains(":key/mrk-") => {
             arn.replacen(&format!(":{other}:"), &format!(":{region}:"), 1)
@@ -209,12 +213,12 @@ impl Kms for AwsKms {
         self.key.clone()
     }
 
-    fn wrap<'a>(&'a self, key: &'a [u8], context: &'a str) -> BoxFuture<'a, Result<Wrapped, KmsError>> {
+    fn wrap<'a>(&'a self, key: &'a [u8], context: &'a str) -> BoxFuture<'a, Result<WrappedKey, KmsError>> {
         Box::pin(async move {
             let region = self.region().await;
             match self.encrypt(&region, key, context).await {
                 Err(error) if self.is_only_in_default_region(&region, &error).await => {
-                    self.keep_to_default_region(&region);
+                    self.switch_to_default_region(&region);
                     self.encrypt(DEFAULT_REGION, key, context).await
                 }
                 result => result,
@@ -222,7 +226,7 @@ impl Kms for AwsKms {
         })
     }
 
-    fn unwrap<'a>(&'a self, wrapped: &'a Wrapped) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, KmsError>> {
+    fn unwrap<'a>(&'a self, wrapped: &'a WrappedKey) -> BoxFuture<'a, Result<Zeroizing<Vec<u8>>, KmsError>> {
         Box::pin(async move {
             let region = self.region().await;
             let result = self.decrypt(&region, wrapped).await;
@@ -232,7 +236,7 @@ impl Kms for AwsKms {
                 return result;
             }
             let plain = self.decrypt(DEFAULT_REGION, wrapped).await?;
-            self.keep_to_default_region(&region);
+            self.switch_to_default_region(&region);
             Ok(plain)
         })
     }

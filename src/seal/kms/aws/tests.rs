@@ -1,8 +1,8 @@
 use super::*;
 use crate::outbound::HttpOptions;
-use crate::outbound::testing::{Web, answer};
+use crate::outbound::testing::{FakeWebServer, make_response};
 
-fn seal(web: &Web, key_id: &str) -> AwsKms {
+fn seal(web: &FakeWebServer, key_id: &str) -> AwsKms {
     let runtime = web.runtime_at("2026-01-01T00:10:00Z");
     let keys = aws::Keys { id: key_id.into(), secret: "s".into(), session_token: None };
     let access = aws::Options { region: Some("eu-west-1".into()), keys: Some(keys), ..aws::Options::default() };
@@ -28,26 +28,27 @@ async fn errors_contain_a_remedy() {
         (200, "{}", "passing", "KMS returned no ciphertext"),
         (200, r#"{"Plaintext":"marked"#, "passing", "unknown format"),
     ] {
-        let web = Web::new(move |_| {
-            let mut answer = answer(status, body);
+        let web = FakeWebServer::new(move |_| {
+            let mut answer = make_response(status, body);
             answer.headers_mut().insert("date", "Thu, 01 Jan 2026 00:00:00 GMT".parse().unwrap());
             answer
         });
         let error = seal(&web, "a").wrap(&[7; 32], "cluster").await.unwrap_err();
         assert!(error.remedy.name() == remedy && error.text.contains(text), "{body}: {error:?}");
         assert!(!error.text.contains("marked"), "{error}");
-        let encrypts = web.asked().iter().filter(|asked| asked.header("x-amz-target").ends_with(".Encrypt")).count();
+        let encrypts =
+            web.take_requests().iter().filter(|asked| asked.header("x-amz-target").ends_with(".Encrypt")).count();
         assert_eq!(encrypts, 1, "the crate must not retry: {body}");
     }
 }
 
 #[tokio::test]
 async fn a_pending_deletion_is_reported_with_its_date() {
-    let web = Web::new(|asked| match asked.header("x-amz-target") {
+    let web = FakeWebServer::new(|asked| match asked.header("x-amz-target") {
         "TrentService.DescribeKey" => {
-            answer(200, r#"{"KeyMetadata":{"KeyState":"PendingDeletion","DeletionDate":1.8e9}}"#)
+            make_response(200, r#"{"KeyMetadata":{"KeyState":"PendingDeletion","DeletionDate":1.8e9}}"#)
         }
-        _ => answer(400, r#"{"__type":"KMSInvalidStateException"}"#),
+        _ => make_response(400, r#"{"__type":"KMSInvalidStateException"}"#),
     });
     let error = seal(&web, "a").wrap(&[7; 32], "cluster").await.unwrap_err();
     assert!(error.text.starts_with("THE KEY WILL BE DELETED at 2027-01-15T08:00:00Z"), "{error}");
@@ -56,26 +57,27 @@ async fn a_pending_deletion_is_reported_with_its_date() {
 /// Simulations can be repeated only if the crate adds no time and no random number of its own.
 #[tokio::test]
 async fn equal_calls_at_the_same_time_send_equal_requests() {
-    let web = Web::new(|_| answer(200, r#"{"CiphertextBlob":"AAAA","KeyId":"arn"}"#));
+    let web = FakeWebServer::new(|_| make_response(200, r#"{"CiphertextBlob":"AAAA","KeyId":"arn"}"#));
     for _ in 0..2 {
         assert_eq!(seal(&web, "a").wrap(&[7; 32], "cluster").await.unwrap().key_id, "arn");
     }
-    let asked = web.asked();
+    let asked = web.take_requests();
     assert_eq!((&asked[0].headers, &asked[0].body), (&asked[1].headers, &asked[1].body));
     assert_eq!(asked[0].header("x-amz-date"), "20260101T001000Z");
 }
 
 #[tokio::test]
 async fn an_access_key_with_a_line_break_is_refused() {
-    let error = seal(&Web::new(|_| answer(500, "")), "a\nb").wrap(&[7; 32], "cluster").await.unwrap_err();
-    assert!(error.remedy == Remedy::Person && error.text.contains("invalid characters"), "{error}");
+    let error =
+        seal(&FakeWebServer::new(|_| make_response(500, "")), "a\nb").wrap(&[7; 32], "cluster").await.unwrap_err();
+    assert!(error.remedy == RetryClass::Person && error.text.contains("invalid characters"), "{error}");
 }
 
 #[test]
 fn the_replica_of_a_multi_region_key_in_this_nodes_region_is_used() {
-    let replica = in_region("arn:aws:kms:eu-west-1:1:key/mrk-1", "us-east-1");
+    let replica = arn_for_region("arn:aws:kms:eu-west-1:1:key/mrk-1", "us-east-1");
     assert_eq!(replica, "arn:aws:kms:us-east-1:1:key/mrk-1");
     let other = "arn:aws:kms:eu-west-1:1:key/1";
-    assert_eq!(in_region(other, "us-east-1"), other);
+    assert_eq!(arn_for_region(other, "us-east-1"), other);
     assert_eq!((region_of(other), region_of("alias/a")), (Some("eu-west-1"), None));
 }

@@ -16,18 +16,18 @@ use zeroize::Zeroizing;
 
 use crate::outbound::{GOOGLE_CLOCK_MARGIN, Http, Request};
 use crate::runtime::Runtime;
-use crate::seal::kms::form::{form, form_request};
+use crate::seal::kms::form::{encode_form, form_request};
 use crate::seal::kms::secret_setting::read_file;
 use crate::seal::kms::{KmsError, token};
 use crate::secret::Secret;
 
-pub(crate) struct Tokens {
+pub(crate) struct TokenProvider {
     runtime: Runtime,
     http: Http,
     direct: Http,
     file: Option<String>,
     env: Arc<BTreeMap<String, String>>,
-    held: token::Held,
+    cached_token: token::TokenCache,
 }
 
 /// Lifetime of a token that is signed here.
@@ -35,47 +35,47 @@ const LIFE: Duration = Duration::from_secs(3600);
 
 const SCOPE: &str = "https://www.googleapis.com/auth/cloud-platform";
 
-impl Tokens {
+impl TokenProvider {
     pub fn new(
         runtime: Runtime,
         http: Http,
         direct: Http,
         file: Option<String>,
         env: Arc<BTreeMap<String, String>>,
-    ) -> Tokens {
-        Tokens { runtime, http, direct, file, env, held: token::Held::default() }
+    ) -> TokenProvider {
+        TokenProvider { runtime, http, direct, file, env, cached_token: token::TokenCache::default() }
     }
 
-    pub fn forget(&self) {
-        self.held.forget();
+    pub fn clear_cache(&self) {
+        self.cached_token.clear();
     }
 
     pub async fn get(&self) -> Result<Secret, KmsError> {
-        if let Some(token) = self.held.get(&self.runtime.clock) {
+        if let Some(token) = self.cached_token.get(&self.runtime.clock) {
             return Ok(token);
         }
         let (token, life) = match &self.file {
-            None => self.machine().await?,
-            Some(file) => self.by_file(file).await?,
+            None => self.machine_token().await?,
+            Some(file) => self.token_from_file(file).await?,
         };
-        self.held.keep(&self.runtime.clock, &token, life);
+        self.cached_token.store(&self.runtime.clock, &token, life);
         Ok(token)
     }
 
     /// Returns a token for a service account whose key is in the credentials file.
-    pub fn of_account(&self, account: &Value) -> Result<Secret, KmsError> {
-        self.sign(account).map_err(|text| KmsError::configuration(format!("the service account's key: {text}")))
+    pub fn service_account_token(&self, account: &Value) -> Result<Secret, KmsError> {
+        self.sign_token(account).map_err(|text| KmsError::configuration(format!("the service account's key: {text}")))
     }
 
-    async fn machine(&self) -> Result<(Secret, Duration), KmsError> {
+    async fn machine_token(&self) -> Result<(Secret, Duration), KmsError> {
         let host = self.env.get("GCE_METADATA_HOST").map_or("metadata.google.internal", String::as_str);
         let url = format!("http://{host}/computeMetadata/v1/instance/service-accounts/default/token");
         let flavor = (HeaderName::from_static("metadata-flavor"), HeaderValue::from_static("Google"));
-        let answer = self.direct.send(Request::get(url).with(flavor.0, flavor.1)).await?;
-        token::read(&answer, "the identity of this machine")
+        let answer = self.direct.send(Request::get(url).with_header(flavor.0, flavor.1)).await?;
+        token::parse_token_response(&answer, "the identity of this machine")
     }
 
-    async fn by_file(&self, file: &str) -> Result<(Secret, Duration), KmsError> {
+    async fn token_from_file(&self, file: &str) -> Result<(Secret, Duration), KmsError> {
         // Terraform's users put the content of the file into GOOGLE_CREDENTIALS. No message may show it.
         let (content, file) = match file.contains('{') {
             true => (Secret::from(file), "(given as JSON)"),
@@ -84,15 +84,15 @@ impl Tokens {
         let wrong = |text: &str| KmsError::configuration(format!("credentials {file}: {text}"));
         let read: Value = serde_json::from_slice(content.danger_expose()).map_err(|_| wrong("not JSON"))?;
         match read["type"].as_str().unwrap_or_default() {
-            "service_account" => self.sign(&read).map(|token| (token, LIFE)).map_err(wrong),
-            "external_account" => self.exchange(&read, file).await,
+            "service_account" => self.sign_token(&read).map(|token| (token, LIFE)).map_err(wrong),
+            "external_account" => self.exchange_workload_token(&read, file).await,
             other => Err(wrong(&format!("{other:?} is neither a service_account nor an external_account"))),
         }
     }
 
     /// Returns a token that is signed with the account's key. It is valid without a request to Google
     /// (google.aip.dev/auth/4111).
-    fn sign(&self, account: &Value) -> Result<Secret, &'static str> {
+    fn sign_token(&self, account: &Value) -> Result<Secret, &'static str> {
         let text = |name: &str| account[name].as_str().unwrap_or_default();
         let email = text("client_email");
         let key =
@@ -112,7 +112,7 @@ impl Tokens {
     }
 
     /// Exchanges the workload's token for a token of Google (google.aip.dev/auth/4117).
-    async fn exchange(&self, account: &Value, file: &str) -> Result<(Secret, Duration), KmsError> {
+    async fn exchange_workload_token(&self, account: &Value, file: &str) -> Result<(Secret, Duration), KmsError> {
         let text = |name: &str| account[name].as_str().unwrap_or_default();
         let source = &account["credential_source"];
         let Some(path) = source["file"].as_str() else {
@@ -135,8 +135,8 @@ impl Tokens {
             ("scope", SCOPE),
         ];
         let source = format!("the workload identity of {file}");
-        let answer = self.http.send(form_request(text("token_url").to_string(), form(&own))).await?;
-        let (token, life) = token::read(&answer, &source)?;
+        let answer = self.http.send(form_request(text("token_url").to_string(), encode_form(&own))).await?;
+        let (token, life) = token::parse_token_response(&answer, &source)?;
         let impersonate = text("service_account_impersonation_url");
         if impersonate.is_empty() {
             return Ok((token, life));
@@ -147,7 +147,7 @@ impl Tokens {
         let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
         match body["accessToken"].as_str() {
             Some(token) => Ok((token.into(), LIFE)),
-            None => Err(KmsError::person(format!("{source}: {}", super::excerpt(&answer)))),
+            None => Err(KmsError::needs_operator(format!("{source}: {}", super::response_excerpt(&answer)))),
         }
     }
 }

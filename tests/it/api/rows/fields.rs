@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use holdfast::logical::route::Kind;
+use holdfast::logical::route::FieldKind;
 use holdfast::logical::{Error, Operation};
 use serde_json::{Value, json};
 
@@ -57,7 +57,7 @@ async fn each_field_is_refused_past_its_limit() {
         for field in place.fields().filter(|field| !field.user_data) {
             let limit = field.kind.limit();
             let mut values = vec![json!("a".repeat(limit.bytes + 1))];
-            if field.kind == Kind::List {
+            if field.kind == FieldKind::List {
                 values.extend([json!(",".repeat(limit.entries)), Value::Array(vec![Value::Null; limit.entries + 1])]);
             }
             for value in values {

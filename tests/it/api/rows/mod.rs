@@ -16,10 +16,10 @@ use futures_util::future::BoxFuture;
 use holdfast::catalog;
 use holdfast::config::Config;
 use holdfast::logical::contract::UNDECLARED;
-use holdfast::logical::endpoint::Row;
-use holdfast::logical::route::{Field, Kind};
+use holdfast::logical::endpoint::EndpointInfo;
+use holdfast::logical::route::{Field, FieldKind};
 use holdfast::logical::{Error, Operation, Request, Response, pattern};
-use holdfast::policy::path::{canonical, listed};
+use holdfast::policy::path::{canonicalize, with_trailing_slash};
 use holdfast::raft::state::EngineKind;
 use holdfast::runtime::net::{NetworkSource, SocketFile};
 use holdfast::runtime::{Listener, Network, Runtime, Stream};
@@ -38,7 +38,7 @@ const NAME: &str = "thing";
 /// A row in a mount.
 struct Place {
     mount: String,
-    row: Row,
+    row: EndpointInfo,
 }
 
 impl Place {
@@ -54,7 +54,8 @@ impl Place {
     /// Returns the fields that the body may have.
     fn fields(&self) -> impl Iterator<Item = &'static Field> {
         let path = self.row.path;
-        let is_in_body = move |field: &&Field| field.name != "*" && pattern::names(path).all(|name| name != field.name);
+        let is_in_body =
+            move |field: &&Field| field.name != "*" && pattern::param_names(path).all(|name| name != field.name);
         self.row.fields.iter().filter(|field| field.unsupported.is_none()).filter(is_in_body)
     }
 
@@ -83,14 +84,16 @@ fn enabling(mount: &str) -> String {
 }
 
 fn places() -> Vec<Place> {
-    let mut all: Vec<(String, Vec<Row>)> = holdfast::api::rows().map(|(mount, rows)| (mount.to_string(), rows)).into();
+    let mut all: Vec<(String, Vec<EndpointInfo>)> =
+        holdfast::api::builtin_endpoint_rows().map(|(mount, rows)| (mount.to_string(), rows)).into();
     for (mount, body) in mounts().into_iter().chain([("cubbyhole/".to_string(), json!({ "type": "cubbyhole" }))]) {
         let options: BTreeMap<String, String> = serde_json::from_value(body["options"].clone()).unwrap_or_default();
         let backend = catalog::find(body["type"].as_str().expect("a type"), &options).expect("a backend");
         all.push((mount, backend.rows()));
     }
-    let in_mount =
-        |(mount, rows): (String, Vec<Row>)| rows.into_iter().map(move |row| Place { mount: mount.clone(), row });
+    let in_mount = |(mount, rows): (String, Vec<EndpointInfo>)| {
+        rows.into_iter().map(move |row| Place { mount: mount.clone(), row })
+    };
     all.into_iter().flat_map(in_mount).collect()
 }
 
@@ -108,11 +111,11 @@ fn lists(list: &Value, text: &str) -> bool {
 fn usual(field: &Field) -> Value {
     match (field.kind, field.values.last()) {
         (_, Some(value)) => json!(value),
-        (Kind::Flag, _) => json!(true),
-        (Kind::Integer | Kind::Duration, _) => json!(7),
-        (Kind::List, _) => json!(["10.7.0.0/16"]),
-        (Kind::Map | Kind::Any, _) => json!({ "other": "7" }),
-        (Kind::Text | Kind::Moment, _) => json!("other"),
+        (FieldKind::Flag, _) => json!(true),
+        (FieldKind::Integer | FieldKind::Duration, _) => json!(7),
+        (FieldKind::List, _) => json!(["10.7.0.0/16"]),
+        (FieldKind::Map | FieldKind::Any, _) => json!({ "other": "7" }),
+        (FieldKind::Text | FieldKind::Moment, _) => json!("other"),
     }
 }
 
@@ -183,7 +186,7 @@ impl Server {
 
     /// Returns the path of the row. Parameters without a sample get `name`.
     fn path(&self, place: &Place, name: &str) -> String {
-        pattern::names(place.row.path).fold(place.pattern().replace("...}", "}"), |path, parameter| {
+        pattern::param_names(place.row.path).fold(place.pattern().replace("...}", "}"), |path, parameter| {
             let sample = self.sample(place, &format!("{{{parameter}}}"));
             path.replace(&format!("{{{parameter}}}"), sample.as_ref().and_then(Value::as_str).unwrap_or(name))
         })
@@ -201,8 +204,8 @@ impl Server {
     }
 
     async fn send(&self, operation: Operation, path: &str, token: &str, body: Value) -> Result<Response, Error> {
-        let path = canonical(path).expect("a path");
-        let path = if operation == Operation::List { listed(path) } else { path };
+        let path = canonicalize(path).expect("a path");
+        let path = if operation == Operation::List { with_trailing_slash(path) } else { path };
         let token = Some(token).filter(|token| !token.is_empty()).map(Secret::from);
         let data = body.as_object().cloned().expect("an object");
         holdfast::request::pipeline::process_request(

@@ -1,6 +1,6 @@
 //! Policies decide on the object that an endpoint uses, however its path is spelled.
 
-use holdfast::logical::route::Access;
+use holdfast::logical::route::AccessRule;
 use holdfast::logical::{Error, Operation, Response};
 use serde_json::json;
 
@@ -10,7 +10,7 @@ const ALL: &str = "create read update patch delete list sudo";
 
 /// Returns the operations of a row that need a policy.
 fn guarded(place: &Place) -> impl Iterator<Item = Operation> {
-    let verbs = place.row.verbs.iter().filter(|verb| matches!(verb.access, Access::Policy | Access::Sudo));
+    let verbs = place.row.verbs.iter().filter(|verb| matches!(verb.access, AccessRule::Policy | AccessRule::Sudo));
     verbs.map(|verb| verb.operation)
 }
 

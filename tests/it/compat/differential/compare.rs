@@ -8,7 +8,7 @@ use serde_json::{Map, Value};
 
 use super::pair::Side;
 use super::table::{Depth, Request};
-use crate::support::Answer;
+use crate::support::HttpResponse;
 
 pub struct Observed {
     /// `status`, `header NAME`, `body`, or a JSON pointer into the body. If the statuses differ, the bodies are not
@@ -73,8 +73,8 @@ const NAMES: [(&str, &str); 6] = [
 /// Returns all differences between the answers of two servers to a request.
 pub fn differences(
     request: &Request,
-    (peer_side, peer): (&Side, &Answer),
-    (own_side, own): (&Side, &Answer),
+    (peer_side, peer): (&Side, &HttpResponse),
+    (own_side, own): (&Side, &HttpResponse),
 ) -> Vec<Observed> {
     let mut found = Vec::new();
     let mut note = |at: &str, peer: String, own: String| {
@@ -83,7 +83,7 @@ pub fn differences(
         }
     };
     if peer.status != own.status {
-        let whole = |side: &Side, answer: &Answer| match body(side, answer) {
+        let whole = |side: &Side, answer: &HttpResponse| match body(side, answer) {
             Ok(value) => format!("{} {value}", answer.status),
             Err(text) => format!("{} {text}", answer.status),
         };
@@ -108,7 +108,7 @@ pub fn differences(
     found
 }
 
-fn headers(side: &Side, answer: &Answer) -> BTreeMap<String, String> {
+fn headers(side: &Side, answer: &HttpResponse) -> BTreeMap<String, String> {
     let kept = answer.headers.iter().filter(|(name, _)| !HEADERS_OF_TRANSPORT.contains(&name.as_str()));
     let seconds_left = |name: &str, value: &str| {
         ["retry-after", "x-ratelimit-reset"].contains(&name) && value.parse::<u32>().is_ok_and(|seconds| seconds > 9)
@@ -121,7 +121,7 @@ fn headers(side: &Side, answer: &Answer) -> BTreeMap<String, String> {
 }
 
 /// Returns the body as JSON, with the values that always differ replaced, or its text if it is no JSON.
-fn body(side: &Side, answer: &Answer) -> Result<Value, String> {
+fn body(side: &Side, answer: &HttpResponse) -> Result<Value, String> {
     match serde_json::from_slice(&answer.body) {
         Ok(value) => Ok(natural(side, "", value)),
         Err(_) => Err(side.unfill(&answer.text())),

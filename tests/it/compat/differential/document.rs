@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::pair::Side;
 use super::table::{Request, fits};
-use crate::support::Answer;
+use crate::support::HttpResponse;
 
 /// The document of a server. It is requested again after requests that may change the mounts.
 #[derive(Default)]
@@ -13,7 +13,7 @@ pub struct Document(Option<Value>);
 
 impl Document {
     /// Returns the parts of an answer that disagree with the document.
-    pub fn problems(&mut self, side: &Side, request: &Request, answer: &Answer) -> Vec<String> {
+    pub fn problems(&mut self, side: &Side, request: &Request, answer: &HttpResponse) -> Vec<String> {
         let (method, line) = request.line();
         let line = side.fill(&line);
         let (path, query) = line.split_once('?').unwrap_or((&line, ""));
@@ -53,7 +53,7 @@ impl Document {
         problems
     }
 
-    fn check(&self, path: &str, method: &str, asks_for_status: bool, answer: &Answer) -> Vec<String> {
+    fn check(&self, path: &str, method: &str, asks_for_status: bool, answer: &HttpResponse) -> Vec<String> {
         let Some(operation) = self.operation(path, method) else { return vec!["not in the document".into()] };
         // `sys/health` and batches answer with the status that the request asks for.
         let status = if asks_for_status { 200 } else { answer.status };

@@ -161,9 +161,12 @@ fn exchange(area: &Area, mut pair: Pair) -> Vec<Outcome> {
     for request in &area.requests {
         let answers = pair.ask(request);
         if show {
-            println!("{}\n  OpenBao  {}", request.shown(), answers.peer.shown());
-            println!("  Vault    {}", answers.vault.as_ref().map(|answer| answer.shown()).unwrap_or_default());
-            println!("  Holdfast {}", answers.own.shown());
+            println!("{}\n  OpenBao  {}", request.shown(), answers.peer.status_and_body());
+            println!(
+                "  Vault    {}",
+                answers.vault.as_ref().map(|answer| answer.status_and_body()).unwrap_or_default()
+            );
+            println!("  Holdfast {}", answers.own.status_and_body());
         }
         let own = (&pair.own, &answers.own);
         let mut differences = vec![(Peer::OpenBao, compare::differences(request, (&pair.peer, &answers.peer), own))];

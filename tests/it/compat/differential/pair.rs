@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
 use super::table::Request;
-use crate::support::http::raw;
+use crate::support::http::send_raw;
 use crate::support::ports::Ports;
-use crate::support::{Answer, Node, bao, program, until};
+use crate::support::{HttpResponse, Node, bao, find_program, poll_until};
 
 pub struct Pair {
     pub peer: Side,
@@ -30,9 +30,9 @@ pub struct Side {
 
 /// The answers of all servers to one request.
 pub struct Answers {
-    pub peer: Answer,
-    pub vault: Option<Answer>,
-    pub own: Answer,
+    pub peer: HttpResponse,
+    pub vault: Option<HttpResponse>,
+    pub own: HttpResponse,
 }
 
 impl Pair {
@@ -43,7 +43,7 @@ impl Pair {
 
     /// Like [`Pair::start`], but also starts Vault.
     pub fn with_vault(name: &str) -> Pair {
-        Pair::develop(name, program("vault"))
+        Pair::develop(name, find_program("vault"))
     }
 
     fn develop(name: &str, vault: Option<PathBuf>) -> Pair {
@@ -63,7 +63,7 @@ impl Pair {
 
     /// Starts all with storage in memory and without initialising them.
     pub fn start_new(name: &str, with_vault: bool) -> Pair {
-        let vault = if with_vault { program("vault") } else { None };
+        let vault = if with_vault { find_program("vault") } else { None };
         let pair = Pair::spawn(name, vault, |port, folder, is_vault| {
             // The peers disable these endpoints by default, each in its own way.
             let (mut open, mut access) = ("", "");
@@ -83,7 +83,9 @@ impl Pair {
             vec![format!("-config={}", file.display())]
         });
         for side in [&pair.peer, &pair.own].into_iter().chain(&pair.vault) {
-            until("it answers", 30, || (side.ask("GET", "/v1/sys/seal-status", &[], "").status == 200).then_some(()));
+            poll_until("it answers", 30, || {
+                (side.ask("GET", "/v1/sys/seal-status", &[], "").status == 200).then_some(())
+            });
         }
         pair
     }
@@ -160,18 +162,18 @@ impl Drop for Pair {
 impl Side {
     /// Waits until the server is ready, and reads the root token and the unseal key from its output.
     fn take_over(&mut self, name: &str, output: impl Fn() -> String) {
-        let key = until(&format!("{name} serves"), 30, || {
+        let key = poll_until(&format!("{name} serves"), 30, || {
             let text = output();
             let key = text.lines().find_map(|line| line.trim().strip_prefix("Unseal Key: "))?.to_string();
             let mount =
-                raw(self.port, &self.bytes("GET", "/v1/secret/config", &[("X-Vault-Token", "root")], "")).ok()?;
+                send_raw(self.port, &self.bytes("GET", "/v1/secret/config", &[("X-Vault-Token", "root")], "")).ok()?;
             (mount.status == 200).then_some(key)
         });
         self.kept.insert("unseal_key".into(), key);
         self.kept.insert("root".into(), "root".into());
     }
 
-    fn keep(&mut self, request: &Request, answer: &Answer) {
+    fn keep(&mut self, request: &Request, answer: &HttpResponse) {
         let body = answer.json();
         for (name, pointer) in &request.keep {
             let value = match body.pointer(pointer) {
@@ -183,7 +185,7 @@ impl Side {
         }
     }
 
-    fn send(&self, request: &Request) -> Answer {
+    fn send(&self, request: &Request) -> HttpResponse {
         let (method, path) = request.line();
         let token = self.fill(&request.token);
         let headers: Vec<(&str, String)> = (!token.is_empty())
@@ -201,8 +203,8 @@ impl Side {
     }
 
     /// Sends a request. Returns an answer with status 0 if there is none.
-    pub fn ask(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Answer {
-        raw(self.port, &self.bytes(method, path, headers, body)).unwrap_or_default()
+    pub fn ask(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> HttpResponse {
+        send_raw(self.port, &self.bytes(method, path, headers, body)).unwrap_or_default()
     }
 
     fn bytes(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &str) -> Vec<u8> {

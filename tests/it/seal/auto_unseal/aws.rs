@@ -8,7 +8,7 @@ use serde_json::json;
 use super::{all_open, init, is_open, opened_by, restart_all, rewrite, seal_of, started};
 use crate::support::cloud::{Moto, Relay};
 use crate::support::ports::Ports;
-use crate::support::{Cluster, assert_has, until};
+use crate::support::{Cluster, assert_contains_all, poll_until};
 
 /// The simulated KMS behind a relay that the test can cut.
 struct Service {
@@ -40,23 +40,23 @@ impl Service {
 fn nodes_wait_for_the_kms_and_then_unseal() {
     needs!("moto_server");
     let service = Service::start();
-    let mut cluster = started(3, &service.stanza(&service.moto.key(), ""), &[]);
+    let mut cluster = started(3, &service.stanza(&service.moto.create_key(), ""), &[]);
     init(&mut cluster);
     assert!(cluster.put(0, "app", "kept"));
     restart_all(&mut cluster);
     all_open(&cluster);
-    until("the data is there", 20, || (cluster.read(0, "app").as_deref() == Some("kept")).then_some(()));
+    poll_until("the data is there", 20, || (cluster.read(0, "app").as_deref() == Some("kept")).then_some(()));
 
     // Unsealed nodes do not notice the outage. A restarted node keeps running and reports what it waits for.
     service.relay.cut();
     let down = cluster.standby_index();
     cluster.nodes[down].kill();
     cluster.nodes[down].start();
-    let status = until("the node reports why it is sealed", 30, || {
+    let status = poll_until("the node reports why it is sealed", 30, || {
         let status = cluster.nodes[down].get("sys/seal-status", "").json();
         status["unseal_error"].is_string().then_some(status)
     });
-    assert_has(status["unseal_error"].as_str().unwrap_or_default(), &["awskms", "connection refused"]);
+    assert_contains_all(status["unseal_error"].as_str().unwrap_or_default(), &["awskms", "connection refused"]);
     assert_eq!((&status["unseal_remedy"], &status["sealed"]), (&json!("passing"), &json!(true)));
     assert!(status["unseal_next_try"].is_string(), "{status}");
     assert_eq!(cluster.nodes[down].health(), 503);
@@ -69,16 +69,16 @@ fn nodes_wait_for_the_kms_and_then_unseal() {
     // All nodes restart during the outage.
     restart_all(&mut cluster);
     for node in &cluster.nodes {
-        until("the node reports why it is sealed", 30, || {
+        poll_until("the node reports why it is sealed", 30, || {
             node.get("sys/seal-status", "").json()["unseal_error"].is_string().then_some(())
         });
         assert_eq!(node.health(), 503);
     }
-    service.relay.mend();
+    service.relay.reconnect();
     let since = Instant::now();
     all_open(&cluster);
     assert!(since.elapsed() < Duration::from_secs(15), "{:?}", since.elapsed());
-    until("the data is there", 20, || (cluster.read(down, "app").as_deref() == Some("still")).then_some(()));
+    poll_until("the data is there", 20, || (cluster.read(down, "app").as_deref() == Some("still")).then_some(()));
 }
 
 /// Makes every node reload its configuration.
@@ -90,14 +90,14 @@ fn reload(cluster: &Cluster) {
 fn a_running_cluster_migrates_to_a_kms_to_another_key_and_back() {
     needs!("bao", "moto_server");
     let service = Service::start();
-    let mut cluster = Cluster::formed(3);
+    let mut cluster = Cluster::start_ready(3);
     assert!(cluster.put(0, "app", "kept"));
     let restart = |cluster: &mut Cluster, node: usize| {
         cluster.nodes[node].kill();
         cluster.nodes[node].start();
     };
 
-    let old = service.moto.key();
+    let old = service.moto.create_key();
     let stanza = service.stanza(&old, "");
     rewrite(&cluster, "cluster_name ", &format!("{stanza}\ncluster_name "));
     reload(&cluster);
@@ -115,19 +115,19 @@ fn a_running_cluster_migrates_to_a_kms_to_another_key_and_back() {
         "aws_s3_enable_kms": true, "aws_s3_kms_key": old,
     });
     let answer = cluster.active().http("POST", path, &cluster.root, &schedule).ok();
-    assert_has(&answer["warnings"].to_string(), &["also unseals the cluster"]);
+    assert_contains_all(&answer["warnings"].to_string(), &["also unseals the cluster"]);
     cluster.active().http("DELETE", path, &cluster.root, &json!({})).ok();
 
     // The guide's lost key: as long as one node is unsealed, another key can replace it.
     service.moto.call("DisableKey", &json!({ "KeyId": old }));
-    let (other, before) = (service.moto.key(), stanza);
+    let (other, before) = (service.moto.create_key(), stanza);
     let stanza = service.stanza(&other, "");
     rewrite(&cluster, &before, &stanza);
     reload(&cluster);
     let wraps = |node: &crate::support::Node| {
         node.get("sys/seal-backend-status", "").json()["backends"][0]["key_id"] == json!(other)
     };
-    cluster.nodes.iter().for_each(|node| until("the new key wraps", 60, || wraps(node).then_some(())));
+    cluster.nodes.iter().for_each(|node| poll_until("the new key wraps", 60, || wraps(node).then_some(())));
     restart_all(&mut cluster);
     all_open(&cluster);
 
@@ -135,13 +135,14 @@ fn a_running_cluster_migrates_to_a_kms_to_another_key_and_back() {
     rewrite(&cluster, &stanza, &service.stanza(&other, "  disabled = \"true\"\n"));
     reload(&cluster);
     let active = cluster.active_index();
-    until("it waits for the keys", 20, || {
+    poll_until("it waits for the keys", 20, || {
         (seal_of(&cluster.nodes[active]) == ("awskms".into(), true, false)).then_some(())
     });
     for share in &cluster.shares[..2] {
         let output = cluster.bao(active).run(&format!("operator unseal -migrate {share}"));
         // An operator who reads `shamir` removes the stanza. Before the change is stored, the node would then stay sealed.
-        let is_shown = output.ok().lines().any(|line| line.starts_with("Seal Type") && line.ends_with("shamir"));
+        let is_shown =
+            output.expect_success().lines().any(|line| line.starts_with("Seal Type") && line.ends_with("shamir"));
         let status = cluster.nodes[active].get("sys/seal-status", "").json();
         assert!(!is_shown || status["migration"] == false, "{output}\n{status}");
     }
@@ -151,7 +152,9 @@ fn a_running_cluster_migrates_to_a_kms_to_another_key_and_back() {
     restart(&mut cluster, down);
     assert!(!is_open(&cluster.nodes[down]));
     cluster.unseal(&cluster.nodes[down]);
-    until("the data is there", 20, || (cluster.read(down, "app").as_deref() == Some("by the service")).then_some(()));
+    poll_until("the data is there", 20, || {
+        (cluster.read(down, "app").as_deref() == Some("by the service")).then_some(())
+    });
 }
 
 /// Follows the eight steps of the guide with the stock client.
@@ -159,20 +162,20 @@ fn a_running_cluster_migrates_to_a_kms_to_another_key_and_back() {
 fn the_guides_migration_works_as_written() {
     needs!("bao", "moto_server");
     let service = Service::start();
-    let mut cluster = Cluster::formed(3);
+    let mut cluster = Cluster::start_ready(3);
     assert!(cluster.put(0, "app", "kept"));
     let first = cluster.active_index();
-    rewrite(&cluster, "cluster_name ", &format!("{}\ncluster_name ", service.stanza(&service.moto.key(), "")));
+    rewrite(&cluster, "cluster_name ", &format!("{}\ncluster_name ", service.stanza(&service.moto.create_key(), "")));
     for node in &mut cluster.nodes {
         node.terminate();
     }
     cluster.nodes[first].start();
-    until("it is in a migration state", 20, || {
+    poll_until("it is in a migration state", 20, || {
         (seal_of(&cluster.nodes[first]) == ("awskms".into(), true, true)).then_some(())
     });
     for share in &cluster.shares[..2] {
         let since = Instant::now();
-        cluster.bao(first).run(&format!("operator unseal -migrate {share}")).ok();
+        cluster.bao(first).run(&format!("operator unseal -migrate {share}")).expect_success();
         // The command waits for no other node, because they start later. The client alone takes seconds on a busy
         // machine.
         assert!(since.elapsed() < Duration::from_secs(20), "{:?}", since.elapsed());
@@ -182,8 +185,8 @@ fn the_guides_migration_works_as_written() {
         cluster.nodes[node].start();
     }
     cluster.nodes.iter().for_each(|node| opened_by(node, "awskms"));
-    assert_has(cluster.bao(0).run("status").ok(), &["awskms", "Recovery Seal"]);
-    until("the data is there", 20, || (cluster.read(1, "app").as_deref() == Some("kept")).then_some(()));
+    assert_contains_all(cluster.bao(0).run("status").expect_success(), &["awskms", "Recovery Seal"]);
+    poll_until("the data is there", 20, || (cluster.read(1, "app").as_deref() == Some("kept")).then_some(()));
     restart_all(&mut cluster);
     all_open(&cluster);
 }
@@ -192,7 +195,7 @@ fn the_guides_migration_works_as_written() {
 fn a_disabled_key_is_reported_and_two_seals_survive_a_lost_key() {
     needs!("moto_server");
     let service = Service::start();
-    let keys = [service.moto.key(), service.moto.key()];
+    let keys = [service.moto.create_key(), service.moto.create_key()];
     let seal = |number: usize| {
         service.stanza(&keys[number], &format!("  name = \"kms-{number}\"\n  priority = {}\n", number + 1))
     };
@@ -205,12 +208,12 @@ fn a_disabled_key_is_reported_and_two_seals_survive_a_lost_key() {
     all_open(&cluster);
     service.moto.call("DisableKey", &json!({ "KeyId": keys[1] }));
     restart_all(&mut cluster);
-    let status = until("the node reports why it is sealed", 30, || {
+    let status = poll_until("the node reports why it is sealed", 30, || {
         let status = cluster.nodes[0].get("sys/seal-status", "").json();
         status["unseal_error"].is_string().then_some(status)
     });
     assert_eq!(status["unseal_remedy"], "person");
-    assert_has(
+    assert_contains_all(
         status["unseal_error"].as_str().unwrap_or_default(),
         &["kms-0", "kms-1", "the key is in the state Disabled", "enable the key"],
     );

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{SEAL, init, is_open, started};
-use crate::support::{Cluster, Shape, assert_has, until};
+use crate::support::{Cluster, ExtraConfig, assert_contains_all, poll_until};
 
 #[test]
 fn wrong_shares_are_recognised() {
@@ -13,7 +13,7 @@ fn wrong_shares_are_recognised() {
     init(&mut other);
     let node = &cluster.nodes[0];
     node.http("PUT", "sys/seal", &cluster.root, &Value::Null);
-    until("it is sealed", 20, || (!is_open(node)).then_some(()));
+    poll_until("it is sealed", 20, || (!is_open(node)).then_some(()));
     let give = |share: &str| node.http("PUT", "sys/unseal", "", &json!({ "key": share }));
     let (good, another) = (&cluster.shares[0], &cluster.shares[1]);
 
@@ -25,23 +25,23 @@ fn wrong_shares_are_recognised() {
     for wrong in [hex::encode(mistyped), other.shares[1].clone()] {
         let refused = give(&wrong);
         assert_eq!(refused.status, 400);
-        assert_has(&refused.text(), &["a share is mistyped, replaced by a rekey, or of another cluster"]);
+        assert_contains_all(&refused.text(), &["a share is mistyped, replaced by a rekey, or of another cluster"]);
         assert_eq!(node.get("sys/seal-status", "").ok()["progress"], 0);
         give(good).ok();
     }
-    assert_has(&give("not a share").text(), &["'key' must be a valid hex or base64 string"]);
-    assert_has(&give(&good[..20]).text(), &["key is shorter than minimum 16 bytes"]);
+    assert_contains_all(&give("not a share").text(), &["'key' must be a valid hex or base64 string"]);
+    assert_contains_all(&give(&good[..20]).text(), &["key is shorter than minimum 16 bytes"]);
     give(another).ok();
-    until("the correct shares unseal the node", 30, || is_open(node).then_some(()));
+    poll_until("the correct shares unseal the node", 30, || is_open(node).then_some(()));
 }
 
 /// Starts a server with these lines of configuration, which it must refuse, and returns its log.
 #[track_caller]
 fn refused(top: &str) -> String {
-    let mut cluster = Cluster::prepare(1, &Shape { top: top.into(), ..Shape::default() });
+    let mut cluster = Cluster::prepare(1, &ExtraConfig { top: top.into(), ..ExtraConfig::default() });
     let node = &mut cluster.nodes[0];
-    node.spawn(&[&format!("-config={}", node.config().display())]);
-    assert!(!node.wait_until_it_ends(20).success(), "{}", node.log());
+    node.spawn(&[&format!("-config={}", node.config_path().display())]);
+    assert!(!node.wait_for_exit(20).success(), "{}", node.log());
     node.log()
 }
 
@@ -67,21 +67,21 @@ fn an_invalid_seal_stanza_is_named() {
         (format!("{transit}}}"), &["\"address\" is missing"]),
         (SEAL.replace("current_key_id", "curent_key_id"), &["current_key_id"]),
     ] {
-        assert_has(&refused(&top), said);
+        assert_contains_all(&refused(&top), said);
     }
 }
 
 #[test]
 fn a_server_cannot_unseal_itself() {
-    let mut cluster = Cluster::prepare(1, &Shape::default());
+    let mut cluster = Cluster::prepare(1, &ExtraConfig::default());
     let node = &mut cluster.nodes[0];
-    let text = std::fs::read_to_string(node.config()).expect("a file");
+    let text = std::fs::read_to_string(node.config_path()).expect("a file");
     let stanza = format!(
         "seal \"transit\" {{\n  address = \"{}/\"\n  token = \"t\"\n  key_name = \"k\"\n  mount_path = \"transit\"\n}}\n",
         node.address()
     );
-    std::fs::write(node.config(), text + &stanza).expect("a file");
-    node.spawn(&[&format!("-config={}", node.config().display())]);
-    assert!(!node.wait_until_it_ends(20).success(), "{}", node.log());
-    assert_has(&node.log(), &["address", "this server itself"]);
+    std::fs::write(node.config_path(), text + &stanza).expect("a file");
+    node.spawn(&[&format!("-config={}", node.config_path().display())]);
+    assert!(!node.wait_for_exit(20).success(), "{}", node.log());
+    assert_contains_all(&node.log(), &["address", "this server itself"]);
 }

@@ -11,8 +11,8 @@ use base64::engine::general_purpose::{STANDARD, URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
 
 use super::{all_open, failing_init, init, restart_all, started};
-use crate::support::assert_has;
-use crate::support::cloud::{Asked, Desk, serve};
+use crate::support::assert_contains_all;
+use crate::support::cloud::{MockRequest, MockState, serve};
 use crate::support::ports::Ports;
 
 const KEY: &str = "projects/prod/locations/global/keyRings/ring/cryptoKeys/unseal";
@@ -35,9 +35,9 @@ fn is_signed(token: &str, public_key: &[u8]) -> bool {
         && key.verify(signed, &part(signature)).is_ok()
 }
 
-fn answer(desk: &Desk, public_key: &[u8], asked: &Asked) -> (u16, Value) {
+fn answer(desk: &MockState, public_key: &[u8], asked: &MockRequest) -> (u16, Value) {
     let token = asked.header("authorization").strip_prefix("Bearer ").unwrap_or_default();
-    desk.check(is_signed(token, public_key), format!("a wrong token: {token}"));
+    desk.check_request(is_signed(token, public_key), format!("a wrong token: {token}"));
     if let Some(failure) = desk.failure() {
         return failure;
     }
@@ -45,13 +45,13 @@ fn answer(desk: &Desk, public_key: &[u8], asked: &Asked) -> (u16, Value) {
     let bytes = |name: &str| STANDARD.decode(body[name].as_str().unwrap_or_default()).unwrap_or_default();
     let sum = |bytes: &[u8]| json!(crc32c::crc32c(bytes).to_string());
     let bound = bytes("additionalAuthenticatedData");
-    desk.check(body["additionalAuthenticatedDataCrc32c"] == sum(&bound), "a wrong checksum of the context");
+    desk.check_request(body["additionalAuthenticatedDataCrc32c"] == sum(&bound), "a wrong checksum of the context");
     let turned = |bytes: &[u8]| bytes.iter().map(|byte| byte ^ 0x5a).collect::<Vec<u8>>();
     match asked.line.strip_prefix(&format!("POST /v1/{KEY}:")) {
         Some("encrypt") => {
             let plain = bytes("plaintext");
-            desk.check(body["plaintextCrc32c"] == sum(&plain), "a wrong checksum of the key");
-            desk.saw(&plain);
+            desk.check_request(body["plaintextCrc32c"] == sum(&plain), "a wrong checksum of the key");
+            desk.record_plaintext(&plain);
             let blob = turned(&[&crc32c::crc32c(&bound).to_be_bytes(), plain.as_slice()].concat());
             (
                 200,
@@ -80,7 +80,7 @@ fn answer(desk: &Desk, public_key: &[u8], asked: &Asked) -> (u16, Value) {
             }
         }
         _ => {
-            desk.check(false, format!("no such call: {}", asked.line));
+            desk.check_request(false, format!("no such call: {}", asked.line));
             refused(404, "NOT_FOUND", "none")
         }
     }
@@ -94,7 +94,7 @@ fn refused(code: u16, status: &str, message: &str) -> (u16, Value) {
 fn the_kms_unseals_and_errors_name_the_remedy() {
     let (mut ports, folder) = (Ports::reserve(), tempfile::tempdir().expect("a folder"));
     let port = ports.next();
-    let (desk, own) = (Arc::new(Desk::default()), format!("http://127.0.0.1:{port}"));
+    let (desk, own) = (Arc::new(MockState::default()), format!("http://127.0.0.1:{port}"));
     let pair = KeyPair::generate(KeySize::Rsa2048).expect("a key");
     let private: Pkcs8V1Der<'_> = pair.as_der().expect("its encoding");
     let private =
@@ -140,13 +140,13 @@ fn the_kms_unseals_and_errors_name_the_remedy() {
         ((502, json!("<html>")), &["503 ", "<html>"]),
         ((200, json!({ "name": KEY, "ciphertext": "AAAA", "ciphertextCrc32c": "1" })), &["503 ", "damaged in transit"]),
     ] {
-        desk.fail(Some((code, body)));
-        assert_has(&failing_init(&cluster.nodes[0]), said);
+        desk.set_failure(Some((code, body)));
+        assert_contains_all(&failing_init(&cluster.nodes[0]), said);
     }
 
-    desk.fail(None);
+    desk.set_failure(None);
     init(&mut cluster);
     restart_all(&mut cluster);
     all_open(&cluster);
-    desk.all_were_right();
+    desk.assert_requests_valid();
 }

@@ -9,7 +9,7 @@ mod transit;
 
 use serde_json::{Value, json};
 
-use crate::support::{Cluster, Node, Shape, until};
+use crate::support::{Cluster, ExtraConfig, Node, poll_until};
 
 const SEAL: &str = "seal \"static\" {\n  current_key_id = \"k1\"\n  current_key = \"abababababababababababababababababababababababababababababababab\"\n}";
 
@@ -19,7 +19,7 @@ fn is_open(node: &Node) -> bool {
 
 /// Starts nodes with these lines of configuration and environment variables.
 fn started(count: usize, top: &str, environment: &[(&str, &str)]) -> Cluster {
-    let mut cluster = Cluster::prepare(count, &Shape { top: top.into(), ..Shape::default() });
+    let mut cluster = Cluster::prepare(count, &ExtraConfig { top: top.into(), ..ExtraConfig::default() });
     for node in &mut cluster.nodes {
         node.environment = environment.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
         node.start();
@@ -39,23 +39,23 @@ fn init(cluster: &mut Cluster) {
     assert_eq!(made["keys"], json!([]), "auto-unseal has no unseal shares");
     all_open(cluster);
     cluster.wait_for_voters(cluster.nodes.len());
-    cluster.active().http("POST", "sys/mounts/secret", &cluster.root, &crate::support::cluster::kv2()).ok();
+    cluster.active().http("POST", "sys/mounts/secret", &cluster.root, &crate::support::cluster::kv2_mount_body()).ok();
 }
 
 /// Tries to initialise a cluster while the KMS fails, and returns the error. There is no cluster afterwards.
 #[track_caller]
 fn failing_init(node: &Node) -> String {
     let answer = node.http("PUT", "sys/init", "", &json!({ "recovery_shares": 1, "recovery_threshold": 1 }));
-    assert!([400, 503].contains(&answer.status), "{}", answer.shown());
+    assert!([400, 503].contains(&answer.status), "{}", answer.status_and_body());
     assert_eq!(node.get("sys/init", "").ok()["initialized"], false);
-    answer.shown()
+    answer.status_and_body()
 }
 
 /// Waits until all nodes have unsealed themselves and one is active.
 #[track_caller]
 fn all_open(cluster: &Cluster) {
     for node in &cluster.nodes {
-        until(&format!("{} unseals by itself", node.name), 60, || is_open(node).then_some(()));
+        poll_until(&format!("{} unseals by itself", node.name), 60, || is_open(node).then_some(()));
     }
     cluster.active();
 }
@@ -69,9 +69,9 @@ fn restart_all(cluster: &mut Cluster) {
 #[track_caller]
 fn rewrite(cluster: &Cluster, from: &str, to: &str) {
     for node in &cluster.nodes {
-        let text = std::fs::read_to_string(node.config()).expect("a file");
+        let text = std::fs::read_to_string(node.config_path()).expect("a file");
         assert!(text.contains(from), "{text}");
-        std::fs::write(node.config(), text.replace(from, to)).expect("a file");
+        std::fs::write(node.config_path(), text.replace(from, to)).expect("a file");
     }
 }
 
@@ -85,7 +85,7 @@ fn seal_of(node: &Node) -> (String, bool, bool) {
 #[track_caller]
 fn opened_by(node: &Node, kind: &str) {
     let wanted = (kind.to_string(), false, false);
-    until(&format!("{} is unsealed by {kind}", node.name), 60, || (seal_of(node) == wanted).then_some(()));
+    poll_until(&format!("{} is unsealed by {kind}", node.name), 60, || (seal_of(node) == wanted).then_some(()));
 }
 
 #[test]
@@ -98,11 +98,11 @@ fn nodes_unseal_by_themselves_but_not_after_an_emergency_seal() {
     // After sys/seal, nodes stay sealed over a restart. The recovery keys unseal all of them.
     cluster.nodes[0].http("PUT", "sys/seal", &cluster.root, &Value::Null);
     for node in &cluster.nodes {
-        until("it is sealed", 20, || (!is_open(node)).then_some(()));
+        poll_until("it is sealed", 20, || (!is_open(node)).then_some(()));
     }
     cluster.nodes[1].kill();
     cluster.nodes[1].start();
-    let why = until("the node reports why it is sealed", 20, || {
+    let why = poll_until("the node reports why it is sealed", 20, || {
         let status = cluster.nodes[1].get("sys/seal-status", "").json();
         status["unseal_error"].as_str().map(String::from)
     });
@@ -119,7 +119,7 @@ fn resets_without_a_token_do_not_prevent_auto_unseal() {
     init(&mut cluster);
     restart_all(&mut cluster);
     let node = &cluster.nodes[0];
-    until("the node unseals itself despite the resets", 30, || {
+    poll_until("the node unseals itself despite the resets", 30, || {
         node.http("PUT", "sys/unseal", "", &json!({ "reset": true }));
         is_open(node).then_some(())
     });
@@ -147,7 +147,9 @@ fn a_cluster_migrates_from_auto_unseal_to_shares_and_back() {
     rewrite(&cluster, &disabled, SEAL);
     restart_all(&mut cluster);
     // The node learns the last committed seal from another node.
-    until("the change is known", 30, || (seal_of(&cluster.nodes[0]) == ("static".into(), true, true)).then_some(()));
+    poll_until("the change is known", 30, || {
+        (seal_of(&cluster.nodes[0]) == ("static".into(), true, true)).then_some(())
+    });
     // Enter the shares on one node. The others unseal themselves after the migration is committed.
     give(&cluster, 0);
     cluster.nodes.iter().for_each(|node| opened_by(node, "static"));

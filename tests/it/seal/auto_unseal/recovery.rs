@@ -10,9 +10,9 @@ use holdfast::seal::auto::AutoSeal;
 use serde_json::{Value, json};
 
 use super::{SEAL, all_open, azure, init, is_open, restart_all, started};
-use crate::support::cloud::Desk;
-use crate::support::node::tree;
-use crate::support::{Cluster, Node, assert_has, until};
+use crate::support::cloud::MockState;
+use crate::support::node::list_tree;
+use crate::support::{Cluster, Node, assert_contains_all, poll_until};
 
 #[test]
 fn recovery_keys_create_a_root_token() {
@@ -26,11 +26,12 @@ fn recovery_keys_create_a_root_token() {
     assert_eq!(begun["required"], 2);
     let give = |share: &str| bao.run(&format!("operator generate-root -nonce={nonce} -format=json {share}"));
     assert_eq!(give(&cluster.shares[0]).json()["progress"], 1);
-    assert_has(give(&cluster.shares[0]).fails(2), &["given key has already been provided"]);
+    assert_contains_all(give(&cluster.shares[0]).expect_failure(2), &["given key has already been provided"]);
     let done = give(&cluster.shares[2]).json();
     assert_eq!(done["complete"], true, "{done}");
     let encoded = text(&done, "encoded_token");
-    let token = bao.run(&format!("operator generate-root -decode={encoded} -otp={otp}")).ok().trim().to_string();
+    let token =
+        bao.run(&format!("operator generate-root -decode={encoded} -otp={otp}")).expect_success().trim().to_string();
     let own = cluster.nodes[0].get("auth/token/lookup-self", &token).ok();
     assert_eq!(own["data"]["policies"], json!(["root"]));
 
@@ -45,7 +46,7 @@ fn recovery_keys_create_a_root_token() {
     let token = text(&node.http("PUT", "sys/decode-token", "", &decoded).ok()["data"], "token");
     assert_eq!((token.len(), node.get("auth/token/lookup-self", &token).status), (28, 200));
     let refused = node.http("PUT", "sys/generate-root/attempt", "", &json!({ "otp": &otp[1..] }));
-    assert_eq!(refused.status, 400, "{}", refused.shown());
+    assert_eq!(refused.status, 400, "{}", refused.status_and_body());
 }
 
 /// Vault and its clients have a path of their own for the backup of recovery keys.
@@ -83,8 +84,8 @@ fn a_token_with_sudo_creates_the_first_recovery_keys() {
     let node = &cluster.nodes[0];
     let wanted = json!({ "secret_shares": 3, "secret_threshold": 2 });
     let refused = node.http("PUT", "sys/rekey-recovery-key/init", "", &wanted);
-    assert_eq!(refused.status, 400, "{}", refused.shown());
-    assert_has(&refused.text(), &["has no recovery keys yet"]);
+    assert_eq!(refused.status, 400, "{}", refused.status_and_body());
+    assert_contains_all(&refused.text(), &["has no recovery keys yet"]);
     let policy = json!({ "policy": "path \"sys/rotate/*\" { capabilities = [\"update\"] }" });
     node.http("PUT", "sys/policies/acl/rotates", &cluster.root, &policy).ok();
     let token = node.http("PUT", "auth/token/create", &cluster.root, &json!({ "policies": ["rotates"] })).ok();
@@ -99,7 +100,7 @@ fn a_token_with_sudo_creates_the_first_recovery_keys() {
     node.http("PUT", "sys/seal", &cluster.root, &Value::Null);
     restart_all(&mut cluster);
     let node = &cluster.nodes[0];
-    until("it waits for the keys", 30, || {
+    poll_until("it waits for the keys", 30, || {
         let status = node.get("sys/seal-status", "").json();
         status["unseal_error"].as_str().is_some_and(|text| text.contains("enter the recovery keys")).then_some(())
     });
@@ -115,13 +116,13 @@ fn a_restored_snapshot_unseals_with_the_same_kms() {
     init(&mut new);
     assert!(old.put(0, "app", "kept"));
     let file = old.folder.path().join("snapshot");
-    old.bao(0).run(&format!("operator raft snapshot save {}", file.display())).ok();
-    new.bao(0).run(&format!("operator raft snapshot restore -force {}", file.display())).ok();
+    old.bao(0).run(&format!("operator raft snapshot save {}", file.display())).expect_success();
+    new.bao(0).run(&format!("operator raft snapshot restore -force {}", file.display())).expect_success();
     new.root.clone_from(&old.root);
-    until("the data is there", 30, || (new.read(0, "app").as_deref() == Some("kept")).then_some(()));
+    poll_until("the data is there", 30, || (new.read(0, "app").as_deref() == Some("kept")).then_some(()));
     restart_all(&mut new);
     all_open(&new);
-    until("the data is there", 30, || (new.read(0, "app").as_deref() == Some("kept")).then_some(()));
+    poll_until("the data is there", 30, || (new.read(0, "app").as_deref() == Some("kept")).then_some(()));
 }
 
 /// Replaces the recovery keys without a token, and returns the new ones.
@@ -139,9 +140,9 @@ fn replaced(cluster: &Cluster) -> Vec<String> {
 }
 
 /// Enters keys on a node that was sealed with sys/seal. Returns its last answer.
-fn lift(node: &Node, keys: &[String]) -> crate::support::Answer {
+fn lift(node: &Node, keys: &[String]) -> crate::support::HttpResponse {
     let give = |_, key: &String| node.http("PUT", "sys/unseal", "", &json!({ "key": key }));
-    keys.iter().fold(crate::support::Answer::default(), give)
+    keys.iter().fold(crate::support::HttpResponse::default(), give)
 }
 
 #[test]
@@ -156,29 +157,29 @@ fn recovery_keys_work_without_the_kms_and_no_key_is_in_plain_text() {
 
     // The cluster was sealed with sys/seal, and the KMS is down. The node refuses the old recovery keys at once,
     // accepts the new ones, and then waits for the KMS.
-    desk.fail(Some((503, json!({ "error": { "code": "Unavailable", "message": "later" } }))));
+    desk.set_failure(Some((503, json!({ "error": { "code": "Unavailable", "message": "later" } }))));
     cluster.nodes[0].http("PUT", "sys/seal", &cluster.root, &Value::Null);
-    until("it is sealed", 20, || (!is_open(&cluster.nodes[0])).then_some(()));
+    poll_until("it is sealed", 20, || (!is_open(&cluster.nodes[0])).then_some(()));
     restart_all(&mut cluster);
-    until("it leads", 20, || {
+    poll_until("it leads", 20, || {
         let status = cluster.nodes[0].get("sys/seal-status", "").json();
         status["unseal_error"].as_str().is_some_and(|text| text.contains("enter the recovery keys")).then_some(())
     });
     let refused = lift(&cluster.nodes[0], &old[..2]);
-    assert_eq!(refused.status, 400, "{}", refused.shown());
-    assert_has(&refused.text(), &["a share is mistyped, replaced by a rekey, or of another cluster"]);
+    assert_eq!(refused.status, 400, "{}", refused.status_and_body());
+    assert_contains_all(&refused.text(), &["a share is mistyped, replaced by a rekey, or of another cluster"]);
     let given = lift(&cluster.nodes[0], &cluster.shares).ok();
     assert_eq!((&given["sealed"], &given["pending"]), (&json!(true), &json!(true)), "{given}");
-    until("the node waits for the KMS", 30, || {
+    poll_until("the node waits for the KMS", 30, || {
         let status = cluster.nodes[0].get("sys/seal-status", "").json();
         status["unseal_error"].as_str().is_some_and(|text| text.contains("later")).then_some(())
     });
-    desk.fail(None);
+    desk.set_failure(None);
     all_open(&cluster);
     // A test of the seals fails too, and the log reports it.
-    desk.fail(Some((403, json!({ "error": { "code": "Forbidden", "message": "no" } }))));
+    desk.set_failure(Some((403, json!({ "error": { "code": "Forbidden", "message": "no" } }))));
     cluster.nodes[0].signal(rustix::process::Signal::HUP);
-    until("the failure is known", 30, || {
+    poll_until("the failure is known", 30, || {
         (cluster.nodes[0].get("sys/seal-backend-status", "").json()["healthy"] == false).then_some(())
     });
     let told = [
@@ -188,7 +189,7 @@ fn recovery_keys_work_without_the_kms_and_no_key_is_in_plain_text() {
     ];
     cluster.nodes[0].terminate();
 
-    let files: Vec<(String, Vec<u8>)> = tree(&cluster.nodes[0].folder)
+    let files: Vec<(String, Vec<u8>)> = list_tree(&cluster.nodes[0].folder)
         .into_iter()
         .filter(|path| path.is_file())
         .map(|path| {
@@ -215,12 +216,12 @@ fn recovery_keys_work_without_the_kms_and_no_key_is_in_plain_text() {
             }
         }
     }
-    desk.all_were_right();
+    desk.assert_requests_valid();
 }
 
 /// Returns the seal key, as the KMS received it, and the root key that it decrypts, as the cluster's log has it.
-fn keys_in(files: &[(String, Vec<u8>)], desk: &Desk) -> (Vec<u8>, Vec<u8>) {
-    for seen in desk.seen() {
+fn keys_in(files: &[(String, Vec<u8>)], desk: &MockState) -> (Vec<u8>, Vec<u8>) {
+    for seen in desk.plaintexts() {
         let key = SealKey::from_slice(&seen).expect("32 bytes");
         let check_key = key.check_key();
         for (_, bytes) in files {

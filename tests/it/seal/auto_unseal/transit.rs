@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 use super::{SEAL, all_open, failing_init, init, restart_all, started};
 use crate::support::cloud::{Relay, TransitServer};
 use crate::support::ports::Ports;
-use crate::support::{assert_has, bao, call, until};
+use crate::support::{assert_contains_all, bao, call, poll_until};
 
 fn stanza(address: &str, token: &str, key: &str) -> String {
     format!(
@@ -21,8 +21,8 @@ fn the_transit_engine_unseals_and_nodes_wait_during_its_outage() {
     let (mut ports, folder) = (Ports::reserve(), tempfile::tempdir().expect("a folder"));
     let server = TransitServer::start(&mut ports, folder.path());
     let relay = Relay::start(ports.next(), server.port);
-    server.ask("POST", "transit/keys/unseal", &json!({})).ok();
-    let token = server.token_for("unseal");
+    server.call("POST", "transit/keys/unseal", &json!({})).ok();
+    let token = server.create_seal_token("unseal");
     let mut cluster = started(3, &stanza(&relay.address(), &token, "unseal"), &[]);
     init(&mut cluster);
     assert!(cluster.put(0, "app", "kept"));
@@ -32,37 +32,40 @@ fn the_transit_engine_unseals_and_nodes_wait_during_its_outage() {
     relay.cut();
     restart_all(&mut cluster);
     for node in &cluster.nodes {
-        let status = until("the node reports why it is sealed", 30, || {
+        let status = poll_until("the node reports why it is sealed", 30, || {
             let status = node.get("sys/seal-status", "").json();
             status["unseal_error"].is_string().then_some(status)
         });
         assert_eq!((&status["unseal_remedy"], node.health()), (&json!("passing"), 503), "{status}");
     }
-    relay.mend();
+    relay.reconnect();
     all_open(&cluster);
 
     // After a rotation, the nodes soon wrap with the new version, so that the old one can be deleted.
-    server.ask("POST", "transit/keys/unseal/rotate", &Value::Null);
+    server.call("POST", "transit/keys/unseal/rotate", &Value::Null);
     let active = cluster.active_index();
     cluster.nodes[active].signal(rustix::process::Signal::HUP);
-    until("the new version wraps", 60, || {
+    poll_until("the new version wraps", 60, || {
         let status = cluster.nodes[active].get("sys/seal-backend-status", "").json();
         (status["backends"][0]["key_id"] == "transit/unseal:v2").then_some(())
     });
-    server.ask("POST", "transit/keys/unseal/config", &json!({ "min_decryption_version": 2 })).ok();
+    server.call("POST", "transit/keys/unseal/config", &json!({ "min_decryption_version": 2 })).ok();
     restart_all(&mut cluster);
     all_open(&cluster);
-    until("the data is there", 20, || (cluster.read(1, "app").as_deref() == Some("kept")).then_some(()));
+    poll_until("the data is there", 20, || (cluster.read(1, "app").as_deref() == Some("kept")).then_some(()));
 
     // The token is revoked, so an operator must configure another one.
-    server.ask("POST", "auth/token/revoke", &json!({ "token": token })).ok();
+    server.call("POST", "auth/token/revoke", &json!({ "token": token })).ok();
     cluster.nodes[active].kill();
     cluster.nodes[active].start();
-    let status = until("the node reports why it is sealed", 30, || {
+    let status = poll_until("the node reports why it is sealed", 30, || {
         let status = cluster.nodes[active].get("sys/seal-status", "").json();
         status["unseal_error"].is_string().then_some(status)
     });
-    assert_has(status["unseal_error"].as_str().unwrap_or_default(), &["permission denied", "its token has expired"]);
+    assert_contains_all(
+        status["unseal_error"].as_str().unwrap_or_default(),
+        &["permission denied", "its token has expired"],
+    );
     assert_eq!(status["unseal_remedy"], "person");
 }
 
@@ -71,12 +74,15 @@ fn a_mistyped_name_creates_no_key() {
     needs!("bao");
     let (mut ports, folder) = (Ports::reserve(), tempfile::tempdir().expect("a folder"));
     let server = TransitServer::start(&mut ports, folder.path());
-    server.ask("POST", "transit/keys/unseal", &json!({})).ok();
+    server.call("POST", "transit/keys/unseal", &json!({})).ok();
     // Use the root token, which is allowed to create keys.
     let cluster = started(1, &stanza(&format!("http://127.0.0.1:{}", server.port), &server.root, "unseall"), &[]);
     let said = failing_init(&cluster.nodes[0]);
-    assert_has(&said, &["400 ", "transit/unseall", "there is no key with this name", "key_name and mount_path"]);
-    assert_eq!(server.ask("LIST", "transit/keys", &Value::Null).ok()["data"]["keys"], json!(["unseal"]));
+    assert_contains_all(
+        &said,
+        &["400 ", "transit/unseall", "there is no key with this name", "key_name and mount_path"],
+    );
+    assert_eq!(server.call("LIST", "transit/keys", &Value::Null).ok()["data"]["keys"], json!(["unseal"]));
 }
 
 #[test]
@@ -96,7 +102,7 @@ fn openbaos_static_seal_stanza_works_here() {
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     let mut peer = command.spawn().expect("the peer starts");
     let wanted = json!({ "recovery_shares": 3, "recovery_threshold": 2 }).to_string();
-    let theirs = until("the peer is initialised", 60, || {
+    let theirs = poll_until("the peer is initialised", 60, || {
         call(port, "PUT", "sys/init", &[], wanted.as_bytes()).ok().filter(|answer| answer.status == 200)
     });
     let _ = peer.kill();

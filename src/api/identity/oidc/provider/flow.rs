@@ -10,16 +10,16 @@ use serde_json::{Map, Value, json};
 use sha2::{Digest, Sha256};
 
 use crate::api::endpoint::EndpointContext;
-use crate::api::identity::oidc::keys::key_to_sign;
+use crate::api::identity::oidc::keys::load_signing_key;
 use crate::api::identity::oidc::provider::{
-    Client, OPENID, Provider, SCOPES, Scope, bare, client_of, find_provider, is_assigned, issuer_of, read_record,
-    record,
+    Client, OPENID, Provider, SCOPES, Scope, bare_response, client_by_id, find_provider, is_assigned, provider_issuer,
+    read_record, record,
 };
-use crate::api::identity::oidc::tokens::claims_of;
+use crate::api::identity::oidc::tokens::verified_claims;
 use crate::api::identity::oidc::{template, tokens};
 use crate::api::identity::optional_text;
 use crate::backend::MountTxn;
-use crate::backend::redirect_uri::is_same_place;
+use crate::backend::redirect_uri::matches_redirect_uri;
 use crate::core::Core;
 use crate::identity::resolve::Identity;
 use crate::logical::{Error, Response};
@@ -37,7 +37,7 @@ const SWEPT: usize = 10;
 
 /// Record of a code: what the user has granted to a client. The code itself is not stored.
 #[derive(Serialize, Deserialize)]
-struct Grant {
+struct CodeGrant {
     provider: String,
     client_id: String,
     redirect_uri: String,
@@ -53,48 +53,48 @@ struct Grant {
 }
 
 /// Error of the flow.
-enum Failure {
+enum FlowError {
     /// An OAuth error: HTTP status, code and description.
     Refused(u16, &'static str, String),
     /// Any other error, in the usual format of the API.
     Other(Error),
 }
 
-impl From<Error> for Failure {
-    fn from(error: Error) -> Failure {
-        Failure::Other(error)
+impl From<Error> for FlowError {
+    fn from(error: Error) -> FlowError {
+        FlowError::Other(error)
     }
 }
 
-type Outcome<T> = std::result::Result<T, Failure>;
+type FlowResult<T> = std::result::Result<T, FlowError>;
 
-fn refused(code: &'static str, text: impl Into<String>) -> Failure {
-    Failure::Refused(400, code, text.into())
+fn oauth_error(code: &'static str, text: impl Into<String>) -> FlowError {
+    FlowError::Refused(400, code, text.into())
 }
 
 /// Returns the error for a client that is not authenticated or not allowed.
-fn stranger(text: &str) -> Failure {
-    Failure::Refused(401, "invalid_client", text.into())
+fn invalid_client(text: &str) -> FlowError {
+    FlowError::Refused(401, "invalid_client", text.into())
 }
 
 /// Returns the error for an invalid access token.
-fn no_token(text: &str) -> Failure {
-    Failure::Refused(401, "invalid_token", text.into())
+fn invalid_access_token(text: &str) -> FlowError {
+    FlowError::Refused(401, "invalid_token", text.into())
 }
 
 /// Returns the answer to the client. An OAuth error is a normal answer, so that the transaction is committed: a used
 /// code stays used. The answer contains the `state` of the request.
-fn answer(outcome: Outcome<Value>, state: Option<String>) -> crate::logical::Result<Response> {
+fn build_response(outcome: FlowResult<Value>, state: Option<String>) -> crate::logical::Result<Response> {
     let (status, code, text) = match outcome {
-        Ok(body) => return Ok(bare(body)),
-        Err(Failure::Other(error)) => return Err(error),
-        Err(Failure::Refused(status, code, text)) => (status, code, text),
+        Ok(body) => return Ok(bare_response(body)),
+        Err(FlowError::Other(error)) => return Err(error),
+        Err(FlowError::Refused(status, code, text)) => (status, code, text),
     };
     let mut body = json!({ "error": code, "error_description": text });
     if let Some(state) = state {
         body["state"] = state.into();
     }
-    let mut response = bare(body);
+    let mut response = bare_response(body);
     if let Some(raw) = &mut response.raw {
         raw.status = status;
     }
@@ -106,33 +106,33 @@ fn answer(outcome: Outcome<Value>, state: Option<String>) -> crate::logical::Res
 }
 
 /// Returns the place of a code's record.
-fn place_of(code: &str) -> String {
+fn hash_code(code: &str) -> String {
     hex::encode(Sha256::digest(code))
 }
 
-fn ends_key(until: UnixTime, place: &str) -> String {
+fn expiry_index_key(until: UnixTime, place: &str) -> String {
     format!("{ENDS}{:012}.{place}", until.seconds())
 }
 
 /// Returns whether the challenge was made from the verifier (RFC 7636, section 4.6).
-fn fits(challenge: &str, is_hashed: bool, verifier: &str) -> bool {
+fn matches_pkce_challenge(challenge: &str, is_hashed: bool, verifier: &str) -> bool {
     let made = match is_hashed {
         true => URL_SAFE_NO_PAD.encode(Sha256::digest(verifier)),
         false => verifier.to_string(),
     };
-    Secret::from(made.as_str()).same(challenge.as_bytes())
+    Secret::from(made.as_str()).constant_time_eq(challenge.as_bytes())
 }
 
 /// Returns a code, with which a client can get the caller's identity.
 pub(super) async fn authorize(core: &Core, context: &mut EndpointContext<'_>) -> crate::logical::Result<Response> {
     let outcome = grant_code(core, context).await;
-    answer(outcome, optional_text(context, "state")?)
+    build_response(outcome, optional_text(context, "state")?)
 }
 
 /// Exchanges a code for tokens.
-pub(super) async fn exchange(core: &Core, context: &mut EndpointContext<'_>) -> crate::logical::Result<Response> {
+pub(super) async fn exchange_code(core: &Core, context: &mut EndpointContext<'_>) -> crate::logical::Result<Response> {
     let outcome = tokens_for_code(core, context).await;
-    let mut response = answer(outcome, None)?;
+    let mut response = build_response(outcome, None)?;
     // Required by RFC 6749, section 5.1.
     response.headers.push(("Pragma", "no-cache".into()));
     Ok(response)
@@ -141,38 +141,38 @@ pub(super) async fn exchange(core: &Core, context: &mut EndpointContext<'_>) -> 
 /// Returns the claims about the user that the client may know.
 pub(super) async fn userinfo(core: &Core, context: &mut EndpointContext<'_>) -> crate::logical::Result<Response> {
     let outcome = claims_for_token(core, context).await;
-    answer(outcome, None)
+    build_response(outcome, None)
 }
 
-async fn known_provider(context: &mut EndpointContext<'_>) -> Outcome<Provider> {
+async fn require_provider(context: &mut EndpointContext<'_>) -> FlowResult<Provider> {
     let provider = find_provider(context, context.param()).await?;
-    provider.ok_or_else(|| refused("invalid_request", format!("there is no provider {:?}", context.param())))
+    provider.ok_or_else(|| oauth_error("invalid_request", format!("there is no provider {:?}", context.param())))
 }
 
-async fn grant_code(core: &Core, context: &mut EndpointContext<'_>) -> Outcome<Value> {
+async fn grant_code(core: &Core, context: &mut EndpointContext<'_>) -> FlowResult<Value> {
     let request = context.request;
     let text = |field: &str| request.text(field).map(Option::unwrap_or_default);
-    let provider = known_provider(context).await?;
-    let client = client_of(context, &text("client_id")?).await?;
-    let client = client.ok_or_else(|| refused("invalid_client_id", "there is no client with this client_id"))?;
+    let provider = require_provider(context).await?;
+    let client = client_by_id(context, &text("client_id")?).await?;
+    let client = client.ok_or_else(|| oauth_error("invalid_client_id", "there is no client with this client_id"))?;
     let redirect_uri = text("redirect_uri")?;
-    if !client.redirect_uris.iter().any(|allowed| is_same_place(allowed, &redirect_uri)) {
-        return Err(refused("invalid_redirect_uri", "the redirect_uri is not one of the client's"));
+    if !client.redirect_uris.iter().any(|allowed| matches_redirect_uri(allowed, &redirect_uri)) {
+        return Err(oauth_error("invalid_redirect_uri", "the redirect_uri is not one of the client's"));
     }
     if !provider.allows(&client.id) {
-        return Err(refused("unauthorized_client", "the client may not use this provider"));
+        return Err(oauth_error("unauthorized_client", "the client may not use this provider"));
     }
     if text("response_type")? != "code" {
-        return Err(refused("unsupported_response_type", "the only response_type is code"));
+        return Err(oauth_error("unsupported_response_type", "the only response_type is code"));
     }
     for (field, code) in [("request", "request_not_supported"), ("request_uri", "request_uri_not_supported")] {
         if !text(field)?.is_empty() {
-            return Err(refused(code, format!("the parameter {field} is not supported")));
+            return Err(oauth_error(code, format!("the parameter {field} is not supported")));
         }
     }
     let asked = text("scope")?;
     if !asked.split_whitespace().any(|scope| scope == OPENID) {
-        return Err(refused("invalid_request", "the scope openid is missing"));
+        return Err(oauth_error("invalid_request", "the scope openid is missing"));
     }
     // Ignores scopes that the provider does not support, as the standard requires.
     let mut scopes: Vec<String> = asked.split_whitespace().map(String::from).collect();
@@ -181,30 +181,30 @@ async fn grant_code(core: &Core, context: &mut EndpointContext<'_>) -> Outcome<V
     scopes.dedup();
     let (challenge, method) = (text("code_challenge")?, text("code_challenge_method")?);
     if challenge.is_empty() && client.is_public {
-        return Err(refused("invalid_request", "a public client needs a code_challenge"));
+        return Err(oauth_error("invalid_request", "a public client needs a code_challenge"));
     }
     if !challenge.is_empty() && !(43..=128).contains(&challenge.len()) {
-        return Err(refused("invalid_request", "a code_challenge has 43 to 128 characters"));
+        return Err(oauth_error("invalid_request", "a code_challenge has 43 to 128 characters"));
     }
     if !["", "plain", "S256"].contains(&method.as_str()) {
-        return Err(refused("invalid_request", "the code_challenge_method must be S256 or plain"));
+        return Err(oauth_error("invalid_request", "the code_challenge_method must be S256 or plain"));
     }
     let caller = context.authorized.caller()?;
     let (identity, login) = (&caller.identity, caller.entry.created);
     let Some(entity) = identity.entity.as_ref().map(|entity| entity.record.id.clone()) else {
-        return Err(refused("access_denied", "the token has no entity: log in with an auth method"));
+        return Err(oauth_error("access_denied", "the token has no entity: log in with an auth method"));
     };
     if !is_assigned(context, &client, identity).await? {
-        return Err(refused("access_denied", "no assignment of the client includes the caller"));
+        return Err(oauth_error("access_denied", "no assignment of the client includes the caller"));
     }
     let longest = request.integer("max_age")?.and_then(|seconds| u64::try_from(seconds).ok());
     if longest.is_some_and(|seconds| context.now.since(login) > Duration::from_secs(seconds)) {
-        return Err(refused("max_age_violation", "the caller's login is too long ago"));
+        return Err(oauth_error("max_age_violation", "the caller's login is too long ago"));
     }
     // If several scopes set the same claim, the user gets the error now, instead of the client later.
     claims_of_scopes(context, &scopes, identity).await?;
     let (code, until) = (core.runtime.entropy.base62(32), context.now.plus(PATIENCE));
-    let grant = Grant {
+    let grant = CodeGrant {
         provider: context.param().to_string(),
         client_id: client.id,
         redirect_uri,
@@ -225,48 +225,48 @@ async fn grant_code(core: &Core, context: &mut EndpointContext<'_>) -> Outcome<V
             data.delete(&format!("{ENDS}{name}"));
         }
     }
-    let place = place_of(&code);
+    let place = hash_code(&code);
     record::put(&mut data, &format!("{CODES}{place}"), &grant);
-    data.put(&ends_key(until, &place), b"");
+    data.put(&expiry_index_key(until, &place), b"");
     Ok(json!({ "code": code, "state": text("state")? }))
 }
 
 /// Returns the client of the request after a check of its secret, if it has one.
-async fn proven_client(context: &mut EndpointContext<'_>, provider: &Provider) -> Outcome<Client> {
+async fn authenticate_client(context: &mut EndpointContext<'_>, provider: &Provider) -> FlowResult<Client> {
     let id = context.request.text("client_id")?.unwrap_or_default();
     let secret = context.request.text("client_secret")?.unwrap_or_default();
-    let client = client_of(context, &id).await?.filter(|client| {
+    let client = client_by_id(context, &id).await?.filter(|client| {
         client.is_public && secret.is_empty()
-            || !client.is_public && Secret::from(client.secret.as_str()).same(secret.as_bytes())
+            || !client.is_public && Secret::from(client.secret.as_str()).constant_time_eq(secret.as_bytes())
     });
-    let client = client.ok_or_else(|| stranger("no client has this client_id and client_secret"))?;
+    let client = client.ok_or_else(|| invalid_client("no client has this client_id and client_secret"))?;
     match provider.allows(&client.id) {
         true => Ok(client),
-        false => Err(stranger("the client may not use this provider")),
+        false => Err(invalid_client("the client may not use this provider")),
     }
 }
 
-async fn tokens_for_code(core: &Core, context: &mut EndpointContext<'_>) -> Outcome<Value> {
+async fn tokens_for_code(core: &Core, context: &mut EndpointContext<'_>) -> FlowResult<Value> {
     let request = context.request;
     let text = |field: &str| request.text(field).map(Option::unwrap_or_default);
-    let provider = known_provider(context).await?;
-    let client = proven_client(context, &provider).await?;
+    let provider = require_provider(context).await?;
+    let client = authenticate_client(context, &provider).await?;
     if text("grant_type")? != "authorization_code" {
-        return Err(refused("unsupported_grant_type", "the only grant_type is authorization_code"));
+        return Err(oauth_error("unsupported_grant_type", "the only grant_type is authorization_code"));
     }
     let code = text("code")?;
     if code.is_empty() {
-        return Err(refused("invalid_request", "the code is missing"));
+        return Err(oauth_error("invalid_request", "the code is missing"));
     }
-    let no_grant = |text: &str| refused("invalid_grant", text);
-    let place = place_of(&code);
-    let found: Option<Grant> = read_record(context, CODES, &place).await?;
+    let no_grant = |text: &str| oauth_error("invalid_grant", text);
+    let place = hash_code(&code);
+    let found: Option<CodeGrant> = read_record(context, CODES, &place).await?;
     // A code for another client is not deleted: only that client can use it.
     let grant = found.filter(|grant| grant.client_id == client.id && grant.provider == context.param());
     let grant = grant.ok_or_else(|| no_grant("the code is unknown or was already used"))?;
     let mut data = context.mount_view();
     data.delete(&format!("{CODES}{place}"));
-    data.delete(&ends_key(grant.until, &place));
+    data.delete(&expiry_index_key(grant.until, &place));
     if grant.until <= context.now {
         return Err(no_grant("the code has expired"));
     }
@@ -275,19 +275,19 @@ async fn tokens_for_code(core: &Core, context: &mut EndpointContext<'_>) -> Outc
     }
     let verifier = text("code_verifier")?;
     if grant.challenge.is_empty() != verifier.is_empty()
-        || !verifier.is_empty() && !fits(&grant.challenge, grant.is_hashed, &verifier)
+        || !verifier.is_empty() && !matches_pkce_challenge(&grant.challenge, grant.is_hashed, &verifier)
     {
         return Err(no_grant("the code_verifier does not match the code_challenge"));
     }
-    let identity = core.access.entities.identity_now(context.unsealed, context.txn, &grant.entity).await?;
+    let identity = core.access.entities.load_identity(context.unsealed, context.txn, &grant.entity).await?;
     let identity = identity.ok_or_else(|| no_grant("the user's entity is disabled or deleted"))?;
     if !is_assigned(context, &client, &identity).await? {
         return Err(no_grant("no assignment of the client includes the user"));
     }
-    let key = key_to_sign(core, context, &client.key).await?;
+    let key = load_signing_key(core, context, &client.key).await?;
     let key = key.filter(|key| key.allowed_client_ids.iter().any(|id| id == "*" || *id == client.id));
-    let key = key.ok_or_else(|| stranger("the client's key does not allow its client_id"))?;
-    let (issuer, now) = (issuer_of(core, context.param(), &provider), context.now.seconds());
+    let key = key.ok_or_else(|| invalid_client("the client's key does not allow its client_id"))?;
+    let (issuer, now) = (provider_issuer(core, context.param(), &provider), context.now.seconds());
     let subject = identity.entity.as_ref().map_or("", |entity| entity.record.id.as_str());
     let end = |ttl: Duration| now.saturating_add(i64::try_from(ttl.as_secs()).unwrap_or(i64::MAX));
     let mut claims = claims_of_scopes(context, &grant.scopes, &identity).await?;
@@ -316,32 +316,33 @@ async fn tokens_for_code(core: &Core, context: &mut EndpointContext<'_>) -> Outc
         ("exp".to_string(), json!(end(client.access_token_ttl))),
     ]);
     Ok(json!({
-        "access_token": tokens::signed(&key, &access)?,
+        "access_token": tokens::sign_claims(&key, &access)?,
         "expires_in": client.access_token_ttl.as_secs(),
-        "id_token": tokens::signed(&key, &claims)?,
+        "id_token": tokens::sign_claims(&key, &claims)?,
         "token_type": "Bearer",
     }))
 }
 
-async fn claims_for_token(core: &Core, context: &mut EndpointContext<'_>) -> Outcome<Value> {
-    let provider = known_provider(context).await?;
+async fn claims_for_token(core: &Core, context: &mut EndpointContext<'_>) -> FlowResult<Value> {
+    let provider = require_provider(context).await?;
     let request = context.request;
     let token = request.token.as_ref().map(Secret::danger_expose_text).unwrap_or_default();
-    let said = claims_of(context, token).await?.ok_or_else(|| no_token("this is not an access token"))?;
+    let said =
+        verified_claims(context, token).await?.ok_or_else(|| invalid_access_token("this is not an access token"))?;
     let text = |name: &str| said.get(name).and_then(Value::as_str).unwrap_or_default();
-    let issuer = issuer_of(core, context.param(), &provider);
+    let issuer = provider_issuer(core, context.param(), &provider);
     if text("iss") != issuer || text("aud") != format!("{issuer}/userinfo") {
-        return Err(no_token("the access token is not for this address"));
+        return Err(invalid_access_token("the access token is not for this address"));
     }
     if said.get("exp").and_then(Value::as_i64).is_none_or(|end| end <= context.now.seconds()) {
-        return Err(no_token("the access token has expired"));
+        return Err(invalid_access_token("the access token has expired"));
     }
-    let client = client_of(context, text("client_id")).await?.filter(|client| provider.allows(&client.id));
-    let client = client.ok_or_else(|| no_token("the client may no longer use this provider"))?;
-    let identity = core.access.entities.identity_now(context.unsealed, context.txn, text("sub")).await?;
-    let identity = identity.ok_or_else(|| no_token("the user's entity is disabled or deleted"))?;
+    let client = client_by_id(context, text("client_id")).await?.filter(|client| provider.allows(&client.id));
+    let client = client.ok_or_else(|| invalid_access_token("the client may no longer use this provider"))?;
+    let identity = core.access.entities.load_identity(context.unsealed, context.txn, text("sub")).await?;
+    let identity = identity.ok_or_else(|| invalid_access_token("the user's entity is disabled or deleted"))?;
     if !is_assigned(context, &client, &identity).await? {
-        return Err(no_token("no assignment of the client includes the user"));
+        return Err(invalid_access_token("no assignment of the client includes the user"));
     }
     let scopes: Vec<String> = text("scope").split_whitespace().map(String::from).collect();
     let mut claims = claims_of_scopes(context, &scopes, &identity).await?;
@@ -354,13 +355,13 @@ async fn claims_of_scopes(
     context: &mut EndpointContext<'_>,
     scopes: &[String],
     identity: &Identity,
-) -> Outcome<Map<String, Value>> {
+) -> FlowResult<Map<String, Value>> {
     let mut claims = Map::new();
     for name in scopes {
         let Some(scope) = read_record::<Scope>(context, SCOPES, name).await? else { continue };
-        for (claim, value) in template::claims(&scope.template, identity, context.now)? {
+        for (claim, value) in template::render_claims(&scope.template, identity, context.now)? {
             if claims.insert(claim.clone(), value).is_some() {
-                return Err(refused("invalid_scope", format!("several of the scopes set the claim {claim:?}")));
+                return Err(oauth_error("invalid_scope", format!("several of the scopes set the claim {claim:?}")));
             }
         }
     }
@@ -376,17 +377,21 @@ mod tests {
     fn a_verifier_matches_only_its_challenge() {
         let verifier = "dBjftJeZ4CVP-mB92K27uhbUJU1p1r_wW1gFWFOEjXk";
         let challenge = "E9Melhoa2OwvFrEMTJguCHaoeK1t8URWbuGJSstw-cM";
-        assert!(fits(challenge, true, verifier) && fits(verifier, false, verifier));
-        assert!(!fits(challenge, false, verifier) && !fits(challenge, true, "x") && !fits(verifier, true, verifier));
+        assert!(matches_pkce_challenge(challenge, true, verifier) && matches_pkce_challenge(verifier, false, verifier));
+        assert!(
+            !matches_pkce_challenge(challenge, false, verifier)
+                && !matches_pkce_challenge(challenge, true, "x")
+                && !matches_pkce_challenge(verifier, true, verifier)
+        );
     }
 
     #[test]
     fn refusals_are_those_of_oauth() {
-        let response = answer(Err(stranger("who?")), None).unwrap();
+        let response = build_response(Err(invalid_client("who?")), None).unwrap();
         let raw = response.raw.unwrap();
         let body: Value = serde_json::from_slice(&raw.body).unwrap();
         assert_eq!((raw.status, body), (401, json!({"error": "invalid_client", "error_description": "who?"})));
         assert_eq!(response.headers[0].0, "WWW-Authenticate");
-        assert!(answer(Err(Error::Conflict.into()), None).is_err());
+        assert!(build_response(Err(Error::Conflict.into()), None).is_err());
     }
 }

@@ -13,14 +13,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use crate::api::endpoint::EndpointContext;
-use crate::api::identity::oidc::keys::{find_key, key_or_default};
-use crate::api::identity::oidc::{DAY, checked_issuer, checked_names, template};
+use crate::api::identity::oidc::keys::{find_key, load_key_or_default};
+use crate::api::identity::oidc::{DAY, list_in_read_set, parse_issuer, template};
 use crate::api::identity::optional_text;
 use crate::backend::{MountTxn, json as record};
 use crate::core::Core;
 use crate::identity::resolve::Identity;
 use crate::logical::{Error, Response, Result};
-use crate::node::seal::bare;
+use crate::node::seal::bare_response;
 
 pub(crate) use routes::ENDPOINTS;
 
@@ -70,7 +70,7 @@ struct Client {
 }
 
 impl Client {
-    fn shown(&self) -> Value {
+    fn to_json(&self) -> Value {
         json!({
             "access_token_ttl": self.access_token_ttl.as_secs(),
             "assignments": self.assignments,
@@ -99,7 +99,7 @@ struct Scope {
 
 pub(super) async fn read_provider(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let provider = find_provider(context, context.param()).await?.ok_or(Error::Absent)?;
-    Ok(Response::data(shown_provider(core, context.param(), &provider)))
+    Ok(Response::data(provider_to_json(core, context.param(), &provider)))
 }
 
 pub(super) async fn delete_provider(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
@@ -110,12 +110,14 @@ pub(super) async fn delete_provider(_: &Core, context: &mut EndpointContext<'_>)
 }
 
 pub(super) async fn list_clients(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    listed(all_clients(context).await?.into_iter().map(|(name, client)| (name, client.shown())).collect())
+    build_list_response(
+        all_clients(context).await?.into_iter().map(|(name, client)| (name, client.to_json())).collect(),
+    )
 }
 
 pub(super) async fn read_client(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let client: Client = read_record(context, CLIENTS, context.param()).await?.ok_or(Error::Absent)?;
-    let mut shown = client.shown();
+    let mut shown = client.to_json();
     if !client.is_public {
         shown["client_secret"] = client.secret.into();
     }
@@ -142,15 +144,15 @@ pub(super) async fn read_assignment(_: &Core, context: &mut EndpointContext<'_>)
 }
 
 pub(super) async fn delete_assignment(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    expect_changeable(context)?;
+    check_not_builtin(context)?;
     let mut users = all_clients(context).await?;
     users.retain(|(_, client)| client.assignments.iter().any(|own| own == context.param()));
-    expect_unused("assignment", context.param(), "clients", users.into_iter().map(|(name, _)| name))?;
+    check_unused("assignment", context.param(), "clients", users.into_iter().map(|(name, _)| name))?;
     Ok(delete_record(context, ASSIGNMENTS))
 }
 
 /// Refuses changes of the built-in assignment.
-fn expect_changeable(context: &EndpointContext<'_>) -> Result<()> {
+fn check_not_builtin(context: &EndpointContext<'_>) -> Result<()> {
     match context.param() {
         EVERYBODY => Err(Error::invalid(format!("the assignment {EVERYBODY:?} cannot be changed"))),
         _ => Ok(()),
@@ -199,7 +201,7 @@ async fn find_assignment(context: &mut EndpointContext<'_>, name: &str) -> Resul
 /// Returns all clients with their names.
 async fn all_clients(context: &mut EndpointContext<'_>) -> Result<Vec<(String, Client)>> {
     let mut all = Vec::new();
-    for name in checked_names(context, CLIENTS).await? {
+    for name in list_in_read_set(context, CLIENTS).await? {
         if let Some(client) = read_record(context, CLIENTS, &name).await? {
             all.push((name, client));
         }
@@ -208,7 +210,7 @@ async fn all_clients(context: &mut EndpointContext<'_>) -> Result<Vec<(String, C
 }
 
 /// Returns the client with this id.
-async fn client_of(context: &mut EndpointContext<'_>, id: &str) -> Result<Option<Client>> {
+async fn client_by_id(context: &mut EndpointContext<'_>, id: &str) -> Result<Option<Client>> {
     match read_record::<String>(context, CLIENT_IDS, id).await? {
         Some(name) => read_record(context, CLIENTS, &name).await,
         None => Ok(None),
@@ -216,28 +218,28 @@ async fn client_of(context: &mut EndpointContext<'_>, id: &str) -> Result<Option
 }
 
 /// Refuses to delete a key that signs the tokens of a client.
-pub(super) async fn expect_key_unused(context: &mut EndpointContext<'_>) -> Result<()> {
+pub(super) async fn check_key_unused(context: &mut EndpointContext<'_>) -> Result<()> {
     let mut users = all_clients(context).await?;
     users.retain(|(_, client)| client.key == context.param());
-    expect_unused("key", context.param(), "clients", users.into_iter().map(|(name, _)| name))
+    check_unused("key", context.param(), "clients", users.into_iter().map(|(name, _)| name))
 }
 
 /// Returns the scheme and host at which applications reach the server.
-fn host_of(core: &Core, provider: &Provider) -> String {
+fn provider_host(core: &Core, provider: &Provider) -> String {
     match provider.issuer.is_empty() {
         true => core.settings.node.api_addr.trim_end_matches('/').to_string(),
         false => provider.issuer.clone(),
     }
 }
 
-fn issuer_of(core: &Core, name: &str, provider: &Provider) -> String {
-    format!("{}/v1/identity/oidc/provider/{name}", host_of(core, provider))
+fn provider_issuer(core: &Core, name: &str, provider: &Provider) -> String {
+    format!("{}/v1/identity/oidc/provider/{name}", provider_host(core, provider))
 }
 
-fn shown_provider(core: &Core, name: &str, provider: &Provider) -> Value {
+fn provider_to_json(core: &Core, name: &str, provider: &Provider) -> Value {
     json!({
         "allowed_client_ids": provider.allowed_client_ids,
-        "issuer": issuer_of(core, name, provider),
+        "issuer": provider_issuer(core, name, provider),
         "scopes_supported": provider.scopes_supported,
     })
 }
@@ -250,17 +252,17 @@ pub(super) async fn list_providers(core: &Core, context: &mut EndpointContext<'_
     for name in names {
         let Some(provider) = find_provider(context, &name).await? else { continue };
         if client.as_ref().is_none_or(|client| provider.allows(client)) {
-            let shown = shown_provider(core, &name, &provider);
+            let shown = provider_to_json(core, &name, &provider);
             info.insert(name, shown);
         }
     }
-    listed(info)
+    build_list_response(info)
 }
 
 pub(super) async fn write_provider(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let mut provider = find_provider(context, context.param()).await?.unwrap_or_default();
     if let Some(issuer) = context.request.text("issuer")? {
-        provider.issuer = checked_issuer(&issuer)?;
+        provider.issuer = parse_issuer(&issuer)?;
     }
     if let Some(ids) = context.request.list("allowed_client_ids")? {
         provider.allowed_client_ids = ids;
@@ -273,7 +275,7 @@ pub(super) async fn write_provider(_: &Core, context: &mut EndpointContext<'_>) 
     for name in &provider.scopes_supported {
         let scope: Option<Scope> = read_record(context, SCOPES, name).await?;
         let scope = scope.ok_or_else(|| Error::invalid(format!("scope {name:?} does not exist")))?;
-        twice.extend(template::names(&scope.template)?.into_iter().filter(|claim| !seen.insert(claim.clone())));
+        twice.extend(template::claim_names(&scope.template)?.into_iter().filter(|claim| !seen.insert(claim.clone())));
     }
     write_record(context, PROVIDERS, &provider);
     Ok(match twice.is_empty() {
@@ -330,7 +332,7 @@ pub(super) async fn write_client(core: &Core, context: &mut EndpointContext<'_>)
             *ttl = given;
         }
     }
-    let key = key_or_default(core, context, &client.key).await?;
+    let key = load_key_or_default(core, context, &client.key).await?;
     let key = key.ok_or_else(|| Error::invalid(format!("cannot find key {:?}", client.key)))?;
     if client.id_token_ttl > key.verification_ttl {
         return Err(Error::invalid(
@@ -344,7 +346,7 @@ pub(super) async fn write_client(core: &Core, context: &mut EndpointContext<'_>)
 }
 
 pub(super) async fn write_assignment(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
-    expect_changeable(context)?;
+    check_not_builtin(context)?;
     let mut assignment = find_assignment(context, context.param()).await?.unwrap_or_default();
     if let Some(ids) = context.request.list("entity_ids")? {
         assignment.entity_ids = ids;
@@ -362,7 +364,7 @@ pub(super) async fn write_scope(_: &Core, context: &mut EndpointContext<'_>) -> 
     }
     let mut scope: Scope = read_record(context, SCOPES, context.param()).await?.unwrap_or_default();
     if let Some(given) = context.request.text("template")? {
-        scope.template = template::read(&given)?;
+        scope.template = template::parse_template(&given)?;
     }
     if let Some(description) = context.request.text("description")? {
         scope.description = description;
@@ -373,27 +375,27 @@ pub(super) async fn write_scope(_: &Core, context: &mut EndpointContext<'_>) -> 
 
 pub(super) async fn delete_scope(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let mut users = Vec::new();
-    for name in checked_names(context, PROVIDERS).await? {
+    for name in list_in_read_set(context, PROVIDERS).await? {
         let provider = find_provider(context, &name).await?;
         if provider.is_some_and(|provider| provider.scopes_supported.iter().any(|own| own == context.param())) {
             users.push(name);
         }
     }
-    expect_unused("scope", context.param(), "providers", users)?;
+    check_unused("scope", context.param(), "providers", users)?;
     Ok(delete_record(context, SCOPES))
 }
 
-pub(super) async fn discovery(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+pub(super) async fn read_provider_discovery(core: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let provider = find_provider(context, context.param()).await?.ok_or(Error::Absent)?;
-    let (host, issuer) = (host_of(core, &provider), issuer_of(core, context.param(), &provider));
+    let (host, issuer) = (provider_host(core, &provider), provider_issuer(core, context.param(), &provider));
     let mut scopes = provider.scopes_supported;
     let mut claims = BTreeSet::from(["sub".to_string()]);
     for name in &scopes {
         let scope: Option<Scope> = read_record(context, SCOPES, name).await?;
-        claims.extend(template::names(&scope.unwrap_or_default().template)?);
+        claims.extend(template::claim_names(&scope.unwrap_or_default().template)?);
     }
     scopes.push(OPENID.into());
-    Ok(bare(json!({
+    Ok(bare_response(json!({
         "issuer": issuer,
         "jwks_uri": format!("{issuer}/.well-known/keys"),
         "authorization_endpoint": format!("{host}/ui/vault/identity/oidc/provider/{}/authorize", context.param()),
@@ -413,18 +415,18 @@ pub(super) async fn discovery(core: &Core, context: &mut EndpointContext<'_>) ->
 }
 
 /// Returns the public keys of all clients that may use the provider.
-pub(super) async fn keys_of_provider(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
+pub(super) async fn read_provider_keys(_: &Core, context: &mut EndpointContext<'_>) -> Result<Response> {
     let provider = find_provider(context, context.param()).await?.ok_or(Error::Absent)?;
-    let clients = all_clients(context).await?.into_iter().map(|(_, client)| client);
+    let load_clients = all_clients(context).await?.into_iter().map(|(_, client)| client);
     let names: BTreeSet<String> =
-        clients.filter(|client| provider.allows(&client.id)).map(|client| client.key).collect();
+        load_clients.filter(|client| provider.allows(&client.id)).map(|client| client.key).collect();
     let mut keys: Vec<Value> = Vec::new();
     for name in names {
         if let Some(key) = find_key(context, &name).await? {
-            keys.extend(key.public(context.now).cloned());
+            keys.extend(key.public_jwks(context.now).cloned());
         }
     }
-    Ok(bare(json!({ "keys": keys })))
+    Ok(bare_response(json!({ "keys": keys })))
 }
 
 /// Returns whether an assignment of the client includes the user.
@@ -443,7 +445,7 @@ async fn is_assigned(context: &mut EndpointContext<'_>, client: &Client, identit
 }
 
 /// Refuses to delete an object that others use.
-pub(super) fn expect_unused(what: &str, name: &str, by: &str, users: impl IntoIterator<Item = String>) -> Result<()> {
+pub(super) fn check_unused(what: &str, name: &str, by: &str, users: impl IntoIterator<Item = String>) -> Result<()> {
     let users = Vec::from_iter(users);
     match users.is_empty() {
         true => Ok(()),
@@ -455,7 +457,7 @@ pub(super) fn expect_unused(what: &str, name: &str, by: &str, users: impl IntoIt
 }
 
 /// Returns the answer to a list: the names, and the details of each object.
-fn listed(info: Map<String, Value>) -> Result<Response> {
+fn build_list_response(info: Map<String, Value>) -> Result<Response> {
     match info.is_empty() {
         true => Err(Error::Absent),
         false => Ok(Response::data(json!({ "keys": info.keys().collect::<Vec<_>>(), "key_info": info }))),

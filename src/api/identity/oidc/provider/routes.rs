@@ -3,44 +3,44 @@
 use crate::api::endpoint::{Endpoint, Serve, list, read, serve, update};
 use crate::api::identity::oidc::list_names;
 use crate::api::identity::oidc::provider::{
-    SCOPES, delete_assignment, delete_client, delete_provider, delete_scope, discovery, flow, keys_of_provider,
-    list_assignments, list_clients, list_providers, read_assignment, read_client, read_provider, read_scope,
-    write_assignment, write_client, write_provider, write_scope,
+    SCOPES, delete_assignment, delete_client, delete_provider, delete_scope, flow, list_assignments, list_clients,
+    list_providers, read_assignment, read_client, read_provider, read_provider_discovery, read_provider_keys,
+    read_scope, write_assignment, write_client, write_provider, write_scope,
 };
-use crate::api::identity::oidc::routes::{names, verbs};
+use crate::api::identity::oidc::routes::{crud_operations, list_operations};
 use crate::backend::fields;
-use crate::logical::endpoint::Served;
-use crate::logical::route::{Field, Kind};
+use crate::logical::endpoint::OperationHandler;
+use crate::logical::route::{Field, FieldKind};
 
 const PROVIDER_FIELDS: &[Field] = &[
     Field::new(
         "issuer",
-        Kind::Text,
+        FieldKind::Text,
         "Scheme and host at which applications reach this server; by default its api_addr.",
     ),
-    Field::new("allowed_client_ids", Kind::List, "Ids of the clients that may use the provider; `*` allows all."),
-    Field::new("scopes_supported", Kind::List, "Scopes that clients may request in addition to `openid`."),
+    Field::new("allowed_client_ids", FieldKind::List, "Ids of the clients that may use the provider; `*` allows all."),
+    Field::new("scopes_supported", FieldKind::List, "Scopes that clients may request in addition to `openid`."),
 ];
 const CLIENT_FIELDS: &[Field] = &[
     Field::new(
         "key",
-        Kind::Text,
+        FieldKind::Text,
         "Name of the key that signs the client's tokens; `default` by default. It cannot be changed later.",
     ),
     Field::new(
         "client_type",
-        Kind::Text,
+        FieldKind::Text,
         "`confidential` (the default), or `public` for a client that cannot keep a secret. It cannot be changed later.",
     )
     .one_of(&["confidential", "public"]),
-    Field::new("redirect_uris", Kind::List, "URIs to which users may be redirected after the login."),
+    Field::new("redirect_uris", FieldKind::List, "URIs to which users may be redirected after the login."),
     Field::new(
         "assignments",
-        Kind::List,
+        FieldKind::List,
         "Assignments that list the allowed users; `allow_all` allows every user. Without an assignment, no user can log in.",
     ),
-    Field::new("id_token_ttl", Kind::Duration, "TTL of the client's ID tokens; a day by default."),
-    Field::new("access_token_ttl", Kind::Duration, "TTL of the client's access tokens; a day by default."),
+    Field::new("id_token_ttl", FieldKind::Duration, "TTL of the client's ID tokens; a day by default."),
+    Field::new("access_token_ttl", FieldKind::Duration, "TTL of the client's access tokens; a day by default."),
 ];
 const CLIENT_SHOWN: &[Field] = &[
     CLIENT_FIELDS[0],
@@ -49,59 +49,66 @@ const CLIENT_SHOWN: &[Field] = &[
     CLIENT_FIELDS[3],
     CLIENT_FIELDS[4],
     CLIENT_FIELDS[5],
-    Field::new("client_id", Kind::Text, "Id of the client."),
-    Field::new("client_secret", Kind::Text, "Secret of the client; missing for a public client."),
+    Field::new("client_id", FieldKind::Text, "Id of the client."),
+    Field::new("client_secret", FieldKind::Text, "Secret of the client; missing for a public client."),
 ];
 const ASSIGNMENT_FIELDS: &[Field] = &[
-    Field::new("entity_ids", Kind::List, "Ids of the entities that may log in.").user_data(),
-    Field::new("group_ids", Kind::List, "Ids of the groups whose members may log in."),
+    Field::new("entity_ids", FieldKind::List, "Ids of the entities that may log in.").user_data(),
+    Field::new("group_ids", FieldKind::List, "Ids of the groups whose members may log in."),
 ];
 const SCOPE_FIELDS: &[Field] = &[
-    Field::new("template", Kind::Text, "Claims: JSON with placeholders such as `{{identity.entity.name}}`."),
-    Field::new("description", Kind::Text, "Description of the scope."),
+    Field::new("template", FieldKind::Text, "Claims: JSON with placeholders such as `{{identity.entity.name}}`."),
+    Field::new("description", FieldKind::Text, "Description of the scope."),
 ];
 const AUTHORIZE_FIELDS: &[Field] = &[
-    Field::new("client_id", Kind::Text, "Id of the client.").required(),
-    Field::new("redirect_uri", Kind::Text, "URI to which the user is redirected with the code.").required(),
-    Field::new("response_type", Kind::Text, "Must be `code`.").one_of(&["code"]).required(),
-    Field::new("scope", Kind::Text, "Requested scopes, separated by spaces. They must include `openid`.").required(),
-    Field::new("state", Kind::Text, "Text that is returned with the code."),
-    Field::new("nonce", Kind::Text, "Text that is returned in the ID token."),
-    Field::new("max_age", Kind::Integer, "Maximum time since the user's login, in seconds."),
-    Field::new("code_challenge", Kind::Text, "Code challenge of PKCE."),
-    Field::new("code_challenge_method", Kind::Text, "Method of the code challenge: `S256` or `plain` (the default).")
-        .one_of(&["S256", "plain"]),
-    Field::new("request", Kind::Text, "Refused with the error `request_not_supported`."),
-    Field::new("request_uri", Kind::Text, "Refused with the error `request_uri_not_supported`."),
+    Field::new("client_id", FieldKind::Text, "Id of the client.").required(),
+    Field::new("redirect_uri", FieldKind::Text, "URI to which the user is redirected with the code.").required(),
+    Field::new("response_type", FieldKind::Text, "Must be `code`.").one_of(&["code"]).required(),
+    Field::new("scope", FieldKind::Text, "Requested scopes, separated by spaces. They must include `openid`.")
+        .required(),
+    Field::new("state", FieldKind::Text, "Text that is returned with the code."),
+    Field::new("nonce", FieldKind::Text, "Text that is returned in the ID token."),
+    Field::new("max_age", FieldKind::Integer, "Maximum time since the user's login, in seconds."),
+    Field::new("code_challenge", FieldKind::Text, "Code challenge of PKCE."),
+    Field::new(
+        "code_challenge_method",
+        FieldKind::Text,
+        "Method of the code challenge: `S256` or `plain` (the default).",
+    )
+    .one_of(&["S256", "plain"]),
+    Field::new("request", FieldKind::Text, "Refused with the error `request_not_supported`."),
+    Field::new("request_uri", FieldKind::Text, "Refused with the error `request_uri_not_supported`."),
 ];
 const GRANTED: &[Field] = &[
-    Field::new("code", Kind::Text, "The code, which can be used once within five minutes."),
-    Field::new("state", Kind::Text, "The `state` of the request."),
+    Field::new("code", FieldKind::Text, "The code, which can be used once within five minutes."),
+    Field::new("state", FieldKind::Text, "The `state` of the request."),
 ];
 const TOKEN_FIELDS: &[Field] = &[
-    Field::new("grant_type", Kind::Text, "Must be `authorization_code`.").one_of(&["authorization_code"]).required(),
-    Field::new("code", Kind::Text, "The code from the authorization endpoint.").required().secret(),
-    Field::new("redirect_uri", Kind::Text, "The same `redirect_uri` as in the request for the code.").required(),
+    Field::new("grant_type", FieldKind::Text, "Must be `authorization_code`.")
+        .one_of(&["authorization_code"])
+        .required(),
+    Field::new("code", FieldKind::Text, "The code from the authorization endpoint.").required().secret(),
+    Field::new("redirect_uri", FieldKind::Text, "The same `redirect_uri` as in the request for the code.").required(),
     Field::new(
         "client_id",
-        Kind::Text,
+        FieldKind::Text,
         "Id of the client. It and the secret may also be in the header `Authorization: Basic`.",
     ),
-    Field::new("client_secret", Kind::Text, "Secret of the client.").secret(),
-    Field::new("code_verifier", Kind::Text, "Code verifier of PKCE.").secret(),
+    Field::new("client_secret", FieldKind::Text, "Secret of the client.").secret(),
+    Field::new("code_verifier", FieldKind::Text, "Code verifier of PKCE.").secret(),
 ];
 const TOKENS: &[Field] = &[
-    Field::new("id_token", Kind::Text, "ID token (JWT) with the identity of the user."),
-    Field::new("access_token", Kind::Text, "Access token for `userinfo`."),
-    Field::new("token_type", Kind::Text, "Always `Bearer`."),
-    Field::new("expires_in", Kind::Integer, "Seconds until the access token expires."),
+    Field::new("id_token", FieldKind::Text, "ID token (JWT) with the identity of the user."),
+    Field::new("access_token", FieldKind::Text, "Access token for `userinfo`."),
+    Field::new("token_type", FieldKind::Text, "Always `Bearer`."),
+    Field::new("expires_in", FieldKind::Integer, "Seconds until the access token expires."),
 ];
-const CLAIMS: &[Field] = &[Field::new("*", Kind::Any, "Claims of the scopes, and `sub`, the id of the entity.")];
-const ANY: &[Field] = &[Field::new("*", Kind::Any, "The fields of OpenID Connect Discovery.")];
+const CLAIMS: &[Field] = &[Field::new("*", FieldKind::Any, "Claims of the scopes, and `sub`, the id of the entity.")];
+const ANY: &[Field] = &[Field::new("*", FieldKind::Any, "The fields of OpenID Connect Discovery.")];
 
-const INFO: Field = Field::new("key_info", Kind::Any, "Details of each object by name.");
+const INFO: Field = Field::new("key_info", FieldKind::Any, "Details of each object by name.");
 
-const fn names_with_info(serve: Serve) -> [Served<Serve>; 1] {
+const fn list_info_operations(serve: Serve) -> [OperationHandler<Serve>; 1] {
     [list("Lists the names.", serve).answers(&[fields::KEYS, INFO])]
 }
 
@@ -111,29 +118,37 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         about: "All OpenID Connect providers.",
         fields: &[Field::new(
             "allowed_client_id",
-            Kind::Text,
+            FieldKind::Text,
             "Id of a client: return only the providers that it may use.",
         )],
-        verbs: &names_with_info(serve!(list_providers)),
+        verbs: &list_info_operations(serve!(list_providers)),
     },
     Endpoint {
         path: "oidc/provider/{name}",
         about: "An OpenID Connect provider, through which users log in to other applications. `default` always exists.",
         fields: PROVIDER_FIELDS,
-        verbs: &verbs(PROVIDER_FIELDS, serve!(read_provider), serve!(write_provider), serve!(delete_provider)),
+        verbs: &crud_operations(
+            PROVIDER_FIELDS,
+            serve!(read_provider),
+            serve!(write_provider),
+            serve!(delete_provider),
+        ),
     },
     Endpoint {
         path: "oidc/provider/{name}/.well-known/openid-configuration",
         about: "Metadata for OpenID Connect libraries.",
         fields: &[],
-        verbs: &[read("Returns the OpenID Connect metadata.", serve!(discovery)).answers(ANY).open().bare()],
+        verbs: &[read("Returns the OpenID Connect metadata.", serve!(read_provider_discovery))
+            .answers(ANY)
+            .open()
+            .bare()],
     },
     Endpoint {
         path: "oidc/provider/{name}/.well-known/keys",
         about: "The public keys that verify ID tokens.",
         fields: &[],
-        verbs: &[read("Returns the public keys.", serve!(keys_of_provider))
-            .answers(&[Field::new("keys", Kind::Any, "A JWK set.")])
+        verbs: &[read("Returns the public keys.", serve!(read_provider_keys))
+            .answers(&[Field::new("keys", FieldKind::Any, "A JWK set.")])
             .open()
             .bare()],
     },
@@ -150,7 +165,7 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "oidc/provider/{name}/token",
         about: "Token endpoint, at which a client exchanges a code for tokens.",
         fields: TOKEN_FIELDS,
-        verbs: &[update("Exchanges the code for tokens.", serve!(flow::exchange)).answers(TOKENS).open().bare()],
+        verbs: &[update("Exchanges the code for tokens.", serve!(flow::exchange_code)).answers(TOKENS).open().bare()],
     },
     Endpoint {
         path: "oidc/provider/{name}/userinfo",
@@ -171,36 +186,41 @@ pub(crate) static ENDPOINTS: &[Endpoint] = &[
         path: "oidc/client",
         about: "All OpenID Connect clients.",
         fields: &[],
-        verbs: &names_with_info(serve!(list_clients)),
+        verbs: &list_info_operations(serve!(list_clients)),
     },
     Endpoint {
         path: "oidc/client/{name}",
         about: "An OpenID Connect client: an application to which users log in through this server.",
         fields: CLIENT_FIELDS,
-        verbs: &verbs(CLIENT_SHOWN, serve!(read_client), serve!(write_client), serve!(delete_client)),
+        verbs: &crud_operations(CLIENT_SHOWN, serve!(read_client), serve!(write_client), serve!(delete_client)),
     },
     Endpoint {
         path: "oidc/assignment",
         about: "Names of all assignments.",
         fields: &[],
-        verbs: &names(serve!(list_assignments)),
+        verbs: &list_operations(serve!(list_assignments)),
     },
     Endpoint {
         path: "oidc/assignment/{name}",
         about: "An assignment: users who may log in to the clients that use it.",
         fields: ASSIGNMENT_FIELDS,
-        verbs: &verbs(ASSIGNMENT_FIELDS, serve!(read_assignment), serve!(write_assignment), serve!(delete_assignment)),
+        verbs: &crud_operations(
+            ASSIGNMENT_FIELDS,
+            serve!(read_assignment),
+            serve!(write_assignment),
+            serve!(delete_assignment),
+        ),
     },
     Endpoint {
         path: "oidc/scope",
         about: "Names of all scopes.",
         fields: &[],
-        verbs: &names(serve!(list_names, SCOPES)),
+        verbs: &list_operations(serve!(list_names, SCOPES)),
     },
     Endpoint {
         path: "oidc/scope/{name}",
         about: "A scope: claims about a user that clients may request.",
         fields: SCOPE_FIELDS,
-        verbs: &verbs(SCOPE_FIELDS, serve!(read_scope), serve!(write_scope), serve!(delete_scope)),
+        verbs: &crud_operations(SCOPE_FIELDS, serve!(read_scope), serve!(write_scope), serve!(delete_scope)),
     },
 ];

@@ -6,9 +6,9 @@ use serde_json::{Map, Value};
 use x509_parser::prelude::{CertificateRevocationList, FromDer, X509Certificate};
 
 use super::pki_mount::Mount;
-use super::settings::{Settings, duration};
+use super::settings::{Settings, parse_duration};
 use super::{Finding, Status};
-use crate::cli::commands::pki::issuer::{Issuer, certificate, has_signed, is_root};
+use crate::cli::commands::pki::issuer::{Issuer, has_signed, is_root, pem_to_der};
 use crate::client::ApiSecret;
 use crate::runtime::UnixTime;
 
@@ -16,32 +16,32 @@ type Findings = Result<Vec<Finding>, Finding>;
 
 pub async fn run(name: &str, mount: &Mount, settings: &Settings) -> Vec<Finding> {
     let found = match name {
-        "ca_validity_period" => Ok(issuers_end(mount, settings)),
-        "crl_validity_period" => lists_end(mount, settings).await,
-        "hardware_backed_root" => hardware(mount).await,
-        "root_issued_leaves" => leaves_of_roots(mount, settings).await,
-        "role_allows_localhost" => localhost(mount).await,
-        "role_allows_glob_wildcards" => wildcards(mount, settings).await,
-        "role_no_store_false" => stored(mount, settings).await,
-        "audit_visibility" => audit(mount, settings).await,
-        "allow_if_modified_since" => modified_since(mount).await,
-        "enable_auto_tidy" => auto_tidy(mount, settings).await,
-        "tidy_last_run" => last_tidy(mount, settings).await,
-        "too_many_certs" => count(mount, settings).await,
-        "enable_acme_issuance" => acme(mount).await,
-        _ => acme_headers(mount).await,
+        "ca_validity_period" => Ok(check_ca_validity(mount, settings)),
+        "crl_validity_period" => check_crl_validity(mount, settings).await,
+        "hardware_backed_root" => check_hardware_root(mount).await,
+        "root_issued_leaves" => check_root_issued_leaves(mount, settings).await,
+        "role_allows_localhost" => check_role_localhost(mount).await,
+        "role_allows_glob_wildcards" => check_role_wildcards(mount, settings).await,
+        "role_no_store_false" => check_role_no_store(mount, settings).await,
+        "audit_visibility" => check_audit_visibility(mount, settings).await,
+        "allow_if_modified_since" => check_if_modified_since(mount).await,
+        "enable_auto_tidy" => check_auto_tidy(mount, settings).await,
+        "tidy_last_run" => check_last_tidy(mount, settings).await,
+        "too_many_certs" => check_certificate_count(mount, settings).await,
+        "enable_acme_issuance" => check_acme_enabled(mount).await,
+        _ => check_acme_headers(mount).await,
     };
     found.unwrap_or_else(|finding| vec![finding])
 }
 
 /// Returns the worst status whose limit the value has passed.
-fn level<T>(has_passed: impl Fn(&T) -> bool, limits: &[(Status, T)]) -> Status {
+fn worst_status<T>(has_passed: impl Fn(&T) -> bool, limits: &[(Status, T)]) -> Status {
     limits.iter().find(|(_, limit)| has_passed(limit)).map_or(Status::Ok, |(status, _)| *status)
 }
 
-fn issuers_end(mount: &Mount, settings: &Settings) -> Vec<Finding> {
+fn check_ca_validity(mount: &Mount, settings: &Settings) -> Vec<Finding> {
     let of_issuer = |issuer: &Issuer| {
-        let read = match issuer.parsed() {
+        let read = match issuer.parse_certificate() {
             Ok(read) => read,
             Err(failure) => return Finding::new(Status::Critical, &issuer.path, failure.message),
         };
@@ -56,7 +56,7 @@ fn issuers_end(mount: &Mount, settings: &Settings) -> Vec<Finding> {
         let end = read.validity().not_after;
         let left = end.timestamp() - mount.now.seconds();
         let left = Duration::from_secs(u64::try_from(left).unwrap_or(0));
-        let status = level(|limit| left <= *limit, &limits);
+        let status = worst_status(|limit| left <= *limit, &limits);
         let date = end.to_datetime().date();
         let message = match status {
             Status::Ok => format!("valid until {date}"),
@@ -68,7 +68,7 @@ fn issuers_end(mount: &Mount, settings: &Settings) -> Vec<Finding> {
     mount.issuers.iter().map(of_issuer).collect()
 }
 
-async fn lists_end(mount: &Mount, settings: &Settings) -> Findings {
+async fn check_crl_validity(mount: &Mount, settings: &Settings) -> Findings {
     let mut findings = Vec::new();
     for issuer in &mount.issuers {
         for (part, name, parameter) in
@@ -76,7 +76,7 @@ async fn lists_end(mount: &Mount, settings: &Settings) -> Findings {
         {
             let path = format!("{}/{part}", issuer.path);
             // An issuer whose key is elsewhere has no lists here.
-            let Ok(answer) = mount.at(&path).await else { continue };
+            let Ok(answer) = mount.get_absolute(&path).await else { continue };
             let list = answer.get("crl").and_then(Value::as_str).and_then(|text| pem::parse(text).ok());
             let Some(list) = list else { continue };
             let Ok((_, read)) = CertificateRevocationList::from_der(list.contents()) else { continue };
@@ -97,13 +97,13 @@ async fn lists_end(mount: &Mount, settings: &Settings) -> Findings {
     Ok(findings)
 }
 
-async fn hardware(mount: &Mount) -> Findings {
+async fn check_hardware_root(mount: &Mount) -> Findings {
     let mut findings = Vec::new();
     for issuer in &mount.issuers {
-        if !issuer.parsed().is_ok_and(|read| is_root(&read)) {
+        if !issuer.parse_certificate().is_ok_and(|read| is_root(&read)) {
             continue;
         }
-        let key = mount.at(&issuer.path).await?;
+        let key = mount.get_absolute(&issuer.path).await?;
         let key = key.get("key_id").and_then(Value::as_str).unwrap_or_default();
         let key = if key.is_empty() { ApiSecret::default() } else { mount.get(&format!("key/{key}")).await? };
         findings.push(match key.get("managed_key_id").is_some() || key.get("managed_key_name").is_some() {
@@ -117,16 +117,17 @@ async fn hardware(mount: &Mount) -> Findings {
     Ok(findings)
 }
 
-async fn leaves_of_roots(mount: &Mount, settings: &Settings) -> Findings {
+async fn check_root_issued_leaves(mount: &Mount, settings: &Settings) -> Findings {
     let path = format!("{}/certs", mount.path);
-    let own = mount.issuers.iter().filter_map(|issuer| Some((&issuer.path, issuer.parsed().ok()?, Vec::new())));
+    let own =
+        mount.issuers.iter().filter_map(|issuer| Some((&issuer.path, issuer.parse_certificate().ok()?, Vec::new())));
     let mut roots: Vec<(&String, X509Certificate<'_>, Vec<String>)> =
         own.filter(|(_, read, _)| is_root(read)).collect();
     let count = usize::try_from(settings.number("root_issued_leaves", "certs_to_fetch")).unwrap_or(usize::MAX);
     if !roots.is_empty() {
         for serial in mount.list("certs").await?.into_iter().take(count) {
             let answer = mount.get(&format!("cert/{serial}")).await?;
-            let Some(der) = answer.get("certificate").and_then(Value::as_str).and_then(certificate) else { continue };
+            let Some(der) = answer.get("certificate").and_then(Value::as_str).and_then(pem_to_der) else { continue };
             let Ok((_, leaf)) = X509Certificate::from_der(&der) else { continue };
             let root = roots.iter_mut().find(|(_, root, _)| !leaf.is_ca() && has_signed(root, &leaf));
             if let Some((_, _, serials)) = root {
@@ -153,13 +154,13 @@ async fn leaves_of_roots(mount: &Mount, settings: &Settings) -> Findings {
 }
 
 /// Returns a finding for each role that `problem` describes.
-async fn roles(
+async fn check_roles(
     mount: &Mount,
     allowed: &[&str],
     problem: impl Fn(&Map<String, Value>) -> Option<(Status, String)>,
 ) -> Findings {
     let mut findings = Vec::new();
-    for (name, role) in mount.roles().await? {
+    for (name, role) in mount.read_roles().await? {
         if let Some((status, message)) = problem(&role).filter(|_| !allowed.contains(&name.as_str())) {
             findings.push(Finding::new(status, format!("{}/roles/{name}", mount.path), message));
         }
@@ -170,9 +171,9 @@ async fn roles(
     Ok(findings)
 }
 
-async fn localhost(mount: &Mount) -> Findings {
-    roles(mount, &[], |role| {
-        let domains = names(role.get("allowed_domains"));
+async fn check_role_localhost(mount: &Mount) -> Findings {
+    check_roles(mount, &[], |role| {
+        let domains = string_list(role.get("allowed_domains"));
         let message = "allows localhost besides its domains: set allow_localhost=false unless this is intended";
         (role.get("allow_localhost") == Some(&true.into()) && !domains.is_empty())
             .then(|| (Status::Warning, message.to_string()))
@@ -180,9 +181,9 @@ async fn localhost(mount: &Mount) -> Findings {
     .await
 }
 
-async fn wildcards(mount: &Mount, settings: &Settings) -> Findings {
+async fn check_role_wildcards(mount: &Mount, settings: &Settings) -> Findings {
     let is_on = |role: &Map<String, Value>, field: &str| role.get(field) == Some(&true.into());
-    roles(mount, &settings.names("role_allows_glob_wildcards", "allowed_roles"), |role| {
+    check_roles(mount, &settings.names("role_allows_glob_wildcards", "allowed_roles"), |role| {
         let message = "allows both glob domains and wildcard certificates, which together allow more names than expected: \
                        set allow_glob_domains=false or allow_wildcard_certificates=false";
         (is_on(role, "allow_glob_domains") && is_on(role, "allow_wildcard_certificates"))
@@ -191,13 +192,13 @@ async fn wildcards(mount: &Mount, settings: &Settings) -> Findings {
     .await
 }
 
-async fn stored(mount: &Mount, settings: &Settings) -> Findings {
+async fn check_role_no_store(mount: &Mount, settings: &Settings) -> Findings {
     let crl = mount.get("config/crl").await?;
     let status = match crl.get("auto_rebuild") == Some(&true.into()) {
         true => Status::Informational,
         false => Status::Warning,
     };
-    roles(mount, &settings.names("role_no_store_false", "allowed_roles"), |role| {
+    check_roles(mount, &settings.names("role_no_store_false", "allowed_roles"), |role| {
         let message = "stores every certificate: with many short-lived ones set no_store=true, or run tidy regularly";
         (role.get("no_store") == Some(&false.into())).then(|| (status, message.to_string()))
     })
@@ -237,13 +238,13 @@ const OPEN_RESPONSE: &[&str] = &["certificate", "issuing_ca", "serial_number", "
 /// Parameters that contain private keys.
 const SECRET: &[&str] = &["private_key", "pem_bundle"];
 
-async fn audit(mount: &Mount, settings: &Settings) -> Findings {
-    let tuning = mount.tuning().await?;
+async fn check_audit_visibility(mount: &Mount, settings: &Settings) -> Findings {
+    let tuning = mount.read_tuning().await?;
     let ignored = settings.names("audit_visibility", "ignored_parameters");
     let mut findings = Vec::new();
     for (part, open) in [("request", OPEN_REQUEST), ("response", OPEN_RESPONSE)] {
         let setting = format!("audit_non_hmac_{part}_keys");
-        let shown = names(tuning.get(&setting));
+        let shown = string_list(tuning.get(&setting));
         let hidden: Vec<&str> = open
             .iter()
             .copied()
@@ -271,7 +272,7 @@ async fn audit(mount: &Mount, settings: &Settings) -> Findings {
 }
 
 /// Returns the strings of a list, or of a text with commas.
-fn names(value: Option<&Value>) -> Vec<String> {
+fn string_list(value: Option<&Value>) -> Vec<String> {
     match value {
         Some(Value::String(text)) => {
             text.split(',').map(str::trim).filter(|name| !name.is_empty()).map(String::from).collect()
@@ -281,18 +282,19 @@ fn names(value: Option<&Value>) -> Vec<String> {
     }
 }
 
-fn lacks<'a>(given: &[String], needed: &[&'a str]) -> Vec<&'a str> {
+fn missing_names<'a>(given: &[String], needed: &[&'a str]) -> Vec<&'a str> {
     needed.iter().copied().filter(|name| !given.iter().any(|given| given.eq_ignore_ascii_case(name))).collect()
 }
 
-async fn modified_since(mount: &Mount) -> Findings {
+async fn check_if_modified_since(mount: &Mount) -> Findings {
     let path = mount.tuning_path();
     if mount.is_own {
         return Ok(vec![Finding::new(Status::NotApplicable, path, "this server always sends the whole CA or CRL")]);
     }
-    let tuning = mount.tuning().await?;
-    let request = lacks(&names(tuning.get("passthrough_request_headers")), &["If-Modified-Since"]).is_empty();
-    let response = lacks(&names(tuning.get("allowed_response_headers")), &["Last-Modified"]).is_empty();
+    let tuning = mount.read_tuning().await?;
+    let request =
+        missing_names(&string_list(tuning.get("passthrough_request_headers")), &["If-Modified-Since"]).is_empty();
+    let response = missing_names(&string_list(tuning.get("allowed_response_headers")), &["Last-Modified"]).is_empty();
     let message = "with the request header If-Modified-Since and the response header Last-Modified allowed, clients fetch only \
                    changed CAs and CRLs";
     Ok(vec![match (request, response) {
@@ -302,7 +304,7 @@ async fn modified_since(mount: &Mount) -> Findings {
     }])
 }
 
-async fn auto_tidy(mount: &Mount, settings: &Settings) -> Findings {
+async fn check_auto_tidy(mount: &Mount, settings: &Settings) -> Findings {
     let config = mount.get("config/auto-tidy").await?;
     let path = format!("{}/config/auto-tidy", mount.path);
     if config.get("enabled") != Some(&true.into()) {
@@ -311,10 +313,10 @@ async fn auto_tidy(mount: &Mount, settings: &Settings) -> Findings {
     }
     let mut findings = Vec::new();
     for field in ["interval_duration", "pause_duration"] {
-        let value = config.get(field).and_then(duration).unwrap_or_default();
+        let value = config.get(field).and_then(parse_duration).unwrap_or_default();
         let limit = |name: &str| settings.duration("enable_auto_tidy", &format!("{field}_{name}"));
         let limits = [(Status::Critical, limit("critical")), (Status::Warning, limit("warning"))];
-        let status = level(|limit| value >= *limit, &limits);
+        let status = worst_status(|limit| value >= *limit, &limits);
         if status != Status::Ok {
             findings.push(Finding::new(status, &path, format!("{field} is long ({value:?}): certificates pile up")));
         }
@@ -325,7 +327,7 @@ async fn auto_tidy(mount: &Mount, settings: &Settings) -> Findings {
     Ok(findings)
 }
 
-async fn last_tidy(mount: &Mount, settings: &Settings) -> Findings {
+async fn check_last_tidy(mount: &Mount, settings: &Settings) -> Findings {
     let status = mount.get("tidy-status").await?;
     let path = format!("{}/tidy-status", mount.path);
     let finished = status.get("time_finished").and_then(Value::as_str).and_then(UnixTime::parse_rfc3339);
@@ -337,10 +339,10 @@ async fn last_tidy(mount: &Mount, settings: &Settings) -> Findings {
     let limit = |name| settings.duration("tidy_last_run", name);
     let limits = [(Status::Critical, limit("last_run_critical")), (Status::Warning, limit("last_run_warning"))];
     let message = format!("tidy last finished at {}", finished.rfc3339());
-    Ok(vec![Finding::new(level(|limit| age >= *limit, &limits), path, message)])
+    Ok(vec![Finding::new(worst_status(|limit| age >= *limit, &limits), path, message)])
 }
 
-async fn count(mount: &Mount, settings: &Settings) -> Findings {
+async fn check_certificate_count(mount: &Mount, settings: &Settings) -> Findings {
     let status = mount.get("tidy-status").await.unwrap_or_default();
     let count = match status.get("current_cert_store_count").and_then(Value::as_u64) {
         Some(count) => count,
@@ -348,17 +350,17 @@ async fn count(mount: &Mount, settings: &Settings) -> Findings {
     };
     let limit = |name| settings.number("too_many_certs", name);
     let limits = [(Status::Critical, limit("count_critical")), (Status::Warning, limit("count_warning"))];
-    let found = level(|limit| count >= *limit, &limits);
+    let found = worst_status(|limit| count >= *limit, &limits);
     let remedy =
         if found == Status::Ok { "" } else { ": run tidy, issue for shorter times, or set no_store=true in roles" };
     Ok(vec![Finding::new(found, format!("{}/certs", mount.path), format!("{count} certificates are stored{remedy}"))])
 }
 
-async fn acme(mount: &Mount) -> Findings {
+async fn check_acme_enabled(mount: &Mount) -> Findings {
     let config = mount.get("config/acme").await?;
     let path = format!("{}/config/acme", mount.path);
     if config.get("enabled") != Some(&true.into()) {
-        let only_roots = mount.issuers.iter().all(|issuer| issuer.parsed().is_ok_and(|read| is_root(&read)));
+        let only_roots = mount.issuers.iter().all(|issuer| issuer.parse_certificate().is_ok_and(|read| is_root(&read)));
         return Ok(vec![match only_roots {
             true => Finding::new(Status::NotApplicable, path, "this mount has only roots, which need no ACME"),
             false => {
@@ -377,7 +379,7 @@ async fn acme(mount: &Mount) -> Findings {
     }])
 }
 
-async fn acme_headers(mount: &Mount) -> Findings {
+async fn check_acme_headers(mount: &Mount) -> Findings {
     let path = mount.tuning_path();
     if mount.is_own {
         return Ok(vec![Finding::new(Status::NotApplicable, path, "this server always sends the headers of ACME")]);
@@ -385,8 +387,8 @@ async fn acme_headers(mount: &Mount) -> Findings {
     if mount.get("config/acme").await?.get("enabled") != Some(&true.into()) {
         return Ok(vec![Finding::new(Status::NotApplicable, path, "ACME is not enabled")]);
     }
-    let allowed = names(mount.tuning().await?.get("allowed_response_headers"));
-    let missing = lacks(&allowed, &["Replay-Nonce", "Link", "Location"]);
+    let allowed = string_list(mount.read_tuning().await?.get("allowed_response_headers"));
+    let missing = missing_names(&allowed, &["Replay-Nonce", "Link", "Location"]);
     Ok(vec![match missing.is_empty() {
         true => Finding::new(Status::Ok, path, "the response headers of ACME are allowed"),
         false => {

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use serde::Serialize;
 use serde_json::{Value, json};
 
-use crate::cli::commands::{clean_path, exactly};
+use crate::cli::commands::{clean_path, exact_args};
 use crate::cli::context::Context;
 use crate::cli::output::{self, Format};
 use crate::cli::{Failure, Outcome, suggest, table};
@@ -84,27 +84,27 @@ impl Serialize for Finding {
 }
 
 pub async fn run(context: &Context, args: HealthCheck) -> Outcome {
-    let least = least_status(&args.return_indicator)?;
+    let least = parse_return_indicator(&args.return_indicator)?;
     let settings = Settings::load(context, args.health_config.as_deref(), args.default_disabled).await?;
     if args.list {
         if context.format == Format::Table {
-            output::out("Health checks with their parameters:");
+            output::print_line("Health checks with their parameters:");
         }
-        return output::structured(context, &settings.shown());
+        return output::print_structured(context, &settings.as_map());
     }
-    let [path] = exactly(args.args)?;
+    let [path] = exact_args(args.args)?;
     let client = context.client().await?.with(|config| config.wrap_ttl = None);
     let mount = Mount::read(context, &client, &clean_path(&path)).await?;
     let mut results = Vec::new();
-    for name in settings.enabled() {
+    for name in settings.enabled_checks() {
         results.push((name, checks::run(name, &mount, &settings).await));
     }
     match context.format {
-        Format::Table => output::out(&shown(&results)),
+        Format::Table => output::print_line(&format_results(&results)),
         _ => {
             let all: serde_json::Map<String, Value> =
                 results.iter().map(|(name, findings)| (name.to_string(), json!(findings))).collect();
-            output::structured(context, &all)?;
+            output::print_structured(context, &all)?;
         }
     }
     let worst = results.iter().flat_map(|(_, findings)| findings).map(|finding| finding.status).max();
@@ -112,7 +112,7 @@ pub async fn run(context: &Context, args: HealthCheck) -> Outcome {
 }
 
 /// Returns the first status that changes the exit code.
-fn least_status(indicator: &str) -> Result<Status, Failure> {
+fn parse_return_indicator(indicator: &str) -> Result<Status, Failure> {
     const KNOWN: [&str; 5] = ["default", "informational", "warning", "critical", "permission"];
     Ok(match indicator {
         "default" | "informational" => Status::Informational,
@@ -121,18 +121,22 @@ fn least_status(indicator: &str) -> Result<Status, Failure> {
         "permission" => Status::InvalidVersion,
         _ => {
             let message = format!("Invalid flag -return-indicator={indicator}: expected {}", KNOWN.join(", "));
-            return Err(Failure::local(suggest::hint(message, indicator, "-return-indicator=", KNOWN)));
+            return Err(Failure::local(suggest::add_suggestion(message, indicator, "-return-indicator=", KNOWN)));
         }
     })
 }
 
-fn shown(results: &[(&str, Vec<Finding>)]) -> String {
+fn format_results(results: &[(&str, Vec<Finding>)]) -> String {
     let check = |(name, findings): &(&str, Vec<Finding>)| {
         let row = |finding: &Finding| {
             vec![finding.status.name().to_string(), finding.endpoint.clone(), finding.message.clone()]
         };
         let rows: Vec<Vec<String>> = findings.iter().map(row).collect();
-        format!("{name}\n{}\n{}", "-".repeat(name.len()), table::table(&["status", "endpoint", "message"], &rows))
+        format!(
+            "{name}\n{}\n{}",
+            "-".repeat(name.len()),
+            table::format_table(&["status", "endpoint", "message"], &rows)
+        )
     };
     results.iter().map(check).collect::<Vec<_>>().join("\n\n\n")
 }
@@ -145,14 +149,14 @@ mod tests {
     fn findings_are_printed_by_check() {
         let finding = Finding::new(Status::Ok, "pki/certs", "3 certificates");
         assert_eq!(
-            shown(&[("too_many_certs", vec![finding.clone()])]),
+            format_results(&[("too_many_certs", vec![finding.clone()])]),
             "too_many_certs\n--------------\nstatus    endpoint      message\n------    --------      -------\n\
              ok        /pki/certs    3 certificates"
         );
         let expected =
             json!({ "status_code": 1, "status": "ok", "endpoint": "/pki/certs", "message": "3 certificates" });
         assert_eq!(json!(finding), expected);
-        assert_eq!(least_status("critical"), Ok(Status::Critical));
-        assert!(least_status("criticl").unwrap_err().message.contains("Did you mean"));
+        assert_eq!(parse_return_indicator("critical"), Ok(Status::Critical));
+        assert!(parse_return_indicator("criticl").unwrap_err().message.contains("Did you mean"));
     }
 }

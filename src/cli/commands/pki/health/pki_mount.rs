@@ -4,8 +4,8 @@ use serde_json::{Map, Value};
 
 use super::{Finding, Status};
 use crate::cli::commands::pki::issuer::Issuer;
-use crate::cli::commands::pki::relations::issuers_of;
-use crate::cli::context::{Context, failure};
+use crate::cli::commands::pki::relations::list_issuers;
+use crate::cli::context::{Context, to_failure};
 use crate::cli::{EXIT_LOCAL, Failure};
 use crate::client::{ApiRequest, ApiSecret, Client};
 use crate::runtime::UnixTime;
@@ -23,8 +23,8 @@ pub struct Mount {
 
 impl Mount {
     pub async fn read(context: &Context, client: &Client, path: &str) -> Result<Mount, Failure> {
-        context.shown_instead(client, &ApiRequest::list(format!("{path}/issuers")))?;
-        let paths = issuers_of(client, path).await.map_err(|failure| failure.exit(EXIT_LOCAL))?;
+        context.check_dry_run(client, &ApiRequest::list(format!("{path}/issuers")))?;
+        let paths = list_issuers(client, path).await.map_err(|failure| failure.with_exit_code(EXIT_LOCAL))?;
         if paths.is_empty() {
             return Err(Failure::local(format!("{path} has no issuer yet, so there is nothing to check")));
         }
@@ -32,9 +32,9 @@ impl Mount {
         for path in paths {
             // Everybody may read this form of an issuer.
             let answer = client.send(ApiRequest::get(format!("{path}/json"))).await;
-            let answer =
-                answer.map_err(|error| failure(error).context(format!("Error reading {path}")).exit(EXIT_LOCAL));
-            issuers.push(Issuer::of(&path, &answer?.secret().unwrap_or_default())?);
+            let answer = answer
+                .map_err(|error| to_failure(error).context(format!("Error reading {path}")).with_exit_code(EXIT_LOCAL));
+            issuers.push(Issuer::from_response(&path, &answer?.secret().unwrap_or_default())?);
         }
         let version = client.seal_status().await.map(|status| status.version).unwrap_or_default();
         Ok(Mount {
@@ -48,17 +48,17 @@ impl Mount {
 
     /// Reads a path of the mount.
     pub async fn get(&self, path: &str) -> Result<ApiSecret, Finding> {
-        self.at(&format!("{}/{path}", self.path)).await
+        self.get_absolute(&format!("{}/{path}", self.path)).await
     }
 
     /// Reads a path of the server.
-    pub async fn at(&self, path: &str) -> Result<ApiSecret, Finding> {
+    pub async fn get_absolute(&self, path: &str) -> Result<ApiSecret, Finding> {
         self.send(ApiRequest::get(path)).await
     }
 
     /// Reads the mount's settings.
-    pub async fn tuning(&self) -> Result<ApiSecret, Finding> {
-        self.at(&self.tuning_path()).await
+    pub async fn read_tuning(&self) -> Result<ApiSecret, Finding> {
+        self.get_absolute(&self.tuning_path()).await
     }
 
     pub fn tuning_path(&self) -> String {
@@ -73,7 +73,7 @@ impl Mount {
     }
 
     /// Reads all roles.
-    pub async fn roles(&self) -> Result<Vec<(String, Map<String, Value>)>, Finding> {
+    pub async fn read_roles(&self) -> Result<Vec<(String, Map<String, Value>)>, Finding> {
         let mut roles = Vec::new();
         for name in self.list("roles").await? {
             let role = self.get(&format!("roles/{name}")).await?;

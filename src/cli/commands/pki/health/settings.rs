@@ -10,7 +10,7 @@ use crate::cli::{Failure, suggest};
 
 /// A parameter's default value.
 #[derive(Clone, Copy)]
-enum Default {
+enum DefaultValue {
     Duration(&'static str),
     Number(u64),
     /// A list of names, empty by default.
@@ -18,40 +18,49 @@ enum Default {
 }
 
 /// All checks in the order in which they run. Each also has the parameter `enabled`.
-const CHECKS: &[(&str, &[(&str, Default)])] = &[
+const CHECKS: &[(&str, &[(&str, DefaultValue)])] = &[
     (
         "ca_validity_period",
         &[
-            ("root_expiry_critical", Default::Duration("180d")),
-            ("root_expiry_warning", Default::Duration("365d")),
-            ("root_expiry_informational", Default::Duration("730d")),
-            ("intermediate_expiry_critical", Default::Duration("30d")),
-            ("intermediate_expiry_warning", Default::Duration("60d")),
-            ("intermediate_expiry_informational", Default::Duration("180d")),
+            ("root_expiry_critical", DefaultValue::Duration("180d")),
+            ("root_expiry_warning", DefaultValue::Duration("365d")),
+            ("root_expiry_informational", DefaultValue::Duration("730d")),
+            ("intermediate_expiry_critical", DefaultValue::Duration("30d")),
+            ("intermediate_expiry_warning", DefaultValue::Duration("60d")),
+            ("intermediate_expiry_informational", DefaultValue::Duration("180d")),
         ],
     ),
     (
         "crl_validity_period",
-        &[("crl_expiry_pct_critical", Default::Number(95)), ("delta_crl_expiry_pct_critical", Default::Number(95))],
+        &[
+            ("crl_expiry_pct_critical", DefaultValue::Number(95)),
+            ("delta_crl_expiry_pct_critical", DefaultValue::Number(95)),
+        ],
     ),
     (HARDWARE, &[]),
-    ("root_issued_leaves", &[("certs_to_fetch", Default::Number(100))]),
+    ("root_issued_leaves", &[("certs_to_fetch", DefaultValue::Number(100))]),
     ("role_allows_localhost", &[]),
-    ("role_allows_glob_wildcards", &[("allowed_roles", Default::Names)]),
-    ("role_no_store_false", &[("allowed_roles", Default::Names)]),
-    ("audit_visibility", &[("ignored_parameters", Default::Names)]),
+    ("role_allows_glob_wildcards", &[("allowed_roles", DefaultValue::Names)]),
+    ("role_no_store_false", &[("allowed_roles", DefaultValue::Names)]),
+    ("audit_visibility", &[("ignored_parameters", DefaultValue::Names)]),
     ("allow_if_modified_since", &[]),
     (
         "enable_auto_tidy",
         &[
-            ("interval_duration_critical", Default::Duration("7d")),
-            ("interval_duration_warning", Default::Duration("2d")),
-            ("pause_duration_critical", Default::Duration("1s")),
-            ("pause_duration_warning", Default::Duration("200ms")),
+            ("interval_duration_critical", DefaultValue::Duration("7d")),
+            ("interval_duration_warning", DefaultValue::Duration("2d")),
+            ("pause_duration_critical", DefaultValue::Duration("1s")),
+            ("pause_duration_warning", DefaultValue::Duration("200ms")),
         ],
     ),
-    ("tidy_last_run", &[("last_run_critical", Default::Duration("7d")), ("last_run_warning", Default::Duration("2d"))]),
-    ("too_many_certs", &[("count_critical", Default::Number(250_000)), ("count_warning", Default::Number(50_000))]),
+    (
+        "tidy_last_run",
+        &[("last_run_critical", DefaultValue::Duration("7d")), ("last_run_warning", DefaultValue::Duration("2d"))],
+    ),
+    (
+        "too_many_certs",
+        &[("count_critical", DefaultValue::Number(250_000)), ("count_warning", DefaultValue::Number(50_000))],
+    ),
     ("enable_acme_issuance", &[]),
     ("allow_acme_headers", &[]),
 ];
@@ -77,13 +86,13 @@ impl Settings {
         let mut settings = Map::new();
         for (name, parameters) in CHECKS {
             let mut shown: Map<String, Value> =
-                parameters.iter().map(|(name, default)| (name.to_string(), default.shown())).collect();
+                parameters.iter().map(|(name, default)| (name.to_string(), default.to_json())).collect();
             shown.insert(ENABLED.to_string(), json!(!all_off && *name != HARDWARE));
             settings.insert(name.to_string(), Value::Object(shown));
         }
         for (check, changes) in given {
             let Some((name, parameters)) = CHECKS.iter().find(|(name, _)| *name == check) else {
-                return Err(suggest::hint(
+                return Err(suggest::add_suggestion(
                     format!("unknown check {check:?}"),
                     &check,
                     "",
@@ -98,7 +107,12 @@ impl Settings {
                     None if key == ENABLED => value.is_boolean(),
                     None => {
                         let names = parameters.iter().map(|(name, _)| *name).chain([ENABLED]);
-                        return Err(suggest::hint(format!("{check}: unknown parameter {key:?}"), &key, "", names));
+                        return Err(suggest::add_suggestion(
+                            format!("{check}: unknown parameter {key:?}"),
+                            &key,
+                            "",
+                            names,
+                        ));
                     }
                 };
                 if !is_valid {
@@ -110,21 +124,21 @@ impl Settings {
         Ok(Settings(settings))
     }
 
-    pub fn shown(&self) -> &Map<String, Value> {
+    pub fn as_map(&self) -> &Map<String, Value> {
         &self.0
     }
 
     /// Returns the names of the checks to run.
-    pub fn enabled(&self) -> Vec<&'static str> {
+    pub fn enabled_checks(&self) -> Vec<&'static str> {
         CHECKS.iter().map(|(name, _)| *name).filter(|name| self.0[*name][ENABLED] == true).collect()
     }
 
     pub fn duration(&self, check: &str, parameter: &str) -> Duration {
-        duration(&self.0[check][parameter]).unwrap_or_default()
+        parse_duration(&self.0[check][parameter]).unwrap_or_default()
     }
 
     pub fn number(&self, check: &str, parameter: &str) -> u64 {
-        number(&self.0[check][parameter]).unwrap_or_default()
+        parse_number(&self.0[check][parameter]).unwrap_or_default()
     }
 
     pub fn names(&self, check: &str, parameter: &str) -> Vec<&str> {
@@ -134,33 +148,33 @@ impl Settings {
 
 const ENABLED: &str = "enabled";
 
-impl Default {
-    fn shown(self) -> Value {
+impl DefaultValue {
+    fn to_json(self) -> Value {
         match self {
-            Default::Duration(text) => json!(text),
-            Default::Number(number) => json!(number),
-            Default::Names => json!([]),
+            DefaultValue::Duration(text) => json!(text),
+            DefaultValue::Number(number) => json!(number),
+            DefaultValue::Names => json!([]),
         }
     }
 
     fn accepts(self, value: &Value) -> bool {
         match self {
-            Default::Duration(_) => duration(value).is_some(),
-            Default::Number(_) => number(value).is_some(),
-            Default::Names => value.as_array().is_some_and(|names| names.iter().all(Value::is_string)),
+            DefaultValue::Duration(_) => parse_duration(value).is_some(),
+            DefaultValue::Number(_) => parse_number(value).is_some(),
+            DefaultValue::Names => value.as_array().is_some_and(|names| names.iter().all(Value::is_string)),
         }
     }
 }
 
 /// Returns a number of seconds or a text as a duration.
-pub fn duration(value: &Value) -> Option<Duration> {
+pub fn parse_duration(value: &Value) -> Option<Duration> {
     match value {
         Value::String(text) => crate::duration::parse(text),
         value => value.as_u64().map(Duration::from_secs),
     }
 }
 
-fn number(value: &Value) -> Option<u64> {
+fn parse_number(value: &Value) -> Option<u64> {
     value.as_str().map_or_else(|| value.as_u64(), |text| text.parse().ok())
 }
 
@@ -179,8 +193,9 @@ mod tests {
         let number = |name| changed.number("too_many_certs", name);
         assert_eq!((number("count_warning"), number("count_critical")), (5, 250_000));
         assert_eq!(changed.duration("enable_auto_tidy", "pause_duration_warning"), Duration::from_millis(200));
-        assert_eq!(changed.enabled().len(), CHECKS.len());
-        let one = settings(json!({ "tidy_last_run": { "enabled": true } }), true).map(|settings| settings.enabled());
+        assert_eq!(changed.enabled_checks().len(), CHECKS.len());
+        let one =
+            settings(json!({ "tidy_last_run": { "enabled": true } }), true).map(|settings| settings.enabled_checks());
         assert_eq!(one, Ok(vec!["tidy_last_run"]));
     }
 
