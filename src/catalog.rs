@@ -94,6 +94,10 @@ impl Core {
     }
 }
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::{ExtraBackend as Brought, is_mountable as has, register_backends as bring};
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -159,7 +163,7 @@ mod tests {
     fn audit_knows_all_secret_fields() {
         let kinds = KINDS.iter().chain(AUTH_KINDS);
         let of_backends = kinds.filter_map(|kind| find(kind, &BTreeMap::new())).flat_map(|found| found.rows());
-        let rows = of_backends.chain(api::rows().into_iter().flat_map(|(_, rows)| rows));
+        let rows = of_backends.chain(api::builtin_endpoint_rows().into_iter().flat_map(|(_, rows)| rows));
         let secret: BTreeSet<&str> =
             rows.flat_map(|row| row.fields).filter(|field| field.secret).map(|field| field.name).collect();
         let missing: Vec<_> = secret.iter().filter(|name| !SECRET_FIELDS.contains(name)).collect();

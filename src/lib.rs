@@ -93,9 +93,17 @@ pub mod token_store;
 /// The paths that earlier releases had for the transactions of [`barrier`].
 #[doc(hidden)]
 pub mod storage {
+    // Programs written for 0.1.0 use these names.
+    #[doc(hidden)]
+    pub use self::EncryptedValue as Sealed;
+
     pub use crate::barrier::{EncryptedValue, Txn};
 
     pub mod txn {
+        // Programs written for 0.1.0 use these names.
+        #[doc(hidden)]
+        pub use self::EncryptedValue as Sealed;
+
         pub use crate::barrier::{EncryptedValue, Txn};
     }
 }
@@ -105,3 +113,7 @@ pub const VERSION: &str = concat!("2.0.1+hf.", env!("CARGO_PKG_VERSION"));
 
 /// Build date in `sys/seal-status`. It is fixed, so that builds are reproducible.
 pub const BUILD_DATE: &str = "2026-11-24T00:00:00Z";
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::object_store as objects;

@@ -60,6 +60,10 @@ async fn write_and_rename(
     runtime.disk.sync_dir(directory).await
 }
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::FileAccess as Access;
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -124,3 +124,29 @@ impl StopSignal {
 
 /// Time that the parts have to finish their work.
 pub const DRAIN: std::time::Duration = std::time::Duration::from_secs(35);
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::{AgentContext as Shared, StartParams as Start, StopSignal as Stop, TaskResult as Part};
+
+#[doc(hidden)]
+impl AgentContext {
+    pub fn doubt_token(&self) {
+        self.report_token_refused()
+    }
+}
+
+#[doc(hidden)]
+impl StopSignal {
+    pub fn ask(&self, code: u8) {
+        self.trigger(code)
+    }
+
+    pub fn is_asked(&self) -> bool {
+        self.is_triggered()
+    }
+
+    pub async fn asked(&self) -> u8 {
+        self.wait().await
+    }
+}

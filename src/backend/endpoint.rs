@@ -111,3 +111,7 @@ pub async fn handle<'a>(backend: &'a dyn Backend, call: Call<'a>) -> Result<Effe
         None => backend.unknown_path(call.path, call.request.operation).map(Into::into),
     }
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::ExistsCheck as Exists;

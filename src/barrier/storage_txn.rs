@@ -199,3 +199,11 @@ impl Txn {
         }
     }
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+impl Txn {
+    pub fn expect(&mut self, key: &[u8], revision: u64) {
+        self.expect_revision(key, revision)
+    }
+}

@@ -264,6 +264,18 @@ impl BarrierTxn {
     }
 }
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+impl BarrierTxn {
+    pub fn below(&mut self) -> &mut Txn {
+        self.raw_txn()
+    }
+
+    pub fn deletes(&self) -> bool {
+        self.has_deletes()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use crate::barrier::testing::{Store, TERM};

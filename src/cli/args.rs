@@ -243,6 +243,13 @@ fn words(text: &str) -> Vec<String> {
     text.split(' ').map(str::to_string).collect()
 }
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::{
+    find_flag as find, parse_boolean as boolean, parse_duration as duration, parse_integer as integer,
+    parse_pair as pair, parse_unsigned as unsigned,
+};
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -213,6 +213,10 @@ const PATIENCE: Duration = Duration::from_secs(1);
 
 const FORMATS: [&str; 4] = ["json", "pretty", "table", "yaml"];
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::trim_for_bash as for_bash;
+
 #[cfg(test)]
 mod tests {
     use super::{ServerNames, local_candidates};

@@ -109,6 +109,10 @@ fn add_field(data: &mut Map<String, Value>, key: &str, value: String) {
     }
 }
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::read_file_or_stdin as read;
+
 #[cfg(test)]
 mod tests {
     use super::*;

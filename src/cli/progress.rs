@@ -98,6 +98,17 @@ const STEP: Duration = Duration::from_millis(100);
 const BAR: &str = "====";
 const BAR_COLUMNS: usize = 20;
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::{with_progress_bar as measured, with_spinner as during};
+
+#[doc(hidden)]
+impl Progress {
+    pub fn expect(&self, bytes: u64) {
+        self.set_total(bytes)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -51,6 +51,10 @@ const BACKSPACE: u8 = 8;
 const CTRL_U: u8 = 21;
 const DELETE: u8 = 127;
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::read_hidden as hidden;
+
 #[cfg(test)]
 mod tests {
     use super::*;

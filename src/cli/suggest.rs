@@ -26,6 +26,10 @@ pub fn add_suggestion<'a>(
 
 const BEGINNING_MIN: usize = 3;
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::{add_suggestion as hint, closest_match as nearest};
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -150,6 +150,13 @@ pub fn detailed_keys(keys: &[Value], info: &Map<String, Value>) -> String {
 
 const GAP: usize = 4;
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::{
+    format_columns as columns, format_key_values as key_value, format_map as map, format_table as table,
+    pad_title as padded,
+};
+
 #[cfg(test)]
 mod tests {
     use super::*;

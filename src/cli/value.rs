@@ -119,6 +119,10 @@ pub fn format_go_time(rfc3339: &str) -> String {
     }
 }
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::{format_go_time as go_time, format_like_go as go_text};
+
 #[cfg(test)]
 mod tests {
     use super::*;

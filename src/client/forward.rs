@@ -145,3 +145,7 @@ impl Drop for Rest {
         }
     }
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::TransportError as Broken;

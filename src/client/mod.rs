@@ -476,3 +476,7 @@ fn retry_after(response: &ApiResponse) -> Option<Duration> {
 
 #[cfg(test)]
 pub(crate) mod tests;
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::forward as pass;

@@ -89,3 +89,7 @@ pub trait Handler: Send + Sync + 'static {
         None
     }
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::{ForwardedReply as ForwardedAnswer, HealthStatus as HealthFacts, SelfSignedCerts as SelfSigned};

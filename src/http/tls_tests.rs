@@ -23,7 +23,7 @@ impl Files {
     }
 
     async fn write_pair(&self, seed: u64) -> self_signed::SelfSignedCerts {
-        let made = self_signed::generate(&Entropy::seeded_u64(seed), &["localhost".to_string()]).unwrap();
+        let made = self_signed::self_signed(&Entropy::seeded_u64(seed), &["localhost".to_string()]).unwrap();
         self.write("cert.pem", &made.cert).await;
         self.write("key.pem", &made.key).await;
         self.write("ca.pem", &made.ca).await;
@@ -56,7 +56,7 @@ async fn errors_name_the_file_or_the_key() {
     files.write_pair(1).await;
     files.write("key.pem", "-----BEGIN ENCRYPTED PRIVATE KEY-----\nAAAA\n-----END ENCRYPTED PRIVATE KEY-----\n").await;
     assert!(files.error(files.options()).await.contains("key.pem: the private key is encrypted"));
-    let other = self_signed::generate(&Entropy::seeded_u64(2), &["localhost".to_string()]).unwrap();
+    let other = self_signed::self_signed(&Entropy::seeded_u64(2), &["localhost".to_string()]).unwrap();
     files.write("key.pem", &other.key).await;
     let error = files.error(files.options()).await;
     assert!(error.starts_with("tls_key_file") && error.contains("key.pem"), "{error}");

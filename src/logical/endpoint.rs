@@ -270,6 +270,25 @@ pub const fn delete<F: Copy>(about: &'static str, serve: F) -> OperationHandler<
     OperationHandler::new(Operation::Delete, about, serve)
 }
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::{EndpointInfo as Row, OperationHandler as Served};
+
+#[doc(hidden)]
+impl<F: Copy> OperationHandler<F> {
+    pub const fn alone_too(self) -> OperationHandler<F> {
+        self.without_quorum()
+    }
+
+    pub const fn begins(self) -> OperationHandler<F> {
+        self.runs_in_background()
+    }
+
+    pub const fn or_nothing(self) -> OperationHandler<F> {
+        self.may_be_empty()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

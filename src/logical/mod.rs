@@ -18,3 +18,7 @@ pub use endpoint::Endpoint;
 pub use request::{Client, ListenerAccess, Operation, Request};
 pub use response::{Auth, Lease, RawBody, Response, WrapInfo};
 pub use upload::Upload;
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::{ListenerAccess as Access, RawBody as Raw};

@@ -150,3 +150,7 @@ impl Response {
         self
     }
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::RawBody as Raw;

@@ -305,3 +305,31 @@ impl Node {
         reply.map(|reply| reply.body).map_err(|error| error.to_string())
     }
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+impl Node {
+    pub fn set_asker(&self, asker: ChallengeFetcher) {
+        self.set_challenge_fetcher(asker)
+    }
+
+    pub fn belongs(&self) -> bool {
+        self.is_in_cluster()
+    }
+
+    pub async fn introduce(&self, address: &str) -> bool {
+        self.discover_member(address).await
+    }
+
+    pub fn take_challenge(&self, challenge: Challenge, from: &str) {
+        self.store_challenge(challenge, from)
+    }
+
+    pub fn setbacks(&self, target: &str) -> u32 {
+        self.challenge_failures(target)
+    }
+
+    pub async fn shares_came(&self) {
+        self.wait_for_join_input().await
+    }
+}

@@ -145,3 +145,7 @@ impl Node {
         }
     }
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::NodeInner as Parts;

@@ -115,6 +115,14 @@ fn percent_decode(text: &str) -> Vec<u8> {
     bytes
 }
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+impl Proxies {
+    pub fn of(&self, address: &Address) -> Result<Option<Proxy>, String> {
+        self.proxy_for(address)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

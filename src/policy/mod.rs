@@ -16,3 +16,7 @@ pub use acl::{Acl, AclRequest, Verdict};
 pub use capability::{Capabilities, Capability};
 pub use parse::{ParseError, PathRule, Policy};
 pub use root_paths::sudo_required;
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::AclRequest as Ask;

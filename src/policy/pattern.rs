@@ -122,6 +122,14 @@ impl Pattern {
     }
 }
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+impl Pattern {
+    pub fn reaches(&self, prefix: &str) -> bool {
+        self.can_match_below(prefix)
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -314,3 +314,11 @@ const KEY_MAGIC: &[u8; 4] = b"HFNK";
 
 #[cfg(test)]
 mod tests;
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+impl Identity {
+    pub async fn enter(&self, cluster: Cluster) -> Result<(), IdentityError> {
+        self.join_cluster(cluster).await
+    }
+}

@@ -570,3 +570,30 @@ impl MetricsWatcher {
         }
     }
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::LeadershipWatcher as Changes;
+
+#[doc(hidden)]
+impl Raft {
+    pub async fn propose_by(&self, body: CommandBody, uses_reserve: bool) -> Result<ApplyResult, ProposeError> {
+        self.propose_with_reserve(body, uses_reserve).await
+    }
+
+    pub fn leading(&self) -> Option<u64> {
+        self.leader_term()
+    }
+
+    pub fn leader_heard(&self) -> Option<Duration> {
+        self.time_since_leader()
+    }
+
+    pub fn syncs(&self) -> super::log::LatencyStats {
+        self.sync_latency()
+    }
+
+    pub fn log_held(&self, end: Option<LogId>, index: u64) -> bool {
+        self.log_contained(end, index)
+    }
+}

@@ -153,6 +153,10 @@ impl ReadFloor {
     }
 }
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::ReadIndexResult as Answer;
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;

@@ -84,3 +84,11 @@ impl Drop for Child {
         }
     }
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+impl Child {
+    pub async fn ended(&mut self) -> io::Result<u8> {
+        self.wait().await
+    }
+}

@@ -99,3 +99,11 @@ impl std::fmt::Debug for Entropy {
         f.write_str("Entropy")
     }
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+impl Entropy {
+    pub fn stream(&self) -> Entropy {
+        self.fork()
+    }
+}

@@ -51,3 +51,7 @@ impl Runtime {
         real::runtime()
     }
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::failpoint as point;

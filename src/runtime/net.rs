@@ -198,3 +198,7 @@ impl std::fmt::Debug for Network {
         f.write_str("Network")
     }
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::DatagramSocket as Datagrams;

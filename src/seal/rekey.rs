@@ -82,6 +82,10 @@ fn recovery_shares(auto: &AutoSeal, new: &SealKey, params: ShareParams, entropy:
     RekeyResult { shares: init::split_seal_key(new, params, entropy), seal }
 }
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::{RekeyResult as Rekeyed, create_recovery_shares as first_recovery};
+
 #[cfg(test)]
 mod tests {
     use bytes::Bytes;

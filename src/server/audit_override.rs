@@ -88,3 +88,7 @@ pub async fn write_device(
     };
     done.map_err(|error| format!("{}: {error}", file.display()))
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::{read_device as show, write_device as set};

@@ -423,3 +423,10 @@ fn serve_cluster_port(
     admit::serve_cluster_port(&core.node);
     core.replication.serve_cluster_port();
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::{
+    check_rereadable as can_read_again, environment_variables as variables, install_signal_handlers as hold_signals,
+    start_in_memory as in_memory,
+};

@@ -51,3 +51,7 @@ pub async fn recover(
     let setup = build::raft_setup(&config, runtime, Tuning::default());
     Raft::recover(runtime, &setup).await.map_err(|error| error.to_string())
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::RecoveryOutcome as Recovered;

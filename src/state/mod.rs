@@ -37,3 +37,7 @@ impl SharedState {
         self.raft.state()
     }
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::UnsealedKeys as Unsealed;

@@ -413,3 +413,38 @@ const UNSET: u64 = u64::MAX;
 
 /// Default for the most series of one metric.
 const SERIES_MAX: usize = 500;
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::InFlight as UnderWay;
+
+#[doc(hidden)]
+impl Metrics {
+    pub fn shift(&self, figure: Metric, by: f64) {
+        self.add_to_gauge(figure, by)
+    }
+
+    pub fn request(&self, duration: Duration) {
+        self.observe_request(duration)
+    }
+
+    pub fn commit(&self, duration: Duration) {
+        self.observe_commit(duration)
+    }
+
+    pub fn barrier_get(&self, duration: Duration) {
+        self.observe_barrier_get(duration)
+    }
+
+    pub fn fsync(&self, duration: Duration) {
+        self.observe_fsync(duration)
+    }
+
+    pub fn synced(&self) -> Duration {
+        self.total_sync_time()
+    }
+
+    pub fn last_contact(&self, duration: Duration) {
+        self.observe_last_contact(duration)
+    }
+}

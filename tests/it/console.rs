@@ -4,7 +4,7 @@ use std::process::Command;
 
 use crate::support::ports::Ports;
 use crate::support::programs::lacks;
-use crate::support::{Node, root, poll_until};
+use crate::support::{Node, poll_until, root};
 
 /// Signs in, writes a secret, follows a change of the leader, seals and unseals. axe-core checks the accessibility of
 /// each page.

@@ -145,3 +145,14 @@ impl SharedCache {
         self.cache.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::SavedToken as Former;
+
+#[doc(hidden)]
+impl Proxy {
+    pub async fn listens(&self) {
+        self.wait_until_listening().await
+    }
+}

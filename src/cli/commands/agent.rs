@@ -95,3 +95,7 @@ fn vault_stanza_setting(config: &AgentConfig, name: &str) -> Option<String> {
         _ => None,
     }
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::run_proxy as proxy;

@@ -105,6 +105,10 @@ impl LineSplitter {
 /// Number of bytes that are read at a time.
 const PIECE_BYTES: u64 = 1 << 20;
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::for_each_line as each_line;
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -174,3 +174,7 @@ fn to_query_pairs(data: &Map<String, Value>) -> Vec<(String, String)> {
 fn to_query_value(value: &Value) -> String {
     crate::cli::value::format_like_go(value)
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::ListingKind as Listing;

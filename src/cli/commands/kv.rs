@@ -455,3 +455,9 @@ pub fn print_section(title: &str, map: &Map<String, Value>) {
         output::print_line(&table::format_map(map));
     }
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::{
+    MountFlag as Mount, VersionsArgs as Versions, print_path_header as path_header, print_section as section,
+};

@@ -178,3 +178,7 @@ async fn delete(context: &Context, key: KeyArgs) -> Outcome {
     output::print_line(&format!("Success! Data deleted (if it existed) at: {path}"));
     Ok(0)
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::KeyArgs as Args;

@@ -83,6 +83,10 @@ fn join_paths(parts: &[&str]) -> String {
     clean.join("/")
 }
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::KvPath as Place;
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -452,6 +452,10 @@ const DETAILED: [&str; 16] = [
 const POLL_FIRST: Duration = Duration::from_millis(50);
 const POLL_LAST: Duration = Duration::from_secs(2);
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::{MountKind as Kind, move_mount as relocate, read_mounts as read_all};
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -393,6 +393,10 @@ const AUTO: &str = "Auto Unseal Options";
 pub(super) const DEFAULT_SHARES: i64 = 5;
 pub(super) const DEFAULT_THRESHOLD: i64 = 3;
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::read_pgp_keys as pgp_keys;
+
 #[cfg(test)]
 mod tests {
     #[test]

@@ -439,3 +439,7 @@ fn print_warnings(answer: &Map<String, Value>) {
         output::print_error(&wrap_text(&format!("WARNING! {}", value::format_like_go(warning)), 0));
     }
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::RekeyVariant as Way;

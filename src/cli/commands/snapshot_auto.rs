@@ -130,3 +130,7 @@ async fn delete(context: &Context, args: NameArg) -> Outcome {
         &format!("Success! Deleted the schedule (if it existed): {name}"),
     )
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::NameArg as Name;

@@ -62,6 +62,10 @@ pub async fn run_history(context: &Context, _history: VersionHistory) -> Outcome
     Ok(0)
 }
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::run_history as history;
+
 #[cfg(test)]
 mod tests {
     use super::*;

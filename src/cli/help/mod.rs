@@ -126,6 +126,10 @@ fn leaf_help(command: &clap::Command, full: &str, what: &str) -> String {
 const COMMAND: &str = "Command Options";
 const COMMON: [&str; 8] = ["read", "write", "delete", "list", "login", "server", "status", "unwrap"];
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::{command_help as text, incomplete_command_help as incomplete};
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -454,6 +454,10 @@ const PROGRAM: &[CommandHelp] = &[
     ),
 ];
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::CommandHelp as Text;
+
 #[cfg(test)]
 mod tests {
     use clap::CommandFactory;

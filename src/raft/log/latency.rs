@@ -84,6 +84,14 @@ impl LatencyStats {
 /// The last bucket begins at about half a minute.
 const BUCKETS: usize = 26;
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+impl Latency {
+    pub fn figures(&self) -> LatencyStats {
+        self.stats()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

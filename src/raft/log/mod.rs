@@ -453,3 +453,34 @@ async fn create(runtime: &Runtime, dir: &Path, options: &Options) -> Result<Reco
     memory.segments.insert(tail.base, tail.segment());
     Ok(RecoveredLog { memory, tail, torn: 0 })
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::LatencyStats as Figures;
+
+#[doc(hidden)]
+impl Log {
+    pub fn knows_term(&self, index: u64) -> Option<u64> {
+        self.term_at_or_purged(index)
+    }
+
+    pub fn behind(&self, index: u64) -> (u64, u64) {
+        self.size_after(index)
+    }
+
+    pub fn end_before_last(&self, bytes: u64) -> u64 {
+        self.index_before_tail(bytes)
+    }
+
+    pub fn disown(&self, reason: &str) {
+        self.mark_entries_lost(reason)
+    }
+
+    pub fn follows(&self, vote: &Vote) -> bool {
+        self.is_following_vote(vote)
+    }
+
+    pub fn syncs(&self) -> LatencyStats {
+        self.sync_latency()
+    }
+}

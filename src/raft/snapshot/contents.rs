@@ -146,3 +146,15 @@ const END: [u8; 8] = [0xff; 8];
 
 /// Number of bytes to count before other tasks on the same thread may run.
 const COUNT_BYTES: u64 = 64 << 20;
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+impl CheckpointReader {
+    pub async fn extent(&self) -> io::Result<StateSize> {
+        self.state_size().await
+    }
+
+    pub fn forget_extent(&self) {
+        self.reset_state_size()
+    }
+}

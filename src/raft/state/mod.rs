@@ -267,3 +267,21 @@ impl std::fmt::Debug for State {
         write!(f, "State at {}", self.applied())
     }
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::{
+    ChangeListener as Listener, PageCursor as Pages, StateMeta as Meta, StateSize as Extent,
+    VersionedValue as Versioned,
+};
+
+#[doc(hidden)]
+impl State {
+    pub fn seen(&self) -> u64 {
+        self.observed_index()
+    }
+
+    pub async fn turned(&self, turn: u64) {
+        self.wait_for_mode_change(turn).await
+    }
+}

@@ -138,6 +138,10 @@ const ALL: [MessageKind; 24] = [
     MessageKind::Sites,
 ];
 
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::MessageKind as Kind;
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -483,3 +483,17 @@ mod golden_tests;
 pub(crate) mod testing;
 #[cfg(test)]
 mod tests;
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+pub use self::{
+    ConnectionPurpose as Purpose, MessageKind as Kind, RemovalNotice as Removal, RpcActivity as Served,
+    SiteConnection as SiteLine,
+};
+
+#[doc(hidden)]
+impl Transport {
+    pub fn card(&self) -> Option<SignedPeer> {
+        self.signed_peer()
+    }
+}

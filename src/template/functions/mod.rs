@@ -220,3 +220,11 @@ impl<'a> Args<'a> {
         }
     }
 }
+
+// Programs written for 0.1.0 use these names.
+#[doc(hidden)]
+impl Function {
+    pub const fn of_caller(name: &'static str, least: usize, most: usize) -> Function {
+        Self::caller_defined(name, least, most)
+    }
+}

@@ -23,7 +23,7 @@ pub use cluster::{Cluster, ExtraConfig};
 pub use http::{HttpResponse, call};
 pub use local::LocalNode;
 pub use node::Node;
-pub use programs::program;
+pub use programs::find_program;
 
 /// Keeps a program from asking the metadata service of the machine on which the tests run.
 pub const NO_METADATA: [(&str, &str); 1] = [("AWS_EC2_METADATA_DISABLED", "true")];

@@ -32,7 +32,7 @@ pub fn skip(reason: &str) {
 
 /// Returns the path of a program from conda-forge, or reports the test as skipped. `PATH` is not searched, because its
 /// `vault` may be our own program.
-pub fn program(name: &str) -> Option<PathBuf> {
+pub fn find_program(name: &str) -> Option<PathBuf> {
     let file = folder("HOLDFAST_PROGRAMS", "programs").join("bin").join(name);
     if !file.is_file() {
         skip(&format!("needs {}: run `ci/setup --tests`", file.display()));

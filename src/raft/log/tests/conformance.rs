@@ -60,8 +60,8 @@ macro_rules! suite {
         #[test]
         fn $test() {
             run(async {
-                let log = World::new(1).open().await.unwrap();
-                LogSuite::$test(log, Empty).await.unwrap();
+                let log = TestDisk::new(1).open().await.unwrap();
+                LogSuite::$test(log, EmptyStateMachine).await.unwrap();
             });
         }
     )* };
