@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::process::ExitCode;
 
 #[global_allocator]
-static ALLOCATOR: holdfast_memory::Allocator = holdfast_memory::Allocator;
+static ALLOCATOR: holdfast_allocator::Allocator = holdfast_allocator::Allocator;
 
 fn main() -> ExitCode {
     // Cargo adds `--bench` to the user's arguments.

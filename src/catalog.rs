@@ -12,8 +12,6 @@ use crate::auth::ldap::Ldap;
 use crate::auth::userpass::Userpass;
 use crate::backend::Backend;
 use crate::backend::catalog::Catalog;
-use crate::barrier::Barrier;
-use crate::core::{Core, Settings};
 use crate::engines::cubbyhole::Cubbyhole;
 #[cfg(not(madsim))]
 use crate::engines::database::Database;
@@ -23,9 +21,6 @@ use crate::engines::pki::Pki;
 use crate::engines::ssh::Ssh;
 use crate::engines::totp::Totp;
 use crate::engines::transit::Transit;
-use crate::raft::Raft;
-use crate::runtime::Runtime;
-use crate::telemetry::Metrics;
 
 pub use crate::backend::catalog::{check_options, is_versioned};
 
@@ -84,13 +79,6 @@ pub fn find(kind: &str, options: &BTreeMap<String, String>) -> Option<&'static d
         "ldap" => Some(&Ldap),
         "userpass" => Some(&Userpass),
         kind => find_extra_backend(kind).map(|brought| brought.backend),
-    }
-}
-
-impl Core {
-    /// Creates the core on top of a running Raft, with all backends of the catalog.
-    pub fn new(runtime: Runtime, settings: Settings, raft: Raft, barrier: Barrier, metrics: Metrics) -> Core {
-        Core::with_catalog(&ALL, runtime, settings, raft, barrier, metrics)
     }
 }
 

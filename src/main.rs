@@ -7,9 +7,9 @@ compile_error!("the feature `mutants` adds deliberate bugs: it is for simulation
 use std::process::ExitCode;
 
 #[global_allocator]
-static ALLOCATOR: holdfast_memory::Allocator = holdfast_memory::Allocator;
+static ALLOCATOR: holdfast_allocator::Allocator = holdfast_allocator::Allocator;
 
 fn main() -> ExitCode {
-    holdfast_memory::use_one_arena();
+    holdfast_allocator::use_one_arena();
     holdfast::cli::run(std::env::args_os())
 }

@@ -22,7 +22,7 @@ use holdfast_sim::{draft, logs, program, run, shrink, sweep, verify};
 
 /// The server's allocator. It saves a fifth of a run's processor time.
 #[global_allocator]
-static ALLOCATOR: holdfast_memory::Allocator = holdfast_memory::Allocator;
+static ALLOCATOR: holdfast_allocator::Allocator = holdfast_allocator::Allocator;
 
 #[derive(Parser)]
 #[command(name = "holdfast-sim", about = "Runs whole Holdfast clusters in a deterministic simulation", version)]

@@ -80,27 +80,33 @@ fn count_members(content: &[u8], parent: Tag, depth: usize, members: &mut usize)
     Ok(())
 }
 
-#[cfg(test)]
-pub(crate) mod tests {
+/// Builds DER for tests.
+#[cfg(any(test, feature = "testing"))]
+pub mod testing {
     use x509_cert::der::{Encode, Length};
-    use x509_cert::name::Name;
 
-    use super::*;
-
-    pub(crate) fn element(tag: u8, content: &[u8]) -> Vec<u8> {
-        [&[tag][..], &Length::try_from(content.len()).unwrap().to_der().unwrap(), content].concat()
+    pub fn element(tag: u8, content: &[u8]) -> Vec<u8> {
+        [&[tag][..], &Length::try_from(content.len()).expect("a length").to_der().expect("a length"), content].concat()
     }
 
     /// Returns common names in falling order, which is the slowest order for the parser.
-    pub(crate) fn attributes(count: usize) -> Vec<u8> {
+    pub fn attributes(count: usize) -> Vec<u8> {
         let attribute = |number| [element(6, &[0x55, 4, 3]), element(12, format!("{number:05}").as_bytes())].concat();
         (0..count).rev().flat_map(|number| element(0x30, &attribute(number))).collect()
     }
 
     /// Returns a name that is one set.
-    pub(crate) fn name(count: usize) -> Vec<u8> {
+    pub fn name(count: usize) -> Vec<u8> {
         element(0x30, &element(0x31, &attributes(count)))
     }
+}
+
+#[cfg(test)]
+mod tests {
+    use x509_cert::name::Name;
+
+    use super::testing::*;
+    use super::*;
 
     #[test]
     fn large_sets_are_refused_wherever_they_are() {

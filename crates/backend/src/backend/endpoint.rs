@@ -31,6 +31,7 @@ impl OperationHandler<Serve> {
 
 /// Names the function that serves an operation, and its arguments after the [`Call`]: `0` is the first parameter of the
 /// path, `[1]` the second parameter if the path has one, `..` all parameters, and `("default")` a fixed value.
+#[macro_export]
 macro_rules! serve {
     ($function:path $(, $more:tt)*) => {
         $crate::backend::endpoint::Serve {
@@ -46,6 +47,7 @@ macro_rules! serve {
 }
 
 /// Converts an argument of [`serve`] to code.
+#[macro_export]
 macro_rules! argument {
     ($params:ident, [$at:literal]) => {
         $params.get($at).copied()
@@ -60,10 +62,10 @@ macro_rules! argument {
         $params.get($at).copied().unwrap_or_default()
     };
 }
-pub(crate) use {argument, serve};
+pub use {argument, serve};
 
 /// Separates the parameters of the path from the call.
-pub(crate) fn split_params(mut call: Call<'_>) -> (Call<'_>, Vec<&str>) {
+pub fn split_params(mut call: Call<'_>) -> (Call<'_>, Vec<&str>) {
     let params = std::mem::take(&mut call.params);
     (call, params)
 }

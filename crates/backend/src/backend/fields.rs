@@ -7,21 +7,20 @@ use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Request, Response, Result};
 
 /// Name after which a list starts.
-pub(crate) const AFTER: Field =
+pub const AFTER: Field =
     Field::new("after", FieldKind::Text, "Name after which the list starts. It does not have to exist.");
 
 /// Maximum length of a list.
-pub(crate) const LIMIT: Field = Field::new("limit", FieldKind::Integer, "Maximum number of names; by default all.");
+pub const LIMIT: Field = Field::new("limit", FieldKind::Integer, "Maximum number of names; by default all.");
 
 /// Names in the answer to a list operation.
-pub(crate) const KEYS: Field =
-    Field::new("keys", FieldKind::List, "Names in byte order. Names of folders end with a slash.");
+pub const KEYS: Field = Field::new("keys", FieldKind::List, "Names in byte order. Names of folders end with a slash.");
 
 /// Any field, for writes that store the whole body.
-pub(crate) const FREE: Field = Field::new("*", FieldKind::Any, "Any fields to store.");
+pub const FREE: Field = Field::new("*", FieldKind::Any, "Any fields to store.");
 
 /// Fields with which Vault Enterprise rotates a mount's own password by time.
-pub(crate) const ROOT_ROTATION: [Field; 3] = {
+pub const ROOT_ROTATION: [Field; 3] = {
     const REFUSAL: &str = "this password cannot be rotated automatically: leave the field out";
     [
         Field::unsupported("rotation_period", REFUSAL),
@@ -31,7 +30,7 @@ pub(crate) const ROOT_ROTATION: [Field; 3] = {
 };
 
 /// Returns the path of a write, which must be neither empty nor a folder.
-pub(crate) fn check_write_path(path: &str) -> Result<&str> {
+pub fn check_write_path(path: &str) -> Result<&str> {
     if path.is_empty() || path.ends_with('/') {
         return Err(Error::invalid("cannot write to a path ending in '/'"));
     }
@@ -39,7 +38,7 @@ pub(crate) fn check_write_path(path: &str) -> Result<&str> {
 }
 
 /// Returns a duration that may be negative, in whole seconds. Fractions are cut off.
-pub(crate) fn parse_signed_seconds(request: &Request, field: &str) -> Result<Option<i64>> {
+pub fn parse_signed_seconds(request: &Request, field: &str) -> Result<Option<i64>> {
     let Some(text) = request.text(field)? else { return Ok(None) };
     let text = text.trim();
     if text.is_empty() {
@@ -53,7 +52,7 @@ pub(crate) fn parse_signed_seconds(request: &Request, field: &str) -> Result<Opt
 }
 
 /// Returns the fields `after` and `limit` of a list request.
-pub(crate) fn parse_page_params(request: &Request) -> Result<(String, usize)> {
+pub fn parse_page_params(request: &Request) -> Result<(String, usize)> {
     let after = request.text("after")?.unwrap_or_default();
     let limit = match request.integer("limit")? {
         Some(limit @ 1..) => usize::try_from(limit).unwrap_or(usize::MAX),
@@ -63,7 +62,7 @@ pub(crate) fn parse_page_params(request: &Request) -> Result<(String, usize)> {
 }
 
 /// Returns the names below `root` + `folder`, one page at a time. A wrapped answer contains the complete list.
-pub(crate) async fn serve_list(call: Call<'_>, root: &str, folder: &str) -> Result<Response> {
+pub async fn serve_list(call: Call<'_>, root: &str, folder: &str) -> Result<Response> {
     let (after, asked) = parse_page_params(call.request)?;
     let limit = if call.request.requested_wrap_ttl().is_some() { asked } else { asked.min(call.limits.list_page) };
     let names = list(call.txn, root, folder, &after, limit).await?;
@@ -71,27 +70,21 @@ pub(crate) async fn serve_list(call: Call<'_>, root: &str, folder: &str) -> Resu
 }
 
 /// Returns the names below `root` + `folder`, or status 404 if there are none.
-pub(crate) async fn list(
-    txn: &mut dyn MountTxn,
-    root: &str,
-    folder: &str,
-    after: &str,
-    limit: usize,
-) -> Result<Vec<String>> {
+pub async fn list(txn: &mut dyn MountTxn, root: &str, folder: &str, after: &str, limit: usize) -> Result<Vec<String>> {
     let slash = if folder.is_empty() || folder.ends_with('/') { "" } else { "/" };
     let names = txn.list(&format!("{root}{folder}{slash}"), after, limit).await?;
     if names.is_empty() { Err(Error::Absent) } else { Ok(names) }
 }
 
 /// Encodes a JSON value as a record: a format byte, and the JSON text with all numbers as they were sent.
-pub(crate) fn encode_json(value: &Value) -> Vec<u8> {
+pub fn encode_json(value: &Value) -> Vec<u8> {
     let mut bytes = vec![JSON];
     serde_json::to_writer(&mut bytes, value).expect("a JSON value always encodes");
     bytes
 }
 
 /// Decodes the result of [`encode_json`].
-pub(crate) fn decode_json(bytes: &[u8]) -> Result<Value> {
+pub fn decode_json(bytes: &[u8]) -> Result<Value> {
     match bytes.split_first() {
         Some((&JSON, text)) => serde_json::from_slice(text).ok(),
         _ => None,

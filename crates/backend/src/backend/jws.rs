@@ -15,7 +15,7 @@ use crate::limits;
 use crate::logical::{Error, Result};
 use crate::text::json::parse_field;
 
-pub(crate) const ES512: &str = "ES512";
+pub const ES512: &str = "ES512";
 
 /// Length of a coordinate of P-521 in bytes.
 const COORDINATE: usize = 66;
@@ -42,7 +42,7 @@ impl JwsHeader {
 }
 
 /// Refuses a token that is too long, with an error that names the limit. The functions here treat it as invalid.
-pub(crate) fn check_size(field: &str, token: &str) -> Result<()> {
+pub fn check_size(field: &str, token: &str) -> Result<()> {
     match token.len() <= limits::JWT_BYTES {
         true => Ok(()),
         false => Err(Error::field(field, &format!("the token is longer than {} bytes", limits::JWT_BYTES))),
@@ -55,7 +55,7 @@ pub fn unverified_claims(token: &str) -> Option<Value> {
 }
 
 /// Returns the claims of a token if the key has signed it with this algorithm. Checks neither times nor audiences.
-pub(crate) fn verify(token: &str, algorithm: &str, key: &DecodingKey) -> Option<Map<String, Value>> {
+pub fn verify(token: &str, algorithm: &str, key: &DecodingKey) -> Option<Map<String, Value>> {
     // The library has no limits.
     JwsHeader::from_token(token)?;
     if algorithm == ES512 {
@@ -91,17 +91,17 @@ fn decode_part<T: serde::de::DeserializeOwned>(part: &str) -> Option<T> {
 }
 
 /// A private key for ES512.
-pub(crate) struct Es512Key(EcdsaKeyPair);
+pub struct Es512Key(EcdsaKeyPair);
 
 impl Es512Key {
     /// Reads a key in PKCS #8 and PEM; `None` if it is no key of the curve P-521.
-    pub(crate) fn from_pem(text: &str) -> Option<Es512Key> {
+    pub fn from_pem(text: &str) -> Option<Es512Key> {
         let der = pem::parse(text).ok()?;
         EcdsaKeyPair::from_pkcs8(&ECDSA_P521_SHA512_FIXED_SIGNING, der.contents()).ok().map(Es512Key)
     }
 
     /// Returns the public key as a JWK without an id.
-    pub(crate) fn public_jwk(&self) -> Value {
+    pub fn public_jwk(&self) -> Value {
         // Format of an uncompressed point: 4, x, y.
         let point = &self.0.public_key().as_ref()[1..];
         let [x, y] = [&point[..COORDINATE], &point[COORDINATE..]].map(|half| URL_SAFE_NO_PAD.encode(half));
@@ -109,7 +109,7 @@ impl Es512Key {
     }
 
     /// Returns a token with these claims.
-    pub(crate) fn sign(&self, key_id: &str, claims: &Map<String, Value>) -> Option<String> {
+    pub fn sign(&self, key_id: &str, claims: &Map<String, Value>) -> Option<String> {
         let head = json!({ "typ": "JWT", "alg": ES512, "kid": key_id }).to_string();
         let claims = serde_json::to_vec(claims).ok()?;
         let text = format!("{}.{}", URL_SAFE_NO_PAD.encode(head), URL_SAFE_NO_PAD.encode(claims));

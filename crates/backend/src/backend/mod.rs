@@ -15,16 +15,16 @@
 pub mod catalog;
 pub mod der;
 pub mod endpoint;
-pub(crate) mod fields;
+pub mod fields;
 pub mod json;
 pub mod jws;
 mod login;
 pub mod passwords;
-pub(crate) mod redirect_uri;
-pub(crate) mod rsa;
-pub(crate) mod signature;
-#[cfg(test)]
-pub(crate) mod testing;
+pub mod redirect_uri;
+pub mod rsa;
+pub mod signature;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 pub mod token_params;
 pub mod tools;
 
@@ -45,8 +45,6 @@ use crate::logical::{Error, Operation, Request, Response, Result};
 use crate::runtime::{Entropy, Offload, Runtime, UnixTime};
 use crate::token;
 
-#[doc(hidden)]
-pub use crate::mounts::view;
 pub use login::{Alias, Login};
 pub use token_params::TokenParams;
 
@@ -274,7 +272,7 @@ pub struct RecordWrite {
 
 /// Access to other services and to the mount's present data.
 pub struct ExternalContext<'a> {
-    /// Network, clocks and random numbers. [`crate::outbound`] contains an HTTP client.
+    /// Network, clocks and random numbers. `outbound` contains an HTTP client.
     pub runtime: &'a Runtime,
     /// The mount's data, for reading. Writes are lost: the result contains the data to store.
     pub data: &'a mut dyn MountTxn,

@@ -2,7 +2,7 @@
 
 /// Whether the role allows a redirect URI. For a program on the user's own machine the port makes no difference, since
 /// the program listens at any free port (RFC 8252, section 7.3).
-pub(crate) fn matches_redirect_uri(allowed: &str, given: &str) -> bool {
+pub fn matches_redirect_uri(allowed: &str, given: &str) -> bool {
     let own = |uri: &str| {
         let rest = uri.strip_prefix("http://")?;
         let (place, path) = rest.split_once('/')?;

@@ -6,7 +6,7 @@ use pkcs8::der::asn1::UintRef;
 use zeroize::Zeroizing;
 
 /// Numbers of an RSA private key, each in big-endian order.
-pub(crate) struct RsaComponents<'a> {
+pub struct RsaComponents<'a> {
     pub modulus: &'a [u8],
     pub public_exponent: &'a [u8],
     pub private_exponent: &'a [u8],

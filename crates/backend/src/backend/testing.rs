@@ -1,4 +1,5 @@
 //! An in-memory mount for tests of engines.
+#![allow(clippy::unwrap_used, reason = "only tests call this code")]
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

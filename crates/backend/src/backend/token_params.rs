@@ -96,13 +96,14 @@ pub const OLDER_FIELDS: [Field; 6] = [
 ];
 
 /// Returns the fields of an auth method, followed by the `token_*` fields.
+#[macro_export]
 macro_rules! with_token_fields {
     ($($own:expr),* $(,)?) => {{
         use $crate::backend::token_params::FIELDS as F;
         &[$($own,)* F[0], F[1], F[2], F[3], F[4], F[5], F[6], F[7], F[8], F[9], F[10]]
     }};
 }
-pub(crate) use with_token_fields;
+pub use with_token_fields;
 
 impl TokenParams {
     /// Returns the limits for the renewal of a token with these settings.

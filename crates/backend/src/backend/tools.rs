@@ -10,19 +10,17 @@ use crate::logical::route::{Field, FieldKind};
 use crate::logical::{Error, Request, Response, Result};
 use crate::runtime::Entropy;
 
-pub(crate) const FORMAT: Field =
+pub const FORMAT: Field =
     Field::new("format", FieldKind::Text, "Encoding of the result: `hex` or `base64`.").one_of(&["hex", "base64"]);
-pub(crate) const BYTES: Field =
-    Field::new("bytes", FieldKind::Integer, "Number of random bytes, at most 131072; default 32.");
-pub(crate) const SOURCE: Field =
+pub const BYTES: Field = Field::new("bytes", FieldKind::Integer, "Number of random bytes, at most 131072; default 32.");
+pub const SOURCE: Field =
     Field::new("source", FieldKind::Text, "`platform`, `seal` or `all`. All three use the platform's random source.");
 const SOURCES: &[&str] = &["platform", "seal", "all"];
-pub(crate) const COUNT: Field = Field::new("urlbytes", FieldKind::Text, "Number of random bytes, at most 131072.");
-pub(crate) const SUM: &[Field] = &[Field::new("sum", FieldKind::Text, "The hash.")];
-pub(crate) const RANDOM: &[Field] =
-    &[Field::new("random_bytes", FieldKind::Text, "The random bytes in the chosen encoding.")];
-pub(crate) const HASHED: Field = Field::new("input", FieldKind::Text, "Data to hash, base64-encoded.").user_data();
-pub(crate) const ALGORITHM: Field = Field::new("algorithm", FieldKind::Text, "Hash algorithm; default `sha2-256`.")
+pub const COUNT: Field = Field::new("urlbytes", FieldKind::Text, "Number of random bytes, at most 131072.");
+pub const SUM: &[Field] = &[Field::new("sum", FieldKind::Text, "The hash.")];
+pub const RANDOM: &[Field] = &[Field::new("random_bytes", FieldKind::Text, "The random bytes in the chosen encoding.")];
+pub const HASHED: Field = Field::new("input", FieldKind::Text, "Data to hash, base64-encoded.").user_data();
+pub const ALGORITHM: Field = Field::new("algorithm", FieldKind::Text, "Hash algorithm; default `sha2-256`.")
     .one_of(&["sha2-224", "sha2-256", "sha2-384", "sha2-512", "sha3-224", "sha3-256", "sha3-384", "sha3-512"]);
 
 /// Maximum number of random bytes in one response.

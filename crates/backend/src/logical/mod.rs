@@ -11,10 +11,10 @@ pub mod response;
 pub mod route;
 pub mod upload;
 
-#[doc(hidden)]
-pub use crate::error;
 pub use crate::error::{Error, Result};
 pub use endpoint::Endpoint;
+#[doc(hidden)]
+pub use holdfast_base::error;
 pub use request::{Client, ListenerAccess, Operation, Request};
 pub use response::{Auth, Lease, RawBody, Response, WrapInfo};
 pub use upload::Upload;

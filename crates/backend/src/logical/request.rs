@@ -51,7 +51,7 @@ pub struct Client {
     /// The endpoints that the client's listener serves without a token.
     pub access: ListenerAccess,
     /// The certificates that the client has sent, in DER, its own first. The client has the private key of its own
-    /// certificate; nothing else was checked. A standby forwards them separately ([`crate::http::forward`]).
+    /// certificate; nothing else was checked. A standby forwards them separately (`http::forward`).
     #[serde(skip)]
     pub certificates: Arc<[Vec<u8>]>,
 }

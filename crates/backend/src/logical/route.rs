@@ -243,6 +243,7 @@ impl Field {
 }
 
 /// Joins lists of fields into one list, at compile time.
+#[macro_export]
 macro_rules! joined {
     ($($fields:expr),+ $(,)?) => {{
         const LISTS: &[&[$crate::logical::route::Field]] = &[$($fields),+];
@@ -251,10 +252,10 @@ macro_rules! joined {
         &ALL
     }};
 }
-pub(crate) use joined;
+pub use joined;
 
 /// Returns the number of fields in all lists.
-pub(crate) const fn count_fields(lists: &[&[Field]]) -> usize {
+pub const fn count_fields(lists: &[&[Field]]) -> usize {
     match lists {
         [] => 0,
         [first, rest @ ..] => first.len() + count_fields(rest),
@@ -262,7 +263,7 @@ pub(crate) const fn count_fields(lists: &[&[Field]]) -> usize {
 }
 
 /// Returns the fields of all lists. `N` is their [`count_fields`].
-pub(crate) const fn join_fields<const N: usize>(lists: &[&[Field]]) -> [Field; N] {
+pub const fn join_fields<const N: usize>(lists: &[&[Field]]) -> [Field; N] {
     let mut all = [Field::new("", FieldKind::Any, ""); N];
     let (mut list, mut done) = (0, 0);
     while list < lists.len() {
@@ -300,11 +301,7 @@ pub(super) fn add_field_warnings(
 }
 
 /// Adds the warning about unknown fields. An empty answer gets no warnings.
-pub(crate) fn add_unknown_fields_warning(
-    request: &Request,
-    response: Response,
-    known: impl Fn(&str) -> bool,
-) -> Response {
+pub fn add_unknown_fields_warning(request: &Request, response: Response, known: impl Fn(&str) -> bool) -> Response {
     let unknown: Vec<&str> = field_names(request).filter(|name| !known(name)).collect();
     match unknown.is_empty() || is_empty_response(&response) {
         true => response,

@@ -8,9 +8,7 @@ pub mod keys;
 pub mod role;
 pub mod ttl;
 
-pub use crate::cidr;
-#[doc(hidden)]
-pub use crate::token_store::{self as store, batch};
 pub use entry::Entry;
+pub use holdfast_base::cidr;
 pub use id::{Hash, Salt};
 pub use role::Role;

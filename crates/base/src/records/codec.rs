@@ -14,11 +14,9 @@
 //! Nothing else is needed. Older records are read as if the new fields were empty. A record whose new fields are
 //! empty is written in the older format, so that nodes of the older version can read it while a cluster is upgraded
 //! node by node. A transaction with a record in a newer format is refused until the cluster's version allows it
-//! ([`Txn::needs_version`]).
+//! (`Txn::needs_version`).
 //!
 //! Any other change (another type, a removed field) needs [`Record::older`].
-//!
-//! [`Txn::needs_version`]: crate::barrier::Txn::needs_version
 
 use std::fmt;
 
@@ -155,9 +153,9 @@ impl std::error::Error for UnreadableRecord {}
 
 /// Checks that the record encodes to these bytes (in hex) and decodes from them. A release has written these bytes, so
 /// they must never change.
-#[cfg(test)]
+#[cfg(any(test, feature = "testing"))]
 #[track_caller]
-pub(crate) fn assert_stored_as<T: Record>(record: &T, golden: &str) {
+pub fn assert_stored_as<T: Record>(record: &T, golden: &str) {
     assert_eq!(hex::encode(encode(record)), golden, "the {} is stored in other bytes than before", T::NAME);
     let read: T = decode(b"", &hex::decode(golden).expect("hex")).expect("the bytes are readable");
     assert_eq!(encode(&read), encode(record), "the {} is not read whole", T::NAME);

@@ -21,7 +21,7 @@ pub fn mutant(name: &'static str) -> bool {
     if REACHED.lock().unwrap_or_else(std::sync::PoisonError::into_inner).insert(name) {
         report_reached(name);
     }
-    #[cfg(test)]
+    #[cfg(feature = "testing")]
     if PLANTED_HERE.get() == Some(name) {
         return true;
     }
@@ -50,18 +50,18 @@ pub fn reached_mutants() -> Vec<&'static str> {
 
 /// Notes that the branch `name` was taken.
 #[cfg(feature = "mutants")]
-pub(crate) fn mark(name: &'static str) {
+pub fn mark(name: &'static str) {
     MARKS.with_borrow_mut(|marks| marks.insert(name));
 }
 
 /// Does nothing in this build.
 #[cfg(not(feature = "mutants"))]
 #[inline(always)]
-pub(crate) const fn mark(_name: &'static str) {}
+pub const fn mark(_name: &'static str) {}
 
 /// Returns `condition`, and notes the mark `name` if it is true.
 #[inline(always)]
-pub(crate) fn mark_if(name: &'static str, condition: bool) -> bool {
+pub fn mark_if(name: &'static str, condition: bool) -> bool {
     if condition {
         mark(name);
     }
@@ -79,15 +79,15 @@ pub fn reached_marks() -> Vec<&'static str> {
     MARKS.with_borrow(|marks| marks.iter().copied().collect())
 }
 
-#[cfg(all(test, feature = "mutants"))]
+#[cfg(all(feature = "testing", feature = "mutants"))]
 thread_local! {
     static PLANTED_HERE: std::cell::Cell<Option<&'static str>> = const { std::cell::Cell::new(None) };
 }
 
 /// Activates a deliberate bug in this thread, and so in all tasks of a `#[tokio::test]`. Tests use it to show that
 /// another test finds the bug.
-#[cfg(all(test, feature = "mutants"))]
-pub(crate) fn activate_in_thread(name: &'static str) {
+#[cfg(all(feature = "testing", feature = "mutants"))]
+pub fn activate_in_thread(name: &'static str) {
     PLANTED_HERE.set(Some(name));
 }
 
@@ -111,14 +111,14 @@ pub fn set_reply_loss(loses: bool) {
 
 /// Returns whether the simulation is losing answers.
 #[cfg(feature = "mutants")]
-pub(crate) fn is_losing_replies() -> bool {
+pub fn is_losing_replies() -> bool {
     LOSES_ANSWERS.get()
 }
 
 /// Returns false: only simulations lose answers.
 #[cfg(not(feature = "mutants"))]
 #[inline(always)]
-pub(crate) const fn is_losing_replies() -> bool {
+pub const fn is_losing_replies() -> bool {
     false
 }
 

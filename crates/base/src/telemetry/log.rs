@@ -412,7 +412,7 @@ pub fn redact_tokens(text: String) -> String {
 }
 
 /// Hides the end of a path of [`IN_PATH`], also within a longer text. A token with a chosen id has no known prefix.
-pub(crate) fn redact_token_in_path(mut text: String) -> String {
+pub fn redact_token_in_path(mut text: String) -> String {
     let Some(begin) = text.find("auth/token/") else { return text };
     let Some(family) = IN_PATH.iter().find(|family| text[begin..].starts_with(**family)) else { return text };
     let from = begin + family.len();
@@ -425,7 +425,7 @@ pub(crate) fn redact_token_in_path(mut text: String) -> String {
 }
 
 /// Paths that end with a token or an accessor. `api::token` has a test that no endpoint is missing here.
-pub(crate) const IN_PATH: [&str; 7] = [
+pub const IN_PATH: [&str; 7] = [
     "auth/token/lookup/",
     "auth/token/lookup-accessor/",
     "auth/token/renew/",

@@ -5,7 +5,7 @@
 pub(crate) mod endpoint;
 pub(crate) mod identity;
 pub(crate) mod path_case;
-pub(crate) mod sys;
+pub mod sys;
 pub(crate) mod token;
 
 #[doc(hidden)]

@@ -14,8 +14,8 @@
 //! | `request` | the steps of a request: permissions, the audit log, limits, logins, leases |
 //! | `core::snapshots` | saving, restoring and scheduling snapshots |
 
-pub(crate) mod jobs;
-pub(crate) mod snapshots;
+pub mod jobs;
+pub mod snapshots;
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -75,18 +75,18 @@ pub struct Core(Arc<CoreInner>);
 
 /// The parts that all clones of a [`Core`] share.
 pub struct CoreInner {
-    pub(crate) runtime: Runtime,
+    pub runtime: Runtime,
     pub(crate) settings: Arc<Settings>,
-    pub(crate) raft: Raft,
-    pub(crate) metrics: crate::telemetry::Metrics,
+    pub raft: Raft,
+    pub metrics: crate::telemetry::Metrics,
     pub(crate) state: SharedState,
-    pub(crate) mounts: Arc<Mounts>,
+    pub mounts: Arc<Mounts>,
     /// This node in its cluster: its seal, its role, and the other members.
     pub node: Node,
     /// This cluster as a primary or a secondary.
     pub replication: Replication,
     pub(crate) leases: LeaseState,
-    pub(crate) access: AccessControl,
+    pub access: AccessControl,
     pub(crate) limits: ClientLimits,
     pub(crate) auditing: audit::AuditDevices,
     pub(crate) traffic: RequestTracking,

@@ -70,7 +70,7 @@ pub(crate) fn new_cache() -> CorsView {
 
 impl AccessControl {
     /// Returns the CORS settings that this node has applied, or `None` if there are none or they cannot be read.
-    pub(crate) async fn cors(&self, unsealed: &UnsealedKeys) -> Option<Arc<Cors>> {
+    pub async fn cors(&self, unsealed: &UnsealedKeys) -> Option<Arc<Cors>> {
         self.cors.get(self.state.replicated(), &unsealed.keyring).await.ok()?.as_ref().clone()
     }
 }

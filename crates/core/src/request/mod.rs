@@ -7,7 +7,7 @@
 pub(crate) mod audit;
 pub(crate) mod authorize;
 pub(crate) mod batch_key;
-pub(crate) mod cors;
+pub mod cors;
 pub(crate) mod external;
 pub(crate) mod in_flight;
 pub(crate) mod lease;

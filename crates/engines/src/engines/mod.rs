@@ -1,13 +1,10 @@
-//! Secret engines.
-pub mod cubbyhole;
+//! Secret engines that only clients use. The crate `holdfast-kv` has those that the core uses too.
+
 #[cfg(not(madsim))]
 pub mod database;
-pub mod kv1;
-pub mod kv2;
 pub mod pki;
 pub mod ssh;
 pub mod template;
-pub mod totp;
 pub mod transit;
 
 #[doc(hidden)]

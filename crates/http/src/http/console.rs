@@ -13,12 +13,12 @@ use super::service::Service;
 
 /// The built pages (`console/README.md`): name, media type, bytes.
 const FILES: &[(&str, &str, &[u8])] = &[
-    ("index.html", "text/html; charset=utf-8", include_bytes!("../../console/dist/index.html")),
-    ("console.js", "text/javascript; charset=utf-8", include_bytes!("../../console/dist/console.js")),
-    ("console.css", "text/css; charset=utf-8", include_bytes!("../../console/dist/console.css")),
-    ("icon.svg", "image/svg+xml", include_bytes!("../../console/dist/icon.svg")),
-    ("authorize.html", "text/html; charset=utf-8", include_bytes!("../../console/dist/authorize.html")),
-    ("authorize.js", "text/javascript; charset=utf-8", include_bytes!("../../console/dist/authorize.js")),
+    ("index.html", "text/html; charset=utf-8", include_bytes!("../../../../console/dist/index.html")),
+    ("console.js", "text/javascript; charset=utf-8", include_bytes!("../../../../console/dist/console.js")),
+    ("console.css", "text/css; charset=utf-8", include_bytes!("../../../../console/dist/console.css")),
+    ("icon.svg", "image/svg+xml", include_bytes!("../../../../console/dist/icon.svg")),
+    ("authorize.html", "text/html; charset=utf-8", include_bytes!("../../../../console/dist/authorize.html")),
+    ("authorize.js", "text/javascript; charset=utf-8", include_bytes!("../../../../console/dist/authorize.js")),
 ];
 
 /// A page may only run its own scripts, connect to this server, and must not appear within another page.

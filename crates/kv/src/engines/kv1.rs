@@ -112,7 +112,7 @@ pub(super) const fn object_operations(
 }
 
 /// Storage prefix of the objects. Version 2 uses other prefixes, so the two never overlap.
-pub(crate) const DATA: &str = "v1/";
+pub const DATA: &str = "v1/";
 
 #[cfg(test)]
 mod tests {

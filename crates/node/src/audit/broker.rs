@@ -360,8 +360,7 @@ fn audit_error<D: std::borrow::Borrow<Device>>(devices: &[D], reasons: &[(String
 }
 
 /// What operators can do if all devices fail, for example because they came with the snapshot of another cluster.
-pub(crate) const REMEDY: &str =
-    ". If they cannot be repaired, replace them on this node with `operator audit-override`";
+pub const REMEDY: &str = ". If they cannot be repaired, replace them on this node with `operator audit-override`";
 
 /// Error if too many device tests hang.
 pub const OTHERS_HANG: &str = "too many earlier tests of audit devices are still waiting for an answer";

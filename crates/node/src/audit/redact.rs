@@ -167,7 +167,7 @@ impl std::fmt::Debug for Redactor {
 
 /// Names of the fields that hold secrets. Endpoints take a number or a boolean there as its text, so it is hashed like
 /// that text. `api::sys::audit` has a test that no secret field of an endpoint is missing here.
-pub(crate) const SECRET_FIELDS: &[&str] = &[
+pub const SECRET_FIELDS: &[&str] = &[
     "aws_secret_access_key",
     "aws_session_token",
     "azure_account_key",

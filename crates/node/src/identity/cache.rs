@@ -24,7 +24,7 @@ impl EntityCache {
     }
 
     /// Marks the cached record at `key` as outdated; `None` marks all.
-    pub(crate) fn on_write(&self, key: Option<&[u8]>) {
+    pub fn on_write(&self, key: Option<&[u8]>) {
         let is = |kind: Kind| key.is_none_or(|key| key.first() == Some(&(kind as u8)));
         if is(Kind::Entity) {
             self.entities.mark_dirty(key);

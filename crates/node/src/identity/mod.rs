@@ -3,9 +3,9 @@
 //! transactions and their cache, and finds the entity of a login. It has no endpoints.
 
 pub mod alias;
-pub(crate) mod cache;
+pub mod cache;
 pub mod record;
-pub(crate) mod resolve;
+pub mod resolve;
 pub mod store;
 pub mod template;
 

@@ -14,7 +14,7 @@ use crate::state::views::VersionedRecord;
 
 /// The entity of a token, with its groups and policies. All fields are empty for a token without an entity.
 #[derive(Default)]
-pub(crate) struct Identity {
+pub struct Identity {
     /// Policies in addition to those of the token.
     pub policies: Vec<String>,
     pub entity: Option<VersionedRecord<Entity>>,
@@ -24,7 +24,7 @@ pub(crate) struct Identity {
 
 impl Identity {
     /// Returns the value of a name in a policy template.
-    pub(crate) fn template_value(&self, name: &str) -> Option<String> {
+    pub fn template_value(&self, name: &str) -> Option<String> {
         template::resolve_placeholder(
             name,
             &self.entity.as_ref()?.record,
@@ -34,7 +34,7 @@ impl Identity {
 }
 
 /// Returns a name for a new entity. It must be unique, because policies may contain it in paths.
-pub(crate) async fn unique_entity_name(txn: &mut BarrierTxn, id: &str) -> Result<String> {
+pub async fn unique_entity_name(txn: &mut BarrierTxn, id: &str) -> Result<String> {
     let short = format!("entity_{}", &id[..8]);
     let taken = store::entity_by_name(txn, &short).await?.is_some();
     Ok(if taken { format!("entity_{id}") } else { short })
@@ -48,7 +48,7 @@ fn too_many_groups(limit: usize) -> Error {
 impl EntityCache {
     /// Returns the entity of a login, and creates it at the first login. Its external groups become those that the auth
     /// method reports. Only a new alias gets the custom metadata, which operators may change later.
-    pub(crate) async fn entity_of_login(
+    pub async fn entity_of_login(
         &self,
         txn: &mut BarrierTxn,
         mount: &Mount,
@@ -117,7 +117,7 @@ impl EntityCache {
     }
 
     /// Returns all groups of an entity that this transaction may have created or changed.
-    pub(crate) async fn groups_in_txn(&self, txn: &mut BarrierTxn, entity: &Entity) -> Result<Vec<Group>> {
+    pub async fn groups_in_txn(&self, txn: &mut BarrierTxn, entity: &Entity) -> Result<Vec<Group>> {
         let (mut seen, mut next) = (BTreeSet::new(), entity.groups.clone());
         let mut groups = Vec::new();
         while let Some(id) = next.pop() {
@@ -135,7 +135,7 @@ impl EntityCache {
     }
 
     /// Returns the policies of such an entity, for the response to a login.
-    pub(crate) async fn policies_in_txn(&self, txn: &mut BarrierTxn, entity: &Entity) -> Result<Vec<String>> {
+    pub async fn policies_in_txn(&self, txn: &mut BarrierTxn, entity: &Entity) -> Result<Vec<String>> {
         let groups = self.groups_in_txn(txn, entity).await?;
         let all = entity.policies.iter().chain(groups.iter().flat_map(|group| &group.policies));
         Ok(all.cloned().collect::<BTreeSet<String>>().into_iter().collect())
@@ -143,7 +143,7 @@ impl EntityCache {
 
     /// Returns an entity with its groups and all groups above them. The records join the read set. Returns `None` if
     /// the entity is disabled or deleted; then its tokens have no permissions.
-    pub(crate) async fn load_identity(
+    pub async fn load_identity(
         &self,
         unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,

@@ -122,7 +122,7 @@ pub async fn entity_by_alias(txn: &mut BarrierTxn, accessor: &str, name: &str) -
 
 /// Replaces at most `page` plain index keys of aliases by hashed ones, if the cluster's version allows that. Returns
 /// whether there were any.
-pub(crate) async fn hash_alias_keys(txn: &mut BarrierTxn, page: usize) -> Result<bool, BarrierError> {
+pub async fn hash_alias_keys(txn: &mut BarrierTxn, page: usize) -> Result<bool, BarrierError> {
     if !writes_hashes(txn) {
         return Ok(false);
     }

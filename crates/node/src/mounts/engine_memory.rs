@@ -18,7 +18,7 @@ use crate::token::ttl::TtlBounds;
 
 /// Data that this node keeps in memory for the engines of mounts, by the mount's UUID.
 #[derive(Default)]
-pub(crate) struct EngineMemory {
+pub struct EngineMemory {
     caches: Mutex<BTreeMap<MountId, Arc<MountCache>>>,
     /// Time of each mount's last periodic work (boot time).
     ticked: Mutex<BTreeMap<MountId, Duration>>,
@@ -26,24 +26,24 @@ pub(crate) struct EngineMemory {
 
 impl EngineMemory {
     /// Deletes the engines' data in memory.
-    pub(crate) fn clear(&self) {
+    pub fn clear(&self) {
         self.caches.lock().unwrap_or_else(PoisonError::into_inner).clear();
     }
 
     /// Returns whether the periodic work of a mount is due.
-    pub(crate) fn is_tick_due(&self, mount: &MountId, every: Duration, now: Duration) -> bool {
+    pub fn is_tick_due(&self, mount: &MountId, every: Duration, now: Duration) -> bool {
         let ticked = self.ticked.lock().unwrap_or_else(PoisonError::into_inner);
         ticked.get(mount).is_none_or(|last| now.saturating_sub(*last) >= every)
     }
 
     /// Records that the periodic work of a mount was done.
-    pub(crate) fn record_tick(&self, mount: MountId, now: Duration) {
+    pub fn record_tick(&self, mount: MountId, now: Duration) {
         self.ticked.lock().unwrap_or_else(PoisonError::into_inner).insert(mount, now);
     }
 }
 
 /// Runs a backend's work with another service, with a timeout.
-pub(crate) async fn run_with_timeout<T>(mount: &Mount, work: impl Future<Output = Result<T>>) -> Result<T> {
+pub async fn run_with_timeout<T>(mount: &Mount, work: impl Future<Output = Result<T>>) -> Result<T> {
     delay(DelayPoint::Outside).await;
     let done = tokio::time::timeout(limits::OUTSIDE, work).await;
     delay(DelayPoint::Outside).await;
@@ -55,13 +55,13 @@ pub(crate) async fn run_with_timeout<T>(mount: &Mount, work: impl Future<Output 
 
 impl Mounts {
     /// Returns the data that the backend of a mount keeps in memory.
-    pub(crate) fn mount_cache(&self, mount: &Mount) -> Arc<MountCache> {
+    pub fn mount_cache(&self, mount: &Mount) -> Arc<MountCache> {
         let mut kept = self.memory.caches.lock().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(kept.entry(mount.uuid).or_default())
     }
 
     /// Returns a mount's backend, its memory and a transaction, for work with another service.
-    pub(crate) fn begin_external_work(
+    pub fn begin_external_work(
         &self,
         unsealed: &UnsealedKeys,
         mount: &Mount,
@@ -71,7 +71,7 @@ impl Mounts {
     }
 
     /// Returns the context in which a backend reaches other services.
-    pub(crate) fn external_context<'a>(
+    pub fn external_context<'a>(
         &'a self,
         mount: &'a Mount,
         data: &'a mut dyn MountTxn,
@@ -82,7 +82,7 @@ impl Mounts {
     }
 
     /// Returns the context of a request for its mount's engine, without a caller.
-    pub(crate) fn call_context<'a>(
+    pub fn call_context<'a>(
         &'a self,
         request: &'a Request,
         mount: &'a Mount,
@@ -114,7 +114,7 @@ impl Mounts {
     }
 
     /// Returns the TTL limits for leases and tokens of a mount: its own, or else those of the server.
-    pub(crate) fn lease_bounds(&self, mount: &Mount) -> TtlBounds {
+    pub fn lease_bounds(&self, mount: &Mount) -> TtlBounds {
         let or = |own: Duration, system: Duration| if own.is_zero() { system } else { own };
         TtlBounds {
             default: or(mount.default_lease_ttl, self.bounds.default),

@@ -35,13 +35,13 @@ const LONGEST_WAIT: Duration = Duration::from_secs(300);
 
 /// Record of the type `Kind::Intent`: work that a backend starts in another service.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct StoredIntent {
+pub struct StoredIntent {
     /// Data of the backend about the work, as JSON.
-    pub(crate) intent: Vec<u8>,
+    pub intent: Vec<u8>,
     /// Time until which the work in the other service may still take effect; zero if it has not started.
-    pub(crate) late_until: UnixTime,
+    pub late_until: UnixTime,
     /// Whether the intent is being undone. Its result can then no longer be committed.
-    pub(crate) given_up: bool,
+    pub given_up: bool,
 }
 
 impl Record for StoredIntent {
@@ -52,7 +52,7 @@ impl Record for StoredIntent {
 
 /// Intents that this node is working on, or has failed to undo.
 #[derive(Default)]
-pub(crate) struct IntentTracker {
+pub struct IntentTracker {
     /// State of each intent, by storage key.
     attempts: Mutex<BTreeMap<Bytes, IntentState>>,
 }
@@ -68,7 +68,7 @@ pub(crate) enum IntentState {
 impl IntentTracker {
     /// Returns the intents among `keys` that must be undone now, by mount. Deletes the state of all intents that are
     /// not in `keys`.
-    pub(crate) fn due_by_mount(&self, keys: &BTreeSet<Bytes>, now: Duration) -> BTreeMap<MountId, Vec<Bytes>> {
+    pub fn due_by_mount(&self, keys: &BTreeSet<Bytes>, now: Duration) -> BTreeMap<MountId, Vec<Bytes>> {
         let mut intents = self.attempts.lock().unwrap_or_else(PoisonError::into_inner);
         intents.retain(|key, attempt| matches!(attempt, IntentState::InFlight) || keys.contains(key));
         let mut due: BTreeMap<MountId, Vec<Bytes>> = BTreeMap::new();
@@ -93,7 +93,7 @@ impl IntentTracker {
         intents.insert(key.clone(), IntentState::Backoff { failures, until });
     }
 
-    pub(crate) fn record_failure(&self, key: &Bytes, now: Duration) {
+    pub fn record_failure(&self, key: &Bytes, now: Duration) {
         let failures = match self.attempts.lock().unwrap_or_else(PoisonError::into_inner).get(key) {
             Some(IntentState::Backoff { failures, .. }) => failures + 1,
             _ => 1,
@@ -104,10 +104,10 @@ impl IntentTracker {
 }
 
 /// Marks an intent as under way until this value is dropped, however its request ends.
-pub(crate) struct IntentGuard<'a>(&'a IntentTracker, Bytes);
+pub struct IntentGuard<'a>(&'a IntentTracker, Bytes);
 
 impl<'a> IntentGuard<'a> {
-    pub(crate) fn new(intents: &'a IntentTracker, key: Bytes) -> IntentGuard<'a> {
+    pub fn new(intents: &'a IntentTracker, key: Bytes) -> IntentGuard<'a> {
         intents.attempts.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone(), IntentState::InFlight);
         IntentGuard(intents, key)
     }
@@ -127,7 +127,7 @@ pub(crate) async fn read(txn: &mut BarrierTxn, key: &Bytes) -> Result<Option<Sto
     Ok(stored.map(|stored| codec::decode(key, &stored)).transpose()?)
 }
 
-pub(crate) fn encode(intent: &ExternalIntent) -> Result<Vec<u8>> {
+pub fn encode(intent: &ExternalIntent) -> Result<Vec<u8>> {
     serde_json::to_vec(&intent.0).map_err(|error| Error::Internal(error.to_string()))
 }
 
@@ -136,7 +136,7 @@ pub(crate) fn parse_mount_id(key: &[u8]) -> Option<MountId> {
     key.get(1..17)?.try_into().ok()
 }
 
-pub(crate) fn apply_writes(txn: &mut BarrierTxn, mount: &Mount, writes: &[RecordWrite]) {
+pub fn apply_writes(txn: &mut BarrierTxn, mount: &Mount, writes: &[RecordWrite]) {
     let mut view = MountView::new(txn, mount.namespace, &mount.uuid);
     for RecordWrite { key, value } in writes {
         match value {
@@ -147,14 +147,14 @@ pub(crate) fn apply_writes(txn: &mut BarrierTxn, mount: &Mount, writes: &[Record
 }
 
 impl Mounts {
-    pub(crate) fn new_intent_key(&self, mount: &MountId) -> Bytes {
+    pub fn new_intent_key(&self, mount: &MountId) -> Bytes {
         let id: [u8; 16] = self.runtime.entropy.bytes();
         schema::key(Kind::Intent, &[mount.as_slice(), &id].concat())
     }
 
     /// Undoes an intent of any node. If `term` is given, the commits are valid only in that term. `is_over` means that
     /// the work can no longer take effect.
-    pub(crate) async fn undo_intent(
+    pub async fn undo_intent(
         &self,
         unsealed: &UnsealedKeys,
         term: Option<u64>,
@@ -210,7 +210,7 @@ impl Mounts {
     }
 
     /// Returns whether a mount has intents.
-    pub(crate) async fn has_intents(&self, mount: &MountId) -> Result<bool> {
+    pub async fn has_intents(&self, mount: &MountId) -> Result<bool> {
         let from = schema::key(Kind::Intent, mount);
         Ok(!self.state.replicated().keys(&from, &schema::prefix_end(&from), 1).await?.is_empty())
     }

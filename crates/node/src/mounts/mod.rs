@@ -2,9 +2,9 @@
 //!
 //! This module uses `state`.
 
-pub(crate) mod engine_memory;
-pub(crate) mod intents;
-pub(crate) mod table;
+pub mod engine_memory;
+pub mod intents;
+pub mod table;
 pub mod view;
 
 use std::collections::BTreeMap;
@@ -32,9 +32,9 @@ pub struct Mounts {
     table: TableView<Mount, Router>,
     /// TTL limits for tokens and leases of mounts that have none of their own.
     bounds: TtlBounds,
-    pub(crate) catalog: &'static Catalog,
-    pub(crate) memory: EngineMemory,
-    pub(crate) intents: IntentTracker,
+    pub catalog: &'static Catalog,
+    pub memory: EngineMemory,
+    pub intents: IntentTracker,
     /// Environment variables of the process, which may have credentials for cloud services.
     environment: OnceLock<Arc<BTreeMap<String, String>>>,
 }
@@ -57,27 +57,27 @@ impl Mounts {
     }
 
     /// Sets the backends that serve the mounts.
-    pub(crate) fn with_catalog(self, catalog: &'static Catalog) -> Mounts {
+    pub fn with_catalog(self, catalog: &'static Catalog) -> Mounts {
         Mounts { catalog, ..self }
     }
 
     /// Returns the backend of a mount; `None` if the core serves the mount itself.
-    pub(crate) fn backend(&self, mount: &Mount) -> Option<&'static dyn Backend> {
+    pub fn backend(&self, mount: &Mount) -> Option<&'static dyn Backend> {
         (self.catalog.find)(&mount.kind, &mount.options)
     }
 
     /// Returns the mount table from the state that is applied on this node.
-    pub(crate) async fn table(&self, unsealed: &UnsealedKeys) -> Result<Arc<Router>> {
+    pub async fn table(&self, unsealed: &UnsealedKeys) -> Result<Arc<Router>> {
         self.table.get(self.state.replicated(), &unsealed.keyring).await
     }
 
     /// Reads the mount table in a transaction, and returns it with the number of mounts.
-    pub(crate) async fn table_in_txn(&self, txn: &mut BarrierTxn) -> Result<(Router, usize)> {
+    pub async fn table_in_txn(&self, txn: &mut BarrierTxn) -> Result<(Router, usize)> {
         self.table.read_in_txn(txn, limits::MOUNTS_MAX).await
     }
 
     /// Removes cached data of a record that has changed; `None` means all records.
-    pub(crate) fn on_write(&self, key: Option<&[u8]>) {
+    pub fn on_write(&self, key: Option<&[u8]>) {
         self.table.mark_dirty(key);
         if key.is_none_or(|key| key.first() == Some(&(Kind::Mount as u8))) {
             self.memory.clear();
@@ -89,7 +89,7 @@ impl Mounts {
         let _ = self.environment.set(variables);
     }
 
-    pub(crate) fn environment(&self) -> &Arc<BTreeMap<String, String>> {
+    pub fn environment(&self) -> &Arc<BTreeMap<String, String>> {
         self.environment.get_or_init(Arc::default)
     }
 }

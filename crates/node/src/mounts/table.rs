@@ -99,7 +99,7 @@ impl TuneValue {
 
 impl Mount {
     /// Returns whether the mount is a KV engine of version 2.
-    pub(crate) fn is_versioned_kv(&self) -> bool {
+    pub fn is_versioned_kv(&self) -> bool {
         self.kind == "kv" && crate::backend::catalog::is_versioned(&self.options)
     }
 
@@ -262,7 +262,7 @@ impl Router {
 }
 
 /// The mount that serves a request.
-pub(crate) struct RouteMatch {
+pub struct RouteMatch {
     pub mount: Arc<Mount>,
     /// Revision of the mount's record.
     pub revision: u64,
@@ -272,7 +272,7 @@ pub(crate) struct RouteMatch {
 
 impl Mounts {
     /// Returns the mount that serves the request.
-    pub(crate) async fn route_request(&self, unsealed: &UnsealedKeys, request: &Request) -> Result<Option<RouteMatch>> {
+    pub async fn route_request(&self, unsealed: &UnsealedKeys, request: &Request) -> Result<Option<RouteMatch>> {
         let router = self.table(unsealed).await?;
         Ok(router.route(&request.path).map(|(found, rest)| RouteMatch {
             mount: Arc::clone(&found.record),
@@ -282,23 +282,19 @@ impl Mounts {
     }
 
     /// Returns the mount with this UUID, even if it is disabled but its data is not deleted yet.
-    pub(crate) async fn mount_by_uuid(&self, unsealed: &UnsealedKeys, uuid: &[u8; 16]) -> Result<Option<Arc<Mount>>> {
+    pub async fn mount_by_uuid(&self, unsealed: &UnsealedKeys, uuid: &[u8; 16]) -> Result<Option<Arc<Mount>>> {
         let router = self.table(unsealed).await?;
         Ok(router.by_uuid(uuid).map(|found| Arc::clone(&found.record)))
     }
 
     /// Returns the mount with this accessor.
-    pub(crate) async fn mount_by_accessor(
-        &self,
-        unsealed: &UnsealedKeys,
-        accessor: &str,
-    ) -> Result<Option<Arc<Mount>>> {
+    pub async fn mount_by_accessor(&self, unsealed: &UnsealedKeys, accessor: &str) -> Result<Option<Arc<Mount>>> {
         let router = self.table(unsealed).await?;
         Ok(router.by_accessor(accessor).map(|found| Arc::clone(&found.record)))
     }
 
     /// Returns disabled mounts whose data is not deleted yet.
-    pub(crate) async fn disabling_mounts(&self, unsealed: &UnsealedKeys) -> Result<Vec<Arc<Mount>>> {
+    pub async fn disabling_mounts(&self, unsealed: &UnsealedKeys) -> Result<Vec<Arc<Mount>>> {
         let router = self.table(unsealed).await?;
         Ok(router.disabling.iter().map(|found| Arc::clone(&found.record)).collect())
     }

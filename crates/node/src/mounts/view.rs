@@ -25,7 +25,7 @@ impl<'a> MountView<'a> {
     }
 
     /// Returns all names in a folder. The commit fails if another request adds or removes a name meanwhile.
-    pub(crate) async fn list_checked(&mut self, folder: &str) -> Result<Vec<String>> {
+    pub async fn list_checked(&mut self, folder: &str) -> Result<Vec<String>> {
         let from = self.key(folder);
         // Only a scan joins the read set, and only a list has the writes of this transaction.
         self.txn.scan_keys(&from, &schema::prefix_end(&from), CHECKED_NAMES_MAX).await?;

@@ -132,7 +132,7 @@ fn check_challenge_response(node: &Node, secrets: &Secrets, answer: &ChallengeRe
 }
 
 /// Background job: makes a learner that has caught up a voter. The learner replaces members with the same name.
-pub(crate) async fn promote_learners(node: &Node, unsealed: &UnsealedKeys) -> Result<bool> {
+pub async fn promote_learners(node: &Node, unsealed: &UnsealedKeys) -> Result<bool> {
     hold_point("learner-search").await;
     let (members, peers) = (node.raft.members(), node.raft.transport().peers());
     let peer = |id| peers.iter().find(|peer| peer.incarnation == id && peer.connected);
@@ -186,13 +186,13 @@ pub(crate) async fn promote_learners(node: &Node, unsealed: &UnsealedKeys) -> Re
 }
 
 /// Serves `sys/storage/raft/bootstrap/challenge`.
-pub(crate) async fn serve_bootstrap_challenge(node: &Node) -> Result<Response> {
+pub async fn serve_bootstrap_challenge(node: &Node) -> Result<Response> {
     let challenge = create_challenge(node).await?;
     Ok(bare_response(serde_json::to_value(challenge).map_err(|error| Error::Internal(error.to_string()))?))
 }
 
 /// Serves `sys/storage/raft/bootstrap/answer`.
-pub(crate) async fn serve_bootstrap_answer(node: &Node, request: &Request) -> Result<Response> {
+pub async fn serve_bootstrap_answer(node: &Node, request: &Request) -> Result<Response> {
     let granted = admit_learner(node, &parse_body(request)?).await?;
     Ok(bare_response(serde_json::to_value(granted).map_err(|error| Error::Internal(error.to_string()))?))
 }

@@ -19,19 +19,19 @@ use crate::telemetry::Metric;
 
 /// Settings of autopilot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Config {
+pub struct Config {
     /// Whether dead members are removed.
-    pub(crate) cleanup_dead_servers: bool,
+    pub cleanup_dead_servers: bool,
     /// Silence after which a member counts as dead.
-    pub(crate) dead_server_last_contact_threshold: Duration,
+    pub dead_server_last_contact_threshold: Duration,
     /// Silence after which a member counts as unhealthy.
-    pub(crate) last_contact_threshold: Duration,
+    pub last_contact_threshold: Duration,
     /// A member that lacks more log entries than this is unhealthy.
-    pub(crate) max_trailing_logs: u64,
+    pub max_trailing_logs: u64,
     /// Autopilot never removes voters below this number.
-    pub(crate) min_quorum: u64,
+    pub min_quorum: u64,
     /// Time that a new node must be healthy before it becomes a voter.
-    pub(crate) server_stabilization_time: Duration,
+    pub server_stabilization_time: Duration,
 }
 
 impl Default for Config {
@@ -52,20 +52,20 @@ impl Record for Config {
 }
 
 /// Health of a member, as seen by the active node.
-pub(crate) struct MemberHealth {
-    pub(crate) member: MemberStatus,
+pub struct MemberHealth {
+    pub member: MemberStatus,
     /// Time since its last message.
-    pub(crate) silence: Duration,
+    pub silence: Duration,
     /// Number of log entries that it lacks; `None` if it has not reported its position yet.
-    pub(crate) lag: Option<u64>,
+    pub lag: Option<u64>,
     /// Whether it is connected and sealed.
-    pub(crate) sealed: bool,
+    pub sealed: bool,
     /// Reason why it cannot serve, according to its last report.
-    pub(crate) unfit: Option<&'static str>,
+    pub unfit: Option<&'static str>,
     /// Whether it follows the log and can serve.
-    pub(crate) healthy: bool,
+    pub healthy: bool,
     /// Time of the last change of `healthy`.
-    pub(crate) since: UnixTime,
+    pub since: UnixTime,
 }
 
 /// Earlier observations of the members by the active node.
@@ -93,7 +93,7 @@ struct MemberObservation {
 /// Returns the health of all members, observed in the term in which this node is active. If a member has never sent a
 /// message to this process, its silence counts from the first observation. Without a term, the node is not active: it
 /// does not know how many log entries the others lack, and a member without a connection counts as lost.
-pub(crate) fn check_members(node: &Node, config: &Config, active_in: Option<u64>) -> Vec<MemberHealth> {
+pub fn check_members(node: &Node, config: &Config, active_in: Option<u64>) -> Vec<MemberHealth> {
     let (own, now, boot) = (node.raft.identity().incarnation(), node.runtime.clock.now(), node.runtime.clock.boot());
     let peers = node.raft.transport().peers();
     let members = node.raft.members();
@@ -165,7 +165,7 @@ fn is_time_to_reconcile(node: &Node) -> bool {
 }
 
 /// Background job: removes a dead member, if autopilot is configured to. Returns whether it did.
-pub(crate) async fn remove_dead(node: &Node, unsealed: &UnsealedKeys, term: u64) -> Result<bool> {
+pub async fn remove_dead(node: &Node, unsealed: &UnsealedKeys, term: u64) -> Result<bool> {
     let config = autopilot_config(node, unsealed).await?;
     let servers = check_members(node, &config, Some(term));
     update_member_gauges(node, &servers);
@@ -199,14 +199,14 @@ fn next_to_remove<'a>(config: &Config, servers: &'a [MemberHealth]) -> Option<&'
 
 /// Returns the number of healthy voters beyond a majority. Sealed voters still vote, but do not count here, because
 /// they cannot take over.
-pub(crate) fn failure_tolerance(servers: &[MemberHealth]) -> usize {
+pub fn failure_tolerance(servers: &[MemberHealth]) -> usize {
     let voters = servers.iter().filter(|server| server.member.voter);
     let (healthy, all) = (voters.clone().filter(|server| server.healthy).count(), voters.count());
     healthy.saturating_sub(all / 2 + 1)
 }
 
 /// Name of the setting.
-pub(crate) const NAME: &str = crate::records::schema::AUTOPILOT;
+pub const NAME: &str = crate::records::schema::AUTOPILOT;
 
 /// Returns the settings of autopilot.
 pub(crate) async fn autopilot_config(node: &Node, unsealed: &UnsealedKeys) -> Result<Config> {

@@ -83,7 +83,7 @@ impl Node {
     /// Serves `POST sys/storage/raft/join`. With `retry`, the node asks the target in the background until it has
     /// joined. Without it, the node asks once before it answers; a failure is 503, because clients repeat that. If the
     /// node is already a member, the response is a success, because some scripts send this request at each start.
-    pub(crate) async fn serve_join_request(&self, request: &Request) -> Result<Response> {
+    pub async fn serve_join_request(&self, request: &Request) -> Result<Response> {
         if self.settings.storage_type != "raft" {
             return Err(Error::invalid("raft storage is not in use"));
         }
@@ -277,7 +277,7 @@ impl Node {
     }
 
     /// Makes this node a member of the cluster that it has created, with a grant that it signs itself.
-    pub(crate) async fn join_own_cluster(&self, record: &plain::Init, key: &ClusterKey) -> Result<()> {
+    pub async fn join_own_cluster(&self, record: &plain::Init, key: &ClusterKey) -> Result<()> {
         let identity = self.raft.identity();
         let grant = crate::raft::grant::Grant::sign(
             key.signing_key(),

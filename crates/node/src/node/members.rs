@@ -94,7 +94,7 @@ impl Node {
     /// # Errors
     /// 400 for an unknown name or the last voter. [`Error::Unknown`] for a failure after the mark: then the active node
     /// finishes the removal.
-    pub(crate) async fn remove_member(&self, unsealed: &UnsealedKeys, label: &str) -> Result<()> {
+    pub async fn remove_member(&self, unsealed: &UnsealedKeys, label: &str) -> Result<()> {
         let _one_at_a_time = self.members.lock().await;
         let members = self.raft.members();
         // While one member replaces another, both have the same name. The silent one is removed.
@@ -189,7 +189,7 @@ impl Node {
 
     /// Finishes removals that have a mark: removes the member from the membership, then adds it to the list of removed
     /// incarnations. Returns whether there was anything to do.
-    pub(crate) async fn finish_removals(&self, unsealed: &UnsealedKeys) -> Result<bool> {
+    pub async fn finish_removals(&self, unsealed: &UnsealedKeys) -> Result<bool> {
         let from = schema::key(Kind::Pending, schema::REMOVALS);
         let marks = self.raft.state().scan(&from, &schema::prefix_end(&from), usize::MAX).await?;
         let members = self.raft.member_map();
@@ -253,7 +253,7 @@ impl Node {
     }
 
     /// Replaces an error by the statement that this node was removed, if that is the cause.
-    pub(crate) fn explain_if_removed(&self, error: Error) -> Error {
+    pub fn explain_if_removed(&self, error: Error) -> Error {
         match error {
             Error::Sealed | Error::Standby if self.is_self_removed() => Error::Unavailable(REMOVED.into()),
             error => error,
@@ -319,7 +319,7 @@ impl Node {
     }
 
     /// Background job: signs grants for the members with the key of a restored snapshot.
-    pub(crate) async fn sign_for_old_clusters(&self, unsealed: &UnsealedKeys) -> Result<bool> {
+    pub async fn sign_for_old_clusters(&self, unsealed: &UnsealedKeys) -> Result<bool> {
         let members = self.raft.member_map();
         for (key, id, mut succeeded) in self.replaced_clusters().await? {
             let signing_key = unsealed.secrets.cluster_key.signing_key();

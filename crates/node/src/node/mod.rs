@@ -3,17 +3,17 @@
 //! It uses `state` and `mounts`.
 
 pub mod admit;
-pub(crate) mod autopilot;
+pub mod autopilot;
 pub(crate) mod join;
 #[cfg(test)]
 mod member_tests;
 pub(crate) mod members;
-pub(crate) mod node_info;
-pub(crate) mod non_voters;
+pub mod node_info;
+pub mod non_voters;
 pub(crate) mod role;
 pub mod seal;
-#[cfg(test)]
-pub(crate) mod testing;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 
 #[doc(hidden)]
 pub use seal::{auto_unseal, driver as seal_driver};
@@ -56,25 +56,25 @@ pub struct Node(Arc<NodeInner>);
 
 /// The parts that all clones of a [`Node`] share.
 pub struct NodeInner {
-    pub(crate) runtime: Runtime,
+    pub runtime: Runtime,
     settings: Settings,
-    pub(crate) raft: Raft,
-    pub(crate) barrier: Barrier,
+    pub raft: Raft,
+    pub barrier: Barrier,
     metrics: Metrics,
     state: SharedState,
     mounts: Arc<Mounts>,
     hooks: Box<dyn NodeHooks>,
     /// Wakes the background jobs of the active node.
-    pub(crate) work_signal: Arc<Notify>,
+    pub work_signal: Arc<Notify>,
     keys: keys::Keys,
     role: role::Role,
     members: members::MemberTracker,
     joining: join::JoinTracker,
     unsealing: unseal::UnsealState,
-    pub(crate) seals: seal::auto_unseal::ConfiguredSeals,
+    pub seals: seal::auto_unseal::ConfiguredSeals,
     pgp_checks: init::PgpCheckLock,
     /// Attempts to create a root token or new unseal shares.
-    pub(crate) attempts: attempts::Attempts,
+    pub attempts: attempts::Attempts,
 }
 
 impl std::ops::Deref for Node {
@@ -86,7 +86,7 @@ impl std::ops::Deref for Node {
 }
 
 /// Functions of the modules above that a node calls.
-pub(crate) trait NodeHooks: Send + Sync {
+pub trait NodeHooks: Send + Sync {
     /// Returns whether the audit devices accept entries. Otherwise this node must not lead.
     fn can_audit(&self) -> BoxFuture<'_, bool>;
 
@@ -101,19 +101,19 @@ pub(crate) trait NodeHooks: Send + Sync {
 }
 
 /// The modules below, which a node uses.
-pub(crate) struct NodeDeps {
-    pub(crate) runtime: Runtime,
-    pub(crate) settings: Settings,
-    pub(crate) raft: Raft,
-    pub(crate) barrier: Barrier,
-    pub(crate) metrics: Metrics,
-    pub(crate) state: SharedState,
-    pub(crate) mounts: Arc<Mounts>,
+pub struct NodeDeps {
+    pub runtime: Runtime,
+    pub settings: Settings,
+    pub raft: Raft,
+    pub barrier: Barrier,
+    pub metrics: Metrics,
+    pub state: SharedState,
+    pub mounts: Arc<Mounts>,
 }
 
 impl Node {
     /// Creates a sealed standby. `work_came` wakes the background jobs that `above` starts.
-    pub(crate) fn new(below: NodeDeps, above: Box<dyn NodeHooks>, work_came: Arc<Notify>) -> Node {
+    pub fn new(below: NodeDeps, above: Box<dyn NodeHooks>, work_came: Arc<Notify>) -> Node {
         let NodeDeps { runtime, settings, raft, barrier, metrics, state, mounts } = below;
         Node(Arc::new(NodeInner {
             runtime,
@@ -137,7 +137,7 @@ impl Node {
     }
 
     /// Reacts to a write of `key` to the replicated state; `None` means that all of the state has changed.
-    pub(crate) fn on_write(&self, key: Option<&[u8]>) {
+    pub fn on_write(&self, key: Option<&[u8]>) {
         self.keys.on_write(key);
         self.unsealing.on_write(key);
         if let Some(removed) = self.members.on_write(key, self.raft.state().applied() + 1) {

@@ -48,14 +48,14 @@ pub struct HealthStatus {
 
 /// Data that members ask each other for.
 #[derive(Default)]
-pub(crate) struct NodeInfo {
-    pub(crate) api_address: String,
+pub struct NodeInfo {
+    pub api_address: String,
     /// Name of the machine.
-    pub(crate) host: String,
+    pub host: String,
     /// Whether the node joins as a non-voter.
     pub(crate) non_voter: bool,
     /// Version of the program.
-    pub(crate) version: String,
+    pub version: String,
 }
 
 impl NodeInfo {
@@ -88,7 +88,7 @@ pub(crate) const FIRST_VERSION: &str = "1.19.0+hf.0.1.0";
 
 impl Node {
     /// Asks a member for its data. Returns `None` if it does not answer within 200 ms.
-    pub(crate) async fn fetch_node_info(&self, member: Incarnation) -> Option<NodeInfo> {
+    pub async fn fetch_node_info(&self, member: Incarnation) -> Option<NodeInfo> {
         self.fetch_node_info_within(member, Duration::from_millis(200)).await
     }
 
@@ -103,7 +103,7 @@ impl Node {
     }
 
     /// Returns the program versions of all members that answer.
-    pub(crate) async fn fetch_versions(&self) -> BTreeMap<Incarnation, String> {
+    pub async fn fetch_versions(&self) -> BTreeMap<Incarnation, String> {
         // All members are asked at the same time, because dead ones take until the deadline.
         let told = join_all(self.raft.members().into_iter().map(async |member| {
             let told = self.fetch_node_info(member.incarnation).await;

@@ -67,7 +67,7 @@ pub(crate) async fn should_become_voter(node: &Node, unsealed: &UnsealedKeys, le
 }
 
 /// Background job: adds a node again that has dropped out of the membership while it was demoted.
-pub(crate) async fn restore_non_voters(node: &Node, unsealed: &UnsealedKeys) -> Result<bool> {
+pub async fn restore_non_voters(node: &Node, unsealed: &UnsealedKeys) -> Result<bool> {
     let from = schema::key(Kind::Setting, PREFIX.as_bytes());
     for key in node.raft.state().all_keys(&from).await? {
         let label = String::from_utf8_lossy(&key[from.len()..]).into_owned();
@@ -96,7 +96,7 @@ pub(crate) async fn restore_non_voters(node: &Node, unsealed: &UnsealedKeys) -> 
 }
 
 /// Serves `sys/storage/raft/promote` and `demote`.
-pub(crate) async fn set_voter_status(
+pub async fn set_voter_status(
     node: &Node,
     unsealed: &UnsealedKeys,
     request: &Request,

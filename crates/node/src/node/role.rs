@@ -169,13 +169,13 @@ impl Node {
     }
 
     /// Returns the term in which this node is active now.
-    pub(crate) fn active_term(&self) -> Option<u64> {
+    pub fn active_term(&self) -> Option<u64> {
         let term = self.role.term();
         (term != 0 && self.is_active_in(term)).then_some(term)
     }
 
     /// Returns whether this node is active in `term`.
-    pub(crate) fn is_active_in(&self, term: u64) -> bool {
+    pub fn is_active_in(&self, term: u64) -> bool {
         self.role.term() == term && self.raft.leader_term() == Some(term) && self.cached_secrets().is_some()
     }
 
@@ -191,7 +191,7 @@ impl Node {
     }
 
     /// Returns the time at which this node became active, or `None` if it is not active.
-    pub(crate) fn active_since(&self) -> Option<UnixTime> {
+    pub fn active_since(&self) -> Option<UnixTime> {
         self.role.active_since().filter(|_| self.is_active())
     }
 
@@ -212,7 +212,7 @@ impl Node {
     }
 
     /// Returns the API and cluster address of the active node, or empty texts if this node does not know them.
-    pub(crate) fn leader_addresses(&self) -> (String, String) {
+    pub fn leader_addresses(&self) -> (String, String) {
         if self.is_active() {
             return (self.settings.api_addr.clone(), self.settings.cluster_addr.clone());
         }
@@ -277,7 +277,7 @@ impl Node {
     }
 
     /// Returns the names of the missing voters, if there is no leader because the quorum is lost.
-    pub(crate) fn quorum_loss_reason(&self) -> Option<String> {
+    pub fn quorum_loss_reason(&self) -> Option<String> {
         let missing = self.raft.missing_voters();
         if self.raft.has_leader() || missing.is_empty() {
             return None;
@@ -291,7 +291,7 @@ impl Node {
 
     /// Returns whether there is a cluster, as far as this node knows without waiting for its disk. A `true` is
     /// remembered, because the record may later be only on disk.
-    pub(crate) fn is_initialized_now(&self) -> bool {
+    pub fn is_initialized_now(&self) -> bool {
         let key = crate::records::schema::key(crate::records::schema::Kind::Init, b"");
         let seen = self.members.is_initialized()
             || matches!(self.raft.state().get_now(&key), Some(Ok(Some(_))))
@@ -307,7 +307,7 @@ impl Node {
     ///
     /// # Errors
     /// [`Error::Sealed`], or [`Error::Standby`] if it is not the active one.
-    pub(crate) async fn require_unsealed_active(&self) -> Result<UnsealedKeys> {
+    pub async fn require_unsealed_active(&self) -> Result<UnsealedKeys> {
         let unsealed = self.require_unsealed().await?;
         self.require_active()?;
         self.state.linearize().await?;

@@ -1,4 +1,5 @@
 //! Nodes in memory for tests. They run no background tasks.
+#![cfg_attr(not(test), allow(dead_code, reason = "only the tests of this crate use some of it"))]
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -37,7 +38,7 @@ impl NodeHooks for NoHooks {
 }
 
 /// Returns the settings of a node whose cluster port has this address.
-pub(crate) fn settings(address: &str) -> Settings {
+pub fn settings(address: &str) -> Settings {
     Settings {
         cluster_name: "test".into(),
         api_addr: format!("http://{}", address.replace(":8201", ":8200")),
@@ -67,6 +68,6 @@ pub(super) async fn start(runtime: Runtime, setup: Setup) -> Node {
 }
 
 /// Returns a request with these fields.
-pub(crate) fn request(data: &Value) -> Request {
+pub fn request(data: &Value) -> Request {
     Request { data: data.as_object().cloned().expect("an object"), ..Request::internal("sys/test") }
 }

@@ -111,7 +111,7 @@ impl Replication {
     ///
     /// # Errors
     /// 400 if this is no primary, the name is taken, or there are too many secondaries.
-    pub(crate) async fn create_activation_token(
+    pub async fn create_activation_token(
         &self,
         unsealed: &UnsealedKeys,
         txn: &mut BarrierTxn,
@@ -142,7 +142,7 @@ impl Replication {
             has_kms: self.node.has_auto_seal().await?,
             secret: self.runtime.entropy.bytes(),
         };
-        let secret = unsealed.keyring.seal(&self.runtime.entropy, &key, &token.secret).bytes;
+        let secret = unsealed.keyring.seal(&self.runtime.entropy, &key, &token.secret).into_bytes();
         let record = Secondary { secret, expires: self.runtime.clock.now().plus(ttl), peer: None };
         txn.raw_txn().put_plain(key, codec::encode(&record));
         Ok(token.encode())
@@ -153,7 +153,7 @@ impl Replication {
     ///
     /// # Errors
     /// 400 if there is no secondary with this name: the one that the operator means would still get all writes.
-    pub(crate) async fn revoke_secondary(&self, txn: &mut BarrierTxn, name: &str) -> Result<bool> {
+    pub async fn revoke_secondary(&self, txn: &mut BarrierTxn, name: &str) -> Result<bool> {
         self.expect_mode(&self.site(), Mode::Primary)?;
         let key = records::secondary_key(name);
         let unknown = || Error::field("id", "no secondary has this id; known_secondaries in the status lists them");

@@ -63,7 +63,7 @@ pub(super) struct Fence {
 
 impl Replication {
     /// Returns whether this cluster serves clients, as far as this node knows now.
-    pub(crate) fn is_serving(&self) -> bool {
+    pub fn is_serving(&self) -> bool {
         // Each request asks, and most clusters do not replicate.
         self.raft.state().mode() == Mode::Disabled || {
             let site = self.site();
@@ -73,7 +73,7 @@ impl Replication {
 
     /// Like [`Replication::is_serving`], on an unsealed node that first makes sure. A primary that comes back from an
     /// outage learns of a promotion before it answers, and a standby learns of its own cluster's promotion.
-    pub(crate) async fn confirm_serving(&self) -> bool {
+    pub async fn confirm_serving(&self) -> bool {
         match self.raft.state().mode() {
             Mode::Primary if !self.fence.claims_requested.initialized() => {
                 Box::pin(self.fence.claims_requested.get_or_init(|| self.request_claims())).await;

@@ -53,10 +53,10 @@ use crate::telemetry::{LogThrottle, Metrics};
 const LOOK: Duration = Duration::from_millis(100);
 
 /// Writes a snapshot of the present state to a file.
-pub(crate) type SnapshotSaver = Box<dyn Fn(PathBuf) -> BoxFuture<'static, Result<(), Error>> + Send + Sync>;
+pub type SnapshotSaver = Box<dyn Fn(PathBuf) -> BoxFuture<'static, Result<(), Error>> + Send + Sync>;
 
 /// Writes an entry to the audit log, and waits until a device has accepted it.
-pub(crate) type AuditWriter = Box<dyn Fn(serde_json::Value) -> BoxFuture<'static, Result<(), Error>> + Send + Sync>;
+pub type AuditWriter = Box<dyn Fn(serde_json::Value) -> BoxFuture<'static, Result<(), Error>> + Send + Sync>;
 
 /// This node's part in replication. Cheap to clone.
 #[derive(Clone)]
@@ -78,7 +78,7 @@ pub struct ReplicationInner {
     /// Limits the log lines that other sites can cause.
     throttle: LogThrottle,
     /// A copy may replace the keyring. So work that encrypts records of a secondary holds this lock.
-    pub(crate) keys_stay: TaskLock,
+    pub keys_stay: TaskLock,
 }
 
 impl std::ops::Deref for Replication {
@@ -90,7 +90,7 @@ impl std::ops::Deref for Replication {
 }
 
 impl Replication {
-    pub(crate) fn new(
+    pub fn new(
         node: Node,
         state: SharedState,
         metrics: Metrics,
@@ -199,17 +199,17 @@ impl Replication {
         }
     }
 
-    pub(crate) fn is_secondary(&self) -> bool {
+    pub fn is_secondary(&self) -> bool {
         self.raft.state().mode() == Mode::Secondary
     }
 
     /// Returns whether another cluster has redeemed an activation token, and was not revoked.
-    pub(crate) fn has_secondaries(&self) -> bool {
+    pub fn has_secondaries(&self) -> bool {
         records::secondary_peers(&self.site()).next().is_some()
     }
 
     /// Returns the cluster version that the present records may need. A secondary's copy needs that of its primary.
-    pub(crate) fn data_version(&self) -> u32 {
+    pub fn data_version(&self) -> u32 {
         let site = self.site();
         let primary = records::last_primary(&site).ok().flatten().filter(|_| site.standing.has_copy);
         self.raft.cluster_version().max(primary.map_or(0, |primary| primary.version))
@@ -222,7 +222,7 @@ impl Replication {
 
 /// Returns the error for a request that a secondary does not serve. A client that keeps its connection would never
 /// reach the site that serves, so the connection ends.
-pub(crate) fn secondary_error() -> Error {
+pub fn secondary_error() -> Error {
     Error::With { error: Box::new(Error::invalid(REFUSAL)), headers: vec![("connection", "close".into())] }
 }
 

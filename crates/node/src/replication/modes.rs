@@ -33,7 +33,7 @@ pub(super) fn read_primary_address(site: &Site) -> Result<Option<String>> {
 
 impl Replication {
     /// Makes this cluster the primary of a new set.
-    pub(crate) async fn enable_primary(&self, entrance: Option<String>) -> Result<()> {
+    pub async fn enable_primary(&self, entrance: Option<String>) -> Result<()> {
         let site = self.site();
         self.expect_mode(&site, Mode::Disabled)?;
         let writes = entrance.map(|address| records::put(ENTRANCE, &PrimaryAddress(address))).into_iter().collect();
@@ -41,7 +41,7 @@ impl Replication {
     }
 
     /// Leaves the set. The cluster, which has this mode now, then serves the data that it has.
-    pub(crate) async fn disable(&self, mode: Mode) -> Result<()> {
+    pub async fn disable(&self, mode: Mode) -> Result<()> {
         let site = self.site();
         self.expect_mode(&site, mode)?;
         if let Some(reason) = self.role_inputs(&site, &self.own_view(), true)?.version_obstacle() {
@@ -51,7 +51,7 @@ impl Replication {
     }
 
     /// Makes this cluster, which has this mode now, a secondary of the token's primary.
-    pub(crate) async fn join_as_secondary(&self, unsealed: &UnsealedKeys, mode: Mode, token: &str) -> Result<()> {
+    pub async fn join_as_secondary(&self, unsealed: &UnsealedKeys, mode: Mode, token: &str) -> Result<()> {
         let (site, token) = (self.site(), ActivationToken::parse(token)?);
         self.expect_mode(&site, mode)?;
         if token.primary.cluster_id == unsealed.secrets.cluster.cluster_id {
@@ -115,7 +115,7 @@ impl Replication {
     }
 
     /// Makes this secondary forget its primary. It keeps its copy, and all that it knows about the copy.
-    pub(crate) async fn forget_primary(&self) -> Result<()> {
+    pub async fn forget_primary(&self) -> Result<()> {
         let site = self.site();
         self.expect_mode(&site, Mode::Secondary)?;
         let mut writes =
@@ -126,7 +126,7 @@ impl Replication {
     }
 
     /// Replaces the addresses at which this secondary looks for its primary.
-    pub(crate) async fn set_primary_addresses(&self, addresses: Vec<String>) -> Result<()> {
+    pub async fn set_primary_addresses(&self, addresses: Vec<String>) -> Result<()> {
         let site = self.site();
         self.expect_mode(&site, Mode::Secondary)?;
         let none =

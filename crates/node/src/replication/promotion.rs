@@ -29,7 +29,7 @@ const RETIRED_SHARES: &str = "The shares that the primary had retired count here
                               replace them with operator rekey.";
 
 /// The result of a demotion.
-pub(crate) struct DemotionResult {
+pub struct DemotionResult {
     /// The last position of the reign.
     pub last_wal: u64,
     /// Whether there is a secondary, and each has confirmed that it has all writes.
@@ -55,7 +55,7 @@ struct PromotionSurvey {
 impl Replication {
     /// Ends this primary's reign, and waits for its secondaries. Writes that come later in the log are refused, so the
     /// secondaries can get all that were acknowledged.
-    pub(crate) async fn demote(&self) -> Result<DemotionResult> {
+    pub async fn demote(&self) -> Result<DemotionResult> {
         let site = self.site();
         self.expect_mode(&site, Mode::Primary)?;
         self.commit_mode_change(&site, ModeTransition::Demote { reign: site.standing.reign }, Vec::new()).await?;
@@ -73,12 +73,7 @@ impl Replication {
     ///
     /// # Errors
     /// 400 if the role of this site does not allow it.
-    pub(crate) async fn promote(
-        &self,
-        unsealed: &UnsealedKeys,
-        force: bool,
-        entrance: Option<String>,
-    ) -> Result<Vec<String>> {
+    pub async fn promote(&self, unsealed: &UnsealedKeys, force: bool, entrance: Option<String>) -> Result<Vec<String>> {
         let (site, deadline) = (self.site(), Instant::now() + FINAL_WAIT);
         self.expect_mode(&site, Mode::Secondary)?;
         let followed = records::primary(&site)?.map(|primary| primary.with_all_addresses());

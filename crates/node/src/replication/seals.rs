@@ -134,7 +134,7 @@ impl Replication {
             for (key, stored) in self.raft.state().records_of_site().await? {
                 if schema::is_encrypted(&key) {
                     let sealed = keyring.seal(&self.runtime.entropy, &key, &held.open(&key, &stored.value)?);
-                    records.insert(key, sealed.bytes);
+                    records.insert(key, sealed.into_bytes());
                 }
             }
             if !self.has_root_key(&root).await? {

@@ -236,7 +236,7 @@ impl Replication {
     }
 
     /// Returns the data of `sys/replication/dr/status`. `can_audit` says whether this node's audit devices work.
-    pub(crate) async fn status(&self, can_audit: bool) -> Result<Value> {
+    pub async fn status(&self, can_audit: bool) -> Result<Value> {
         if self.raft.state().mode() == Mode::Disabled {
             return Ok(json!({ "mode": "disabled" }));
         }
@@ -319,7 +319,7 @@ impl Replication {
     }
 
     /// Updates the gauges. Those about the line to the primary exist only on the leader of a secondary.
-    pub(crate) fn update_gauges(&self, can_audit: bool) {
+    pub fn update_gauges(&self, can_audit: bool) {
         let (site, flag) = (self.site(), |value: bool| f64::from(u8::from(value)));
         let (standing, seen) = (&site.standing, self.own_view());
         if standing.turn == 0 {

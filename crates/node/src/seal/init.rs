@@ -218,7 +218,7 @@ mod tests {
         let root = seal_key.unwrap_root(&config).unwrap();
         let keyring = Keyring::decrypt(&root, &record(&init, Kind::Keyring)).unwrap();
         let sealed = init.keyring.seal(&Entropy::seeded_u64(3), b"k", b"v");
-        assert_eq!(keyring.open(b"k", &sealed.bytes).unwrap().as_slice(), b"v");
+        assert_eq!(keyring.open(b"k", &sealed.into_bytes()).unwrap().as_slice(), b"v");
         let rewrapped = RootKey::unwrap_under(&keyring, &record(&init, Kind::RootKey)).unwrap();
         assert!(rewrapped.key().constant_time_eq(root.key()));
 

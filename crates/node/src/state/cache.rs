@@ -7,7 +7,7 @@ use std::ops::Bound;
 /// Keeps values up to a total weight, or a single heavier value. To make room, it removes the value after `hand` in the
 /// order of the keys, and starts again at the first key after the last one. So it does not need to record the order of
 /// use, and every value is removed at some time.
-pub(crate) struct WeightedCache<K, V> {
+pub struct WeightedCache<K, V> {
     entries: BTreeMap<K, (V, usize)>,
     weight: usize,
     capacity: usize,
@@ -15,11 +15,11 @@ pub(crate) struct WeightedCache<K, V> {
 }
 
 impl<K: Ord + Clone, V> WeightedCache<K, V> {
-    pub(crate) fn new(capacity: usize) -> WeightedCache<K, V> {
+    pub fn new(capacity: usize) -> WeightedCache<K, V> {
         WeightedCache { entries: BTreeMap::new(), weight: 0, capacity, hand: None }
     }
 
-    pub(crate) fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
+    pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
         K: Borrow<Q>,
     {
@@ -27,7 +27,7 @@ impl<K: Ord + Clone, V> WeightedCache<K, V> {
     }
 
     /// Inserts a value, or replaces the one with the same key.
-    pub(crate) fn insert(&mut self, key: K, value: V, weight: usize) {
+    pub fn insert(&mut self, key: K, value: V, weight: usize) {
         self.remove(&key);
         while self.weight + weight > self.capacity {
             let behind = self.hand.as_ref().map_or(Bound::Unbounded, Bound::Excluded);
@@ -40,7 +40,7 @@ impl<K: Ord + Clone, V> WeightedCache<K, V> {
         self.entries.insert(key, (value, weight));
     }
 
-    pub(crate) fn remove<Q: Ord + ?Sized>(&mut self, key: &Q)
+    pub fn remove<Q: Ord + ?Sized>(&mut self, key: &Q)
     where
         K: Borrow<Q>,
     {
@@ -50,11 +50,11 @@ impl<K: Ord + Clone, V> WeightedCache<K, V> {
     }
 
     /// Returns all keys and values, sorted by key.
-    pub(crate) fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
+    pub fn iter(&self) -> impl Iterator<Item = (&K, &V)> {
         self.entries.iter().map(|(key, (value, _))| (key, value))
     }
 
-    pub(crate) fn clear(&mut self) {
+    pub fn clear(&mut self) {
         self.entries.clear();
         self.weight = 0;
     }

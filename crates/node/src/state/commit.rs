@@ -17,7 +17,7 @@ use crate::telemetry::Metric;
 
 impl SharedState {
     /// Begins a transaction on the current state.
-    pub(crate) fn begin(&self, unsealed: &UnsealedKeys) -> BarrierTxn {
+    pub fn begin(&self, unsealed: &UnsealedKeys) -> BarrierTxn {
         let txn = Txn::new(self.raft.state().clone());
         BarrierTxn::new(txn, Arc::clone(&unsealed.keyring), self.runtime.entropy.clone())
             .timed(self.runtime.clock.clone())
@@ -32,7 +32,7 @@ impl SharedState {
     /// # Errors
     /// [`Error::Conflict`] if a record in the read set has changed, [`Error::Standby`] or [`Error::Unavailable`] if the
     /// transaction was certainly not committed, [`Error::Unknown`] if that is unknown.
-    pub(crate) async fn commit(&self, mut txn: BarrierTxn) -> Result<()> {
+    pub async fn commit(&self, mut txn: BarrierTxn) -> Result<()> {
         txn.take_read_times().into_iter().for_each(|took| self.metrics.observe_barrier_get(took));
         txn.take_list_times().into_iter().for_each(|took| self.metrics.observe(Metric::BarrierList, took));
         if txn.is_read_only() {
@@ -74,7 +74,7 @@ impl SharedState {
     ///
     /// # Errors
     /// As [`SharedState::commit`]; [`Error::Invalid`] if `apply` refused the command.
-    pub(crate) async fn propose(&self, body: CommandBody) -> Result<bool> {
+    pub async fn propose(&self, body: CommandBody) -> Result<bool> {
         let deletes = matches!(body, CommandBody::DeletePrefix { .. });
         let done = self.propose_with_reserve(body, deletes).await;
         match self.runtime.limits.lost_answers {
@@ -110,18 +110,18 @@ fn lost_reply_error() -> Error {
 
 /// A queue for requests that had too many conflicts. It has several mutexes, and the path of a request selects one.
 #[derive(Default)]
-pub(crate) struct ConflictQueue([TaskLock; 16]);
+pub struct ConflictQueue([TaskLock; 16]);
 
 impl ConflictQueue {
     /// Locks the mutex for `path`.
-    pub(crate) async fn wait(&self, path: &str) -> tokio::sync::MutexGuard<'_, ()> {
+    pub async fn wait(&self, path: &str) -> tokio::sync::MutexGuard<'_, ()> {
         let stripe = path.bytes().fold(0usize, |sum, byte| sum.wrapping_mul(31) ^ usize::from(byte));
         self.0[stripe % self.0.len()].lock().await
     }
 }
 
 impl SharedState {
-    pub(crate) fn begin_in_term(&self, unsealed: &UnsealedKeys, term: u64) -> BarrierTxn {
+    pub fn begin_in_term(&self, unsealed: &UnsealedKeys, term: u64) -> BarrierTxn {
         let mut txn = self.begin(unsealed);
         txn.raw_txn().bind_to_term(term);
         // Background jobs expire, revoke and delete, so they may use the space that is reserved for this.
@@ -129,7 +129,7 @@ impl SharedState {
         txn
     }
 
-    pub(crate) async fn delete_prefix(&self, prefix: Vec<u8>) -> Result<()> {
+    pub async fn delete_prefix(&self, prefix: Vec<u8>) -> Result<()> {
         let epoch = self.raft.state().epoch();
         while mark_if("cubbyhole-second-page", self.delete_page(epoch, &prefix).await?) {}
         Ok(())
@@ -137,13 +137,13 @@ impl SharedState {
 
     /// Deletes a limited number of keys, unless a snapshot was restored since `epoch`. Returns whether more keys are
     /// left.
-    pub(crate) async fn delete_page(&self, epoch: u64, prefix: &[u8]) -> Result<bool> {
+    pub async fn delete_page(&self, epoch: u64, prefix: &[u8]) -> Result<bool> {
         let prefix = bytes::Bytes::copy_from_slice(prefix);
         self.propose(CommandBody::DeletePrefix { epoch, prefix, limit: self.runtime.limits.delete_page }).await
     }
 
     /// Ensures that later reads see all writes that were acknowledged before this call.
-    pub(crate) async fn linearize(&self) -> Result<()> {
+    pub async fn linearize(&self) -> Result<()> {
         if crate::runtime::failpoint::mutant("read-without-leadership") {
             return Ok(());
         }

@@ -3,14 +3,14 @@
 //! It decides what a transaction sees and when a cached record is stale. It does not use `mounts`, `node`, `core` or
 //! `api`.
 
-pub(crate) mod cache;
-pub(crate) mod commit;
-pub(crate) mod policies;
-pub(crate) mod settings;
-#[cfg(test)]
-pub(crate) mod testing;
+pub mod cache;
+pub mod commit;
+pub mod policies;
+pub mod settings;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 mod unsealed;
-pub(crate) mod views;
+pub mod views;
 
 use crate::raft::Raft;
 use crate::raft::state::State;

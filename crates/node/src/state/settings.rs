@@ -6,22 +6,22 @@ use crate::records::codec::{self, Record};
 use crate::records::schema;
 use bytes::Bytes;
 
-pub(crate) fn key(name: &str) -> Bytes {
+pub fn key(name: &str) -> Bytes {
     schema::key(schema::Kind::Setting, name.as_bytes())
 }
 
 /// Returns a setting; `None` if it is not set.
-pub(crate) async fn get<T: Record>(txn: &mut BarrierTxn, name: &str) -> Result<Option<T>> {
+pub async fn get<T: Record>(txn: &mut BarrierTxn, name: &str) -> Result<Option<T>> {
     let key = key(name);
     let stored = txn.get(&key).await?;
     Ok(stored.map(|bytes| codec::decode(&key, &bytes)).transpose()?)
 }
 
-pub(crate) fn put<T: Record>(txn: &mut BarrierTxn, name: &str, value: &T) {
+pub fn put<T: Record>(txn: &mut BarrierTxn, name: &str, value: &T) {
     txn.put_record(key(name), value);
 }
 
 /// Deletes a setting, if it exists.
-pub(crate) fn delete(txn: &mut BarrierTxn, name: &str) {
+pub fn delete(txn: &mut BarrierTxn, name: &str) {
     txn.delete(key(name));
 }

@@ -14,7 +14,7 @@ use crate::state::{Secrets, UnsealedKeys};
 use crate::token::Salt;
 
 /// Starts a node that leads its own cluster, which has the newest version.
-pub(crate) async fn single_node() -> (Runtime, Raft) {
+pub async fn single_node() -> (Runtime, Raft) {
     let (runtime, raft) = empty_node().await;
     raft.initialize(&raft.transport().advertised()).await.expect("a cluster of one");
     while raft.propose(CommandBody::ClusterVersion { epoch: 0, version: version::KNOWN }).await.is_err() {
@@ -24,14 +24,14 @@ pub(crate) async fn single_node() -> (Runtime, Raft) {
 }
 
 /// Starts a node that has no data and no cluster.
-pub(crate) async fn empty_node() -> (Runtime, Raft) {
+pub async fn empty_node() -> (Runtime, Raft) {
     let runtime = Runtime { disk: MemDisk::new().disk(), ..Runtime::real() };
     let raft = Raft::start(&runtime, setup()).await.expect("it starts");
     (runtime, raft)
 }
 
 /// Returns new keys, which are not stored in any state.
-pub(crate) fn unsealed(runtime: &Runtime) -> UnsealedKeys {
+pub fn unsealed(runtime: &Runtime) -> UnsealedKeys {
     let (entropy, created) = (&runtime.entropy, runtime.clock.now());
     let cluster_key = ClusterKey::generate(entropy);
     let cluster_keys = vec![cluster_key.public()];

@@ -2,14 +2,14 @@
 
 /// Percent-encodes a component of a form, a query or a path. All characters are encoded except those that are safe in
 /// each of the three.
-pub(crate) fn percent_encode(text: &str) -> String {
+pub fn percent_encode(text: &str) -> String {
     let mut out = String::new();
     percent_encode_into(text, &mut out);
     out
 }
 
 /// Appends what [`percent_encode`] returns. It makes no copy, so the caller can wipe a secret.
-pub(crate) fn percent_encode_into(text: &str, out: &mut String) {
+pub fn percent_encode_into(text: &str, out: &mut String) {
     for byte in text.bytes() {
         match byte {
             b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' => out.push(char::from(byte)),

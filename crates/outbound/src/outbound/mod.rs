@@ -20,7 +20,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
 
 pub use address::Address;
 pub use body::{Body, BodyReader};
-pub(crate) use escape::{percent_encode, percent_encode_into};
+pub use escape::{percent_encode, percent_encode_into};
 pub use pool::{BufferedResponse, TransportError};
 pub use proxy::Proxies;
 pub use tls::TlsFiles;
@@ -33,7 +33,7 @@ const REDIRECTS_MAX: usize = 10;
 
 /// Seconds by which the issue time of a token is earlier than this server's clock. Google refuses a time that is ahead of
 /// its own clock.
-pub(crate) const GOOGLE_CLOCK_MARGIN: i64 = 10;
+pub const GOOGLE_CLOCK_MARGIN: i64 = 10;
 
 /// Settings of an [`Http`].
 #[derive(Clone, Debug)]
@@ -251,8 +251,8 @@ fn path_and_query(url: &str) -> &str {
     }
 }
 
-#[cfg(test)]
-pub(crate) mod testing;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 #[cfg(test)]
 mod tests;
 

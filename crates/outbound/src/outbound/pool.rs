@@ -38,7 +38,7 @@ impl std::fmt::Display for TransportError {
 }
 
 /// A request in the form in which it is sent.
-pub(crate) struct OutgoingRequest {
+pub struct OutgoingRequest {
     pub method: Method,
     /// Path and query, percent-encoded.
     pub path: String,
@@ -75,7 +75,7 @@ pub struct Pool {
     answer_bytes_max: usize,
 }
 
-pub(crate) type Sender = http1::SendRequest<UnsyncBoxBody<Bytes, std::io::Error>>;
+pub type Sender = http1::SendRequest<UnsyncBoxBody<Bytes, std::io::Error>>;
 
 impl Pool {
     /// Returns an empty pool.
@@ -91,18 +91,14 @@ impl Pool {
     }
 
     /// Sends one request and reads the whole answer.
-    pub(crate) async fn send(
-        &self,
-        address: &Address,
-        request: OutgoingRequest,
-    ) -> Result<BufferedResponse, TransportError> {
+    pub async fn send(&self, address: &Address, request: OutgoingRequest) -> Result<BufferedResponse, TransportError> {
         let (sender, response) = self.start_request(address, request).await?;
         self.read_response(address, sender, response).await
     }
 
     /// Sends one request and reads the head of the answer. The caller must keep the connection until the body is
     /// read. If a reused connection is closed before anything was sent, a new one replaces it.
-    pub(crate) async fn start_request(
+    pub async fn start_request(
         &self,
         address: &Address,
         request: OutgoingRequest,
@@ -133,7 +129,7 @@ impl Pool {
     }
 
     /// Reads the rest of an answer that [`Pool::start_request`] began, and keeps the connection for other requests.
-    pub(crate) async fn read_response(
+    pub async fn read_response(
         &self,
         address: &Address,
         sender: Sender,
@@ -150,7 +146,7 @@ impl Pool {
     }
 
     /// Keeps a connection whose answer has been read to its end.
-    pub(crate) fn put_idle(&self, address: &Address, sender: Sender) {
+    pub fn put_idle(&self, address: &Address, sender: Sender) {
         if !sender.is_closed() {
             let now = self.runtime.clock.boot();
             let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
@@ -314,7 +310,7 @@ async fn open_tunnel(mut stream: Stream, authority: &str, proxy: &Proxy) -> Resu
 }
 
 /// Returns the innermost reason of a hyper error.
-pub(crate) fn innermost_reason(error: &hyper::Error) -> String {
+pub fn innermost_reason(error: &hyper::Error) -> String {
     let mut reason: &dyn std::error::Error = error;
     while let Some(source) = reason.source() {
         reason = source;

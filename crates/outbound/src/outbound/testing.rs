@@ -18,7 +18,7 @@ use crate::runtime::{Clock, Listener, Network, Runtime, Stream, UnixTime};
 
 /// A request to the server.
 #[derive(Clone, Debug)]
-pub(crate) struct RecordedRequest {
+pub struct RecordedRequest {
     /// The `host:port` of the connection: that of a proxy, if the request has passed one.
     pub authority: String,
     /// Number of the connection, from 1.
@@ -30,7 +30,7 @@ pub(crate) struct RecordedRequest {
 }
 
 impl RecordedRequest {
-    pub(crate) fn header(&self, name: &str) -> &str {
+    pub fn header(&self, name: &str) -> &str {
         self.headers.get(name).and_then(|value| value.to_str().ok()).unwrap_or_default()
     }
 }
@@ -39,37 +39,37 @@ type Responder = dyn Fn(&RecordedRequest) -> Response<String> + Send + Sync;
 
 /// A server at every address, without TLS.
 #[derive(Clone)]
-pub(crate) struct FakeWebServer {
+pub struct FakeWebServer {
     responder: Arc<Responder>,
     requests: Arc<Mutex<Vec<RecordedRequest>>>,
     connections: Arc<Mutex<usize>>,
 }
 
-pub(crate) fn make_response(status: u16, body: impl ToString) -> Response<String> {
+pub fn make_response(status: u16, body: impl ToString) -> Response<String> {
     Response::builder().status(status).body(body.to_string()).expect("an answer")
 }
 
-pub(crate) fn redirect(status: u16, to: &str) -> Response<String> {
+pub fn redirect(status: u16, to: &str) -> Response<String> {
     Response::builder().status(status).header("location", to).body(String::new()).expect("an answer")
 }
 
 impl FakeWebServer {
-    pub(crate) fn new(answers: impl Fn(&RecordedRequest) -> Response<String> + Send + Sync + 'static) -> FakeWebServer {
+    pub fn new(answers: impl Fn(&RecordedRequest) -> Response<String> + Send + Sync + 'static) -> FakeWebServer {
         FakeWebServer { responder: Arc::new(answers), requests: Arc::default(), connections: Arc::default() }
     }
 
     /// A runtime in which every address leads to this server.
-    pub(crate) fn runtime(&self) -> Runtime {
+    pub fn runtime(&self) -> Runtime {
         Runtime { net: Network::new(self.clone()), ..Runtime::real() }
     }
 
     /// The same with a clock that stands still at this time (RFC 3339).
-    pub(crate) fn runtime_at(&self, time: &str) -> Runtime {
+    pub fn runtime_at(&self, time: &str) -> Runtime {
         Runtime { clock: Clock::new(FrozenClock(UnixTime::parse_rfc3339(time).expect("a time"))), ..self.runtime() }
     }
 
     /// The requests since the last call.
-    pub(crate) fn take_requests(&self) -> Vec<RecordedRequest> {
+    pub fn take_requests(&self) -> Vec<RecordedRequest> {
         std::mem::take(&mut *self.requests.lock().expect("no panic"))
     }
 

@@ -19,7 +19,7 @@ impl Key {
     }
 
     /// Returns a key of zeros, which the caller must fill.
-    pub(crate) fn zero() -> Key {
+    pub fn zero() -> Key {
         Key(Box::new([0; 32]))
     }
 
@@ -38,7 +38,7 @@ impl Key {
     }
 
     /// Returns the bytes, for a caller that fills them.
-    pub(crate) fn danger_expose_mut(&mut self) -> &mut [u8; 32] {
+    pub fn danger_expose_mut(&mut self) -> &mut [u8; 32] {
         &mut self.0
     }
 

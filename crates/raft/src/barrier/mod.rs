@@ -10,8 +10,8 @@ pub mod keyring;
 mod listing;
 pub mod root;
 mod storage_txn;
-#[cfg(test)]
-pub(crate) mod testing;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 pub mod txn;
 
 use std::sync::{Arc, PoisonError, RwLock};
@@ -20,7 +20,7 @@ pub use keyring::{KeyInfo, Keyring};
 pub use root::RootKey;
 pub use storage_txn::{EncryptedValue, Txn};
 pub use txn::BarrierTxn;
-pub(crate) use txn::NameHashing;
+pub use txn::NameHashing;
 
 use crate::records::plain;
 use crate::runtime::failpoint::mark;

@@ -18,6 +18,12 @@ pub struct EncryptedValue {
     pub(crate) bytes: Bytes,
 }
 
+impl EncryptedValue {
+    pub fn into_bytes(self) -> Bytes {
+        self.bytes
+    }
+}
+
 pub struct Txn {
     state: State,
     epoch: u64,

@@ -1,4 +1,5 @@
 //! A store for tests of records: transactions on the real state of one node, without Raft.
+#![allow(clippy::unwrap_used, reason = "only tests call this code")]
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,18 +18,18 @@ use crate::runtime::mem_disk::MemDisk;
 use crate::runtime::{Entropy, Offload, Runtime, UnixTime};
 
 /// State in memory and a keyring. All commits are in the Raft term [`TERM`].
-pub(crate) struct Store {
+pub struct Store {
     machine: StateMachine,
-    pub(crate) state: State,
-    pub(crate) keyring: Arc<Keyring>,
+    pub state: State,
+    pub keyring: Arc<Keyring>,
     entropy: Entropy,
     next: u64,
 }
 
-pub(crate) const TERM: u64 = 3;
+pub const TERM: u64 = 3;
 
 impl Store {
-    pub(crate) async fn new() -> Store {
+    pub async fn new() -> Store {
         let runtime = Runtime { disk: MemDisk::new().disk(), offload: Offload::inline(), ..Runtime::real() };
         let directory = Path::new("/data");
         runtime.disk.create_dir_all(directory).await.unwrap();
@@ -43,16 +44,16 @@ impl Store {
         store
     }
 
-    pub(crate) fn begin(&self) -> BarrierTxn {
+    pub fn begin(&self) -> BarrierTxn {
         BarrierTxn::new(Txn::new(self.state.clone()), Arc::clone(&self.keyring), self.entropy.clone())
     }
 
-    pub(crate) async fn commit(&mut self, txn: BarrierTxn) -> Outcome {
+    pub async fn commit(&mut self, txn: BarrierTxn) -> Outcome {
         self.apply(EntryPayload::Normal(Command::encode(&CommandBody::Batch(txn.into_batch())))).await
     }
 
     /// Returns the keys of all encrypted records.
-    pub(crate) async fn keys(&self) -> Vec<Bytes> {
+    pub async fn keys(&self) -> Vec<Bytes> {
         let keys = self.state.keys(&[], &[0xff; 8], usize::MAX).await.unwrap();
         keys.into_iter().filter(|key| schema::is_encrypted(key)).collect()
     }

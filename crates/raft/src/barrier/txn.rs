@@ -34,7 +34,7 @@ pub struct BarrierTxn {
 
 /// How secret names are hashed in storage keys, which are not encrypted.
 #[derive(Clone, Copy)]
-pub(crate) struct NameHashing {
+pub struct NameHashing {
     /// The cluster's salt.
     pub salt: [u8; 32],
     /// The cluster's version when the transaction began. Nodes of older versions do not find hashed names.
@@ -70,11 +70,11 @@ impl BarrierTxn {
     }
 
     #[must_use]
-    pub(crate) fn with_name_hashing(self, hashing: NameHashing) -> BarrierTxn {
+    pub fn with_name_hashing(self, hashing: NameHashing) -> BarrierTxn {
         BarrierTxn { name_hashing: Some(hashing), ..self }
     }
 
-    pub(crate) fn name_hashing(&self) -> Option<NameHashing> {
+    pub fn name_hashing(&self) -> Option<NameHashing> {
         self.name_hashing
     }
 

@@ -25,8 +25,8 @@ pub mod snapshot;
 pub mod start;
 pub mod state;
 pub mod state_machine;
-#[cfg(test)]
-pub(crate) mod testing;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 mod trace_events;
 pub mod transport;
 pub mod types;

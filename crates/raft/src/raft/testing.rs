@@ -1,4 +1,5 @@
 //! Rafts for tests, in one process, with disks and network in memory.
+#![cfg_attr(not(test), allow(dead_code, reason = "only the tests of this crate use some of it"))]
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -17,13 +18,13 @@ use crate::runtime::mem_disk::MemDisk;
 use crate::runtime::{Clock, Entropy, Offload, Runtime, UnixTime};
 
 /// Time limit for each condition.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(40);
+pub const PATIENCE: Duration = Duration::from_secs(40);
 
 /// Pause between two checks of a condition.
-pub(crate) const POLL: Duration = Duration::from_millis(10);
+pub const POLL: Duration = Duration::from_millis(10);
 
 /// Returns the settings of the node `a`, which listens on loopback.
-pub(crate) fn setup() -> Setup {
+pub fn setup() -> Setup {
     let options = Options {
         data_dir: "/data".into(),
         timing: Timing::new(1),
@@ -46,13 +47,13 @@ pub(crate) fn setup() -> Setup {
 }
 
 /// Returns the settings of a node on a [`TestNet`].
-pub(crate) fn setup_at(label: &str, host: &str) -> Setup {
+pub fn setup_at(label: &str, host: &str) -> Setup {
     let advertise = format!("{host}:8201");
     Setup { label: label.into(), listen: vec![advertise.clone()], advertise, ..setup() }
 }
 
 /// Returns a runtime with a seed, for tests with paused time.
-pub(crate) fn paused_runtime(net: &TestNet) -> Runtime {
+pub fn paused_runtime(net: &TestNet) -> Runtime {
     let clock = Clock::new(TokioClock(tokio::time::Instant::now()));
     Runtime { clock, entropy: Entropy::seeded_u64(1), offload: Offload::inline(), ..net.runtime() }
 }
@@ -111,7 +112,7 @@ pub(super) async fn seeded_cluster<const N: usize>(seed: u64) -> [Voter; N] {
 }
 
 /// Waits until a condition holds.
-pub(crate) async fn wait_until(what: &str, holds: impl Fn() -> bool) {
+pub async fn wait_until(what: &str, holds: impl Fn() -> bool) {
     let held = async {
         while !holds() {
             tokio::time::sleep(POLL).await;

@@ -269,7 +269,8 @@ fn wrapping_ttl_is_required_and_limited() {
 #[test]
 fn vault_admin_has_the_same_rights_as_on_the_peer() {
     use Operation::{Create, Delete, List, Read, Update};
-    let acl = acl(&[include_str!("../../../tests/it/fixtures/vault-admin.hcl"), super::super::builtin::DEFAULT_TEXT]);
+    let acl =
+        acl(&[include_str!("../../../../../tests/it/fixtures/vault-admin.hcl"), super::super::builtin::DEFAULT_TEXT]);
     for (operation, path) in [
         (Update, "sys/audit/x"),
         (Delete, "sys/audit/x"),

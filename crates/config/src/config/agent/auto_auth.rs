@@ -95,7 +95,7 @@ pub enum MethodKind {
 
 impl MethodKind {
     /// Returns the method's type as in the configuration.
-    pub(crate) fn name(&self) -> &'static str {
+    pub fn name(&self) -> &'static str {
         match self {
             MethodKind::AppRole { .. } => "approle",
             MethodKind::TokenFile { .. } => "token_file",

@@ -82,7 +82,7 @@ pub(crate) fn endpoint_rows() -> impl Iterator<Item = EndpointInfo> {
 }
 
 /// Returns the properties of an operation on a path of the system mount (with `sys/`).
-pub(crate) fn find_operation_spec(path: &str, operation: Operation) -> Option<&'static OperationSpec> {
+pub fn find_operation_spec(path: &str, operation: Operation) -> Option<&'static OperationSpec> {
     Some(&find_endpoint(path.strip_prefix("sys/")?)?.verb(operation)?.verb)
 }
 

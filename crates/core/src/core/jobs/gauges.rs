@@ -3,7 +3,7 @@
 use crate::core::Core;
 use crate::telemetry::Metric;
 
-pub(crate) fn update_gauges(core: &Core) {
+pub fn update_gauges(core: &Core) {
     let (term, last, applied) = core.raft.progress();
     let metrics = &core.metrics;
     // `health` also updates the gauges of the audit devices.

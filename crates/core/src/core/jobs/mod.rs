@@ -3,7 +3,7 @@
 //! active node continues it.
 
 pub(crate) mod aliases;
-pub(crate) mod gauges;
+pub mod gauges;
 pub(crate) mod key_rotation;
 pub(crate) mod leases;
 pub(crate) mod mounts;

@@ -8,6 +8,6 @@ pub(crate) mod records;
 pub(crate) mod restore;
 pub(crate) mod save;
 pub(crate) mod schedule;
-pub(crate) mod startup_restore;
+pub mod startup_restore;
 #[cfg(test)]
 mod testing;

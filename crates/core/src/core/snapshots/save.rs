@@ -91,7 +91,7 @@ pub(crate) async fn send_archive(
     }
     let sums = writer.end_state();
     let sealed = unsealed.keyring.seal(&core.runtime.entropy, SUMS_CONTEXT, sums.as_bytes());
-    parts.send(writer.finish(&sums, &sealed.bytes)).await.map_err(gone)?;
+    parts.send(writer.finish(&sums, &sealed.into_bytes())).await.map_err(gone)?;
     // An empty part marks the end. Without it the client gets an error.
     parts.send(Bytes::new()).await.map_err(gone)
 }

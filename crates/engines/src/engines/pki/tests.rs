@@ -769,7 +769,7 @@ fn names_with_other_letters_are_in_ascii() {
 #[test]
 fn an_imported_rsa_key_may_have_another_length() {
     let mut mount = mount();
-    let bundle = include_str!("../../../tests/it/fixtures/rsa-2560.pem");
+    let bundle = include_str!("../../../../../tests/it/fixtures/rsa-2560.pem");
     let imported = response_data(mount.update("config/ca", json!({ "pem_bundle": bundle })));
     response_data(mount.update("config/issuers", json!({ "default": imported["imported_issuers"][0] })));
     let issued = response_data(mount.update("issue/web", json!({ "common_name": "a.example.com", "ttl": "1h" })));
@@ -787,7 +787,7 @@ fn an_imported_rsa_key_may_have_another_length() {
 
 #[test]
 fn large_sets_in_der_are_refused_before_parsing() {
-    use crate::backend::der::tests::{element, name};
+    use crate::backend::der::testing::{element, name};
     let mut mount = mount();
     let base64 = |bytes: Vec<u8>| base64::Engine::encode(&base64::engine::general_purpose::STANDARD, bytes);
     let mut ocsp = |members| {

@@ -103,7 +103,7 @@ fn wrap_version(target: &KeyVersion, kind: KeyKind, version: &KeyVersion, entrop
 
 /// Wraps a key in the format that `import` accepts: an AES key encrypted by RSA, and the key wrapped by that AES key
 /// (RFC 5649). Returns `None` if `public` is not an RSA key in DER.
-pub(crate) fn wrap_key(public: &[u8], key: &[u8], entropy: &Entropy) -> Option<Vec<u8>> {
+pub fn wrap_key(public: &[u8], key: &[u8], entropy: &Entropy) -> Option<Vec<u8>> {
     let between = zeroize::Zeroizing::new(entropy.bytes::<32>());
     let public = OaepPublicEncryptingKey::new(PublicEncryptingKey::from_der(public).ok()?).ok()?;
     let mut wrapped = vec![0; public.ciphertext_size()];

@@ -27,7 +27,7 @@ use crate::backend::{Backend, Call};
 use crate::logical::{Response, Result, pattern};
 
 pub(super) use certificates::signing_pair;
-pub(crate) use export::wrap_key;
+pub use export::wrap_key;
 pub(super) use kind::KeyKind;
 pub(super) use version::{KeyVersion, encode_ecdsa_private, pem_text, read_pem};
 

@@ -7,10 +7,10 @@ mod metadata;
 mod record;
 mod routes;
 mod subkeys;
-pub(crate) mod upgrade;
+pub mod upgrade;
 mod versions;
 
-pub(crate) use record::METADATA;
+pub use record::METADATA;
 
 use crate::backend::endpoint::Endpoint;
 use crate::backend::{Backend, Call};

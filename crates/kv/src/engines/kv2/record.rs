@@ -253,7 +253,7 @@ fn duration_text(seconds: i64) -> String {
 }
 
 /// Storage prefix of the metadata records.
-pub(crate) const METADATA: &str = "metadata/";
+pub const METADATA: &str = "metadata/";
 const DATA: &str = "versions/";
 const CONFIG: &str = "config";
 const VERSIONS_KEPT: usize = 10;

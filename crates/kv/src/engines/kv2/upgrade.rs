@@ -5,12 +5,12 @@ use crate::backend::MountTxn;
 use crate::runtime::UnixTime;
 
 /// Writes a stored object of KV version 1 as the data of a key's first version.
-pub(crate) fn put_data(txn: &mut dyn MountTxn, path: &str, object: &[u8]) {
+pub fn put_data(txn: &mut dyn MountTxn, path: &str, object: &[u8]) {
     record::store_object(txn, path, FIRST, object);
 }
 
 /// Writes the metadata of a key that has only its first version.
-pub(crate) fn put_metadata(txn: &mut dyn MountTxn, path: &str, now: UnixTime) {
+pub fn put_metadata(txn: &mut dyn MountTxn, path: &str, now: UnixTime) {
     let mut metadata = Metadata { current: FIRST, oldest: FIRST, ..Metadata::new(now) };
     metadata.versions.insert(FIRST, Version { created: now, deleted: None, destroyed: false });
     metadata.store(txn, path);

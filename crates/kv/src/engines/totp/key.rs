@@ -14,7 +14,7 @@ use crate::secret::Secret;
 
 /// A key with its settings.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Key {
+pub struct Key {
     /// Secret, in base64.
     pub secret: String,
     pub issuer: String,
@@ -32,7 +32,7 @@ pub(crate) struct Key {
 
 /// Hash algorithm of the codes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Algorithm {
+pub enum Algorithm {
     #[serde(rename = "SHA1")]
     Sha1,
     #[serde(rename = "SHA256")]

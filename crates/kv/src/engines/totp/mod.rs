@@ -1,7 +1,7 @@
 //! TOTP: creates and checks time-based one-time passwords (RFC 6238).
 
-pub(crate) mod key;
-pub(crate) mod qr;
+pub mod key;
+pub mod qr;
 
 use serde_json::{Value, json};
 

@@ -13,7 +13,7 @@ const MOST: u32 = 4096;
 ///
 /// # Errors
 /// 400 if `size` is too small for the text, or too large.
-pub(crate) fn render_png(text: &str, size: u32) -> Result<String> {
+pub fn render_png(text: &str, size: u32) -> Result<String> {
     let code = QrCode::with_error_correction_level(text, EcLevel::M);
     let code = code.map_err(|error| Error::invalid(format!("failed to generate QR code: {error}")))?;
     let cells = code.width();

@@ -36,7 +36,7 @@ pub(crate) const INIT_WAIT: Duration = Duration::from_secs(10);
 pub(crate) struct PgpCheckLock(TaskLock);
 
 /// Returns the record of a new root token.
-pub(crate) fn root_token_entry(accessor: String, now: UnixTime) -> token::Entry {
+pub fn root_token_entry(accessor: String, now: UnixTime) -> token::Entry {
     token::Entry {
         accessor,
         policies: vec!["root".into()],
@@ -49,7 +49,7 @@ pub(crate) fn root_token_entry(accessor: String, now: UnixTime) -> token::Entry 
 }
 
 /// Serves `PUT sys/init`.
-pub(crate) async fn init(node: &Node, request: &Request) -> Result<Response> {
+pub async fn init(node: &Node, request: &Request) -> Result<Response> {
     let seals = node.seals.enabled();
     // `None`: a KMS unseals the cluster, and there are no recovery shares.
     let params = match seals.first() {
@@ -130,7 +130,7 @@ pub(crate) async fn initial_key_copies(
     Ok(Some((cluster_id, key, copies)))
 }
 
-pub(crate) async fn wait_for_leadership(node: &Node) -> Result<()> {
+pub async fn wait_for_leadership(node: &Node) -> Result<()> {
     let mut changes = node.raft.changes();
     let lead = async {
         while node.raft.leader_term().is_none() {
@@ -142,7 +142,7 @@ pub(crate) async fn wait_for_leadership(node: &Node) -> Result<()> {
 }
 
 /// Reads and checks the PGP keys for the shares, one request at a time.
-pub(crate) async fn pgp_recipients(
+pub async fn pgp_recipients(
     node: &Node,
     keys: Option<Vec<String>>,
     params: ShareParams,
@@ -154,7 +154,7 @@ pub(crate) async fn pgp_recipients(
 }
 
 /// Reads a PGP key, if there is one.
-pub(crate) async fn pgp_recipient(node: &Node, key: Option<String>) -> Result<Option<Recipient>, PgpError> {
+pub async fn pgp_recipient(node: &Node, key: Option<String>) -> Result<Option<Recipient>, PgpError> {
     let Some(key) = key.filter(|key| !key.is_empty()) else { return Ok(None) };
     let _one_at_a_time = node.pgp_checks.0.lock().await;
     let (now, entropy) = (node.runtime.clock.now(), node.runtime.entropy.clone());

@@ -86,7 +86,7 @@ impl Keys {
 
 impl Node {
     /// Returns the secrets without a check for newer ones, or `None` on a sealed node.
-    pub(crate) fn cached_secrets(&self) -> Option<Arc<Secrets>> {
+    pub fn cached_secrets(&self) -> Option<Arc<Secrets>> {
         self.keys.secrets()
     }
 
@@ -94,14 +94,14 @@ impl Node {
     ///
     /// # Errors
     /// [`Error::Sealed`].
-    pub(crate) async fn require_unsealed(&self) -> Result<UnsealedKeys> {
+    pub async fn require_unsealed(&self) -> Result<UnsealedKeys> {
         self.refresh_keys().await?;
         let secrets = self.cached_secrets().ok_or(Error::Sealed)?;
         Ok(UnsealedKeys { keyring: self.barrier.keyring()?, secrets })
     }
 
     /// Seals this node or updates its keys, if a seal record or new keys were applied since the last check.
-    pub(crate) async fn refresh_keys(&self) -> Result<()> {
+    pub async fn refresh_keys(&self) -> Result<()> {
         let Some(written) = self.keys.unchecked_writes() else { return Ok(()) };
         if crate::runtime::failpoint::mutant("keys-checked-too-early") {
             self.keys.set_checked(written);
@@ -194,7 +194,7 @@ impl Node {
     }
 
     /// Returns the configuration of the seal, from the state or from the challenge of a cluster to join.
-    pub(crate) async fn seal_config(&self) -> Result<Option<plain::SealConfig>> {
+    pub async fn seal_config(&self) -> Result<Option<plain::SealConfig>> {
         match self.state.read_plain(Kind::SealConfig).await? {
             Some(config) => Ok(Some(config)),
             None => Ok(self.joining_seal_config()),

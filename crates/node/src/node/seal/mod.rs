@@ -3,14 +3,14 @@
 //!
 //! This file serves `sys/seal` and `sys/seal-status`: it seals the cluster or this node (protocol.md, section 5).
 
-pub(crate) mod attempts;
+pub mod attempts;
 pub mod auto_unseal;
 mod copied_keys;
 pub mod driver;
-pub(crate) mod init;
+pub mod init;
 pub(crate) mod keys;
 pub(crate) mod state;
-pub(crate) mod unseal;
+pub mod unseal;
 
 use std::time::Duration;
 
@@ -32,7 +32,7 @@ const SEAL_WAIT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// Serves `PUT sys/seal`: seals the whole cluster, or with `scope=node` only this node.
-pub(crate) async fn seal_cluster(node: &Node, request: &Request) -> Result<Response> {
+pub async fn seal_cluster(node: &Node, request: &Request) -> Result<Response> {
     if request.text("scope")?.as_deref() == Some("node") {
         node.seals.suspend_auto_unseal();
         node.seal_locally("an operator sealed this node");
@@ -159,7 +159,7 @@ fn unconfirmed_response(unconfirmed: Vec<String>) -> Response {
 }
 
 /// Serves `GET sys/seal-status`.
-pub(crate) async fn seal_status(node: &Node, pending: Vec<String>) -> Result<Response> {
+pub async fn seal_status(node: &Node, pending: Vec<String>) -> Result<Response> {
     let config = node.seal_config().await?;
     let unsealed = node.cached_secrets();
     let (progress, nonce) = node.unsealing.progress();
@@ -198,7 +198,7 @@ pub(crate) async fn seal_status(node: &Node, pending: Vec<String>) -> Result<Res
 }
 
 /// Returns a response that has only this body, without the usual envelope.
-pub(crate) fn bare_response(body: Value) -> Response {
+pub fn bare_response(body: Value) -> Response {
     let mut bytes = body.to_string().into_bytes();
     bytes.push(b'\n');
     let raw = RawBody { content_type: "application/json", body: bytes.into(), status: 200 };

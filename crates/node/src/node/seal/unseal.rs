@@ -161,7 +161,7 @@ const MIGRATING: &str = "the migration of the seal is not stored yet: keep the p
                          shows no migration";
 
 /// Serves `PUT sys/unseal`: adds a share, or deletes all with `reset`.
-pub(crate) async fn unseal(node: &Node, request: &Request) -> Result<Response> {
+pub async fn unseal(node: &Node, request: &Request) -> Result<Response> {
     if node.is_self_removed() {
         return Err(Error::invalid(REMOVED));
     }

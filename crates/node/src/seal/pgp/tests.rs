@@ -12,7 +12,7 @@ use super::*;
 const NOW: UnixTime = UnixTime(1_625_000_000_000_000_000);
 
 fn keys() -> BTreeMap<String, String> {
-    toml::from_str(include_str!("../../../tests/it/fixtures/pgp.toml")).expect("TOML")
+    toml::from_str(include_str!("../../../../../tests/it/fixtures/pgp.toml")).expect("TOML")
 }
 
 fn read(key: &str) -> Result<Recipient> {

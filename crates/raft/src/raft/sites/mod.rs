@@ -1,5 +1,5 @@
 //! The part of disaster-recovery replication that `apply` carries out (protocol.md, section 8): the standing of this
-//! cluster among its sites, and the three commands that change it. [`crate::replication`] connects the sites.
+//! cluster among its sites, and the three commands that change it. `replication` connects the sites.
 
 mod source;
 
@@ -254,7 +254,7 @@ impl DrState {
     }
 
     /// Returns the standing of a secondary that has come this far.
-    pub(crate) fn with_progress(&self, followed: FollowProgress) -> DrState {
+    pub fn with_progress(&self, followed: FollowProgress) -> DrState {
         let reign = self.reign.max(followed.position.reign);
         DrState { reign, has_copy: true, followed: Some(followed), ..self.clone() }
     }

@@ -107,7 +107,7 @@ impl Checkpoint {
         &self.0.disk
     }
 
-    pub(crate) fn size_counter(&self) -> &SizeCounter {
+    pub fn size_counter(&self) -> &SizeCounter {
         &self.0.counted
     }
 

@@ -58,7 +58,7 @@ impl SizeCounter {
     }
 
     /// Sets the counted extent.
-    pub(crate) fn set_total(&self, extent: StateSize) {
+    pub fn set_total(&self, extent: StateSize) {
         *self.initial_size() = Some(extent.minus(self.grown));
     }
 

@@ -479,8 +479,8 @@ impl std::fmt::Debug for Transport {
 
 #[cfg(test)]
 mod golden_tests;
-#[cfg(test)]
-pub(crate) mod testing;
+#[cfg(any(test, feature = "testing"))]
+pub mod testing;
 #[cfg(test)]
 mod tests;
 

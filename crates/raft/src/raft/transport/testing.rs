@@ -1,4 +1,5 @@
 //! An in-memory network for tests. Streams can be cut or silenced by name.
+#![allow(clippy::unwrap_used, reason = "only tests call this code")]
 
 use std::collections::BTreeMap;
 use std::io;

@@ -5,8 +5,8 @@
 //! Attempts with and without a token are separate: a client without a token cannot see or disturb an attempt that was
 //! started with a token.
 
-pub(crate) mod new_shares;
-pub(crate) mod root_token;
+pub mod new_shares;
+pub mod root_token;
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,7 +20,7 @@ use crate::runtime::Entropy;
 use crate::seal::UnsealProgress;
 
 /// All attempts on this node.
-pub(crate) struct Attempts {
+pub struct Attempts {
     /// Attempts to create a root token.
     pub root: AttemptSlots<TokenEncoding>,
     /// Attempt to create an operation token on a DR secondary. It never has a token.
@@ -36,7 +36,7 @@ impl Default for Attempts {
 }
 
 /// Place for one attempt without a token, and for one with a token.
-pub(crate) struct AttemptSlots<T> {
+pub struct AttemptSlots<T> {
     open: AttemptSlot<T>,
     token: AttemptSlot<T>,
 }
@@ -57,7 +57,7 @@ impl<T> AttemptSlots<T> {
 
 /// Whether an attempt needs a token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum AttemptAuth {
+pub enum AttemptAuth {
     Open,
     Token,
 }
@@ -88,7 +88,7 @@ const VERIFICATION: Duration = Duration::from_secs(24 * 3600);
 const RESTING_MAX: usize = 1024;
 
 /// Place for one attempt.
-pub(crate) struct AttemptSlot<T> {
+pub struct AttemptSlot<T> {
     rule: AttemptLimits,
     state: Mutex<SlotState<T>>,
 }
@@ -99,7 +99,7 @@ struct SlotState<T> {
     resting: BTreeMap<Arc<str>, Duration>,
 }
 
-pub(crate) struct Attempt<T> {
+pub struct Attempt<T> {
     pub nonce: String,
     /// Shares that were entered.
     pub shares: UnsealProgress,
@@ -225,7 +225,7 @@ impl<T> SlotState<T> {
 ///
 /// # Errors
 /// [`Error::Standby`] if this node is not the active one.
-pub(crate) fn with_attempt<T, R>(
+pub fn with_attempt<T, R>(
     node: &Node,
     slot: &AttemptSlot<T>,
     work: impl FnOnce(&mut Option<Attempt<T>>) -> R,
@@ -238,7 +238,7 @@ pub(crate) fn with_attempt<T, R>(
 ///
 /// # Errors
 /// As [`AttemptSlot::begin`], and [`Error::Standby`] if this node is not the active one.
-pub(crate) fn begin_attempt<T, R>(
+pub fn begin_attempt<T, R>(
     node: &Node,
     slot: &AttemptSlot<T>,
     of: T,

@@ -15,7 +15,7 @@ use crate::secret::Secret;
 use crate::state::settings;
 
 /// Data of an attempt to create new shares.
-pub(crate) struct RekeyParams {
+pub struct RekeyParams {
     pub params: ShareParams,
     /// Holders of the new shares, with their PGP keys.
     pub holders: Recipients,
@@ -29,14 +29,14 @@ pub(crate) struct RekeyParams {
     pub unverified: Option<UnverifiedSeal>,
 }
 
-pub(crate) struct UnverifiedSeal {
+pub struct UnverifiedSeal {
     /// Nonce of the verification.
     pub nonce: String,
     pub new: SealReplacement,
 }
 
 /// A new seal.
-pub(crate) struct SealReplacement {
+pub struct SealReplacement {
     pub seal: NewSeal,
     /// Check key of the seal that it replaces.
     pub replaces: [u8; 32],
@@ -45,11 +45,11 @@ pub(crate) struct SealReplacement {
 }
 
 /// Name of the setting with the backup.
-pub(crate) const NAME: &str = "unseal-shares-backup";
+pub const NAME: &str = "unseal-shares-backup";
 
 /// Backup of the encrypted shares.
 #[derive(Clone, Serialize, Deserialize)]
-pub(crate) struct SharesBackup {
+pub struct SharesBackup {
     nonce: String,
     /// Encrypted shares by the fingerprint of the PGP key. One key may have several.
     messages: BTreeMap<String, Vec<Vec<u8>>>,

@@ -11,7 +11,7 @@ use crate::seal::pgp::Recipient;
 use crate::token;
 
 /// Encryption that the operator has chosen.
-pub(crate) enum TokenEncoding {
+pub enum TokenEncoding {
     /// XOR with a one-time password.
     Password(Zeroizing<String>),
     Pgp(Box<Recipient>),
@@ -46,7 +46,7 @@ impl TokenEncoding {
 }
 
 /// Returns the token XORed with the password, in base64.
-pub(crate) fn xor_with_otp(id: &str, otp: &str) -> String {
+pub fn xor_with_otp(id: &str, otp: &str) -> String {
     let mixed: Zeroizing<Vec<u8>> = Zeroizing::new(id.bytes().zip(otp.bytes()).map(|(a, b)| a ^ b).collect());
     STANDARD_NO_PAD.encode(&*mixed)
 }

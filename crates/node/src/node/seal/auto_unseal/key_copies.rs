@@ -47,7 +47,7 @@ pub(super) async fn update_key_copies(node: &Node, term: u64) -> Result<bool> {
 }
 
 /// Replaces the seal key of a cluster with a KMS.
-pub(crate) async fn rotate_seal_key(node: &Node, term: u64) -> Result<()> {
+pub async fn rotate_seal_key(node: &Node, term: u64) -> Result<()> {
     let Some(present) = node.state.read_plain::<SealConfig>(Kind::SealConfig).await? else { return Err(Error::Sealed) };
     let (auto, key) = new_seal_key(node, &present, &node.seals.enabled()).await?;
     let config = auto.config(current_recovery(&present, auto.check_key));

@@ -1,9 +1,9 @@
 //! Auto-unseal: the seals in this node's configuration, and their state (protocol.md, section 5). If a KMS does not
 //! answer, the node keeps running, reports why it is sealed, and asks again.
 
-pub(crate) mod checks;
+pub mod checks;
 pub(crate) mod fetch_key;
-pub(crate) mod key_copies;
+pub mod key_copies;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -77,7 +77,7 @@ impl Seal {
 
 /// The seals of a node and their state.
 #[derive(Default)]
-pub(crate) struct ConfiguredSeals {
+pub struct ConfiguredSeals {
     /// Seals in the configuration, in the order in which they are asked.
     configured: RwLock<Arc<Vec<Seal>>>,
     health: Mutex<BTreeMap<String, SealHealth>>,
@@ -149,7 +149,7 @@ impl ConfiguredSeals {
     }
 
     /// Returns the seals that must have a copy of the seal key.
-    pub(crate) fn enabled(&self) -> Vec<Seal> {
+    pub fn enabled(&self) -> Vec<Seal> {
         self.configured().iter().filter(|seal| !seal.disabled && seal.kms.is_some()).cloned().collect()
     }
 
@@ -224,7 +224,7 @@ impl ConfiguredSeals {
     }
 
     /// Starts the next check or request at once, after a change of the configuration, the seal or the shares.
-    pub(crate) fn wake(&self) {
+    pub fn wake(&self) {
         self.changed.notify_one();
         self.retry.notify_one();
     }
@@ -285,7 +285,7 @@ impl Node {
     }
 
     /// Returns whether the cluster has a KMS.
-    pub(crate) async fn has_auto_seal(&self) -> Result<bool> {
+    pub async fn has_auto_seal(&self) -> Result<bool> {
         match self.seal_config().await? {
             Some(config) => Ok(AutoSeal::from_config(&config)?.is_some()),
             None => Ok(false),
@@ -328,7 +328,7 @@ impl Node {
     }
 
     /// Serves `sys/seal-backend-status`.
-    pub(crate) async fn seal_backend_status(&self) -> Result<Response> {
+    pub async fn seal_backend_status(&self) -> Result<Response> {
         let config = self.seal_config().await?;
         let copies = match &config {
             Some(config) => AutoSeal::from_config(config)?.map(|auto| auto.copies).unwrap_or_default(),

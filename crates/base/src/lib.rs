@@ -1,0 +1,34 @@
+//! The runtime, formats of records, metrics, the log, limits and the error of requests.
+//!
+//! A module may use the modules in its own row and in the rows below, but none above. `tests/it/tidy.rs` checks this
+//! table against the code.
+//!
+//! | module | what it is |
+//! |---|---|
+//! | [`error`] | the errors of requests |
+//! | [`records`] | storage keys, formats of records, and the records that a sealed node reads |
+//! | [`archive`] | the file format of snapshots, which existing tools can read |
+//! | [`telemetry`] | metrics and the log of the process |
+//! | [`hcl`] | parses HCL to a tree with line numbers |
+//! | [`runtime`] | network, disk, clocks, entropy and blocking work, which a simulation can replace |
+//! | [`limits`] [`secret`] [`duration`] [`flag`] [`cidr`] [`text`] | shared limits; bytes that are wiped and never printed; Go's durations and booleans; address blocks; text in any encoding |
+#![forbid(unsafe_code)]
+
+pub mod archive;
+pub mod cidr;
+pub mod duration;
+pub mod error;
+pub mod flag;
+pub mod hcl;
+pub mod limits;
+pub mod records;
+pub mod runtime;
+pub mod secret;
+pub mod telemetry;
+pub mod text;
+
+/// Version of the server. Clients enable features by its main part (ADR 2).
+pub const VERSION: &str = concat!("2.0.1+hf.", env!("CARGO_PKG_VERSION"));
+
+/// Build date in `sys/seal-status`. It is fixed, so that builds are reproducible.
+pub const BUILD_DATE: &str = "2026-11-24T00:00:00Z";
