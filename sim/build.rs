@@ -42,7 +42,9 @@ fn scenarios() -> io::Result<String> {
 /// that `ci/plant` adds to its copy.
 fn names(calls: &[&str]) -> io::Result<String> {
     let mut names = BTreeSet::new();
-    for path in [watched_files("../src", "rs")?, watched_files("src/world", "rs")?].concat() {
+    for path in
+        [watched_files("../src", "rs")?, watched_files("../crates", "rs")?, watched_files("src/world", "rs")?].concat()
+    {
         let text = fs::read_to_string(path)?;
         for (at, call) in calls.iter().flat_map(|call| text.match_indices(call)) {
             let is_whole =

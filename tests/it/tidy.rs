@@ -1,49 +1,58 @@
 //! House rules that the compiler does not check.
 use std::collections::BTreeMap;
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// Maximum number of lines in a file, including its tests.
 const FILE_LINES_MAX: usize = 900;
 
 /// Code that only some modules may have: a text, the modules, and what others use instead.
 const ROOMS: &[(&str, &[&str], &str)] = &[
-    ("std::fs::", &["src/runtime/real/"], "runtime.disk"),
-    ("std::net::TcpStream", &["src/runtime/real/"], "runtime.net"),
-    ("SystemTime", &["src/runtime/real/", "src/aws/sdk/transport.rs"], "runtime.clock"),
-    ("getrandom", &["src/runtime/real/"], "runtime.entropy"),
-    ("feature = \"aws\"", &["src/aws/mod.rs"], "aws::Client, which a build without the feature cannot create"),
-    ("Kind::Data as u8", &["src/records/schema.rs"], "records::schema"),
-    ("#[allow(unsafe_code)]", &[], "safe code"),
+    ("std::fs::", &["crates/base/src/runtime/real/"], "runtime.disk"),
+    ("std::net::TcpStream", &["crates/base/src/runtime/real/"], "runtime.net"),
+    ("SystemTime", &["crates/base/src/runtime/real/", "crates/outbound/src/aws/sdk/transport.rs"], "runtime.clock"),
+    ("getrandom", &["crates/base/src/runtime/real/"], "runtime.entropy"),
+    (
+        "feature = \"aws\"",
+        &["crates/outbound/src/aws/mod.rs"],
+        "aws::Client, which a build without the feature cannot create",
+    ),
+    ("Kind::Data as u8", &["crates/base/src/records/schema.rs"], "records::schema"),
+    ("allow(unsafe_code", &["crates/allocator/"], "safe code"),
 ];
 
 /// Modules that must not use others, although they are above them: the module, the names that it must not use, and what
 /// it uses instead. Tests may use everything.
 const WITHOUT: &[(&str, &[&str], &str)] = &[
-    ("src/engines/", &["crate::auth", "crate::raft", "tokio::net", "tokio::task"], "backend, its view and the Runtime"),
-    ("src/auth/", &["crate::engines", "crate::raft", "tokio::net", "tokio::task"], "backend, its view and the Runtime"),
-    ("src/backend/", &["crate::raft", "tokio::net", "tokio::task"], "the barrier and the Runtime"),
-    ("src/policy/", &["crate::raft", "crate::barrier", "tokio::"], "plain values: a policy reads no data itself"),
+    ("crates/engines/", &["tokio::net", "tokio::task"], "the Runtime"),
+    ("crates/kv/", &["tokio::net", "tokio::task"], "the Runtime"),
+    ("crates/logins/", &["tokio::net", "tokio::task"], "the Runtime"),
+    ("crates/backend/", &["tokio::net", "tokio::task"], "the Runtime"),
+    ("crates/backend/src/policy/", &["tokio::"], "plain values: a policy reads no data itself"),
     ("src/cli/", &["crate::http", "crate::core", "crate::request", "crate::raft", "crate::barrier"], "client"),
     ("src/client/", &["crate::http", "crate::core", "crate::request", "crate::raft", "crate::barrier"], "the HTTP API"),
-    ("src/raft/state_machine.rs", &["clock.", "entropy", "std::env", "crate::config"], "the values in the command"),
-    ("src/raft/state/apply.rs", &["clock.", "entropy", "std::env", "crate::config"], "the values in the command"),
-    ("src/", &["holdfast_sim"], "the Runtime: the server must not depend on its simulator"),
+    ("crates/raft/src/raft/state_machine.rs", &["clock.", "entropy", "std::env"], "the values in the command"),
+    ("crates/raft/src/raft/state/apply.rs", &["clock.", "entropy", "std::env"], "the values in the command"),
 ];
 
+/// The compiler checks the order of the crates. This test checks the order of the modules within each crate.
 #[test]
 fn modules_use_only_what_is_below_them() {
-    let layers = layers();
-    let layer = |module: &str| layers.iter().position(|row| row.iter().any(|known| known == module));
-    let mut broken = Vec::new();
+    let (mut broken, mut checked) = (Vec::new(), 0);
     for (path, text) in sources() {
         let Some(own) = module_of(&path) else { continue };
+        let library = format!("{}src/lib.rs", path.split("src/").next().unwrap_or_default());
+        let library_text = fs::read_to_string(root().join(&library)).expect("a lib.rs");
+        if library_text.matches("\npub mod ").count() == 1 {
+            continue;
+        }
+        let layers = layers(&library_text);
+        let layer = |module: &str| layers.iter().position(|row| row.iter().any(|known| known == module));
         let Some(own_layer) = layer(&own) else {
-            broken.push(format!("{path}: module {own} is not in the table of src/lib.rs"));
+            broken.push(format!("{path}: module {own} is not in the table of {library}"));
             continue;
         };
-        // A hidden re-export only keeps the path of an item that has moved.
-        let text = text.replace("#[doc(hidden)]\npub use ", "\n// ");
+        checked += 1;
         for (number, line) in text.lines().enumerate() {
             let line = line.split("//").next().unwrap_or("");
             for used in line.split("crate::").skip(1) {
@@ -57,13 +66,13 @@ fn modules_use_only_what_is_below_them() {
             }
         }
     }
-    assert!(layers.len() > 10, "the table of src/lib.rs could not be read: {layers:?}");
+    assert!(checked > 300, "only {checked} files were checked");
     assert!(broken.is_empty(), "{}", broken.join("\n"));
 }
 
 #[test]
 fn request_api_and_core_use_only_what_is_below_them() {
-    let text = fs::read_to_string(root().join("src/core/mod.rs")).expect("src/core/mod.rs");
+    let text = fs::read_to_string(root().join("crates/core/src/core/mod.rs")).expect("crates/core/src/core/mod.rs");
     let rows: Vec<&str> = text.lines().filter_map(|line| line.strip_prefix("//! | `")?.split('`').next()).collect();
     // A module belongs to the row with the longest path that contains it.
     let row_of = |module: &str| {
@@ -72,11 +81,11 @@ fn request_api_and_core_use_only_what_is_below_them() {
     };
     let mut broken = Vec::new();
     for (path, text) in sources() {
-        let module =
-            path.trim_start_matches("src/").trim_end_matches(".rs").trim_end_matches("/mod").replace('/', "::");
+        let Some(inside) = path.strip_prefix("crates/core/src/") else { continue };
+        let module = inside.trim_end_matches(".rs").trim_end_matches("/mod").replace('/', "::");
         let Some(own) = row_of(&module) else { continue };
         if rows[own] == "core" && module != "core" {
-            broken.push(format!("{path}: {module} is not in the table of src/core/mod.rs"));
+            broken.push(format!("{path}: {module} is not in the table of crates/core/src/core/mod.rs"));
         }
         let lines: Vec<&str> = text.split("#[cfg(test)]\nmod tests {").next().unwrap_or_default().lines().collect();
         for (number, line) in lines.iter().enumerate() {
@@ -96,7 +105,7 @@ fn request_api_and_core_use_only_what_is_below_them() {
             }
         }
     }
-    assert!(rows.len() > 5, "the table of src/core/mod.rs could not be read: {rows:?}");
+    assert!(rows.len() > 5, "the table of crates/core/src/core/mod.rs could not be read: {rows:?}");
     assert!(broken.is_empty(), "{}", broken.join("\n"));
 }
 
@@ -131,6 +140,45 @@ fn modules_do_not_use_forbidden_names() {
         }
     }
     assert!(broken.is_empty(), "{}", broken.join("\n"));
+}
+
+/// A rule for a path that has moved would check nothing.
+#[test]
+fn rules_name_paths_that_exist() {
+    let allowed = ROOMS.iter().flat_map(|(_, paths, _)| paths.iter());
+    let paths = allowed.chain(WITHOUT.iter().map(|(path, _, _)| path));
+    let lost: Vec<_> = paths.filter(|path| !root().join(path).exists()).collect();
+    assert!(lost.is_empty(), "{lost:?} do not exist");
+}
+
+/// Otherwise `cargo test -p CRATE` would give a dependency other features than the workspace does, and compile it again.
+#[test]
+fn test_dependencies_have_all_features_of_the_workspace() {
+    let read = |folder: &Path| -> toml::Value {
+        toml::from_str(&fs::read_to_string(folder.join("Cargo.toml")).expect("a manifest")).expect("TOML")
+    };
+    let features =
+        |entry: &toml::Value| entry.get("features").and_then(toml::Value::as_array).cloned().unwrap_or_default();
+    let (workspace, shared) = (read(&root()), read(&root().join("tests/dependencies")));
+    let members = workspace["workspace"]["members"].as_array().expect("members").iter().filter_map(toml::Value::as_str);
+    let others = members.filter(|member| *member != "crates/*").map(|member| root().join(member));
+    let (mut missing, mut checked) = (Vec::new(), 0);
+    for folder in crate_folders().into_iter().chain(others) {
+        let manifest = read(&folder);
+        let without_madsim =
+            manifest.get("target").and_then(|targets| targets.get("cfg(not(madsim))")?.get("dependencies"));
+        let tables = [manifest.get("dependencies"), manifest.get("dev-dependencies"), without_madsim];
+        let entries = tables.into_iter().flatten().filter_map(toml::Value::as_table).flatten();
+        // Only `fuzz/run` enables libFuzzer.
+        for (name, entry) in entries.filter(|(name, _)| !name.starts_with("holdfast") && *name != "libfuzzer-sys") {
+            checked += 1;
+            let listed = shared["dependencies"].get(name).map(features);
+            if !listed.is_some_and(|listed| features(entry).iter().all(|feature| listed.contains(feature))) {
+                missing.push(format!("{name} with the features of {}", folder.join("Cargo.toml").display()));
+            }
+        }
+    }
+    assert!(checked > 100 && missing.is_empty(), "tests/dependencies/Cargo.toml lacks:\n{}", missing.join("\n"));
 }
 
 #[test]
@@ -183,14 +231,14 @@ fn a_release_of_the_server_refuses_planted_bugs() {
 #[test]
 fn the_project_follows_its_design() {
     let lock = fs::read_to_string(root().join("Cargo.lock")).expect("Cargo.lock");
-    let code = files(&["src", "sim", "chaos", "tests", "benches"], "rs");
+    let code = files(&["src", "crates", "sim", "chaos", "tests", "benches"], "rs");
     let code: String = code.iter().map(|path| fs::read_to_string(path).expect("UTF-8")).collect();
     for package in "madsim turmoil tokio openraft rocksdb aes-gcm proptest axum rustls aws-sdk-kms insta".split(' ') {
         assert!(lock.contains(&format!("\nname = \"{package}\"\n")), "Cargo.lock has no package {package}");
         let path = regex::Regex::new(&format!(r"\b{}::", package.replace('-', "_"))).expect("a pattern");
         assert!(path.is_match(&code), "no code uses the package {package}");
     }
-    for entry in ["Cargo.toml", "src", "sim", "chaos", "tests", "scenarios", "benches", "ci"] {
+    for entry in ["Cargo.toml", "src", "crates", "sim", "chaos", "tests", "scenarios", "benches", "ci"] {
         assert!(root().join(entry).exists(), "{entry} is not at the top level");
     }
     assert!(!root().join("vendor").exists(), "take foreign source from a registry, not from vendor/");
@@ -226,6 +274,11 @@ fn documents_name_files_that_exist() {
     const ENDS: &[&str] = &[".rs", ".md", ".toml", ".txt", ".yaml"];
     let mut pages = files(&["docs", "deploy"], "md");
     pages.extend(["README.md", "CONTRIBUTING.md", "SECURITY.md"].map(|name| root().join(name)));
+    let folders: Vec<PathBuf> = FROM
+        .iter()
+        .map(|from| root().join(from))
+        .chain(crate_folders().iter().map(|folder| folder.join("src")))
+        .collect();
     let (mut named, mut lost) = (0, Vec::new());
     for page in &pages {
         let text = fs::read_to_string(page).expect("a page");
@@ -237,7 +290,7 @@ fn documents_name_files_that_exist() {
             }
             named += 1;
             let beside = page.parent().map(|folder| folder.join(name));
-            if !FROM.iter().map(|from| root().join(from).join(name)).chain(beside).any(|path| path.exists()) {
+            if !folders.iter().map(|folder| folder.join(name)).chain(beside).any(|path| path.exists()) {
                 lost.push(format!("{}: {name}", page.display()));
             }
         }
@@ -245,9 +298,8 @@ fn documents_name_files_that_exist() {
     assert!(named > 50 && lost.is_empty(), "{named} files are named; these are not there:\n{}", lost.join("\n"));
 }
 
-/// Returns the rows of the table in `src/lib.rs` from top to bottom.
-fn layers() -> Vec<Vec<String>> {
-    let library = fs::read_to_string(root().join("src/lib.rs")).expect("src/lib.rs");
+/// Returns the rows of the table in a `lib.rs` from top to bottom.
+fn layers(library: &str) -> Vec<Vec<String>> {
     let rows = library.lines().filter_map(|line| line.strip_prefix("//! | [`"));
     let modules = rows.filter_map(|row| row.split(" | ").next());
     modules.map(|cell| cell.split(" [`").map(|name| name.trim_end_matches("`]").to_string()).collect()).collect()
@@ -261,7 +313,7 @@ fn lines_with<'a>(path: &'a str, text: &'a str, what: &'a str) -> impl Iterator<
 }
 
 fn module_of(path: &str) -> Option<String> {
-    let first = path.strip_prefix("src/")?.split('/').next()?;
+    let first = path.split_once("src/")?.1.split('/').next()?;
     let name = first.trim_end_matches(".rs");
     (!matches!(name, "lib" | "main")).then(|| name.to_string())
 }
@@ -271,13 +323,15 @@ fn is_test(path: &str) -> bool {
     path.contains("/tests/") || path.ends_with("tests.rs") || path.ends_with("testing.rs")
 }
 
-/// Returns every source file of the library with its path from the root.
+/// Returns every source file of the server with its path from the root.
 fn sources() -> Vec<(String, String)> {
     let read = |path: PathBuf| {
         let text = fs::read_to_string(&path).expect("UTF-8");
         (path.strip_prefix(root()).expect("below the root").to_string_lossy().into_owned(), text)
     };
-    files(&["src"], "rs").into_iter().map(read).collect()
+    let sources: Vec<_> = files(&["src", "crates"], "rs").into_iter().map(read).collect();
+    assert!(sources.len() > 500, "only {} source files were found", sources.len());
+    sources
 }
 
 /// Returns the files in these folders and below whose names end with `end`.
@@ -296,6 +350,10 @@ fn files(folders: &[&str], end: &str) -> Vec<PathBuf> {
     }
     found.sort();
     found
+}
+
+fn crate_folders() -> Vec<PathBuf> {
+    fs::read_dir(root().join("crates")).expect("crates/").map(|entry| entry.expect("an entry").path()).collect()
 }
 
 fn root() -> PathBuf {

@@ -43,7 +43,8 @@ pub struct Known {
 
 pub struct Judge {
     copy: PathBuf,
-    tests: PathBuf,
+    /// The program of each unit test, by the name of the test.
+    tests: BTreeMap<String, PathBuf>,
     simulator: PathBuf,
     pub known: Vec<Known>,
 }
@@ -51,14 +52,23 @@ pub struct Judge {
 impl Judge {
     /// Runs all unit tests, and all scenarios if there is a simulator, once without a bug. The results are kept in
     /// `copy`, and used again until the programs change. Checks that fail without a bug are left out.
-    pub fn new(copy: &Path, tests: PathBuf, simulator: Option<PathBuf>, seeds: &[u64]) -> Result<Judge, String> {
-        let mut list = Command::new(&tests);
-        let list = list.args(["--list", "--format", "terse"]).current_dir(copy).output();
-        let list = list.map_err(|error| format!("{}: {error}", tests.display()))?;
-        let mut judge = Judge { copy: copy.into(), tests: tests.clone(), simulator: PathBuf::new(), known: Vec::new() };
-        let list = String::from_utf8_lossy(&list.stdout).into_owned();
-        let list = list.lines().filter_map(|line| Some(Check::Test(line.strip_suffix(": test")?.to_string())));
-        judge.learn("reached-by-tests", &tests, list.collect())?;
+    pub fn new(
+        copy: &Path,
+        test_programs: &[PathBuf],
+        simulator: Option<PathBuf>,
+        seeds: &[u64],
+    ) -> Result<Judge, String> {
+        let mut judge =
+            Judge { copy: copy.into(), tests: BTreeMap::new(), simulator: PathBuf::new(), known: Vec::new() };
+        for program in test_programs {
+            let list = Command::new(program).args(["--list", "--format", "terse"]).current_dir(copy).output();
+            let list = list.map_err(|error| format!("{}: {error}", program.display()))?;
+            let list = String::from_utf8_lossy(&list.stdout).into_owned();
+            let names = list.lines().filter_map(|line| line.strip_suffix(": test")).map(String::from);
+            judge.tests.extend(names.clone().map(|name| (name, program.clone())));
+            let stem = program.file_name().unwrap_or_default().to_string_lossy();
+            judge.learn(&format!("reached-by-{stem}"), program, names.map(Check::Test).collect())?;
+        }
         if let Some(simulator) = simulator {
             judge.simulator = simulator.clone();
             let list = fs::read_to_string(copy.join("scenarios/ci.txt")).map_err(|error| format!("ci.txt: {error}"))?;
@@ -141,12 +151,16 @@ impl Judge {
         Ok(self.found_by_tests(bug, tests.take())?.unwrap_or(Verdict::Survived))
     }
 
-    /// Runs unit tests with a bug, the quickest first.
+    /// Runs unit tests with a bug, program by program, and of each program the quickest first.
     fn found_by_tests(&self, bug: &str, tests: Option<Vec<&Known>>) -> Result<Option<Verdict>, String> {
-        let mut tests = tests.unwrap_or_default().into_iter().peekable();
-        while tests.peek().is_some() {
+        let mut tests = tests.unwrap_or_default();
+        tests.sort_by_key(|test| self.test_program(&test.check));
+        let mut tests = tests.into_iter().peekable();
+        while let Some(program) = tests.peek().map(|test| self.test_program(&test.check)) {
             let (mut group, mut cost) = (Vec::new(), 0.0);
-            while let Some(next) = tests.next_if(|next| cost == 0.0 || cost + next.cost.as_secs_f64() <= GROUP) {
+            while let Some(next) = tests.next_if(|next| {
+                self.test_program(&next.check) == program && (cost == 0.0 || cost + next.cost.as_secs_f64() <= GROUP)
+            }) {
                 cost += next.cost.as_secs_f64();
                 group.push(next.check.clone());
             }
@@ -177,8 +191,12 @@ impl Judge {
         Ok(self.run(checks, None, cost)?.0 == 0 && self.run(checks, Some(bug), cost)?.0 != 0)
     }
 
-    /// Runs one scenario, or unit tests in one process. Returns the exit code and the output. Without a bug the run takes
-    /// the processor time `cost`.
+    fn test_program(&self, check: &Check) -> Option<&PathBuf> {
+        self.tests.get(&check.to_string())
+    }
+
+    /// Runs one scenario, or unit tests of one program in one process. Returns the exit code and the output. Without a bug
+    /// the run takes the processor time `cost`.
     fn run(&self, checks: &[Check], bug: Option<&str>, cost: Duration) -> Result<(i32, String), String> {
         let (spins, hangs) = (SPINS + 5 * cost.as_secs(), HANGS + 10 * cost.as_secs());
         let mut command = Command::new("timeout");
@@ -188,7 +206,9 @@ impl Judge {
             command.arg(&self.simulator).args(["run", name, "--seed", &seed.to_string(), "--cost"]);
             command.args(bug.into_iter().flat_map(|bug| ["--mutant", bug])).stderr(Stdio::null());
         } else {
-            command.arg(&self.tests).arg("--exact").args(checks.iter().map(Check::to_string));
+            let program =
+                checks.first().and_then(|check| self.test_program(check)).ok_or("no program has this test")?;
+            command.arg(program).arg("--exact").args(checks.iter().map(Check::to_string));
             match bug {
                 Some(bug) => command.env("HOLDFAST_TEST_MUTANT", bug),
                 None => command.env("HOLDFAST_TEST_REACHED", "1").arg("--nocapture"),

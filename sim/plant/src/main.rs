@@ -83,10 +83,10 @@ fn work(cli: &Cli) -> Result<(), String> {
     let simulator = match cli.only_tests {
         true => None,
         false => {
-            Some(tree::build(&copy, &Program::Simulator, &planted)?.map_err(|_| "the simulator does not compile")?)
+            tree::build(&copy, &Program::Simulator, &planted)?.map_err(|_| "the simulator does not compile")?.pop()
         }
     };
-    let judge = Judge::new(&copy, tests, simulator, &cli.scenario_seeds)?;
+    let judge = Judge::new(&copy, &tests, simulator, &cli.scenario_seeds)?;
     let whole: Duration = judge.known.iter().map(|known| known.cost).sum();
     eprintln!("{} scenarios and tests pass without a bug, in {} processor seconds", judge.known.len(), whole.as_secs());
     // Bugs that were found before stay found: the same bug has the same name.

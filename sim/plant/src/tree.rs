@@ -11,27 +11,38 @@ use crate::sites::{self, Site};
 
 /// Folders and files whose code gets bugs.
 const PLANTED: &[&str] = &[
-    "src/raft/",
-    "src/barrier/storage_txn.rs",
-    "src/lease/",
-    "src/token/",
-    "src/seal/",
-    "src/node/",
-    "src/mounts/",
-    "src/state/",
-    "src/archive/",
-    "src/core/snapshots/",
+    "crates/raft/src/raft/",
+    "crates/raft/src/barrier/storage_txn.rs",
+    "crates/node/src/lease/",
+    "crates/backend/src/token/",
+    "crates/node/src/token_store/",
+    "crates/node/src/seal/",
+    "crates/node/src/node/",
+    "crates/node/src/mounts/",
+    "crates/node/src/state/",
+    "crates/base/src/archive/",
+    "crates/core/src/core/snapshots/",
 ];
 
 /// Code that chooses addresses outside the tests, such as the metadata service of a cloud. A bug there could send requests
 /// to them.
-const UNTOUCHED: &[&str] =
-    &["src/aws", "src/seal/kms/aws", "src/seal/kms/google", "src/seal/kms/azure", "src/core/snapshots/records.rs"];
+const UNTOUCHED: &[&str] = &[
+    "crates/outbound/src/aws",
+    "crates/node/src/seal/kms/aws",
+    "crates/node/src/seal/kms/google",
+    "crates/node/src/seal/kms/azure",
+    "crates/core/src/core/snapshots/records.rs",
+];
 
 /// Returns all places of the repository in `root` where a bug can be planted.
 pub fn sites(root: &Path, seed: u64) -> Result<Vec<Site>, String> {
+    let files = files(root)?;
+    // After a move, the code would silently get no bugs, or bugs that it must not get.
+    if let Some(lost) = PLANTED.iter().chain(UNTOUCHED).find(|path| !files.iter().any(|file| file.starts_with(*path))) {
+        return Err(format!("{lost} does not exist: correct the lists in {}", file!()));
+    }
     let mut found = Vec::new();
-    for file in files(root)? {
+    for file in files {
         let is_test = file.contains("/tests") || file.ends_with("tests.rs") || file.ends_with("/testing.rs");
         let is_in = |folders: &[&str]| folders.iter().any(|folder| file.starts_with(folder));
         if file.ends_with(".rs") && is_in(PLANTED) && !is_in(UNTOUCHED) && !is_test {
@@ -104,26 +115,31 @@ fn write(from: &Path, to: &Path, text: &[u8]) -> std::io::Result<()> {
 
 /// A program to build in the copy.
 pub enum Program {
-    /// The unit tests of the server.
+    /// The unit tests of the server: one program for each crate.
     Tests,
     Simulator,
 }
 
-/// Builds a program. Returns its path, or the bugs that do not compile.
-pub fn build(copy: &Path, program: &Program, planted: &[Planted]) -> Result<Result<PathBuf, BTreeSet<String>>, String> {
-    let (arguments, name): (&[&str], _) = match program {
-        // With the features that the simulator needs too, so that no dependency is compiled twice.
-        Program::Tests => (&["test", "-p", "holdfast", "--lib", "--features", FEATURES, "--no-run"], "holdfast"),
+/// Builds a program. Returns the paths of its executables, or the bugs that do not compile.
+pub fn build(
+    copy: &Path,
+    program: &Program,
+    planted: &[Planted],
+) -> Result<Result<Vec<PathBuf>, BTreeSet<String>>, String> {
+    let arguments: &[&str] = match program {
+        // The default members of the workspace are the crates of the server.
+        Program::Tests => &["test", "--lib", "--features", "holdfast/mutants", "--no-run"],
         // Our own code is optimised too, which makes a run four times as fast.
-        Program::Simulator => {
-            (&["build", "--config", "profile.dev.opt-level=1", "--workspace", "--bin", "holdfast-sim"], "holdfast-sim")
-        }
+        Program::Simulator => &["build", "--config", "profile.dev.opt-level=1", "--workspace", "--bin", "holdfast-sim"],
     };
     let (ok, messages) = cargo(copy, arguments)?;
     if ok {
-        let named = messages.iter().filter(|message| message["target"]["name"] == name);
-        let path = named.filter_map(|message| message["executable"].as_str()).next_back().map(PathBuf::from);
-        return path.map(Ok).ok_or_else(|| format!("cargo {} built no program", arguments.join(" ")));
+        let paths = messages.iter().filter_map(|message| message["executable"].as_str());
+        let paths: Vec<PathBuf> = paths.map(PathBuf::from).collect();
+        return match paths.is_empty() {
+            true => Err(format!("cargo {} built no program", arguments.join(" "))),
+            false => Ok(Ok(paths)),
+        };
     }
     let (mut refused, mut unclear) = (BTreeSet::new(), Vec::new());
     for message in messages.iter().map(|message| &message["message"]).filter(|message| message["level"] == "error") {
@@ -147,9 +163,6 @@ pub fn build(copy: &Path, program: &Program, planted: &[Planted]) -> Result<Resu
         false => Ok(Err(refused)),
     }
 }
-
-/// Features of the whole workspace.
-const FEATURES: &str = "mutants,tokio/test-util,tokio/fs,tokio/io-std,tokio/process";
 
 /// Runs cargo in the copy. Returns whether it succeeded, and its messages.
 fn cargo(copy: &Path, arguments: &[&str]) -> Result<(bool, Vec<Value>), String> {

@@ -131,7 +131,11 @@ async fn no_function_asks_for_a_field_of_another_row() {
 #[test]
 fn every_field_that_the_source_names_is_declared() {
     let (places, samples, mut faults, mut named) = (places(), fixture("row-samples.toml"), Vec::new(), 0);
-    let sources = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
+    let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("crates");
+    let files_in_crates = |module: &str| -> Vec<PathBuf> {
+        let folders = std::fs::read_dir(&crates).expect("crates/").map(|entry| entry.expect("an entry").path());
+        folders.flat_map(|folder| files_of(&folder.join("src").join(module))).collect()
+    };
     let mounts: BTreeSet<&str> = places.iter().map(|place| place.mount.as_str()).collect();
     for mount in mounts {
         let module = match mount.trim_end_matches('/') {
@@ -141,9 +145,9 @@ fn every_field_that_the_source_names_is_declared() {
             method if method.starts_with("auth/") => method.to_string(),
             engine => format!("engines/{engine}"),
         };
-        let mut files = files_of(&sources.join(&module));
+        let mut files = files_in_crates(&module);
         if mount == "sys/" {
-            files.extend(files_of(&sources.join("node")));
+            files.extend(files_in_crates("node"));
         }
         let fields = places.iter().filter(|place| place.mount == mount).flat_map(|place| place.row.fields);
         let declared: BTreeSet<&str> = fields.map(|field| field.name).collect();
