@@ -4,17 +4,17 @@
 
 mod compare;
 mod limits;
-mod link;
+mod slow_link;
 mod node;
 mod processes;
-mod room;
+mod namespaces;
 mod run;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use clap::{Args, Parser, Subcommand};
-use holdfast_sim::case;
+use holdfast_sim::failure_case;
 use holdfast_sim::explain::Story;
 use holdfast_sim::outcome::{Class, Violation};
 use holdfast_sim::scenario::{self, Scenario};
@@ -79,7 +79,7 @@ fn main() {
         Words::List => list(),
         Words::Run(what) => run_one(&what),
         Words::Inside { what, room } => inside(&what, &room),
-        Words::Link { delays, seed } => link::serve(&delays, seed),
+        Words::Link { delays, seed } => slow_link::serve(&delays, seed),
         Words::Simulate(what) => simulate(&what),
     };
     std::process::exit(code.unwrap_or_else(|error| {
@@ -115,7 +115,7 @@ fn list() -> Code {
 
 fn run_one(what: &What) -> Code {
     let scenario = what.load()?;
-    if let Some(obstacle) = limits::obstacle(&scenario).map(str::to_string).or_else(room::obstacle) {
+    if let Some(obstacle) = limits::obstacle(&scenario).map(str::to_string).or_else(namespaces::obstacle) {
         println!("{obstacle}\nscenario={} seed={} skipped", scenario.name, what.seed);
         return Ok(SKIPPED);
     }
@@ -123,7 +123,7 @@ fn run_one(what: &What) -> Code {
     let into = what.into.join(format!("{}-{}", scenario.name, what.seed));
     let failed = |error: std::io::Error| format!("{}: {error}", into.display());
     // Otherwise the logs of an earlier run would count as logs of this run.
-    if into.join(case::FILE).exists() {
+    if into.join(failure_case::FILE).exists() {
         std::fs::remove_dir_all(&into).map_err(failed)?;
     }
     std::fs::create_dir_all(into.join(run::LOGS)).map_err(failed)?;
@@ -131,7 +131,7 @@ fn run_one(what: &What) -> Code {
     keep_case(what, &into)?;
     let folder = tempfile::Builder::new().prefix("holdfast-chaos-").tempdir().map_err(failed)?;
     let own = std::env::current_exe().map_err(failed)?;
-    let entrance = room::entrance();
+    let entrance = namespaces::entrance();
     let mut command = Command::new(entrance[0]);
     command
         .args(&entrance[1..])
@@ -142,7 +142,7 @@ fn run_one(what: &What) -> Code {
         .arg(folder.path());
     let status = command.stdin(Stdio::null()).status().map_err(|error| format!("{}: {error}", entrance[0]))?;
     let code = status.code().unwrap_or(Class::Harness as i32);
-    let real = case::draw(&into)?;
+    let real = failure_case::draw(&into)?;
     let mut same = true;
     if !what.alone {
         let simulated = simulated(what, &own, &into, &server)?;
@@ -177,7 +177,7 @@ fn keep_case(what: &What, into: &Path) -> Result<(), String> {
         std::fs::write(&path, text).map_err(|error| format!("{}: {error}", path.display()))
     };
     write(&format!("{name}.toml"), &text)?;
-    write(case::FILE, &case)
+    write(failure_case::FILE, &case)
 }
 
 /// Runs the same scenario and seed in the simulator, in a separate process.

@@ -12,7 +12,7 @@ use holdfast_sim::scenario::DiskFault;
 use holdfast_sim::world::installation::{CONFIG_FILE, ETC};
 use rustix::process::{Pid, Signal, kill_process};
 
-use crate::room::{self, Machine};
+use crate::namespaces::{self, Machine};
 
 /// A node, which continues to exist when its process ends.
 pub struct Node {
@@ -46,8 +46,8 @@ impl Node {
     /// # Errors
     /// If a disk cannot be mounted.
     pub fn new(name: &str, root: PathBuf, machine: Machine, log: PathBuf) -> Result<Node, String> {
-        room::small_disk(&root, DISK_BYTES)?;
-        room::small_disk(&root.join("audit"), AUDIT_DISK_BYTES)?;
+        namespaces::small_disk(&root, DISK_BYTES)?;
+        namespaces::small_disk(&root.join("audit"), AUDIT_DISK_BYTES)?;
         let (process, fault) = Default::default();
         Ok(Node { name: name.to_string(), root, machine, log, process, fault })
     }

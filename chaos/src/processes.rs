@@ -13,7 +13,7 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use holdfast::limits::DISK_RESERVE;
 use holdfast::runtime::Runtime;
-use holdfast_sim::check::marked::Search;
+use holdfast_sim::check::plaintext::Search;
 use holdfast_sim::cluster::{Change, Cluster, Status, name_of};
 use holdfast_sim::fault::damage;
 use holdfast_sim::scenario::{AuditFault, DiskFault, Scenario};
@@ -28,7 +28,7 @@ use tokio::io::AsyncReadExt;
 
 use crate::limits;
 use crate::node::Node;
-use crate::room::{self, Machine};
+use crate::namespaces::{self, Machine};
 
 #[derive(Clone)]
 pub struct Processes(Arc<Inner>);
@@ -78,7 +78,7 @@ impl Processes {
         trace: TraceLog,
     ) -> Result<Processes, String> {
         let runtime = Runtime::real();
-        room::switch(&[vec![CLIENTS.into()], (1..=kms::COUNT).map(kms::address).collect()].concat())?;
+        namespaces::switch(&[vec![CLIENTS.into()], (1..=kms::COUNT).map(kms::address).collect()].concat())?;
         let tls = Tls::new(seed, &addresses(scenario.nodes), runtime.clock.clone())?;
         let own: Vec<IpAddr> = (0..scenario.nodes).map(|node| address_of(1, node)).collect();
         let mut nodes = Vec::new();

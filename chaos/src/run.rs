@@ -6,11 +6,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast::runtime::Runtime;
-use holdfast_sim::case::TRACE;
+use holdfast_sim::failure_case::TRACE;
 use holdfast_sim::check::{Evidence, check_all};
 use holdfast_sim::cluster::Hands;
 use holdfast_sim::driver::{Driver, Report, Seen};
-use holdfast_sim::logs::{self, Said};
+use holdfast_sim::incident_logs::{self, Said};
 use holdfast_sim::outcome::Violation;
 use holdfast_sim::scenario::Scenario;
 use holdfast_sim::trace::TraceLog;
@@ -68,7 +68,7 @@ async fn play(
     if !in_time {
         violations.push(Violation::liveness("bounded-run", format!("the run did not end within {limit:?}")));
     }
-    let panics = processes.logs().into_iter().flat_map(|(node, text)| logs::of_one(&node, &text));
+    let panics = processes.logs().into_iter().flat_map(|(node, text)| incident_logs::of_one(&node, &text));
     let panics = panics.filter(|entry| entry.said == Said::Panicked);
     violations.extend(panics.map(|entry| Violation::crash(format!("{}: {}", entry.node, entry.text))));
     processes.kill_all();
@@ -85,7 +85,7 @@ fn add_logs(path: &Path, logs: &[(String, String)], began: i64) {
     let time = |line: &str| line.get(1..13).and_then(|ns| ns.trim().parse::<i64>().ok()).unwrap_or(i64::MAX);
     let mut lines: Vec<(i64, String)> =
         String::from_utf8_lossy(&bytes).lines().map(|line| (time(line), line.to_string())).collect();
-    for entry in logs.iter().flat_map(|(node, text)| logs::of_one(node, text)) {
+    for entry in logs.iter().flat_map(|(node, text)| incident_logs::of_one(node, text)) {
         let at = (entry.at - began).max(1);
         let event = match entry.said {
             Said::Active => format!("core active term={}", entry.text.rsplit("term=").next().unwrap_or("?")),

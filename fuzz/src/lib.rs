@@ -4,7 +4,7 @@
 #![allow(clippy::missing_panics_doc, reason = "a target reports a bug by a panic")]
 
 mod bounds;
-mod nested;
+mod field_formats;
 mod server;
 mod text;
 mod wire;
@@ -23,8 +23,8 @@ pub const TARGETS: &[(&str, Target)] = &[
     ("head", wire::head),
     ("body", wire::body),
     ("frame", wire::frame),
-    ("json", nested::json),
-    ("der", nested::der),
+    ("json", field_formats::json),
+    ("der", field_formats::der),
     ("request", server::request),
 ];
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
-use crate::draw::Draw;
+use crate::rng::Draw;
 use crate::outcome::Violation;
 use crate::scenario::{AuditFault, DiskFault};
 pub use crate::sites::name_of;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use toml::{Table, Value};
 
 use crate::deployment::Deployment;
-use crate::logs::{Entry, Said};
+use crate::incident_logs::{Entry, Said};
 use crate::scenario::write::{step, write};
 
 /// Returns a scenario with an example of each part.
@@ -13,7 +13,7 @@ pub fn empty(name: &str) -> String {
     write(&example(name, 3, 1))
 }
 
-/// Returns a scenario that repeats an incident, as far as `entries` (of [`crate::logs::read`]) show it.
+/// Returns a scenario that repeats an incident, as far as `entries` (of [`crate::incident_logs::read`]) show it.
 pub fn of_logs(name: &str, entries: &[Entry]) -> String {
     write(&incident(name, entries))
 }

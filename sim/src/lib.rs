@@ -4,10 +4,10 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`run`] | one scenario under one seed: build the world, drive it, check it |
-//! | [`sweep`] [`verify`] | many seeds in parallel; one seed twice, compared line by line |
-//! | [`case`] [`shrink`] | keep a failure as a folder that can be replayed; remove the steps that the failure does not need |
+//! | [`sweep`] [`determinism`] | many seeds in parallel; one seed twice, compared line by line |
+//! | [`failure_case`] [`shrink`] | keep a failure as a folder that can be replayed; remove the steps that the failure does not need |
 //! | [`explain`] | show a run as a timeline, in text and as an HTML page |
-//! | [`draft`] [`logs`] [`deployment`] | write new scenarios, also from the logs and the configuration of real nodes |
+//! | [`draft`] [`incident_logs`] [`deployment`] | write new scenarios, also from the logs and the configuration of real nodes |
 //! | [`swarm`] | draw whole scenarios from the seed |
 //! | [`scenario`] | read scenarios, from files or built in; errors name line and key |
 //! | [`cluster`] | the interface to a cluster for driver and clients; `chaos/` implements it with real processes |
@@ -35,20 +35,20 @@
 compile_error!("the simulator needs RUSTFLAGS=\"--cfg tokio_unstable\": without it task order is unseeded");
 
 pub mod check;
-pub mod child;
-pub mod draw;
+pub mod child_process;
+pub mod rng;
 pub mod limits;
 pub mod outcome;
 pub mod program;
 pub mod sites;
 pub mod sweep;
 pub mod trace;
-pub mod verify;
+pub mod determinism;
 pub mod workload;
 
 // These modules need the whole server, which does not run under madsim. `interleave/` is the program for madsim.
 #[cfg(not(madsim))]
-pub mod case;
+pub mod failure_case;
 #[cfg(not(madsim))]
 pub mod cluster;
 #[cfg(not(madsim))]
@@ -64,11 +64,11 @@ pub mod explain;
 #[cfg(not(madsim))]
 pub mod fault;
 #[cfg(not(madsim))]
-pub mod logs;
+pub mod incident_logs;
 #[cfg(not(madsim))]
 pub mod run;
 #[cfg(not(madsim))]
-pub mod said;
+pub mod server_log;
 #[cfg(not(madsim))]
 pub mod scenario;
 #[cfg(not(madsim))]

@@ -9,16 +9,16 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Parser, Subcommand};
-use holdfast_sim::case::{self, Case};
-use holdfast_sim::child::{self, COST, Ran};
+use holdfast_sim::failure_case::{self, Case};
+use holdfast_sim::child_process::{self, COST, Ran};
 use holdfast_sim::deployment::Deployment;
 use holdfast_sim::explain::{Story, page, timeline};
 use holdfast_sim::outcome::Class;
-use holdfast_sim::said::LevelFilter;
-use holdfast_sim::scenario::{self, ScenarioError, table};
+use holdfast_sim::server_log::LevelFilter;
+use holdfast_sim::scenario::{self, ScenarioError, step_kinds};
 use holdfast_sim::swarm::SWARM;
 use holdfast_sim::sweep::{Marks, Shard, Sweep};
-use holdfast_sim::{draft, logs, program, run, shrink, sweep, verify};
+use holdfast_sim::{draft, incident_logs, program, run, shrink, sweep, determinism};
 
 /// The server's allocator. It saves a fifth of a run's processor time.
 #[global_allocator]
@@ -203,9 +203,9 @@ fn main() {
         Command::New { name, from_logs, from_config, steps } => {
             or_harness(new(name, from_logs.as_deref(), from_config.as_deref(), steps))
         }
-        Command::Verify { what } => verify::verify(&[vec!["run".to_string()], case_words(&what)].concat()),
+        Command::Verify { what } => determinism::verify(&[vec!["run".to_string()], case_words(&what)].concat()),
         Command::Schema => {
-            println!("{:#}", table::schema());
+            println!("{:#}", step_kinds::schema());
             0
         }
     };
@@ -328,7 +328,7 @@ fn replay(folder: &Path, trace: Option<String>) -> Result<i32, String> {
     let mut shown = shown.map_err(|error| format!("--trace -: {error}"))?;
     let trace = shown.as_ref().map(|file| file.path().display().to_string()).or(trace);
     let trace = trace.into_iter().flat_map(|file| ["--trace".to_string(), file]);
-    let ran = child::run(&case.arguments().into_iter().chain(trace).collect::<Vec<_>>(), None);
+    let ran = child_process::run(&case.arguments().into_iter().chain(trace).collect::<Vec<_>>(), None);
     if let Some(file) = &mut shown {
         std::io::copy(file, &mut std::io::stdout()).map_err(|error| format!("--trace -: {error}"))?;
     }
@@ -357,15 +357,15 @@ fn explain(what: &str, seed: Option<u64>, mutant: Option<String>, html: Option<P
     let path = Path::new(what);
     let read = |path: &Path| std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()));
     let bytes = if path.is_dir() {
-        read(&path.join(case::TRACE))?
+        read(&path.join(failure_case::TRACE))?
     } else if path.is_file() && path.extension().is_none_or(|extension| extension != "toml") {
         read(path)?
     } else {
         let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
-        let trace = folder.path().join(case::TRACE);
+        let trace = folder.path().join(failure_case::TRACE);
         let arguments = case_of(what, seed, mutant)?.arguments().into_iter();
         let ran =
-            child::run(&arguments.chain(["--trace".into(), trace.display().to_string()]).collect::<Vec<_>>(), None);
+            child_process::run(&arguments.chain(["--trace".into(), trace.display().to_string()]).collect::<Vec<_>>(), None);
         read(&trace).map_err(|_| ran.last_line)?
     };
     let story = Story::read(&String::from_utf8_lossy(&bytes)).map_err(|error| format!("{what}: {error}"))?;
@@ -400,7 +400,7 @@ fn shrink_one(case: &Case, seeds: u64, jobs: usize, into: &Path) -> Result<i32, 
 
 fn new(name: Option<String>, from_logs: Option<&Path>, from_config: Option<&Path>, steps: bool) -> Result<i32, String> {
     if steps {
-        for table::StepKind { name, needs, may, about } in table::STEPS {
+        for step_kinds::StepKind { name, needs, may, about } in step_kinds::STEPS {
             let may = may.iter().map(|key| format!("[{key}]"));
             let keys: Vec<String> = needs.iter().map(|key| key.to_string()).chain(may).collect();
             println!("{name:<18} {:<34} {about}", keys.join(" "));
@@ -418,7 +418,7 @@ fn new(name: Option<String>, from_logs: Option<&Path>, from_config: Option<&Path
             "a scenario `{stem}` exists in this program, and the draft would replace it: choose another name"
         ));
     }
-    let entries = from_logs.map(logs::read).transpose()?;
+    let entries = from_logs.map(incident_logs::read).transpose()?;
     let text = match (from_config.map(Deployment::read).transpose()?, &entries) {
         (Some(deployment), _) => draft::of_deployment(&stem, &deployment, entries.as_deref()),
         (None, Some(entries)) => draft::of_logs(&stem, entries),

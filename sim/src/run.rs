@@ -5,13 +5,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::check::marked::Search;
+use crate::check::plaintext::Search;
 use crate::check::{Evidence, check_all};
-use crate::child::Reached;
+use crate::child_process::Reached;
 use crate::cluster::Hands;
 use crate::driver::{Driver, Report, Seen};
 use crate::outcome::{Class, Outcome, Violation};
-use crate::said::{LevelFilter, ServersLog};
+use crate::server_log::{LevelFilter, ServersLog};
 use crate::scenario::{Scenario, extend_limits};
 use crate::trace::{Event, TraceLog};
 use crate::world::World;

@@ -7,8 +7,8 @@ use std::sync::{Mutex, PoisonError};
 
 use toml::{Table, Value};
 
-use crate::case::Case;
-use crate::child::{self, Ran};
+use crate::failure_case::Case;
+use crate::child_process::{self, Ran};
 use crate::scenario::{ScenarioError, parse, text, write::write};
 
 /// The smallest failing scenario that was found.
@@ -34,7 +34,7 @@ pub fn shrink(case: &Case, seeds: u64, jobs: usize, tell: &dyn Fn(&str)) -> Resu
     let mut best: Table = original.parse().map_err(|error: toml::de::Error| error.message().to_string())?;
     let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
     let trial = Trial { case, name: &name, folder: folder.path(), seeds, jobs, runs: AtomicUsize::new(0) };
-    let ran = child::run(&case.arguments(), None);
+    let ran = child_process::run(&case.arguments(), None);
     let wanted = ran.violated().ok_or_else(|| format!("this run does not fail: {}", ran.last_line))?.to_string();
     let before = count(&best);
     let mut found = (case.seed, ran);
@@ -80,7 +80,7 @@ impl Trial<'_> {
                             return;
                         }
                         let case = Case { scenario: path.display().to_string(), seed, ..self.case.clone() };
-                        let ran = child::run(&case.arguments(), None);
+                        let ran = child_process::run(&case.arguments(), None);
                         self.runs.fetch_add(1, Ordering::Relaxed);
                         if ran.violated() == Some(wanted) {
                             found.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert((seed, ran));

@@ -3,7 +3,7 @@
 
 use toml::{Table, Value};
 
-use crate::draw::Draw;
+use crate::rng::Draw;
 use crate::scenario::write::{step, write};
 
 /// Name of the scenario that is drawn from the seed and has no file.

@@ -7,9 +7,9 @@
     reason = "outside the simulation: it writes files and starts programs"
 )]
 
-mod judge;
-mod sites;
-mod tree;
+mod bug_runner;
+mod bug_sites;
+mod source_copy;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -18,9 +18,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use clap::Parser;
-use judge::{Judge, Verdict};
-use sites::Site;
-use tree::Program;
+use bug_runner::{Judge, Verdict};
+use bug_sites::Site;
+use source_copy::Program;
 
 #[derive(Parser)]
 #[command(about = "Plants bugs and shows which of them no scenario and no unit test finds")]
@@ -64,14 +64,14 @@ fn main() {
 fn work(cli: &Cli) -> Result<(), String> {
     let root = std::env::current_dir().map_err(|error| error.to_string())?;
     let copy = cli.into.join("tree");
-    let sites = tree::sites(&root, cli.seed)?;
+    let sites = source_copy::sites(&root, cli.seed)?;
     eprintln!("{} places", sites.len());
     let mut refused: BTreeSet<String> = lines(&cli.into.join("refused")).into_iter().collect();
     let (bugs, planted, tests) = loop {
-        let bugs = tree::draw(sites.clone(), &refused, cli.bugs);
-        let planted = tree::plant(&root, &copy, &bugs)?;
+        let bugs = source_copy::draw(sites.clone(), &refused, cli.bugs);
+        let planted = source_copy::plant(&root, &copy, &bugs)?;
         write(&cli.into.join("bugs"), &bugs.iter().map(describe).collect::<Vec<_>>())?;
-        match tree::build(&copy, &Program::Tests, &planted)? {
+        match source_copy::build(&copy, &Program::Tests, &planted)? {
             Ok(tests) => break (bugs, planted, tests),
             Err(found) => {
                 eprintln!("{} bugs do not compile, others take their place", found.len());
@@ -83,7 +83,7 @@ fn work(cli: &Cli) -> Result<(), String> {
     let simulator = match cli.only_tests {
         true => None,
         false => {
-            tree::build(&copy, &Program::Simulator, &planted)?.map_err(|_| "the simulator does not compile")?.pop()
+            source_copy::build(&copy, &Program::Simulator, &planted)?.map_err(|_| "the simulator does not compile")?.pop()
         }
     };
     let judge = Judge::new(&copy, &tests, simulator, &cli.scenario_seeds)?;

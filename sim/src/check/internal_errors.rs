@@ -3,7 +3,7 @@
 
 use super::Evidence;
 use crate::outcome::Violation;
-use crate::workload::rounds::Reply;
+use crate::workload::object_history::Reply;
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let is_failure = |text: &str| match text.split(' ').next() {
@@ -26,7 +26,7 @@ mod tests {
     use super::super::objects::tests::call;
     use super::super::sample::events;
     use super::*;
-    use crate::workload::rounds::Round;
+    use crate::workload::object_history::Round;
 
     #[test]
     fn only_a_broken_disk_excuses_an_internal_error() {

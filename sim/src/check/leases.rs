@@ -5,9 +5,9 @@
 use std::time::Duration;
 
 use super::Evidence;
-use super::tokens::SKEW;
+use super::token_history::SKEW;
 use crate::outcome::Violation;
-use crate::workload::loans::{Account, Loan, Outage};
+use crate::workload::lease_history::{Account, Loan, Outage};
 
 /// Longest time that an account may exist after its lease ended: another node may have to become active first.
 const SLACK: Duration = Duration::from_secs(60);
@@ -75,7 +75,7 @@ fn ns(duration: Duration) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::workload::loans::Call;
+    use crate::workload::lease_history::Call;
 
     const SECOND: u64 = 1_000_000_000;
 

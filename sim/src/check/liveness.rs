@@ -1,6 +1,6 @@
 //! L1 to L3, as far as the history shows them: in the final phase all faults have ended and the cluster serves again,
 //! so every call gets an answer within its deadline. The driver itself checks that the cluster serves again in bounded
-//! time (`serves-again`), see `driver/finale.rs`.
+//! time (`serves-again`), see `driver/final_checks.rs`.
 
 use super::Evidence;
 use crate::outcome::Violation;

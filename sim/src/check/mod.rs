@@ -3,27 +3,27 @@
 //!
 //! | property | invariant | source | file |
 //! |---|---|---|---|
-//! | `durable` | I1: an acknowledged write stays readable | Jepsen's set and register tests | [`durable`] |
+//! | `durability` | I1: an acknowledged write stays readable | Jepsen's set and register tests | [`durability`] |
 //! | `linearizable` | I2: per key, reads and writes take effect in one order that respects real time | Herlihy and Wing 1990, section 3 | [`linearizable`] |
 //! | `cas` | I3: one of several concurrent check-and-sets on a version succeeds; versions have no gaps | Herlihy 1991, section 3 (compare-and-swap) | [`cas`] |
-//! | `phantom` | I5: a read returns only writes that were not rejected | Crooks et al. 2017, read provenance | [`phantom`] |
-//! | `authority` | I9: closed policies allow nothing, open policies deny nothing | Anderson 1972, reference monitor | [`authority`] |
-//! | `lifetime` | I12, I13: a revoked or expired token is dead with all its descendants; other tokens are valid | Gray and Cheriton 1989 | [`lifetime`] |
-//! | `once` | I14: an answer is unwrapped once; n uses allow n requests | Herlihy 1991, section 3 | [`once`] |
+//! | `phantom_reads` | I5: a read returns only writes that were not rejected | Crooks et al. 2017, read provenance | [`phantom_reads`] |
+//! | `acl` | I9: closed policies allow nothing, open policies deny nothing | Anderson 1972, reference monitor | [`acl`] |
+//! | `token_lifetime` | I12, I13: a revoked or expired token is dead with all its descendants; other tokens are valid | Gray and Cheriton 1989 | [`token_lifetime`] |
+//! | `single_use` | I14: an answer is unwrapped once; n uses allow n requests | Herlihy 1991, section 3 | [`single_use`] |
 //! | `leases` | I12: an account at an outside service exists as long as its lease | Gray and Cheriton 1989 | [`leases`] |
 //! | `leftovers` | I12, I13: the records of a deleted mount, token or lease are deleted too | `docs/protocol.md` | [`leftovers`] |
 //! | `mounts` | I5: a mount has exactly the data written since it was enabled | Herlihy and Wing 1990, section 3 | [`mounts`] |
 //! | `objects` | each object behaves like its model, also in refusals and empty answers | Herlihy and Wing 1990; Wing and Gong 1993 | [`objects`] |
 //! | `no-internal-error` | no call for an object ends with an internal error while disks and audit devices work | Yuan et al. 2014 | [`internal_errors`] |
 //! | `sealed-means-sealed` | no call that begins after an acknowledged seal succeeds before the next share is entered | `docs/protocol.md` | [`sealed`] |
-//! | `kept-secret` | I10: no file, log or traffic contains a marked secret in plain text | `docs/protocol.md` | [`marked`] |
-//! | `audited` | I11: an acknowledged call has its entries in an audit log; each stored write has an entry | `docs/protocol.md` | [`audited`] |
+//! | `kept-secret` | I10: no file, log or traffic contains a marked secret in plain text | `docs/protocol.md` | [`plaintext`] |
+//! | `audit_log` | I11: an acknowledged call has its entries in an audit log; each stored write has an entry | `docs/protocol.md` | [`audit_log`] |
 //! | `election-safety` | I6: at most one leader a term | Ongaro and Ousterhout 2014, figure 3; TLA+ `OneLeaderPerTerm` | [`raft::election_safety`] |
 //! | `state-machine-safety` | I6: all nodes apply the same entry at an index | ibid., figure 3; TLA+ `StateMachineSafety` | [`raft::state_machine_safety`] |
 //! | `leader-completeness` | I6: a new leader has all entries that were applied before | ibid., figure 3; TLA+ `LeaderCompleteness` | [`raft::leader_completeness`] |
-//! | `raft-order` | I6: purged <= snapshot <= flushed <= applied <= committed <= last | openraft's invariants, and no RocksDB WAL | [`raft::order`] |
+//! | `raft-order` | I6: purged <= snapshot <= flushed <= applied <= committed <= last | openraft's invariants, and no RocksDB WAL | [`raft::index_order`] |
 //! | `raft-monotonic` | I6: term, commit and applied index never fall within a process | ibid., section 5.1 | [`raft::monotonic`] |
-//! | `replica-equality` | I7: nodes with the same applied index have the same state hash | TigerBeetle's state checker | [`replica`] |
+//! | `replica-equality` | I7: nodes with the same applied index have the same state hash | TigerBeetle's state checker | [`equal_replicas`] |
 //! | `honest-recovery` | I8: a node that lost synced data does not vote | Alagappan et al. 2018 (protocol-aware recovery) | [`recovery`] |
 //! | `one-history` | both sites have the same content at the same position | TigerBeetle's state checker | [`one_history`] |
 //! | `one-primary` | one site acknowledges the writes of a reign; a secondary answers no client | Raft's election safety | [`one_primary`] |
@@ -36,39 +36,39 @@
 //! | `serves-again` | L1, L2: after all faults end, the cluster converges and accepts new writes | TigerBeetle's liveness mode, openraft's `liveness.rs` | [`liveness`] |
 //! | `answers-in-time` | L3: each call on a healthy cluster gets an answer within its deadline | `docs/protocol.md` | [`liveness`] |
 
-pub mod audited;
-pub mod authority;
+pub mod audit_log;
+pub mod acl;
 pub mod cas;
-pub mod durable;
+pub mod durability;
 pub mod internal_errors;
 pub mod leases;
 pub mod leftovers;
-pub mod lifetime;
+pub mod token_lifetime;
 pub mod linearizable;
 pub mod liveness;
-pub mod marked;
+pub mod plaintext;
 pub mod mounts;
 pub mod objects;
-pub mod once;
+pub mod single_use;
 pub mod one_history;
 pub mod one_primary;
 pub mod operator;
-pub mod phantom;
+pub mod phantom_reads;
 pub mod raft;
 pub mod recovery;
 pub mod recovery_point;
-pub mod reigns;
-pub mod replica;
+pub mod failovers;
+pub mod equal_replicas;
 pub mod sealed;
-pub mod tokens;
+pub mod token_history;
 
 use crate::outcome::Violation;
 use crate::sites::Sites;
 use crate::trace::Event;
-use crate::workload::acts::Act;
+use crate::workload::access_history::Act;
 use crate::workload::history::Op;
-use crate::workload::loans::{Account, Loan, Outage};
-use crate::workload::rounds::Round;
+use crate::workload::lease_history::{Account, Loan, Outage};
+use crate::workload::object_history::Round;
 
 /// Data of a run that the checkers judge.
 #[derive(Clone, Debug, Default)]
@@ -113,26 +113,26 @@ pub const PROPERTIES: &[Property] = &[
     Property { name: "announced-loss", check: operator::announced_loss::check },
     Property { name: "honest-status", check: operator::honest_status::check },
     Property { name: "one-site-serves", check: operator::one_site_serves::check },
-    Property { name: "durable", check: durable::check },
-    Property { name: "phantom", check: phantom::check },
+    Property { name: "durable", check: durability::check },
+    Property { name: "phantom", check: phantom_reads::check },
     Property { name: "linearizable", check: linearizable::check },
     Property { name: "cas", check: cas::check },
-    Property { name: "authority", check: authority::check },
-    Property { name: "lifetime", check: lifetime::check },
+    Property { name: "authority", check: acl::check },
+    Property { name: "lifetime", check: token_lifetime::check },
     Property { name: "leases", check: leases::check },
-    Property { name: "once", check: once::check },
+    Property { name: "once", check: single_use::check },
     Property { name: "mounts", check: mounts::check },
     Property { name: "objects", check: objects::check },
     Property { name: "no-internal-error", check: internal_errors::check },
     Property { name: "sealed-means-sealed", check: sealed::check },
-    Property { name: "kept-secret", check: marked::check },
-    Property { name: "audited", check: audited::check },
+    Property { name: "kept-secret", check: plaintext::check },
+    Property { name: "audited", check: audit_log::check },
     Property { name: "election-safety", check: raft::election_safety::check },
     Property { name: "state-machine-safety", check: raft::state_machine_safety::check },
     Property { name: "leader-completeness", check: raft::leader_completeness::check },
-    Property { name: "raft-order", check: raft::order::check },
+    Property { name: "raft-order", check: raft::index_order::check },
     Property { name: "raft-monotonic", check: raft::monotonic::check },
-    Property { name: "replica-equality", check: replica::check },
+    Property { name: "replica-equality", check: equal_replicas::check },
     Property { name: "honest-recovery", check: recovery::check },
     Property { name: "answers-in-time", check: liveness::check },
 ];
@@ -144,13 +144,13 @@ const OF_ONE_CLUSTER: [&str; 4] =
 /// Start of the event that says that a node founds another cluster. The node's name follows.
 pub const NEW_CLUSTER: &str = "new cluster on ";
 
-/// Properties that hold for each branch of the clients' history alone, if it has several (see [`reigns`]).
+/// Properties that hold for each branch of the clients' history alone, if it has several (see [`failovers`]).
 const OF_ONE_BRANCH: [&str; 8] =
     ["durable", "phantom", "linearizable", "cas", "authority", "lifetime", "once", "mounts"];
 
 /// Checks all properties of a run.
 pub fn check_all(evidence: &Evidence) -> Vec<Violation> {
-    let (clusters, branches) = (clusters(evidence), reigns::branches(evidence));
+    let (clusters, branches) = (clusters(evidence), failovers::branches(evidence));
     let judge = |property: &Property| match property.name {
         name if OF_ONE_CLUSTER.contains(&name) && !clusters.is_empty() => {
             clusters.iter().flat_map(property.check).collect()

@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 
 use super::Evidence;
-use super::tokens::may_hold;
+use super::token_history::may_hold;
 use crate::outcome::Violation;
-use crate::workload::acts::{Act, Deed, Verdict};
+use crate::workload::access_history::{Act, Deed, Verdict};
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let mut mounts: BTreeMap<usize, Vec<&Act>> = BTreeMap::new();
@@ -64,7 +64,7 @@ fn judge(acts: &[&Act], act: &Act) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tokens::sample::{act, done, found, lost};
+    use super::super::token_history::sample::{act, done, found, lost};
     use super::*;
 
     const ENABLE: Deed = Deed::Enable { mount: 0 };

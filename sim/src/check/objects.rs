@@ -8,7 +8,7 @@ use super::Evidence;
 use crate::outcome::Violation;
 use crate::trace::Event;
 use crate::workload::model::State;
-use crate::workload::rounds::{Call, Round};
+use crate::workload::object_history::{Call, Round};
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let rewind = Rewind::of(&evidence.events);
@@ -69,7 +69,7 @@ impl Rewind {
             Some((world.iter().find(|event| is_meant(&event.text))?.ns, end))
         };
         let does = |text: &str, step: &str| text.starts_with("step line=") && text.split(' ').nth(2) == Some(step);
-        let is_fork = |text: &str| text.starts_with(super::reigns::PROMOTION) && text.contains("planned=false");
+        let is_fork = |text: &str| text.starts_with(super::failovers::PROMOTION) && text.contains("planned=false");
         let restored_ns = span(&|text| is_fork(text) || does(text, "restore-snapshot") || does(text, "take-over"))?;
         let saved_ns = span(&|text| does(text, "save-snapshot")).filter(|_| span(&is_fork).is_none());
         Some(Rewind { saved_ns: saved_ns.unwrap_or((0, u64::MAX)), restored_ns })
@@ -101,7 +101,7 @@ pub(super) mod tests {
 
     use super::*;
     use crate::workload::model::{Cells, Expected, Model};
-    use crate::workload::rounds::Reply;
+    use crate::workload::object_history::Reply;
 
     const SECOND: u64 = 1_000_000_000;
     const DONE: Reply = Reply::Done { shown: 0 };

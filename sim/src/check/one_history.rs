@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use super::Evidence;
 use super::raft::{RaftEvent, events_of};
-use super::reigns::{Position, REPLICATION, position};
+use super::failovers::{Position, REPLICATION, position};
 use crate::outcome::Violation;
 use crate::sites::Site;
 
@@ -38,7 +38,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::reigns::sample::run;
+    use super::super::failovers::sample::run;
     use super::*;
 
     fn found(second: &str) -> Vec<String> {

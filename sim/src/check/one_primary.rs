@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::Evidence;
-use super::reigns::{Turn, turns};
+use super::failovers::{Turn, turns};
 use crate::outcome::Violation;
 use crate::sites::name_of;
 use crate::trace::Event;
@@ -61,7 +61,7 @@ fn end_of_wait(event: &Event) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::reigns::sample::{at_dr, run};
+    use super::super::failovers::sample::{at_dr, run};
     use super::super::sample::{get, lost_put, put};
     use super::*;
 

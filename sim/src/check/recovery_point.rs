@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Evidence;
-use super::reigns::{Fate, Fork, forks};
+use super::failovers::{Fate, Fork, forks};
 use crate::outcome::Violation;
 use crate::workload::history::{Op, Outcome};
 
@@ -41,7 +41,7 @@ fn judge(fork: &Fork, evidence: &Evidence) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::reigns::sample::{at_dr, failover};
+    use super::super::failovers::sample::{at_dr, failover};
     use super::super::sample::{get, lost_put, put};
     use super::*;
 

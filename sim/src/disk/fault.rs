@@ -16,7 +16,7 @@ use holdfast::runtime::delay::{DelayPoint, delay};
 use holdfast::runtime::disk::{DirEntry, DiskSource, File, FileOptions, FileSource};
 use holdfast::runtime::{Disk, Trace};
 
-use crate::draw::Draw;
+use crate::rng::Draw;
 use crate::world::gate::Gate;
 
 /// Present faults of a disk.

@@ -10,7 +10,7 @@ use super::rekey::texts;
 use crate::check::sealed::SEAL;
 use crate::cluster::name_of;
 use crate::sites::Site;
-use crate::workload::calm;
+use crate::workload::throttle;
 use crate::workload::http::Answer;
 use crate::world::kms::Stanza;
 
@@ -39,7 +39,7 @@ impl Driver {
     /// Waits before the next look at something that may take minutes. The pause is longer in calm times, but the last
     /// look is at most one short pause after `end`.
     pub(super) async fn pause(&self, end: tokio::time::Instant) {
-        let pause = calm::duration(&self.hands).map_or(PAUSE, |_| 10 * PAUSE);
+        let pause = throttle::duration(&self.hands).map_or(PAUSE, |_| 10 * PAUSE);
         tokio::time::sleep_until((tokio::time::Instant::now() + pause).min(self.prolonged(end) + PAUSE)).await;
     }
 

@@ -1,7 +1,7 @@
 //! Runs a scenario: the set-up, the steps, and the finale, in which all faults end and the cluster must serve again.
 
 mod api;
-mod finale;
+mod final_checks;
 mod free;
 mod races;
 mod rekey;
@@ -12,7 +12,7 @@ mod secondary;
 mod snapshots;
 mod statuses;
 mod steps;
-mod who;
+mod selector;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -23,23 +23,23 @@ use tokio::task::JoinHandle;
 
 pub use api::Keys;
 
-use crate::check::marked::mark;
+use crate::check::plaintext::mark;
 use crate::cluster::{Hands, Status, name_of};
-use crate::draw::Draw;
-use crate::fault::atlas::Atlas;
+use crate::rng::Draw;
+use crate::fault::damage_budget::Atlas;
 use crate::outcome::Violation;
 use crate::scenario::{Scenario, Step};
 use crate::sites::Site;
 use crate::workload::access::Access;
-use crate::workload::acts::Act;
-use crate::workload::calm;
+use crate::workload::access_history::Act;
+use crate::workload::throttle;
 use crate::workload::history::Op;
 use crate::workload::http::Http;
 use crate::workload::kv::Kv;
-use crate::workload::lending::Lending;
-use crate::workload::loans::Loan;
+use crate::workload::leases::Lending;
+use crate::workload::lease_history::Loan;
 use crate::workload::objects::Objects;
-use crate::workload::rounds::Round;
+use crate::workload::object_history::Round;
 
 /// Results of the driver. Clones share them.
 #[derive(Clone, Default)]
@@ -234,7 +234,7 @@ impl Driver {
 
     async fn steps(&mut self, steps: &[Step]) -> Carried {
         for step in steps {
-            if !self.clients.is_empty() && calm::duration(&self.hands).is_some() {
+            if !self.clients.is_empty() && throttle::duration(&self.hands).is_some() {
                 // The step must find the clients in the middle of their calls.
                 self.hands.trace().disturb();
                 tokio::time::sleep(self.draw.duration(&RESUMING)).await;

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 use super::api::PAUSE;
 use super::{Carried, Driver, Keys};
-use crate::check::reigns::PROMOTION;
+use crate::check::failovers::PROMOTION;
 use crate::cluster::Change;
 use crate::outcome::Violation;
 use crate::scenario::SiteAction;

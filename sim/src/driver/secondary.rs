@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::replication::pause;
 use super::{Carried, Driver};
 use crate::check::raft::RaftEvent;
-use crate::check::reigns::{Position, REPLICATION, position};
+use crate::check::failovers::{Position, REPLICATION, position};
 use crate::cluster::name_of;
 use crate::outcome::Violation;
 use crate::sites::Site;

@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::disk::DiskImage;
-use crate::draw::Draw;
+use crate::rng::Draw;
 use crate::world::installation::{AUDIT, DATA};
 use crate::world::node::Node;
 

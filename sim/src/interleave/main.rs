@@ -7,7 +7,7 @@
     reason = "outside the simulation: it writes trace files"
 )]
 
-mod drive;
+mod driver;
 mod load;
 mod node;
 mod world;
@@ -17,7 +17,7 @@ use std::io::Write;
 use clap::{Args, Parser, Subcommand};
 use holdfast_sim::outcome::{Class, Outcome, Violation};
 use holdfast_sim::trace::TraceLog;
-use holdfast_sim::{check, program, sweep, verify};
+use holdfast_sim::{check, program, sweep, determinism};
 
 #[derive(Parser)]
 #[command(name = "holdfast-interleave", about = "Runs three nodes' core and Raft under random interleaving", version)]
@@ -93,7 +93,7 @@ fn main() {
         Command::Verify { what } => {
             let mut words = vec!["run".to_string(), what.scenario, "--seed".to_string(), what.seed.to_string()];
             words.extend(mutant(what.mutant));
-            verify::verify(&words)
+            determinism::verify(&words)
         }
         Command::Sweep { seeds, jobs, mutant: name, .. } => {
             let range = seeds.split_once("..").and_then(|(a, b)| Some(a.parse().ok()?..b.parse().ok()?));
@@ -133,7 +133,7 @@ fn run(seed: u64, output: Option<&str>) -> i32 {
         Err(error) => return harness(&error.to_string()),
     };
     let trace = TraceLog::new(output);
-    let (evidence, mut violations) = drive::play(seed, &trace);
+    let (evidence, mut violations) = driver::play(seed, &trace);
     violations.extend(check::check_all(&evidence));
     violations.sort_by_key(|violation: &Violation| violation.class);
     trace.finish(&violations);

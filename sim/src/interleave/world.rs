@@ -11,7 +11,7 @@ use holdfast::runtime::clock::ClockSource;
 use holdfast::runtime::mem_disk::MemDisk;
 use holdfast::runtime::offload::{Job, OffloadSource, Pool};
 use holdfast::runtime::{Clock, Entropy, Offload, Runtime, UnixTime, raft_rt, real};
-use holdfast_sim::draw::{Draw, stream_seed};
+use holdfast_sim::rng::{Draw, stream_seed};
 use holdfast_sim::limits;
 use holdfast_sim::trace::TraceLog;
 use madsim::net::NetSim;

@@ -2,19 +2,19 @@
 //! choices are ranges from which the seed draws.
 
 mod files;
-mod patience;
+mod timeouts;
 mod schema;
-mod span;
-pub mod table;
+mod ranges;
+pub mod step_kinds;
 pub mod write;
 
 use std::ops::Range;
 use std::time::Duration;
 
 pub use files::{all, folder, is_built_in, load, load_for, points, replacement, text};
-pub use patience::extend_limits;
+pub use timeouts::extend_limits;
 pub use schema::{parse, parse_sized};
-pub use span::duration;
+pub use ranges::duration;
 
 use crate::sites::{Site, Sites};
 use crate::world::kms::{Mood, Stanza};
@@ -57,7 +57,7 @@ pub struct Scenario {
     /// The load on tokens, policies, mounts and wrapped answers, if there is one.
     pub access: Option<crate::workload::access::Shape>,
     /// The load on accounts with leases, if there is one.
-    pub leases: Option<crate::workload::lending::Shape>,
+    pub leases: Option<crate::workload::leases::Shape>,
     /// The load on objects of all kinds, if there is one.
     pub objects: Option<crate::workload::objects::Shape>,
     /// The steps, in order.

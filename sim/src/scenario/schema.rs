@@ -10,13 +10,13 @@ use std::time::Duration;
 use serde::Deserialize;
 use toml::Spanned;
 
-use super::span::{duration, durations, numbers};
-use super::table::{EVENTS, nearest};
+use super::ranges::{duration, durations, numbers};
+use super::step_kinds::{EVENTS, nearest};
 use super::{Action, AuditFault, DiskFault, HoldAction, Scenario, ScenarioError, SiteAction, Step, Who};
 use crate::sites::{Site, Sites};
 use crate::workload::access::{self, Kind};
 use crate::workload::kv::Shape;
-use crate::workload::lending;
+use crate::workload::leases;
 use crate::workload::objects;
 use crate::world::accounts;
 use crate::world::installation::AUDIT_DEVICES;
@@ -292,7 +292,7 @@ impl Parser<'_> {
         })
     }
 
-    fn leases(&self, raw: &RawLeases) -> Parsed<lending::Shape> {
+    fn leases(&self, raw: &RawLeases) -> Parsed<leases::Shape> {
         let or = |text: &Option<Spanned<String>>, key, default: u64| match text {
             Some(text) => self.with(text, key, duration),
             None => Ok(Duration::from_millis(default)),
@@ -301,7 +301,7 @@ impl Parser<'_> {
             Some(text) => self.with(text, "ttl", durations)?,
             None => Duration::from_secs(10)..Duration::from_secs(40),
         };
-        Ok(lending::Shape {
+        Ok(leases::Shape {
             clients: raw.clients.unwrap_or(3),
             ttl,
             pause_max: or(&raw.pause_max, "pause_max", 500)?,

@@ -16,7 +16,7 @@ pub use marks::Marks;
 use report::{Failure, Report, Run};
 pub use shard::Shard;
 
-use crate::child::{self, Ran, Reached};
+use crate::child_process::{self, Ran, Reached};
 use crate::outcome::Class;
 
 /// Settings of a sweep.
@@ -257,10 +257,10 @@ impl fmt::Display for Tally {
 fn one(sweep: &Sweep, scenario: String, seed: u64) -> Done {
     let words = [scenario.clone(), "--seed".to_string(), seed.to_string()];
     let arguments: Vec<String> = words.into_iter().chain(sweep.extra.iter().cloned()).collect();
-    let mut ran = child::run(&arguments, None);
+    let mut ran = child_process::run(&arguments, None);
     sweep.marks.note(&ran.reached.marks);
     if sweep.twice {
-        let second = child::run(&arguments, None);
+        let second = child_process::run(&arguments, None);
         if ran.last_line != second.last_line {
             let last_line = format!("{}\n{}\nVIOLATION {}", ran.last_line, second.last_line, Class::NonDeterminism);
             ran = Ran { code: Class::NonDeterminism as i32, last_line, ..ran };

@@ -11,12 +11,12 @@ use hyper::Method;
 use serde_json::json;
 use tokio::task::JoinHandle;
 
-use super::acts::{Act, Acts, Deed, Terms, Verdict};
-use super::deeds::{self, GROW, GROW_TEXT};
+use super::access_history::{Act, Acts, Deed, Terms, Verdict};
+use super::access_requests::{self, GROW, GROW_TEXT};
 use super::history::Phase;
 use super::http::{Answer, Http};
 use crate::cluster::Hands;
-use crate::draw::Draw;
+use crate::rng::Draw;
 
 /// Settings of the load.
 #[derive(Clone, Debug)]
@@ -130,7 +130,7 @@ impl Access {
         let grow = json!({ "policy": GROW_TEXT });
         self.must(http, node, &format!("sys/policies/acl/{GROW}"), grow).await?;
         for policy in 0..self.shape.policies {
-            self.must(http, node, &deeds::secret_path(policy), json!({ "data": { "secret": policy } })).await?;
+            self.must(http, node, &access_requests::secret_path(policy), json!({ "data": { "secret": policy } })).await?;
             let deed = Deed::SetPolicy { policy, open: true, cas: 0 };
             self.must_act(http, node, deed).await?;
         }
@@ -139,7 +139,7 @@ impl Access {
             let config = json!({ "user_lockout_config": { "lockout_disable": true } });
             self.must(http, node, "sys/auth/approle", json!({ "type": "approle" })).await?;
             self.must(http, node, "sys/auth/approle/tune", config).await?;
-            self.must(http, node, deeds::ROLE, json!({ "role_id": deeds::ROLE_ID })).await?;
+            self.must(http, node, access_requests::ROLE, json!({ "role_id": access_requests::ROLE_ID })).await?;
         }
         self.must_act(http, node, self.birth(STEM, None, None, 0, Duration::from_secs(3600))).await
     }
@@ -231,7 +231,7 @@ impl Access {
             }
             Kind::SetPolicy => {
                 let policy = draw.index(self.shape.policies);
-                let path = format!("sys/policies/acl/{}", deeds::policy_name(policy));
+                let path = format!("sys/policies/acl/{}", access_requests::policy_name(policy));
                 let answer = self.root_call(http, node, Method::GET, &path, None).await?;
                 Deed::SetPolicy { policy, open: draw.percent(50), cas: answer.body["data"]["version"].as_u64()? }
             }
@@ -295,13 +295,13 @@ impl Access {
         let deed = act.deed.clone();
         let id = self.acts.begin(act);
         let (by, about) = self.ids(&deed);
-        let ask = deeds::ask(&deed, &about, self.shape.policies);
+        let ask = access_requests::ask(&deed, &about, self.shape.policies);
         let path = format!("/v1/{}", ask.path);
         let wrap = ask.wrap.map(|ttl| ttl.as_secs().to_string());
         let call = http.call_wrapped(self.hands.address(node), ask.method, &path, &by, ask.body.as_ref(), wrap);
         let deadline = if client == DRIVER { PATIENCE } else { self.shape.deadline };
         let result = tokio::time::timeout(deadline, call).await;
-        let verdict = deeds::judge(&deed, &result);
+        let verdict = access_requests::judge(&deed, &result);
         if let Ok(Ok(answer)) = &result {
             self.learn(&deed, answer);
         }
@@ -355,7 +355,7 @@ impl Access {
             }
         };
         for policy in 0..self.shape.policies {
-            let path = format!("sys/policies/acl/{}", deeds::policy_name(policy));
+            let path = format!("sys/policies/acl/{}", access_requests::policy_name(policy));
             let answer = self.root_call(http, nodes[0], Method::GET, &path, None).await;
             let cas = answer.and_then(|answer| answer.body["data"]["version"].as_u64()).unwrap_or(0);
             must(self.act(http, DRIVER, nodes[0], Deed::SetPolicy { policy, open: true, cas }, Phase::Final).await);

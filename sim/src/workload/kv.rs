@@ -8,12 +8,12 @@ use hyper::Method;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
-use super::calm;
+use super::throttle;
 use super::history::{Ask, History, Op, Outcome, Phase};
 use super::http::{Answer, Http, HttpError, SECONDARY};
-use crate::check::marked::mark;
+use crate::check::plaintext::mark;
 use crate::cluster::Hands;
-use crate::draw::Draw;
+use crate::rng::Draw;
 
 /// Settings of the load.
 #[derive(Clone, Debug)]
@@ -73,7 +73,7 @@ impl Kv {
         let mut seen = vec![0; self.shape.keys];
         while !self.stop.load(Ordering::Relaxed) {
             tokio::time::sleep(draw.duration(&(Duration::ZERO..self.shape.pause_max))).await;
-            if calm::skips_call(&self.hands, self.shape.pause_max, &draw) {
+            if throttle::skips_call(&self.hands, self.shape.pause_max, &draw) {
                 continue;
             }
             let key = draw.index(self.shape.keys);

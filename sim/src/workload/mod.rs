@@ -2,20 +2,20 @@
 
 #[cfg(not(madsim))]
 pub mod access;
-pub mod acts;
+pub mod access_history;
 #[cfg(not(madsim))]
-pub mod calm;
+pub mod throttle;
 #[cfg(not(madsim))]
-pub mod deeds;
+pub mod access_requests;
 pub mod history;
 #[cfg(not(madsim))]
 pub mod http;
 #[cfg(not(madsim))]
 pub mod kv;
 #[cfg(not(madsim))]
-pub mod lending;
-pub mod loans;
+pub mod leases;
+pub mod lease_history;
 pub mod model;
 #[cfg(not(madsim))]
 pub mod objects;
-pub mod rounds;
+pub mod object_history;

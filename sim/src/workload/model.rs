@@ -5,8 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::rounds::{Call, Reply};
-use crate::check::tokens::SKEW;
+use super::object_history::{Call, Reply};
+use crate::check::token_history::SKEW;
 
 const SKEW_NS: u64 = SKEW.as_nanos() as u64;
 

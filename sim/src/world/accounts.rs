@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::draw::Draw;
+use crate::rng::Draw;
 use crate::trace::TraceLog;
-use crate::workload::loans::{Account, Outage};
+use crate::workload::lease_history::{Account, Outage};
 
 #[derive(Clone)]
 pub struct Accounts(Arc<Inner>);

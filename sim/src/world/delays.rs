@@ -15,8 +15,8 @@ use holdfast::runtime::delay::{DelayPoint, DelaySource};
 
 use super::gate::Gate;
 use super::holds::Holds;
-use crate::draw::Draw;
-use crate::said;
+use crate::rng::Draw;
+use crate::server_log;
 use crate::trace::TraceLog;
 
 /// The delays of all nodes. Clones share them.
@@ -215,7 +215,7 @@ impl DelaySource for Delays {
             return None;
         }
         let time = self.draw(wait)?;
-        let node = said::speaker()?;
+        let node = server_log::speaker()?;
         let gate = self.0.gates.get(&*node)?.clone();
         let (now, is_stall) = (self.0.trace.now(), time >= self.0.stall.start);
         let mut state = self.state();

@@ -13,7 +13,7 @@ use holdfast::server::{Node, Tuning};
 
 use super::installation::{CONFIG_FILE, ETC, Installation};
 use super::node::Seals;
-use super::stand_in;
+use super::toy_server;
 use super::tls::Tls;
 
 /// Settings of a node's process.
@@ -46,7 +46,7 @@ pub struct Spec {
 /// Runs the server until it stops by itself. The error is the reason why it stopped.
 pub async fn run(spec: Spec, runtime: Runtime) -> Result<(), String> {
     let Some(tls) = spec.tls.clone() else {
-        return stand_in::run(spec, runtime).await.map_err(|error| error.to_string());
+        return toy_server::run(spec, runtime).await.map_err(|error| error.to_string());
     };
     let config = configured(&spec, &tls, &runtime).await?;
     let tuning = Tuning {

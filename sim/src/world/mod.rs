@@ -13,9 +13,9 @@ pub mod node;
 pub mod offload;
 pub mod postgres;
 pub mod routes;
-pub mod service;
+pub mod account_service;
 pub mod simulated;
-pub mod stand_in;
+pub mod toy_server;
 pub mod tls;
 
 pub use simulated::{Simulated, World};

@@ -19,7 +19,7 @@ use turmoil::net::{TcpListener, TcpStream};
 use super::gate::Gate;
 use super::host::COLLECTOR_PORT;
 use super::routes::Routes;
-use crate::check::marked::Search;
+use crate::check::plaintext::Search;
 
 /// The virtual address of each host. Clones share the table.
 #[derive(Clone, Default)]

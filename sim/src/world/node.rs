@@ -13,7 +13,7 @@ use super::kms::Stanza;
 use super::net::Collector;
 use crate::cluster::Status;
 use crate::disk::{DiskFaults, MemDisk};
-use crate::draw::Draw;
+use crate::rng::Draw;
 use crate::fault::damage;
 use crate::scenario::DiskFault;
 

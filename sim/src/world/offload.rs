@@ -7,7 +7,7 @@ use holdfast::runtime::delay::{DelayPoint, delay};
 use holdfast::runtime::offload::{Job, OffloadSource, Pool};
 
 use super::gate::Gate;
-use crate::draw::Draw;
+use crate::rng::Draw;
 
 pub struct SimOffload {
     draw: Draw,

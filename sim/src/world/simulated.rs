@@ -24,15 +24,15 @@ use super::net::{Names, SimNetwork};
 use super::node::Node;
 use super::offload::SimOffload;
 use super::tls::Tls;
-use super::{postgres, service};
-use crate::check::marked::{Search, mark};
+use super::{postgres, account_service};
+use crate::check::plaintext::{Search, mark};
 use crate::cluster::{Change, Cluster, Status};
 use crate::disk::{FaultDisk, MemDisk};
-use crate::draw::{Draw, stream_seed};
+use crate::rng::{Draw, stream_seed};
 use crate::fault::damage;
 use crate::limits;
 use crate::outcome::Violation;
-use crate::said;
+use crate::server_log;
 use crate::scenario::AuditFault;
 use crate::sites::{Site, Sites};
 use crate::trace::TraceLog;
@@ -92,7 +92,7 @@ impl Service {
         match self {
             Service::Kms(kms) => kms.address(),
             Service::Database(_) => IpAddr::from(postgres::ADDRESS),
-            Service::Accounts(_) => IpAddr::from(service::ADDRESS),
+            Service::Accounts(_) => IpAddr::from(account_service::ADDRESS),
         }
     }
 
@@ -100,7 +100,7 @@ impl Service {
         match self {
             Service::Kms(kms) => kms.serve(runtime).await,
             Service::Database(accounts) => postgres::serve(accounts, runtime).await,
-            Service::Accounts(accounts) => service::serve(accounts, runtime).await,
+            Service::Accounts(accounts) => account_service::serve(accounts, runtime).await,
         }
     }
 }
@@ -185,7 +185,7 @@ impl World {
         let inner = Inner { nodes, names, trace, tls, kms, accounts, delays, orders, faults, wire, images, settings };
         let hands = Simulated(Arc::new(inner));
         let mut world = World { sim, hosts: Vec::new(), hands: hands.clone() };
-        holdfast::catalog::register_backends(service::BACKENDS);
+        holdfast::catalog::register_backends(account_service::BACKENDS);
         for node in hands.nodes() {
             let (hands, own) = (hands.clone(), Arc::clone(node));
             let software = move || process(hands.clone(), Arc::clone(&own));
@@ -568,7 +568,7 @@ enum SimDisk<'a> {
 /// Runs `software` as an ordinary task of the present host. At a crash, turmoil drops its own task outside of the
 /// host's runtime, where destructors would read the real clock and could not spawn tasks.
 async fn run_on_host(name: Arc<str>, software: impl Future<Output = ()> + Send + 'static) -> turmoil::Result {
-    said::speaks(&name);
+    server_log::speaks(&name);
     Ok(tokio::spawn(software).await?)
 }
 

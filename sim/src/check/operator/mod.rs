@@ -13,7 +13,7 @@ use std::ops::RangeInclusive;
 
 use super::Evidence;
 use super::raft::{RaftEvent, events_of};
-use super::reigns::{Turn, turns};
+use super::failovers::{Turn, turns};
 use crate::sites::{Site, Sites};
 use crate::workload::history::Outcome;
 
@@ -262,7 +262,7 @@ mod sample {
             (3, "load", "join site=dr2 other=main status=200"),
         ];
         let event = |(at, node, text): &(u64, &str, &str)| {
-            let kind = if *node == "load" { OPERATOR } else { super::super::reigns::REPLICATION };
+            let kind = if *node == "load" { OPERATOR } else { super::super::failovers::REPLICATION };
             Event { ns: at * SECOND, node: node.to_string(), kind, text: text.to_string() }
         };
         let op = |&(serial, node, at): &(u64, usize, u64)| Op {

@@ -3,7 +3,7 @@
 
 use super::{Journal, Link, Survey};
 use crate::check::Evidence;
-use crate::check::reigns::Turn;
+use crate::check::failovers::Turn;
 use crate::outcome::Violation;
 use crate::sites::Site;
 

@@ -18,7 +18,7 @@
 pub mod election_safety;
 pub mod leader_completeness;
 pub mod monotonic;
-pub mod order;
+pub mod index_order;
 pub mod state_machine_safety;
 
 use std::collections::BTreeMap;

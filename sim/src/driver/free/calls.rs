@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::{FreeOperator, LOOK, pick};
 use crate::check::operator::FOLDER;
-use crate::draw::Draw;
+use crate::rng::Draw;
 use crate::driver::Driver;
 use crate::driver::rekey::{Made, UNSEAL_FORMS, texts};
 use crate::driver::replication::{DR, PATIENCE, pause};

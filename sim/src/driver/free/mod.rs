@@ -4,15 +4,15 @@
 //!
 //! | file | task |
 //! |---|---|
-//! | `acts` | draws the acts, and carries out the faults among them |
+//! | `actions` | draws the acts, and carries out the faults among them |
 //! | `calls` | the calls of the API, and their events for the checkers |
 //! | `network` | firewalls and balancers |
-//! | `order` | waits until the sites have settled, and makes all of them follow one primary again |
+//! | `convergence` | waits until the sites have settled, and makes all of them follow one primary again |
 
-mod acts;
+mod actions;
 mod calls;
 mod network;
-mod order;
+mod convergence;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -28,8 +28,8 @@ use super::steps::DRIVER;
 use super::{Carried, Driver};
 use crate::check::Evidence;
 use crate::check::operator::{FOLDER, OPERATOR};
-use crate::check::reigns::REPLICATION;
-use crate::draw::Draw;
+use crate::check::failovers::REPLICATION;
+use crate::rng::Draw;
 use crate::outcome::Violation;
 use crate::sites::{Site, Sites};
 use crate::workload::history::{Ask, Outcome, Phase};

@@ -9,7 +9,7 @@ use hyper::Method;
 
 use super::{FreeOperator, pick};
 use crate::cluster::Change;
-use crate::draw::Draw;
+use crate::rng::Draw;
 use crate::driver::Carried;
 use crate::outcome::Violation;
 use crate::sites::{Site, Sites};

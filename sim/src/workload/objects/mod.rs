@@ -15,7 +15,7 @@ mod policies;
 mod records;
 mod request;
 #[cfg(test)]
-mod rows;
+mod route_coverage;
 mod secrets;
 mod token_lifetimes;
 mod tokens;
@@ -32,12 +32,12 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::kinds::{Kind, LONG, Plan, Scene};
 use self::request::{Notes, Request};
-use super::calm;
+use super::throttle;
 use super::http::{Answer, Http, HttpError};
-use super::rounds::{Call, Reply, Round};
-use crate::check::tokens::SKEW;
+use super::object_history::{Call, Reply, Round};
+use crate::check::token_history::SKEW;
 use crate::cluster::{Hands, Status};
-use crate::draw::Draw;
+use crate::rng::Draw;
 
 /// Settings of the load.
 #[derive(Clone, Debug)]
@@ -122,7 +122,7 @@ impl Load {
     async fn client(self: Arc<Load>, client: usize) {
         let draw = Draw::new(self.hands.seed(), &format!("object client {client}"));
         while self.pause(&draw).await {
-            if calm::skips_call(&self.hands, self.shape.pause_max, &draw) {
+            if throttle::skips_call(&self.hands, self.shape.pause_max, &draw) {
                 continue;
             }
             if let Some(object) = self.new_object(client, &draw) {

@@ -11,7 +11,7 @@ use serde_json::Value;
 
 use crate::workload::http::Answer;
 use crate::workload::model::{Cells, Expected, Model};
-use crate::workload::rounds::Reply;
+use crate::workload::object_history::Reply;
 
 /// The texts that the answers of a round had, by name. The first text of a name stays.
 pub type Notes = BTreeMap<&'static str, String>;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::acts::{Deed, Terms, Verdict};
+use super::access_history::{Deed, Terms, Verdict};
 use super::http::{Answer, HttpError};
 
 /// The request of a call.

@@ -3,9 +3,9 @@
 //! renewal nor failover extends its maximum lifetime (Gray and Cheriton 1989, leases).
 
 use super::Evidence;
-use super::tokens::Tokens;
+use super::token_history::Tokens;
 use crate::outcome::Violation;
-use crate::workload::acts::{Act, Deed, Verdict};
+use crate::workload::access_history::{Act, Deed, Verdict};
 
 /// Judges every request that a token made.
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
@@ -31,7 +31,7 @@ fn judge(tokens: &Tokens<'_>, act: &Act) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tokens::sample::{act, birth, done, found, lost, use_of};
+    use super::super::token_history::sample::{act, birth, done, found, lost, use_of};
     use super::*;
 
     fn family(rest: Vec<Act>) -> Vec<String> {

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use regex::bytes::Regex;
 
 use super::Evidence;
-use crate::draw::stream_seed;
+use crate::rng::stream_seed;
 use crate::outcome::Violation;
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {

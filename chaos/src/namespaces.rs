@@ -171,7 +171,7 @@ impl Machine {
         let mut command = Command::new(enter);
         command.arg(network).arg(own).args(["link", "--seed", &seed.to_string(), "--delays"]).arg(delays);
         self.link = Some(command.stdin(Stdio::null()).spawn().map_err(|error| format!("link: {error}"))?);
-        self.run(&["nft", "-f", "-"], &crate::link::rules())
+        self.run(&["nft", "-f", "-"], &crate::slow_link::rules())
     }
 
     /// Replaces the address of the machine.

@@ -13,7 +13,7 @@ use super::Evidence;
 use super::raft::{RaftEvent, events_of};
 use crate::sites::Site;
 use crate::trace::Event;
-use crate::workload::acts::{Act, Verdict};
+use crate::workload::access_history::{Act, Verdict};
 use crate::workload::history::{Op, Outcome};
 
 /// Kind of the nodes' events.
@@ -218,10 +218,10 @@ pub(crate) mod sample {
 mod tests {
     use super::super::check_all;
     use super::super::sample::{get, missing, put};
-    use super::super::tokens::sample::{birth, done, use_of};
+    use super::super::token_history::sample::{birth, done, use_of};
     use super::sample::{at_dr, failover};
     use super::*;
-    use crate::workload::acts::Deed;
+    use crate::workload::access_history::Deed;
 
     const UNPLANNED: &str = "promotion site=dr planned=false lag_ms=30000";
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::workload::acts::{Act, Deed, Terms, Verdict};
+use crate::workload::access_history::{Act, Deed, Terms, Verdict};
 
 /// Largest difference between the times at which two nodes expire a token. Each wall clock is wrong by up to 200 ms.
 pub const SKEW: Duration = Duration::from_millis(400);

@@ -5,9 +5,9 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::{FreeOperator, pick};
-use crate::check::reigns::turns;
+use crate::check::failovers::turns;
 use crate::cluster::{Change, Status};
-use crate::draw::Draw;
+use crate::rng::Draw;
 use crate::driver::Carried;
 use crate::sites::Site;
 

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use super::{FreeOperator, LOOK};
 use crate::check::operator::{Journal, Survey, honest_readiness, one_site_serves};
-use crate::draw::Draw;
+use crate::rng::Draw;
 use crate::driver::Carried;
 use crate::driver::rekey::texts;
 use crate::outcome::Violation;

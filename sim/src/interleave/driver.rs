@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast::logical::{Operation, Response};
 use holdfast_sim::check::Evidence;
-use holdfast_sim::draw::Draw;
+use holdfast_sim::rng::Draw;
 use holdfast_sim::outcome::Violation;
 use holdfast_sim::trace::TraceLog;
 use holdfast_sim::workload::history::{History, Outcome, Phase};

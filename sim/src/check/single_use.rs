@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 
 use super::Evidence;
-use super::tokens::{SKEW, Tokens};
+use super::token_history::{SKEW, Tokens};
 use crate::outcome::Violation;
-use crate::workload::acts::{Act, Deed, Verdict};
+use crate::workload::access_history::{Act, Deed, Verdict};
 
 /// Judges wrapped answers, secret ids and tokens with limited uses. The property `authority` finds lost uses of tokens,
 /// because it asks for the reason of each denial.
@@ -104,7 +104,7 @@ fn uses(acts: &[Act]) -> Vec<String> {
 mod tests {
     use std::time::Duration;
 
-    use super::super::tokens::sample::{act, birth, done, found, lost, use_of};
+    use super::super::token_history::sample::{act, birth, done, found, lost, use_of};
     use super::*;
 
     const UNWRAP: Deed = Deed::Unwrap { wrap: 1 };

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use toml::{Table, Value};
 
-use crate::child::{self, Ran};
+use crate::child_process::{self, Ran};
 use crate::explain::{Story, page, timeline};
 use crate::program;
 use crate::scenario::{self, ScenarioError};
@@ -83,7 +83,7 @@ impl Case {
         let trace = folder.join(TRACE);
         let mut arguments = Case { scenario: folder.join(file).display().to_string(), ..self.clone() }.arguments();
         arguments.extend(["--trace".to_string(), trace.display().to_string(), "--log".to_string(), "info".to_string()]);
-        child::run(&arguments, Some(&folder.join("log.txt")));
+        child_process::run(&arguments, Some(&folder.join("log.txt")));
         draw(&folder).map_err(|error| format!("{}: {error}", folder.display()))?;
         Ok(folder)
     }

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::cluster::Hands;
-use crate::draw::Draw;
+use crate::rng::Draw;
 
 /// Time without events after which the cluster is calm: three times as long as a failover takes.
 const CALM_AFTER: Duration = Duration::from_secs(2);

@@ -3,9 +3,9 @@
 //! Anderson 1972; the register of Herlihy and Wing 1990, section 3).
 
 use super::Evidence;
-use super::tokens::{Tokens, may_hold};
+use super::token_history::{Tokens, may_hold};
 use crate::outcome::Violation;
-use crate::workload::acts::{Act, Deed, Verdict};
+use crate::workload::access_history::{Act, Deed, Verdict};
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let tokens = Tokens::new(&evidence.acts);
@@ -45,7 +45,7 @@ fn is_later_version(one: &Act, other: &Act) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::tokens::sample::{act, birth, done, found, lost, use_of};
+    use super::super::token_history::sample::{act, birth, done, found, lost, use_of};
     use super::*;
 
     fn set(open: bool, cas: u64) -> Deed {

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use crate::sites::{self, Site};
+use crate::bug_sites::{self, Site};
 
 /// Folders and files whose code gets bugs.
 const PLANTED: &[&str] = &[
@@ -46,7 +46,7 @@ pub fn sites(root: &Path, seed: u64) -> Result<Vec<Site>, String> {
         let is_test = file.contains("/tests") || file.ends_with("tests.rs") || file.ends_with("/testing.rs");
         let is_in = |folders: &[&str]| folders.iter().any(|folder| file.starts_with(folder));
         if file.ends_with(".rs") && is_in(PLANTED) && !is_in(UNTOUCHED) && !is_test {
-            found.extend(sites::find(&file, &read(&root.join(&file))?, seed)?);
+            found.extend(bug_sites::find(&file, &read(&root.join(&file))?, seed)?);
         }
     }
     Ok(found)

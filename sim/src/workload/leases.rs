@@ -10,13 +10,13 @@ use hyper::Method;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
-use super::calm;
+use super::throttle;
 use super::http::{Answer, Http};
-use super::loans::{Call, Loan};
+use super::lease_history::{Call, Loan};
 use crate::cluster::Hands;
-use crate::draw::Draw;
+use crate::rng::Draw;
 use crate::world::accounts::{Accounts, ROOT, ROOT_PASSWORD};
-use crate::world::{postgres, service};
+use crate::world::{postgres, account_service};
 
 /// Settings of the load.
 #[derive(Clone, Debug)]
@@ -115,7 +115,7 @@ impl Lending {
     pub async fn set_up(&self, http: &Http, node: usize) -> Result<(), String> {
         let seed = self.hands.seed();
         let ttl = Draw::new(seed, "lease").duration(&self.shape.ttl).as_secs().max(1);
-        let policy = format!("sys/policies/acl/{}", service::POLICY);
+        let policy = format!("sys/policies/acl/{}", account_service::POLICY);
         let paths = PATHS.map(|path| format!("path \"{path}\" {{ capabilities = [\"read\"] }}\n")).concat();
         let config = json!({
             "plugin_name": "postgresql-database-plugin", "connection_url": postgres::URL, "allowed_roles": "*",
@@ -181,7 +181,7 @@ impl Lending {
         let http = self.hands.http();
         while !self.stop.load(Ordering::Relaxed) {
             tokio::time::sleep(draw.duration(&(Duration::ZERO..self.shape.pause_max))).await;
-            if calm::skips_call(&self.hands, self.shape.pause_max, &draw) {
+            if throttle::skips_call(&self.hands, self.shape.pause_max, &draw) {
                 continue;
             }
             let node = self.hands.draw_node(self.hands.primary(), &draw);
