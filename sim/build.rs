@@ -17,19 +17,19 @@ fn main() -> io::Result<()> {
         return Ok(());
     }
     let out = PathBuf::from(env::var_os("OUT_DIR").unwrap_or_default());
-    fs::write(out.join("scenarios.rs"), scenarios()?)?;
-    fs::write(out.join("mutants.rs"), names(&["mutant("])?)?;
-    fs::write(out.join("marks.rs"), names(&["mark(", "mark_if("])?)?;
-    fs::write(out.join("hold_points.rs"), names(&["hold_point("])?)?;
+    fs::write(out.join("scenarios.rs"), generate_scenario_list()?)?;
+    fs::write(out.join("mutants.rs"), generate_name_list(&["mutant("])?)?;
+    fs::write(out.join("marks.rs"), generate_name_list(&["mark(", "mark_if("])?)?;
+    fs::write(out.join("hold_points.rs"), generate_name_list(&["hold_point("])?)?;
     // Cargo compiles the whole package again when this script runs. So only a release follows the commit.
     if env::var("PROFILE").is_ok_and(|profile| profile == "release") {
-        commit();
+        embed_commit();
     }
     Ok(())
 }
 
 /// Returns Rust code for a list with the path and the text of each scenario.
-fn scenarios() -> io::Result<String> {
+fn generate_scenario_list() -> io::Result<String> {
     let mut code = String::from("&[\n");
     for path in watched_files("../scenarios", "toml")? {
         let name = path.strip_prefix("..").unwrap_or(&path);
@@ -40,7 +40,7 @@ fn scenarios() -> io::Result<String> {
 
 /// Returns Rust code for a list of all names that the sources pass to these functions. The sources also have the bugs
 /// that `ci/plant` adds to its copy.
-fn names(calls: &[&str]) -> io::Result<String> {
+fn generate_name_list(calls: &[&str]) -> io::Result<String> {
     let mut names = BTreeSet::new();
     for path in
         [watched_files("../src", "rs")?, watched_files("../crates", "rs")?, watched_files("src/world", "rs")?].concat()
@@ -56,13 +56,13 @@ fn names(calls: &[&str]) -> io::Result<String> {
     Ok(format!("&{:?}", Vec::from_iter(names)))
 }
 
-fn commit() {
+fn embed_commit() {
     let root = Path::new("..");
-    println!("cargo::rustc-env=HOLDFAST_COMMIT={}", checkout::commit(root).as_deref().unwrap_or("unknown"));
+    println!("cargo::rustc-env=HOLDFAST_COMMIT={}", checkout::current_commit(root).as_deref().unwrap_or("unknown"));
     println!("cargo::rerun-if-changed=src");
-    let branch = checkout::git(root, &["symbolic-ref", "--quiet", "HEAD"]);
+    let branch = checkout::run_git(root, &["symbolic-ref", "--quiet", "HEAD"]);
     for name in ["HEAD", "logs/HEAD"].into_iter().chain(branch.as_deref()) {
-        let path = checkout::git(root, &["rev-parse", "--git-path", name]).map(|path| root.join(path));
+        let path = checkout::run_git(root, &["rev-parse", "--git-path", name]).map(|path| root.join(path));
         // For a missing file, cargo would run this script in every build.
         if let Some(path) = path.filter(|path| path.exists()) {
             println!("cargo::rerun-if-changed={}", path.display());

@@ -3,15 +3,15 @@
 use holdfast_sim::scenario::{Action, DiskFault, Scenario, Step};
 
 /// Returns why a scenario cannot run on real processes; `None` if it can.
-pub fn obstacle(scenario: &Scenario) -> Option<&'static str> {
+pub fn unsupported_reason(scenario: &Scenario) -> Option<&'static str> {
     let mut found = scenario.leases.is_some().then_some("its accounts come from services that only the simulator has");
     if scenario.old_release {
         found = Some("it needs the programs of two releases: use `deploy/drills/mixed-versions`");
     }
-    if scenario.sites.are_two() {
+    if scenario.sites.is_multi_site() {
         found = Some("it has two sites, whose checks need events that only simulated nodes emit: use `holdfast-sim`");
     }
-    each(&scenario.steps, &mut |action| match action {
+    for_each_action(&scenario.steps, &mut |action| match action {
         Action::MoveClock { .. } => found = Some("all nodes and other programs share the machine's wall clock"),
         Action::CrashAt { .. } => found = Some("a real process cannot be killed at a given place in the code"),
         Action::Hold(_) => found = Some("a task of a real process cannot be held at a given place in the code"),
@@ -27,7 +27,7 @@ pub fn differences(scenario: &Scenario) -> Vec<&'static str> {
     if scenario.log_kept.is_some() {
         found.push("log_kept has no effect: the server takes snapshots as in production, after many more log entries");
     }
-    each(&scenario.steps, &mut |action| {
+    for_each_action(&scenario.steps, &mut |action| {
         let difference = match action {
             Action::Disk { fault: DiskFault::SlowSync(_), .. } => {
                 "slow-disk: each sync takes the average of the two times in the scenario"
@@ -50,14 +50,14 @@ pub fn differences(scenario: &Scenario) -> Vec<&'static str> {
 /// Returns whether a scenario slows links down.
 pub fn has_slow_links(steps: &[Step]) -> bool {
     let mut slow = false;
-    each(steps, &mut |action| slow |= matches!(action, Action::Degrade { latency_max: Some(_), .. }));
+    for_each_action(steps, &mut |action| slow |= matches!(action, Action::Degrade { latency_max: Some(_), .. }));
     slow
 }
 
-fn each(steps: &[Step], see: &mut dyn FnMut(&Action)) {
+fn for_each_action(steps: &[Step], see: &mut dyn FnMut(&Action)) {
     for step in steps {
         match &step.action {
-            Action::Repeat { steps, .. } => each(steps, see),
+            Action::Repeat { steps, .. } => for_each_action(steps, see),
             Action::Race { steps, rival } => [steps, rival].into_iter().for_each(|steps| each(steps, see)),
             action => see(action),
         }
@@ -75,10 +75,10 @@ mod tests {
             holdfast_sim::scenario::parse("x.toml", &text).unwrap()
         };
         let clock = "[[step]]\ndo = \"clock-back\"\nwho = \"n1\"\nby = \"2s\"\n";
-        assert!(obstacle(&parsed(clock)).is_some_and(|said| said.contains("clock")));
-        assert!(obstacle(&parsed("[leases]\n")).is_some_and(|said| said.contains("accounts")));
-        assert!(obstacle(&parsed("sites = [1, 1]\n")).is_some_and(|said| said.contains("two sites")));
-        assert_eq!(obstacle(&parsed("[[step]]\ndo = \"crash\"\nwho = \"n1\"\n")), None);
+        assert!(unsupported_reason(&parsed(clock)).is_some_and(|said| said.contains("clock")));
+        assert!(unsupported_reason(&parsed("[leases]\n")).is_some_and(|said| said.contains("accounts")));
+        assert!(unsupported_reason(&parsed("sites = [1, 1]\n")).is_some_and(|said| said.contains("two sites")));
+        assert_eq!(unsupported_reason(&parsed("[[step]]\ndo = \"crash\"\nwho = \"n1\"\n")), None);
     }
 
     #[test]

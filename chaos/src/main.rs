@@ -4,39 +4,39 @@
 
 mod compare;
 mod limits;
-mod slow_link;
+mod namespaces;
 mod node;
 mod processes;
-mod namespaces;
 mod run;
+mod slow_link;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use clap::{Args, Parser, Subcommand};
+use holdfast_sim::explain::Timeline;
 use holdfast_sim::failure_case;
-use holdfast_sim::explain::Story;
-use holdfast_sim::outcome::{Class, Violation};
+use holdfast_sim::outcome::{Violation, ViolationClass};
 use holdfast_sim::scenario::{self, Scenario};
 
 #[derive(Parser)]
 #[command(name = "holdfast-chaos", about = "Runs the simulator's scenarios on real Holdfast processes", version)]
 struct Cli {
     #[command(subcommand)]
-    command: Words,
+    command: CliCommand,
 }
 
 #[derive(Subcommand)]
-enum Words {
+enum CliCommand {
     /// List the scenarios
     List,
     /// Run one scenario on real processes and compare it with the simulator
-    Run(What),
+    Run(RunArgs),
     /// Part of `run` within the isolated namespaces
     #[command(hide = true)]
     Inside {
         #[command(flatten)]
-        what: What,
+        what: RunArgs,
         #[arg(long)]
         room: PathBuf,
     },
@@ -50,11 +50,11 @@ enum Words {
     },
     /// Run the same scenario in the simulator
     #[command(hide = true)]
-    Simulate(What),
+    Simulate(RunArgs),
 }
 
 #[derive(Args, Clone)]
-struct What {
+struct RunArgs {
     /// Name or path of the scenario
     scenario: String,
     /// Seed of all random choices, as in the simulator
@@ -76,27 +76,27 @@ struct What {
 
 fn main() {
     let code = match Cli::parse().command {
-        Words::List => list(),
-        Words::Run(what) => run_one(&what),
-        Words::Inside { what, room } => inside(&what, &room),
-        Words::Link { delays, seed } => slow_link::serve(&delays, seed),
-        Words::Simulate(what) => simulate(&what),
+        CliCommand::List => list_scenarios(),
+        CliCommand::Run(what) => run_one(&what),
+        CliCommand::Inside { what, room } => run_in_namespaces(&what, &room),
+        CliCommand::Link { delays, seed } => slow_link::serve(&delays, seed),
+        CliCommand::Simulate(what) => simulate(&what),
     };
     std::process::exit(code.unwrap_or_else(|error| {
         eprintln!("error: {error}");
-        Class::Harness as i32
+        ViolationClass::Harness as i32
     }));
 }
 
-type Code = Result<i32, String>;
+type ExitResult = Result<i32, String>;
 
-impl What {
-    fn load(&self) -> Result<Scenario, String> {
-        scenario::load_for(&self.scenario, self.seed, self.nodes).map_err(|error| error.to_string())
+impl RunArgs {
+    fn load_scenario(&self) -> Result<Scenario, String> {
+        scenario::load_or_draw(&self.scenario, self.seed, self.nodes).map_err(|error| error.to_string())
     }
 
     /// Returns the same arguments for another process, with absolute paths.
-    fn words(&self, into: &Path, server: &Path) -> Vec<String> {
+    fn to_arguments(&self, into: &Path, server: &Path) -> Vec<String> {
         let path = |path: &Path| path.display().to_string();
         let mut words = vec![self.scenario.clone(), "--seed".into(), self.seed.to_string()];
         words.extend(["--into".into(), path(into), "--server".into(), path(server)]);
@@ -105,21 +105,23 @@ impl What {
     }
 }
 
-fn list() -> Code {
-    for path in scenario::all() {
+fn list_scenarios() -> ExitResult {
+    for path in scenario::list_all() {
         let scenario = scenario::load(&path.display().to_string()).map_err(|error| error.to_string())?;
         println!("{:<28} {}", scenario.name, scenario.about);
     }
     Ok(0)
 }
 
-fn run_one(what: &What) -> Code {
-    let scenario = what.load()?;
-    if let Some(obstacle) = limits::obstacle(&scenario).map(str::to_string).or_else(namespaces::obstacle) {
+fn run_one(what: &RunArgs) -> ExitResult {
+    let scenario = what.load_scenario()?;
+    if let Some(obstacle) =
+        limits::unsupported_reason(&scenario).map(str::to_string).or_else(namespaces::unsupported_reason)
+    {
         println!("{obstacle}\nscenario={} seed={} skipped", scenario.name, what.seed);
         return Ok(SKIPPED);
     }
-    let server = find(&what.server)?;
+    let server = find_program(&what.server)?;
     let into = what.into.join(format!("{}-{}", scenario.name, what.seed));
     let failed = |error: std::io::Error| format!("{}: {error}", into.display());
     // Otherwise the logs of an earlier run would count as logs of this run.
@@ -128,26 +130,26 @@ fn run_one(what: &What) -> Code {
     }
     std::fs::create_dir_all(into.join(run::LOGS)).map_err(failed)?;
     let into = into.canonicalize().map_err(failed)?;
-    keep_case(what, &into)?;
+    write_case(what, &into)?;
     let folder = tempfile::Builder::new().prefix("holdfast-chaos-").tempdir().map_err(failed)?;
     let own = std::env::current_exe().map_err(failed)?;
-    let entrance = namespaces::entrance();
+    let entrance = namespaces::unshare_command();
     let mut command = Command::new(entrance[0]);
     command
         .args(&entrance[1..])
         .arg(&own)
         .arg("inside")
-        .args(what.words(&into, &server))
+        .args(what.to_arguments(&into, &server))
         .arg("--room")
         .arg(folder.path());
     let status = command.stdin(Stdio::null()).status().map_err(|error| format!("{}: {error}", entrance[0]))?;
-    let code = status.code().unwrap_or(Class::Harness as i32);
-    let real = failure_case::draw(&into)?;
+    let code = status.code().unwrap_or(ViolationClass::Harness as i32);
+    let real = failure_case::write_timeline(&into)?;
     let mut same = true;
     if !what.alone {
-        let simulated = simulated(what, &own, &into, &server)?;
-        println!("\n{}", compare::table(&simulated, &real));
-        same = compare::same_verdict(&simulated, &real);
+        let simulated = spawn_simulation(what, &own, &into, &server)?;
+        println!("\n{}", compare::format_table(&simulated, &real));
+        same = compare::has_same_verdict(&simulated, &real);
     }
     for difference in limits::differences(&scenario) {
         println!("different from the simulator: {difference}");
@@ -163,14 +165,14 @@ fn run_one(what: &What) -> Code {
     };
     println!("scenario={} seed={} nodes={} real {verdict}{compared}", scenario.name, what.seed, scenario.nodes);
     // If only the results differ, one of the two runs has a bug, so the run fails.
-    Ok(if code == 0 && !same { Class::Harness as i32 } else { code })
+    Ok(if code == 0 && !same { ViolationClass::Harness as i32 } else { code })
 }
 
 /// Writes the input files for `holdfast-sim replay`.
-fn keep_case(what: &What, into: &Path) -> Result<(), String> {
-    let (name, text) = scenario::text(&what.scenario, what.seed).map_err(|error| error.to_string())?;
+fn write_case(what: &RunArgs, into: &Path) -> Result<(), String> {
+    let (name, text) = scenario::read_text(&what.scenario, what.seed).map_err(|error| error.to_string())?;
     let nodes = what.nodes.map(|nodes| format!("extra = [\"--nodes\", \"{nodes}\"]\n")).unwrap_or_default();
-    let program = holdfast_sim::program::identity();
+    let program = holdfast_sim::program::version_and_commit();
     let case = format!("scenario = \"{name}.toml\"\nseed = \"{}\"\nprogram = \"{program}\"\n{nodes}", what.seed);
     let write = |file: &str, text: &str| {
         let path = into.join(file);
@@ -181,25 +183,25 @@ fn keep_case(what: &What, into: &Path) -> Result<(), String> {
 }
 
 /// Runs the same scenario and seed in the simulator, in a separate process.
-fn simulated(what: &What, own: &Path, into: &Path, server: &Path) -> Result<Story, String> {
+fn spawn_simulation(what: &RunArgs, own: &Path, into: &Path, server: &Path) -> Result<Timeline, String> {
     let mut command = Command::new(own);
-    command.arg("simulate").args(what.words(into, server)).stdin(Stdio::null()).stderr(Stdio::null());
+    command.arg("simulate").args(what.to_arguments(into, server)).stdin(Stdio::null()).stderr(Stdio::null());
     command.status().map_err(|error| error.to_string())?;
     let path = into.join(SIMULATED);
     let bytes = std::fs::read(&path).map_err(|error| format!("{}: {error}", path.display()))?;
-    Story::read(&String::from_utf8_lossy(&bytes))
+    Timeline::from_trace(&String::from_utf8_lossy(&bytes))
 }
 
-fn simulate(what: &What) -> Code {
+fn simulate(what: &RunArgs) -> ExitResult {
     let trace = std::fs::File::create(what.into.join(SIMULATED)).map_err(|error| error.to_string())?;
     let output = Box::new(std::io::BufWriter::new(trace));
-    let (outcome, _) = holdfast_sim::run::run(&what.load()?, what.seed, false, Some(output), None);
+    let (outcome, _) = holdfast_sim::run::run(&what.load_scenario()?, what.seed, false, Some(output), None);
     println!("{outcome}");
     Ok(outcome.exit_code())
 }
 
-fn inside(what: &What, room: &Path) -> Code {
-    let scenario = what.load()?;
+fn run_in_namespaces(what: &RunArgs, room: &Path) -> ExitResult {
+    let scenario = what.load_scenario()?;
     let runtime =
         tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(|error| error.to_string())?;
     let ended = runtime.block_on(async {
@@ -217,7 +219,7 @@ fn inside(what: &What, room: &Path) -> Code {
 }
 
 /// Returns the absolute path of a program. A name without a slash is searched in PATH.
-fn find(program: &Path) -> Result<PathBuf, String> {
+fn find_program(program: &Path) -> Result<PathBuf, String> {
     let missing = || format!("--server {}: this program does not exist", program.display());
     let folders = std::env::var_os("PATH").unwrap_or_default();
     let in_path = || std::env::split_paths(&folders).map(|folder| folder.join(program)).find(|path| path.is_file());

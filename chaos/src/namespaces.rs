@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 ///
 /// If this process ends in any way, `setpriv` lets the kernel kill `unshare`, and `unshare` kills all processes in the
 /// namespaces.
-pub fn entrance() -> Vec<&'static str> {
+pub fn unshare_command() -> Vec<&'static str> {
     let mut words = vec!["setpriv", "--pdeathsig", "KILL", "unshare"];
     if !rustix::process::geteuid().is_root() {
         words.extend(["--user", "--map-root-user"]);
@@ -21,7 +21,7 @@ pub fn entrance() -> Vec<&'static str> {
 }
 
 /// Returns why this machine cannot create the namespaces; `None` if it can.
-pub fn obstacle() -> Option<String> {
+pub fn unsupported_reason() -> Option<String> {
     for (program, package) in [
         ("setpriv", "util-linux"),
         ("unshare", "util-linux"),
@@ -39,7 +39,7 @@ pub fn obstacle() -> Option<String> {
     // Tries all kernel features that a run needs, in namespaces that end immediately.
     const PROBE: &str = "ip link add name b type bridge && ip link add name v type veth peer name w && mount -t tmpfs none /mnt && \
                          nft add table inet t";
-    let words = entrance();
+    let words = unshare_command();
     let output = Command::new(words[0]).args(&words[1..]).args(["sh", "-c", PROBE]).stdin(Stdio::null()).output();
     match output {
         Ok(output) if output.status.success() => None,
@@ -75,7 +75,7 @@ pub fn run(words: &[&str], input: &str) -> Result<(), String> {
 ///
 /// # Errors
 /// If one of the programs fails.
-pub fn switch(own: &[IpAddr]) -> Result<(), String> {
+pub fn create_switch(own: &[IpAddr]) -> Result<(), String> {
     run(&["ip", "link", "set", "lo", "up"], "")?;
     run(&["ip", "link", "add", SWITCH, "type", "bridge"], "")?;
     for address in own {
@@ -88,7 +88,7 @@ pub fn switch(own: &[IpAddr]) -> Result<(), String> {
 ///
 /// # Errors
 /// If `mount` fails.
-pub fn small_disk(at: &Path, bytes: u64) -> Result<(), String> {
+pub fn mount_tmpfs(at: &Path, bytes: u64) -> Result<(), String> {
     std::fs::create_dir_all(at).map_err(|error| format!("{}: {error}", at.display()))?;
     run(
         &["mount", "-t", "tmpfs", "-o", &format!("size={bytes},mode=755"), "holdfast-chaos", &at.display().to_string()],
@@ -118,8 +118,8 @@ impl Machine {
         run(&["ip", "link", "add", &outside, "type", "veth", "peer", "name", INSIDE, "netns", &pid], "")?;
         run(&["ip", "link", "set", &outside, "master", SWITCH, "up"], "")?;
         machine.run(&["ip", "link", "set", "lo", "up"], "")?;
-        machine.plug(true)?;
-        machine.readdress(address)?;
+        machine.set_connected(true)?;
+        machine.set_address(address)?;
         Ok(machine)
     }
 
@@ -138,7 +138,7 @@ impl Machine {
     }
 
     /// Returns the command that runs a program on this machine, without the program itself.
-    pub fn entrance(&self) -> [String; 2] {
+    pub fn nsenter_command(&self) -> [String; 2] {
         ["nsenter".to_string(), format!("--net=/proc/{}/ns/net", self.holder.id())]
     }
 
@@ -147,7 +147,7 @@ impl Machine {
     /// # Errors
     /// See [`run`].
     pub fn run(&self, words: &[&str], input: &str) -> Result<(), String> {
-        let entrance = self.entrance();
+        let entrance = self.nsenter_command();
         let all: Vec<&str> = entrance.iter().map(String::as_str).chain(words.iter().copied()).collect();
         run(&all, input)
     }
@@ -156,7 +156,7 @@ impl Machine {
     ///
     /// # Errors
     /// If `ip` fails.
-    pub fn plug(&self, plugged: bool) -> Result<(), String> {
+    pub fn set_connected(&self, plugged: bool) -> Result<(), String> {
         self.run(&["ip", "link", "set", INSIDE, if plugged { "up" } else { "down" }], "")
     }
 
@@ -165,20 +165,20 @@ impl Machine {
     ///
     /// # Errors
     /// If `nft` fails, or if the program does not start.
-    pub fn slow_links(&mut self, delays: &Path, seed: u64) -> Result<(), String> {
+    pub fn start_link_proxy(&mut self, delays: &Path, seed: u64) -> Result<(), String> {
         let own = std::env::current_exe().map_err(|error| error.to_string())?;
-        let [enter, network] = self.entrance();
+        let [enter, network] = self.nsenter_command();
         let mut command = Command::new(enter);
         command.arg(network).arg(own).args(["link", "--seed", &seed.to_string(), "--delays"]).arg(delays);
         self.link = Some(command.stdin(Stdio::null()).spawn().map_err(|error| format!("link: {error}"))?);
-        self.run(&["nft", "-f", "-"], &crate::slow_link::rules())
+        self.run(&["nft", "-f", "-"], &crate::slow_link::redirect_rules())
     }
 
     /// Replaces the address of the machine.
     ///
     /// # Errors
     /// If `ip` fails.
-    pub fn readdress(&self, address: IpAddr) -> Result<(), String> {
+    pub fn set_address(&self, address: IpAddr) -> Result<(), String> {
         self.run(&["ip", "address", "flush", "dev", INSIDE], "")?;
         self.run(&["ip", "address", "add", &format!("{address}/16"), "dev", INSIDE], "")
     }
@@ -187,8 +187,8 @@ impl Machine {
     ///
     /// # Errors
     /// If `nft` fails.
-    pub fn filter(&self, lost: &[(IpAddr, u64)]) -> Result<(), String> {
-        self.run(&["nft", "-f", "-"], &rules(lost))
+    pub fn set_packet_loss(&self, lost: &[(IpAddr, u64)]) -> Result<(), String> {
+        self.run(&["nft", "-f", "-"], &firewall_rules(lost))
     }
 }
 
@@ -202,7 +202,7 @@ impl Drop for Machine {
 }
 
 /// Returns all firewall rules of a machine. They replace the previous rules in one step.
-fn rules(lost: &[(IpAddr, u64)]) -> String {
+fn firewall_rules(lost: &[(IpAddr, u64)]) -> String {
     let rule = |(from, millionths): &(IpAddr, u64)| match millionths {
         1_000_000.. => format!("    ip saddr {from} drop\n"),
         _ => format!("    ip saddr {from} numgen random mod 1000000 < {millionths} drop\n"),
@@ -226,7 +226,7 @@ mod tests {
     #[test]
     fn firewall_rules_drop_messages_of_cut_and_lossy_links() {
         let from = |last| IpAddr::from([10, 0, 1, last]);
-        let text = rules(&[(from(2), 1_000_000), (from(3), 50_000), (from(4), 0)]);
+        let text = firewall_rules(&[(from(2), 1_000_000), (from(3), 50_000), (from(4), 0)]);
         assert!(text.contains("    ip saddr 10.0.1.2 drop\n"), "{text}");
         assert!(text.contains("    ip saddr 10.0.1.3 numgen random mod 1000000 < 50000 drop\n"), "{text}");
         assert!(!text.contains("10.0.1.4"), "{text}");

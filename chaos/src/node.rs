@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use holdfast_sim::cluster::Status;
+use holdfast_sim::cluster::ProcessStatus;
 use holdfast_sim::scenario::DiskFault;
 use holdfast_sim::world::installation::{CONFIG_FILE, ETC};
 use rustix::process::{Pid, Signal, kill_process};
@@ -46,8 +46,8 @@ impl Node {
     /// # Errors
     /// If a disk cannot be mounted.
     pub fn new(name: &str, root: PathBuf, machine: Machine, log: PathBuf) -> Result<Node, String> {
-        namespaces::small_disk(&root, DISK_BYTES)?;
-        namespaces::small_disk(&root.join("audit"), AUDIT_DISK_BYTES)?;
+        namespaces::mount_tmpfs(&root, DISK_BYTES)?;
+        namespaces::mount_tmpfs(&root.join("audit"), AUDIT_DISK_BYTES)?;
         let (process, fault) = Default::default();
         Ok(Node { name: name.to_string(), root, machine, log, process, fault })
     }
@@ -64,7 +64,7 @@ impl Node {
         self.kill();
         let failed = |error: io::Error| format!("{}: {error}", self.name);
         let output = File::options().create(true).append(true).open(&self.log).map_err(failed)?;
-        let [enter, network] = self.machine.entrance();
+        let [enter, network] = self.machine.nsenter_command();
         let mut command = Command::new(enter);
         command.arg(network).arg(program).arg("server");
         command.arg(format!("-config={}{ETC}/{CONFIG_FILE}", self.root.display()));
@@ -81,7 +81,7 @@ impl Node {
         *process = Process { child, starts: process.starts + 1, log_from, ..Process::default() };
         let starts = process.starts;
         drop(process);
-        self.trouble()?;
+        self.inject_fault()?;
         Ok(starts)
     }
 
@@ -91,21 +91,21 @@ impl Node {
     /// If the process cannot be traced.
     pub fn set_fault(&self, fault: Option<DiskFault>) -> Result<(), String> {
         *self.fault.lock().unwrap_or_else(PoisonError::into_inner) = fault;
-        self.trouble()
+        self.inject_fault()
     }
 
     /// Lets `strace` apply the fault to the process's system calls.
-    fn trouble(&self) -> Result<(), String> {
+    fn inject_fault(&self) -> Result<(), String> {
         let fault = self.fault.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let mut process = self.process();
         if let Some(mut tracer) = process.tracer.take() {
             // After a SIGTERM, `strace` detaches from the process.
-            let _ = signal(&tracer, Signal::TERM);
+            let _ = send_signal(&tracer, Signal::TERM);
             let _ = tracer.wait();
         }
         let (Some(fault), Some(child)) = (fault, process.child.as_ref()) else { return Ok(()) };
         let pid = child.id();
-        let (calls, effect) = injection(&fault);
+        let (calls, effect) = strace_injection(&fault);
         let mut command = Command::new("strace");
         command.args(["-q", "-f", "-p", &pid.to_string(), "-o", "/dev/null", "-e", &format!("trace={calls}")]);
         command.args(["-e", &format!("inject={calls}:{effect}")]);
@@ -144,7 +144,7 @@ impl Node {
     pub fn pause(&self, paused: bool) -> Result<(), String> {
         let mut process = self.process();
         let child = process.child.as_ref().ok_or_else(|| format!("{} does not run", self.name))?;
-        signal(child, if paused { Signal::STOP } else { Signal::CONT })
+        send_signal(child, if paused { Signal::STOP } else { Signal::CONT })
             .map_err(|error| format!("{}: {error}", self.name))?;
         process.paused = paused;
         Ok(())
@@ -154,14 +154,14 @@ impl Node {
     ///
     /// # Errors
     /// If there is no process.
-    pub fn hang_up(&self) -> Result<(), String> {
+    pub fn send_sighup(&self) -> Result<(), String> {
         let process = self.process();
         let child = process.child.as_ref().ok_or_else(|| format!("{} does not run", self.name))?;
-        signal(child, Signal::HUP).map_err(|error| format!("{}: {error}", self.name))
+        send_signal(child, Signal::HUP).map_err(|error| format!("{}: {error}", self.name))
     }
 
     /// Returns the state of the process.
-    pub fn status(&self) -> Status {
+    pub fn status(&self) -> ProcessStatus {
         let mut process = self.process();
         let ended = process.child.as_mut().and_then(|child| child.try_wait().ok().flatten());
         if let Some(status) = ended {
@@ -171,9 +171,9 @@ impl Node {
             process.child = None;
         }
         match (&process.child, &process.exited) {
-            (Some(_), _) => Status::Running,
-            (None, Some(said)) => Status::Exited(said.clone()),
-            (None, None) => Status::Down,
+            (Some(_), _) => ProcessStatus::Running,
+            (None, Some(said)) => ProcessStatus::Exited(said.clone()),
+            (None, None) => ProcessStatus::Down,
         }
     }
 
@@ -188,7 +188,7 @@ impl Node {
     }
 
     /// Returns whether the present process has logged that it does not join the cluster.
-    pub fn refuses(&self) -> bool {
+    pub fn refuses_to_join(&self) -> bool {
         let (log, from) = (self.log(), self.process().log_from);
         REFUSALS.iter().any(|said| log.get(from..).unwrap_or(&log).contains(said))
     }
@@ -198,10 +198,10 @@ impl Node {
     ///
     /// # Errors
     /// If the file system returns an error other than "disk full".
-    pub fn fill(&self, audit: bool, but: Option<u64>) -> Result<(), String> {
-        let path = self.filler(audit);
+    pub fn fill_disk(&self, audit: bool, but: Option<u64>) -> Result<(), String> {
+        let path = self.filler_path(audit);
         let result = match but {
-            Some(but) => fill(&path, but),
+            Some(but) => write_filler(&path, but),
             None => std::fs::remove_file(&path),
         };
         match result {
@@ -217,10 +217,10 @@ impl Node {
 
     /// Returns whether the data disk is full.
     pub fn is_full(&self) -> bool {
-        self.filler(false).exists()
+        self.filler_path(false).exists()
     }
 
-    fn filler(&self, audit: bool) -> PathBuf {
+    fn filler_path(&self, audit: bool) -> PathBuf {
         self.root.join(if audit { "audit/filler" } else { "filler" })
     }
 }
@@ -232,14 +232,14 @@ impl Drop for Node {
 }
 
 /// Sends a signal to a child process.
-fn signal(child: &Child, signal: Signal) -> io::Result<()> {
+fn send_signal(child: &Child, signal: Signal) -> io::Result<()> {
     let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw).ok_or(io::ErrorKind::NotFound)?;
     Ok(kill_process(pid, signal)?)
 }
 
 /// Returns the system calls that a fault affects, and its effect on them, as arguments for `strace`. The server reads
 /// and writes files at offsets, and uses other calls for sockets.
-fn injection(fault: &DiskFault) -> (&'static str, String) {
+fn strace_injection(fault: &DiskFault) -> (&'static str, String) {
     const SYNC: &str = "fsync,fdatasync,sync_file_range";
     const EIO: &str = "error=EIO";
     match fault {
@@ -257,7 +257,7 @@ fn injection(fault: &DiskFault) -> (&'static str, String) {
 }
 
 /// Writes a file until the disk is full, then frees `back` bytes.
-fn fill(path: &Path, back: u64) -> io::Result<()> {
+fn write_filler(path: &Path, back: u64) -> io::Result<()> {
     let mut file = File::options().create(true).append(true).open(path)?;
     let mut size = 1 << 20;
     while size > 0 {

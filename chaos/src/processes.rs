@@ -13,27 +13,27 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use holdfast::limits::DISK_RESERVE;
 use holdfast::runtime::Runtime;
-use holdfast_sim::check::plaintext::Search;
-use holdfast_sim::cluster::{Change, Cluster, Status, name_of};
+use holdfast_sim::check::plaintext::PlaintextScanner;
+use holdfast_sim::cluster::{Cluster, ClusterChange, ProcessStatus, node_name};
 use holdfast_sim::fault::damage;
 use holdfast_sim::scenario::{AuditFault, DiskFault, Scenario};
 use holdfast_sim::trace::TraceLog;
-use holdfast_sim::workload::http::Http;
-use holdfast_sim::world::gate::Gate;
-use holdfast_sim::world::installation::{DATA, ETC, Installation, address_of, addresses, audit_log};
+use holdfast_sim::workload::http::HttpClient;
+use holdfast_sim::world::gate::IoGate;
+use holdfast_sim::world::installation::{DATA, ETC, Installation, all_addresses, audit_log_path, node_address};
 use holdfast_sim::world::kms::{self, Kms};
-use holdfast_sim::world::node::Seals;
+use holdfast_sim::world::node::SharedSealConfig;
 use holdfast_sim::world::tls::Tls;
 use tokio::io::AsyncReadExt;
 
 use crate::limits;
-use crate::node::Node;
 use crate::namespaces::{self, Machine};
+use crate::node::Node;
 
 #[derive(Clone)]
-pub struct Processes(Arc<Inner>);
+pub struct ProcessCluster(Arc<ClusterInner>);
 
-struct Inner {
+struct ClusterInner {
     seed: u64,
     program: PathBuf,
     runtime: Runtime,
@@ -41,19 +41,19 @@ struct Inner {
     tls: Tls,
     kms: Vec<Kms>,
     /// Seals in the configuration of each node.
-    seals: Vec<Seals>,
+    seals: Vec<SharedSealConfig>,
     audit: Vec<String>,
     performance_multiplier: u32,
     nodes: Vec<Node>,
     /// A closed gate stops the collector of a node's audit entries from reading.
-    collectors: Vec<Gate>,
+    collectors: Vec<IoGate>,
     /// Temporary folder of this run, for copies of disks and the delays of links.
     folder: PathBuf,
-    links: Mutex<Links>,
+    links: Mutex<LinkFaults>,
 }
 
 /// Faults of the links. The firewall rules of the machines follow from them.
-struct Links {
+struct LinkFaults {
     addresses: Vec<IpAddr>,
     /// Links that are cut, as (from, to).
     cut: BTreeSet<(usize, usize)>,
@@ -63,7 +63,7 @@ struct Links {
     slow: BTreeMap<(usize, usize), Duration>,
 }
 
-impl Processes {
+impl ProcessCluster {
     /// Creates the machines, disks and certificates for a scenario, but starts no server. `folder` is deleted after the
     /// run, `logs` is kept.
     ///
@@ -76,34 +76,34 @@ impl Processes {
         folder: &Path,
         logs: &Path,
         trace: TraceLog,
-    ) -> Result<Processes, String> {
+    ) -> Result<ProcessCluster, String> {
         let runtime = Runtime::real();
-        namespaces::switch(&[vec![CLIENTS.into()], (1..=kms::COUNT).map(kms::address).collect()].concat())?;
-        let tls = Tls::new(seed, &addresses(scenario.nodes), runtime.clock.clone())?;
-        let own: Vec<IpAddr> = (0..scenario.nodes).map(|node| address_of(1, node)).collect();
+        namespaces::create_switch(&[vec![CLIENTS.into()], (1..=kms::COUNT).map(kms::address).collect()].concat())?;
+        let tls = Tls::new(seed, &all_addresses(scenario.nodes), runtime.clock.clone())?;
+        let own: Vec<IpAddr> = (0..scenario.nodes).map(|node| node_address(1, node)).collect();
         let mut nodes = Vec::new();
         for (index, address) in own.iter().enumerate() {
-            let name = name_of(index);
+            let name = node_name(index);
             let mut machine = Machine::new(&name, *address)?;
             if limits::has_slow_links(&scenario.steps) {
-                machine.slow_links(&delays(folder, index), seed)?;
+                machine.start_link_proxy(&delays_path(folder, index), seed)?;
             }
             nodes.push(Node::new(&name, folder.join(&name), machine, logs.join(format!("{name}.log")))?);
         }
-        let inner = Inner {
+        let inner = ClusterInner {
             seed,
             program: program.to_path_buf(),
             runtime,
             trace,
             tls,
             kms: scenario.kms.iter().flat_map(|_| 1..=kms::COUNT).map(Kms::new).collect(),
-            seals: nodes.iter().map(|_| Seals::default()).collect(),
+            seals: nodes.iter().map(|_| SharedSealConfig::default()).collect(),
             audit: scenario.audit.clone(),
             performance_multiplier: scenario.performance_multiplier,
-            collectors: nodes.iter().map(|_| Gate::default()).collect(),
+            collectors: nodes.iter().map(|_| IoGate::default()).collect(),
             nodes,
             folder: folder.to_path_buf(),
-            links: Mutex::new(Links {
+            links: Mutex::new(LinkFaults {
                 addresses: own,
                 cut: BTreeSet::new(),
                 loss: BTreeMap::new(),
@@ -113,8 +113,8 @@ impl Processes {
         if let Some(stanza) = scenario.kms {
             inner.seals.iter().for_each(|seals| seals.set(stanza));
         }
-        let processes = Processes(Arc::new(inner));
-        processes.serve_others().await?;
+        let processes = ProcessCluster(Arc::new(inner));
+        processes.start_services().await?;
         Ok(processes)
     }
 
@@ -133,19 +133,19 @@ impl Processes {
 
     /// Returns the audit logs of the nodes; `None` if they have none.
     pub fn audit_logs(&self) -> Option<Vec<Vec<u8>>> {
-        let path = |node: &Node| self.0.audit.iter().find_map(|device| audit_log(device, &node.name));
-        let log = |node: &Node| Some(std::fs::read(below(&node.root, &path(node)?)).unwrap_or_default());
+        let path = |node: &Node| self.0.audit.iter().find_map(|device| audit_log_path(device, &node.name));
+        let log = |node: &Node| Some(std::fs::read(path_below(&node.root, &path(node)?)).unwrap_or_default());
         self.0.nodes.iter().map(log).collect()
     }
 
     /// Returns the files and logs that contain secrets in plain text.
-    pub fn spilled(&self, secrets: &[String]) -> Vec<String> {
-        let search = Search::new(secrets);
+    pub fn plaintext_leaks(&self, secrets: &[String]) -> Vec<String> {
+        let search = PlaintextScanner::new(secrets);
         for node in &self.0.nodes {
-            damage::each_file(&node.root, &mut |path, bytes| search.look(path, bytes));
-            search.look(&format!("the log of {}", node.name), node.log().as_bytes());
+            damage::for_each_file(&node.root, &mut |path, bytes| search.scan(path, bytes));
+            search.scan(&format!("the log of {}", node.name), node.log().as_bytes());
         }
-        search.found()
+        search.leaks()
     }
 
     /// Returns the name and the log of each node.
@@ -160,7 +160,7 @@ impl Processes {
             Err(error) if !node.is_full() => return Err(error),
             _ => {}
         }
-        node.machine.plug(true)?;
+        node.machine.set_connected(true)?;
         let start = node.start(&inner.program)?;
         inner.trace.event(&node.name, "node", format_args!("start {start}"));
         Ok(())
@@ -171,7 +171,7 @@ impl Processes {
         let (inner, node) = (&self.0, &self.0.nodes[index]);
         let all = self.links().addresses.clone();
         let others: Vec<IpAddr> = all.iter().copied().filter(|address| *address != all[index]).collect();
-        let etc = below(&node.root, ETC);
+        let etc = path_below(&node.root, ETC);
         let installation = Installation {
             label: &node.name,
             address: all[index],
@@ -179,8 +179,8 @@ impl Processes {
             root: &node.root.display().to_string(),
             performance_multiplier: inner.performance_multiplier,
             audit: &inner.audit,
-            collector: &collector_of(index),
-            seal: &inner.seals[index].text(),
+            collector: &collector_address(index),
+            seal: &inner.seals[index].to_hcl(),
         };
         let write = || {
             std::fs::create_dir_all(&etc)?;
@@ -193,7 +193,7 @@ impl Processes {
         write().map_err(|error| format!("{}: {error}", etc.display()))
     }
 
-    fn links(&self) -> MutexGuard<'_, Links> {
+    fn links(&self) -> MutexGuard<'_, LinkFaults> {
         self.0.links.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -206,19 +206,19 @@ impl Processes {
                 (*address, if links.cut.contains(&(from, to)) { 1_000_000 } else { loss })
             };
             let lost: Vec<(IpAddr, u64)> = links.addresses.iter().enumerate().map(lost).collect();
-            node.machine.filter(&lost)?;
+            node.machine.set_packet_loss(&lost)?;
             let slow = |(from, address): (usize, &IpAddr)| {
                 let longest = links.slow.get(&(from.min(to), from.max(to)))?;
                 Some(format!("{address} {}\n", longest.as_millis()))
             };
             let slow: String = links.addresses.iter().enumerate().filter_map(slow).collect();
-            std::fs::write(delays(&self.0.folder, to), slow).map_err(said)?;
+            std::fs::write(delays_path(&self.0.folder, to), slow).map_err(error_text)?;
         }
         Ok(())
     }
 
     /// Starts the simulated KMS and the collectors of audit entries in this process.
-    async fn serve_others(&self) -> Result<(), String> {
+    async fn start_services(&self) -> Result<(), String> {
         for kms in self.0.kms.iter().cloned() {
             let trace = self.0.trace.for_node(&format!("kms-{}", kms.number()));
             let runtime = Runtime { trace, ..self.0.runtime.clone() };
@@ -232,7 +232,7 @@ impl Processes {
             return Ok(());
         }
         for (node, gate) in self.0.collectors.iter().enumerate() {
-            let listener = self.0.runtime.net.listen(&collector_of(node)).await;
+            let listener = self.0.runtime.net.listen(&collector_address(node)).await;
             let listener = listener.map_err(|error| format!("collector: {error}"))?;
             let gate = gate.clone();
             tokio::spawn(async move {
@@ -241,7 +241,7 @@ impl Processes {
                     tokio::spawn(async move {
                         let mut read = vec![0; 4096];
                         loop {
-                            gate.pass().await;
+                            gate.wait_until_open().await;
                             if !matches!(stream.read(&mut read).await, Ok(1..)) {
                                 return;
                             }
@@ -253,34 +253,34 @@ impl Processes {
         Ok(())
     }
 
-    fn carry_out(&self, change: Change) -> Result<(), String> {
+    fn execute_change(&self, change: ClusterChange) -> Result<(), String> {
         let nodes = &self.0.nodes;
         match change {
-            Change::Crash(dying) => dying.iter().for_each(|node| nodes[*node].kill()),
-            Change::PowerCut(dying) => {
+            ClusterChange::Crash(dying) => dying.iter().for_each(|node| nodes[*node].kill()),
+            ClusterChange::PowerCut(dying) => {
                 // A machine without power sends nothing, not even the end of a connection.
-                dying.iter().try_for_each(|node| nodes[*node].machine.plug(false))?;
+                dying.iter().try_for_each(|node| nodes[*node].machine.set_connected(false))?;
                 dying.iter().for_each(|node| nodes[*node].kill());
             }
-            Change::Start(node) => self.start(node)?,
-            Change::Pause(paused) => paused.iter().try_for_each(|node| nodes[*node].pause(true))?,
-            Change::Resume(paused) => {
+            ClusterChange::Start(node) => self.start(node)?,
+            ClusterChange::Pause(paused) => paused.iter().try_for_each(|node| nodes[*node].pause(true))?,
+            ClusterChange::Resume(paused) => {
                 // Processes that were killed in the meantime cannot be resumed.
                 let mut stopped = paused.iter().filter(|node| nodes[**node].is_paused());
                 stopped.try_for_each(|node| nodes[*node].pause(false))?;
             }
-            Change::Cut { from, to } => {
+            ClusterChange::Cut { from, to } => {
                 let pairs = from.iter().flat_map(|from| to.iter().map(|to| (*from, *to)));
                 self.links().cut.extend(pairs.filter(|(from, to)| from != to));
                 self.set_links()?;
             }
-            Change::HealLinks => {
+            ClusterChange::HealLinks => {
                 let mut links = self.links();
                 (links.cut, links.loss, links.slow) = Default::default();
                 drop(links);
                 self.set_links()?;
             }
-            Change::Degrade { nodes: chosen, loss_millionths, latency_max } => {
+            ClusterChange::Degrade { nodes: chosen, loss_millionths, latency_max } => {
                 let mut links = self.links();
                 let pairs = chosen.iter().flat_map(|a| (0..nodes.len()).map(move |b| ((*a).min(b), (*a).max(b))));
                 for (a, b) in pairs.filter(|(a, b)| a != b) {
@@ -290,52 +290,61 @@ impl Processes {
                 drop(links);
                 self.set_links()?;
             }
-            Change::Disk(node, DiskFault::Full) => nodes[node].fill(false, Some(0))?,
-            Change::Disk(node, DiskFault::NearlyFull) => nodes[node].fill(false, Some(DISK_RESERVE * 3 / 4))?,
-            Change::Disk(node, fault) => nodes[node].set_fault(Some(fault))?,
-            Change::HealDisk(node) => {
-                nodes[node].fill(false, None)?;
+            ClusterChange::Disk(node, DiskFault::Full) => nodes[node].fill_disk(false, Some(0))?,
+            ClusterChange::Disk(node, DiskFault::NearlyFull) => {
+                nodes[node].fill_disk(false, Some(DISK_RESERVE * 3 / 4))?
+            }
+            ClusterChange::Disk(node, fault) => nodes[node].set_fault(Some(fault))?,
+            ClusterChange::HealDisk(node) => {
+                nodes[node].fill_disk(false, None)?;
                 nodes[node].set_fault(None)?;
             }
-            Change::Audit(node, AuditFault::FullDisk) => nodes[node].fill(true, Some(0))?,
-            Change::Audit(node, AuditFault::DeafCollector) => self.0.collectors[node].shut(),
-            Change::Audit(node, AuditFault::None) => {
-                nodes[node].fill(true, None)?;
+            ClusterChange::Audit(node, AuditFault::FullDisk) => nodes[node].fill_disk(true, Some(0))?,
+            ClusterChange::Audit(node, AuditFault::DeafCollector) => self.0.collectors[node].close(),
+            ClusterChange::Audit(node, AuditFault::None) => {
+                nodes[node].fill_disk(true, None)?;
                 self.0.collectors[node].open();
             }
-            Change::Rot(node, part, draw) => {
-                let place = damage::rot_files(&below(&nodes[node].root, DATA), &part, &draw).map_err(said)?;
+            ClusterChange::Rot(node, part, draw) => {
+                let place = damage::flip_bits_in_files(&path_below(&nodes[node].root, DATA), &part, &draw)
+                    .map_err(error_text)?;
                 self.0.trace.event("world", "world", format_args!("rotten {} {place}", nodes[node].name));
             }
-            Change::Wipe(node) => damage::empty(&below(&nodes[node].root, DATA)).map_err(said)?,
-            Change::Image(node, name) => {
-                damage::copy_tree(&below(&nodes[node].root, DATA), &self.0.image(&name)).map_err(said)?;
+            ClusterChange::Wipe(node) => {
+                damage::remove_folder(&path_below(&nodes[node].root, DATA)).map_err(error_text)?
             }
-            Change::RestoreImage(node, name) => {
-                let data = below(&nodes[node].root, DATA);
-                damage::empty(&data).map_err(said)?;
-                damage::copy_tree(&self.0.image(&name), &data).map_err(said)?;
+            ClusterChange::Image(node, name) => {
+                damage::copy_tree(&path_below(&nodes[node].root, DATA), &self.0.image_folder(&name))
+                    .map_err(error_text)?;
             }
-            Change::Readdress(node, generation) => {
-                let address = address_of(generation, node);
-                nodes[node].machine.readdress(address)?;
+            ClusterChange::RestoreImage(node, name) => {
+                let data = path_below(&nodes[node].root, DATA);
+                damage::remove_folder(&data).map_err(error_text)?;
+                damage::copy_tree(&self.0.image_folder(&name), &data).map_err(error_text)?;
+            }
+            ClusterChange::Readdress(node, generation) => {
+                let address = node_address(generation, node);
+                nodes[node].machine.set_address(address)?;
                 self.links().addresses[node] = address;
                 self.set_links()?;
             }
-            Change::Recover(node) => {
-                let (file, text) = damage::peers(&nodes[node].name);
-                std::fs::write(below(&nodes[node].root, DATA).join(file), text).map_err(said)?;
+            ClusterChange::Recover(node) => {
+                let (file, text) = damage::peers_file(&nodes[node].name);
+                std::fs::write(path_below(&nodes[node].root, DATA).join(file), text).map_err(error_text)?;
             }
-            Change::Kms { number, mood } => {
+            ClusterChange::Kms { number, mood } => {
                 let meant = self.0.kms.iter().filter(|kms| number.is_none_or(|number| kms.number() == number));
-                meant.for_each(|kms| kms.set(mood));
+                meant.for_each(|kms| kms.set_fault_mode(mood));
             }
-            Change::Configure(node, stanza) => self.0.seals[node].set(stanza),
-            Change::Reload(node) => {
+            ClusterChange::Configure(node, stanza) => self.0.seals[node].set(stanza),
+            ClusterChange::Reload(node) => {
                 self.configure(node)?;
-                nodes[node].hang_up()?;
+                nodes[node].send_sighup()?;
             }
-            Change::Services(_) | Change::MoveClock { .. } | Change::Upgrade(_) | Change::Routes(_) => {
+            ClusterChange::Services(_)
+            | ClusterChange::MoveClock { .. }
+            | ClusterChange::Upgrade(_)
+            | ClusterChange::Routes(_) => {
                 return Err("only the simulator supports this step".into());
             }
         }
@@ -343,7 +352,7 @@ impl Processes {
     }
 }
 
-impl Cluster for Processes {
+impl Cluster for ProcessCluster {
     fn seed(&self) -> u64 {
         self.0.seed
     }
@@ -356,15 +365,15 @@ impl Cluster for Processes {
         &self.0.trace
     }
 
-    fn http(&self) -> Http {
-        Http::new(self.0.runtime.clone(), Some(Arc::clone(&self.0.tls.client)))
+    fn new_client(&self) -> HttpClient {
+        HttpClient::new(self.0.runtime.clone(), Some(Arc::clone(&self.0.tls.client)))
     }
 
     fn address(&self, node: usize) -> IpAddr {
         self.links().addresses[node]
     }
 
-    fn status(&self, node: usize) -> Status {
+    fn status(&self, node: usize) -> ProcessStatus {
         self.0.nodes[node].status()
     }
 
@@ -376,47 +385,47 @@ impl Cluster for Processes {
         self.0.nodes[node].has_fault()
     }
 
-    fn refuses(&self, node: usize) -> bool {
-        self.0.nodes[node].refuses()
+    fn refuses_to_join(&self, node: usize) -> bool {
+        self.0.nodes[node].refuses_to_join()
     }
 
-    fn backups(&self) -> String {
+    fn snapshot_folder(&self) -> String {
         self.0.folder.join("backup").display().to_string()
     }
 
-    fn change(&self, change: Change) -> BoxFuture<'_, Result<(), String>> {
+    fn apply_change(&self, change: ClusterChange) -> BoxFuture<'_, Result<(), String>> {
         let cluster = self.clone();
         Box::pin(async move {
             // A change starts programs and waits for them. Clients must continue meanwhile.
-            let done = tokio::task::spawn_blocking(move || cluster.carry_out(change));
+            let done = tokio::task::spawn_blocking(move || cluster.execute_change(change));
             done.await.map_err(|error| error.to_string())?
         })
     }
 }
 
-impl Inner {
+impl ClusterInner {
     /// Returns the folder for a copy of a disk.
-    fn image(&self, name: &str) -> PathBuf {
+    fn image_folder(&self, name: &str) -> PathBuf {
         self.folder.join("images").join(name)
     }
 }
 
 /// Returns the file with the delays of a machine's links.
-fn delays(folder: &Path, node: usize) -> PathBuf {
-    folder.join(format!("{}.delays", name_of(node)))
+fn delays_path(folder: &Path, node: usize) -> PathBuf {
+    folder.join(format!("{}.delays", node_name(node)))
 }
 
 /// Returns the real path of a file in a node's folder.
-fn below(root: &Path, path: &str) -> PathBuf {
+fn path_below(root: &Path, path: &str) -> PathBuf {
     root.join(path.trim_start_matches('/'))
 }
 
-fn said(error: io::Error) -> String {
+fn error_text(error: io::Error) -> String {
     error.to_string()
 }
 
 /// Returns the address that collects the audit entries of a node.
-fn collector_of(node: usize) -> String {
+fn collector_address(node: usize) -> String {
     format!("{}:{}", IpAddr::from(CLIENTS), 9201 + node)
 }
 

@@ -6,19 +6,19 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast::runtime::Runtime;
-use holdfast_sim::failure_case::TRACE;
 use holdfast_sim::check::{Evidence, check_all};
-use holdfast_sim::cluster::Hands;
-use holdfast_sim::driver::{Driver, Report, Seen};
-use holdfast_sim::incident_logs::{self, Said};
+use holdfast_sim::cluster::ClusterHandle;
+use holdfast_sim::driver::{Driver, DriverReport, RunHistory};
+use holdfast_sim::failure_case::TRACE;
+use holdfast_sim::incident_logs::{self, LogEvent};
 use holdfast_sim::outcome::Violation;
 use holdfast_sim::scenario::Scenario;
 use holdfast_sim::trace::TraceLog;
 
-use crate::processes::Processes;
+use crate::processes::ProcessCluster;
 
 /// Result of a run.
-pub struct Ended {
+pub struct ChaosResult {
     /// Duration of the run.
     pub took: Duration,
     /// Violated properties, the most severe first.
@@ -26,7 +26,7 @@ pub struct Ended {
 }
 
 /// Runs `scenario` with the server `program`. `folder` is for temporary files. Logs and trace are written to `into`.
-pub async fn run(scenario: &Scenario, seed: u64, program: &Path, folder: &Path, into: &Path) -> Ended {
+pub async fn run(scenario: &Scenario, seed: u64, program: &Path, folder: &Path, into: &Path) -> ChaosResult {
     let runtime = Runtime::real();
     let began = runtime.clock.now().0;
     let trace_path = into.join(TRACE);
@@ -34,9 +34,9 @@ pub async fn run(scenario: &Scenario, seed: u64, program: &Path, folder: &Path, 
         Ok(file) => Some(Box::new(BufWriter::new(file))),
         Err(_) => None,
     };
-    let trace = TraceLog::of_real_time(output);
+    let trace = TraceLog::with_real_time(output);
     trace.event("world", "world", format_args!("scenario={} seed={seed} nodes={}", scenario.name, scenario.nodes));
-    let (mut violations, logs) = match play(scenario, seed, program, folder, into, &trace).await {
+    let (mut violations, logs) = match run_and_check(scenario, seed, program, folder, into, &trace).await {
         Ok(played) => played,
         Err(error) => (vec![Violation::harness(error)], Vec::new()),
     };
@@ -44,37 +44,46 @@ pub async fn run(scenario: &Scenario, seed: u64, program: &Path, folder: &Path, 
     violations.sort_by_key(|violation| violation.class);
     trace.finish(&violations);
     add_logs(&trace_path, &logs, began);
-    Ended { took, violations }
+    ChaosResult { took, violations }
 }
 
-type Played = (Vec<Violation>, Vec<(String, String)>);
+type ViolationsAndLogs = (Vec<Violation>, Vec<(String, String)>);
 
-async fn play(
+async fn run_and_check(
     scenario: &Scenario,
     seed: u64,
     program: &Path,
     folder: &Path,
     into: &Path,
     trace: &TraceLog,
-) -> Result<Played, String> {
-    let processes = Processes::new(scenario, seed, program, folder, &into.join(LOGS), trace.clone()).await?;
+) -> Result<ViolationsAndLogs, String> {
+    let processes = ProcessCluster::new(scenario, seed, program, folder, &into.join(LOGS), trace.clone()).await?;
     processes.start_all()?;
-    let report = Report::default();
-    let driver = Driver::new(Hands::new(processes.clone()), scenario.clone());
+    let report = DriverReport::default();
+    let driver = Driver::new(ClusterHandle::new(processes.clone()), scenario.clone());
     let limit = scenario.limit + GRACE;
     let in_time = tokio::time::timeout(limit, driver.run(report.clone())).await.is_ok();
-    // There are no accounts to check: `limits::obstacle` excludes such scenarios.
-    let Seen { mut violations, ops, acts, rounds, secrets, .. } = report.take();
+    // There are no accounts to check: `limits::unsupported_reason` excludes such scenarios.
+    let RunHistory { mut violations, ops, access_ops: acts, rounds, secrets, .. } = report.take();
     if !in_time {
         violations.push(Violation::liveness("bounded-run", format!("the run did not end within {limit:?}")));
     }
-    let panics = processes.logs().into_iter().flat_map(|(node, text)| incident_logs::of_one(&node, &text));
-    let panics = panics.filter(|entry| entry.said == Said::Panicked);
+    let panics = processes.logs().into_iter().flat_map(|(node, text)| incident_logs::parse_node_log(&node, &text));
+    let panics = panics.filter(|entry| entry.event == LogEvent::Panicked);
     violations.extend(panics.map(|entry| Violation::crash(format!("{}: {}", entry.node, entry.text))));
     processes.kill_all();
-    let (audit, spilled) = (processes.audit_logs(), processes.spilled(&secrets));
+    let (audit, spilled) = (processes.audit_logs(), processes.plaintext_leaks(&secrets));
     let end_ns = u64::try_from(trace.now().as_nanos()).unwrap_or(u64::MAX);
-    let evidence = Evidence { ops, acts, rounds, events: trace.kept(), end_ns, audit, spilled, ..Evidence::default() };
+    let evidence = Evidence {
+        ops,
+        access_ops: acts,
+        rounds,
+        events: trace.checker_events(),
+        end_ns,
+        audit,
+        plaintext_leaks: spilled,
+        ..Evidence::default()
+    };
     violations.extend(check_all(&evidence));
     Ok((violations, processes.logs()))
 }
@@ -85,14 +94,14 @@ fn add_logs(path: &Path, logs: &[(String, String)], began: i64) {
     let time = |line: &str| line.get(1..13).and_then(|ns| ns.trim().parse::<i64>().ok()).unwrap_or(i64::MAX);
     let mut lines: Vec<(i64, String)> =
         String::from_utf8_lossy(&bytes).lines().map(|line| (time(line), line.to_string())).collect();
-    for entry in logs.iter().flat_map(|(node, text)| incident_logs::of_one(node, text)) {
+    for entry in logs.iter().flat_map(|(node, text)| incident_logs::parse_node_log(node, text)) {
         let at = (entry.at - began).max(1);
-        let event = match entry.said {
-            Said::Active => format!("core active term={}", entry.text.rsplit("term=").next().unwrap_or("?")),
-            Said::NotActive => "core not active".to_string(),
-            Said::Unsealed => "core unsealed".to_string(),
-            Said::Sealed => "core sealed".to_string(),
-            Said::Started => continue,
+        let event = match entry.event {
+            LogEvent::Active => format!("core active term={}", entry.text.rsplit("term=").next().unwrap_or("?")),
+            LogEvent::NotActive => "core not active".to_string(),
+            LogEvent::Unsealed => "core unsealed".to_string(),
+            LogEvent::Sealed => "core sealed".to_string(),
+            LogEvent::Started => continue,
             _ => format!("said {}", entry.text),
         };
         lines.push((at, format!("[{at:>12}] {} {event}", entry.node)));

@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-use holdfast_sim::rng::Draw;
+use holdfast_sim::rng::SeededRng;
 use socket2::{Domain, SockRef, Socket, Type};
 
 /// Returns the firewall rules that redirect a machine's connections to this program. Its own connections are excluded.
-pub fn rules() -> String {
+pub fn redirect_rules() -> String {
     format!(
         "table ip links {{\n  chain output {{\n    type nat hook output priority -100\n    meta mark {MARK} accept\n    \
          ip daddr 10.0.0.0/16 tcp dport {CLUSTER_PORT} redirect to :{PORT}\n  }}\n}}\n"
@@ -26,24 +26,24 @@ pub fn rules() -> String {
 /// If the port is in use.
 pub fn serve(delays: &Path, seed: u64) -> Result<i32, String> {
     let listener = TcpListener::bind(("0.0.0.0", PORT)).map_err(|error| error.to_string())?;
-    let link = Arc::new(Link { delays: delays.to_path_buf(), draw: Draw::new(seed, "links") });
+    let link = Arc::new(SlowLink { delays: delays.to_path_buf(), draw: SeededRng::new(seed, "links") });
     loop {
         let Ok((near, _)) = listener.accept() else { continue };
         let link = Arc::clone(&link);
         std::thread::spawn(move || {
             if let Some((far, address)) = connect(&near) {
-                join(&link, near, far, address);
+                start_forwarding(&link, near, far, address);
             }
         });
     }
 }
 
-struct Link {
+struct SlowLink {
     delays: PathBuf,
-    draw: Draw,
+    draw: SeededRng,
 }
 
-impl Link {
+impl SlowLink {
     /// Returns the delay of the next message from or to a machine.
     fn delay(&self, to: IpAddr) -> Duration {
         let text = std::fs::read_to_string(&self.delays).unwrap_or_default();
@@ -69,17 +69,17 @@ fn connect(near: &TcpStream) -> Option<(TcpStream, IpAddr)> {
     Some((socket.into(), meant.ip()))
 }
 
-fn join(link: &Arc<Link>, near: TcpStream, far: TcpStream, address: IpAddr) {
+fn start_forwarding(link: &Arc<SlowLink>, near: TcpStream, far: TcpStream, address: IpAddr) {
     let _ = near.set_nodelay(true);
     let (Ok(near_again), Ok(far_again)) = (near.try_clone(), far.try_clone()) else { return };
     for (from, to) in [(near, far), (far_again, near_again)] {
         let link = Arc::clone(link);
-        std::thread::spawn(move || pass_on(&link, from, to, address));
+        std::thread::spawn(move || forward_with_delay(&link, from, to, address));
     }
 }
 
 /// Forwards data in one direction. Each piece waits for its delay and for all earlier pieces.
-fn pass_on(link: &Link, mut from: TcpStream, mut to: TcpStream, address: IpAddr) {
+fn forward_with_delay(link: &SlowLink, mut from: TcpStream, mut to: TcpStream, address: IpAddr) {
     let (sender, receiver) = mpsc::sync_channel::<(Instant, Vec<u8>)>(1024);
     let writer = std::thread::spawn(move || {
         for (due, bytes) in receiver {

@@ -4,7 +4,7 @@
 
 use std::process::Command;
 
-fn chaos(arguments: &[&str]) -> (i32, String, String) {
+fn run_chaos(arguments: &[&str]) -> (i32, String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast-chaos"));
     let output = command.args(arguments).current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).output().unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
@@ -13,7 +13,7 @@ fn chaos(arguments: &[&str]) -> (i32, String, String) {
 
 #[test]
 fn obstacles_are_reported_before_the_run() {
-    let (code, _, err) = chaos(&["run", "no-such"]);
+    let (code, _, err) = run_chaos(&["run", "no-such"]);
     assert_eq!(code, 14);
     assert!(err.contains("no scenario `no-such`"), "{err}");
     // The run is skipped if the programs for the namespaces are missing.
@@ -27,7 +27,7 @@ fn obstacles_are_reported_before_the_run() {
 
 #[test]
 fn every_scenario_is_listed() {
-    let (code, out, err) = chaos(&["list"]);
+    let (code, out, err) = run_chaos(&["list"]);
     assert_eq!(code, 0, "{err}");
     assert!(out.lines().any(|line| line.starts_with("quorum-loss ")), "{out}");
 }

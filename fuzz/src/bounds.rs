@@ -13,15 +13,15 @@ pub struct Bounds {
 }
 
 /// Runs `work`, and panics if it exceeds the bounds. Only Linux reports the numbers.
-pub fn within(bounds: Bounds, work: impl FnOnce()) {
+pub fn run_bounded(bounds: Bounds, work: impl FnOnce()) {
     // The numbers are those of the process, so inputs take turns.
     static TURN: Mutex<()> = Mutex::new(());
     let _turn = TURN.lock().unwrap_or_else(PoisonError::into_inner);
     // Resets the peak to the present size (proc_pid_clear_refs(5)). Without that, only a new peak is noticed.
     let _ = std::fs::write("/proc/self/clear_refs", "5");
-    let before = usage();
+    let before = resource_usage();
     work();
-    let (Some((peak_before, ticks_before)), Some((peak, ticks))) = (before, usage()) else { return };
+    let (Some((peak_before, ticks_before)), Some((peak, ticks))) = (before, resource_usage()) else { return };
     let (mebibytes, ticks) = (peak.saturating_sub(peak_before) / 1024, ticks.saturating_sub(ticks_before));
     assert!(mebibytes <= bounds.mebibytes, "the input took {mebibytes} MiB of memory");
     assert!(ticks <= bounds.seconds * TICKS_PER_SECOND, "the input took {} s", ticks / TICKS_PER_SECOND);
@@ -30,7 +30,7 @@ pub fn within(bounds: Bounds, work: impl FnOnce()) {
 const TICKS_PER_SECOND: u64 = 100;
 
 /// Returns the peak of the resident memory in KiB, and the processor time in ticks.
-fn usage() -> Option<(u64, u64)> {
+fn resource_usage() -> Option<(u64, u64)> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:"))?.split_whitespace().next()?.parse().ok()?;
     let stat = std::fs::read_to_string("/proc/self/stat").ok()?;
@@ -46,14 +46,14 @@ mod tests {
     #[test]
     #[should_panic(expected = "MiB of memory")]
     fn memory_that_was_freed_again_counts() {
-        within(Bounds { mebibytes: 16, seconds: 60 }, || drop(std::hint::black_box(vec![1_u8; 64 << 20])));
+        run_bounded(Bounds { mebibytes: 16, seconds: 60 }, || drop(std::hint::black_box(vec![1_u8; 64 << 20])));
     }
 
     #[test]
     #[should_panic(expected = "the input took 0 s")]
     fn processor_time_counts() {
-        within(Bounds { mebibytes: 1024, seconds: 0 }, || {
-            let ticks = || usage().expect("the numbers").1;
+        run_bounded(Bounds { mebibytes: 1024, seconds: 0 }, || {
+            let ticks = || resource_usage().expect("the numbers").1;
             let began = ticks();
             while ticks() == began {}
         });

@@ -12,7 +12,7 @@ use x509_ocsp::{BasicOcspResponse, OcspRequest};
 
 /// JSON as a body, as the text of a field, and as the parts of a JWT. The input has three lines, and the second one is
 /// repeated: a short input then shows what a long one costs.
-pub fn json(data: &[u8]) {
+pub fn fuzz_json(data: &[u8]) {
     let mut lines = data.splitn(3, |byte| *byte == b'\n');
     let [first, repeated, last] = [(); 3].map(|()| lines.next().unwrap_or_default());
     for bytes in REPEATED_TO {
@@ -32,7 +32,7 @@ pub fn json(data: &[u8]) {
 const REPEATED_TO: [usize; 3] = [90 << 10, 1000 << 10, 4 << 20];
 
 /// DER as each of the types that clients and OCSP services send.
-pub fn der(data: &[u8]) {
+pub fn fuzz_der(data: &[u8]) {
     let _ = bounded::decode::<OcspRequest>(data);
     let _ = bounded::decode::<BasicOcspResponse>(data);
     let _ = bounded::decode::<CertReq>(data);
@@ -46,16 +46,17 @@ pub fn der(data: &[u8]) {
 mod tests {
     use x509_cert::der::{Encode, Length};
 
-    fn element(tag: u8, content: &[u8]) -> Vec<u8> {
+    fn der_element(tag: u8, content: &[u8]) -> Vec<u8> {
         [&[tag][..], &Length::try_from(content.len()).unwrap().to_der().unwrap(), content].concat()
     }
 
     /// The input is too long for the corpus.
     #[test]
     fn a_large_set_stays_within_the_bounds() {
-        let attribute = |number| [element(6, &[0x55, 4, 3]), element(12, format!("{number:05}").as_bytes())].concat();
-        let set: Vec<u8> = (0..15_000).rev().flat_map(|number| element(0x30, &attribute(number))).collect();
-        let requestor = element(0xa1, &element(0xa4, &element(0x30, &element(0x31, &set))));
-        crate::run("der", &element(0x30, &element(0x30, &[requestor, element(0x30, &[])].concat())));
+        let attribute =
+            |number| [der_element(6, &[0x55, 4, 3]), der_element(12, format!("{number:05}").as_bytes())].concat();
+        let set: Vec<u8> = (0..15_000).rev().flat_map(|number| der_element(0x30, &attribute(number))).collect();
+        let requestor = der_element(0xa1, &der_element(0xa4, &der_element(0x30, &der_element(0x31, &set))));
+        crate::run("der", &der_element(0x30, &der_element(0x30, &[requestor, der_element(0x30, &[])].concat())));
     }
 }

@@ -15,17 +15,17 @@ use bounds::Bounds;
 pub type Target = fn(&[u8]);
 
 pub const TARGETS: &[(&str, Target)] = &[
-    ("path", text::path),
-    ("policy", text::policy),
-    ("policy-name", text::policy_name),
-    ("config", text::config),
-    ("template", text::template),
-    ("head", wire::head),
-    ("body", wire::body),
-    ("frame", wire::frame),
-    ("json", field_formats::json),
-    ("der", field_formats::der),
-    ("request", server::request),
+    ("path", text::fuzz_path),
+    ("policy", text::fuzz_policy),
+    ("policy-name", text::fuzz_policy_name),
+    ("config", text::fuzz_config),
+    ("template", text::fuzz_template),
+    ("head", wire::fuzz_head),
+    ("body", wire::fuzz_body),
+    ("frame", wire::fuzz_frames),
+    ("json", field_formats::fuzz_json),
+    ("der", field_formats::fuzz_der),
+    ("request", server::fuzz_requests),
 ];
 
 /// Runs the target with this name, and panics if the input takes too much memory or time.
@@ -39,7 +39,7 @@ pub fn run(name: &str, data: &[u8]) {
         "json" => Bounds { mebibytes: 128, seconds: 10 },
         _ => Bounds { mebibytes: 64, seconds: 2 },
     };
-    bounds::within(bounds, || target(data));
+    bounds::run_bounded(bounds, || target(data));
 }
 
 #[cfg(test)]

@@ -11,13 +11,13 @@ use holdfast::server::{Node, start_in_memory};
 
 use crate::wire;
 
-/// Runs requests, separated by lines `---`, in the format of [`wire::parse`]. A request without a token gets the root
+/// Runs requests, separated by lines `---`, in the format of [`wire::parse_request`]. A request without a token gets the root
 /// token. A status of 500 and above is a bug, except for 503 and the documented 5xx answers.
-pub fn request(data: &[u8]) {
+pub fn fuzz_requests(data: &[u8]) {
     NODE.with_borrow_mut(|slot| {
-        let node = slot.get_or_insert_with(Fresh::start);
-        for text in split(data).take(REQUESTS_MAX) {
-            let Some((parts, body)) = wire::parse(text) else { continue };
+        let node = slot.get_or_insert_with(FuzzServer::start);
+        for text in split_requests(data).take(REQUESTS_MAX) {
+            let Some((parts, body)) = wire::parse_request(text) else { continue };
             node.serve(parts, &body);
         }
         node.inputs += 1;
@@ -34,7 +34,7 @@ pub fn block_on<F: Future>(future: F) -> F::Output {
 }
 
 thread_local! {
-    static NODE: RefCell<Option<Fresh>> = const { RefCell::new(None) };
+    static NODE: RefCell<Option<FuzzServer>> = const { RefCell::new(None) };
 }
 
 static RUNTIME: LazyLock<tokio::runtime::Runtime> = LazyLock::new(|| {
@@ -42,16 +42,16 @@ static RUNTIME: LazyLock<tokio::runtime::Runtime> = LazyLock::new(|| {
 });
 
 /// A server, with the number of inputs that it has served.
-struct Fresh {
+struct FuzzServer {
     node: Node,
     token: String,
     inputs: usize,
 }
 
-impl Fresh {
-    fn start() -> Fresh {
+impl FuzzServer {
+    fn start() -> FuzzServer {
         let (node, token) = block_on(start_in_memory(Runtime::real())).expect("a server in memory");
-        Fresh { node, token, inputs: 0 }
+        FuzzServer { node, token, inputs: 0 }
     }
 
     fn serve(&self, mut parts: http::request::Parts, body: &[u8]) {
@@ -87,7 +87,7 @@ impl Fresh {
 }
 
 /// Returns the parts between the lines `---`.
-fn split(data: &[u8]) -> impl Iterator<Item = &[u8]> {
+fn split_requests(data: &[u8]) -> impl Iterator<Item = &[u8]> {
     let mut rest = Some(data);
     std::iter::from_fn(move || {
         let here = rest?;

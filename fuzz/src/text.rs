@@ -14,7 +14,7 @@ use crate::server::block_on;
 
 /// Canonicalising a canonical path does not change it. The path has no segment that a file system or a client could
 /// interpret differently.
-pub fn path(data: &[u8]) {
+pub fn fuzz_path(data: &[u8]) {
     let raw = String::from_utf8_lossy(data);
     if let Ok(canonical) = paths::canonicalize(&raw) {
         assert_eq!(paths::canonicalize(&canonical).as_ref(), Ok(&canonical), "not stable");
@@ -27,7 +27,7 @@ pub fn path(data: &[u8]) {
 
 /// The first line is a path, the rest is a policy. A denied path grants nothing. A policy that is written as JSON and
 /// read again has the same meaning.
-pub fn policy(data: &[u8]) {
+pub fn fuzz_policy(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let (path, text) = text.split_once('\n').unwrap_or(("secret/data/a", &text));
     let (Ok(path), Ok(policy)) = (paths::canonicalize(path), Policy::parse("fuzz", text)) else { return };
@@ -42,7 +42,7 @@ pub fn policy(data: &[u8]) {
 }
 
 /// Only `root` is folded to the name of the policy that allows everything, and no client can write that policy.
-pub fn policy_name(data: &[u8]) {
+pub fn fuzz_policy_name(data: &[u8]) {
     let raw = String::from_utf8_lossy(data);
     if let Ok(writable) = name::check_writable(&raw) {
         assert_ne!(writable, "root");
@@ -51,7 +51,7 @@ pub fn policy_name(data: &[u8]) {
     let _ = name::check_deletable(&raw);
 }
 
-pub fn config(data: &[u8]) {
+pub fn fuzz_config(data: &[u8]) {
     let disk = MemDisk::new().disk();
     let text = data.to_vec();
     block_on(async move {
@@ -63,7 +63,7 @@ pub fn config(data: &[u8]) {
 }
 
 /// A template of the agent. Its output stays within the size limit.
-pub fn template(data: &[u8]) {
+pub fn fuzz_template(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let Ok(template) = Template::parse(&text, Syntax::consul_template("fuzz")) else { return };
     let known = |query: &Query| match query {

@@ -7,8 +7,8 @@ use holdfast::policy::path::canonicalize;
 use holdfast::raft::transport::frame as frames;
 
 /// The headers of a request as text: a line `METHOD PATH`, then the header lines.
-pub fn head(data: &[u8]) {
-    let Some((head, body)) = parse(data) else { return };
+pub fn fuzz_head(data: &[u8]) {
+    let Some((head, body)) = parse_request(data) else { return };
     if let Ok(head) = router::parse_head(&head) {
         assert_eq!(canonicalize(&head.path).as_ref(), Ok(&head.path), "a path that is routed and would be refused");
         let _ = head.request("id".into(), &http::HeaderMap::new(), &body, Client::default());
@@ -16,14 +16,14 @@ pub fn head(data: &[u8]) {
 }
 
 /// A request's body, as JSON and as a form.
-pub fn body(data: &[u8]) {
+pub fn fuzz_body(data: &[u8]) {
     for is_form in [false, true] {
         let _ = fields::parse_body(data, is_form);
     }
 }
 
 /// A stream of frames, and the messages in their bodies.
-pub fn frame(data: &[u8]) {
+pub fn fuzz_frames(data: &[u8]) {
     let mut buffer = BytesMut::from(data);
     while let Ok(Some(frame)) = frames::take_frame(&mut buffer, 1 << 20) {
         let _ = ForwardedRequest::decode(&frame.body);
@@ -38,7 +38,7 @@ fn command(bytes: Bytes) -> holdfast::raft::command::Command {
 }
 
 /// Parses a request in a corpus file. It has the format of HTTP/1.1 with simple line ends.
-pub fn parse(data: &[u8]) -> Option<(http::request::Parts, Bytes)> {
+pub fn parse_request(data: &[u8]) -> Option<(http::request::Parts, Bytes)> {
     let end = data.windows(2).position(|two| two == b"\n\n");
     let (head, body) = end.map_or((data, &b""[..]), |end| (&data[..end], &data[end + 2..]));
     let mut lines = head.split(|byte| *byte == b'\n');

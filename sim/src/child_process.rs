@@ -7,22 +7,22 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::outcome::Class;
+use crate::outcome::ViolationClass;
 
 /// Result of a run.
 #[derive(Clone, Debug)]
-pub struct Ran {
+pub struct RunResult {
     pub code: i32,
     pub last_line: String,
     /// Processor time that the run used.
     pub cost: Duration,
     /// Steps and places in the code that the run reached.
-    pub reached: Reached,
+    pub reached: Coverage,
 }
 
-impl Ran {
+impl RunResult {
     /// Returns the class and the property of the violation, without the details.
-    pub fn violated(&self) -> Option<&str> {
+    pub fn violated_property(&self) -> Option<&str> {
         let (_, rest) = self.last_line.split_once("VIOLATION ")?;
         Some(rest.split(':').next().unwrap_or(rest))
     }
@@ -30,7 +30,7 @@ impl Ran {
 
 /// Kinds of steps, named places in the code and rare Raft events that runs reached.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Reached {
+pub struct Coverage {
     pub steps: BTreeSet<String>,
     /// Named places in the server's code, and rare Raft events.
     pub points: BTreeSet<String>,
@@ -38,22 +38,22 @@ pub struct Reached {
     pub marks: BTreeSet<String>,
 }
 
-impl Reached {
+impl Coverage {
     /// Returns the line that a run prints.
-    pub fn line(&self) -> String {
+    pub fn to_line(&self) -> String {
         let joined = |names: &BTreeSet<String>| names.iter().cloned().collect::<Vec<_>>().join(",");
         format!("{REACHED}{} {} {}", joined(&self.steps), joined(&self.points), joined(&self.marks))
     }
 
-    fn parse(text: &str) -> Reached {
+    fn parse(text: &str) -> Coverage {
         let mut lists = text.split(' ');
         let mut names = || {
             lists.next().unwrap_or_default().split(',').filter(|name| !name.is_empty()).map(str::to_string).collect()
         };
-        Reached { steps: names(), points: names(), marks: names() }
+        Coverage { steps: names(), points: names(), marks: names() }
     }
 
-    pub fn merge(&mut self, other: Reached) {
+    pub fn merge(&mut self, other: Coverage) {
         self.steps.extend(other.steps);
         self.points.extend(other.points);
         self.marks.extend(other.marks);
@@ -61,7 +61,7 @@ impl Reached {
 }
 
 /// Runs this program with these arguments for `run`. The log goes to the file `log`, or is dropped.
-pub fn run(arguments: &[String], log: Option<&Path>) -> Ran {
+pub fn run(arguments: &[String], log: Option<&Path>) -> RunResult {
     let begun = Instant::now();
     let program = std::env::current_exe().unwrap_or_else(|_| "holdfast-sim".into());
     let stderr = log.and_then(|path| File::create(path).ok()).map_or_else(Stdio::null, Stdio::from);
@@ -71,20 +71,20 @@ pub fn run(arguments: &[String], log: Option<&Path>) -> Ran {
     command.arg("run").args(arguments).args(flag).stdin(Stdio::null()).stderr(stderr);
     let (code, text) = match command.output() {
         Ok(output) => {
-            let code = output.status.code().unwrap_or(Class::Crash as i32);
+            let code = output.status.code().unwrap_or(ViolationClass::Crash as i32);
             (code, String::from_utf8_lossy(&output.stdout).into_owned())
         }
-        Err(error) => (Class::Harness as i32, error.to_string()),
+        Err(error) => (ViolationClass::Harness as i32, error.to_string()),
     };
     let told = text.lines().find_map(|line| line.strip_prefix(COST)?.parse().ok());
     let cost = told.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
-    let reached = text.lines().find_map(|line| line.strip_prefix(REACHED)).map(Reached::parse).unwrap_or_default();
+    let reached = text.lines().find_map(|line| line.strip_prefix(REACHED)).map(Coverage::parse).unwrap_or_default();
     let last_line = text.lines().last().filter(|line| line.starts_with("scenario=")).map(str::to_string);
     let last_line = last_line.unwrap_or_else(|| {
         let said = text.lines().last().unwrap_or_default();
         format!("{} VIOLATION ended without a result, exit code {code} {said}", arguments.join(" "))
     });
-    Ran { code, last_line, cost: cost.unwrap_or_else(|| begun.elapsed()), reached }
+    RunResult { code, last_line, cost: cost.unwrap_or_else(|| begun.elapsed()), reached }
 }
 
 /// Flag that makes a run print its processor time and the places that it reached.
@@ -101,20 +101,23 @@ mod tests {
     fn the_line_of_reached_places_can_be_parsed() {
         let names = |names: &[&str]| names.iter().map(|name| name.to_string()).collect();
         let reached =
-            Reached { steps: names(&["crash", "start"]), points: names(&["skip-fsync"]), marks: names(&["a", "b"]) };
-        assert_eq!(Reached::parse(reached.line().strip_prefix(REACHED).unwrap()), reached);
-        assert_eq!(Reached::parse(Reached::default().line().strip_prefix(REACHED).unwrap()), Reached::default());
+            Coverage { steps: names(&["crash", "start"]), points: names(&["skip-fsync"]), marks: names(&["a", "b"]) };
+        assert_eq!(Coverage::parse(reached.to_line().strip_prefix(REACHED).unwrap()), reached);
+        assert_eq!(Coverage::parse(Coverage::default().to_line().strip_prefix(REACHED).unwrap()), Coverage::default());
     }
 
     #[test]
     fn a_violation_is_class_and_property() {
-        let ran = |last_line: &str| Ran {
+        let ran = |last_line: &str| RunResult {
             code: 11,
             last_line: last_line.into(),
             cost: Duration::ZERO,
-            reached: Reached::default(),
+            reached: Coverage::default(),
         };
-        assert_eq!(ran("scenario=x seed=1 VIOLATION safety durable: op1: lost").violated(), Some("safety durable"));
-        assert_eq!(ran("scenario=x seed=1 ok").violated(), None);
+        assert_eq!(
+            ran("scenario=x seed=1 VIOLATION safety durable: op1: lost").violated_property(),
+            Some("safety durable")
+        );
+        assert_eq!(ran("scenario=x seed=1 ok").violated_property(), None);
     }
 }

@@ -8,22 +8,22 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
-use crate::rng::Draw;
 use crate::outcome::Violation;
+use crate::rng::SeededRng;
 use crate::scenario::{AuditFault, DiskFault};
 pub use crate::sites::name_of;
-use crate::sites::{Site, Sites};
+use crate::sites::{Site, SiteLayout};
 use crate::trace::TraceLog;
-use crate::workload::http::Http;
+use crate::workload::http::HttpClient;
 use crate::world::accounts::{self, Accounts};
 use crate::world::delays::Delays;
 use crate::world::installation::DATA;
-use crate::world::kms::{Mood, Stanza};
+use crate::world::kms::{KmsFaultMode, SealConfig};
 use crate::world::routes::Routes;
 
 /// State of a node's process.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Status {
+pub enum ProcessStatus {
     Running,
     /// The process was killed and not started again.
     Down,
@@ -32,7 +32,7 @@ pub enum Status {
 }
 
 /// Changes that a driver can make to a cluster. Nodes are numbers from 0.
-pub enum Change {
+pub enum ClusterChange {
     /// Kills processes. The data that they wrote stays.
     Crash(Vec<usize>),
     /// Cuts the power of machines. Data that was not synced is lost.
@@ -64,7 +64,7 @@ pub enum Change {
     /// Breaks or heals the audit devices of a node.
     Audit(usize, AuditFault),
     /// Flips bits of a synced byte in a file whose path contains this text. The driver draws the byte.
-    Rot(usize, String, Draw),
+    Rot(usize, String, SeededRng),
     /// Deletes all files on a disk.
     Wipe(usize),
     /// Copies a disk and gives the copy a name.
@@ -81,14 +81,14 @@ pub enum Change {
     Kms {
         /// The KMS's number. Without it, the change applies to every KMS.
         number: Option<u8>,
-        mood: Mood,
+        mood: KmsFaultMode,
     },
     /// Replaces the seals in a node's configuration.
-    Configure(usize, Stanza),
+    Configure(usize, SealConfig),
     /// Makes a process reload its configuration.
     Reload(usize),
     /// Changes the behaviour of the services that hand out accounts. Only the simulator has them.
-    Services(accounts::Mood),
+    Services(accounts::ServiceFaultMode),
     /// Moves a node's wall clock. Only the simulator can do this.
     MoveClock {
         node: usize,
@@ -97,38 +97,40 @@ pub enum Change {
     },
 }
 
-impl fmt::Display for Change {
+impl fmt::Display for ClusterChange {
     /// Writes the change as the trace has it. `explain` reads this text.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let node = |node: &usize| format!("n{}", node + 1);
         match self {
-            Change::Crash(nodes) => write!(f, "crash {}", names_of(nodes)),
-            Change::PowerCut(nodes) => write!(f, "power-cut {}", names_of(nodes)),
-            Change::Start(it) => write!(f, "start {}", node(it)),
-            Change::Pause(nodes) => write!(f, "pause {}", names_of(nodes)),
-            Change::Resume(nodes) => write!(f, "resume {}", names_of(nodes)),
-            Change::Cut { from, to } => write!(f, "cut {} -> {}", names_of(from), names_of(to)),
-            Change::HealLinks => f.write_str("heal links"),
-            Change::Routes(routes) => write!(f, "routes {routes}"),
-            Change::Degrade { nodes, loss_millionths, latency_max } => {
-                write!(f, "degrade {} loss={loss_millionths} latency={latency_max:?}", names_of(nodes))
+            ClusterChange::Crash(nodes) => write!(f, "crash {}", format_node_names(nodes)),
+            ClusterChange::PowerCut(nodes) => write!(f, "power-cut {}", format_node_names(nodes)),
+            ClusterChange::Start(it) => write!(f, "start {}", node(it)),
+            ClusterChange::Pause(nodes) => write!(f, "pause {}", format_node_names(nodes)),
+            ClusterChange::Resume(nodes) => write!(f, "resume {}", format_node_names(nodes)),
+            ClusterChange::Cut { from, to } => {
+                write!(f, "cut {} -> {}", format_node_names(from), format_node_names(to))
             }
-            Change::Disk(it, fault) => write!(f, "disk {} {fault:?}", node(it)),
-            Change::HealDisk(it) => write!(f, "disk {} Healed", node(it)),
-            Change::Audit(it, fault) => write!(f, "audit {} {fault:?}", node(it)),
-            Change::Rot(it, path, _) => write!(f, "rot {} {path}", node(it)),
-            Change::Wipe(it) => write!(f, "wipe {}", node(it)),
-            Change::Image(it, name) => write!(f, "image {} {name}", node(it)),
-            Change::RestoreImage(it, name) => write!(f, "restore-image {} {name}", node(it)),
-            Change::Readdress(it, generation) => write!(f, "readdress {} {generation}", node(it)),
-            Change::Upgrade(it) => write!(f, "upgrade {}", node(it)),
-            Change::Recover(it) => write!(f, "recover {}", node(it)),
-            Change::Kms { number: None, mood } => write!(f, "kms {mood:?}"),
-            Change::Kms { number: Some(number), mood } => write!(f, "kms-{number} {mood:?}"),
-            Change::Configure(it, stanza) => write!(f, "configure {} {stanza:?}", node(it)),
-            Change::Reload(it) => write!(f, "reload {}", node(it)),
-            Change::Services(mood) => write!(f, "services {mood:?}"),
-            Change::MoveClock { node: it, ns } => write!(f, "clock {} {}ms", node(it), ns / 1_000_000),
+            ClusterChange::HealLinks => f.write_str("heal links"),
+            ClusterChange::Routes(routes) => write!(f, "routes {routes}"),
+            ClusterChange::Degrade { nodes, loss_millionths, latency_max } => {
+                write!(f, "degrade {} loss={loss_millionths} latency={latency_max:?}", format_node_names(nodes))
+            }
+            ClusterChange::Disk(it, fault) => write!(f, "disk {} {fault:?}", node(it)),
+            ClusterChange::HealDisk(it) => write!(f, "disk {} Healed", node(it)),
+            ClusterChange::Audit(it, fault) => write!(f, "audit {} {fault:?}", node(it)),
+            ClusterChange::Rot(it, path, _) => write!(f, "rot {} {path}", node(it)),
+            ClusterChange::Wipe(it) => write!(f, "wipe {}", node(it)),
+            ClusterChange::Image(it, name) => write!(f, "image {} {name}", node(it)),
+            ClusterChange::RestoreImage(it, name) => write!(f, "restore-image {} {name}", node(it)),
+            ClusterChange::Readdress(it, generation) => write!(f, "readdress {} {generation}", node(it)),
+            ClusterChange::Upgrade(it) => write!(f, "upgrade {}", node(it)),
+            ClusterChange::Recover(it) => write!(f, "recover {}", node(it)),
+            ClusterChange::Kms { number: None, mood } => write!(f, "kms {mood:?}"),
+            ClusterChange::Kms { number: Some(number), mood } => write!(f, "kms-{number} {mood:?}"),
+            ClusterChange::Configure(it, stanza) => write!(f, "configure {} {stanza:?}", node(it)),
+            ClusterChange::Reload(it) => write!(f, "reload {}", node(it)),
+            ClusterChange::Services(mood) => write!(f, "services {mood:?}"),
+            ClusterChange::MoveClock { node: it, ns } => write!(f, "clock {} {}ms", node(it), ns / 1_000_000),
         }
     }
 }
@@ -142,21 +144,21 @@ pub trait Cluster: Send + Sync + 'static {
     fn size(&self) -> usize;
 
     /// Returns the number of nodes at each site.
-    fn sites(&self) -> Sites {
-        Sites::one(self.size())
+    fn sites(&self) -> SiteLayout {
+        SiteLayout::single(self.size())
     }
 
     /// Returns the log of events.
     fn trace(&self) -> &TraceLog;
 
     /// Returns a new client without connections.
-    fn http(&self) -> Http;
+    fn new_client(&self) -> HttpClient;
 
     /// Returns the present address of a node.
     fn address(&self, node: usize) -> IpAddr;
 
     /// Returns the state of a node's process.
-    fn status(&self, node: usize) -> Status;
+    fn status(&self, node: usize) -> ProcessStatus;
 
     /// Whether the process is suspended.
     fn is_paused(&self, node: usize) -> bool;
@@ -170,10 +172,10 @@ pub trait Cluster: Send + Sync + 'static {
     }
 
     /// Whether the node has logged since its last start that it does not take part in the cluster.
-    fn refuses(&self, node: usize) -> bool;
+    fn refuses_to_join(&self, node: usize) -> bool;
 
     /// Returns the folder for the nodes' automatic snapshots.
-    fn backups(&self) -> String {
+    fn snapshot_folder(&self) -> String {
         format!("{DATA}/backup")
     }
 
@@ -190,19 +192,19 @@ pub trait Cluster: Send + Sync + 'static {
     /// Makes a change and returns when it has taken effect.
     ///
     /// The error is a text. It means that the harness failed, not the server.
-    fn change(&self, change: Change) -> BoxFuture<'_, Result<(), String>>;
+    fn apply_change(&self, change: ClusterChange) -> BoxFuture<'_, Result<(), String>>;
 }
 
 /// The driver's access to a cluster. Clones share it.
 #[derive(Clone)]
-pub struct Hands {
+pub struct ClusterHandle {
     cluster: Arc<dyn Cluster>,
     primary: Arc<Mutex<Site>>,
 }
 
-impl Hands {
-    pub fn new(cluster: impl Cluster) -> Hands {
-        Hands { cluster: Arc::new(cluster), primary: Arc::new(Mutex::new(Site::Main)) }
+impl ClusterHandle {
+    pub fn new(cluster: impl Cluster) -> ClusterHandle {
+        ClusterHandle { cluster: Arc::new(cluster), primary: Arc::new(Mutex::new(Site::Main)) }
     }
 
     /// Returns the site of the clients: the one that the operator made the primary last.
@@ -216,29 +218,29 @@ impl Hands {
     }
 
     /// Draws a node of a site for a client's call.
-    pub fn draw_node(&self, site: Site, draw: &Draw) -> usize {
+    pub fn draw_node(&self, site: Site, draw: &SeededRng) -> usize {
         let nodes = self.sites().nodes(site);
         nodes.start + draw.index(nodes.len())
     }
 
     /// Notes a change in the trace and makes it. An error is a violation of the class *harness*.
-    pub async fn change(&self, change: Change) -> Result<(), Violation> {
-        self.note(format_args!("{change}"));
-        self.cluster.change(change).await.map_err(Violation::harness)
+    pub async fn apply_change(&self, change: ClusterChange) -> Result<(), Violation> {
+        self.trace_event(format_args!("{change}"));
+        self.cluster.apply_change(change).await.map_err(Violation::harness)
     }
 
     /// Adds an event of the world to the trace.
-    pub fn note(&self, text: fmt::Arguments<'_>) {
+    pub fn trace_event(&self, text: fmt::Arguments<'_>) {
         self.trace().event("world", "world", text);
     }
 
     /// Returns the nodes whose process runs and is not suspended.
-    pub fn live(&self) -> Vec<usize> {
-        (0..self.size()).filter(|node| self.status(*node) == Status::Running && !self.is_paused(*node)).collect()
+    pub fn live_nodes(&self) -> Vec<usize> {
+        (0..self.size()).filter(|node| self.status(*node) == ProcessStatus::Running && !self.is_paused(*node)).collect()
     }
 }
 
-impl std::ops::Deref for Hands {
+impl std::ops::Deref for ClusterHandle {
     type Target = dyn Cluster;
 
     fn deref(&self) -> &(dyn Cluster + 'static) {
@@ -247,6 +249,6 @@ impl std::ops::Deref for Hands {
 }
 
 /// Returns the names of nodes as the trace has them.
-pub fn names_of(nodes: &[usize]) -> String {
-    nodes.iter().map(|node| name_of(*node)).collect::<Vec<_>>().join(",")
+pub fn format_node_names(nodes: &[usize]) -> String {
+    nodes.iter().map(|node| node_name(*node)).collect::<Vec<_>>().join(",")
 }

@@ -37,15 +37,15 @@ impl Deployment {
             variables.insert("VAULT_CLUSTER_ADDR".into(), "https://node.invalid:8201".into());
             config::load_with_interfaces(&runtime.disk, &paths, &variables, &interfaces).await
         });
-        config.map(|config| Deployment::of(&config)).map_err(|error| format!("--from-config: {error}"))
+        config.map(|config| Deployment::from_config(&config)).map_err(|error| format!("--from-config: {error}"))
     }
 
-    fn of(config: &Config) -> Deployment {
+    fn from_config(config: &Config) -> Deployment {
         let performance_multiplier = config.storage.performance_multiplier;
         let mut deployment = Deployment { performance_multiplier, ..Deployment::default() };
         deployment.count_nodes(config);
-        deployment.take_seals(config);
-        deployment.take_audit_devices(config);
+        deployment.read_seals(config);
+        deployment.read_audit_devices(config);
         deployment
     }
 
@@ -74,7 +74,7 @@ impl Deployment {
         self.nodes = nodes.min(NODES_MAX);
     }
 
-    fn take_seals(&mut self, config: &Config) {
+    fn read_seals(&mut self, config: &Config) {
         let mut used = 0;
         for seal in config.seals.iter().filter(|seal| seal.kind != SealKind::Shamir) {
             let kind = seal.kind.name();
@@ -93,7 +93,7 @@ impl Deployment {
         self.kms = [None, Some("first"), Some("both")][used];
     }
 
-    fn take_audit_devices(&mut self, config: &Config) {
+    fn read_audit_devices(&mut self, config: &Config) {
         for device in &config.audit {
             let is_synced = matches!(device.options.text("sync"), Some("data" | "true"));
             let simulated = match device.kind {

@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-use crate::outcome::Class;
+use crate::outcome::ViolationClass;
 
 /// Runs `arguments` (a `run` command line) in two child processes at the same time, and stops at the first line that
 /// differs. Returns the exit code.
@@ -11,7 +11,7 @@ pub fn verify(arguments: &[String]) -> i32 {
     let children = (spawn(arguments), spawn(arguments));
     let (Ok((mut left, left_out)), Ok((mut right, right_out))) = children else {
         eprintln!("error: cannot start the simulator again");
-        return Class::Harness as i32;
+        return ViolationClass::Harness as i32;
     };
     let mut left_lines = left_out.lines().map_while(Result::ok);
     let mut right_lines = right_out.lines().map_while(Result::ok);
@@ -29,7 +29,7 @@ pub fn verify(arguments: &[String]) -> i32 {
                 println!("first:  {}", a.as_deref().unwrap_or("(ended)"));
                 println!("second: {}", b.as_deref().unwrap_or("(ended)"));
                 println!("VIOLATION non-determinism line={line}");
-                return Class::NonDeterminism as i32;
+                return ViolationClass::NonDeterminism as i32;
             }
         }
     }
@@ -37,7 +37,7 @@ pub fn verify(arguments: &[String]) -> i32 {
     println!("{}", last[1]);
     if codes.0 != codes.1 {
         println!("VIOLATION non-determinism exit codes {} and {}", codes.0, codes.1);
-        return Class::NonDeterminism as i32;
+        return ViolationClass::NonDeterminism as i32;
     }
     println!("verified: {} identical lines", line - 1);
     codes.0
@@ -52,5 +52,5 @@ fn spawn(arguments: &[String]) -> std::io::Result<(Child, BufReader<ChildStdout>
 }
 
 fn exit_code(child: &mut Child) -> i32 {
-    child.wait().ok().and_then(|status| status.code()).unwrap_or(Class::Harness as i32)
+    child.wait().ok().and_then(|status| status.code()).unwrap_or(ViolationClass::Harness as i32)
 }

@@ -5,25 +5,25 @@ use std::collections::BTreeSet;
 use toml::{Table, Value};
 
 use crate::deployment::Deployment;
-use crate::incident_logs::{Entry, Said};
-use crate::scenario::write::{step, write};
+use crate::incident_logs::{LogEntry, LogEvent};
+use crate::scenario::write::{build_step, format_scenario};
 
 /// Returns a scenario with an example of each part.
-pub fn empty(name: &str) -> String {
-    write(&example(name, 3, 1))
+pub fn from_template(name: &str) -> String {
+    format_scenario(&example_scenario(name, 3, 1))
 }
 
 /// Returns a scenario that repeats an incident, as far as `entries` (of [`crate::incident_logs::read`]) show it.
-pub fn of_logs(name: &str, entries: &[Entry]) -> String {
-    write(&incident(name, entries))
+pub fn from_logs(name: &str, entries: &[LogEntry]) -> String {
+    format_scenario(&incident_scenario(name, entries))
 }
 
 /// Returns a scenario for an operator's cluster, with the steps of the incident in `entries`, or else with examples.
-pub fn of_deployment(name: &str, deployment: &Deployment, entries: Option<&[Entry]>) -> String {
+pub fn from_deployment(name: &str, deployment: &Deployment, entries: Option<&[LogEntry]>) -> String {
     let Deployment { nodes, performance_multiplier, kms, audit, notes } = deployment;
     let mut scenario = match entries {
-        Some(entries) => incident(name, entries),
-        None => example(name, *nodes, *performance_multiplier),
+        Some(entries) => incident_scenario(name, entries),
+        None => example_scenario(name, *nodes, *performance_multiplier),
     };
     // The logs may show nodes and audit devices that the configuration does not name.
     let logged_nodes = scenario.get("nodes").and_then(Value::as_integer).unwrap_or(1);
@@ -39,22 +39,23 @@ pub fn of_deployment(name: &str, deployment: &Deployment, entries: Option<&[Entr
     let comment = scenario.get("#").and_then(Value::as_str).unwrap_or_default();
     let comment = format!("{comment}\nThe cluster is drafted from a node's configuration.\n{}", notes.join("\n"));
     scenario.insert("#".into(), comment.into());
-    write(&scenario)
+    format_scenario(&scenario)
 }
 
-fn example(name: &str, nodes: usize, performance_multiplier: u32) -> Table {
-    let mut scenario = head(name, "Describe the fault and what the cluster must do", nodes);
+fn example_scenario(name: &str, nodes: usize, performance_multiplier: u32) -> Table {
+    let mut scenario = scenario_header(name, "Describe the fault and what the cluster must do", nodes);
     scenario.insert("#".into(), SCHEMA.into());
     let within = format!("{}s", 8 * performance_multiplier);
-    let progress = ("What must work during the fault", step("progress", &[("who", "other:dead"), ("within", &within)]));
+    let progress =
+        ("What must work during the fault", build_step("progress", &[("who", "other:dead"), ("within", &within)]));
     let steps = [
-        Some(("The state before the fault", step("wait", &[("for", "500ms..2s")]))),
-        Some(("The fault", step("crash", &[("who", "leader"), ("as", "dead")]))),
+        Some(("The state before the fault", build_step("wait", &[("for", "500ms..2s")]))),
+        Some(("The fault", build_step("crash", &[("who", "leader"), ("as", "dead")]))),
         // Fewer nodes have no majority without the leader.
         (nodes >= 3).then_some(progress),
         Some((
             "After the last step all faults end, and the cluster must serve again",
-            step("start", &[("who", "dead")]),
+            build_step("start", &[("who", "dead")]),
         )),
     ];
     let steps = steps.into_iter().flatten().map(|(why, step)| with_comment(step, why).into());
@@ -62,13 +63,14 @@ fn example(name: &str, nodes: usize, performance_multiplier: u32) -> Table {
     scenario
 }
 
-fn incident(name: &str, entries: &[Entry]) -> Table {
+fn incident_scenario(name: &str, entries: &[LogEntry]) -> Table {
     let nodes: BTreeSet<&str> = entries.iter().map(|entry| entry.node.as_str()).collect();
-    let mut draft = Draft { entries, ..Draft::default() };
+    let mut draft = ScenarioDraft { entries, ..ScenarioDraft::default() };
     for at in 0..entries.len() {
-        draft.take(at);
+        draft.add_log_entry(at);
     }
-    let mut scenario = head(name, "Drafted from logs: describe what the cluster must do", nodes.len().clamp(1, 9));
+    let mut scenario =
+        scenario_header(name, "Drafted from logs: describe what the cluster must do", nodes.len().clamp(1, 9));
     let listed: Vec<&str> = nodes.iter().copied().collect();
     let comment = format!(
         "{SCHEMA}\nDrafted from the logs of {}. A node is known here by the part that it played, as another one may lead in a\n\
@@ -82,14 +84,14 @@ fn incident(name: &str, entries: &[Entry]) -> Table {
     if !draft.audit.is_empty() {
         scenario.insert("audit".into(), Value::Array(draft.audit.iter().map(|kind| Value::from(*kind)).collect()));
     }
-    scenario.insert("step".into(), Value::Array(draft.timed()));
+    scenario.insert("step".into(), Value::Array(draft.into_steps()));
     scenario
 }
 
 #[derive(Default)]
-struct Draft<'a> {
-    entries: &'a [Entry],
-    steps: Vec<Planned<'a>>,
+struct ScenarioDraft<'a> {
+    entries: &'a [LogEntry],
+    steps: Vec<TimedStep<'a>>,
     /// The nodes whose process runs.
     running: BTreeSet<&'a str>,
     /// The nodes that a step has ended.
@@ -104,7 +106,7 @@ struct Draft<'a> {
 }
 
 /// A step with its time.
-struct Planned<'a> {
+struct TimedStep<'a> {
     /// Time of the step, in nanoseconds since 1970.
     at: i64,
     step: Table,
@@ -112,57 +114,59 @@ struct Planned<'a> {
     on: Option<(&'a str, bool)>,
 }
 
-impl<'a> Draft<'a> {
-    fn take(&mut self, at: usize) {
+impl<'a> ScenarioDraft<'a> {
+    fn add_log_entry(&mut self, at: usize) {
         let entries = self.entries;
         let entry = &entries[at];
         let node = entry.node.as_str();
-        match entry.said {
-            Said::Started => {
+        match entry.event {
+            LogEvent::Started => {
                 if !self.running.insert(node) {
-                    self.killed(node, entry.at - 2 * SECOND, "the log ends here without a stop");
+                    self.add_crash(node, entry.at - 2 * SECOND, "the log ends here without a stop");
                     self.running.insert(node);
                 }
                 if self.down.remove(node) {
-                    self.on(entry, entry.at, "start", &[]);
+                    self.add_node_step(entry, entry.at, "start", &[]);
                 }
             }
-            Said::Stopping => {
-                self.on(entry, entry.at, "crash", &[]);
+            LogEvent::Stopping => {
+                self.add_node_step(entry, entry.at, "crash", &[]);
                 self.running.remove(node);
                 self.down.insert(node);
             }
-            Said::Active => {
+            LogEvent::Active => {
                 // The log of the previous leader does not show when its leadership ended.
                 if let Some(before) = self.active.filter(|before| *before != node)
                     && self.is_silent(before, at)
                 {
                     let why = "another node leads now, and this node logs nothing more";
-                    self.killed(before, entry.at - 3 * SECOND / 2, why);
+                    self.add_crash(before, entry.at - 3 * SECOND / 2, why);
                 }
                 self.active = Some(node);
                 self.begun.get_or_insert(entry.at);
             }
-            Said::NotActive => {
-                if !self.has_reason(node, entry.at) {
-                    self.on(entry, entry.at - 2 * SECOND, "isolate", &[]);
-                    self.plan(entry.at + 5 * SECOND, step("heal-links", &[]), None);
+            LogEvent::NotActive => {
+                if !self.has_step_down_reason(node, entry.at) {
+                    self.add_node_step(entry, entry.at - 2 * SECOND, "isolate", &[]);
+                    self.push_step(entry.at + 5 * SECOND, build_step("heal-links", &[]), None);
                 }
                 self.active = self.active.filter(|active| *active != node);
             }
-            Said::HandsOver if !self.has_reason(node, entry.at) => self.plan(entry.at, noted("step-down", entry), None),
-            Said::AuditFails => {
+            LogEvent::HandsOver if !self.has_step_down_reason(node, entry.at) => {
+                self.push_step(entry.at, step_from_entry("step-down", entry), None)
+            }
+            LogEvent::AuditFails => {
                 let full = entry.text.to_lowercase().contains("space");
                 self.audit.insert(if full { "file" } else { "socket" });
-                self.breaks(entry, if full { "full-audit-disk" } else { "deaf-collector" }, &[]);
+                self.add_fault(entry, if full { "full-audit-disk" } else { "deaf-collector" }, &[]);
             }
-            Said::AuditWorks => self.heals(entry, "heal-audit", &["full-audit-disk", "deaf-collector"]),
-            Said::DiskFull => self.breaks(entry, "full-disk", &[]),
-            Said::DiskFails => {
+            LogEvent::AuditWorks => self.add_heal(entry, "heal-audit", &["full-audit-disk", "deaf-collector"]),
+            LogEvent::DiskFull => self.add_fault(entry, "full-disk", &[]),
+            LogEvent::DiskFails => {
                 let calls = ["sync", "read"].into_iter().find(|call| entry.text.contains(call)).unwrap_or("write");
-                self.breaks(entry, "failing-disk", &[("calls", calls)]);
+                self.add_fault(entry, "failing-disk", &[("calls", calls)]);
             }
-            Said::KmsFails => {
+            LogEvent::KmsFails => {
                 self.kms = true;
                 let text = entry.text.to_lowercase();
                 let mood = match () {
@@ -172,81 +176,89 @@ impl<'a> Draft<'a> {
                 };
                 if self.broken.iter().all(|(who, _)| *who != KMS) {
                     self.broken.insert((KMS, mood));
-                    self.plan(entry.at, noted(mood, entry), None);
+                    self.push_step(entry.at, step_from_entry(mood, entry), None);
                 }
             }
-            Said::KmsWorks | Said::Unsealed => {
+            LogEvent::KmsWorks | LogEvent::Unsealed => {
                 let before = self.broken.len();
                 self.broken.retain(|(who, _)| *who != KMS);
                 if self.broken.len() < before {
-                    self.plan(entry.at - SECOND, noted("kms-up", entry), None);
+                    self.push_step(entry.at - SECOND, step_from_entry("kms-up", entry), None);
                 }
                 if self.broken.remove(&(CLUSTER, "seal")) {
-                    self.plan(entry.at, step("unseal", &[("who", "all")]), None);
+                    self.push_step(entry.at, build_step("unseal", &[("who", "all")]), None);
                 }
             }
-            Said::Sealed if self.broken.insert((CLUSTER, "seal")) => self.plan(entry.at, noted("seal", entry), None),
+            LogEvent::Sealed if self.broken.insert((CLUSTER, "seal")) => {
+                self.push_step(entry.at, step_from_entry("seal", entry), None)
+            }
             _ => {}
         }
     }
 
     /// Whether a node logs nothing from this entry until its next start.
     fn is_silent(&self, node: &str, from: usize) -> bool {
-        let next = self.entries[from..].iter().find(|entry| entry.node == node && entry.said != Said::Warned);
-        self.running.contains(node) && next.is_none_or(|entry| entry.said == Said::Started)
+        let next = self.entries[from..].iter().find(|entry| entry.node == node && entry.event != LogEvent::Warned);
+        self.running.contains(node) && next.is_none_or(|entry| entry.event == LogEvent::Started)
     }
 
     /// Whether the log has the reason why a node gave up leadership.
-    fn has_reason(&self, node: &str, at: i64) -> bool {
-        let reasons =
-            [Said::AuditFails, Said::DiskFull, Said::DiskFails, Said::Stopping, Said::HandsOver, Said::Sealed];
-        let near = |entry: &&Entry| entry.at < at && at - entry.at < 15 * SECOND && entry.node == node;
-        self.entries.iter().filter(near).any(|entry| reasons.contains(&entry.said))
+    fn has_step_down_reason(&self, node: &str, at: i64) -> bool {
+        let reasons = [
+            LogEvent::AuditFails,
+            LogEvent::DiskFull,
+            LogEvent::DiskFails,
+            LogEvent::Stopping,
+            LogEvent::HandsOver,
+            LogEvent::Sealed,
+        ];
+        let near = |entry: &&LogEntry| entry.at < at && at - entry.at < 15 * SECOND && entry.node == node;
+        self.entries.iter().filter(near).any(|entry| reasons.contains(&entry.event))
     }
 
-    fn killed(&mut self, node: &'a str, at: i64, why: &str) {
+    fn add_crash(&mut self, node: &'a str, at: i64, why: &str) {
         let at = at.max(self.begun.unwrap_or(at));
-        let step = with_comment(step("crash", &[]), &format!("{node}: {why}"));
-        self.plan(at, step, Some(node));
+        let step = with_comment(build_step("crash", &[]), &format!("{node}: {why}"));
+        self.push_step(at, step, Some(node));
         self.running.remove(node);
         self.down.insert(node);
         self.active = self.active.filter(|active| *active != node);
     }
 
-    fn breaks(&mut self, entry: &'a Entry, kind: &'static str, keys: &[(&str, &str)]) {
+    fn add_fault(&mut self, entry: &'a LogEntry, kind: &'static str, keys: &[(&str, &str)]) {
         if self.broken.insert((entry.node.as_str(), kind)) {
-            self.on(entry, entry.at, kind, keys);
+            self.add_node_step(entry, entry.at, kind, keys);
         }
     }
 
-    fn heals(&mut self, entry: &'a Entry, kind: &str, broken: &[&'static str]) {
+    fn add_heal(&mut self, entry: &'a LogEntry, kind: &str, broken: &[&'static str]) {
         let healed = broken.iter().filter(|kind| self.broken.remove(&(entry.node.as_str(), **kind))).count();
         if healed > 0 {
-            self.on(entry, entry.at, kind, &[]);
+            self.add_node_step(entry, entry.at, kind, &[]);
         }
     }
 
-    fn on(&mut self, entry: &'a Entry, at: i64, kind: &str, keys: &[(&str, &str)]) {
-        let step = with_comment(step(kind, keys), &format!("{}: {}", entry.node, entry.text));
-        self.plan(at, step, Some(&entry.node));
+    fn add_node_step(&mut self, entry: &'a LogEntry, at: i64, kind: &str, keys: &[(&str, &str)]) {
+        let step = with_comment(build_step(kind, keys), &format!("{}: {}", entry.node, entry.text));
+        self.push_step(at, step, Some(&entry.node));
     }
 
-    fn plan(&mut self, at: i64, step: Table, node: Option<&'a str>) {
+    fn push_step(&mut self, at: i64, step: Table, node: Option<&'a str>) {
         let on = node.map(|node| (node, self.active == Some(node)));
-        self.steps.push(Planned { at, step, on });
+        self.steps.push(TimedStep { at, step, on });
     }
 
     /// Returns the steps in their order, with `wait` steps between them. Long idle times are shortened. The first step
     /// for a node names its role; later steps use the name that this step binds.
-    fn timed(mut self) -> Vec<Value> {
+    fn into_steps(mut self) -> Vec<Value> {
         self.steps.sort_by_key(|planned| planned.at);
         let mut last = self.begun.unwrap_or(0);
         let (mut steps, mut bound) = (Vec::new(), Vec::new());
-        for Planned { at, mut step, on } in self.steps {
+        for TimedStep { at, mut step, on } in self.steps {
             let ms = ((at - last) / 1_000_000).clamp(0, IDLE_MS);
             if ms > 50 {
                 let span = format!("{}ms..{}ms", ms * 9 / 10, ms * 11 / 10);
-                steps.push(crate::scenario::write::step("wait", &[("for", &span)]).into());
+                steps.push(crate::scenario::write::build_step("wait", &[("for", &span)]).into());
             }
             last = at.max(last);
             if let Some((node, was_active)) = on {
@@ -269,7 +281,7 @@ impl<'a> Draft<'a> {
     }
 }
 
-fn head(name: &str, about: &str, nodes: usize) -> Table {
+fn scenario_header(name: &str, about: &str, nodes: usize) -> Table {
     let mut scenario = Table::new();
     scenario.insert("name".into(), name.into());
     scenario.insert("about".into(), about.into());
@@ -277,8 +289,8 @@ fn head(name: &str, about: &str, nodes: usize) -> Table {
     scenario
 }
 
-fn noted(kind: &str, entry: &Entry) -> Table {
-    with_comment(step(kind, &[]), &format!("{}: {}", entry.node, entry.text))
+fn step_from_entry(kind: &str, entry: &LogEntry) -> Table {
+    with_comment(build_step(kind, &[]), &format!("{}: {}", entry.node, entry.text))
 }
 
 fn with_comment(mut step: Table, comment: &str) -> Table {
@@ -299,15 +311,15 @@ const SCHEMA: &str = ":schema schema.json";
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scenario::{Action, AuditFault, Who, parse};
+    use crate::scenario::{Action, AuditFault, NodeSelector, parse};
 
-    fn entry(seconds: i64, node: &str, said: Said) -> Entry {
-        Entry { at: seconds * SECOND, node: node.into(), said, text: "No space left".into() }
+    fn entry(seconds: i64, node: &str, said: LogEvent) -> LogEntry {
+        LogEntry { at: seconds * SECOND, node: node.into(), event: said, text: "No space left".into() }
     }
 
     #[test]
     fn an_empty_draft_is_a_valid_scenario() {
-        let scenario = parse("x.toml", &empty("x")).unwrap();
+        let scenario = parse("x.toml", &from_template("x")).unwrap();
         assert_eq!(scenario.steps.len(), 4);
     }
 
@@ -315,31 +327,32 @@ mod tests {
     fn logs_add_to_the_configuration() {
         let (kms, audit) = (Some("both"), vec!["socket"]);
         let deployment = Deployment { nodes: 1, performance_multiplier: 5, kms, audit, notes: Vec::new() };
-        let entries = [entry(0, "a", Said::Started), entry(1, "b", Said::Active), entry(8, "b", Said::AuditFails)];
-        let scenario = parse("x.toml", &of_deployment("x", &deployment, Some(&entries))).unwrap();
+        let entries =
+            [entry(0, "a", LogEvent::Started), entry(1, "b", LogEvent::Active), entry(8, "b", LogEvent::AuditFails)];
+        let scenario = parse("x.toml", &from_deployment("x", &deployment, Some(&entries))).unwrap();
         assert_eq!((scenario.nodes, scenario.performance_multiplier), (2, 5));
         assert_eq!(scenario.audit, ["socket", "file"]);
-        assert_eq!(scenario.kms, Some(crate::world::kms::Stanza::Both));
+        assert_eq!(scenario.kms, Some(crate::world::kms::SealConfig::Both));
     }
 
     #[test]
     fn a_leader_that_stops_logging_was_killed() {
         let entries = [
-            entry(0, "a", Said::Started),
-            entry(0, "b", Said::Started),
-            entry(0, "c", Said::Started),
-            entry(2, "b", Said::Active),
-            entry(8, "b", Said::AuditFails),
-            entry(12, "a", Said::Active),
-            entry(20, "b", Said::Started),
-            entry(21, "b", Said::Unsealed),
+            entry(0, "a", LogEvent::Started),
+            entry(0, "b", LogEvent::Started),
+            entry(0, "c", LogEvent::Started),
+            entry(2, "b", LogEvent::Active),
+            entry(8, "b", LogEvent::AuditFails),
+            entry(12, "a", LogEvent::Active),
+            entry(20, "b", LogEvent::Started),
+            entry(21, "b", LogEvent::Unsealed),
         ];
-        let text = of_logs("incident", &entries);
+        let text = from_logs("incident", &entries);
         let scenario = parse("incident.toml", &text).unwrap_or_else(|error| panic!("{error}\n{text}"));
         assert_eq!((scenario.nodes, scenario.audit.as_slice()), (3, ["file".to_string()].as_slice()));
         let steps: Vec<&Action> = scenario.steps.iter().map(|step| &step.action).collect();
-        let was_b = Who::Bound("was-b".into());
-        assert!(matches!(steps[1], Action::Audit { who: Who::Leader, fault: AuditFault::FullDisk }), "{text}");
+        let was_b = NodeSelector::Bound("was-b".into());
+        assert!(matches!(steps[1], Action::Audit { who: NodeSelector::Leader, fault: AuditFault::FullDisk }), "{text}");
         assert!(matches!(steps[3], Action::Crash(who) if *who == was_b), "{text}");
         assert!(matches!(steps[5], Action::Start { who, sealed: false } if *who == was_b), "{text}");
     }

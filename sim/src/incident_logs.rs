@@ -7,19 +7,19 @@ use serde_json::Value;
 
 /// A line of a node's log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub struct LogEntry {
     /// Wall clock in nanoseconds since 1970.
     pub at: i64,
     /// Name of the node, which is the name of its file.
     pub node: String,
-    pub said: Said,
+    pub event: LogEvent,
     /// The line without its time.
     pub text: String,
 }
 
 /// Meaning of a log line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Said {
+pub enum LogEvent {
     /// The process started.
     Started,
     /// The process was asked to stop.
@@ -53,32 +53,32 @@ pub enum Said {
 
 /// Texts to search for in a line; the first match counts. `vault is sealed` needs a reason, because a new cluster is
 /// sealed without an incident.
-const MEANINGS: &[(&str, Said)] = &[
-    ("server started!", Said::Started),
-    ("shutdown triggered", Said::Stopping),
-    ("this node is active", Said::Active),
-    ("this node is no longer active", Said::NotActive),
-    ("handing leadership over", Said::HandsOver),
-    ("vault is unsealed", Said::Unsealed),
-    ("vault is sealed: why=", Said::Sealed),
-    ("an audit device does not accept entries", Said::AuditFails),
-    ("the audit device accepts entries again", Said::AuditWorks),
-    ("the KMS will be asked again", Said::KmsFails),
-    ("the next unseal by this KMS would fail", Said::KmsFails),
-    ("seal: works again", Said::KmsWorks),
-    ("no disk space", Said::DiskFull),
+const MEANINGS: &[(&str, LogEvent)] = &[
+    ("server started!", LogEvent::Started),
+    ("shutdown triggered", LogEvent::Stopping),
+    ("this node is active", LogEvent::Active),
+    ("this node is no longer active", LogEvent::NotActive),
+    ("handing leadership over", LogEvent::HandsOver),
+    ("vault is unsealed", LogEvent::Unsealed),
+    ("vault is sealed: why=", LogEvent::Sealed),
+    ("an audit device does not accept entries", LogEvent::AuditFails),
+    ("the audit device accepts entries again", LogEvent::AuditWorks),
+    ("the KMS will be asked again", LogEvent::KmsFails),
+    ("the next unseal by this KMS would fail", LogEvent::KmsFails),
+    ("seal: works again", LogEvent::KmsWorks),
+    ("no disk space", LogEvent::DiskFull),
     // Texts of release d7c4f37 and older.
-    ("no space for a snapshot", Said::DiskFull),
-    ("waits for space to be installed", Said::DiskFull),
-    ("an archive is restored", Said::Restored),
-    ("log is faulted", Said::DiskFails),
-    ("state is faulted", Said::DiskFails),
-    ("restoring a snapshot", Said::Restored),
-    ("a task panicked", Said::Panicked),
+    ("no space for a snapshot", LogEvent::DiskFull),
+    ("waits for space to be installed", LogEvent::DiskFull),
+    ("an archive is restored", LogEvent::Restored),
+    ("log is faulted", LogEvent::DiskFails),
+    ("state is faulted", LogEvent::DiskFails),
+    ("restoring a snapshot", LogEvent::Restored),
+    ("a task panicked", LogEvent::Panicked),
 ];
 
 /// Reads the logs in `folder` in the order of time. Fails if the folder cannot be read, or has no log of this server.
-pub fn read(folder: &Path) -> Result<Vec<Entry>, String> {
+pub fn read(folder: &Path) -> Result<Vec<LogEntry>, String> {
     let failed = |path: &Path, error: std::io::Error| format!("{}: {error}", path.display());
     let listed = std::fs::read_dir(folder).map_err(|error| failed(folder, error))?;
     let mut files: Vec<PathBuf> =
@@ -88,9 +88,9 @@ pub fn read(folder: &Path) -> Result<Vec<Entry>, String> {
     for path in files {
         let node = path.file_stem().map(|stem| stem.to_string_lossy().into_owned()).unwrap_or_default();
         let bytes = std::fs::read(&path).map_err(|error| failed(&path, error))?;
-        let of_node = of_one(&node, &String::from_utf8_lossy(&bytes));
+        let of_node = parse_node_log(&node, &String::from_utf8_lossy(&bytes));
         // The folder may have other files.
-        if of_node.iter().any(|entry| entry.said == Said::Started) {
+        if of_node.iter().any(|entry| entry.event == LogEvent::Started) {
             entries.extend(of_node);
         }
     }
@@ -105,30 +105,30 @@ pub fn read(folder: &Path) -> Result<Vec<Entry>, String> {
 }
 
 /// Returns the entries of one node's log, in the order of the file.
-pub fn of_one(node: &str, text: &str) -> Vec<Entry> {
-    let lines: Vec<(Option<i64>, String, bool)> = text.lines().map(line).collect();
+pub fn parse_node_log(node: &str, text: &str) -> Vec<LogEntry> {
+    let lines: Vec<(Option<i64>, String, bool)> = text.lines().map(parse_line).collect();
     let mut entries = Vec::new();
     let mut last = None;
     for (at, (stamp, text, warns)) in lines.iter().enumerate() {
         last = stamp.or(last);
         let meaning = MEANINGS.iter().find(|(words, _)| text.contains(words)).map(|(_, said)| *said);
-        let Some(said) = meaning.or_else(|| warns.then_some(Said::Warned)) else { continue };
+        let Some(said) = meaning.or_else(|| warns.then_some(LogEvent::Warned)) else { continue };
         // Lines of standard output have no time. They get the time of a neighbouring line.
         let next = || lines[at..].iter().find_map(|(stamp, ..)| *stamp);
         let Some(time) = stamp.or(last).or_else(next) else { continue };
-        entries.push(Entry { at: time, node: node.to_string(), said, text: text.clone() });
+        entries.push(LogEntry { at: time, node: node.to_string(), event: said, text: text.clone() });
     }
     entries
 }
 
 /// Returns the time of a line, its text without the time, and whether it is a warning or an error.
-fn line(line: &str) -> (Option<i64>, String, bool) {
+fn parse_line(line: &str) -> (Option<i64>, String, bool) {
     if let Ok(Value::Object(fields)) = serde_json::from_str::<Value>(line) {
         let text = |key: &str| fields.get(key).and_then(Value::as_str).unwrap_or_default();
         let others = fields.iter().filter(|(key, _)| !key.starts_with('@'));
         let others: String = others.map(|(key, value)| format!(" {key}={value}")).collect();
         let warns = matches!(text("@level"), "warn" | "error");
-        return (stamp(text("@timestamp")), format!("{}:{others}", text("@message")), warns);
+        return (parse_timestamp(text("@timestamp")), format!("{}:{others}", text("@message")), warns);
     }
     // journalctl and other programs put their own words in front of the line.
     let words = line.split(' ').scan(0, |at, word| {
@@ -136,7 +136,7 @@ fn line(line: &str) -> (Option<i64>, String, bool) {
         *at += word.len() + 1;
         Some((begin, word))
     });
-    let found = words.take(8).find_map(|(begin, word)| Some((stamp(word)?, begin + word.len())));
+    let found = words.take(8).find_map(|(begin, word)| Some((parse_timestamp(word)?, begin + word.len())));
     let (time, text) = match found {
         Some((time, end)) => (Some(time), line.get(end..).unwrap_or_default()),
         None => (None, line),
@@ -144,7 +144,7 @@ fn line(line: &str) -> (Option<i64>, String, bool) {
     (time, text.trim().to_string(), text.contains("[WARN]") || text.contains("[ERROR]"))
 }
 
-fn stamp(text: &str) -> Option<i64> {
+fn parse_timestamp(text: &str) -> Option<i64> {
     let time: jiff::Timestamp = text.parse().ok()?;
     i64::try_from(time.as_nanosecond()).ok()
 }
@@ -161,9 +161,9 @@ mod tests {
                     {\"@level\":\"error\",\"@message\":\"an audit device does not accept entries: No space left\",\
                     \"@module\":\"audit\",\"@timestamp\":\"2026-03-23T10:15:32.000000Z\",\"device\":\"file/\"}\n\
                     2026-03-23T10:15:33.000Z [DEBUG] core: nothing of interest\n";
-        let entries = of_one("n1", text);
-        let said: Vec<Said> = entries.iter().map(|entry| entry.said).collect();
-        assert_eq!(said, [Said::Warned, Said::Started, Said::Active, Said::AuditFails]);
+        let entries = parse_node_log("n1", text);
+        let said: Vec<LogEvent> = entries.iter().map(|entry| entry.event).collect();
+        assert_eq!(said, [LogEvent::Warned, LogEvent::Started, LogEvent::Active, LogEvent::AuditFails]);
         assert_eq!(entries[1].at, entries[0].at);
         assert_eq!(entries[3].at - entries[2].at, 1_000_000_000);
         assert!(entries[3].text.contains("No space left") && entries[3].text.contains("device=\"file/\""));

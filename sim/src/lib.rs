@@ -36,19 +36,17 @@ compile_error!("the simulator needs RUSTFLAGS=\"--cfg tokio_unstable\": without 
 
 pub mod check;
 pub mod child_process;
-pub mod rng;
+pub mod determinism;
 pub mod limits;
 pub mod outcome;
 pub mod program;
+pub mod rng;
 pub mod sites;
 pub mod sweep;
 pub mod trace;
-pub mod determinism;
 pub mod workload;
 
 // These modules need the whole server, which does not run under madsim. `interleave/` is the program for madsim.
-#[cfg(not(madsim))]
-pub mod failure_case;
 #[cfg(not(madsim))]
 pub mod cluster;
 #[cfg(not(madsim))]
@@ -62,15 +60,17 @@ pub mod driver;
 #[cfg(not(madsim))]
 pub mod explain;
 #[cfg(not(madsim))]
+pub mod failure_case;
+#[cfg(not(madsim))]
 pub mod fault;
 #[cfg(not(madsim))]
 pub mod incident_logs;
 #[cfg(not(madsim))]
 pub mod run;
 #[cfg(not(madsim))]
-pub mod server_log;
-#[cfg(not(madsim))]
 pub mod scenario;
+#[cfg(not(madsim))]
+pub mod server_log;
 #[cfg(not(madsim))]
 pub mod shrink;
 #[cfg(not(madsim))]

@@ -5,16 +5,16 @@ use std::time::Duration;
 
 use holdfast::limits::Limits;
 
-use crate::rng::Draw;
+use crate::rng::SeededRng;
 
 /// Returns the limits of the node with this name. They stay the same when the node restarts.
-pub fn draw(seed: u64, node: &str) -> &'static Limits {
+pub fn draw_limits(seed: u64, node: &str) -> &'static Limits {
     let usual = Limits::PRODUCTION;
     // `apply` must do the same on all nodes.
-    let shared = Draw::new(seed, "limits");
-    let own = Draw::new(seed, &format!("limits {node}"));
-    let sites = Draw::new(seed, &format!("limits of replication {node}"));
-    let (few, bytes) = (|usual| few(&own, usual), |usual| bytes(&own, usual));
+    let shared = SeededRng::new(seed, "limits");
+    let own = SeededRng::new(seed, &format!("limits {node}"));
+    let sites = SeededRng::new(seed, &format!("limits of replication {node}"));
+    let (few, bytes) = (|usual| draw_count(&own, usual), |usual| draw_size(&own, usual));
     Box::leak(Box::new(Limits {
         scan_page: few(usual.scan_page),
         list_page: few(usual.list_page),
@@ -44,8 +44,8 @@ pub fn draw(seed: u64, node: &str) -> &'static Limits {
         upgrade_page_bytes: bytes(usual.upgrade_page_bytes),
         key_uses: if own.one_in(3) { usual.key_uses } else { 20 + own.below(500) },
         audit_batch_bytes: bytes(usual.audit_batch_bytes),
-        deleted_keys: self::few(&shared, usual.deleted_keys as usize) as u32,
-        deleted_bytes: self::bytes(&shared, usual.deleted_bytes),
+        deleted_keys: self::draw_count(&shared, usual.deleted_keys as usize) as u32,
+        deleted_bytes: self::draw_size(&shared, usual.deleted_bytes),
         // A member with a slow disk must apply entries faster than clients write.
         commit_entries: usual.commit_entries,
         commit_bytes: usual.commit_bytes,
@@ -60,10 +60,10 @@ pub fn draw(seed: u64, node: &str) -> &'static Limits {
         appends_in_flight: usual.appends_in_flight,
         snapshot_chunk: usual.snapshot_chunk,
         // A secondary behind a slow line must copy faster than clients write.
-        replication_answer_bytes: self::bytes(&sites, usual.replication_answer_bytes).max(4096),
-        replication_range_bytes: self::bytes(&sites, usual.replication_range_bytes).max(256),
-        replication_ranges_page: self::few(&sites, usual.replication_ranges_page),
-        replication_log_bytes: self::bytes(&sites, usual.replication_log_bytes as usize) as u64,
+        replication_answer_bytes: self::draw_size(&sites, usual.replication_answer_bytes).max(4096),
+        replication_range_bytes: self::draw_size(&sites, usual.replication_range_bytes).max(256),
+        replication_ranges_page: self::draw_count(&sites, usual.replication_ranges_page),
+        replication_log_bytes: self::draw_size(&sites, usual.replication_log_bytes as usize) as u64,
         snapshot_chunks_in_flight: usual.snapshot_chunks_in_flight,
         frame_bytes: usual.frame_bytes,
         lost_answers: if own.one_in(2) { 0 } else { 5 },
@@ -71,11 +71,11 @@ pub fn draw(seed: u64, node: &str) -> &'static Limits {
 }
 
 /// Returns a number from 1 to 5, or in one of three cases the usual number.
-fn few(draw: &Draw, usual: usize) -> usize {
+fn draw_count(draw: &SeededRng, usual: usize) -> usize {
     if draw.one_in(3) { usual } else { 1 + draw.index(5) }
 }
 
 /// Returns a size from 64 bytes to 8 KiB, or in one of three cases the usual size.
-fn bytes(draw: &Draw, usual: usize) -> usize {
+fn draw_size(draw: &SeededRng, usual: usize) -> usize {
     if draw.one_in(3) { usual } else { 64 << draw.below(8) }
 }

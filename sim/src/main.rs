@@ -9,16 +9,16 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Parser, Subcommand};
-use holdfast_sim::failure_case::{self, Case};
-use holdfast_sim::child_process::{self, COST, Ran};
+use holdfast_sim::child_process::{self, COST, RunResult};
 use holdfast_sim::deployment::Deployment;
-use holdfast_sim::explain::{Story, page, timeline};
-use holdfast_sim::outcome::Class;
-use holdfast_sim::server_log::LevelFilter;
+use holdfast_sim::explain::{Timeline, render_html, render_text};
+use holdfast_sim::failure_case::{self, FailureCase};
+use holdfast_sim::outcome::ViolationClass;
 use holdfast_sim::scenario::{self, ScenarioError, step_kinds};
+use holdfast_sim::server_log::LevelFilter;
 use holdfast_sim::swarm::SWARM;
-use holdfast_sim::sweep::{Marks, Shard, Sweep};
-use holdfast_sim::{draft, incident_logs, program, run, shrink, sweep, determinism};
+use holdfast_sim::sweep::{MarkCoverage, Shard, SweepConfig};
+use holdfast_sim::{determinism, draft, incident_logs, program, run, shrink, sweep};
 
 /// The server's allocator. It saves a fifth of a run's processor time.
 #[global_allocator]
@@ -38,7 +38,7 @@ enum Command {
     /// Run one scenario under one seed
     Run {
         #[command(flatten)]
-        what: What,
+        what: RunArgs,
         /// Write the event trace to this file (`-`: standard output)
         #[arg(long, value_name = "FILE")]
         trace: Option<String>,
@@ -87,7 +87,7 @@ enum Command {
         #[arg(long, default_value_t = 8)]
         seeds: u64,
         /// Number of runs at the same time
-        #[arg(long, default_value_t = jobs())]
+        #[arg(long, default_value_t = default_jobs())]
         jobs: usize,
         /// The folder for the smaller scenario and its run
         #[arg(long, value_name = "FOLDER", default_value = "shrunk")]
@@ -110,7 +110,7 @@ enum Command {
     /// Run one seed in two processes and print the first line that differs
     Verify {
         #[command(flatten)]
-        what: What,
+        what: RunArgs,
     },
     /// Print the JSON Schema of scenarios
     Schema,
@@ -130,7 +130,7 @@ struct SweepArguments {
     #[arg(long = "for", value_name = "TIME")]
     lasts: Option<String>,
     /// Number of processes at the same time
-    #[arg(long, default_value_t = jobs())]
+    #[arg(long, default_value_t = default_jobs())]
     jobs: usize,
     /// Run each seed twice and compare the digests of their traces
     #[arg(long)]
@@ -159,7 +159,7 @@ struct SweepArguments {
 }
 
 #[derive(Args)]
-struct What {
+struct RunArgs {
     /// Name or path of the scenario; `swarm` draws one from the seed
     scenario: String,
     #[arg(long)]
@@ -189,65 +189,65 @@ impl Command {
 fn main() {
     let command = Cli::parse().command;
     if let Err(error) = program::check_mutant(command.mutant()) {
-        std::process::exit(harness(&error));
+        std::process::exit(report_harness_error(&error));
     }
     let code = match command {
-        Command::List => list(),
+        Command::List => list_scenarios(),
         Command::Run { what, trace, log, cost } => run_one(&what, trace.as_deref(), log, cost),
-        Command::Sweep(arguments) => or_harness(sweep_all(arguments)),
-        Command::Replay { folder, trace } => or_harness(replay(&folder, trace)),
-        Command::Explain { what, seed, mutant, html } => or_harness(explain(&what, seed, mutant, html)),
+        Command::Sweep(arguments) => to_exit_code(sweep_all(arguments)),
+        Command::Replay { folder, trace } => to_exit_code(replay(&folder, trace)),
+        Command::Explain { what, seed, mutant, html } => to_exit_code(explain(&what, seed, mutant, html)),
         Command::Shrink { what, seed, mutant, seeds, jobs, into } => {
-            or_harness(case_of(&what, seed, mutant).and_then(|case| shrink_one(&case, seeds, jobs, &into)))
+            to_exit_code(load_case(&what, seed, mutant).and_then(|case| shrink_one(&case, seeds, jobs, &into)))
         }
         Command::New { name, from_logs, from_config, steps } => {
-            or_harness(new(name, from_logs.as_deref(), from_config.as_deref(), steps))
+            to_exit_code(draft_scenario(name, from_logs.as_deref(), from_config.as_deref(), steps))
         }
-        Command::Verify { what } => determinism::verify(&[vec!["run".to_string()], case_words(&what)].concat()),
+        Command::Verify { what } => determinism::verify(&[vec!["run".to_string()], run_arguments(&what)].concat()),
         Command::Schema => {
-            println!("{:#}", step_kinds::schema());
+            println!("{:#}", step_kinds::json_schema());
             0
         }
     };
     std::process::exit(code);
 }
 
-fn jobs() -> usize {
+fn default_jobs() -> usize {
     std::thread::available_parallelism().map_or(1, usize::from)
 }
 
-fn case_words(what: &What) -> Vec<String> {
-    let extra = extra(what.mutant.as_deref(), what.stand_in, what.nodes);
-    Case::new(&what.scenario, what.seed, extra).arguments()
+fn run_arguments(what: &RunArgs) -> Vec<String> {
+    let extra = extra_arguments(what.mutant.as_deref(), what.stand_in, what.nodes);
+    FailureCase::new(&what.scenario, what.seed, extra).arguments()
 }
 
-fn extra(mutant: Option<&str>, stand_in: bool, nodes: Option<usize>) -> Vec<String> {
+fn extra_arguments(mutant: Option<&str>, stand_in: bool, nodes: Option<usize>) -> Vec<String> {
     let mutant = mutant.into_iter().flat_map(|name| ["--mutant".to_string(), name.to_string()]);
     let nodes = nodes.into_iter().flat_map(|nodes| ["--nodes".to_string(), nodes.to_string()]);
     mutant.chain(stand_in.then(|| "--stand-in".to_string())).chain(nodes).collect()
 }
 
-fn run_one(what: &What, trace: Option<&str>, log: Option<LevelFilter>, cost: bool) -> i32 {
-    let scenario = match scenario::load_for(&what.scenario, what.seed, what.nodes) {
+fn run_one(what: &RunArgs, trace: Option<&str>, log: Option<LevelFilter>, cost: bool) -> i32 {
+    let scenario = match scenario::load_or_draw(&what.scenario, what.seed, what.nodes) {
         Ok(scenario) => scenario,
-        Err(error) => return harness(&error.to_string()),
+        Err(error) => return report_harness_error(&error.to_string()),
     };
     if let Some(name) = &what.mutant {
         holdfast::runtime::failpoint::activate_mutant(name);
     }
-    let output = match trace.map(open).transpose() {
+    let output = match trace.map(open_trace_output).transpose() {
         Ok(output) => output,
-        Err(error) => return harness(&format!("{}: {error}", trace.unwrap_or_default())),
+        Err(error) => return report_harness_error(&format!("{}: {error}", trace.unwrap_or_default())),
     };
     let (outcome, reached) = run::run(&scenario, what.seed, what.stand_in, output, log);
     if cost {
-        println!("{COST}{:.3}\n{}", run::processor_time().as_secs_f64(), reached.line());
+        println!("{COST}{:.3}\n{}", run::processor_time().as_secs_f64(), reached.to_line());
     }
     println!("{outcome}");
     outcome.exit_code()
 }
 
-fn open(path: &str) -> std::io::Result<Box<dyn Write + Send>> {
+fn open_trace_output(path: &str) -> std::io::Result<Box<dyn Write + Send>> {
     if path == "-" {
         return Ok(Box::new(std::io::BufWriter::new(std::io::stdout())));
     }
@@ -279,50 +279,51 @@ fn sweep_all(arguments: SweepArguments) -> Result<i32, String> {
     // A sweep without runs would pass.
     let range = range.filter(|range: &std::ops::Range<u64>| lasts.is_some() || !range.is_empty());
     let seeds = range.ok_or_else(|| format!("--seeds {seeds}: expected a range such as 1..21, which excludes 21"))?;
-    let lasts = lasts.map(|text| scenario::duration(&text).map_err(|error| format!("--for: {error}"))).transpose()?;
+    let lasts =
+        lasts.map(|text| scenario::parse_duration(&text).map_err(|error| format!("--for: {error}"))).transpose()?;
     if lasts.is_some_and(|lasts| lasts.is_zero()) {
         return Err("--for: must be more than 0".into());
     }
     let scenarios = match scenarios {
         _ if swarm => vec![SWARM.to_string()],
-        none if none.is_empty() => scenario::all().iter().map(|path| path.display().to_string()).collect(),
+        none if none.is_empty() => scenario::list_all().iter().map(|path| path.display().to_string()).collect(),
         scenarios => scenarios,
     };
     let marks = match marks {
         // The toy server has no marks.
-        None if stand_in => Marks::default(),
-        None => Marks::new(program::MARKS, None)?,
+        None if stand_in => MarkCoverage::default(),
+        None => MarkCoverage::new(program::MARKS, None)?,
         Some(path) => {
             let list = std::fs::read_to_string(&path).map_err(|error| error.to_string());
-            let marks = list.and_then(|list| Marks::new(program::MARKS, Some(&list)));
+            let marks = list.and_then(|list| MarkCoverage::new(program::MARKS, Some(&list)));
             marks.map_err(|error| format!("--marks {}: {error}", path.display()))?
         }
     };
     for name in scenarios.iter().chain(marks.scenarios()) {
-        scenario::load_for(name, seeds.start, nodes).map_err(|error| error.to_string())?;
-        if let Some(path) = scenario::replacement(name) {
+        scenario::load_or_draw(name, seeds.start, nodes).map_err(|error| error.to_string())?;
+        if let Some(path) = scenario::overriding_file(name) {
             eprintln!("note: {} runs instead of the built-in scenario of that name", path.display());
         }
     }
-    let extra = extra(mutant.as_deref(), stand_in, nodes);
+    let extra = extra_arguments(mutant.as_deref(), stand_in, nodes);
     let with = extra.clone();
-    let keep = move |scenario: &str, seed: u64, ran: &Ran| {
-        let case = Case::new(scenario, seed, with.clone());
-        case.write(&into, ran).map(|folder| folder.display().to_string())
+    let keep = move |scenario: &str, seed: u64, ran: &RunResult| {
+        let case = FailureCase::new(scenario, seed, with.clone());
+        case.write_folder(&into, ran).map(|folder| folder.display().to_string())
     };
     // The toy server has no places in its code to reach.
-    let points = if stand_in { Default::default() } else { scenario::points() };
-    let keep: Option<sweep::Keep> = Some(Box::new(keep));
-    Ok(sweep::sweep(&Sweep { scenarios, seeds, lasts, jobs, twice, extra, keep, points, marks, shard, junit }))
+    let points = if stand_in { Default::default() } else { scenario::planted_bug_names() };
+    let keep: Option<sweep::SaveFailure> = Some(Box::new(keep));
+    Ok(sweep::sweep(&SweepConfig { scenarios, seeds, lasts, jobs, twice, extra, keep, points, marks, shard, junit }))
 }
 
 fn replay(folder: &Path, trace: Option<String>) -> Result<i32, String> {
-    let case = Case::open(folder)?;
-    let own = program::identity();
+    let case = FailureCase::open(folder)?;
+    let own = program::version_and_commit();
     if let Some(other) = case.program.as_ref().filter(|other| **other != own) {
         println!("another program wrote this folder, so the run may differ: it was {other}, and this is {own}");
     }
-    case.check()?;
+    case.validate()?;
     // The standard output of the run is not that of this process, so its trace goes through a file.
     let shown = (trace.as_deref() == Some("-")).then(tempfile::NamedTempFile::new).transpose();
     let mut shown = shown.map_err(|error| format!("--trace -: {error}"))?;
@@ -333,7 +334,7 @@ fn replay(folder: &Path, trace: Option<String>) -> Result<i32, String> {
         std::io::copy(file, &mut std::io::stdout()).map_err(|error| format!("--trace -: {error}"))?;
     }
     println!("{}", ran.last_line);
-    match &case.said {
+    match &case.last_line {
         Some(said) if *said == ran.last_line => println!("same result as before"),
         Some(said) => println!("different result; the program has changed since this one: {said}"),
         None => {}
@@ -342,14 +343,14 @@ fn replay(folder: &Path, trace: Option<String>) -> Result<i32, String> {
 }
 
 /// Returns the case for a command: the one in a failure's folder, or a scenario with a seed.
-fn case_of(what: &str, seed: Option<u64>, mutant: Option<String>) -> Result<Case, String> {
+fn load_case(what: &str, seed: Option<u64>, mutant: Option<String>) -> Result<FailureCase, String> {
     let case = if Path::new(what).is_dir() {
-        Case::open(Path::new(what))?
+        FailureCase::open(Path::new(what))?
     } else {
         let seed = seed.ok_or_else(|| format!("{what}: a scenario needs --seed"))?;
-        Case::new(what, seed, extra(mutant.as_deref(), false, None))
+        FailureCase::new(what, seed, extra_arguments(mutant.as_deref(), false, None))
     };
-    case.check()?;
+    case.validate()?;
     Ok(case)
 }
 
@@ -363,31 +364,33 @@ fn explain(what: &str, seed: Option<u64>, mutant: Option<String>, html: Option<P
     } else {
         let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
         let trace = folder.path().join(failure_case::TRACE);
-        let arguments = case_of(what, seed, mutant)?.arguments().into_iter();
-        let ran =
-            child_process::run(&arguments.chain(["--trace".into(), trace.display().to_string()]).collect::<Vec<_>>(), None);
+        let arguments = load_case(what, seed, mutant)?.arguments().into_iter();
+        let ran = child_process::run(
+            &arguments.chain(["--trace".into(), trace.display().to_string()]).collect::<Vec<_>>(),
+            None,
+        );
         read(&trace).map_err(|_| ran.last_line)?
     };
-    let story = Story::read(&String::from_utf8_lossy(&bytes)).map_err(|error| format!("{what}: {error}"))?;
+    let story = Timeline::from_trace(&String::from_utf8_lossy(&bytes)).map_err(|error| format!("{what}: {error}"))?;
     match html {
         Some(file) => {
-            std::fs::write(&file, page(&story)).map_err(|error| format!("{}: {error}", file.display()))?;
+            std::fs::write(&file, render_html(&story)).map_err(|error| format!("{}: {error}", file.display()))?;
             println!("{}", file.display());
         }
-        None => print!("{}", timeline(&story)),
+        None => print!("{}", render_text(&story)),
     }
     Ok(0)
 }
 
-fn shrink_one(case: &Case, seeds: u64, jobs: usize, into: &Path) -> Result<i32, String> {
+fn shrink_one(case: &FailureCase, seeds: u64, jobs: usize, into: &Path) -> Result<i32, String> {
     let small = shrink::shrink(case, seeds, jobs, &|text| eprintln!("{text}"))?;
     let failed = |error: std::io::Error| format!("{}: {error}", into.display());
     let folder = tempfile::tempdir().map_err(failed)?;
     let path = folder.path().join(format!("{}.toml", small.name));
     std::fs::write(&path, &small.scenario).map_err(failed)?;
-    let smaller = Case { scenario: path.display().to_string(), seed: small.seed, ..case.clone() };
-    let kept = smaller.write(into, &small.ran)?;
-    println!("{}\n{}", small.scenario, small.ran.last_line);
+    let smaller = FailureCase { scenario: path.display().to_string(), seed: small.seed, ..case.clone() };
+    let kept = smaller.write_folder(into, &small.result)?;
+    println!("{}\n{}", small.scenario, small.result.last_line);
     println!(
         "{} of {} steps are left after {} runs\nfolder: {}",
         small.steps.1,
@@ -398,9 +401,14 @@ fn shrink_one(case: &Case, seeds: u64, jobs: usize, into: &Path) -> Result<i32, 
     Ok(0)
 }
 
-fn new(name: Option<String>, from_logs: Option<&Path>, from_config: Option<&Path>, steps: bool) -> Result<i32, String> {
+fn draft_scenario(
+    name: Option<String>,
+    from_logs: Option<&Path>,
+    from_config: Option<&Path>,
+    steps: bool,
+) -> Result<i32, String> {
     if steps {
-        for step_kinds::StepKind { name, needs, may, about } in step_kinds::STEPS {
+        for step_kinds::StepKind { name, required_keys: needs, optional_keys: may, about } in step_kinds::STEPS {
             let may = may.iter().map(|key| format!("[{key}]"));
             let keys: Vec<String> = needs.iter().map(|key| key.to_string()).chain(may).collect();
             println!("{name:<18} {:<34} {about}", keys.join(" "));
@@ -420,9 +428,9 @@ fn new(name: Option<String>, from_logs: Option<&Path>, from_config: Option<&Path
     }
     let entries = from_logs.map(incident_logs::read).transpose()?;
     let text = match (from_config.map(Deployment::read).transpose()?, &entries) {
-        (Some(deployment), _) => draft::of_deployment(&stem, &deployment, entries.as_deref()),
-        (None, Some(entries)) => draft::of_logs(&stem, entries),
-        (None, None) => draft::empty(&stem),
+        (Some(deployment), _) => draft::from_deployment(&stem, &deployment, entries.as_deref()),
+        (None, Some(entries)) => draft::from_logs(&stem, entries),
+        (None, None) => draft::from_template(&stem),
     };
     let failed = |error: std::io::Error| format!("{}: {error}", path.display());
     std::fs::create_dir_all(path.parent().unwrap_or(Path::new(""))).map_err(failed)?;
@@ -432,22 +440,22 @@ fn new(name: Option<String>, from_logs: Option<&Path>, from_config: Option<&Path
     Ok(0)
 }
 
-fn list() -> i32 {
+fn list_scenarios() -> i32 {
     let mut code = 0;
-    for path in scenario::all() {
+    for path in scenario::list_all() {
         match scenario::load(&path.display().to_string()) {
             Ok(scenario) => println!("{:<28} {}", scenario.name, scenario.about),
-            Err(ScenarioError(error)) => code = harness(&error),
+            Err(ScenarioError(error)) => code = report_harness_error(&error),
         }
     }
     code
 }
 
-fn or_harness(result: Result<i32, String>) -> i32 {
-    result.unwrap_or_else(|error| harness(&error))
+fn to_exit_code(result: Result<i32, String>) -> i32 {
+    result.unwrap_or_else(|error| report_harness_error(&error))
 }
 
-fn harness(what: &str) -> i32 {
+fn report_harness_error(what: &str) -> i32 {
     eprintln!("error: {what}");
-    Class::Harness as i32
+    ViolationClass::Harness as i32
 }

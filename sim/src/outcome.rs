@@ -4,7 +4,7 @@ use std::fmt;
 
 /// Class of a violation. Its number is the exit code of `run`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Class {
+pub enum ViolationClass {
     /// The server panicked.
     Crash = 10,
     /// A safety property was violated.
@@ -17,14 +17,14 @@ pub enum Class {
     Harness = 14,
 }
 
-impl fmt::Display for Class {
+impl fmt::Display for ViolationClass {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Class::Crash => "crash",
-            Class::Safety => "safety",
-            Class::Liveness => "liveness",
-            Class::NonDeterminism => "non-determinism",
-            Class::Harness => "harness",
+            ViolationClass::Crash => "crash",
+            ViolationClass::Safety => "safety",
+            ViolationClass::Liveness => "liveness",
+            ViolationClass::NonDeterminism => "non-determinism",
+            ViolationClass::Harness => "harness",
         })
     }
 }
@@ -32,7 +32,7 @@ impl fmt::Display for Class {
 /// A property that did not hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Violation {
-    pub class: Class,
+    pub class: ViolationClass,
     /// Name of the property, as in the table of `check/mod.rs`.
     pub property: &'static str,
     /// Description in one line.
@@ -41,20 +41,20 @@ pub struct Violation {
 
 impl Violation {
     pub fn safety(property: &'static str, what: impl Into<String>) -> Violation {
-        Violation { class: Class::Safety, property, what: what.into() }
+        Violation { class: ViolationClass::Safety, property, what: what.into() }
     }
 
     pub fn liveness(property: &'static str, what: impl Into<String>) -> Violation {
-        Violation { class: Class::Liveness, property, what: what.into() }
+        Violation { class: ViolationClass::Liveness, property, what: what.into() }
     }
 
     /// A mistake in the simulator or the scenario.
     pub fn harness(what: impl Into<String>) -> Violation {
-        Violation { class: Class::Harness, property: "harness", what: what.into() }
+        Violation { class: ViolationClass::Harness, property: "harness", what: what.into() }
     }
 
     pub fn crash(what: impl Into<String>) -> Violation {
-        Violation { class: Class::Crash, property: "no-panic", what: what.into() }
+        Violation { class: ViolationClass::Crash, property: "no-panic", what: what.into() }
     }
 }
 
@@ -66,7 +66,7 @@ impl fmt::Display for Violation {
 
 /// Result of a run, which `run` prints at its end.
 #[derive(Clone, Debug)]
-pub struct Outcome {
+pub struct RunOutcome {
     pub scenario: String,
     pub seed: u64,
     /// Simulated time in seconds.
@@ -78,16 +78,16 @@ pub struct Outcome {
     pub violations: Vec<Violation>,
 }
 
-impl Outcome {
+impl RunOutcome {
     /// Returns 0, or the class of the first violation.
     pub fn exit_code(&self) -> i32 {
         self.violations.first().map_or(0, |violation| violation.class as i32)
     }
 }
 
-impl fmt::Display for Outcome {
+impl fmt::Display for RunOutcome {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Outcome { scenario, seed, sim_seconds, events, digest, violations } = self;
+        let RunOutcome { scenario, seed, sim_seconds, events, digest, violations } = self;
         write!(f, "scenario={scenario} seed={seed} sim_seconds={sim_seconds:.3} events={events} digest={digest} ")?;
         match violations.first() {
             None => f.write_str("ok"),

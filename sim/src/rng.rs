@@ -18,12 +18,12 @@ pub fn stream_seed(seed: u64, purpose: &str) -> [u8; 32] {
 
 /// A stream of draws. Clones share the stream.
 #[derive(Clone)]
-pub struct Draw(Entropy);
+pub struct SeededRng(Entropy);
 
-impl Draw {
+impl SeededRng {
     /// Returns the stream `purpose` under `seed`.
-    pub fn new(seed: u64, purpose: &str) -> Draw {
-        Draw(Entropy::seeded(stream_seed(seed, purpose)))
+    pub fn new(seed: u64, purpose: &str) -> SeededRng {
+        SeededRng(Entropy::seeded(stream_seed(seed, purpose)))
     }
 
     /// Returns a number in `0..bound`, or 0 for a bound of 0.
@@ -54,7 +54,7 @@ impl Draw {
     }
 
     /// Returns a random number of 64 bits.
-    pub fn bits(&self) -> u64 {
+    pub fn next_u64(&self) -> u64 {
         self.0.next_u64()
     }
 }
@@ -65,15 +65,15 @@ mod tests {
 
     #[test]
     fn streams_are_repeatable_and_apart() {
-        let (a, b, c) = (Draw::new(7, "a"), Draw::new(7, "a"), Draw::new(7, "b"));
-        let drawn: Vec<u64> = (0..8).map(|_| a.bits()).collect();
-        assert_eq!(drawn, (0..8).map(|_| b.bits()).collect::<Vec<_>>());
-        assert_ne!(drawn, (0..8).map(|_| c.bits()).collect::<Vec<_>>());
+        let (a, b, c) = (SeededRng::new(7, "a"), SeededRng::new(7, "a"), SeededRng::new(7, "b"));
+        let drawn: Vec<u64> = (0..8).map(|_| a.next_u64()).collect();
+        assert_eq!(drawn, (0..8).map(|_| b.next_u64()).collect::<Vec<_>>());
+        assert_ne!(drawn, (0..8).map(|_| c.next_u64()).collect::<Vec<_>>());
     }
 
     #[test]
     fn an_empty_range_gives_its_start() {
         let second = Duration::from_secs(1);
-        assert_eq!(Draw::new(1, "x").duration(&(second..second)), second);
+        assert_eq!(SeededRng::new(1, "x").duration(&(second..second)), second);
     }
 }

@@ -5,20 +5,20 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
-use crate::check::plaintext::Search;
+use crate::check::plaintext::PlaintextScanner;
 use crate::check::{Evidence, check_all};
-use crate::child_process::Reached;
-use crate::cluster::Hands;
-use crate::driver::{Driver, Report, Seen};
-use crate::outcome::{Class, Outcome, Violation};
-use crate::server_log::{LevelFilter, ServersLog};
-use crate::scenario::{Scenario, extend_limits};
+use crate::child_process::Coverage;
+use crate::cluster::ClusterHandle;
+use crate::driver::{Driver, DriverReport, RunHistory};
+use crate::outcome::{RunOutcome, Violation, ViolationClass};
+use crate::scenario::{Scenario, extend_timeouts};
+use crate::server_log::{LevelFilter, ServerLog};
 use crate::trace::{Event, TraceLog};
 use crate::world::World;
-use crate::world::delays::{Delays, Level};
-use crate::world::installation::audit_log;
+use crate::world::delays::{DelayLevel, Delays};
+use crate::world::installation::audit_log_path;
 use crate::world::node::Node;
-use crate::world::simulated::Settings;
+use crate::world::simulated::WorldSettings;
 
 /// Runs `scenario` with `seed` and writes the line of each event to `output`. A process may do this only once, because
 /// process-wide state of one run must not affect another run. Log lines of the servers from the level `log` on go to
@@ -29,16 +29,16 @@ pub fn run(
     stand_in: bool,
     output: Option<Box<dyn Write + Send>>,
     log: Option<LevelFilter>,
-) -> (Outcome, Reached) {
-    let (trace, log) = (TraceLog::new(output), ServersLog::keep(log));
+) -> (RunOutcome, Coverage) {
+    let (trace, log) = (TraceLog::new(output), ServerLog::capture(log));
     trace.event("world", "world", format_args!("scenario={} seed={seed} nodes={}", scenario.name, scenario.nodes));
-    keep_panics();
-    watch_time(scenario.name.clone(), seed, trace.clone());
+    install_panic_hook();
+    start_watchdog(scenario.name.clone(), seed, trace.clone());
     let Scenario { sites, limit, latency_max, log_kept, performance_multiplier, kms, dr_kms, old_release, .. } =
         *scenario;
     let audit = scenario.audit.clone();
     let accounts = scenario.leases.is_some();
-    let settings = Settings {
+    let settings = WorldSettings {
         seed,
         sites,
         limit,
@@ -53,22 +53,22 @@ pub fn run(
         accounts,
         stand_in,
         // The toy server has no places for delays.
-        delays: if stand_in { Level::None } else { Level::of(seed, scenario.stalls) },
+        delays: if stand_in { DelayLevel::None } else { DelayLevel::from_seed(seed, scenario.stalls) },
     };
     let mut violations = match World::new(settings, trace.clone()) {
-        Ok(world) => play(world, scenario, &trace, &log),
+        Ok(world) => run_and_check(world, scenario, &trace, &log),
         Err(error) => vec![Violation::harness(error)],
     };
     violations.sort_by_key(|violation| violation.class);
     trace.finish(&violations);
     let (events, digest) = trace.digest();
     let sim_seconds = trace.now().as_secs_f64();
-    let reached = trace.look(reached);
-    (Outcome { scenario: scenario.name.clone(), seed, sim_seconds, events, digest, violations }, reached)
+    let reached = trace.with_events(collect_coverage);
+    (RunOutcome { scenario: scenario.name.clone(), seed, sim_seconds, events, digest, violations }, reached)
 }
 
 /// Returns the kinds of steps, the places in the code and the rare Raft events of a run.
-fn reached(events: &[Event]) -> Reached {
+fn collect_coverage(events: &[Event]) -> Coverage {
     let words = |event: &Event| event.text.split(' ').nth(2).map(str::to_string);
     let steps = events.iter().filter(|event| event.text.starts_with("step line=")).filter_map(words).collect();
     let first = |event: &Event| event.text.split(' ').next().map(|name| format!("raft:{name}"));
@@ -76,18 +76,18 @@ fn reached(events: &[Event]) -> Reached {
     let points =
         of_raft.chain(holdfast::runtime::failpoint::reached_mutants().into_iter().map(str::to_string)).collect();
     let marks = holdfast::runtime::failpoint::reached_marks().into_iter().map(str::to_string).collect();
-    Reached { steps, points, marks }
+    Coverage { steps, points, marks }
 }
 
-fn play(mut world: World, scenario: &Scenario, trace: &TraceLog, log: &ServersLog) -> Vec<Violation> {
-    let report = Report::default();
+fn run_and_check(mut world: World, scenario: &Scenario, trace: &TraceLog, log: &ServerLog) -> Vec<Violation> {
+    let report = DriverReport::default();
     let cluster = world.cluster();
-    let (hands, mut patient) = (Hands::new(cluster.clone()), scenario.clone());
-    extend_limits(&mut patient.steps, hands.delays().map(Delays::allowance).unwrap_or_default());
+    let (hands, mut patient) = (ClusterHandle::new(cluster.clone()), scenario.clone());
+    extend_timeouts(&mut patient.steps, hands.delays().map(Delays::extra_timeout).unwrap_or_default());
     let driver = Driver::new(hands, patient);
     let load = driver.run(report.clone());
     let end = catch_unwind(AssertUnwindSafe(|| world.run(load)));
-    let Seen { mut violations, ops, acts, rounds, loans, secrets } = report.take();
+    let RunHistory { mut violations, ops, access_ops: acts, rounds, leases: loans, secrets } = report.take();
     match end {
         Ok(Ok(())) => drop(world),
         Ok(Err(violation)) => violations.push(violation),
@@ -98,33 +98,47 @@ fn play(mut world: World, scenario: &Scenario, trace: &TraceLog, log: &ServersLo
         }
     }
     // The toy server has no secrets.
-    let search = Search::new(if cluster.settings().stand_in { &[] } else { &secrets });
+    let search = PlaintextScanner::new(if cluster.settings().stand_in { &[] } else { &secrets });
     for node in cluster.nodes() {
-        node.all_bytes(&mut |path, bytes| search.look(&format!("{} {path}", node.name), bytes));
+        node.for_each_file(&mut |path, bytes| search.scan(&format!("{} {path}", node.name), bytes));
     }
-    search.look("the log of the servers", &log.bytes());
-    let spilled = [search.found(), cluster.spilled()].concat();
+    search.scan("the log of the servers", &log.bytes());
+    let spilled = [search.leaks(), cluster.plaintext_leaks()].concat();
     // The destructors of nodes cannot do this: a killed process keeps its RocksDB, and so its node, forever.
     cluster.nodes().iter().for_each(|node| node.remove_real_dir());
     // tokio and the server catch the panic of a task or a request, so the checkers would not see it.
-    if let Some(what) = last_panic().filter(|_| !violations.iter().any(|violation| violation.class == Class::Crash)) {
+    if let Some(what) =
+        last_panic().filter(|_| !violations.iter().any(|violation| violation.class == ViolationClass::Crash))
+    {
         violations.push(Violation::crash(what));
     }
-    let path = |node: &Node| scenario.audit.iter().find_map(|device| audit_log(device, &node.name));
+    let path = |node: &Node| scenario.audit.iter().find_map(|device| audit_log_path(device, &node.name));
     let log = |node: &Arc<Node>| Some(node.disk.bytes(Path::new(&path(node)?)).unwrap_or_default());
     let audit = cluster.nodes().iter().map(log).collect();
     let collected = cluster.nodes().iter().map(|node| node.collector.log()).collect();
     let (accounts, outages) = (cluster.accounts().all(), cluster.accounts().outages());
     let end_ns = trace.now().as_nanos() as u64;
-    let (events, sites) = (trace.kept(), scenario.sites);
-    let evidence =
-        Evidence { ops, acts, rounds, events, loans, accounts, outages, end_ns, audit, collected, spilled, sites };
+    let (events, sites) = (trace.checker_events(), scenario.sites);
+    let evidence = Evidence {
+        ops,
+        access_ops: acts,
+        rounds,
+        events,
+        leases: loans,
+        accounts,
+        outages,
+        end_ns,
+        audit,
+        audit_socket_output: collected,
+        plaintext_leaks: spilled,
+        sites,
+    };
     violations.extend(check_all(&evidence));
     violations
 }
 
 /// Ends the process when simulated time stands still, because a task never waits and its step never ends.
-fn watch_time(scenario: String, seed: u64, trace: TraceLog) {
+fn start_watchdog(scenario: String, seed: u64, trace: TraceLog) {
     std::thread::spawn(move || {
         let mut seen = (trace.step_time(), std::time::Instant::now(), processor_time());
         loop {
@@ -138,8 +152,8 @@ fn watch_time(scenario: String, seed: u64, trace: TraceLog) {
                 let violations = vec![Violation::liveness("bounded-run", what)];
                 trace.finish(&violations);
                 let (sim_seconds, (events, digest)) = (now.as_secs_f64(), trace.digest());
-                println!("{}", Outcome { scenario, seed, sim_seconds, events, digest, violations });
-                std::process::exit(crate::outcome::Class::Liveness as i32);
+                println!("{}", RunOutcome { scenario, seed, sim_seconds, events, digest, violations });
+                std::process::exit(crate::outcome::ViolationClass::Liveness as i32);
             }
         }
     });
@@ -160,7 +174,7 @@ const STUCK: std::time::Duration = std::time::Duration::from_secs(600);
 static PANIC: Mutex<Option<String>> = Mutex::new(None);
 
 /// Keeps the message and the place of the first panic for the last line.
-fn keep_panics() {
+fn install_panic_hook() {
     let print = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |info| {
         print(info);

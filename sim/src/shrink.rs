@@ -7,19 +7,19 @@ use std::sync::{Mutex, PoisonError};
 
 use toml::{Table, Value};
 
-use crate::failure_case::Case;
-use crate::child_process::{self, Ran};
-use crate::scenario::{ScenarioError, parse, text, write::write};
+use crate::child_process::{self, RunResult};
+use crate::failure_case::FailureCase;
+use crate::scenario::{ScenarioError, parse, read_text, write::format_scenario};
 
 /// The smallest failing scenario that was found.
-pub struct Small {
+pub struct ShrunkScenario {
     /// Text of the scenario.
     pub scenario: String,
     pub name: String,
     /// A seed with which it fails.
     pub seed: u64,
     /// The failed run.
-    pub ran: Ran,
+    pub result: RunResult,
     /// Number of steps before and after.
     pub steps: (usize, usize),
     /// Number of runs.
@@ -29,30 +29,38 @@ pub struct Small {
 /// Shrinks the scenario of a case. A smaller scenario changes the events of a seed, so each one is tried with the
 /// case's seed and `seeds` others, `jobs` at the same time. Each success is reported to `tell`. Fails if the case does
 /// not fail, or if a file cannot be written.
-pub fn shrink(case: &Case, seeds: u64, jobs: usize, tell: &dyn Fn(&str)) -> Result<Small, String> {
-    let (name, original) = text(&case.scenario, case.seed).map_err(|ScenarioError(error)| error)?;
+pub fn shrink(case: &FailureCase, seeds: u64, jobs: usize, tell: &dyn Fn(&str)) -> Result<ShrunkScenario, String> {
+    let (name, original) = read_text(&case.scenario, case.seed).map_err(|ScenarioError(error)| error)?;
     let mut best: Table = original.parse().map_err(|error: toml::de::Error| error.message().to_string())?;
     let folder = tempfile::tempdir().map_err(|error| error.to_string())?;
-    let trial = Trial { case, name: &name, folder: folder.path(), seeds, jobs, runs: AtomicUsize::new(0) };
+    let trial = Shrinker { case, name: &name, folder: folder.path(), seeds, jobs, runs: AtomicUsize::new(0) };
     let ran = child_process::run(&case.arguments(), None);
-    let wanted = ran.violated().ok_or_else(|| format!("this run does not fail: {}", ran.last_line))?.to_string();
-    let before = count(&best);
+    let wanted =
+        ran.violated_property().ok_or_else(|| format!("this run does not fail: {}", ran.last_line))?.to_string();
+    let before = count_steps(&best);
     let mut found = (case.seed, ran);
     loop {
-        let next = smaller(&best).into_iter().find_map(|candidate| {
-            let found = trial.fails(&candidate, &wanted, found.0)?;
+        let next = smaller_candidates(&best).into_iter().find_map(|candidate| {
+            let found = trial.find_failing_seed(&candidate, &wanted, found.0)?;
             Some((candidate, found))
         });
         let Some((candidate, with)) = next else { break };
         (best, found) = (candidate, with);
-        tell(&format!("{} steps, seed {}: {wanted}", count(&best), found.0));
+        tell(&format!("{} steps, seed {}: {wanted}", count_steps(&best), found.0));
     }
     let runs = trial.runs.load(Ordering::Relaxed);
-    Ok(Small { scenario: write(&best), name, seed: found.0, ran: found.1, steps: (before, count(&best)), runs })
+    Ok(ShrunkScenario {
+        scenario: format_scenario(&best),
+        name,
+        seed: found.0,
+        result: found.1,
+        steps: (before, count_steps(&best)),
+        runs,
+    })
 }
 
-struct Trial<'a> {
-    case: &'a Case,
+struct Shrinker<'a> {
+    case: &'a FailureCase,
     name: &'a str,
     folder: &'a Path,
     seeds: u64,
@@ -60,10 +68,10 @@ struct Trial<'a> {
     runs: AtomicUsize,
 }
 
-impl Trial<'_> {
+impl Shrinker<'_> {
     /// Returns the first seed with which the candidate violates the same property, and its run.
-    fn fails(&self, candidate: &Table, wanted: &str, seed: u64) -> Option<(u64, Ran)> {
-        let text = write(candidate);
+    fn find_failing_seed(&self, candidate: &Table, wanted: &str, seed: u64) -> Option<(u64, RunResult)> {
+        let text = format_scenario(candidate);
         // Without the step that names a node, later steps with this name are invalid.
         parse(self.name, &text).ok()?;
         let path = self.folder.join(format!("{}.toml", self.name));
@@ -79,10 +87,10 @@ impl Trial<'_> {
                         if found.lock().unwrap_or_else(PoisonError::into_inner).is_some() {
                             return;
                         }
-                        let case = Case { scenario: path.display().to_string(), seed, ..self.case.clone() };
+                        let case = FailureCase { scenario: path.display().to_string(), seed, ..self.case.clone() };
                         let ran = child_process::run(&case.arguments(), None);
                         self.runs.fetch_add(1, Ordering::Relaxed);
-                        if ran.violated() == Some(wanted) {
+                        if ran.violated_property() == Some(wanted) {
                             found.lock().unwrap_or_else(PoisonError::into_inner).get_or_insert((seed, ran));
                         }
                     }
@@ -93,12 +101,12 @@ impl Trial<'_> {
     }
 }
 
-fn count(scenario: &Table) -> usize {
+fn count_steps(scenario: &Table) -> usize {
     crate::scenario::write::steps(scenario).count()
 }
 
 /// Returns scenarios that are a little smaller, the smallest first.
-fn smaller(scenario: &Table) -> Vec<Table> {
+fn smaller_candidates(scenario: &Table) -> Vec<Table> {
     let mut found = Vec::new();
     let steps: Vec<Value> = scenario.get("step").and_then(Value::as_array).cloned().unwrap_or_default();
     let with_steps = |steps: Vec<Value>| {
@@ -153,9 +161,9 @@ mod tests {
                     [[step]]\ndo = \"repeat\"\ntimes = \"3\"\nsteps = [{ do = \"step-down\" }, { do = \"init\" }]\n\
                     [[step]]\ndo = \"mount\"\n[[step]]\ndo = \"heal-links\"\n";
         let scenario: Table = text.parse().unwrap();
-        let counts: Vec<usize> = smaller(&scenario).iter().map(count).collect();
+        let counts: Vec<usize> = smaller_candidates(&scenario).iter().map(count_steps).collect();
         assert_eq!(counts, [2, 2, 3, 3, 3, 3, 5, 4, 4]);
-        let last = smaller(&scenario).pop().unwrap();
+        let last = smaller_candidates(&scenario).pop().unwrap();
         assert_eq!(last["nodes"].as_integer(), Some(3));
     }
 }

@@ -18,7 +18,7 @@ impl Site {
     pub const ALL: [Site; 2] = [Site::Main, Site::Dr];
 
     /// Returns the site with this name in scenarios and traces.
-    pub fn named(name: &str) -> Option<Site> {
+    pub fn from_name(name: &str) -> Option<Site> {
         Site::ALL.into_iter().chain([Site::Dr2]).find(|site| site.name() == name)
     }
 
@@ -46,7 +46,7 @@ impl fmt::Display for Site {
 
 /// Number of nodes at each site. Node numbers run through all sites, those of `main` first.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Sites {
+pub struct SiteLayout {
     pub main: usize,
     /// 0 if there is no second site.
     pub dr: usize,
@@ -54,13 +54,13 @@ pub struct Sites {
     pub dr2: usize,
 }
 
-impl Sites {
-    pub fn one(nodes: usize) -> Sites {
-        Sites { main: nodes, dr: 0, dr2: 0 }
+impl SiteLayout {
+    pub fn single(nodes: usize) -> SiteLayout {
+        SiteLayout { main: nodes, dr: 0, dr2: 0 }
     }
 
     /// Returns whether there are two sites or more.
-    pub fn are_two(self) -> bool {
+    pub fn is_multi_site(self) -> bool {
         self.dr > 0
     }
 
@@ -70,7 +70,7 @@ impl Sites {
     }
 
     /// Returns the number of nodes at all sites together.
-    pub fn size(self) -> usize {
+    pub fn node_count(self) -> usize {
         self.main + self.dr + self.dr2
     }
 
@@ -78,18 +78,18 @@ impl Sites {
         match site {
             Site::Main => 0..self.main,
             Site::Dr => self.main..self.main + self.dr,
-            Site::Dr2 => self.main + self.dr..self.size(),
+            Site::Dr2 => self.main + self.dr..self.node_count(),
         }
     }
 
-    pub fn of(self, node: usize) -> Site {
+    pub fn site_of(self, node: usize) -> Site {
         self.all().find(|site| self.nodes(*site).contains(&node)).unwrap_or(Site::Main)
     }
 
     /// Returns the site of the node with this name (`n4`). All other names count as `main`.
-    pub fn of_name(self, name: &str) -> Site {
+    pub fn site_of_name(self, name: &str) -> Site {
         let number = name.strip_prefix('n').and_then(|number| number.parse::<usize>().ok());
-        number.and_then(|number| number.checked_sub(1)).map_or(Site::Main, |node| self.of(node))
+        number.and_then(|number| number.checked_sub(1)).map_or(Site::Main, |node| self.site_of(node))
     }
 }
 

@@ -3,16 +3,16 @@
 
 use toml::{Table, Value};
 
-use crate::rng::Draw;
-use crate::scenario::write::{step, write};
+use crate::rng::SeededRng;
+use crate::scenario::write::{build_step, format_scenario};
 
 /// Name of the scenario that is drawn from the seed and has no file.
 pub const SWARM: &str = "swarm";
 
 /// Returns the text of the scenario that `seed` draws.
-pub fn draw(seed: u64) -> String {
-    let mut swarm = Swarm {
-        draw: Draw::new(seed, SWARM),
+pub fn draw_scenario(seed: u64) -> String {
+    let mut swarm = ScenarioGenerator {
+        draw: SeededRng::new(seed, SWARM),
         nodes: 3,
         kms: false,
         leases: false,
@@ -21,12 +21,12 @@ pub fn draw(seed: u64) -> String {
         names: 0,
         wiped: false,
     };
-    let scenario = swarm.scenario(seed);
-    write(&scenario)
+    let scenario = swarm.build_scenario(seed);
+    format_scenario(&scenario)
 }
 
-struct Swarm {
-    draw: Draw,
+struct ScenarioGenerator {
+    draw: SeededRng,
     nodes: u64,
     kms: bool,
     leases: bool,
@@ -92,7 +92,7 @@ const FAULTS: &[Fault] = &[
 
 /// Faults of an episode that must be repaired.
 #[derive(Default)]
-struct Broken {
+struct PendingRepairs {
     /// All nodes with a fault.
     victims: Vec<String>,
     /// Nodes whose process is down or must be restarted.
@@ -100,8 +100,8 @@ struct Broken {
     running: Vec<String>,
 }
 
-impl Swarm {
-    fn scenario(&mut self, seed: u64) -> Table {
+impl ScenarioGenerator {
+    fn build_scenario(&mut self, seed: u64) -> Table {
         let draw = self.draw.clone();
         self.nodes = [3, 3, 3, 3, 5, 5, 5, 4, 2, 1][draw.index(10)];
         self.kms = draw.one_in(5);
@@ -113,11 +113,11 @@ impl Swarm {
         let mut put = |key: &str, value: Value| drop(scenario.insert(key.to_string(), value));
         put("name", SWARM.into());
         put("about", format!("Cluster, load and faults drawn from seed {seed}").into());
-        put("nodes", number(self.nodes));
+        put("nodes", toml_integer(self.nodes));
         put("limit", "30m".into());
         put("latency_max", format!("{}ms", [1, 4, 4, 10, 40][draw.index(5)]).into());
         if draw.percent(60) {
-            put("log_kept", number(4096 << draw.below(5)));
+            put("log_kept", toml_integer(4096 << draw.below(5)));
         }
         if self.kms {
             put("kms", ["first", "first", "both"][draw.index(3)].into());
@@ -125,44 +125,44 @@ impl Swarm {
         if !self.audit.is_empty() {
             put("audit", Value::Array(self.audit.iter().map(|kind| Value::from(*kind)).collect()));
         }
-        put("load", self.load());
+        put("load", self.draw_kv_load());
         if draw.percent(40) {
-            put("access", self.access());
+            put("access", self.draw_access_load());
         }
         if self.leases {
-            put("leases", self.lending());
+            put("leases", self.draw_lease_load());
         }
         let enabled: Vec<Fault> =
-            FAULTS.iter().copied().filter(|fault| self.applies(*fault) && draw.percent(40)).collect();
+            FAULTS.iter().copied().filter(|fault| self.is_possible(*fault) && draw.percent(40)).collect();
         let enabled = if enabled.is_empty() { vec![Fault::Crash] } else { enabled };
         for _ in 0..=draw.below(4) {
-            self.episode(&enabled);
+            self.add_episode(&enabled);
         }
         // Leases cannot be revoked if the cluster loses its data.
         if !self.leases && draw.one_in(5) {
-            self.snapshot();
+            self.add_snapshot_restore();
         }
         if draw.percent(40) {
-            let objects = Table::from_iter([("clients".to_string(), number(1 + draw.below(4)))]);
+            let objects = Table::from_iter([("clients".to_string(), toml_integer(1 + draw.below(4)))]);
             scenario.insert("objects".into(), objects.into());
         }
         scenario.insert("step".into(), Value::Array(std::mem::take(&mut self.steps)));
         scenario
     }
 
-    fn load(&self) -> Value {
+    fn draw_kv_load(&self) -> Value {
         let draw = &self.draw;
         let mut load = Table::new();
-        load.insert("clients".into(), number(1 + draw.below(6)));
-        load.insert("keys".into(), number(1 + draw.below(6)));
-        load.insert("read_percent".into(), number(10 + draw.below(60)));
-        load.insert("cas_percent".into(), number(draw.below(30)));
+        load.insert("clients".into(), toml_integer(1 + draw.below(6)));
+        load.insert("keys".into(), toml_integer(1 + draw.below(6)));
+        load.insert("read_percent".into(), toml_integer(10 + draw.below(60)));
+        load.insert("cas_percent".into(), toml_integer(draw.below(30)));
         load.insert("pause_max".into(), format!("{}ms", 20 + draw.below(180)).into());
         load.insert("deadline".into(), format!("{}ms", [300, 2000, 6000, 6000][draw.index(4)]).into());
         load.into()
     }
 
-    fn access(&self) -> Value {
+    fn draw_access_load(&self) -> Value {
         let draw = &self.draw;
         let acts: &[&[(&str, u64)]] = &[
             &[("use", 80), ("create", 10), ("revoke", 2), ("set-policy", 8)],
@@ -170,11 +170,11 @@ impl Swarm {
             &[("wrap", 30), ("unwrap", 70)],
             &[("enable", 15), ("disable", 8), ("store", 37), ("load", 40)],
         ];
-        let weights = acts[draw.index(acts.len())].iter().map(|(act, weight)| (act.to_string(), number(*weight)));
+        let weights = acts[draw.index(acts.len())].iter().map(|(act, weight)| (act.to_string(), toml_integer(*weight)));
         let mut access = Table::new();
-        access.insert("clients".into(), number(1 + draw.below(5)));
-        access.insert("policies".into(), number(1 + draw.below(4)));
-        access.insert("mounts".into(), number(1 + draw.below(2)));
+        access.insert("clients".into(), toml_integer(1 + draw.below(5)));
+        access.insert("policies".into(), toml_integer(1 + draw.below(4)));
+        access.insert("mounts".into(), toml_integer(1 + draw.below(2)));
         access.insert("uses".into(), ["0", "0", "1..6"][draw.index(3)].into());
         access.insert("ttl".into(), ["60s", "5s..20s", "1s..4s"][draw.index(3)].into());
         access.insert("pause_max".into(), format!("{}ms", 20 + draw.below(100)).into());
@@ -182,18 +182,18 @@ impl Swarm {
         access.into()
     }
 
-    fn lending(&self) -> Value {
+    fn draw_lease_load(&self) -> Value {
         let draw = &self.draw;
         let mut leases = Table::new();
-        leases.insert("clients".into(), number(1 + draw.below(4)));
+        leases.insert("clients".into(), toml_integer(1 + draw.below(4)));
         leases.insert("ttl".into(), ["10s..40s", "5s..10s", "10m"][draw.index(3)].into());
         leases.insert("pause_max".into(), format!("{}ms", 100 + draw.below(900)).into());
-        leases.insert("renew_percent".into(), number(draw.below(40)));
-        leases.insert("revoke_percent".into(), number(draw.below(20)));
+        leases.insert("renew_percent".into(), toml_integer(draw.below(40)));
+        leases.insert("revoke_percent".into(), toml_integer(draw.below(20)));
         leases.into()
     }
 
-    fn applies(&self, fault: Fault) -> bool {
+    fn is_possible(&self, fault: Fault) -> bool {
         match fault {
             Fault::Kms => self.kms,
             // The other nodes replace the shares while one is dead.
@@ -213,57 +213,57 @@ impl Swarm {
     }
 
     /// Adds some faults to a healthy cluster, then repairs everything and requires that the cluster serves.
-    fn episode(&mut self, enabled: &[Fault]) {
-        self.wait(2000);
-        let mut broken = Broken::default();
+    fn add_episode(&mut self, enabled: &[Fault]) {
+        self.add_wait(2000);
+        let mut broken = PendingRepairs::default();
         for number in 0..=self.draw.below(4) {
             let fault = enabled[self.draw.index(enabled.len())];
-            self.fault(fault, number == 0, &mut broken);
-            self.wait(4000);
+            self.add_fault(fault, number == 0, &mut broken);
+            self.add_wait(4000);
         }
-        self.add("heal-links", &[]);
-        self.add("heal-disk", &[("who", "all")]);
+        self.add_step("heal-links", &[]);
+        self.add_step("heal-disk", &[("who", "all")]);
         if !self.audit.is_empty() {
-            self.add("heal-audit", &[("who", "all")]);
+            self.add_step("heal-audit", &[("who", "all")]);
         }
         if self.kms {
-            self.add("kms-up", &[]);
+            self.add_step("kms-up", &[]);
         }
         if self.leases {
-            self.add("services-up", &[]);
+            self.add_step("services-up", &[]);
         }
         for who in broken.running {
-            self.add("crash", &[("who", &who)]);
+            self.add_step("crash", &[("who", &who)]);
         }
         for who in broken.restart {
-            self.add("start", &[("who", &who)]);
+            self.add_step("start", &[("who", &who)]);
         }
-        self.add("unseal", &[("who", "all")]);
-        self.add("progress", &[("who", "all"), ("within", "150s")]);
+        self.add_step("unseal", &[("who", "all")]);
+        self.add_step("progress", &[("who", "all"), ("within", "150s")]);
         if self.wiped {
             // Before the next fault, wait until the new node has replaced the old one as a voter.
-            let mut whole = step("expect-peers", &[("within", "150s")]);
-            whole.insert("count".into(), number(self.nodes));
+            let mut whole = build_step("expect-peers", &[("within", "150s")]);
+            whole.insert("count".into(), toml_integer(self.nodes));
             self.steps.push(whole.into());
         }
     }
 
-    fn fault(&mut self, fault: Fault, is_first: bool, broken: &mut Broken) {
+    fn add_fault(&mut self, fault: Fault, is_first: bool, broken: &mut PendingRepairs) {
         // These steps need a leader, so the cluster must serve.
         match fault {
-            Fault::StepDown if is_first => return self.add("step-down", &[]),
+            Fault::StepDown if is_first => return self.add_step("step-down", &[]),
             Fault::Seal if is_first => {
-                self.add("seal", &[]);
-                self.add("expect-sealed", &[("who", "all"), ("within", "10s")]);
-                self.wait(2000);
-                return self.add("unseal", &[("who", "all")]);
+                self.add_step("seal", &[]);
+                self.add_step("expect-sealed", &[("who", "all"), ("within", "10s")]);
+                self.add_wait(2000);
+                return self.add_step("unseal", &[("who", "all")]);
             }
-            Fault::Shares if is_first => self.add("make-shares", &[]),
-            Fault::RevokeLeases if is_first => return self.add("revoke-leases", &[]),
-            Fault::RotateRoot if is_first => return self.add("rotate-root", &[]),
+            Fault::Shares if is_first => self.add_step("make-shares", &[]),
+            Fault::RevokeLeases if is_first => return self.add_step("revoke-leases", &[]),
+            Fault::RotateRoot if is_first => return self.add_step("rotate-root", &[]),
             Fault::StepDown | Fault::Seal | Fault::Shares | Fault::RevokeLeases | Fault::RotateRoot => return,
-            Fault::Kms => return self.kms(),
-            Fault::Services => return self.add(["services-shaky", "services-down"][self.draw.index(2)], &[]),
+            Fault::Kms => return self.add_kms_fault(),
+            Fault::Services => return self.add_step(["services-shaky", "services-down"][self.draw.index(2)], &[]),
             Fault::Wipe if self.wiped => return,
             _ => {}
         }
@@ -281,51 +281,51 @@ impl Swarm {
         let with = |key: &'static str, value: &'static str| [victim, &[(key, value)]].concat();
         broken.victims.push(name.clone());
         match fault {
-            Fault::Crash => self.add("crash", victim),
-            Fault::PowerCut => self.add("power-cut", victim),
-            Fault::Shares => self.add("replace-shares", victim),
+            Fault::Crash => self.add_step("crash", victim),
+            Fault::PowerCut => self.add_step("power-cut", victim),
+            Fault::Shares => self.add_step("replace-shares", victim),
             Fault::SealedRestart => {
-                self.add("crash", victim);
-                let mut start = step("start", &[("who", &name)]);
+                self.add_step("crash", victim);
+                let mut start = build_step("start", &[("who", &name)]);
                 start.insert("sealed".into(), true.into());
                 return self.steps.push(start.into());
             }
             Fault::Readdress => {
-                self.add("crash", victim);
-                self.add("readdress", &[("who", &name)]);
-                self.wait(1000);
-                return self.add("start", &[("who", &name)]);
+                self.add_step("crash", victim);
+                self.add_step("readdress", &[("who", &name)]);
+                self.add_wait(1000);
+                return self.add_step("start", &[("who", &name)]);
             }
             Fault::Wipe => {
                 self.wiped = true;
-                self.add("power-cut", victim);
-                self.add("wipe", &[("who", &name)]);
+                self.add_step("power-cut", victim);
+                self.add_step("wipe", &[("who", &name)]);
             }
             Fault::Pause => {
-                return self.add("pause", &with("for", ["200ms..1s", "1s..4s", "5s..12s"][self.draw.index(3)]));
+                return self.add_step("pause", &with("for", ["200ms..1s", "1s..4s", "5s..12s"][self.draw.index(3)]));
             }
-            Fault::Isolate => return self.add("isolate", victim),
+            Fault::Isolate => return self.add_step("isolate", victim),
             Fault::Cut => {
-                self.add("choose", victim);
+                self.add_step("choose", victim);
                 let other = format!("other:{name}");
-                return self.add("cut", &[("from", &name), ("to", &other)]);
+                return self.add_step("cut", &[("from", &name), ("to", &other)]);
             }
             Fault::Degrade => {
                 let latency = ["20ms", "100ms", "400ms"][self.draw.index(3)];
-                let mut degrade = step("degrade", &with("latency_max", latency));
+                let mut degrade = build_step("degrade", &with("latency_max", latency));
                 degrade.insert("loss_percent".into(), Value::Float([0.0, 0.5, 3.0][self.draw.index(3)]));
                 return self.steps.push(degrade.into());
             }
             Fault::SlowDisk => {
-                return self.add("slow-disk", &with("sync", ["10ms..50ms", "50ms..300ms"][self.draw.index(2)]));
+                return self.add_step("slow-disk", &with("sync", ["10ms..50ms", "50ms..300ms"][self.draw.index(2)]));
             }
-            Fault::StuckDisk => return self.add("stuck-disk", victim),
-            Fault::FullDisk => return self.add("full-disk", victim),
-            Fault::NearlyFullDisk => return self.add("nearly-full-disk", victim),
-            Fault::FullAudit => return self.add("full-audit-disk", victim),
-            Fault::DeafCollector => return self.add("deaf-collector", victim),
+            Fault::StuckDisk => return self.add_step("stuck-disk", victim),
+            Fault::FullDisk => return self.add_step("full-disk", victim),
+            Fault::NearlyFullDisk => return self.add_step("nearly-full-disk", victim),
+            Fault::FullAudit => return self.add_step("full-audit-disk", victim),
+            Fault::DeafCollector => return self.add_step("deaf-collector", victim),
             Fault::FailingDisk => {
-                self.add("failing-disk", &with("calls", ["sync", "write", "read"][self.draw.index(3)]));
+                self.add_step("failing-disk", &with("calls", ["sync", "write", "read"][self.draw.index(3)]));
                 broken.running.push(name.clone());
             }
             Fault::Kms | Fault::Services | Fault::RevokeLeases | Fault::RotateRoot | Fault::StepDown | Fault::Seal => {}
@@ -334,39 +334,40 @@ impl Swarm {
     }
 
     /// Adds a temporary fault of one KMS or both.
-    fn kms(&mut self) {
+    fn add_kms_fault(&mut self) {
         let moods = ["kms-down", "kms-slow", "kms-throttles", "kms-flaps", "kms-refuses", "kms-key-disabled"];
-        let mut fault = step(moods[self.draw.index(moods.len())], &[]);
+        let mut fault = build_step(moods[self.draw.index(moods.len())], &[]);
         if self.draw.percent(30) {
-            fault.insert("number".into(), number(1 + self.draw.below(2)));
+            fault.insert("number".into(), toml_integer(1 + self.draw.below(2)));
         }
         self.steps.push(fault.into());
     }
 
     /// Adds a snapshot and its restore at the end, because no client may write in between.
-    fn snapshot(&mut self) {
-        self.add("stop-load", &[]);
-        self.add("save-snapshot", &[("who", "any"), ("as", "saved")]);
+    fn add_snapshot_restore(&mut self) {
+        self.add_step("stop-load", &[]);
+        self.add_step("save-snapshot", &[("who", "any"), ("as", "saved")]);
         match self.draw.percent(50) && self.nodes > 2 {
-            true => {
-                self.add("restore-snapshot", &[("image", "saved"), ("who", ["leader", "follower"][self.draw.index(2)])])
-            }
-            false => self.add("restore-snapshot", &[("image", "saved")]),
+            true => self.add_step(
+                "restore-snapshot",
+                &[("image", "saved"), ("who", ["leader", "follower"][self.draw.index(2)])],
+            ),
+            false => self.add_step("restore-snapshot", &[("image", "saved")]),
         }
-        self.add("progress", &[("who", "all"), ("within", "60s")]);
+        self.add_step("progress", &[("who", "all"), ("within", "60s")]);
     }
 
-    fn wait(&mut self, most_ms: u64) {
+    fn add_wait(&mut self, most_ms: u64) {
         let span = format!("0ms..{}ms", 1 + self.draw.below(most_ms));
-        self.add("wait", &[("for", &span)]);
+        self.add_step("wait", &[("for", &span)]);
     }
 
-    fn add(&mut self, kind: &str, keys: &[(&str, &str)]) {
-        self.steps.push(step(kind, keys).into());
+    fn add_step(&mut self, kind: &str, keys: &[(&str, &str)]) {
+        self.steps.push(build_step(kind, keys).into());
     }
 }
 
-fn number(value: u64) -> Value {
+fn toml_integer(value: u64) -> Value {
     Value::Integer(i64::try_from(value).unwrap_or(i64::MAX))
 }
 
@@ -377,14 +378,14 @@ mod tests {
 
     #[test]
     fn drawn_scenarios_are_valid_and_differ() {
-        let texts: std::collections::BTreeSet<String> = (1..=300).map(draw).collect();
+        let texts: std::collections::BTreeSet<String> = (1..=300).map(draw_scenario).collect();
         assert_eq!(texts.len(), 300);
         for (seed, text) in texts.iter().enumerate() {
             if let Err(error) = parse("swarm.toml", text) {
                 panic!("{seed}: {error}\n{text}");
             }
         }
-        assert_eq!(draw(7), draw(7));
+        assert_eq!(draw_scenario(7), draw_scenario(7));
         let all: String = texts.into_iter().collect();
         for kind in [
             "kms-down",

@@ -23,18 +23,18 @@ pub struct Event {
 
 /// Collects events. Clones share them.
 #[derive(Clone)]
-pub struct TraceLog(Arc<Inner>);
+pub struct TraceLog(Arc<TraceInner>);
 
-struct Inner {
+struct TraceInner {
     now_ns: AtomicU64,
     /// Time of the last event that may disturb the cluster.
     disturbed_ns: AtomicU64,
     /// Start of the run, if it uses real time.
     began: Option<std::time::Instant>,
-    state: Mutex<State>,
+    state: Mutex<TraceState>,
 }
 
-struct State {
+struct TraceState {
     hasher: blake3::Hasher,
     /// Lines that are not hashed yet: BLAKE3 is many times faster with large pieces.
     unhashed: Vec<u8>,
@@ -42,7 +42,7 @@ struct State {
     line: String,
     events: u64,
     output: Option<Box<dyn Write + Send>>,
-    kept: Vec<Event>,
+    checker_events: Vec<Event>,
     hidden: Vec<String>,
     opaque_snapshots: bool,
 }
@@ -50,27 +50,27 @@ struct State {
 impl TraceLog {
     /// Creates a log that also writes each line to `output`.
     pub fn new(output: Option<Box<dyn Write + Send>>) -> TraceLog {
-        TraceLog::with(output, None)
+        TraceLog::build(output, None)
     }
 
     /// Does the same as [`TraceLog::new`] for real processes: its time is the real time since this call.
-    pub fn of_real_time(output: Option<Box<dyn Write + Send>>) -> TraceLog {
-        TraceLog::with(output, Some(std::time::Instant::now()))
+    pub fn with_real_time(output: Option<Box<dyn Write + Send>>) -> TraceLog {
+        TraceLog::build(output, Some(std::time::Instant::now()))
     }
 
-    fn with(output: Option<Box<dyn Write + Send>>, began: Option<std::time::Instant>) -> TraceLog {
-        let state = State {
+    fn build(output: Option<Box<dyn Write + Send>>, began: Option<std::time::Instant>) -> TraceLog {
+        let state = TraceState {
             hasher: blake3::Hasher::new(),
             unhashed: Vec::new(),
             line: String::new(),
             events: 0,
             output,
-            kept: Vec::new(),
+            checker_events: Vec::new(),
             hidden: Vec::new(),
             opaque_snapshots: false,
         };
         let (now_ns, disturbed_ns) = Default::default();
-        TraceLog(Arc::new(Inner { now_ns, disturbed_ns, began, state: Mutex::new(state) }))
+        TraceLog(Arc::new(TraceInner { now_ns, disturbed_ns, began, state: Mutex::new(state) }))
     }
 
     /// Returns the trace for the `Runtime` of `node`.
@@ -79,13 +79,13 @@ impl TraceLog {
     }
 
     /// Replaces `path` by `/data` in all events, because the names of real directories differ between runs.
-    pub fn hide(&self, path: &str) {
+    pub fn mask_path(&self, path: &str) {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner).hidden.push(path.to_string());
     }
 
     /// Removes the hashes of snapshots from all events. RocksDB writes session ids into its files that cannot be
     /// seeded. The lengths of the snapshots stay.
-    pub fn hide_snapshot_bytes(&self) {
+    pub fn mask_snapshot_hashes(&self) {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner).opaque_snapshots = true;
     }
 
@@ -107,12 +107,12 @@ impl TraceLog {
     }
 
     /// Returns the time since the last step of the scenario, start of a process or change of a role in Raft.
-    pub fn calm_for(&self) -> Duration {
+    pub fn idle_time(&self) -> Duration {
         self.now().saturating_sub(Duration::from_nanos(self.0.disturbed_ns.load(Ordering::Relaxed)))
     }
 
     /// Ends the calm.
-    pub fn disturb(&self) {
+    pub fn reset_idle_time(&self) {
         self.0.disturbed_ns.store(self.now().as_nanos() as u64, Ordering::Relaxed);
     }
 
@@ -158,7 +158,7 @@ impl TraceLog {
             if matches!(kind, "world" | "node") || (kind == "raft" && text.starts_with("role ")) {
                 self.0.disturbed_ns.store(ns, Ordering::Relaxed);
             }
-            state.kept.push(Event { ns, node: node.to_string(), kind, text });
+            state.checker_events.push(Event { ns, node: node.to_string(), kind, text });
         }
     }
 
@@ -172,20 +172,20 @@ impl TraceLog {
     }
 
     /// Returns the events that checkers read, in order.
-    pub fn kept(&self) -> Vec<Event> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner).kept.clone()
+    pub fn checker_events(&self) -> Vec<Event> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner).checker_events.clone()
     }
 
     /// Passes the events that checkers read to `look`, without copying them.
-    pub fn look<R>(&self, look: impl FnOnce(&[Event]) -> R) -> R {
-        look(&self.0.state.lock().unwrap_or_else(PoisonError::into_inner).kept)
+    pub fn with_events<R>(&self, look: impl FnOnce(&[Event]) -> R) -> R {
+        look(&self.0.state.lock().unwrap_or_else(PoisonError::into_inner).checker_events)
     }
 
     /// Returns the node that emitted an event with this kind and `text` since `ns`. Only events that checkers read are
     /// found.
-    pub fn said_since(&self, ns: u64, kind: &str, text: &str) -> Option<String> {
+    pub fn find_emitter_since(&self, ns: u64, kind: &str, text: &str) -> Option<String> {
         let state = self.0.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let mut recent = state.kept.iter().rev().take_while(|event| event.ns >= ns);
+        let mut recent = state.checker_events.iter().rev().take_while(|event| event.ns >= ns);
         recent.find(|event| event.kind == kind && event.text == text).map(|event| event.node.clone())
     }
 
@@ -271,7 +271,7 @@ mod tests {
     fn hidden_snapshot_hashes_do_not_change_the_digest() {
         let digest = |kind: &'static str, text: &str| {
             let log = TraceLog::new(None);
-            log.hide_snapshot_bytes();
+            log.mask_snapshot_hashes();
             log.event("n1", kind, format_args!("{text}"));
             log.digest().1
         };
@@ -289,6 +289,6 @@ mod tests {
     fn an_event_is_one_line() {
         let log = TraceLog::new(None);
         log.event("n1", "raft", format_args!("a\nb"));
-        assert_eq!(log.kept()[0].text, "a | b");
+        assert_eq!(log.checker_events()[0].text, "a | b");
     }
 }

@@ -6,11 +6,11 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-fn sim(arguments: &[&str]) -> (i32, String, String) {
-    sim_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join(".."), arguments)
+fn run_sim(arguments: &[&str]) -> (i32, String, String) {
+    run_sim_in(&Path::new(env!("CARGO_MANIFEST_DIR")).join(".."), arguments)
 }
 
-fn sim_in(folder: &Path, arguments: &[&str]) -> (i32, String, String) {
+fn run_sim_in(folder: &Path, arguments: &[&str]) -> (i32, String, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_holdfast-sim"));
     let output: Output = command.args(arguments).current_dir(folder).output().unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8(bytes).unwrap();
@@ -19,18 +19,18 @@ fn sim_in(folder: &Path, arguments: &[&str]) -> (i32, String, String) {
 
 #[test]
 fn the_toy_server_passes_and_its_runs_are_equal() {
-    let (code, out, _) = sim(&["run", "power-loss", "--seed", "7", "--stand-in"]);
+    let (code, out, _) = run_sim(&["run", "power-loss", "--seed", "7", "--stand-in"]);
     let last = out.lines().last().unwrap();
     assert_eq!(code, 0, "{out}");
     assert!(last.starts_with("scenario=power-loss seed=7 sim_seconds=") && last.ends_with(" ok"), "{last}");
-    let (code, out, _) = sim(&["verify", "power-loss", "--seed", "7", "--stand-in"]);
+    let (code, out, _) = run_sim(&["verify", "power-loss", "--seed", "7", "--stand-in"]);
     assert_eq!(code, 0, "{out}");
     assert!(out.contains(last), "a digest must not depend on where the trace goes:\n{out}\n{last}");
 }
 
 #[test]
 fn seeds_differ() {
-    let digest = |seed| sim(&["run", "power-loss", "--seed", seed, "--stand-in"]).1;
+    let digest = |seed| run_sim(&["run", "power-loss", "--seed", seed, "--stand-in"]).1;
     assert_ne!(digest("1").split("digest=").nth(1), digest("2").split("digest=").nth(1));
 }
 
@@ -40,7 +40,7 @@ fn each_planted_bug_of_the_toy_server_is_found() {
     let into = folder.path().to_str().unwrap();
     for mutant in ["stand-in-skip-sync", "stand-in-ack-first", "stand-in-stale-read"] {
         let planted = ["--stand-in", "--mutant", mutant, "--into", into];
-        let (code, out, _) = sim(&[&["sweep", "power-loss", "--seeds", "1..6"], &planted[..]].concat());
+        let (code, out, _) = run_sim(&[&["sweep", "power-loss", "--seeds", "1..6"], &planted[..]].concat());
         assert_eq!(code, 11, "{mutant}: {out}");
         assert!(
             out.contains("VIOLATION safety") && out.contains("replay: holdfast-sim run power-loss --seed"),
@@ -55,19 +55,20 @@ fn a_failure_is_kept_replayed_explained_and_shrunk() {
     let path = |name: &str| folder.path().join(name).display().to_string();
     let planted = ["--stand-in", "--mutant", "stand-in-skip-sync"];
     let into = path("");
-    let (code, out, _) = sim(&[&["sweep", "power-loss", "--seeds", "1..3", "--into", &into], &planted[..]].concat());
+    let (code, out, _) =
+        run_sim(&[&["sweep", "power-loss", "--seeds", "1..3", "--into", &into], &planted[..]].concat());
     assert_eq!(code, 11, "{out}");
     let kept = out.lines().find_map(|line| line.trim().strip_prefix("folder: ")).unwrap().to_string();
     let page = std::fs::read_to_string(format!("{kept}/incident.html")).unwrap();
     assert!(page.contains("without power") && page.contains("durable"), "{page}");
 
-    let (code, out, err) = sim(&["replay", &kept]);
+    let (code, out, err) = run_sim(&["replay", &kept]);
     assert!(code == 11 && out.ends_with("same result as before\n"), "{out}{err}");
-    let (_, out, _) = sim(&["replay", &kept, "--trace", "-"]);
+    let (_, out, _) = run_sim(&["replay", &kept, "--trace", "-"]);
     assert!(out.contains("world verdict violations=") && out.ends_with("same result as before\n"), "{out}");
-    let (code, out, err) = sim(&["explain", &kept]);
+    let (code, out, err) = run_sim(&["explain", &kept]);
     assert!(code == 0 && out.contains("== line") && out.contains("!! the first violation"), "{out}{err}");
-    let (code, out, err) = sim(&["shrink", &kept, "--seeds", "3", "--into", &path("small")]);
+    let (code, out, err) = run_sim(&["shrink", &kept, "--seeds", "3", "--into", &path("small")]);
     assert_eq!(code, 0, "{out}{err}");
     let steps = |text: &str| text.matches("[[step]]").count();
     let before = std::fs::read_to_string(format!("{kept}/power-loss.toml")).unwrap();
@@ -78,28 +79,28 @@ fn a_failure_is_kept_replayed_explained_and_shrunk() {
 fn new_creates_a_scenario_and_overwrites_none() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("mine.toml").display().to_string();
-    let (code, _, err) = sim(&["new", &path]);
+    let (code, _, err) = run_sim(&["new", &path]);
     assert_eq!(code, 0, "{err}");
-    let (code, out, err) = sim(&["run", &path, "--seed", "1", "--stand-in"]);
+    let (code, out, err) = run_sim(&["run", &path, "--seed", "1", "--stand-in"]);
     // The toy server has no failover, so the run may fail. The test only checks that there was a run.
     assert!(out.contains("scenario=mine seed=1") && code != 14, "{out}{err}");
-    let (code, _, err) = sim(&["new", &path]);
+    let (code, _, err) = run_sim(&["new", &path]);
     assert!(code == 14 && err.contains("exists"), "{err}");
 }
 
 #[test]
 fn faults_beyond_the_atlas_are_no_verdict_on_the_server() {
-    let (code, out, _) = sim(&["run", "beyond-the-atlas", "--seed", "1", "--stand-in"]);
+    let (code, out, _) = run_sim(&["run", "beyond-the-atlas", "--seed", "1", "--stand-in"]);
     assert_eq!(code, 14, "{out}");
     assert!(out.contains("VIOLATION harness") && out.contains("fault atlas"), "{out}");
 }
 
 #[test]
 fn wrong_command_lines_and_scenarios_have_the_class_harness() {
-    let (code, _, err) = sim(&["run", "no-such", "--seed", "1"]);
+    let (code, _, err) = run_sim(&["run", "no-such", "--seed", "1"]);
     assert_eq!(code, 14);
     assert!(err.contains("no scenario `no-such`"), "{err}");
-    let (code, _, err) = sim(&["sweep", "power-loss", "--seeds", "many"]);
+    let (code, _, err) = run_sim(&["sweep", "power-loss", "--seeds", "many"]);
     assert_eq!(code, 14, "{err}");
 }
 
@@ -107,13 +108,13 @@ fn wrong_command_lines_and_scenarios_have_the_class_harness() {
 fn an_unknown_planted_bug_is_an_error() {
     for command in ["run", "verify", "explain", "shrink", "sweep"] {
         let seed = if command == "sweep" { "--seeds=1..2" } else { "--seed=1" };
-        let (code, out, err) = sim(&[command, "power-loss", seed, "--mutant", "skip-sync"]);
+        let (code, out, err) = run_sim(&[command, "power-loss", seed, "--mutant", "skip-sync"]);
         assert!(
             code == 14 && out.is_empty() && err.contains("the nearest name is `skip-fsync`"),
             "{command}: {out}{err}"
         );
     }
-    for name in holdfast_sim::scenario::points() {
+    for name in holdfast_sim::scenario::planted_bug_names() {
         assert_eq!(holdfast_sim::program::check_mutant(Some(&name)), Ok(()));
     }
 }
@@ -121,11 +122,11 @@ fn an_unknown_planted_bug_is_an_error() {
 #[test]
 fn scenarios_are_built_in_and_own_files_come_first() {
     let folder = tempfile::tempdir().unwrap();
-    let here = |arguments: &[&str]| sim_in(folder.path(), arguments);
+    let here = |arguments: &[&str]| run_sim_in(folder.path(), arguments);
     let built_in = here(&["list"]);
-    assert_eq!(built_in, sim(&["list"]));
+    assert_eq!(built_in, run_sim(&["list"]));
     let run = ["run", "power-loss", "--seed", "1", "--stand-in"];
-    assert_eq!(here(&run), sim(&run));
+    assert_eq!(here(&run), run_sim(&run));
 
     assert_eq!(here(&["new", "mine"]).1, "scenarios/mine.toml\n");
     let (code, _, err) = here(&["new", "power-loss"]);
@@ -142,7 +143,7 @@ fn scenarios_are_built_in_and_own_files_come_first() {
 #[test]
 fn of_two_files_with_one_name_none_is_dropped() {
     let folder = tempfile::tempdir().unwrap();
-    let here = |arguments: &[&str]| sim_in(folder.path(), arguments);
+    let here = |arguments: &[&str]| run_sim_in(folder.path(), arguments);
     assert_eq!((here(&["new", "scenarios/a/x.toml"]).0, here(&["new", "scenarios/b/x.toml"]).0), (0, 0));
     std::fs::write(folder.path().join("scenarios/a/x.toml"), "broken").unwrap();
     let (code, _, err) = here(&["list"]);
@@ -155,7 +156,7 @@ fn of_two_files_with_one_name_none_is_dropped() {
 fn wrong_input_is_not_reported_as_a_violation() {
     let folder = tempfile::tempdir().unwrap();
     let refused = |arguments: &[&str], words: &str| {
-        let (code, out, err) = sim_in(folder.path(), arguments);
+        let (code, out, err) = run_sim_in(folder.path(), arguments);
         assert!(code == 14 && err.contains(words) && !format!("{out}{err}").contains("VIOLATION"), "{out}{err}");
     };
     refused(&["explain", "no-such", "--seed=1"], "no scenario `no-such`");
@@ -171,7 +172,7 @@ fn wrong_input_is_not_reported_as_a_violation() {
 #[test]
 fn shards_write_junit_files_and_keep_failures() {
     let folder = tempfile::tempdir().unwrap();
-    let here = |arguments: &[&str]| sim_in(folder.path(), arguments);
+    let here = |arguments: &[&str]| run_sim_in(folder.path(), arguments);
     let read = |path: &str| std::fs::read_to_string(folder.path().join(path)).unwrap();
     let sweep = ["sweep", "power-loss", "--seeds", "1..4", "--stand-in", "--junit", "results/junit.xml", "--shard"];
 
@@ -205,7 +206,7 @@ fn a_sweep_that_cannot_report_or_has_no_seeds_does_not_start() {
         ["--marks", "Cargo.toml"],
         ["--junit", "Cargo.toml/junit.xml"],
     ] {
-        let (code, out, err) = sim(&[&["sweep", "power-loss"], &wrong[..]].concat());
+        let (code, out, err) = run_sim(&[&["sweep", "power-loss"], &wrong[..]].concat());
         assert!(code == 14 && out.is_empty() && err.contains(&wrong.join(" ")), "{out}{err}");
     }
 }
@@ -232,19 +233,21 @@ fn a_draft_from_a_configuration_runs_and_has_no_secret() {
         audit "file" "log" { options { file_path = "/private/audit.log" } }
     "#;
     std::fs::write(folder.path().join("vault.hcl"), config).unwrap();
-    let (code, _, err) = sim_in(folder.path(), &["new", "ours", "--from-config", "vault.hcl"]);
+    let (code, _, err) = run_sim_in(folder.path(), &["new", "ours", "--from-config", "vault.hcl"]);
     assert_eq!(code, 0, "{err}");
     let text = std::fs::read_to_string(folder.path().join("scenarios/ours.toml")).unwrap();
     assert!(text.contains("nodes = 3\nkms = \"first\"\nperformance_multiplier = 2\naudit = [\"file\"]\n"), "{text}");
     assert!(text.contains("stands for the seal transit") && !text.contains("private"), "{text}");
-    let (code, out, err) = sim_in(folder.path(), &["run", "ours", "--seed", "1"]);
+    let (code, out, err) = run_sim_in(folder.path(), &["run", "ours", "--seed", "1"]);
     assert_eq!(code, 0, "{out}{err}");
 }
 
 #[test]
 fn every_mark_has_a_line_with_a_scenario_of_ci() {
-    let marks =
-        holdfast_sim::sweep::Marks::new(holdfast_sim::program::MARKS, Some(include_str!("../../scenarios/marks.txt")));
+    let marks = holdfast_sim::sweep::MarkCoverage::new(
+        holdfast_sim::program::MARKS,
+        Some(include_str!("../../scenarios/marks.txt")),
+    );
     let (marks, of_ci) = (marks.unwrap(), include_str!("../../scenarios/ci.txt"));
     assert!(marks.scenarios().count() > 20);
     for scenario in marks.scenarios() {
@@ -254,7 +257,7 @@ fn every_mark_has_a_line_with_a_scenario_of_ci() {
 
 #[test]
 fn every_scenario_parses() {
-    let (code, out, err) = sim(&["list"]);
+    let (code, out, err) = run_sim(&["list"]);
     assert_eq!(code, 0, "{err}");
     assert!(out.lines().count() >= 15, "{out}");
 }

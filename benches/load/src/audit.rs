@@ -9,11 +9,11 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::load::{self, Kind};
-use crate::steady;
+use crate::load::{self, RequestKind};
+use crate::run_load_with_retry;
 
 /// The loads, and the largest accepted loss of throughput with a file.
-const LOADS: [(&str, Kind, f64); 2] = [("writes", Kind::Write, 0.15), ("reads", Kind::Read, 0.25)];
+const LOADS: [(&str, RequestKind, f64); 2] = [("writes", RequestKind::Write, 0.15), ("reads", RequestKind::Read, 0.25)];
 
 const CONNECTIONS: usize = 64;
 
@@ -21,34 +21,39 @@ const CONNECTIONS: usize = 64;
 const WAYS: [&str; 3] = ["no device", "file", "file and a socket that hangs"];
 
 /// Requests per second by load and devices, one value for each round.
-pub struct Figures([[Vec<f64>; WAYS.len()]; LOADS.len()]);
+pub struct AuditResults([[Vec<f64>; WAYS.len()]; LOADS.len()]);
 
 /// Measures a cluster in this number of rounds. The audit log is written to `directory`.
-pub async fn measure(cluster: &Cluster, directory: &Path, rounds: usize, time: Duration) -> Result<Figures, String> {
-    let deaf = Deaf::listen().map_err(|error| error.to_string())?;
+pub async fn measure(
+    cluster: &Cluster,
+    directory: &Path,
+    rounds: usize,
+    time: Duration,
+) -> Result<AuditResults, String> {
+    let deaf = StalledListener::listen().map_err(|error| error.to_string())?;
     let file = json!({ "type": "file", "options": { "file_path": directory.join("audit.log") } });
     let socket = json!({ "type": "socket", "options": { "address": deaf.address, "write_timeout": "100ms" } });
-    load::fill(cluster, cluster.active().await?, CONNECTIONS).await?;
-    let mut figures = Figures(Default::default());
+    load::write_all_keys(cluster, cluster.active_node().await?, CONNECTIONS).await?;
+    let mut figures = AuditResults(Default::default());
     for round in 0..rounds {
         for (load, (name, kind, _)) in LOADS.into_iter().enumerate() {
             for (way, shown) in WAYS.into_iter().enumerate() {
                 eprintln!("round {} of {rounds}: {name}, {shown}", round + 1);
                 match way {
                     0 => {}
-                    1 => cluster.tell("POST", "sys/audit/file", &file).await?,
+                    1 => cluster.call_active("POST", "sys/audit/file", &file).await?,
                     _ => {
-                        cluster.tell("POST", "sys/audit/socket", &socket).await?;
+                        cluster.call_active("POST", "sys/audit/socket", &socket).await?;
                         // Before the measurement, wait until the socket's buffers are full, after which the server
                         // seldom tries it.
-                        steady(cluster, Kind::Write, CONNECTIONS, Duration::from_secs(8)).await?;
+                        run_load_with_retry(cluster, RequestKind::Write, CONNECTIONS, Duration::from_secs(8)).await?;
                     }
                 }
-                let outcome = steady(cluster, kind, CONNECTIONS, time).await?;
+                let outcome = run_load_with_retry(cluster, kind, CONNECTIONS, time).await?;
                 figures.0[load][way].push(outcome.rate);
             }
             for device in ["socket", "file"] {
-                cluster.tell("DELETE", &format!("sys/audit/{device}"), &Value::Null).await?;
+                cluster.call_active("DELETE", &format!("sys/audit/{device}"), &Value::Null).await?;
             }
         }
     }
@@ -56,7 +61,7 @@ pub async fn measure(cluster: &Cluster, directory: &Path, rounds: usize, time: D
 }
 
 /// Returns the medians as text, with the loss compared to no device.
-pub fn table(figures: &Figures) -> String {
+pub fn format_table(figures: &AuditResults) -> String {
     let mut text =
         String::from("| load, 64 connections | devices | per second | less | at most |\n|---|---|---|---|---|\n");
     for ((name, _, most), ways) in LOADS.into_iter().zip(&figures.0) {
@@ -80,13 +85,13 @@ pub fn median(values: impl Iterator<Item = f64>) -> f64 {
 }
 
 /// Accepts connections and never reads from them.
-struct Deaf {
+struct StalledListener {
     address: String,
     _taken: Arc<Mutex<Vec<TcpStream>>>,
 }
 
-impl Deaf {
-    fn listen() -> std::io::Result<Deaf> {
+impl StalledListener {
+    fn listen() -> std::io::Result<StalledListener> {
         let listener = TcpListener::bind("127.0.0.1:0")?;
         let address = listener.local_addr()?.to_string();
         let taken = Arc::<Mutex<Vec<TcpStream>>>::default();
@@ -96,6 +101,6 @@ impl Deaf {
                 kept.lock().unwrap_or_else(PoisonError::into_inner).push(stream);
             }
         });
-        Ok(Deaf { address, _taken: taken })
+        Ok(StalledListener { address, _taken: taken })
     }
 }

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
 
-use crate::http::{Connection, request};
+use crate::http::{Connection, format_request};
 
 /// Number of nodes in a cluster.
 pub const NODES: usize = 3;
@@ -25,7 +25,7 @@ pub struct Cluster {
     pub name: &'static str,
     pub token: String,
     /// A ciphertext or signature for each key of the transit engine. Empty until [`crate::load::prepare_transit`].
-    pub made: BTreeMap<&'static str, String>,
+    pub transit_outputs: BTreeMap<&'static str, String>,
     program: PathBuf,
     directory: PathBuf,
     first_port: u16,
@@ -47,7 +47,7 @@ impl Cluster {
         let mut cluster = Cluster {
             name,
             token: String::new(),
-            made: BTreeMap::new(),
+            transit_outputs: BTreeMap::new(),
             program: program.to_path_buf(),
             directory: directory.join(name),
             first_port,
@@ -60,17 +60,17 @@ impl Cluster {
             cluster.start_node(node)?;
         }
         let shares = json!({ "secret_shares": 1, "secret_threshold": 1 });
-        let answer = cluster.until(0, "PUT", "sys/init", &shares, 200).await?;
-        cluster.key = text(&answer["keys_base64"][0])?;
-        cluster.token = text(&answer["root_token"])?;
+        let answer = cluster.retry_until_status(0, "PUT", "sys/init", &shares, 200).await?;
+        cluster.key = json_string(&answer["keys_base64"][0])?;
+        cluster.token = json_string(&answer["root_token"])?;
         for node in 0..NODES {
             cluster.unseal(node).await?;
         }
-        let active = cluster.active().await?;
+        let active = cluster.active_node().await?;
         let mount = json!({ "type": "kv", "options": { "version": "2" } });
-        cluster.until(active, "POST", "sys/mounts/secret", &mount, 204).await?;
-        cluster.until(active, "POST", "secret/data/first", &json!({ "data": { "a": "b" } }), 200).await?;
-        cluster.until_voters(active).await?;
+        cluster.retry_until_status(active, "POST", "sys/mounts/secret", &mount, 204).await?;
+        cluster.retry_until_status(active, "POST", "secret/data/first", &json!({ "data": { "a": "b" } }), 200).await?;
+        cluster.wait_for_voters(active).await?;
         Ok(cluster)
     }
 
@@ -86,11 +86,11 @@ impl Cluster {
     }
 
     /// Returns the active node, once there is one. Fails if there is none for a long time.
-    pub async fn active(&self) -> Result<usize, String> {
+    pub async fn active_node(&self) -> Result<usize, String> {
         let deadline = Instant::now() + PATIENCE;
         while Instant::now() < deadline {
             for node in 0..NODES {
-                if let Ok((200, _)) = self.ask(node, "GET", "sys/health", &Value::Null).await {
+                if let Ok((200, _)) = self.call(node, "GET", "sys/health", &Value::Null).await {
                     return Ok(node);
                 }
             }
@@ -114,13 +114,13 @@ impl Cluster {
     }
 
     /// Returns the CPU time that all nodes have used.
-    pub fn cpu(&self) -> Duration {
-        (0..NODES).map(|node| self.cpu_of(node)).sum()
+    pub fn cpu_time(&self) -> Duration {
+        (0..NODES).map(|node| self.node_cpu_time(node)).sum()
     }
 
     /// Returns the CPU time that one node has used.
-    pub fn cpu_of(&self, node: usize) -> Duration {
-        let ticks = self.nodes[node].as_ref().and_then(|child| ticks(child.id())).unwrap_or_default();
+    pub fn node_cpu_time(&self, node: usize) -> Duration {
+        let ticks = self.nodes[node].as_ref().and_then(|child| cpu_ticks(child.id())).unwrap_or_default();
         Duration::from_millis(ticks * 1000 / rustix::param::clock_ticks_per_second())
     }
 
@@ -132,7 +132,7 @@ impl Cluster {
 
     /// Gives one node the first processor for itself, as if it had its own machine, while the other nodes and this
     /// program share the others. With `None`, all share all processors. Needs `taskset` (util-linux).
-    pub fn set_apart(&self, alone: Option<usize>) -> Result<(), String> {
+    pub fn pin_to_own_cpu(&self, alone: Option<usize>) -> Result<(), String> {
         let nodes = self.nodes.iter().enumerate().filter_map(|(node, child)| Some((Some(node), child.as_ref()?.id())));
         for (node, process) in nodes.chain([(None, std::process::id())]) {
             let processors = match alone {
@@ -151,12 +151,12 @@ impl Cluster {
 
     /// Returns the resident memory of each node in bytes.
     pub fn memory(&self) -> Vec<u64> {
-        self.nodes.iter().flatten().filter_map(|child| resident(child.id())).collect()
+        self.nodes.iter().flatten().filter_map(|child| resident_bytes(child.id())).collect()
     }
 
     fn configure(&self, node: usize) -> std::io::Result<()> {
         let (api, cluster) = (self.address(node), self.cluster_address(node));
-        let data = self.data(node);
+        let data = self.data_dir(node);
         fs::create_dir_all(&data)?;
         let joins: String = (0..NODES)
             .filter(|other| *other != node)
@@ -168,7 +168,7 @@ impl Cluster {
              api_addr = \"http://{api}\"\ncluster_addr = \"https://{cluster}\"\ndisable_mlock = true\n",
             data.display()
         );
-        fs::write(self.config(node), text)
+        fs::write(self.config_path(node), text)
     }
 
     pub fn start_node(&mut self, node: usize) -> Result<(), String> {
@@ -181,7 +181,7 @@ impl Cluster {
         }
         let child = command
             .arg("server")
-            .arg(format!("-config={}", self.config(node).display()))
+            .arg(format!("-config={}", self.config_path(node).display()))
             .stdin(Stdio::null())
             .stdout(log)
             .stderr(copy)
@@ -197,8 +197,8 @@ impl Cluster {
         while Instant::now() < deadline {
             // These errors are normal: the node may not have joined yet, or may have just accepted the key without
             // reporting it yet.
-            let _ = self.ask(node, "PUT", "sys/unseal", &key).await;
-            if let Ok((200 | 429 | 472, _)) = self.ask(node, "GET", "sys/health", &Value::Null).await {
+            let _ = self.call(node, "PUT", "sys/unseal", &key).await;
+            if let Ok((200 | 429 | 472, _)) = self.call(node, "GET", "sys/health", &Value::Null).await {
                 return Ok(());
             }
             pause().await;
@@ -207,10 +207,10 @@ impl Cluster {
     }
 
     /// Waits until all nodes are voters.
-    async fn until_voters(&self, active: usize) -> Result<(), String> {
+    async fn wait_for_voters(&self, active: usize) -> Result<(), String> {
         let deadline = Instant::now() + PATIENCE;
         while Instant::now() < deadline {
-            if let Ok((200, answer)) = self.ask(active, "GET", "sys/storage/raft/configuration", &Value::Null).await {
+            if let Ok((200, answer)) = self.call(active, "GET", "sys/storage/raft/configuration", &Value::Null).await {
                 let servers = answer["data"]["config"]["servers"].as_array().cloned().unwrap_or_default();
                 if servers.iter().filter(|server| server["voter"] == json!(true)).count() == NODES {
                     return Ok(());
@@ -222,15 +222,15 @@ impl Cluster {
     }
 
     /// Sends a request to the active node, which must accept it.
-    pub async fn tell(&self, method: &str, path: &str, body: &Value) -> Result<(), String> {
-        match self.ask(self.active().await?, method, path, body).await? {
+    pub async fn call_active(&self, method: &str, path: &str, body: &Value) -> Result<(), String> {
+        match self.call(self.active_node().await?, method, path, body).await? {
             (200..=299, _) => Ok(()),
             (status, answer) => Err(format!("{}: {method} {path}: {status} {answer}", self.name)),
         }
     }
 
     /// Repeats a request until its answer has the status `wanted`.
-    pub async fn until(
+    pub async fn retry_until_status(
         &self,
         node: usize,
         method: &str,
@@ -241,7 +241,7 @@ impl Cluster {
         let deadline = Instant::now() + PATIENCE;
         let mut last = String::from("no answer");
         while Instant::now() < deadline {
-            match self.ask(node, method, path, body).await {
+            match self.call(node, method, path, body).await {
                 Ok((status, answer)) if status == wanted => return Ok(answer),
                 Ok((status, answer)) => last = format!("{status} {answer}"),
                 Err(error) => last = error,
@@ -252,12 +252,12 @@ impl Cluster {
     }
 
     /// Sends a request. Returns status and answer, or an error if there is no answer in time.
-    pub async fn ask(&self, node: usize, method: &str, path: &str, body: &Value) -> Result<(u16, Value), String> {
-        self.ask_within(Duration::from_secs(10), node, method, path, body).await
+    pub async fn call(&self, node: usize, method: &str, path: &str, body: &Value) -> Result<(u16, Value), String> {
+        self.call_within(Duration::from_secs(10), node, method, path, body).await
     }
 
-    /// Does the same as [`Cluster::ask`] with another deadline.
-    pub async fn ask_within(
+    /// Does the same as [`Cluster::call`] with another deadline.
+    pub async fn call_within(
         &self,
         patience: Duration,
         node: usize,
@@ -267,7 +267,7 @@ impl Cluster {
     ) -> Result<(u16, Value), String> {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         let mut connection = Connection::open(self.address(node)).await.map_err(|error| error.to_string())?;
-        let sent = request(method, path, &self.token, &body);
+        let sent = format_request(method, path, &self.token, &body);
         let answer = tokio::time::timeout(patience, connection.send(&sent)).await;
         let answer = answer.map_err(|_| "no answer in time")?.map_err(|error| error.to_string())?;
         Ok((answer.status, serde_json::from_slice(answer.body).unwrap_or(Value::Null)))
@@ -278,11 +278,11 @@ impl Cluster {
     }
 
     /// Returns a node's data directory.
-    pub fn data(&self, node: usize) -> PathBuf {
+    pub fn data_dir(&self, node: usize) -> PathBuf {
         self.directory.join(format!("n{node}"))
     }
 
-    fn config(&self, node: usize) -> PathBuf {
+    fn config_path(&self, node: usize) -> PathBuf {
         self.directory.join(format!("n{node}.hcl"))
     }
 }
@@ -299,18 +299,18 @@ pub async fn pause() {
     tokio::time::sleep(Duration::from_millis(50)).await;
 }
 
-pub fn text(value: &Value) -> Result<String, String> {
+pub fn json_string(value: &Value) -> Result<String, String> {
     value.as_str().map(str::to_string).ok_or_else(|| "an answer lacks a key or a token".to_string())
 }
 
 /// Returns the user and system time of a process in clock ticks, from `/proc/PID/stat` (fields 14 and 15).
-fn ticks(pid: u32) -> Option<u64> {
+fn cpu_ticks(pid: u32) -> Option<u64> {
     let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
     let fields: Vec<&str> = stat.rsplit_once(')')?.1.split_whitespace().collect();
     Some(fields.get(11)?.parse::<u64>().ok()? + fields.get(12)?.parse::<u64>().ok()?)
 }
 
-fn resident(pid: u32) -> Option<u64> {
+fn resident_bytes(pid: u32) -> Option<u64> {
     let pages: u64 = fs::read_to_string(format!("/proc/{pid}/statm")).ok()?.split(' ').nth(1)?.parse().ok()?;
     Some(pages * rustix::param::page_size() as u64)
 }

@@ -9,10 +9,10 @@ use serde_json::json;
 use tokio::task::{JoinSet, LocalSet};
 
 use crate::cluster::{Cluster, NODES};
-use crate::http::{Connection, request};
+use crate::http::{Connection, format_request};
 
 /// Results of the measurement.
-pub struct Outcome {
+pub struct ColdStartResults {
     /// Total size of the written values in bytes.
     pub filled: u64,
     /// Largest size of a node's log directory on disk, in bytes.
@@ -30,10 +30,10 @@ pub struct Outcome {
 }
 
 /// Writes this number of bytes to a cluster, kills all nodes and restarts them.
-pub async fn measure(cluster: &mut Cluster, bytes: u64) -> Result<Outcome, String> {
+pub async fn measure(cluster: &mut Cluster, bytes: u64) -> Result<ColdStartResults, String> {
     let count = bytes / VALUE as u64;
     let log_peak = fill(cluster, count).await?;
-    let data = disk_use(&cluster.data(0));
+    let data = disk_use(&cluster.data_dir(0));
     for node in 0..NODES {
         cluster.kill(node);
     }
@@ -45,12 +45,12 @@ pub async fn measure(cluster: &mut Cluster, bytes: u64) -> Result<Outcome, Strin
         cluster.unseal(node).await?;
     }
     let unsealed = Instant::now();
-    let read = request("GET", &path(0, (count - 1) / CONNECTIONS), &cluster.token, "");
-    let write = request("POST", "secret/data/after", &cluster.token, r#"{"data":{"a":"b"}}"#);
-    first(cluster, &read).await?;
+    let read = format_request("GET", &secret_path(0, (count - 1) / CONNECTIONS), &cluster.token, "");
+    let write = format_request("POST", "secret/data/after", &cluster.token, r#"{"data":{"a":"b"}}"#);
+    wait_first_success(cluster, &read).await?;
     let read = Instant::now();
-    first(cluster, &write).await?;
-    Ok(Outcome {
+    wait_first_success(cluster, &write).await?;
+    Ok(ColdStartResults {
         filled: count * VALUE as u64,
         log_peak,
         data,
@@ -63,7 +63,7 @@ pub async fn measure(cluster: &mut Cluster, bytes: u64) -> Result<Outcome, Strin
 
 /// Writes `count` values. Returns the largest size of a log during that time.
 async fn fill(cluster: &Cluster, count: u64) -> Result<u64, String> {
-    let active = cluster.active().await?;
+    let active = cluster.active_node().await?;
     let (address, token) = (cluster.address(active), Rc::new(cluster.token.clone()));
     let body = Rc::new(json!({ "data": { "value": "x".repeat(VALUE) } }).to_string());
     let (local, mut tasks) = (LocalSet::new(), JoinSet::new());
@@ -73,7 +73,7 @@ async fn fill(cluster: &Cluster, count: u64) -> Result<u64, String> {
             async move {
                 let mut client = Connection::open(address).await.map_err(|error| error.to_string())?;
                 for at in (connection..count).step_by(CONNECTIONS as usize) {
-                    let sent = request("POST", &path(connection, at / CONNECTIONS), &token, &body);
+                    let sent = format_request("POST", &secret_path(connection, at / CONNECTIONS), &token, &body);
                     let answer = client.send(&sent).await.map_err(|error| error.to_string())?;
                     if answer.status != 200 {
                         return Err(format!("{} {}", answer.status, String::from_utf8_lossy(answer.body)));
@@ -84,7 +84,7 @@ async fn fill(cluster: &Cluster, count: u64) -> Result<u64, String> {
             &local,
         );
     }
-    let log = cluster.data(active).join("raft");
+    let log = cluster.data_dir(active).join("raft");
     let mut peak = 0;
     let mut look = tokio::time::interval(Duration::from_millis(200));
     local
@@ -104,7 +104,7 @@ async fn fill(cluster: &Cluster, count: u64) -> Result<u64, String> {
 }
 
 /// Sends a request to all nodes in turn until one answers with status 200.
-async fn first(cluster: &Cluster, sent: &[u8]) -> Result<(), String> {
+async fn wait_first_success(cluster: &Cluster, sent: &[u8]) -> Result<(), String> {
     let deadline = Instant::now() + PATIENCE;
     let mut last = String::from("no answer");
     while Instant::now() < deadline {
@@ -121,7 +121,7 @@ async fn first(cluster: &Cluster, sent: &[u8]) -> Result<(), String> {
     Err(format!("the cluster does not serve after the restart: {last}"))
 }
 
-fn path(connection: u64, at: u64) -> String {
+fn secret_path(connection: u64, at: u64) -> String {
     format!("secret/data/fill/{connection}/{at}")
 }
 

@@ -14,7 +14,7 @@ pub struct Connection {
 }
 
 /// An answer. Its body is valid until the next request.
-pub struct Answer<'a> {
+pub struct HttpResponse<'a> {
     pub status: u16,
     /// The complete body.
     pub body: &'a [u8],
@@ -28,20 +28,20 @@ impl Connection {
     }
 
     /// Sends a complete request and reads the answer, which must have a length.
-    pub async fn send(&mut self, request: &[u8]) -> io::Result<Answer<'_>> {
+    pub async fn send(&mut self, request: &[u8]) -> io::Result<HttpResponse<'_>> {
         self.stream.write_all(request).await?;
         self.input.clear();
         loop {
             if self.stream.read_buf(&mut self.input).await? == 0 {
                 return Err(io::ErrorKind::UnexpectedEof.into());
             }
-            if let Some((status, start, length)) = head(&self.input)? {
+            if let Some((status, start, length)) = parse_head(&self.input)? {
                 while self.input.len() < start + length {
                     if self.stream.read_buf(&mut self.input).await? == 0 {
                         return Err(io::ErrorKind::UnexpectedEof.into());
                     }
                 }
-                return Ok(Answer { status, body: &self.input[start..start + length] });
+                return Ok(HttpResponse { status, body: &self.input[start..start + length] });
             }
         }
     }
@@ -84,7 +84,7 @@ pub async fn drain(address: SocketAddr, path: &str, token: &str) -> io::Result<u
 }
 
 /// Returns a request in the format of HTTP/1.1.
-pub fn request(method: &str, path: &str, token: &str, body: &str) -> Vec<u8> {
+pub fn format_request(method: &str, path: &str, token: &str, body: &str) -> Vec<u8> {
     let token = if token.is_empty() { String::new() } else { format!("X-Vault-Token: {token}\r\n") };
     let length = body.len();
     format!("{method} /v1/{path} HTTP/1.1\r\nHost: localhost\r\n{token}Content-Length: {length}\r\n\r\n{body}")
@@ -92,7 +92,7 @@ pub fn request(method: &str, path: &str, token: &str, body: &str) -> Vec<u8> {
 }
 
 /// Returns the status, the start of the body and its length, once all headers have arrived.
-fn head(input: &[u8]) -> io::Result<Option<(u16, usize, usize)>> {
+fn parse_head(input: &[u8]) -> io::Result<Option<(u16, usize, usize)>> {
     let Some(end) = input.windows(4).position(|four| four == b"\r\n\r\n") else { return Ok(None) };
     let invalid = |what: &str| io::Error::new(io::ErrorKind::InvalidData, what.to_string());
     let text = std::str::from_utf8(&input[..end]).map_err(|_| invalid("the headers are no text"))?;

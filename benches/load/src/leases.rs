@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 
 use crate::cluster::Cluster;
-use crate::http::request;
-use crate::load::{self, Kind, Outcome};
-use crate::scale::{each, middle_gap};
-use crate::{Args, steady};
+use crate::http::format_request;
+use crate::load::{self, LoadResults, RequestKind};
+use crate::scale::{median_failover_time, send_for_each};
+use crate::{Args, run_load_with_retry};
 
 /// Results of the measurement.
-pub struct Figures {
+pub struct LeaseResults {
     /// Number of leases.
     pub leases: u64,
     /// New leases per second with 16 connections.
@@ -25,9 +25,9 @@ pub struct Figures {
     /// Median time without writes after a kill of the active node, with all leases.
     pub gap_with: Duration,
     /// Reads with 16 connections before the revocation.
-    pub before: Outcome,
+    pub before: LoadResults,
     /// Reads with 16 connections during the revocation.
-    pub during: Outcome,
+    pub during: LoadResults,
     /// Revoked leases per second, by prefix.
     pub revoked_rate: f64,
     /// Revoked leases per second of the other server.
@@ -35,33 +35,33 @@ pub struct Figures {
 }
 
 /// Measures a cluster with this number of leases, and another server's cluster with a fiftieth of it.
-pub async fn measure(ours: &mut Cluster, theirs: Option<&Cluster>, args: &Args) -> Result<Figures, String> {
+pub async fn measure(ours: &mut Cluster, theirs: Option<&Cluster>, args: &Args) -> Result<LeaseResults, String> {
     let (database, leases) = (&args.database, args.leases.unwrap_or_default());
     // First fill all buffers of the nodes, so that later growth is caused by the leases.
-    steady(ours, Kind::Write, 64, TIME).await?;
-    let gap_before = middle_gap(ours).await?;
-    let resident = memory(ours);
-    set_up(ours, ours.active().await?, database).await?;
+    run_load_with_retry(ours, RequestKind::Write, 64, TIME).await?;
+    let gap_before = median_failover_time(ours).await?;
+    let resident = average_memory(ours);
+    set_up(ours, ours.active_node().await?, database).await?;
     let began = Instant::now();
     eprintln!("{leases} leases");
-    make(ours, leases).await?;
+    create_leases(ours, leases).await?;
     let rate = leases as f64 / began.elapsed().as_secs_f64();
-    let gap_with = middle_gap(ours).await?;
+    let gap_with = median_failover_time(ours).await?;
     // All nodes were restarted again, as before the first measurement, so their caches are comparable.
-    let bytes_a_lease = (memory(ours) - resident).max(0.0) / leases.max(1) as f64;
-    load::fill(ours, ours.active().await?, 16).await?;
+    let bytes_a_lease = (average_memory(ours) - resident).max(0.0) / leases.max(1) as f64;
+    load::write_all_keys(ours, ours.active_node().await?, 16).await?;
     if args.apart {
-        ours.set_apart(Some(ours.active().await?))?;
+        ours.pin_to_own_cpu(Some(ours.active_node().await?))?;
     }
-    let before = steady(ours, Kind::Read, 16, TIME).await?;
+    let before = run_load_with_retry(ours, RequestKind::Read, 16, TIME).await?;
     eprintln!("revocation");
     let began = Instant::now();
-    revoke(ours, ours.active().await?).await?;
-    let during = steady(ours, Kind::Read, 16, TIME).await?;
+    revoke(ours, ours.active_node().await?).await?;
+    let during = run_load_with_retry(ours, RequestKind::Read, 16, TIME).await?;
     if args.apart {
-        ours.set_apart(None)?;
+        ours.pin_to_own_cpu(None)?;
     }
-    until_none(ours).await?;
+    wait_all_revoked(ours).await?;
     let revoked_rate = leases as f64 / began.elapsed().as_secs_f64();
     // Print these results now: they took a quarter of an hour, and the other server may fail.
     eprintln!(
@@ -72,14 +72,24 @@ pub async fn measure(ours: &mut Cluster, theirs: Option<&Cluster>, args: &Args) 
     if let Some(theirs) = theirs {
         let leases = leases / 50;
         eprintln!("{leases} leases of the other server");
-        set_up(theirs, theirs.active().await?, database).await?;
-        make(theirs, leases).await?;
+        set_up(theirs, theirs.active_node().await?, database).await?;
+        create_leases(theirs, leases).await?;
         let began = Instant::now();
-        revoke(theirs, theirs.active().await?).await?;
-        until_none(theirs).await?;
+        revoke(theirs, theirs.active_node().await?).await?;
+        wait_all_revoked(theirs).await?;
         their_revoked_rate = Some(leases as f64 / began.elapsed().as_secs_f64());
     }
-    Ok(Figures { leases, rate, bytes_a_lease, gap_before, gap_with, before, during, revoked_rate, their_revoked_rate })
+    Ok(LeaseResults {
+        leases,
+        rate,
+        bytes_a_lease,
+        gap_before,
+        gap_with,
+        before,
+        during,
+        revoked_rate,
+        their_revoked_rate,
+    })
 }
 
 async fn set_up(cluster: &Cluster, active: usize, database: &str) -> Result<(), String> {
@@ -96,7 +106,7 @@ async fn set_up(cluster: &Cluster, active: usize, database: &str) -> Result<(), 
         ("database/config/main", config),
         ("database/roles/app", role),
     ] {
-        let (status, answer) = cluster.ask(active, "POST", path, &body).await?;
+        let (status, answer) = cluster.call(active, "POST", path, &body).await?;
         if status >= 300 {
             return Err(format!("{}: {path}: {status} {answer}", cluster.name));
         }
@@ -106,12 +116,12 @@ async fn set_up(cluster: &Cluster, active: usize, database: &str) -> Result<(), 
 
 /// Creates this number of leases in parts. If a change of the active node interrupts a part, the part is repeated, so
 /// there may be some more leases.
-async fn make(cluster: &Cluster, leases: u64) -> Result<(), String> {
-    let create = request("GET", "database/creds/app", &cluster.token, "");
+async fn create_leases(cluster: &Cluster, leases: u64) -> Result<(), String> {
+    let create = format_request("GET", "database/creds/app", &cluster.token, "");
     let (mut made, mut failures) = (0, 0);
     while made < leases {
         let part = PART.min(leases - made);
-        match each(cluster, cluster.active().await?, 16, 0..part, &|_| create.clone()).await {
+        match send_for_each(cluster, cluster.active_node().await?, 16, 0..part, &|_| create.clone()).await {
             Ok(()) => made += part,
             Err(error) if failures == FAILURES_MAX => return Err(error),
             Err(error) => {
@@ -124,7 +134,7 @@ async fn make(cluster: &Cluster, leases: u64) -> Result<(), String> {
 }
 
 /// Returns the average resident memory of a node in bytes.
-fn memory(cluster: &Cluster) -> f64 {
+fn average_memory(cluster: &Cluster) -> f64 {
     let nodes = cluster.memory();
     nodes.iter().sum::<u64>() as f64 / nodes.len().max(1) as f64
 }
@@ -132,15 +142,16 @@ fn memory(cluster: &Cluster) -> f64 {
 async fn revoke(cluster: &Cluster, active: usize) -> Result<(), String> {
     let path = "sys/leases/revoke-prefix/database/creds/app";
     // OpenBao marks each lease before it answers.
-    let (status, answer) = cluster.ask_within(PATIENCE, active, "PUT", path, &json!({ "sync": false })).await?;
+    let (status, answer) = cluster.call_within(PATIENCE, active, "PUT", path, &json!({ "sync": false })).await?;
     if status < 300 { Ok(()) } else { Err(format!("{}: {path}: {status} {answer}", cluster.name)) }
 }
 
-async fn until_none(cluster: &Cluster) -> Result<(), String> {
+async fn wait_all_revoked(cluster: &Cluster) -> Result<(), String> {
     let deadline = Instant::now() + PATIENCE;
     while Instant::now() < deadline {
-        let listed =
-            cluster.ask(cluster.active().await?, "GET", "sys/leases/lookup/database?list=true", &Value::Null).await;
+        let listed = cluster
+            .call(cluster.active_node().await?, "GET", "sys/leases/lookup/database?list=true", &Value::Null)
+            .await;
         if let Ok((404, _)) = listed {
             return Ok(());
         }

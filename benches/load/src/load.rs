@@ -9,11 +9,11 @@ use serde_json::json;
 use tokio::task::{JoinSet, LocalSet};
 
 use crate::cluster::{Cluster, NODES};
-use crate::http::{Connection, request};
+use crate::http::{Connection, format_request};
 
 /// Kind of request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Kind {
+pub enum RequestKind {
     /// A KV version 2 write of 256 bytes.
     Write,
     /// A read of a written value.
@@ -33,7 +33,7 @@ pub enum Kind {
 }
 
 /// Results of one load.
-pub struct Outcome {
+pub struct LoadResults {
     /// Requests per second.
     pub rate: f64,
     /// All latencies, sorted.
@@ -42,7 +42,7 @@ pub struct Outcome {
     pub cpu: Duration,
 }
 
-impl Outcome {
+impl LoadResults {
     /// Returns the latency that this share (0 to 1) of requests does not exceed.
     pub fn quantile(&self, share: f64) -> Duration {
         quantile(&self.latencies, share)
@@ -65,17 +65,17 @@ const VALUE: usize = 256;
 pub async fn run(
     cluster: &Cluster,
     node: usize,
-    kind: Kind,
+    kind: RequestKind,
     connections: usize,
     time: Duration,
-) -> Result<Outcome, String> {
-    let (before, began) = (cluster.cpu(), Instant::now());
+) -> Result<LoadResults, String> {
+    let (before, began) = (cluster.cpu_time(), Instant::now());
     let end = began + time;
     let mut tasks = JoinSet::new();
     let local = LocalSet::new();
     for connection in 0..connections {
-        let requests = Rc::new(requests(kind, connection, cluster));
-        tasks.spawn_local_on(drive(cluster.address(node), requests, end), &local);
+        let requests = Rc::new(build_requests(kind, connection, cluster));
+        tasks.spawn_local_on(run_connection(cluster.address(node), requests, end), &local);
     }
     let mut latencies = Vec::new();
     let outcome = local
@@ -87,13 +87,17 @@ pub async fn run(
         })
         .await;
     outcome.map_err(|error| format!("{}: {kind:?}: {error}", cluster.name))?;
-    let (elapsed, cpu) = (began.elapsed(), cluster.cpu().saturating_sub(before));
+    let (elapsed, cpu) = (began.elapsed(), cluster.cpu_time().saturating_sub(before));
     latencies.sort();
     let count = latencies.len().max(1);
-    Ok(Outcome { rate: count as f64 / elapsed.as_secs_f64(), latencies, cpu: cpu / count as u32 })
+    Ok(LoadResults { rate: count as f64 / elapsed.as_secs_f64(), latencies, cpu: cpu / count as u32 })
 }
 
-async fn drive(address: SocketAddr, requests: Rc<Vec<Vec<u8>>>, end: Instant) -> Result<Vec<Duration>, String> {
+async fn run_connection(
+    address: SocketAddr,
+    requests: Rc<Vec<Vec<u8>>>,
+    end: Instant,
+) -> Result<Vec<Duration>, String> {
     let mut connection = Connection::open(address).await.map_err(|error| error.to_string())?;
     let mut latencies = Vec::with_capacity(1 << 14);
     for request in requests.iter().cycle() {
@@ -111,65 +115,70 @@ async fn drive(address: SocketAddr, requests: Rc<Vec<Vec<u8>>>, end: Instant) ->
 }
 
 /// Returns the requests of one connection. Reads need existing keys, so the load `Write` must run first.
-pub fn requests(kind: Kind, connection: usize, cluster: &Cluster) -> Vec<Vec<u8>> {
+pub fn build_requests(kind: RequestKind, connection: usize, cluster: &Cluster) -> Vec<Vec<u8>> {
     let token = &cluster.token;
-    let made = |key| cluster.made.get(key).map_or("", String::as_str);
+    let made = |key| cluster.transit_outputs.get(key).map_or("", String::as_str);
     // Base64 characters are valid base64 themselves.
     let text = "abcd".repeat(VALUE / 3);
     (0..KEYS)
         .map(|key| {
             let path = format!("secret/data/load/{connection}/{key}");
             match kind {
-                Kind::Write => request("POST", &path, token, &write_body()),
-                Kind::Read | Kind::ReadAtStandby => request("GET", &path, token, ""),
-                Kind::Token => request("POST", "auth/token/create", token, r#"{"policies":["default"],"ttl":"1h"}"#),
-                Kind::Encrypt => {
-                    request("POST", "transit/encrypt/aes", token, &format!("{{\"plaintext\":\"{text}\"}}"))
+                RequestKind::Write => format_request("POST", &path, token, &secret_body()),
+                RequestKind::Read | RequestKind::ReadAtStandby => format_request("GET", &path, token, ""),
+                RequestKind::Token => {
+                    format_request("POST", "auth/token/create", token, r#"{"policies":["default"],"ttl":"1h"}"#)
                 }
-                Kind::Decrypt => {
-                    request("POST", "transit/decrypt/aes", token, &format!("{{\"ciphertext\":\"{}\"}}", made("aes")))
+                RequestKind::Encrypt => {
+                    format_request("POST", "transit/encrypt/aes", token, &format!("{{\"plaintext\":\"{text}\"}}"))
                 }
-                Kind::Sign(key) => {
-                    request("POST", &format!("transit/sign/{key}"), token, &format!("{{\"input\":\"{text}\"}}"))
+                RequestKind::Decrypt => format_request(
+                    "POST",
+                    "transit/decrypt/aes",
+                    token,
+                    &format!("{{\"ciphertext\":\"{}\"}}", made("aes")),
+                ),
+                RequestKind::Sign(key) => {
+                    format_request("POST", &format!("transit/sign/{key}"), token, &format!("{{\"input\":\"{text}\"}}"))
                 }
-                Kind::Verify(key) => {
+                RequestKind::Verify(key) => {
                     let body = format!("{{\"input\":\"{text}\",\"signature\":\"{}\"}}", made(key));
-                    request("POST", &format!("transit/verify/{key}"), token, &body)
+                    format_request("POST", &format!("transit/verify/{key}"), token, &body)
                 }
             }
         })
         .collect()
 }
 
-pub fn write_body() -> String {
+pub fn secret_body() -> String {
     format!("{{\"data\":{{\"value\":\"{}\"}}}}", "x".repeat(VALUE))
 }
 
 /// Creates the keys for the transit loads, and the ciphertext and signatures that they use.
 pub async fn prepare_transit(cluster: &mut Cluster) -> Result<(), String> {
-    cluster.tell("POST", "sys/mounts/transit", &json!({ "type": "transit" })).await?;
-    let (active, text) = (cluster.active().await?, "abcd".repeat(VALUE / 3));
+    cluster.call_active("POST", "sys/mounts/transit", &json!({ "type": "transit" })).await?;
+    let (active, text) = (cluster.active_node().await?, "abcd".repeat(VALUE / 3));
     for (key, kind, does, field, made) in [
         ("aes", "aes256-gcm96", "encrypt", "plaintext", "ciphertext"),
         ("p256", "ecdsa-p256", "sign", "input", "signature"),
         ("ed25519", "ed25519", "sign", "input", "signature"),
         ("rsa", "rsa-2048", "sign", "input", "signature"),
     ] {
-        cluster.tell("POST", &format!("transit/keys/{key}"), &json!({ "type": kind })).await?;
+        cluster.call_active("POST", &format!("transit/keys/{key}"), &json!({ "type": kind })).await?;
         let path = format!("transit/{does}/{key}");
-        let (_, answer) = cluster.ask(active, "POST", &path, &json!({ field: text })).await?;
+        let (_, answer) = cluster.call(active, "POST", &path, &json!({ field: text })).await?;
         let made = answer["data"][made].as_str().ok_or_else(|| format!("{}: {path}: {answer}", cluster.name))?;
-        cluster.made.insert(key, made.to_string());
+        cluster.transit_outputs.insert(key, made.to_string());
     }
     Ok(())
 }
 
 /// Writes all keys of `connections` connections once.
-pub async fn fill(cluster: &Cluster, node: usize, connections: usize) -> Result<(), String> {
+pub async fn write_all_keys(cluster: &Cluster, node: usize, connections: usize) -> Result<(), String> {
     let local = LocalSet::new();
     let mut tasks = JoinSet::new();
     for connection in 0..connections {
-        let (address, requests) = (cluster.address(node), requests(Kind::Write, connection, cluster));
+        let (address, requests) = (cluster.address(node), build_requests(RequestKind::Write, connection, cluster));
         tasks.spawn_local_on(
             async move {
                 let mut connection = Connection::open(address).await.map_err(|error| error.to_string())?;
@@ -195,17 +204,17 @@ pub async fn fill(cluster: &Cluster, node: usize, connections: usize) -> Result<
 }
 
 /// Kills the active node and measures the time until another node acknowledges a write. Then restarts the killed node.
-pub async fn failover(cluster: &mut Cluster) -> Result<Duration, String> {
-    let active = cluster.active().await?;
-    let write = Rc::new(request("POST", "secret/data/failover", &cluster.token, &write_body()));
+pub async fn measure_failover(cluster: &mut Cluster) -> Result<Duration, String> {
+    let active = cluster.active_node().await?;
+    let write = Rc::new(format_request("POST", "secret/data/failover", &cluster.token, &secret_body()));
     // First a normal load, so that both followers are up to date.
-    run(cluster, active, Kind::Write, 1, SETTLE).await?;
+    run(cluster, active, RequestKind::Write, 1, SETTLE).await?;
     cluster.kill(active);
     let killed = Instant::now();
     let mut probes = JoinSet::new();
     let local = LocalSet::new();
     for node in (0..NODES).filter(|node| *node != active) {
-        probes.spawn_local_on(probe(cluster.address(node), Rc::clone(&write)), &local);
+        probes.spawn_local_on(write_until_accepted(cluster.address(node), Rc::clone(&write)), &local);
     }
     let first = local.run_until(probes.join_next());
     match tokio::time::timeout(GIVE_UP, first).await {
@@ -219,7 +228,7 @@ pub async fn failover(cluster: &mut Cluster) -> Result<Duration, String> {
 }
 
 /// Repeats a write to one node until it is accepted.
-async fn probe(address: SocketAddr, write: Rc<Vec<u8>>) {
+async fn write_until_accepted(address: SocketAddr, write: Rc<Vec<u8>>) {
     loop {
         let attempt = async {
             let mut connection = Connection::open(address).await.ok()?;

@@ -28,8 +28,8 @@ use std::time::Duration;
 use clap::Parser;
 
 use cluster::Cluster;
-use load::Kind;
-use report::{Pair, Report};
+use load::RequestKind;
+use report::{Comparison, Report};
 
 /// Compares Holdfast with OpenBao.
 #[derive(Parser)]
@@ -99,22 +99,22 @@ struct Args {
 }
 
 /// The loads of a round, in order: name, kind, connections.
-const LOADS: [(&str, Kind, usize); 15] = [
-    ("writes, 64 connections", Kind::Write, 64),
-    ("writes, 1 connection", Kind::Write, 1),
-    ("reads, 64 connections", Kind::Read, 64),
-    ("reads, 1 connection", Kind::Read, 1),
-    ("reads at a standby, 64", Kind::ReadAtStandby, 64),
-    ("reads at a standby, 1", Kind::ReadAtStandby, 1),
-    ("tokens, 16 connections", Kind::Token, 16),
-    ("transit encrypt, 16", Kind::Encrypt, 16),
-    ("transit decrypt, 16", Kind::Decrypt, 16),
-    ("transit sign P-256, 16", Kind::Sign("p256"), 16),
-    ("transit verify P-256, 16", Kind::Verify("p256"), 16),
-    ("transit sign Ed25519, 16", Kind::Sign("ed25519"), 16),
-    ("transit verify Ed25519, 16", Kind::Verify("ed25519"), 16),
-    ("transit sign RSA, 16", Kind::Sign("rsa"), 16),
-    ("transit verify RSA, 16", Kind::Verify("rsa"), 16),
+const LOADS: [(&str, RequestKind, usize); 15] = [
+    ("writes, 64 connections", RequestKind::Write, 64),
+    ("writes, 1 connection", RequestKind::Write, 1),
+    ("reads, 64 connections", RequestKind::Read, 64),
+    ("reads, 1 connection", RequestKind::Read, 1),
+    ("reads at a standby, 64", RequestKind::ReadAtStandby, 64),
+    ("reads at a standby, 1", RequestKind::ReadAtStandby, 1),
+    ("tokens, 16 connections", RequestKind::Token, 16),
+    ("transit encrypt, 16", RequestKind::Encrypt, 16),
+    ("transit decrypt, 16", RequestKind::Decrypt, 16),
+    ("transit sign P-256, 16", RequestKind::Sign("p256"), 16),
+    ("transit verify P-256, 16", RequestKind::Verify("p256"), 16),
+    ("transit sign Ed25519, 16", RequestKind::Sign("ed25519"), 16),
+    ("transit verify Ed25519, 16", RequestKind::Verify("ed25519"), 16),
+    ("transit sign RSA, 16", RequestKind::Sign("rsa"), 16),
+    ("transit verify RSA, 16", RequestKind::Verify("rsa"), 16),
 ];
 
 #[tokio::main(flavor = "current_thread")]
@@ -139,18 +139,28 @@ async fn measure(args: &Args) -> Result<String, String> {
     let directory = directory.canonicalize().map_err(|error| error.to_string())?;
     let json = args.format == "json";
     let result = match (args.cold_start_mb, args.scale) {
-        _ if args.leases.is_some() => leases(args, &directory).await.map(|figures| report::leases(&figures, json)),
-        _ if args.snapshots.is_some() => snapshots(args, &directory).await.map(|figures| snapshots::table(&figures)),
-        _ if args.two_sites.is_some() => sites::measure(args, &directory).await,
-        (Some(megabytes), _) => {
-            cold_start(args, &directory, megabytes).await.map(|outcome| report::cold_start(&outcome, json))
+        _ if args.leases.is_some() => {
+            measure_leases(args, &directory).await.map(|figures| report::format_leases(&figures, json))
         }
-        (None, Some(keys)) => scale(args, &directory, keys).await.map(|figures| report::scale(&figures, json)),
-        (None, None) if args.overload => overload(args, &directory).await.map(|figures| overload::table(&figures)),
-        (None, None) if args.audit => audit(args, &directory).await.map(|figures| audit::table(&figures)),
-        (None, None) => measure_in(args, &directory)
+        _ if args.snapshots.is_some() => {
+            measure_snapshots(args, &directory).await.map(|figures| snapshots::format_table(&figures))
+        }
+        _ if args.two_sites.is_some() => sites::measure(args, &directory).await,
+        (Some(megabytes), _) => measure_cold_start(args, &directory, megabytes)
             .await
-            .map(|report| if json { report.json().to_string() } else { report.table() }),
+            .map(|outcome| report::format_cold_start(&outcome, json)),
+        (None, Some(keys)) => {
+            measure_scale(args, &directory, keys).await.map(|figures| report::format_scale(&figures, json))
+        }
+        (None, None) if args.overload => {
+            measure_overload(args, &directory).await.map(|figures| overload::format_table(&figures))
+        }
+        (None, None) if args.audit => {
+            measure_audit(args, &directory).await.map(|figures| audit::format_table(&figures))
+        }
+        (None, None) => compare_servers(args, &directory)
+            .await
+            .map(|report| if json { report.to_json().to_string() } else { report.format_table() }),
     };
     if result.is_ok() {
         let _ = std::fs::remove_dir_all(&directory);
@@ -161,11 +171,16 @@ async fn measure(args: &Args) -> Result<String, String> {
 }
 
 /// Runs one load on the active node or on a standby. Repeats it if the active node changes meanwhile.
-async fn steady(cluster: &Cluster, kind: Kind, connections: usize, time: Duration) -> Result<load::Outcome, String> {
+async fn run_load_with_retry(
+    cluster: &Cluster,
+    kind: RequestKind,
+    connections: usize,
+    time: Duration,
+) -> Result<load::LoadResults, String> {
     let mut last = String::new();
     for _ in 0..5 {
-        let active = cluster.active().await?;
-        let node = if kind == Kind::ReadAtStandby { (active + 1) % cluster::NODES } else { active };
+        let active = cluster.active_node().await?;
+        let node = if kind == RequestKind::ReadAtStandby { (active + 1) % cluster::NODES } else { active };
         match load::run(cluster, node, kind, connections, time).await {
             Ok(outcome) => return Ok(outcome),
             Err(error) => last = error,
@@ -175,12 +190,19 @@ async fn steady(cluster: &Cluster, kind: Kind, connections: usize, time: Duratio
     Err(last)
 }
 
-async fn cold_start(args: &Args, directory: &std::path::Path, megabytes: u64) -> Result<cold_start::Outcome, String> {
+async fn measure_cold_start(
+    args: &Args,
+    directory: &std::path::Path,
+    megabytes: u64,
+) -> Result<cold_start::ColdStartResults, String> {
     let mut cluster = Cluster::start("holdfast", &args.holdfast, directory, args.port).await?;
     cold_start::measure(&mut cluster, megabytes * 1_000_000).await
 }
 
-async fn snapshots(args: &Args, directory: &std::path::Path) -> Result<Vec<snapshots::Figures>, String> {
+async fn measure_snapshots(
+    args: &Args,
+    directory: &std::path::Path,
+) -> Result<Vec<snapshots::SnapshotResults>, String> {
     let mut clusters = vec![Cluster::start("holdfast", &args.holdfast, directory, args.port).await?];
     if !args.alone {
         clusters.push(Cluster::start("bao", &args.bao, directory, args.port + 12).await?);
@@ -188,22 +210,22 @@ async fn snapshots(args: &Args, directory: &std::path::Path) -> Result<Vec<snaps
     snapshots::measure(&clusters, args.snapshots.unwrap_or_default()).await
 }
 
-async fn overload(args: &Args, directory: &std::path::Path) -> Result<Vec<overload::Figures>, String> {
+async fn measure_overload(args: &Args, directory: &std::path::Path) -> Result<Vec<overload::OverloadResults>, String> {
     let cluster = Cluster::start("holdfast", &args.holdfast, directory, args.port).await?;
     overload::measure(&cluster, Duration::from_secs(60)).await
 }
 
-async fn audit(args: &Args, directory: &std::path::Path) -> Result<audit::Figures, String> {
+async fn measure_audit(args: &Args, directory: &std::path::Path) -> Result<audit::AuditResults, String> {
     let cluster = Cluster::start("holdfast", &args.holdfast, directory, args.port).await?;
     audit::measure(&cluster, directory, args.rounds, Duration::from_secs(args.seconds)).await
 }
 
-async fn scale(args: &Args, directory: &std::path::Path, keys: u64) -> Result<scale::Figures, String> {
+async fn measure_scale(args: &Args, directory: &std::path::Path, keys: u64) -> Result<scale::ScaleResults, String> {
     let mut cluster = Cluster::start("holdfast", &args.holdfast, directory, args.port).await?;
     scale::measure(&mut cluster, keys, keys / 10).await
 }
 
-async fn leases(args: &Args, directory: &std::path::Path) -> Result<leases::Figures, String> {
+async fn measure_leases(args: &Args, directory: &std::path::Path) -> Result<leases::LeaseResults, String> {
     let mut ours = Cluster::start("holdfast", &args.holdfast, directory, args.port).await?;
     let theirs = match args.alone {
         true => None,
@@ -212,7 +234,7 @@ async fn leases(args: &Args, directory: &std::path::Path) -> Result<leases::Figu
     leases::measure(&mut ours, theirs.as_ref(), args).await
 }
 
-async fn measure_in(args: &Args, directory: &std::path::Path) -> Result<Report, String> {
+async fn compare_servers(args: &Args, directory: &std::path::Path) -> Result<Report, String> {
     let mut clusters = vec![Cluster::start("holdfast", &args.holdfast, directory, args.port).await?];
     if !args.alone {
         clusters.push(Cluster::start("bao", &args.bao, directory, args.port + 10).await?);
@@ -220,11 +242,11 @@ async fn measure_in(args: &Args, directory: &std::path::Path) -> Result<Report, 
     let versions = clusters.iter().map(Cluster::version).collect::<Result<Vec<_>, _>>()?;
     let idle_memory = clusters.iter().map(Cluster::memory).collect();
     let loads = LOADS.into_iter().filter(|(name, ..)| name.contains(&args.load));
-    let reads = loads.clone().any(|(_, kind, _)| matches!(kind, Kind::Read | Kind::ReadAtStandby));
+    let reads = loads.clone().any(|(_, kind, _)| matches!(kind, RequestKind::Read | RequestKind::ReadAtStandby));
     for cluster in &mut clusters {
         load::prepare_transit(cluster).await?;
         if reads {
-            load::fill(cluster, cluster.active().await?, 64).await?;
+            load::write_all_keys(cluster, cluster.active_node().await?, 64).await?;
         }
     }
     let mut report = Report::new(versions, idle_memory);
@@ -234,14 +256,15 @@ async fn measure_in(args: &Args, directory: &std::path::Path) -> Result<Report, 
             eprintln!("round {} of {}: {name}", round + 1, args.rounds);
             let mut outcomes = Vec::new();
             for cluster in &clusters {
-                outcomes.push(steady(cluster, kind, connections, Duration::from_secs(args.seconds)).await?);
+                outcomes
+                    .push(run_load_with_retry(cluster, kind, connections, Duration::from_secs(args.seconds)).await?);
             }
-            report.add(name, Pair::new(outcomes));
+            report.add(name, Comparison::new(outcomes));
         }
     }
     for kill in 0..args.kills {
         for (at, cluster) in clusters.iter_mut().enumerate() {
-            let gap = load::failover(cluster).await?;
+            let gap = load::measure_failover(cluster).await?;
             eprintln!("kill {} of {}: {}: {gap:?}", kill + 1, args.kills, cluster.name);
             report.gaps[at].push(gap);
         }

@@ -11,12 +11,12 @@ use tokio::task::{JoinSet, LocalSet};
 
 use crate::cluster::Cluster;
 use crate::http::Connection;
-use crate::load::{self, Kind};
-use crate::steady;
+use crate::load::{self, RequestKind};
+use crate::run_load_with_retry;
 
 /// Results for one kind of request.
-pub struct Figures {
-    kind: Kind,
+pub struct OverloadResults {
+    kind: RequestKind,
     /// Requests per second with [`FEW`] connections.
     peak: f64,
     /// Served requests per second with [`MANY`] connections.
@@ -33,36 +33,36 @@ pub struct Figures {
     after: f64,
 }
 
-pub async fn measure(cluster: &Cluster, time: Duration) -> Result<Vec<Figures>, String> {
-    load::fill(cluster, cluster.active().await?, FEW).await?;
+pub async fn measure(cluster: &Cluster, time: Duration) -> Result<Vec<OverloadResults>, String> {
+    load::write_all_keys(cluster, cluster.active_node().await?, FEW).await?;
     let mut figures = Vec::new();
-    for kind in [Kind::Read, Kind::Write] {
+    for kind in [RequestKind::Read, RequestKind::Write] {
         eprintln!("{kind:?}");
-        let peak = steady(cluster, kind, FEW, Duration::from_secs(5)).await?.rate;
-        let active = cluster.active().await?;
+        let peak = run_load_with_retry(cluster, kind, FEW, Duration::from_secs(5)).await?.rate;
+        let active = cluster.active_node().await?;
         let memory = || cluster.memory().get(active).copied().unwrap_or_default();
         let before = memory();
         let counts = Rc::new(Counts::default());
         let (local, mut tasks) = (LocalSet::new(), JoinSet::new());
         let end = Instant::now() + time;
         for connection in 0..MANY {
-            let requests = Rc::new(load::requests(kind, connection % FEW, cluster));
-            tasks.spawn_local_on(ask(cluster.address(active), requests, end, Rc::clone(&counts)), &local);
+            let requests = Rc::new(load::build_requests(kind, connection % FEW, cluster));
+            tasks.spawn_local_on(send_requests(cluster.address(active), requests, end, Rc::clone(&counts)), &local);
         }
         let (health, most) = (RefCell::new(Vec::new()), Cell::new(0));
         let watch = async {
             while Instant::now() < end {
                 let began = Instant::now();
-                let answer = cluster.ask(active, "GET", "sys/health", &Value::Null).await;
+                let answer = cluster.call(active, "GET", "sys/health", &Value::Null).await;
                 health.borrow_mut().push((began.elapsed(), matches!(answer, Ok((200, _)))));
                 most.set(most.get().max(memory()));
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
         };
         local.run_until(async { tokio::join!(watch, async { while tasks.join_next().await.is_some() {} }) }).await;
-        let after = load::run(cluster, cluster.active().await?, kind, FEW, Duration::from_secs(1)).await?.rate;
+        let after = load::run(cluster, cluster.active_node().await?, kind, FEW, Duration::from_secs(1)).await?.rate;
         let health = health.into_inner();
-        figures.push(Figures {
+        figures.push(OverloadResults {
             kind,
             peak,
             served: counts.served.get() as f64 / time.as_secs_f64(),
@@ -83,7 +83,7 @@ struct Counts {
 }
 
 /// Sends requests until the end. Opens a new connection if the old one was closed.
-async fn ask(address: SocketAddr, requests: Rc<Vec<Vec<u8>>>, end: Instant, counts: Rc<Counts>) {
+async fn send_requests(address: SocketAddr, requests: Rc<Vec<Vec<u8>>>, end: Instant, counts: Rc<Counts>) {
     let mut requests = requests.iter().cycle();
     while Instant::now() < end {
         let Ok(mut connection) = Connection::open(address).await else {
@@ -107,7 +107,7 @@ async fn ask(address: SocketAddr, requests: Rc<Vec<Vec<u8>>>, end: Instant, coun
 }
 
 /// Returns the results as text.
-pub fn table(figures: &[Figures]) -> String {
+pub fn format_table(figures: &[OverloadResults]) -> String {
     let mut text = format!(
         "| load | {FEW} connections | {MANY} connections | refused | health, slowest | good | memory | in the second after |\n\
          |---|---|---|---|---|---|---|---|\n"

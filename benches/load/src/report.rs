@@ -6,32 +6,32 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use crate::cold_start::Outcome as ColdStart;
-use crate::leases::Figures as Leases;
-use crate::load::{Outcome, quantile};
-use crate::scale::Figures as Scale;
+use crate::cold_start::ColdStartResults as ColdStart;
+use crate::leases::LeaseResults as Leases;
+use crate::load::{LoadResults, quantile};
+use crate::scale::ScaleResults as Scale;
 
 /// Results of the same load on both clusters, one directly after the other: rate, p50, p99 and CPU time.
-pub struct Pair(Vec<Figures>);
+pub struct Comparison(Vec<LoadSummary>);
 
 #[derive(Clone, Copy)]
-struct Figures {
+struct LoadSummary {
     rate: f64,
     p50: f64,
     p99: f64,
     cpu: f64,
 }
 
-impl Pair {
+impl Comparison {
     /// The first outcome is Holdfast's. The second one is OpenBao's, if it was measured.
-    pub fn new(outcomes: Vec<Outcome>) -> Pair {
-        let figures = |outcome: &Outcome| Figures {
+    pub fn new(outcomes: Vec<LoadResults>) -> Comparison {
+        let figures = |outcome: &LoadResults| LoadSummary {
             rate: outcome.rate,
             p50: micros(outcome.quantile(0.5)),
             p99: micros(outcome.quantile(0.99)),
             cpu: micros(outcome.cpu),
         };
-        Pair(outcomes.iter().map(figures).collect())
+        Comparison(outcomes.iter().map(figures).collect())
     }
 }
 
@@ -43,10 +43,10 @@ pub struct Report {
     pub syncs: Vec<Duration>,
     /// Times without writes after a kill, for each cluster.
     pub gaps: [Vec<Duration>; 2],
-    loads: BTreeMap<&'static str, Vec<Pair>>,
+    loads: BTreeMap<&'static str, Vec<Comparison>>,
 }
 
-type Column = (&'static str, fn(&Figures) -> f64);
+type Column = (&'static str, fn(&LoadSummary) -> f64);
 
 const COLUMNS: [Column; 4] =
     [("per second", |f| f.rate), ("p50 us", |f| f.p50), ("p99 us", |f| f.p99), ("CPU us a request", |f| f.cpu)];
@@ -57,7 +57,7 @@ impl Report {
         Report { versions, idle_memory, syncs: Vec::new(), gaps: Default::default(), loads: BTreeMap::new() }
     }
 
-    pub fn add(&mut self, name: &'static str, pair: Pair) {
+    pub fn add(&mut self, name: &'static str, pair: Comparison) {
         self.loads.entry(name).or_default().push(pair);
     }
 
@@ -68,7 +68,7 @@ impl Report {
     }
 
     /// Returns the results as a table.
-    pub fn table(&self) -> String {
+    pub fn format_table(&self) -> String {
         let mut text = String::new();
         for version in &self.versions {
             let _ = writeln!(text, "{version}");
@@ -83,7 +83,7 @@ impl Report {
             writeln!(text, "{:<26} {:<18} {:>10} {:>10} {:>16}", "load", "figure", "holdfast", "bao", "holdfast / bao");
         for (name, pairs) in &self.loads {
             for (figure, of) in COLUMNS {
-                let _ = writeln!(text, "{name:<26} {figure:<18} {}", row(pairs, of));
+                let _ = writeln!(text, "{name:<26} {figure:<18} {}", format_row(pairs, of));
             }
         }
         if !self.gaps[0].is_empty() {
@@ -101,7 +101,7 @@ impl Report {
     }
 
     /// Returns the results as JSON.
-    pub fn json(&self) -> Value {
+    pub fn to_json(&self) -> Value {
         let loads: serde_json::Map<String, Value> = self
             .loads
             .iter()
@@ -132,7 +132,7 @@ impl Report {
 }
 
 /// Returns the results of a cold start as a table or JSON.
-pub fn cold_start(outcome: &ColdStart, json: bool) -> String {
+pub fn format_cold_start(outcome: &ColdStart, json: bool) -> String {
     let megabytes = |bytes: u64| (bytes as f64 / 1e6).round();
     let milliseconds = |duration: Duration| (duration.as_secs_f64() * 1e4).round() / 10.0;
     let figures = [
@@ -147,11 +147,11 @@ pub fn cold_start(outcome: &ColdStart, json: bool) -> String {
             json!(outcome.memory.iter().map(|bytes| megabytes(*bytes)).collect::<Vec<_>>()),
         ),
     ];
-    listed(&figures, json)
+    format_values(&figures, json)
 }
 
 /// Returns the results with many secrets and tokens as a table or JSON.
-pub fn scale(figures: &Scale, json: bool) -> String {
+pub fn format_scale(figures: &Scale, json: bool) -> String {
     let round = |value: f64| json!((value * 100.0).round() / 100.0);
     let (few, many) = (micros(figures.few.quantile(0.5)), micros(figures.many.quantile(0.5)));
     let (before, during) = (micros(figures.before.quantile(0.99)), micros(figures.during.quantile(0.99)));
@@ -171,11 +171,11 @@ pub fn scale(figures: &Scale, json: bool) -> String {
         ("read p99 while its children go, us", round(during)),
         ("ratio of the p99", round(during / before)),
     ];
-    listed(&figures, json)
+    format_values(&figures, json)
 }
 
 /// Returns the results with many leases as a table or JSON.
-pub fn leases(figures: &Leases, json: bool) -> String {
+pub fn format_leases(figures: &Leases, json: bool) -> String {
     let round = |value: f64| json!((value * 100.0).round() / 100.0);
     let (before, during) = (micros(figures.before.quantile(0.99)), micros(figures.during.quantile(0.99)));
     let figures = [
@@ -190,24 +190,24 @@ pub fn leases(figures: &Leases, json: bool) -> String {
         ("leases revoked a second by prefix", round(figures.revoked_rate)),
         ("leases revoked a second by the other server", figures.their_revoked_rate.map_or(Value::Null, round)),
     ];
-    listed(&figures, json)
+    format_values(&figures, json)
 }
 
-fn listed(figures: &[(&str, Value)], json: bool) -> String {
+fn format_values(figures: &[(&str, Value)], json: bool) -> String {
     match json {
         true => figures.iter().map(|(name, value)| ((*name).to_string(), value.clone())).collect::<Value>().to_string(),
         false => figures.iter().map(|(name, value)| format!("{name:<44} {value}\n")).collect(),
     }
 }
 
-fn row(pairs: &[Pair], of: fn(&Figures) -> f64) -> String {
+fn format_row(pairs: &[Comparison], of: fn(&LoadSummary) -> f64) -> String {
     let ours = median(pairs.iter().map(|pair| of(&pair.0[0])));
     let theirs = median(pairs.iter().filter_map(|pair| pair.0.get(1).map(of)));
     let show = |value: Option<f64>, digits: usize| value.map_or("-".to_string(), |value| format!("{value:.digits$}"));
     format!("{:>10} {:>10} {:>16}", show(ours, 0), show(theirs, 0), show(ratio(pairs, of), 2))
 }
 
-fn ratio(pairs: &[Pair], of: fn(&Figures) -> f64) -> Option<f64> {
+fn ratio(pairs: &[Comparison], of: fn(&LoadSummary) -> f64) -> Option<f64> {
     median(pairs.iter().filter_map(|pair| Some(of(&pair.0[0]) / of(pair.0.get(1)?))))
 }
 

@@ -9,17 +9,17 @@ use serde_json::Value;
 use tokio::task::{JoinSet, LocalSet};
 
 use crate::cluster::Cluster;
-use crate::http::{Connection, read_to_end, request};
-use crate::load::{self, Kind, Outcome};
+use crate::http::{Connection, format_request, read_to_end};
+use crate::load::{self, LoadResults, RequestKind};
 
 /// Results of the measurement.
-pub struct Figures {
+pub struct ScaleResults {
     /// Number of keys at the end.
     pub keys: u64,
     /// Writes over one connection with [`FEW`] keys.
-    pub few: Outcome,
+    pub few: LoadResults,
     /// Writes over one connection with all keys.
-    pub many: Outcome,
+    pub many: LoadResults,
     /// Number of names in the large folder.
     pub names: usize,
     /// Median time for listing the whole folder.
@@ -35,24 +35,25 @@ pub struct Figures {
     /// Median time without writes after a kill of the active node, with all secrets and tokens.
     pub gap_with: Duration,
     /// Reads with 16 connections before the parent is revoked.
-    pub before: Outcome,
+    pub before: LoadResults,
     /// Reads with 16 connections directly after the revocation.
-    pub during: Outcome,
+    pub during: LoadResults,
 }
 
 /// Measures a cluster with this number of keys and tokens.
-pub async fn measure(cluster: &mut Cluster, keys: u64, tokens: u64) -> Result<Figures, String> {
-    load::run(cluster, cluster.active().await?, Kind::Write, 1, TIME).await?;
-    let gap_before = middle_gap(cluster).await?;
-    let active = cluster.active().await?;
+pub async fn measure(cluster: &mut Cluster, keys: u64, tokens: u64) -> Result<ScaleResults, String> {
+    load::run(cluster, cluster.active_node().await?, RequestKind::Write, 1, TIME).await?;
+    let gap_before = median_failover_time(cluster).await?;
+    let active = cluster.active_node().await?;
     let root = cluster.token.clone();
-    let write = |key: u64| request("POST", &format!("secret/data/{}", path(key)), &root, r#"{"data":{"a":"b"}}"#);
+    let write =
+        |key: u64| format_request("POST", &format!("secret/data/{}", secret_path(key)), &root, r#"{"data":{"a":"b"}}"#);
     eprintln!("{FEW} keys");
-    each(cluster, active, 64, 0..FEW, &write).await?;
-    let few = load::run(cluster, active, Kind::Write, 1, TIME).await?;
+    send_for_each(cluster, active, 64, 0..FEW, &write).await?;
+    let few = load::run(cluster, active, RequestKind::Write, 1, TIME).await?;
     eprintln!("{keys} keys");
-    each(cluster, active, 64, FEW..keys, &write).await?;
-    let many = load::run(cluster, active, Kind::Write, 1, TIME).await?;
+    send_for_each(cluster, active, 64, FEW..keys, &write).await?;
+    let many = load::run(cluster, active, RequestKind::Write, 1, TIME).await?;
 
     eprintln!("listings");
     let (mut listings, mut names) = (Vec::new(), 0);
@@ -67,29 +68,29 @@ pub async fn measure(cluster: &mut Cluster, keys: u64, tokens: u64) -> Result<Fi
     listings.sort();
 
     // First fill all buffers of the nodes, so that later growth is caused by the tokens.
-    load::run(cluster, active, Kind::Write, 64, TIME).await?;
+    load::run(cluster, active, RequestKind::Write, 64, TIME).await?;
 
     eprintln!("{tokens} tokens");
     let mut connection = Connection::open(cluster.address(active)).await.map_err(|error| error.to_string())?;
-    let parent = request("POST", "auth/token/create", &cluster.token, r#"{"policies":["root"],"ttl":"24h"}"#);
+    let parent = format_request("POST", "auth/token/create", &cluster.token, r#"{"policies":["root"],"ttl":"24h"}"#);
     let answer = connection.send(&parent).await.map_err(|error| error.to_string())?;
     let answer: Value = serde_json::from_slice(answer.body).map_err(|error| error.to_string())?;
     let parent = answer["auth"]["client_token"].as_str().ok_or("no parent token")?.to_string();
     let memory = |cluster: &Cluster| cluster.memory().get(active).copied().unwrap_or_default();
     let (resident, began) = (memory(cluster), Instant::now());
-    let create = request("POST", "auth/token/create", &parent, r#"{"policies":["default"],"ttl":"24h"}"#);
-    each(cluster, active, 16, 0..tokens, &|_| create.clone()).await?;
+    let create = format_request("POST", "auth/token/create", &parent, r#"{"policies":["default"],"ttl":"24h"}"#);
+    send_for_each(cluster, active, 16, 0..tokens, &|_| create.clone()).await?;
     let token_rate = tokens as f64 / began.elapsed().as_secs_f64();
     let bytes_a_token = memory(cluster).saturating_sub(resident) as f64 / tokens.max(1) as f64;
-    let gap_with = middle_gap(cluster).await?;
-    let active = cluster.active().await?;
+    let gap_with = median_failover_time(cluster).await?;
+    let active = cluster.active_node().await?;
     let mut connection = Connection::open(cluster.address(active)).await.map_err(|error| error.to_string())?;
-    load::fill(cluster, active, 16).await?;
-    let before = load::run(cluster, active, Kind::Read, 16, TIME).await?;
-    let revoke = request("POST", "auth/token/revoke-self", &parent, "");
+    load::write_all_keys(cluster, active, 16).await?;
+    let before = load::run(cluster, active, RequestKind::Read, 16, TIME).await?;
+    let revoke = format_request("POST", "auth/token/revoke-self", &parent, "");
     connection.send(&revoke).await.map_err(|error| error.to_string())?;
-    let during = load::run(cluster, active, Kind::Read, 16, TIME).await?;
-    Ok(Figures {
+    let during = load::run(cluster, active, RequestKind::Read, 16, TIME).await?;
+    Ok(ScaleResults {
         keys,
         few,
         many,
@@ -106,10 +107,10 @@ pub async fn measure(cluster: &mut Cluster, keys: u64, tokens: u64) -> Result<Fi
 }
 
 /// Kills the active node several times. Returns the median time without writes.
-pub async fn middle_gap(cluster: &mut Cluster) -> Result<Duration, String> {
+pub async fn median_failover_time(cluster: &mut Cluster) -> Result<Duration, String> {
     let mut gaps = Vec::new();
     for _ in 0..KILLS {
-        gaps.push(load::failover(cluster).await?);
+        gaps.push(load::measure_failover(cluster).await?);
         eprintln!("kill {} of {KILLS}: {:?}", gaps.len(), gaps[gaps.len() - 1]);
     }
     gaps.sort();
@@ -118,7 +119,7 @@ pub async fn middle_gap(cluster: &mut Cluster) -> Result<Duration, String> {
 
 /// Sends a request for each number over several connections. Fails at the first answer whose status is neither 200 nor
 /// 204.
-pub async fn each(
+pub async fn send_for_each(
     cluster: &Cluster,
     node: usize,
     connections: u64,
@@ -160,7 +161,7 @@ pub async fn each(
 }
 
 /// Returns the path of a key. The first hundred thousand keys are in one folder, the others in folders of a thousand.
-fn path(key: u64) -> String {
+fn secret_path(key: u64) -> String {
     if key < FOLDER { format!("many/{key}") } else { format!("folders/{}/{key}", key / 1000) }
 }
 

@@ -7,13 +7,13 @@ use std::time::{Duration, Instant};
 use serde_json::json;
 
 use crate::cluster::Cluster;
-use crate::http::{drain, request};
-use crate::load::{Kind, quantile};
-use crate::scale::each;
-use crate::steady;
+use crate::http::{drain, format_request};
+use crate::load::{RequestKind, quantile};
+use crate::run_load_with_retry;
+use crate::scale::send_for_each;
 
 /// Results for one server.
-pub struct Figures {
+pub struct SnapshotResults {
     pub name: &'static str,
     /// Size of a snapshot in bytes.
     pub bytes: u64,
@@ -28,31 +28,32 @@ pub struct Figures {
 }
 
 /// Writes this number of secrets to all clusters, then measures one cluster after another.
-pub async fn measure(clusters: &[Cluster], secrets: u64) -> Result<Vec<Figures>, String> {
+pub async fn measure(clusters: &[Cluster], secrets: u64) -> Result<Vec<SnapshotResults>, String> {
     for cluster in clusters {
-        cluster.tell("POST", "sys/mounts/plain", &json!({ "type": "kv" })).await?;
+        cluster.call_active("POST", "sys/mounts/plain", &json!({ "type": "kv" })).await?;
         let (value, root) = (json!({ "value": "x".repeat(100) }).to_string(), cluster.token.clone());
-        let write = |key: u64| request("POST", &format!("plain/{}/{key}", key / 1000), &root, &value);
+        let write = |key: u64| format_request("POST", &format!("plain/{}/{key}", key / 1000), &root, &value);
         for from in (0..secrets).step_by(PART) {
             eprintln!("{}: {from} of {secrets} secrets", cluster.name);
-            each(cluster, cluster.active().await?, 64, from..secrets.min(from + PART as u64), &write).await?;
+            send_for_each(cluster, cluster.active_node().await?, 64, from..secrets.min(from + PART as u64), &write)
+                .await?;
         }
     }
     let mut figures = Vec::new();
     for cluster in clusters {
         eprintln!("{}: snapshots", cluster.name);
-        figures.push(of(cluster).await?);
+        figures.push(measure_cluster(cluster).await?);
     }
     Ok(figures)
 }
 
-async fn of(cluster: &Cluster) -> Result<Figures, String> {
+async fn measure_cluster(cluster: &Cluster) -> Result<SnapshotResults, String> {
     // First fill all buffers of the node, so that later growth is caused by the snapshot.
-    let before = steady(cluster, Kind::Write, 16, TIME).await?.quantile(0.99);
+    let before = run_load_with_retry(cluster, RequestKind::Write, 16, TIME).await?.quantile(0.99);
     let (mut times, mut bytes, mut memory) = (Vec::new(), 0, 0);
     for _ in 0..SAVES {
         let began = Instant::now();
-        let (saved, added) = watched(cluster, save(cluster)).await?;
+        let (saved, added) = measure_memory_growth(cluster, save(cluster)).await?;
         times.push(began.elapsed());
         bytes = saved?;
         if times.len() == 1 {
@@ -68,26 +69,26 @@ async fn of(cluster: &Cluster) -> Result<Figures, String> {
         Ok::<(), String>(())
     };
     let writes = async {
-        let outcome = steady(cluster, Kind::Write, 16, TIME).await;
+        let outcome = run_load_with_retry(cluster, RequestKind::Write, 16, TIME).await;
         writes_end.set(true);
         outcome
     };
     let (saved, outcome) = tokio::join!(saves, writes);
     saved?;
     let during = quantile(&outcome?.latencies, 0.99);
-    Ok(Figures { name: cluster.name, bytes, time: times[times.len() / 2], memory, before, during })
+    Ok(SnapshotResults { name: cluster.name, bytes, time: times[times.len() / 2], memory, before, during })
 }
 
 /// Requests a snapshot and drops its data. Returns its size.
 async fn save(cluster: &Cluster) -> Result<u64, String> {
-    let address = cluster.address(cluster.active().await?);
+    let address = cluster.address(cluster.active_node().await?);
     let saved = drain(address, "sys/storage/raft/snapshot", &cluster.token).await;
     saved.map_err(|error| format!("{}: {error}", cluster.name))
 }
 
 /// Runs `work`. Returns its result, and the largest growth of the active node's resident memory meanwhile.
-async fn watched<T>(cluster: &Cluster, work: impl Future<Output = T>) -> Result<(T, u64), String> {
-    let active = cluster.active().await?;
+async fn measure_memory_growth<T>(cluster: &Cluster, work: impl Future<Output = T>) -> Result<(T, u64), String> {
+    let active = cluster.active_node().await?;
     let memory = || cluster.memory().get(active).copied().unwrap_or_default();
     let (before, most) = (memory(), Cell::new(0));
     let watch = async {
@@ -104,11 +105,11 @@ async fn watched<T>(cluster: &Cluster, work: impl Future<Output = T>) -> Result<
 }
 
 /// Returns the results as text, with the ratio of the durations.
-pub fn table(figures: &[Figures]) -> String {
+pub fn format_table(figures: &[SnapshotResults]) -> String {
     let mut text = String::from(
         "| server | snapshot | saved in | more memory | write p99 before | meanwhile | ratio |\n|---|---|---|---|---|---|---|\n",
     );
-    for Figures { name, bytes, time, memory, before, during } in figures {
+    for SnapshotResults { name, bytes, time, memory, before, during } in figures {
         text.push_str(&format!(
             "| {name} | {} MB | {:.2} s | {} MB | {:.1} ms | {:.1} ms | {:.2} |\n",
             bytes / 1_000_000,

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use crate::cluster::Cluster;
-use crate::http::{Connection, read_to_end, request};
+use crate::http::{Connection, format_request, read_to_end};
 
 const CONNECTIONS: u32 = 32;
 
@@ -17,9 +17,9 @@ const CONNECTIONS: u32 = 32;
 const PATIENCE: Duration = Duration::from_secs(3);
 
 /// The running clients. They end when this value is dropped.
-pub struct Writers(Arc<Shared>);
+pub struct Writers(Arc<WriterState>);
 
-struct Shared {
+struct WriterState {
     nodes: Vec<SocketAddr>,
     /// Number of the node that gets the writes.
     target: AtomicUsize,
@@ -33,15 +33,15 @@ impl Writers {
     /// Starts `rate` writes a second. Each write creates a new secret.
     pub fn start(nodes: Vec<SocketAddr>, token: &str, rate: u32) -> Writers {
         let (target, acknowledged, is_over) = Default::default();
-        let shared = Arc::new(Shared { nodes, target, token: token.into(), acknowledged, is_over });
+        let shared = Arc::new(WriterState { nodes, target, token: token.into(), acknowledged, is_over });
         for client in 0..CONNECTIONS {
-            tokio::spawn(write(Arc::clone(&shared), client, Duration::from_secs(1) / rate.max(1)));
+            tokio::spawn(run_writer(Arc::clone(&shared), client, Duration::from_secs(1) / rate.max(1)));
         }
         Writers(shared)
     }
 
     /// Sends the next writes to this node, so that no standby has to forward them.
-    pub fn aim_at(&self, node: SocketAddr) {
+    pub fn set_target(&self, node: SocketAddr) {
         let number = self.0.nodes.iter().position(|known| *known == node).unwrap_or_default();
         self.0.target.store(number, Ordering::Relaxed);
     }
@@ -52,9 +52,9 @@ impl Writers {
     }
 
     /// Returns for each acknowledged write that the cluster lacks when it was acknowledged.
-    pub async fn missing_at(&self, cluster: &Cluster) -> Result<Vec<Instant>, String> {
+    pub async fn find_missing_writes(&self, cluster: &Cluster) -> Result<Vec<Instant>, String> {
         let written = self.0.acknowledged().clone();
-        let active = cluster.address(cluster.active().await?);
+        let active = cluster.address(cluster.active_node().await?);
         let listed = read_to_end(active, "secret/metadata/stream/?list=true", &cluster.token).await;
         let listed = listed.map_err(|error| error.to_string())?;
         let listed: Value = serde_json::from_slice(&listed).map_err(|error| error.to_string())?;
@@ -70,23 +70,23 @@ impl Drop for Writers {
     }
 }
 
-impl Shared {
+impl WriterState {
     fn acknowledged(&self) -> MutexGuard<'_, Vec<(String, Instant)>> {
         self.acknowledged.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// One client. `gap` is the time between two writes of all clients together.
-async fn write(shared: Arc<Shared>, client: u32, gap: Duration) {
+async fn run_writer(shared: Arc<WriterState>, client: u32, gap: Duration) {
     let mut ticks = tokio::time::interval_at(tokio::time::Instant::now() + gap * client, gap * CONNECTIONS);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
-    let body = crate::load::write_body();
+    let body = crate::load::secret_body();
     let (mut open, mut number): (Option<(usize, Connection)>, u64) = (None, 0);
     while !shared.is_over.load(Ordering::Relaxed) {
         ticks.tick().await;
         number += 1;
         let (name, target) = (format!("{client}-{number}"), shared.target.load(Ordering::Relaxed));
-        let sent = request("POST", &format!("secret/data/stream/{name}"), &shared.token, &body);
+        let sent = format_request("POST", &format!("secret/data/stream/{name}"), &shared.token, &body);
         let kept = open.take().filter(|(node, _)| *node == target);
         let attempt = async {
             let mut connection = match kept {

@@ -34,22 +34,22 @@ impl fmt::Display for Check {
 
 /// What a check does without a bug.
 #[derive(Clone, Debug)]
-pub struct Known {
+pub struct Baseline {
     pub check: Check,
     pub cost: Duration,
     /// Names of the bugs whose places it reaches.
     reaches: BTreeSet<String>,
 }
 
-pub struct Judge {
+pub struct BugRunner {
     copy: PathBuf,
     /// The program of each unit test, by the name of the test.
     tests: BTreeMap<String, PathBuf>,
     simulator: PathBuf,
-    pub known: Vec<Known>,
+    pub baselines: Vec<Baseline>,
 }
 
-impl Judge {
+impl BugRunner {
     /// Runs all unit tests, and all scenarios if there is a simulator, once without a bug. The results are kept in
     /// `copy`, and used again until the programs change. Checks that fail without a bug are left out.
     pub fn new(
@@ -57,9 +57,9 @@ impl Judge {
         test_programs: &[PathBuf],
         simulator: Option<PathBuf>,
         seeds: &[u64],
-    ) -> Result<Judge, String> {
+    ) -> Result<BugRunner, String> {
         let mut judge =
-            Judge { copy: copy.into(), tests: BTreeMap::new(), simulator: PathBuf::new(), known: Vec::new() };
+            BugRunner { copy: copy.into(), tests: BTreeMap::new(), simulator: PathBuf::new(), baselines: Vec::new() };
         for program in test_programs {
             let list = Command::new(program).args(["--list", "--format", "terse"]).current_dir(copy).output();
             let list = list.map_err(|error| format!("{}: {error}", program.display()))?;
@@ -75,13 +75,13 @@ impl Judge {
             let names = list.lines().map(|line| line.split('#').next().unwrap_or_default().trim());
             let names: Vec<&str> = names.filter(|name| !name.is_empty()).collect();
             let all = seeds.iter().flat_map(|seed| names.iter().map(|name| Check::Scenario(name.to_string(), *seed)));
-            judge.learn("reached-by-scenarios", &simulator, all.collect())?;
+            judge.record_baselines("reached-by-scenarios", &simulator, all.collect())?;
         }
-        judge.known.sort_by_key(|known| known.cost);
+        judge.baselines.sort_by_key(|known| known.cost);
         Ok(judge)
     }
 
-    fn learn(&mut self, file: &str, program: &Path, checks: Vec<Check>) -> Result<(), String> {
+    fn record_baselines(&mut self, file: &str, program: &Path, checks: Vec<Check>) -> Result<(), String> {
         let path = self.copy.join(file);
         let failed = |error: std::io::Error| format!("{}: {error}", path.display());
         let changed = |path: &Path| fs::metadata(path).and_then(|metadata| metadata.modified());
@@ -102,7 +102,7 @@ impl Judge {
                 if code != 0 {
                     eprintln!("left out, because it fails without a bug: {name}");
                 }
-                kept.insert(name.clone(), format!("{code}\t{cost:.3}\t{}", places(&said).join(" ")));
+                kept.insert(name.clone(), format!("{code}\t{cost:.3}\t{}", parse_reached_sites(&said).join(" ")));
                 let lines: Vec<String> = kept.iter().map(|(name, rest)| format!("{name}\t{rest}\n")).collect();
                 fs::write(&path, lines.concat()).map_err(failed)?;
             }
@@ -111,7 +111,7 @@ impl Judge {
             let cost = fields.next().and_then(|seconds| seconds.parse().ok()).unwrap_or(0.0);
             let reaches = fields.next().unwrap_or_default().split(' ').map(str::to_string).collect();
             if code == Some("0") {
-                self.known.push(Known { check, cost: Duration::from_secs_f64(cost), reaches });
+                self.baselines.push(Baseline { check, cost: Duration::from_secs_f64(cost), reaches });
             }
         }
         Ok(())
@@ -119,9 +119,9 @@ impl Judge {
 
     /// Runs checks that reach a bug: first the cheapest scenarios for the time `first`, then the unit tests, and then
     /// further scenarios for the time `more`. Returns the first check that fails, and its last line.
-    pub fn judge(&self, bug: &str, first: Duration, more: Duration) -> Result<Verdict, String> {
-        let reaching = self.known.iter().filter(|known| known.reaches.contains(bug));
-        let (scenarios, tests): (Vec<&Known>, Vec<&Known>) =
+    pub fn try_bug(&self, bug: &str, first: Duration, more: Duration) -> Result<Verdict, String> {
+        let reaching = self.baselines.iter().filter(|known| known.reaches.contains(bug));
+        let (scenarios, tests): (Vec<&Baseline>, Vec<&Baseline>) =
             reaching.partition(|known| matches!(known.check, Check::Scenario(..)));
         if scenarios.is_empty() && tests.is_empty() {
             return Ok(Verdict::NotReached);
@@ -130,7 +130,7 @@ impl Judge {
         let mut tests = Some(tests);
         for known in scenarios {
             if spent >= first
-                && let Some(found) = self.found_by_tests(bug, tests.take())?
+                && let Some(found) = self.try_unit_tests(bug, tests.take())?
             {
                 return Ok(found);
             }
@@ -148,11 +148,11 @@ impl Judge {
                 return Ok(Verdict::Found(format!("{}: {last}", known.check)));
             }
         }
-        Ok(self.found_by_tests(bug, tests.take())?.unwrap_or(Verdict::Survived))
+        Ok(self.try_unit_tests(bug, tests.take())?.unwrap_or(Verdict::Survived))
     }
 
     /// Runs unit tests with a bug, program by program, and of each program the quickest first.
-    fn found_by_tests(&self, bug: &str, tests: Option<Vec<&Known>>) -> Result<Option<Verdict>, String> {
+    fn try_unit_tests(&self, bug: &str, tests: Option<Vec<&Baseline>>) -> Result<Option<Verdict>, String> {
         let mut tests = tests.unwrap_or_default();
         tests.sort_by_key(|test| self.test_program(&test.check));
         let mut tests = tests.into_iter().peekable();
@@ -221,7 +221,7 @@ impl Judge {
 }
 
 /// Returns the names of the reached places: in the simulator's line, or in the lines of a unit test.
-fn places(said: &str) -> Vec<&str> {
+fn parse_reached_sites(said: &str) -> Vec<&str> {
     let mut found = Vec::new();
     for line in said.lines() {
         if let Some((_steps, points)) = line.strip_prefix("reached=").and_then(|line| line.split_once(' ')) {

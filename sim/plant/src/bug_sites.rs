@@ -10,7 +10,7 @@ use syn::{Attribute, BinOp, Block, Expr, ImplItemFn, ItemFn, Lit, Pat, ReturnTyp
 
 /// A bug that can be planted: a piece of the source and the text that replaces it.
 #[derive(Clone, Debug)]
-pub struct Site {
+pub struct BugSite {
     /// Name for `--mutant`. It depends on the seed, the function and the changed text, but not on the line. So a bug
     /// keeps its name when the code around it changes.
     pub name: String,
@@ -27,18 +27,18 @@ pub struct Site {
     pub changed: String,
 }
 
-impl Site {
+impl BugSite {
     /// Returns whether both bugs change the same text.
-    pub fn overlaps(&self, other: &Site) -> bool {
+    pub fn overlaps(&self, other: &BugSite) -> bool {
         let (a, b) = (&self.range, &other.range);
         self.file == other.file && (a.start == b.start || a.start < b.end && b.start < a.end)
     }
 }
 
 /// Returns all places in a file. The names depend on `seed`.
-pub fn find(file: &str, text: &str, seed: u64) -> Result<Vec<Site>, String> {
+pub fn find_sites(file: &str, text: &str, seed: u64) -> Result<Vec<BugSite>, String> {
     let tree = syn::parse_file(text).map_err(|error| format!("{file}: {error}"))?;
-    let mut finder = Finder { file, text, seed, functions: Vec::new(), seen: BTreeMap::new(), found: Vec::new() };
+    let mut finder = SiteFinder { file, text, seed, functions: Vec::new(), seen: BTreeMap::new(), found: Vec::new() };
     finder.visit_file(&tree);
     Ok(finder.found)
 }
@@ -67,7 +67,7 @@ const SAID_ONLY: &[&str] = &[
 const OPPOSITES: &[(&str, &str)] =
     &[("any", "all"), ("all", "any"), ("is_some_and", "is_none_or"), ("is_none_or", "is_some_and")];
 
-struct Finder<'a> {
+struct SiteFinder<'a> {
     file: &'a str,
     text: &'a str,
     seed: u64,
@@ -75,10 +75,10 @@ struct Finder<'a> {
     functions: Vec<String>,
     /// Number of bugs with the same description, so that each has its own name.
     seen: BTreeMap<String, usize>,
-    found: Vec<Site>,
+    found: Vec<BugSite>,
 }
 
-impl Finder<'_> {
+impl SiteFinder<'_> {
     fn text_of(&self, node: &impl Spanned) -> &str {
         &self.text[node.span().byte_range()]
     }
@@ -96,7 +96,7 @@ impl Finder<'_> {
         let name: String = digest.iter().take(4).map(|byte| format!("{byte:02x}")).collect();
         let changed = changed.replace(BUG, &format!("crate::runtime::failpoint::mutant(\"{name}\")"));
         let line = self.text[..range.start].matches('\n').count() + 1;
-        self.found.push(Site { name, file: self.file.into(), line, function, what, original, range, changed });
+        self.found.push(BugSite { name, file: self.file.into(), line, function, what, original, range, changed });
     }
 
     /// Replaces an expression. `new` gets its text.
@@ -106,9 +106,10 @@ impl Finder<'_> {
     }
 
     /// Visits a function, which can return before it has done anything.
-    fn function(&mut self, attributes: &[Attribute], signature: &Signature, block: &Block) {
+    fn mutate_function(&mut self, attributes: &[Attribute], signature: &Signature, block: &Block) {
         let name = signature.ident.to_string();
-        if is_hidden(attributes) || signature.constness.is_some() || ["fmt", "trace"].contains(&name.as_str()) {
+        if is_excluded_by_cfg(attributes) || signature.constness.is_some() || ["fmt", "trace"].contains(&name.as_str())
+        {
             return;
         }
         self.functions.push(name);
@@ -118,7 +119,7 @@ impl Finder<'_> {
         };
         let start = block.brace_token.span.open().byte_range().end;
         let only_logs = output == "()" && self.text_of(block).contains("tracing::");
-        for value in early_values(&output).into_iter().filter(|_| !only_logs) {
+        for value in early_return_values(&output).into_iter().filter(|_| !only_logs) {
             self.add("returns at once", start..start, format!(" if {BUG} {{ return {value}; }}"));
         }
         self.visit_block(block);
@@ -126,7 +127,7 @@ impl Finder<'_> {
     }
 
     /// Changes a literal number by one.
-    fn number(&mut self, expr: &Expr) {
+    fn mutate_number(&mut self, expr: &Expr) {
         let Expr::Lit(literal) = expr else { return };
         let Lit::Int(number) = &literal.lit else { return };
         let Ok(value) = number.base10_parse::<u64>() else { return };
@@ -134,7 +135,7 @@ impl Finder<'_> {
         self.replace("number changed by one", expr, |old| format!("(if {BUG} {{ {other}{suffix} }} else {{ {old} }})"));
     }
 
-    fn binary(&mut self, expr: &syn::ExprBinary) {
+    fn mutate_binary(&mut self, expr: &syn::ExprBinary) {
         let (left, right) = (self.text_of(&expr.left).to_string(), self.text_of(&expr.right).to_string());
         let other = match expr.op {
             BinOp::And(_) => {
@@ -152,7 +153,7 @@ impl Finder<'_> {
             BinOp::Eq(_) | BinOp::Ne(_) => {
                 return self.replace("comparison negated", expr, |old| format!("(({old}) != {BUG})"));
             }
-            BinOp::Add(_) | BinOp::Sub(_) => return self.number(&expr.right),
+            BinOp::Add(_) | BinOp::Sub(_) => return self.mutate_number(&expr.right),
             BinOp::Lt(_) => "<=",
             BinOp::Le(_) => "<",
             BinOp::Gt(_) => ">=",
@@ -164,7 +165,7 @@ impl Finder<'_> {
         });
     }
 
-    fn method(&mut self, call: &syn::ExprMethodCall) {
+    fn mutate_method_call(&mut self, call: &syn::ExprMethodCall) {
         let name = call.method.to_string();
         let renamed = |finder: &Self, other: &str| {
             let (whole, method) = (call.span().byte_range(), call.method.span().byte_range());
@@ -184,20 +185,20 @@ impl Finder<'_> {
         }
         let counts = ["saturating_sub", "saturating_add", "checked_sub", "checked_add", "skip", "take", "nth"];
         if counts.contains(&name.as_str()) {
-            call.args.iter().for_each(|argument| self.number(argument));
+            call.args.iter().for_each(|argument| self.mutate_number(argument));
         }
     }
 }
 
-impl<'ast> Visit<'ast> for Finder<'_> {
+impl<'ast> Visit<'ast> for SiteFinder<'_> {
     fn visit_item_mod(&mut self, item: &'ast syn::ItemMod) {
-        if !is_hidden(&item.attrs) {
+        if !is_excluded_by_cfg(&item.attrs) {
             visit::visit_item_mod(self, item);
         }
     }
 
     fn visit_item_impl(&mut self, item: &'ast syn::ItemImpl) {
-        if !is_hidden(&item.attrs) {
+        if !is_excluded_by_cfg(&item.attrs) {
             self.functions.push(self.text_of(&item.self_ty).to_string());
             visit::visit_item_impl(self, item);
             self.functions.pop();
@@ -205,16 +206,16 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     }
 
     fn visit_item_fn(&mut self, item: &'ast ItemFn) {
-        self.function(&item.attrs, &item.sig, &item.block);
+        self.mutate_function(&item.attrs, &item.sig, &item.block);
     }
 
     fn visit_impl_item_fn(&mut self, item: &'ast ImplItemFn) {
-        self.function(&item.attrs, &item.sig, &item.block);
+        self.mutate_function(&item.attrs, &item.sig, &item.block);
     }
 
     fn visit_trait_item_fn(&mut self, item: &'ast syn::TraitItemFn) {
         if let Some(block) = &item.default {
-            self.function(&item.attrs, &item.sig, block);
+            self.mutate_function(&item.attrs, &item.sig, block);
         }
     }
 
@@ -243,7 +244,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
     }
 
     fn visit_block(&mut self, block: &'ast Block) {
-        let steps: Vec<Option<&Expr>> = block.stmts.iter().map(step).collect();
+        let steps: Vec<Option<&Expr>> = block.stmts.iter().map(effect_expression).collect();
         for (statement, expr) in block.stmts.iter().zip(&steps) {
             let Some(expr) = expr else { continue };
             self.replace("statement skipped", statement, |old| format!("if !{BUG} {{ {old} }}"));
@@ -283,8 +284,8 @@ impl<'ast> Visit<'ast> for Finder<'_> {
             Expr::ForLoop(looped) => self.replace("loop ends after the first", &looped.expr, |old| {
                 format!("({old}).into_iter().take(if {BUG} {{ 1 }} else {{ usize::MAX }})")
             }),
-            Expr::Binary(binary) => self.binary(binary),
-            Expr::MethodCall(call) => self.method(call),
+            Expr::Binary(binary) => self.mutate_binary(binary),
+            Expr::MethodCall(call) => self.mutate_method_call(call),
             Expr::Macro(called) if called.mac.path.is_ident("matches") => {
                 self.replace("answer negated", expr, |old| format!("({old} != {BUG})"));
             }
@@ -298,7 +299,7 @@ impl<'ast> Visit<'ast> for Finder<'_> {
 }
 
 /// Returns the expression of a statement that does something and gives no value.
-fn step(statement: &Stmt) -> Option<&Expr> {
+fn effect_expression(statement: &Stmt) -> Option<&Expr> {
     let Stmt::Expr(expr, Some(_)) = statement else { return None };
     let mut inner = expr;
     loop {
@@ -324,7 +325,7 @@ fn has_let(expr: &Expr) -> bool {
 }
 
 /// Returns whether an item is for tests, or for another build than the simulator's.
-fn is_hidden(attributes: &[Attribute]) -> bool {
+fn is_excluded_by_cfg(attributes: &[Attribute]) -> bool {
     attributes.iter().any(|attribute| {
         let path = attribute.path();
         let is_test = path.segments.last().is_some_and(|last| last.ident == "test");
@@ -334,7 +335,7 @@ fn is_hidden(attributes: &[Attribute]) -> bool {
 }
 
 /// Returns simple values of a type, for a function that returns at once.
-fn early_values(output: &str) -> Vec<String> {
+fn early_return_values(output: &str) -> Vec<String> {
     let inner = output.split_once("Result<").filter(|(before, _)| !before.contains('<'));
     if let Some((_, inner)) = inner {
         let end = inner.char_indices().scan(0i32, |depth, (at, c)| {
@@ -342,7 +343,10 @@ fn early_values(output: &str) -> Vec<String> {
             Some((at, c, *depth))
         });
         let end = end.into_iter().find(|(_, c, depth)| *c == ',' && *depth == 0 || *depth < 0).map(|(at, _, _)| at);
-        return early_values(&inner[..end.unwrap_or(inner.len())]).iter().map(|value| format!("Ok({value})")).collect();
+        return early_return_values(&inner[..end.unwrap_or(inner.len())])
+            .iter()
+            .map(|value| format!("Ok({value})"))
+            .collect();
     }
     match output {
         "()" => vec!["()".into()],
@@ -359,7 +363,7 @@ mod tests {
     use super::*;
 
     fn changes(text: &str) -> Vec<(&'static str, String)> {
-        let found = find("a.rs", text, 1).expect("the text is Rust");
+        let found = find_sites("a.rs", text, 1).expect("the text is Rust");
         found.into_iter().map(|site| (site.what, site.original)).collect()
     }
 
@@ -391,7 +395,7 @@ mod tests {
     #[test]
     fn names_stay_when_other_code_changes() {
         let names = |text: &str, seed| -> Vec<String> {
-            find("a.rs", text, seed).expect("the text is Rust").into_iter().map(|site| site.name).collect()
+            find_sites("a.rs", text, seed).expect("the text is Rust").into_iter().map(|site| site.name).collect()
         };
         let before = names("fn a() { b(); }", 1);
         assert_eq!(before, names("fn z() {}\n\nfn a() { b(); }", 1)[1..]);
@@ -400,9 +404,9 @@ mod tests {
 
     #[test]
     fn early_values_fit_the_type() {
-        assert_eq!(early_values("Result<(),RaftError>"), ["Ok(())"]);
-        assert_eq!(early_values("io::Result<Vec<(u8,u8)>>"), ["Ok(Vec::new())"]);
-        assert_eq!(early_values("Result<Option<(A,B)>,E>"), ["Ok(None)"]);
-        assert_eq!(early_values("BoxFuture<'_,io::Result<()>>"), Vec::<String>::new());
+        assert_eq!(early_return_values("Result<(),RaftError>"), ["Ok(())"]);
+        assert_eq!(early_return_values("io::Result<Vec<(u8,u8)>>"), ["Ok(Vec::new())"]);
+        assert_eq!(early_return_values("Result<Option<(A,B)>,E>"), ["Ok(None)"]);
+        assert_eq!(early_return_values("BoxFuture<'_,io::Result<()>>"), Vec::<String>::new());
     }
 }

@@ -17,9 +17,9 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use bug_runner::{BugRunner, Verdict};
+use bug_sites::BugSite;
 use clap::Parser;
-use bug_runner::{Judge, Verdict};
-use bug_sites::Site;
 use source_copy::Program;
 
 #[derive(Parser)]
@@ -40,7 +40,7 @@ struct Cli {
     /// Processor seconds for further scenarios with each bug that the unit tests did not find
     #[arg(long, default_value_t = 60)]
     more: u64,
-    /// Judge only the bugs whose names begin with one of these
+    /// BugRunner only the bugs whose names begin with one of these
     #[arg(long, value_delimiter = ',')]
     only: Vec<String>,
     /// Number of bugs that are judged at the same time
@@ -55,28 +55,28 @@ struct Cli {
 }
 
 fn main() {
-    if let Err(error) = work(&Cli::parse()) {
+    if let Err(error) = plant_and_check(&Cli::parse()) {
         eprintln!("error: {error}");
         std::process::exit(1);
     }
 }
 
-fn work(cli: &Cli) -> Result<(), String> {
+fn plant_and_check(cli: &Cli) -> Result<(), String> {
     let root = std::env::current_dir().map_err(|error| error.to_string())?;
     let copy = cli.into.join("tree");
-    let sites = source_copy::sites(&root, cli.seed)?;
+    let sites = source_copy::find_all_sites(&root, cli.seed)?;
     eprintln!("{} places", sites.len());
-    let mut refused: BTreeSet<String> = lines(&cli.into.join("refused")).into_iter().collect();
+    let mut refused: BTreeSet<String> = read_lines(&cli.into.join("refused")).into_iter().collect();
     let (bugs, planted, tests) = loop {
-        let bugs = source_copy::draw(sites.clone(), &refused, cli.bugs);
-        let planted = source_copy::plant(&root, &copy, &bugs)?;
-        write(&cli.into.join("bugs"), &bugs.iter().map(describe).collect::<Vec<_>>())?;
+        let bugs = source_copy::select_sites(sites.clone(), &refused, cli.bugs);
+        let planted = source_copy::plant_bugs(&root, &copy, &bugs)?;
+        write_lines(&cli.into.join("bugs"), &bugs.iter().map(describe_bug).collect::<Vec<_>>())?;
         match source_copy::build(&copy, &Program::Tests, &planted)? {
             Ok(tests) => break (bugs, planted, tests),
             Err(found) => {
                 eprintln!("{} bugs do not compile, others take their place", found.len());
                 refused.extend(found);
-                write(&cli.into.join("refused"), &refused.iter().cloned().collect::<Vec<_>>())?;
+                write_lines(&cli.into.join("refused"), &refused.iter().cloned().collect::<Vec<_>>())?;
             }
         }
     };
@@ -86,21 +86,21 @@ fn work(cli: &Cli) -> Result<(), String> {
             source_copy::build(&copy, &Program::Simulator, &planted)?.map_err(|_| "the simulator does not compile")?.pop()
         }
     };
-    let judge = Judge::new(&copy, &tests, simulator, &cli.scenario_seeds)?;
-    let whole: Duration = judge.known.iter().map(|known| known.cost).sum();
-    eprintln!("{} scenarios and tests pass without a bug, in {} processor seconds", judge.known.len(), whole.as_secs());
+    let judge = BugRunner::new(&copy, &tests, simulator, &cli.scenario_seeds)?;
+    let whole: Duration = judge.baselines.iter().map(|known| known.cost).sum();
+    eprintln!("{} scenarios and tests pass without a bug, in {} processor seconds", judge.baselines.len(), whole.as_secs());
     // Bugs that were found before stay found: the same bug has the same name.
-    let kept = lines(&cli.into.join("found"));
+    let kept = read_lines(&cli.into.join("found"));
     let found: BTreeMap<String, String> = kept
         .iter()
         .filter_map(|line| line.split_once(' ').map(|(name, by)| (name.to_string(), by.to_string())))
         .collect();
-    let chosen = |bug: &&Site| cli.only.is_empty() || cli.only.iter().any(|start| bug.name.starts_with(start));
-    let left: Vec<&Site> = bugs.iter().filter(chosen).filter(|bug| !found.contains_key(&bug.name)).collect();
+    let chosen = |bug: &&BugSite| cli.only.is_empty() || cli.only.iter().any(|start| bug.name.starts_with(start));
+    let left: Vec<&BugSite> = bugs.iter().filter(chosen).filter(|bug| !found.contains_key(&bug.name)).collect();
     let results = Mutex::new((found, BTreeMap::new()));
     let queue = Mutex::new(left.iter());
-    let one = |bug: &Site| -> Result<(), String> {
-        let verdict = judge.judge(&bug.name, Duration::from_secs(cli.first), Duration::from_secs(cli.more))?;
+    let one = |bug: &BugSite| -> Result<(), String> {
+        let verdict = judge.try_bug(&bug.name, Duration::from_secs(cli.first), Duration::from_secs(cli.more))?;
         let mut results = lock(&results);
         let (found, survived) = &mut *results;
         match verdict {
@@ -108,12 +108,14 @@ fn work(cli: &Cli) -> Result<(), String> {
                 println!("{} found by {by}", bug.name);
                 found.insert(bug.name.clone(), by);
             }
-            Verdict::Survived => drop(survived.insert(bug.name.clone(), format!("{} is not found", describe(bug)))),
-            Verdict::NotReached => drop(survived.insert(bug.name.clone(), format!("{} is not reached", describe(bug)))),
+            Verdict::Survived => drop(survived.insert(bug.name.clone(), format!("{} is not found", describe_bug(bug)))),
+            Verdict::NotReached => {
+                drop(survived.insert(bug.name.clone(), format!("{} is not reached", describe_bug(bug))))
+            }
         }
         let found: Vec<String> = found.iter().map(|(name, by)| format!("{name} {by}")).collect();
-        write(&cli.into.join("found"), &found)?;
-        write(&cli.into.join("survived"), &survived.values().cloned().collect::<Vec<_>>())
+        write_lines(&cli.into.join("found"), &found)?;
+        write_lines(&cli.into.join("survived"), &survived.values().cloned().collect::<Vec<_>>())
     };
     let work = || {
         loop {
@@ -140,16 +142,16 @@ fn lock<T>(value: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// Returns the line for a bug: name, place, change and changed text.
-fn describe(bug: &Site) -> String {
+fn describe_bug(bug: &BugSite) -> String {
     let text: Vec<&str> = bug.original.split_whitespace().collect();
     format!("{} {}:{} {}: {}: `{}`", bug.name, bug.file, bug.line, bug.function, bug.what, text.join(" "))
 }
 
-fn lines(path: &Path) -> Vec<String> {
+fn read_lines(path: &Path) -> Vec<String> {
     fs::read_to_string(path).unwrap_or_default().lines().map(str::to_string).collect()
 }
 
-fn write(path: &Path, lines: &[String]) -> Result<(), String> {
+fn write_lines(path: &Path, lines: &[String]) -> Result<(), String> {
     let text: String = lines.iter().map(|line| format!("{line}\n")).collect();
     fs::write(path, text).map_err(|error| format!("{}: {error}", path.display()))
 }

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use serde_json::Value;
 
-use crate::bug_sites::{self, Site};
+use crate::bug_sites::{self, BugSite};
 
 /// Folders and files whose code gets bugs.
 const PLANTED: &[&str] = &[
@@ -35,8 +35,8 @@ const UNTOUCHED: &[&str] = &[
 ];
 
 /// Returns all places of the repository in `root` where a bug can be planted.
-pub fn sites(root: &Path, seed: u64) -> Result<Vec<Site>, String> {
-    let files = files(root)?;
+pub fn find_all_sites(root: &Path, seed: u64) -> Result<Vec<BugSite>, String> {
+    let files = list_git_files(root)?;
     // After a move, the code would silently get no bugs, or bugs that it must not get.
     if let Some(lost) = PLANTED.iter().chain(UNTOUCHED).find(|path| !files.iter().any(|file| file.starts_with(*path))) {
         return Err(format!("{lost} does not exist: correct the lists in {}", file!()));
@@ -46,7 +46,7 @@ pub fn sites(root: &Path, seed: u64) -> Result<Vec<Site>, String> {
         let is_test = file.contains("/tests") || file.ends_with("tests.rs") || file.ends_with("/testing.rs");
         let is_in = |folders: &[&str]| folders.iter().any(|folder| file.starts_with(folder));
         if file.ends_with(".rs") && is_in(PLANTED) && !is_in(UNTOUCHED) && !is_test {
-            found.extend(bug_sites::find(&file, &read(&root.join(&file))?, seed)?);
+            found.extend(bug_sites::find_sites(&file, &read(&root.join(&file))?, seed)?);
         }
     }
     Ok(found)
@@ -54,9 +54,9 @@ pub fn sites(root: &Path, seed: u64) -> Result<Vec<Site>, String> {
 
 /// Returns the first `count` of the places, in the order of their names, that do not overlap. The names are hashes, so
 /// the choice is random, and most of it stays when the code changes.
-pub fn draw(mut sites: Vec<Site>, refused: &BTreeSet<String>, count: usize) -> Vec<Site> {
+pub fn select_sites(mut sites: Vec<BugSite>, refused: &BTreeSet<String>, count: usize) -> Vec<BugSite> {
     sites.sort_by(|a, b| a.name.cmp(&b.name));
-    let mut drawn: Vec<Site> = Vec::new();
+    let mut drawn: Vec<BugSite> = Vec::new();
     for site in sites.into_iter().filter(|site| !refused.contains(&site.name)) {
         if drawn.len() < count && !drawn.iter().any(|other| other.overlaps(&site)) {
             drawn.push(site);
@@ -67,11 +67,11 @@ pub fn draw(mut sites: Vec<Site>, refused: &BTreeSet<String>, count: usize) -> V
 
 /// Writes the repository with the bugs to `copy`. Files that stay the same are not touched, so that cargo compiles only
 /// what has changed. Returns where each bug stands in the copy: its file, and the bytes there.
-pub fn plant(root: &Path, copy: &Path, bugs: &[Site]) -> Result<Vec<Planted>, String> {
+pub fn plant_bugs(root: &Path, copy: &Path, bugs: &[BugSite]) -> Result<Vec<PlantedBug>, String> {
     let mut planted = Vec::new();
-    for file in files(root)? {
+    for file in list_git_files(root)? {
         let (from, to) = (root.join(&file), copy.join(&file));
-        let mut here: Vec<&Site> = bugs.iter().filter(|site| site.file == file).collect();
+        let mut here: Vec<&BugSite> = bugs.iter().filter(|site| site.file == file).collect();
         here.sort_by_key(|site| site.range.start);
         let old = fs::read(&from).map_err(|error| format!("{}: {error}", from.display()))?;
         let mut new = Vec::with_capacity(old.len());
@@ -81,7 +81,7 @@ pub fn plant(root: &Path, copy: &Path, bugs: &[Site]) -> Result<Vec<Planted>, St
             let start = new.len();
             new.extend(site.changed.as_bytes());
             copied = site.range.end;
-            planted.push(Planted { name: site.name.clone(), file: file.clone(), bytes: start..new.len() });
+            planted.push(PlantedBug { name: site.name.clone(), file: file.clone(), bytes: start..new.len() });
         }
         new.extend(&old[copied..]);
         write(&from, &to, &new).map_err(|error| format!("{}: {error}", to.display()))?;
@@ -90,7 +90,7 @@ pub fn plant(root: &Path, copy: &Path, bugs: &[Site]) -> Result<Vec<Planted>, St
 }
 
 /// Place of a bug in the copy.
-pub struct Planted {
+pub struct PlantedBug {
     pub name: String,
     file: String,
     bytes: std::ops::Range<usize>,
@@ -124,7 +124,7 @@ pub enum Program {
 pub fn build(
     copy: &Path,
     program: &Program,
-    planted: &[Planted],
+    planted: &[PlantedBug],
 ) -> Result<Result<Vec<PathBuf>, BTreeSet<String>>, String> {
     let arguments: &[&str] = match program {
         // The default members of the workspace are the crates of the server.
@@ -132,7 +132,7 @@ pub fn build(
         // Our own code is optimised too, which makes a run four times as fast.
         Program::Simulator => &["build", "--config", "profile.dev.opt-level=1", "--workspace", "--bin", "holdfast-sim"],
     };
-    let (ok, messages) = cargo(copy, arguments)?;
+    let (ok, messages) = run_cargo(copy, arguments)?;
     if ok {
         let paths = messages.iter().filter_map(|message| message["executable"].as_str());
         let paths: Vec<PathBuf> = paths.map(PathBuf::from).collect();
@@ -165,7 +165,7 @@ pub fn build(
 }
 
 /// Runs cargo in the copy. Returns whether it succeeded, and its messages.
-fn cargo(copy: &Path, arguments: &[&str]) -> Result<(bool, Vec<Value>), String> {
+fn run_cargo(copy: &Path, arguments: &[&str]) -> Result<(bool, Vec<Value>), String> {
     let mut command = Command::new("nice");
     command.arg("cargo").args(arguments).args(["--config", "profile.dev.debug=false", "--message-format=json"]);
     command.current_dir(copy).stdin(Stdio::null()).stderr(Stdio::inherit());
@@ -175,7 +175,7 @@ fn cargo(copy: &Path, arguments: &[&str]) -> Result<(bool, Vec<Value>), String> 
 }
 
 /// Returns the files of the repository that git knows, or would add.
-fn files(root: &Path) -> Result<Vec<String>, String> {
+fn list_git_files(root: &Path) -> Result<Vec<String>, String> {
     let mut command = Command::new("git");
     command.args(["ls-files", "-z", "--cached", "--others", "--exclude-standard"]).current_dir(root);
     let output = command.output().map_err(|error| format!("git: {error}"))?;

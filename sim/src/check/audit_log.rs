@@ -8,15 +8,15 @@ use serde_json::Value;
 
 use super::Evidence;
 use crate::outcome::Violation;
-use crate::workload::history::{Ask, Op, Outcome};
+use crate::workload::history::{KvCall, KvOp, KvOutcome};
 
 /// Calls that the audit logs contain.
 #[derive(Default)]
-struct Logged {
+struct AuditedCalls {
     /// Serials of writes whose requests have an entry.
-    asked: BTreeSet<u64>,
+    requests: BTreeSet<u64>,
     /// Serials of writes whose responses have an entry after the request's entry.
-    answered: BTreeSet<u64>,
+    responses: BTreeSet<u64>,
     /// Key and version of reads whose responses have an entry.
     read: BTreeSet<(String, u64)>,
 }
@@ -24,56 +24,58 @@ struct Logged {
 /// Compares the clients' calls with the audit logs.
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let Some(logs) = &evidence.audit else { return Vec::new() };
-    let (mut logged, mut violations) = (Logged::default(), Vec::new());
+    let (mut logged, mut violations) = (AuditedCalls::default(), Vec::new());
     for (node, log) in logs.iter().enumerate() {
         // Only the requests that this node logged: another node may have logged the same request.
         let mut asked = BTreeSet::new();
         for line in log.split_inclusive(|byte| *byte == b'\n') {
             match serde_json::from_slice::<Value>(line) {
-                Ok(entry) if line.ends_with(b"\n") => logged.note(&entry, &mut asked),
+                Ok(entry) if line.ends_with(b"\n") => logged.add_entry(&entry, &mut asked),
                 _ => {
                     let what = format!("a torn line in the log of n{}: {}", node + 1, String::from_utf8_lossy(line));
                     violations.push(Violation::safety("audited", what));
                 }
             }
         }
-        if let Some(collected) = evidence.collected.get(node).filter(|collected| !collected.is_empty()) {
+        if let Some(collected) = evidence.audit_socket_output.get(node).filter(|collected| !collected.is_empty()) {
             // Each entry may be in either device. A process that dies may tear the last line that it sends.
             let entries = collected.split(|byte| *byte == b'\n').chain(log.split(|byte| *byte == b'\n'));
-            entries.filter_map(|line| serde_json::from_slice(line).ok()).for_each(|it| logged.note(&it, &mut asked));
+            entries
+                .filter_map(|line| serde_json::from_slice(line).ok())
+                .for_each(|it| logged.add_entry(&it, &mut asked));
         }
-        logged.asked.extend(asked);
+        logged.requests.extend(asked);
     }
     violations.extend(evidence.ops.iter().filter_map(|op| {
-        let what = logged.lacks(op)?;
+        let what = logged.missing_entry(op)?;
         Some(Violation::safety("audited", format!("{what}: {op}")))
     }));
     violations
 }
 
-impl Logged {
-    fn note(&mut self, entry: &Value, asked: &mut BTreeSet<u64>) {
+impl AuditedCalls {
+    fn add_entry(&mut self, entry: &Value, asked: &mut BTreeSet<u64>) {
         let (request, data) = (&entry["request"], &entry["response"]["data"]);
         let Some(key) = request["path"].as_str().and_then(|path| path.strip_prefix("secret/data/")) else { return };
         let is_answer = entry["type"] == "response" && entry["error"].is_null();
         match request["data"]["data"]["serial"].as_u64() {
             Some(serial) if entry["type"] == "request" => drop(asked.insert(serial)),
-            Some(serial) if is_answer && asked.contains(&serial) => drop(self.answered.insert(serial)),
+            Some(serial) if is_answer && asked.contains(&serial) => drop(self.responses.insert(serial)),
             None if is_answer => self.read.extend(data["metadata"]["version"].as_u64().map(|it| (key.to_string(), it))),
             _ => {}
         }
     }
 
     /// Returns the missing entry of a call, if one is missing.
-    fn lacks(&self, op: &Op) -> Option<&'static str> {
-        match (&op.ask, &op.outcome) {
-            (Ask::Put { serial, .. }, Outcome::Written { .. }) if !self.answered.contains(serial) => {
+    fn missing_entry(&self, op: &KvOp) -> Option<&'static str> {
+        match (&op.call, &op.outcome) {
+            (KvCall::Put { serial, .. }, KvOutcome::Written { .. }) if !self.responses.contains(serial) => {
                 Some("an acknowledged write lacks an audit entry")
             }
-            (Ask::Get, Outcome::Read { serial, .. }) if !self.asked.contains(serial) => {
+            (KvCall::Get, KvOutcome::Read { serial, .. }) if !self.requests.contains(serial) => {
                 Some("a read returned a write that has no audit entry")
             }
-            (Ask::Get, Outcome::Read { version, .. }) if !self.read.contains(&(op.key.clone(), *version)) => {
+            (KvCall::Get, KvOutcome::Read { version, .. }) if !self.read.contains(&(op.key.clone(), *version)) => {
                 Some("an answered read has no audit entry")
             }
             _ => None,
@@ -86,7 +88,7 @@ mod tests {
     use super::super::sample::{get, put};
     use super::*;
 
-    fn found(lines: &[&str]) -> Vec<String> {
+    fn run_check(lines: &[&str]) -> Vec<String> {
         let log = lines.concat().into_bytes();
         let ops = vec![put(0, 7, (0, 10), 1), get(1, (20, 30), 1, 7)];
         let evidence = Evidence { ops, audit: Some(vec![Vec::new(), log]), ..Evidence::default() };
@@ -101,14 +103,15 @@ mod tests {
             "{\"type\":\"response\",\"request\":{\"path\":\"secret/data/k\",\"data\":{\"data\":{\"serial\":7}}}}\n";
         const READ: &str = "{\"type\":\"response\",\"request\":{\"path\":\"secret/data/k\"},\
                             \"response\":{\"data\":{\"metadata\":{\"version\":1}}}}\n";
-        assert_eq!(found(&[ASKED, DONE, READ]), Vec::<String>::new());
-        assert!(found(&[ASKED, READ])[0].contains("write lacks"));
-        assert!(found(&[DONE, ASKED, READ])[0].contains("write lacks"));
-        assert!(found(&[ASKED, DONE])[0].contains("read has no audit entry"));
-        assert!(found(&[ASKED, DONE, READ, "{\"type\":"])[0].contains("torn"));
+        assert_eq!(run_check(&[ASKED, DONE, READ]), Vec::<String>::new());
+        assert!(run_check(&[ASKED, READ])[0].contains("write lacks"));
+        assert!(run_check(&[DONE, ASKED, READ])[0].contains("write lacks"));
+        assert!(run_check(&[ASKED, DONE])[0].contains("read has no audit entry"));
+        assert!(run_check(&[ASKED, DONE, READ, "{\"type\":"])[0].contains("torn"));
         let collected = vec![Vec::new(), [DONE, "{\"type\":"].concat().into_bytes()];
         let audit = Some(vec![Vec::new(), ASKED.as_bytes().to_vec()]);
-        let evidence = Evidence { ops: vec![put(0, 7, (0, 10), 1)], audit, collected, ..Evidence::default() };
+        let evidence =
+            Evidence { ops: vec![put(0, 7, (0, 10), 1)], audit, audit_socket_output: collected, ..Evidence::default() };
         assert!(check(&evidence).is_empty(), "the other device has the entry");
     }
 }

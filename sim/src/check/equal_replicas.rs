@@ -13,9 +13,11 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let mut states: BTreeMap<u64, super::raft::RaftEvent<'_>> = BTreeMap::new();
     let mut violations = Vec::new();
     for event in super::raft::events(&evidence.events).filter(|event| STATES.contains(&event.name)) {
-        let (Some(index), false) = (event.number("index"), matches!(event.text("state"), "" | "-")) else { continue };
+        let (Some(index), false) = (event.number_field("index"), matches!(event.text_field("state"), "" | "-")) else {
+            continue;
+        };
         let first = states.entry(index).or_insert_with(|| event.clone());
-        if first.text("state") != event.text("state") {
+        if first.text_field("state") != event.text_field("state") {
             violations
                 .push(Violation::safety("replica-equality", format!("two states at one index: {first}, and {event}")));
         }
@@ -25,13 +27,17 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::sample::events;
+    use super::super::sample::evidence_from_events;
     use super::*;
 
     #[test]
     fn two_states_at_one_index_fail() {
         let found = |second: &'static str| {
-            check(&events(&[("n1", "raft", "apply index=5 term=2 entry=aa state=1"), ("n2", "raft", second)])).len()
+            check(&evidence_from_events(&[
+                ("n1", "raft", "apply index=5 term=2 entry=aa state=1"),
+                ("n2", "raft", second),
+            ]))
+            .len()
         };
         assert_eq!(found("apply index=5 term=2 entry=aa state=1"), 0);
         assert_eq!(found("apply index=5 term=2 entry=aa state=-"), 0);

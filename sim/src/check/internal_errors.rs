@@ -24,15 +24,16 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::super::objects::tests::call;
-    use super::super::sample::events;
+    use super::super::sample::evidence_from_events;
     use super::*;
-    use crate::workload::object_history::Round;
+    use crate::workload::object_history::ObjectRound;
 
     #[test]
     fn only_a_broken_disk_excuses_an_internal_error() {
         let found = |change: &str| {
-            let round = Round { calls: vec![call((0, 1), Reply::InternalError, |_| Ok(()))], ..Round::default() };
-            check(&Evidence { rounds: vec![round], ..events(&[("world", "world", change)]) }).len()
+            let round =
+                ObjectRound { calls: vec![call((0, 1), Reply::InternalError, |_| Ok(()))], ..ObjectRound::default() };
+            check(&Evidence { rounds: vec![round], ..evidence_from_events(&[("world", "world", change)]) }).len()
         };
         assert_eq!(["crash n1", "disk n1 StuckSync", "disk n1 FailRead"].map(found), [1, 1, 0]);
     }

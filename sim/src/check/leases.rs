@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::Evidence;
 use super::token_history::SKEW;
 use crate::outcome::Violation;
-use crate::workload::lease_history::{Account, Loan, Outage};
+use crate::workload::lease_history::{Account, LeaseRecord, Outage};
 
 /// Longest time that an account may exist after its lease ended: another node may have to become active first.
 const SLACK: Duration = Duration::from_secs(60);
@@ -20,40 +20,40 @@ const CALL: Duration = Duration::from_secs(60);
 
 /// Compares the leases that clients got with the accounts that the services had.
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
-    let found = evidence.loans.iter().filter_map(|loan| {
+    let found = evidence.leases.iter().filter_map(|loan| {
         let account = evidence.accounts.iter().find(|account| account.name == loan.account);
-        judge(loan, account, &evidence.outages, evidence.end_ns)
+        check_lease(loan, account, &evidence.outages, evidence.end_ns)
     });
     found.map(|what| Violation::safety("leases", what)).collect()
 }
 
-fn judge(loan: &Loan, account: Option<&Account>, outages: &[Outage], end_ns: u64) -> Option<String> {
+fn check_lease(loan: &LeaseRecord, account: Option<&Account>, outages: &[Outage], end_ns: u64) -> Option<String> {
     let Some(account) = account else {
         return Some(format!("a client got an account that the service never created: {loan:?}"));
     };
-    let gone = account.gone_ns.unwrap_or(u64::MAX);
-    if gone < earliest(loan) && loan.revoked_ns.is_none_or(|asked| gone < asked) {
+    let gone = account.removed_ns.unwrap_or(u64::MAX);
+    if gone < earliest_removal_ns(loan) && loan.revoked_ns.is_none_or(|asked| gone < asked) {
         return Some(format!("an account was removed before the end of its lease, at {gone}: {loan:?}"));
     }
-    let latest = latest(loan, outages);
+    let latest = latest_removal_ns(loan, outages);
     (gone > latest && end_ns > latest)
         .then(|| format!("an account still existed after its lease, at {latest}: {loan:?}"))
 }
 
 /// Returns the earliest time at which the server may remove the account without a request.
-fn earliest(loan: &Loan) -> u64 {
+fn earliest_removal_ns(loan: &LeaseRecord) -> u64 {
     let known = loan.renewals.iter().filter(|call| call.end_ns != u64::MAX);
-    let ends = known.chain([&loan.made]).map(|call| call.start_ns + ns(call.ttl));
-    ends.max().unwrap_or(0).saturating_sub(ns(SKEW))
+    let ends = known.chain([&loan.made]).map(|call| call.start_ns + to_nanos(call.ttl));
+    ends.max().unwrap_or(0).saturating_sub(to_nanos(SKEW))
 }
 
 /// Returns the time at which the account must be gone, even if no client revoked it.
-fn latest(loan: &Loan, outages: &[Outage]) -> u64 {
+fn latest_removal_ns(loan: &LeaseRecord, outages: &[Outage]) -> u64 {
     let ends = loan.renewals.iter().chain([&loan.made]).map(|call| {
-        let end = if call.end_ns == u64::MAX { call.start_ns + ns(CALL) } else { call.end_ns };
-        end + ns(call.ttl)
+        let end = if call.end_ns == u64::MAX { call.start_ns + to_nanos(CALL) } else { call.end_ns };
+        end + to_nanos(call.ttl)
     });
-    let mut latest = ends.max().unwrap_or(0) + ns(SKEW) + ns(SLACK);
+    let mut latest = ends.max().unwrap_or(0) + to_nanos(SKEW) + to_nanos(SLACK);
     for outage in outages {
         if outage.start_ns > latest {
             continue;
@@ -62,31 +62,31 @@ fn latest(loan: &Loan, outages: &[Outage]) -> u64 {
             return u64::MAX;
         }
         // The longer an outage lasts, the longer the pauses between attempts.
-        let pause = (outage.end_ns - outage.start_ns).min(ns(RETRY)) + ns(SLACK);
+        let pause = (outage.end_ns - outage.start_ns).min(to_nanos(RETRY)) + to_nanos(SLACK);
         latest = latest.max(outage.end_ns + pause);
     }
     latest
 }
 
-fn ns(duration: Duration) -> u64 {
+fn to_nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::workload::lease_history::Call;
+    use crate::workload::lease_history::LeaseCall;
 
     const SECOND: u64 = 1_000_000_000;
 
-    fn call(at: u64, ttl: u64) -> Call {
-        Call { start_ns: at * SECOND, end_ns: (at + 1) * SECOND, ttl: Duration::from_secs(ttl) }
+    fn call(at: u64, ttl: u64) -> LeaseCall {
+        LeaseCall { start_ns: at * SECOND, end_ns: (at + 1) * SECOND, ttl: Duration::from_secs(ttl) }
     }
 
-    fn found(loan: Loan, gone: Option<u64>, outages: Vec<Outage>) -> Vec<String> {
-        let account = Account { name: "a".into(), made_ns: 0, gone_ns: gone.map(|at| at * SECOND) };
+    fn run_check(loan: LeaseRecord, gone: Option<u64>, outages: Vec<Outage>) -> Vec<String> {
+        let account = Account { name: "a".into(), created_ns: 0, removed_ns: gone.map(|at| at * SECOND) };
         let evidence = Evidence {
-            loans: vec![loan],
+            leases: vec![loan],
             accounts: vec![account],
             outages,
             end_ns: 1000 * SECOND,
@@ -95,35 +95,37 @@ mod tests {
         check(&evidence).into_iter().map(|violation| violation.to_string()).collect()
     }
 
-    fn loan() -> Loan {
-        Loan { account: "a".into(), made: call(10, 30), renewals: Vec::new(), revoked_ns: None }
+    fn sample_lease() -> LeaseRecord {
+        LeaseRecord { account: "a".into(), made: call(10, 30), renewals: Vec::new(), revoked_ns: None }
     }
 
     #[test]
     fn an_account_lives_as_long_as_its_lease() {
-        assert!(found(loan(), Some(41), vec![]).is_empty());
-        assert!(found(loan(), Some(39), vec![])[0].contains("before the end"));
-        assert!(found(loan(), Some(102), vec![])[0].contains("still existed"));
-        assert!(found(loan(), None, vec![])[0].contains("still existed"));
-        assert!(found(Loan { account: "b".into(), ..loan() }, None, vec![])[0].contains("never created"));
+        assert!(run_check(sample_lease(), Some(41), vec![]).is_empty());
+        assert!(run_check(sample_lease(), Some(39), vec![])[0].contains("before the end"));
+        assert!(run_check(sample_lease(), Some(102), vec![])[0].contains("still existed"));
+        assert!(run_check(sample_lease(), None, vec![])[0].contains("still existed"));
+        assert!(
+            run_check(LeaseRecord { account: "b".into(), ..sample_lease() }, None, vec![])[0].contains("never created")
+        );
     }
 
     #[test]
     fn renewals_and_revocations_count() {
-        let renewed = Loan { renewals: vec![call(35, 30)], ..loan() };
-        assert_eq!(found(renewed.clone(), Some(60), vec![]).len(), 1, "even after a renewal");
-        assert!(found(renewed, Some(70), vec![]).is_empty());
-        let unknown = Call { end_ns: u64::MAX, ..call(35, 30) };
-        assert!(found(Loan { renewals: vec![unknown], ..loan() }, Some(42), vec![]).is_empty());
-        let revoked = Loan { revoked_ns: Some(20 * SECOND), ..loan() };
-        assert!(found(revoked.clone(), Some(21), vec![]).is_empty());
-        assert_eq!(found(revoked, Some(19), vec![]).len(), 1, "removed before the revocation");
+        let renewed = LeaseRecord { renewals: vec![call(35, 30)], ..sample_lease() };
+        assert_eq!(run_check(renewed.clone(), Some(60), vec![]).len(), 1, "even after a renewal");
+        assert!(run_check(renewed, Some(70), vec![]).is_empty());
+        let unknown = LeaseCall { end_ns: u64::MAX, ..call(35, 30) };
+        assert!(run_check(LeaseRecord { renewals: vec![unknown], ..sample_lease() }, Some(42), vec![]).is_empty());
+        let revoked = LeaseRecord { revoked_ns: Some(20 * SECOND), ..sample_lease() };
+        assert!(run_check(revoked.clone(), Some(21), vec![]).is_empty());
+        assert_eq!(run_check(revoked, Some(19), vec![]).len(), 1, "removed before the revocation");
     }
 
     #[test]
     fn an_outage_of_the_service_allows_more_time() {
         let outage = Outage { start_ns: 40 * SECOND, end_ns: 140 * SECOND };
-        assert!(found(loan(), Some(290), vec![outage]).is_empty());
-        assert_eq!(found(loan(), Some(310), vec![outage]).len(), 1);
+        assert!(run_check(sample_lease(), Some(290), vec![outage]).is_empty());
+        assert_eq!(run_check(sample_lease(), Some(310), vec![outage]).len(), 1);
     }
 }

@@ -15,7 +15,7 @@ use holdfast::token;
 ///
 /// # Errors
 /// If the snapshot cannot be read.
-pub fn find(snapshot: &[u8]) -> Result<Vec<String>, String> {
+pub fn find_orphan_records(snapshot: &[u8]) -> Result<Vec<String>, String> {
     let (mut reader, mut pairs, mut keys) = (Reader::default(), PairReader::default(), BTreeSet::new());
     for part in reader.push(snapshot).map_err(|error| error.to_string())? {
         if let ArchivePart::State(bytes) = part {
@@ -25,13 +25,14 @@ pub fn find(snapshot: &[u8]) -> Result<Vec<String>, String> {
     while let Some((key, _)) = pairs.next_pair().map_err(|error| error.to_string())? {
         keys.insert(key_text::parse(&key).ok_or("a malformed key")?);
     }
-    let is_lost = |key: &[u8]| owner(key).into_iter().chain(other_owner(key)).any(|owner| !keys.contains(&owner));
+    let is_lost =
+        |key: &[u8]| owner_key(key).into_iter().chain(second_owner_key(key)).any(|owner| !keys.contains(&owner));
     let lost = keys.iter().filter(|key| is_lost(key) || is_unfinished_work(key));
     Ok(lost.map(|key| format!("{:02x}:{}", key[0], key[1..].escape_ascii())).collect())
 }
 
 /// Returns the key of the record without which `key` has no use.
-fn owner(key: &[u8]) -> Option<Vec<u8>> {
+fn owner_key(key: &[u8]) -> Option<Vec<u8>> {
     let is = |kind: Kind| key.first() == Some(&(kind as u8));
     if is(Kind::Data) {
         // A token's cubbyhole is a folder with the name of its hash.
@@ -65,7 +66,7 @@ fn owner(key: &[u8]) -> Option<Vec<u8>> {
 
 /// Returns the key of the second record of an index entry that connects two: a parent token, or the token or mount of a
 /// lease.
-fn other_owner(key: &[u8]) -> Option<Vec<u8>> {
+fn second_owner_key(key: &[u8]) -> Option<Vec<u8>> {
     let is = |kind: Kind| key.first() == Some(&(kind as u8));
     if is(Kind::TokenChild) || is(Kind::LeaseOfToken) {
         return Some(token::keys::token(key.get(1..33)?.try_into().ok()?).to_vec());
@@ -107,7 +108,7 @@ mod tests {
         let mut archive = writer.take().to_vec();
         let sums = writer.end_state();
         archive.extend_from_slice(&writer.finish(&sums, b""));
-        let found = find(&archive).unwrap();
+        let found = find_orphan_records(&archive).unwrap();
         assert!(found.len() == 1 && found[0].contains("\\t\\t"), "{found:?}");
     }
 
@@ -116,14 +117,14 @@ mod tests {
         let (mount, hash) = ([7; 16], [9; 32]);
         let data = |path: &str| [mount_prefix(NAMESPACE_ROOT, &mount), path.into()].concat();
         let token = token::keys::token(&hash).to_vec();
-        assert_eq!(owner(&data("data/a")), Some([&[Kind::Mount as u8][..], &mount].concat()));
-        assert_eq!(owner(&data(&format!("{}/a", hex::encode(hash)))), Some(token.clone()));
-        assert_eq!(owner(&token::keys::child(&[1; 32], &hash)), Some(token.clone()));
-        assert_eq!(owner(&token), None);
+        assert_eq!(owner_key(&data("data/a")), Some([&[Kind::Mount as u8][..], &mount].concat()));
+        assert_eq!(owner_key(&data(&format!("{}/a", hex::encode(hash)))), Some(token.clone()));
+        assert_eq!(owner_key(&token::keys::child(&[1; 32], &hash)), Some(token.clone()));
+        assert_eq!(owner_key(&token), None);
         let lease = lease::keys::record_key("db/creds/1").to_vec();
-        assert_eq!(owner(&lease::keys::token_index_key(&hash, &mount, "db/creds/1")), Some(lease));
-        assert_eq!(other_owner(&lease::keys::token_index_key(&hash, &mount, "db/creds/1")), Some(token.clone()));
-        assert_eq!(other_owner(&token::keys::child(&hash, &[1; 32])), Some(token.clone()));
+        assert_eq!(owner_key(&lease::keys::token_index_key(&hash, &mount, "db/creds/1")), Some(lease));
+        assert_eq!(second_owner_key(&lease::keys::token_index_key(&hash, &mount, "db/creds/1")), Some(token.clone()));
+        assert_eq!(second_owner_key(&token::keys::child(&hash, &[1; 32])), Some(token.clone()));
         assert!(is_unfinished_work(&token::keys::revocation_marker(&hash)) && !is_unfinished_work(&token));
     }
 }

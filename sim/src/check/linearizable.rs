@@ -8,20 +8,20 @@
 
 use std::collections::BTreeMap;
 
-use super::{Evidence, by_key};
+use super::{Evidence, group_by_key};
 use crate::outcome::Violation;
-use crate::workload::history::{Ask, Op, Outcome};
+use crate::workload::history::{KvCall, KvOp, KvOutcome};
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
-    by_key(&evidence.ops).into_values().flat_map(|ops| check_key(&ops)).collect()
+    group_by_key(&evidence.ops).into_values().flat_map(|ops| check_key(&ops)).collect()
 }
 
-fn check_key(ops: &[&Op]) -> Vec<Violation> {
+fn check_key(ops: &[&KvOp]) -> Vec<Violation> {
     let violation = |what: String| Violation::safety("linearizable", what);
     let mut violations = Vec::new();
-    let mut serial_of: BTreeMap<u64, (u64, &Op)> = BTreeMap::new();
+    let mut serial_of: BTreeMap<u64, (u64, &KvOp)> = BTreeMap::new();
     for op in ops {
-        if let Some((version, serial)) = value(op) {
+        if let Some((version, serial)) = version_and_serial(op) {
             let first = serial_of.entry(version).or_insert((serial, op));
             if first.0 != serial {
                 violations.push(violation(format!("two values at version {version}: {} and {op}", first.1)));
@@ -36,25 +36,25 @@ fn check_key(ops: &[&Op]) -> Vec<Violation> {
     }
 
     // The highest version that the calls which ended so far prove, and the call that proves it.
-    let mut ended: Vec<&Op> = ops.iter().copied().filter(|op| op.witness().is_some()).collect();
+    let mut ended: Vec<&KvOp> = ops.iter().copied().filter(|op| op.observed_version().is_some()).collect();
     ended.sort_by_key(|op| op.end_ns);
     let mut ended = ended.into_iter().peekable();
-    let mut proved: Option<(u64, &Op)> = None;
+    let mut proved: Option<(u64, &KvOp)> = None;
     let mut begun = ops.to_vec();
     begun.sort_by_key(|op| (op.start_ns, op.id));
     for op in begun {
         while let Some(before) = ended.next_if(|before| before.end_ns < op.start_ns) {
-            let version = before.witness().unwrap_or(0);
+            let version = before.observed_version().unwrap_or(0);
             if proved.is_none_or(|(highest, _)| version > highest) {
                 proved = Some((version, before));
             }
         }
         let Some((highest, proof)) = proved else { continue };
-        match (&op.ask, version_at(op, &version_of)) {
-            (Ask::Get, Some(version)) if version < highest => {
+        match (&op.call, version_at(op, &version_of)) {
+            (KvCall::Get, Some(version)) if version < highest => {
                 violations.push(violation(format!("a stale read: {op}, although {proof} had ended")));
             }
-            (Ask::Put { .. }, Some(version)) if version <= highest => {
+            (KvCall::Put { .. }, Some(version)) if version <= highest => {
                 violations.push(violation(format!(
                     "a write created the old version {version}: {op}, although {proof} had ended"
                 )));
@@ -62,29 +62,32 @@ fn check_key(ops: &[&Op]) -> Vec<Violation> {
             _ => {}
         }
     }
-    violations.extend(reads_of_the_future(ops).into_iter().map(violation));
+    violations.extend(find_future_reads(ops).into_iter().map(violation));
     violations
 }
 
 /// Returns the version that `op` created or read. For a write of unknown outcome, it is the version at which a read saw
 /// it.
-fn version_at(op: &Op, version_of: &BTreeMap<u64, u64>) -> Option<u64> {
-    op.witness().or_else(|| version_of.get(&op.wrote()?).copied())
+fn version_at(op: &KvOp, version_of: &BTreeMap<u64, u64>) -> Option<u64> {
+    op.observed_version().or_else(|| version_of.get(&op.written_serial()?).copied())
 }
 
-fn value(op: &Op) -> Option<(u64, u64)> {
-    match (&op.ask, &op.outcome) {
-        (Ask::Put { serial, .. }, Outcome::Written { version }) => Some((*version, *serial)),
-        (_, Outcome::Read { version, serial }) => Some((*version, *serial)),
+fn version_and_serial(op: &KvOp) -> Option<(u64, u64)> {
+    match (&op.call, &op.outcome) {
+        (KvCall::Put { serial, .. }, KvOutcome::Written { version }) => Some((*version, *serial)),
+        (_, KvOutcome::Read { version, serial }) => Some((*version, *serial)),
         _ => None,
     }
 }
 
 /// Finds reads that ended before the write that they returned began.
-fn reads_of_the_future(ops: &[&Op]) -> Vec<String> {
-    let begun: BTreeMap<u64, &Op> = ops.iter().filter_map(|op| op.wrote().map(|serial| (serial, *op))).collect();
+fn find_future_reads(ops: &[&KvOp]) -> Vec<String> {
+    let begun: BTreeMap<u64, &KvOp> =
+        ops.iter().filter_map(|op| op.written_serial().map(|serial| (serial, *op))).collect();
     let early = ops.iter().filter_map(|op| match op.outcome {
-        Outcome::Read { serial, .. } => begun.get(&serial).filter(|put| op.end_ns < put.start_ns).map(|put| (op, put)),
+        KvOutcome::Read { serial, .. } => {
+            begun.get(&serial).filter(|put| op.end_ns < put.start_ns).map(|put| (op, put))
+        }
         _ => None,
     });
     early.map(|(read, put)| format!("a read returned a write that began later: {read} saw {put}")).collect()
@@ -92,17 +95,17 @@ fn reads_of_the_future(ops: &[&Op]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::sample::{get, history, lost_put, missing, put};
+    use super::super::sample::{evidence_from_ops, get, get_missing, lost_put, put};
     use super::*;
 
-    fn found(ops: Vec<Op>) -> Vec<String> {
-        check(&history(ops)).into_iter().map(|violation| violation.what).collect()
+    fn run_check(ops: Vec<KvOp>) -> Vec<String> {
+        check(&evidence_from_ops(ops)).into_iter().map(|violation| violation.what).collect()
     }
 
     #[test]
     fn a_good_history_passes() {
         let ops = vec![
-            missing(0, (0, 10)),
+            get_missing(0, (0, 10)),
             put(1, 11, (5, 20), 1),
             get(2, (12, 18), 1, 11),
             lost_put(3, 12, 30),
@@ -110,45 +113,45 @@ mod tests {
             get(5, (60, 70), 2, 12),
             put(6, 13, (80, 90), 3),
         ];
-        assert_eq!(found(ops), Vec::<String>::new());
+        assert_eq!(run_check(ops), Vec::<String>::new());
     }
 
     #[test]
     fn a_stale_read_fails() {
         let ops = vec![put(0, 1, (0, 10), 1), put(1, 2, (20, 30), 2), get(2, (40, 50), 1, 1)];
-        assert!(found(ops)[0].starts_with("a stale read"));
-        assert!(found(vec![put(0, 1, (0, 10), 1), missing(1, (20, 30))])[0].starts_with("a stale read"));
+        assert!(run_check(ops)[0].starts_with("a stale read"));
+        assert!(run_check(vec![put(0, 1, (0, 10), 1), get_missing(1, (20, 30))])[0].starts_with("a stale read"));
     }
 
     #[test]
     fn a_stale_read_fails_without_an_acknowledged_write() {
         let ops = vec![put(0, 1, (0, 5), 1), lost_put(1, 2, 10), get(2, (20, 30), 2, 2), get(3, (40, 50), 1, 1)];
-        assert!(found(ops)[0].starts_with("a stale read"));
+        assert!(run_check(ops)[0].starts_with("a stale read"));
     }
 
     #[test]
     fn a_write_that_creates_an_old_version_fails() {
         let ops = vec![put(0, 1, (0, 10), 2), put(1, 2, (20, 30), 1)];
-        assert!(found(ops)[0].starts_with("a write created the old version"));
+        assert!(run_check(ops)[0].starts_with("a write created the old version"));
         let unknown = vec![put(0, 1, (0, 10), 2), lost_put(1, 2, 20), get(2, (5, 40), 1, 2)];
-        assert!(found(unknown)[0].starts_with("a write created the old version"));
+        assert!(run_check(unknown)[0].starts_with("a write created the old version"));
     }
 
     #[test]
     fn two_values_at_one_version_fail() {
         let ops = vec![put(0, 1, (0, 10), 1), put(1, 2, (5, 12), 1)];
-        assert!(found(ops)[0].starts_with("two values"));
+        assert!(run_check(ops)[0].starts_with("two values"));
     }
 
     #[test]
     fn a_write_that_creates_two_versions_fails() {
         let ops = vec![lost_put(0, 1, 0), get(1, (10, 20), 1, 1), get(2, (30, 40), 2, 1)];
-        assert!(found(ops)[0].starts_with("one write created two versions"));
+        assert!(run_check(ops)[0].starts_with("one write created two versions"));
     }
 
     #[test]
     fn a_read_before_its_write_fails() {
         let ops = vec![get(0, (0, 10), 1, 1), put(1, 1, (20, 30), 1)];
-        assert!(found(ops).iter().any(|what| what.starts_with("a read returned a write that began later")));
+        assert!(run_check(ops).iter().any(|what| what.starts_with("a read returned a write that began later")));
     }
 }

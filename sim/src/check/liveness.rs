@@ -4,24 +4,24 @@
 
 use super::Evidence;
 use crate::outcome::Violation;
-use crate::workload::history::{Outcome, Phase};
+use crate::workload::history::{KvOutcome, Phase};
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let finals = evidence.ops.iter().filter(|op| op.phase == Phase::Final);
-    let failed = finals.filter(|op| matches!(op.outcome, Outcome::Unknown { .. } | Outcome::Rejected { .. }));
+    let failed = finals.filter(|op| matches!(op.outcome, KvOutcome::Unknown { .. } | KvOutcome::Rejected { .. }));
     failed.map(|op| Violation::liveness("answers-in-time", format!("a healthy cluster did not answer: {op}"))).collect()
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::sample::{history, lost_put, put};
+    use super::super::sample::{evidence_from_ops, lost_put, put};
     use super::*;
 
     #[test]
     fn a_call_without_an_answer_fails_in_the_final_phase_only() {
         let mut op = lost_put(0, 1, 0);
-        assert!(check(&history(vec![op.clone(), put(1, 2, (0, 1), 1)])).is_empty());
+        assert!(check(&evidence_from_ops(vec![op.clone(), put(1, 2, (0, 1), 1)])).is_empty());
         op.phase = Phase::Final;
-        assert_eq!(check(&history(vec![op])).len(), 1);
+        assert_eq!(check(&evidence_from_ops(vec![op])).len(), 1);
     }
 }

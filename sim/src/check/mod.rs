@@ -17,7 +17,7 @@
 //! | `no-internal-error` | no call for an object ends with an internal error while disks and audit devices work | Yuan et al. 2014 | [`internal_errors`] |
 //! | `sealed-means-sealed` | no call that begins after an acknowledged seal succeeds before the next share is entered | `docs/protocol.md` | [`sealed`] |
 //! | `kept-secret` | I10: no file, log or traffic contains a marked secret in plain text | `docs/protocol.md` | [`plaintext`] |
-//! | `audit_log` | I11: an acknowledged call has its entries in an audit log; each stored write has an entry | `docs/protocol.md` | [`audit_log`] |
+//! | `audit_log_path` | I11: an acknowledged call has its entries in an audit log; each stored write has an entry | `docs/protocol.md` | [`audit_log_path`] |
 //! | `election-safety` | I6: at most one leader a term | Ongaro and Ousterhout 2014, figure 3; TLA+ `OneLeaderPerTerm` | [`raft::election_safety`] |
 //! | `state-machine-safety` | I6: all nodes apply the same entry at an index | ibid., figure 3; TLA+ `StateMachineSafety` | [`raft::state_machine_safety`] |
 //! | `leader-completeness` | I6: a new leader has all entries that were applied before | ibid., figure 3; TLA+ `LeaderCompleteness` | [`raft::leader_completeness`] |
@@ -36,53 +36,53 @@
 //! | `serves-again` | L1, L2: after all faults end, the cluster converges and accepts new writes | TigerBeetle's liveness mode, openraft's `liveness.rs` | [`liveness`] |
 //! | `answers-in-time` | L3: each call on a healthy cluster gets an answer within its deadline | `docs/protocol.md` | [`liveness`] |
 
-pub mod audit_log;
 pub mod acl;
+pub mod audit_log;
 pub mod cas;
 pub mod durability;
+pub mod equal_replicas;
+pub mod failovers;
 pub mod internal_errors;
 pub mod leases;
 pub mod leftovers;
-pub mod token_lifetime;
 pub mod linearizable;
 pub mod liveness;
-pub mod plaintext;
 pub mod mounts;
 pub mod objects;
-pub mod single_use;
 pub mod one_history;
 pub mod one_primary;
 pub mod operator;
 pub mod phantom_reads;
+pub mod plaintext;
 pub mod raft;
 pub mod recovery;
 pub mod recovery_point;
-pub mod failovers;
-pub mod equal_replicas;
 pub mod sealed;
+pub mod single_use;
 pub mod token_history;
+pub mod token_lifetime;
 
 use crate::outcome::Violation;
-use crate::sites::Sites;
+use crate::sites::SiteLayout;
 use crate::trace::Event;
-use crate::workload::access_history::Act;
-use crate::workload::history::Op;
-use crate::workload::lease_history::{Account, Loan, Outage};
-use crate::workload::object_history::Round;
+use crate::workload::access_history::AccessOp;
+use crate::workload::history::KvOp;
+use crate::workload::lease_history::{Account, LeaseRecord, Outage};
+use crate::workload::object_history::ObjectRound;
 
 /// Data of a run that the checkers judge.
 #[derive(Clone, Debug, Default)]
 pub struct Evidence {
     /// The clients' calls, in the order in which they began.
-    pub ops: Vec<Op>,
+    pub ops: Vec<KvOp>,
     /// The clients' calls for tokens, policies, mounts and wrapped answers, in the order in which they began.
-    pub acts: Vec<Act>,
+    pub access_ops: Vec<AccessOp>,
     /// The clients' calls for objects, by object.
-    pub rounds: Vec<Round>,
+    pub rounds: Vec<ObjectRound>,
     /// The events of the nodes and of the world, in order.
     pub events: Vec<Event>,
     /// Accounts that clients got with a lease.
-    pub loans: Vec<Loan>,
+    pub leases: Vec<LeaseRecord>,
     /// All accounts that the outside services ever had.
     pub accounts: Vec<Account>,
     /// Times at which the outside services were disturbed.
@@ -92,10 +92,10 @@ pub struct Evidence {
     /// The audit log of each node, if the run has audit logs.
     pub audit: Option<Vec<Vec<u8>>>,
     /// The output of each node's audit socket, if it has one.
-    pub collected: Vec<Vec<u8>>,
+    pub audit_socket_output: Vec<Vec<u8>>,
     /// Places where marked secrets were found in plain text.
-    pub spilled: Vec<String>,
-    pub sites: Sites,
+    pub plaintext_leaks: Vec<String>,
+    pub sites: SiteLayout,
 }
 
 pub struct Property {
@@ -150,7 +150,7 @@ const OF_ONE_BRANCH: [&str; 8] =
 
 /// Checks all properties of a run.
 pub fn check_all(evidence: &Evidence) -> Vec<Violation> {
-    let (clusters, branches) = (clusters(evidence), failovers::branches(evidence));
+    let (clusters, branches) = (split_by_cluster(evidence), failovers::history_branches(evidence));
     let judge = |property: &Property| match property.name {
         name if OF_ONE_CLUSTER.contains(&name) && !clusters.is_empty() => {
             clusters.iter().flat_map(property.check).collect()
@@ -165,9 +165,9 @@ pub fn check_all(evidence: &Evidence) -> Vec<Violation> {
 
 /// Returns the events of each cluster, if there was more than one. Each site is a cluster. Without a second site, a node
 /// that is wiped belongs to the newest cluster.
-fn clusters(evidence: &Evidence) -> Vec<Evidence> {
-    if evidence.sites.are_two() {
-        let at = |site| evidence.events.iter().filter(move |event| evidence.sites.of_name(&event.node) == site);
+fn split_by_cluster(evidence: &Evidence) -> Vec<Evidence> {
+    if evidence.sites.is_multi_site() {
+        let at = |site| evidence.events.iter().filter(move |event| evidence.sites.site_of_name(&event.node) == site);
         let cluster = |site| Evidence { events: at(site).cloned().collect(), ..Evidence::default() };
         return evidence.sites.all().map(cluster).collect();
     }
@@ -190,8 +190,8 @@ fn clusters(evidence: &Evidence) -> Vec<Evidence> {
 }
 
 /// Returns the calls of each key, in the order in which they began.
-fn by_key(ops: &[Op]) -> std::collections::BTreeMap<&str, Vec<&Op>> {
-    let mut keys: std::collections::BTreeMap<&str, Vec<&Op>> = Default::default();
+fn group_by_key(ops: &[KvOp]) -> std::collections::BTreeMap<&str, Vec<&KvOp>> {
+    let mut keys: std::collections::BTreeMap<&str, Vec<&KvOp>> = Default::default();
     for op in ops {
         keys.entry(op.key.as_str()).or_default().push(op);
     }
@@ -200,7 +200,7 @@ fn by_key(ops: &[Op]) -> std::collections::BTreeMap<&str, Vec<&Op>> {
 
 #[cfg(test)]
 mod tests {
-    use super::sample::events;
+    use super::sample::evidence_from_events;
     use super::*;
 
     #[test]
@@ -213,13 +213,13 @@ mod tests {
                 ("world", "world", "wipe n3"),
                 (next, "raft", leader),
             ];
-            check_all(&events(&lines)).len()
+            check_all(&evidence_from_events(&lines)).len()
         };
         assert_eq!(found("crash n1", "n2"), 1);
         assert_eq!((found("new cluster on n2", "n2"), found("new cluster on n2", "n3")), (0, 0));
         assert_eq!(found("new cluster on n3", "n2"), 1, "n3 has its old data");
-        let two = events(&[("n1", "raft", leader), ("n2", "raft", leader)]);
-        let at = |main| check_all(&Evidence { sites: Sites { main, dr: 1, dr2: 0 }, ..two.clone() }).len();
+        let two = evidence_from_events(&[("n1", "raft", leader), ("n2", "raft", leader)]);
+        let at = |main| check_all(&Evidence { sites: SiteLayout { main, dr: 1, dr2: 0 }, ..two.clone() }).len();
         assert_eq!((at(1), at(2)), (0, 1));
     }
 }
@@ -228,38 +228,38 @@ mod tests {
 #[cfg(test)]
 pub(crate) mod sample {
     use super::*;
-    use crate::workload::history::{Ask, Outcome, Phase};
+    use crate::workload::history::{KvCall, KvOutcome, Phase};
 
-    pub fn op(id: usize, ask: Ask, span: (u64, u64), outcome: Outcome) -> Op {
+    pub fn op(id: usize, ask: KvCall, span: (u64, u64), outcome: KvOutcome) -> KvOp {
         let (client, node, key) = (id, 0, "k".to_string());
-        Op { id, client, node, key, ask, phase: Phase::Load, start_ns: span.0, end_ns: span.1, outcome }
+        KvOp { id, client, node, key, call: ask, phase: Phase::Load, start_ns: span.0, end_ns: span.1, outcome }
     }
 
-    pub fn put(id: usize, serial: u64, span: (u64, u64), version: u64) -> Op {
-        op(id, Ask::Put { serial, cas: None }, span, Outcome::Written { version })
+    pub fn put(id: usize, serial: u64, span: (u64, u64), version: u64) -> KvOp {
+        op(id, KvCall::Put { serial, cas: None }, span, KvOutcome::Written { version })
     }
 
-    pub fn cas(id: usize, serial: u64, cas: u64, span: (u64, u64), outcome: Outcome) -> Op {
-        op(id, Ask::Put { serial, cas: Some(cas) }, span, outcome)
+    pub fn cas(id: usize, serial: u64, cas: u64, span: (u64, u64), outcome: KvOutcome) -> KvOp {
+        op(id, KvCall::Put { serial, cas: Some(cas) }, span, outcome)
     }
 
-    pub fn lost_put(id: usize, serial: u64, start: u64) -> Op {
-        op(id, Ask::Put { serial, cas: None }, (start, u64::MAX), Outcome::Unknown { why: "deadline".into() })
+    pub fn lost_put(id: usize, serial: u64, start: u64) -> KvOp {
+        op(id, KvCall::Put { serial, cas: None }, (start, u64::MAX), KvOutcome::Unknown { why: "deadline".into() })
     }
 
-    pub fn get(id: usize, span: (u64, u64), version: u64, serial: u64) -> Op {
-        op(id, Ask::Get, span, Outcome::Read { version, serial })
+    pub fn get(id: usize, span: (u64, u64), version: u64, serial: u64) -> KvOp {
+        op(id, KvCall::Get, span, KvOutcome::Read { version, serial })
     }
 
-    pub fn missing(id: usize, span: (u64, u64)) -> Op {
-        op(id, Ask::Get, span, Outcome::Missing)
+    pub fn get_missing(id: usize, span: (u64, u64)) -> KvOp {
+        op(id, KvCall::Get, span, KvOutcome::Missing)
     }
 
-    pub fn history(ops: Vec<Op>) -> Evidence {
+    pub fn evidence_from_ops(ops: Vec<KvOp>) -> Evidence {
         Evidence { ops, ..Evidence::default() }
     }
 
-    pub fn events(lines: &[(&str, &'static str, &str)]) -> Evidence {
+    pub fn evidence_from_events(lines: &[(&str, &'static str, &str)]) -> Evidence {
         let events = lines.iter().enumerate().map(|(i, (node, kind, text))| Event {
             ns: i as u64,
             node: node.to_string(),

@@ -7,37 +7,37 @@ use std::collections::BTreeSet;
 use super::Evidence;
 use crate::outcome::Violation;
 use crate::trace::Event;
-use crate::workload::model::State;
-use crate::workload::object_history::{Call, Round};
+use crate::workload::model::ObjectState;
+use crate::workload::object_history::{ObjectCall, ObjectRound};
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
-    let rewind = Rewind::of(&evidence.events);
-    let found = evidence.rounds.iter().filter_map(|round| judge(round, rewind));
+    let rewind = Rewind::from_events(&evidence.events);
+    let found = evidence.rounds.iter().filter_map(|round| check_round(round, rewind));
     found.map(|what| Violation::safety("objects", what)).collect()
 }
 
 /// Returns the first answer of a round that no order of its calls explains.
-pub fn judge(round: &Round, rewind: Option<Rewind>) -> Option<String> {
+pub fn check_round(round: &ObjectRound, rewind: Option<Rewind>) -> Option<String> {
     let branches = rewind.map_or_else(|| vec![round.calls.clone()], |rewind| rewind.branches(round));
     branches.iter().find_map(|calls| {
-        let wrong = unexplained(calls)?;
+        let wrong = find_unexplained_call(calls)?;
         let before = calls.iter().filter(|call| call.order.0 < wrong.order.1 && call.id != wrong.id);
-        let before: Vec<String> = before.map(Call::to_string).collect();
+        let before: Vec<String> = before.map(ObjectCall::to_string).collect();
         Some(format!("no order of the calls for {} explains {wrong}, after: {}", round.name, before.join("; ")))
     })
 }
 
 /// Returns the call at which the longest order ends, if no order has all calls with a known outcome.
-fn unexplained(calls: &[Call]) -> Option<&Call> {
-    let mut open = vec![(vec![false; calls.len()], State::default())];
-    let (mut seen, mut furthest) = (BTreeSet::new(), None::<&Call>);
+fn find_unexplained_call(calls: &[ObjectCall]) -> Option<&ObjectCall> {
+    let mut open = vec![(vec![false; calls.len()], ObjectState::default())];
+    let (mut seen, mut furthest) = (BTreeSet::new(), None::<&ObjectCall>);
     while let Some((placed, state)) = open.pop() {
         let left = || calls.iter().enumerate().filter(|(at, _)| !placed[*at]);
         let known = left().map(|(_, call)| call).filter(|call| call.reply.is_known());
         let first = known.min_by_key(|call| call.order.1)?;
         furthest = furthest.filter(|call| call.order.1 > first.order.1).or(Some(first));
         for (at, call) in left().filter(|(_, call)| call.order.0 < first.order.1) {
-            for next in state.after(call).into_iter().filter(|next| call.reply.is_known() || *next != state) {
+            for next in state.successors(call).into_iter().filter(|next| call.reply.is_known() || *next != state) {
                 let mut placed = placed.clone();
                 placed[at] = true;
                 if seen.insert((placed.clone(), next.clone())) {
@@ -60,7 +60,7 @@ pub struct Rewind {
 
 impl Rewind {
     /// Returns the rewind of a run, if it has one.
-    pub fn of(events: &[Event]) -> Option<Rewind> {
+    pub fn from_events(events: &[Event]) -> Option<Rewind> {
         let world: Vec<&Event> = events.iter().filter(|event| event.kind == "world").collect();
         let is_step = |event: &Event| event.text.starts_with("step line=") || event.text == "finale";
         let span = |is_meant: &dyn Fn(&str) -> bool| {
@@ -77,17 +77,17 @@ impl Rewind {
 
     /// Returns the histories of a round that must each be explained: the one until the rewind, and the one that the
     /// rewind continues, if the object was in the snapshot and its clients had finished.
-    fn branches(&self, round: &Round) -> Vec<Vec<Call>> {
+    fn branches(&self, round: &ObjectRound) -> Vec<Vec<ObjectCall>> {
         let Rewind { saved_ns, restored_ns } = *self;
         if round.calls.iter().all(|call| call.start_ns > restored_ns.1) {
             return vec![round.calls.clone()];
         }
-        let until = |call: &Call, ns| if call.end_ns < ns { call.clone() } else { call.without_answer() };
+        let until = |call: &ObjectCall, ns| if call.end_ns < ns { call.clone() } else { call.with_unknown_reply() };
         let before = round.calls.iter().filter(|call| call.start_ns < restored_ns.0);
         let mut branches = vec![before.map(|call| until(call, restored_ns.0)).collect()];
-        let is_idle = |call: &Call| call.is_final || call.start_ns < restored_ns.0;
+        let is_idle = |call: &ObjectCall| call.is_final || call.start_ns < restored_ns.0;
         if round.ready_ns.is_some_and(|ns| ns < saved_ns.0) && round.calls.iter().all(is_idle) {
-            let is_lost = |call: &Call| call.start_ns > saved_ns.1 && call.end_ns < restored_ns.0;
+            let is_lost = |call: &ObjectCall| call.start_ns > saved_ns.1 && call.end_ns < restored_ns.0;
             let kept = round.calls.iter().filter(|call| !is_lost(call));
             branches.push(kept.map(|call| until(call, if call.is_final { u64::MAX } else { saved_ns.0 })).collect());
         }
@@ -100,79 +100,93 @@ pub(super) mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::workload::model::{Cells, Expected, Model};
+    use crate::workload::model::{CallModel, Cells, ExpectedReply};
     use crate::workload::object_history::Reply;
 
     const SECOND: u64 = 1_000_000_000;
     const DONE: Reply = Reply::Done { shown: 0 };
     const MISSING: Reply = Reply::Refused { status: 404 };
 
-    pub fn call(span: (u64, u64), reply: Reply, model: fn(&mut Cells<'_>) -> Expected) -> Call {
-        let (start_ns, end_ns, model) = (span.0 * SECOND, span.1 * SECOND, Model::new(model));
+    pub fn call(span: (u64, u64), reply: Reply, model: fn(&mut Cells<'_>) -> ExpectedReply) -> ObjectCall {
+        let (start_ns, end_ns, model) = (span.0 * SECOND, span.1 * SECOND, CallModel::new(model));
         let (text, is_final, is_after_jobs) = (String::new(), false, false);
-        Call { id: span.0, node: 0, text, model, start_ns, end_ns, order: span, is_final, is_after_jobs, reply }
+        ObjectCall { id: span.0, node: 0, text, model, start_ns, end_ns, order: span, is_final, is_after_jobs, reply }
     }
 
-    fn create(span: (u64, u64)) -> Call {
+    fn create(span: (u64, u64)) -> ObjectCall {
         call(span, DONE, |cells| {
-            crate::workload::model::need(!cells.has(0), 400)?;
+            crate::workload::model::require(!cells.has(0), 400)?;
             cells.set(0, 7);
-            cells.expire(0, Duration::from_secs(100));
+            cells.expire_after(0, Duration::from_secs(100));
             Ok(())
         })
     }
 
-    fn delete_soon(span: (u64, u64)) -> Call {
+    fn delete_soon(span: (u64, u64)) -> ObjectCall {
         call(span, DONE, |cells| {
-            cells.end_soon(0);
+            cells.schedule_removal(0);
             Ok(())
         })
     }
 
-    fn read(at: u64, reply: Reply) -> Call {
-        call((at, at + 1), reply, |cells| cells.show_or(0, 404))
+    fn read(at: u64, reply: Reply) -> ObjectCall {
+        call((at, at + 1), reply, |cells| cells.expect_cell_or(0, 404))
     }
 
-    fn found(at: u64) -> Call {
+    fn successful_read(at: u64) -> ObjectCall {
         read(at, Reply::Done { shown: 7 })
     }
 
-    fn last(call: Call) -> Call {
-        Call { is_final: true, is_after_jobs: true, ..call }
+    fn as_final(call: ObjectCall) -> ObjectCall {
+        ObjectCall { is_final: true, is_after_jobs: true, ..call }
     }
 
-    fn holds(calls: &[Call]) -> bool {
-        unexplained(calls).is_none()
+    fn is_linearizable(calls: &[ObjectCall]) -> bool {
+        find_unexplained_call(calls).is_none()
     }
 
     #[test]
     fn refusals_and_values_need_an_order() {
-        assert!(holds(&[create((0, 9)), read(2, MISSING), found(4)]));
-        assert!(!holds(&[create((0, 9)), found(2), read(4, MISSING)]), "an object vanished");
-        assert!(!holds(&[create((0, 1)), read(2, Reply::Done { shown: 8 })]));
-        assert!(!holds(&[read(2, Reply::Refused { status: 403 })]), "another refusal");
-        assert!(!holds(&[create((0, 5)), create((1, 4))]), "created twice");
-        assert_eq!(unexplained(&[create((0, 1)), found(2), read(4, MISSING), found(6)]).unwrap().id, 4);
+        assert!(is_linearizable(&[create((0, 9)), read(2, MISSING), successful_read(4)]));
+        assert!(!is_linearizable(&[create((0, 9)), successful_read(2), read(4, MISSING)]), "an object vanished");
+        assert!(!is_linearizable(&[create((0, 1)), read(2, Reply::Done { shown: 8 })]));
+        assert!(!is_linearizable(&[read(2, Reply::Refused { status: 403 })]), "another refusal");
+        assert!(!is_linearizable(&[create((0, 5)), create((1, 4))]), "created twice");
+        assert_eq!(
+            find_unexplained_call(&[create((0, 1)), successful_read(2), read(4, MISSING), successful_read(6)])
+                .unwrap()
+                .id,
+            4
+        );
     }
 
     #[test]
     fn a_call_without_an_answer_takes_effect_later_or_never() {
-        let lost = || create((3, 4)).without_answer();
-        assert!(holds(&[lost(), read(10, MISSING)]) && holds(&[lost(), read(10, MISSING), found(20)]));
-        assert!(!holds(&[found(0), lost()]) && !holds(&[lost(), found(10), read(20, MISSING)]));
+        let lost = || create((3, 4)).with_unknown_reply();
+        assert!(
+            is_linearizable(&[lost(), read(10, MISSING)])
+                && is_linearizable(&[lost(), read(10, MISSING), successful_read(20)])
+        );
+        assert!(
+            !is_linearizable(&[successful_read(0), lost()])
+                && !is_linearizable(&[lost(), successful_read(10), read(20, MISSING)])
+        );
     }
 
     #[test]
     fn nothing_ends_early_or_late() {
-        assert!(holds(&[create((0, 1)), read(99, MISSING), found(101)]), "clocks differ");
-        assert!(!holds(&[create((0, 1)), read(98, MISSING)]) && !holds(&[create((0, 1)), found(102)]));
+        assert!(is_linearizable(&[create((0, 1)), read(99, MISSING), successful_read(101)]), "clocks differ");
+        assert!(
+            !is_linearizable(&[create((0, 1)), read(98, MISSING)])
+                && !is_linearizable(&[create((0, 1)), successful_read(102)])
+        );
     }
 
     #[test]
     fn background_jobs_finish_before_the_finale() {
-        let after = |calls: &[Call]| holds(&[&[create((0, 1)), delete_soon((2, 3))], calls].concat());
-        assert!(after(&[found(4), read(6, MISSING), last(read(8, MISSING))]));
-        assert!(!after(&[read(4, MISSING), found(6)]) && !after(&[last(found(8))]));
+        let after = |calls: &[ObjectCall]| is_linearizable(&[&[create((0, 1)), delete_soon((2, 3))], calls].concat());
+        assert!(after(&[successful_read(4), read(6, MISSING), as_final(read(8, MISSING))]));
+        assert!(!after(&[read(4, MISSING), successful_read(6)]) && !after(&[as_final(successful_read(8))]));
     }
 
     #[test]
@@ -190,11 +204,12 @@ pub(super) mod tests {
             |(at, text): (u64, &str)| Event { ns: at * SECOND, node: "world".into(), kind: "world", text: text.into() };
         let events: Vec<Event> = steps.into_iter().chain([(22, "finale")]).map(event).collect();
         let holds = |deleted, last_read| {
-            let calls = vec![create((0, 1)), delete_soon((deleted, deleted + 1)), last(last_read)];
-            judge(&Round { name: "a".into(), calls, ready_ns: Some(SECOND) }, Rewind::of(&events)).is_none()
+            let calls = vec![create((0, 1)), delete_soon((deleted, deleted + 1)), as_final(last_read)];
+            check_round(&ObjectRound { name: "a".into(), calls, ready_ns: Some(SECOND) }, Rewind::from_events(&events))
+                .is_none()
         };
-        assert!(holds(15, found(30)) && !holds(15, read(30, MISSING)));
-        assert!(!holds(5, found(30)) && holds(5, read(30, MISSING)));
-        assert!(holds(11, found(30)) && holds(11, read(30, MISSING)));
+        assert!(holds(15, successful_read(30)) && !holds(15, read(30, MISSING)));
+        assert!(!holds(5, successful_read(30)) && holds(5, read(30, MISSING)));
+        assert!(holds(11, successful_read(30)) && holds(11, read(30, MISSING)));
     }
 }

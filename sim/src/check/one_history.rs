@@ -4,21 +4,22 @@
 use std::collections::BTreeMap;
 
 use super::Evidence;
-use super::raft::{RaftEvent, events_of};
-use super::failovers::{Position, REPLICATION, position};
+use super::failovers::{HistoryPosition, REPLICATION, parse_position};
+use super::raft::{RaftEvent, events_of_kind};
 use crate::outcome::Violation;
 use crate::sites::Site;
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     // The free operator promotes sites that cannot know of each other, and these may begin the same reign.
-    let is_free = super::operator::is_free(evidence);
-    let site = |event: &RaftEvent<'_>| is_free.then(|| evidence.sites.of_name(&event.event.node));
-    let mut shared: BTreeMap<Position, BTreeMap<Option<Site>, RaftEvent<'_>>> = BTreeMap::new();
+    let is_free = super::operator::has_free_operator(evidence);
+    let site = |event: &RaftEvent<'_>| is_free.then(|| evidence.sites.site_of_name(&event.event.node));
+    let mut shared: BTreeMap<HistoryPosition, BTreeMap<Option<Site>, RaftEvent<'_>>> = BTreeMap::new();
     let mut found = Vec::new();
-    for event in events_of(REPLICATION, &evidence.events).filter(|event| matches!(event.name, "shared" | "follow")) {
-        let Some(position) = position(&event) else { continue };
+    for event in events_of_kind(REPLICATION, &evidence.events).filter(|event| matches!(event.name, "shared" | "follow"))
+    {
+        let Some(position) = parse_position(&event) else { continue };
         let (firsts, is_equal) = (shared.entry(position).or_default(), |first: &&RaftEvent<'_>| {
-            first.text("content") == event.text("content")
+            first.text_field("content") == event.text_field("content")
         });
         let first = match event.name {
             "shared" => Some(&*firsts.entry(site(&event)).or_insert_with(|| event.clone())),
@@ -38,24 +39,24 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::failovers::sample::run;
+    use super::super::failovers::sample::build_evidence;
     use super::*;
 
-    fn found(second: &str) -> Vec<String> {
+    fn run_check(second: &str) -> Vec<String> {
         let lines = [(1, "n1", "shared reign=1 index=5 content=aa"), (2, "n2", second)];
-        check(&run(&lines, Vec::new())).into_iter().map(|violation| violation.what).collect()
+        check(&build_evidence(&lines, Vec::new())).into_iter().map(|violation| violation.what).collect()
     }
 
     #[test]
     fn equal_positions_have_equal_contents() {
-        assert!(found("follow reign=1 index=5 content=aa").is_empty());
-        assert!(found("shared reign=2 index=5 content=bb").is_empty());
-        assert!(found("follow reign=1 index=5 content=bb")[0].starts_with("two contents"));
-        assert!(found("shared reign=1 index=5 content=bb")[0].starts_with("two contents"));
+        assert!(run_check("follow reign=1 index=5 content=aa").is_empty());
+        assert!(run_check("shared reign=2 index=5 content=bb").is_empty());
+        assert!(run_check("follow reign=1 index=5 content=bb")[0].starts_with("two contents"));
+        assert!(run_check("shared reign=1 index=5 content=bb")[0].starts_with("two contents"));
     }
 
     #[test]
     fn a_secondary_is_never_ahead_of_its_primary() {
-        assert!(found("follow reign=1 index=6 content=aa")[0].starts_with("no primary"));
+        assert!(run_check("follow reign=1 index=6 content=aa")[0].starts_with("no primary"));
     }
 }

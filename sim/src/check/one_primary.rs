@@ -4,37 +4,39 @@
 use std::collections::BTreeMap;
 
 use super::Evidence;
-use super::failovers::{Turn, turns};
+use super::failovers::{ModeChange, find_mode_changes};
 use crate::outcome::Violation;
 use crate::sites::name_of;
 use crate::trace::Event;
-use crate::workload::history::{Op, Outcome};
+use crate::workload::history::{KvOp, KvOutcome};
 
 /// Time in which a node without delays applies an entry that another node has applied, in nanoseconds.
 const APPLY_WITHIN: u64 = 100_000_000;
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     // The free operator promotes sites that cannot know of each other, and these may begin the same reign.
-    let (turns, are_reigns_unique) = (turns(evidence), !super::operator::is_free(evidence));
-    let mut writers: BTreeMap<u64, &Op> = BTreeMap::new();
+    let (turns, are_reigns_unique) = (find_mode_changes(evidence), !super::operator::has_free_operator(evidence));
+    let mut writers: BTreeMap<u64, &KvOp> = BTreeMap::new();
     let mut found = Vec::new();
-    for op in evidence.ops.iter().filter(|op| op.witness().is_some()) {
-        let site = evidence.sites.of(op.node);
-        let own: Vec<&Turn<'_>> = turns.iter().filter(|turn| turn.site == site && turn.ns() <= op.end_ns).collect();
+    for op in evidence.ops.iter().filter(|op| op.observed_version().is_some()) {
+        let site = evidence.sites.site_of(op.node);
+        let own: Vec<&ModeChange<'_>> =
+            turns.iter().filter(|turn| turn.site == site && turn.time_ns() <= op.end_ns).collect();
         // The role at the start of the call, and all later ones.
-        let Some(first) = own.iter().rposition(|turn| turn.ns() < op.start_ns) else { continue };
-        let Some(serving) = own[first..].iter().find(|turn| !turn.is_to("secondary")) else {
-            if !is_pending(evidence, own[first], op) {
+        let Some(first) = own.iter().rposition(|turn| turn.time_ns() < op.start_ns) else { continue };
+        let Some(serving) = own[first..].iter().find(|turn| !turn.has_new_mode("secondary")) else {
+            if !is_demotion_pending(evidence, own[first], op) {
                 found.push(format!("a secondary answered a client: {op}, after {}", own[first].event));
             }
             continue;
         };
-        let is_write = matches!(op.outcome, Outcome::Written { .. });
-        let Some(reign) = serving.event.number("reign").filter(|_| is_write && serving.is_to("primary")) else {
+        let is_write = matches!(op.outcome, KvOutcome::Written { .. });
+        let Some(reign) = serving.event.number_field("reign").filter(|_| is_write && serving.has_new_mode("primary"))
+        else {
             continue;
         };
         let writer = *writers.entry(reign).or_insert(op);
-        if are_reigns_unique && evidence.sites.of(writer.node) != site {
+        if are_reigns_unique && evidence.sites.site_of(writer.node) != site {
             found.push(format!("two sites acknowledged writes in reign {reign}: {writer} and {op}"));
         }
     }
@@ -43,13 +45,13 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 
 /// Returns whether a call began just after a demotion that its node had not applied yet. A follower may apply it before
 /// the leader does, and the operator gets no answer until then.
-fn is_pending(evidence: &Evidence, turn: &Turn<'_>, op: &Op) -> bool {
+fn is_demotion_pending(evidence: &Evidence, turn: &ModeChange<'_>, op: &KvOp) -> bool {
     let node = name_of(op.node);
     let earlier = || evidence.events.iter().filter(|event| event.node == node && event.ns < op.start_ns);
     let delayed: u64 =
-        earlier().filter_map(|event| Some(end_of_wait(event)?.saturating_sub(event.ns.max(turn.ns())))).sum();
+        earlier().filter_map(|event| Some(end_of_wait(event)?.saturating_sub(event.ns.max(turn.time_ns())))).sum();
     turn.change() == "demote"
-        && op.start_ns < turn.ns() + APPLY_WITHIN + delayed
+        && op.start_ns < turn.time_ns() + APPLY_WITHIN + delayed
         && !earlier().any(|event| event.text == turn.event.event.text)
 }
 
@@ -61,11 +63,11 @@ fn end_of_wait(event: &Event) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::failovers::sample::{at_dr, run};
+    use super::super::failovers::sample::{build_evidence, move_to_dr};
     use super::super::sample::{get, lost_put, put};
     use super::*;
 
-    fn found(promoted: &str, op: Op) -> Vec<String> {
+    fn run_check(promoted: &str, op: KvOp) -> Vec<String> {
         let lines = [
             (1, "n1", "turn mode=primary reign=1 index=1"),
             (2, "n2", "turn mode=secondary reign=1 index=1"),
@@ -73,16 +75,19 @@ mod tests {
             // The node replays its log after a restart.
             (25, "n2", "turn mode=secondary reign=1 index=1"),
         ];
-        check(&run(&lines, vec![put(0, 1, (3, 4), 1), op])).into_iter().map(|violation| violation.what).collect()
+        check(&build_evidence(&lines, vec![put(0, 1, (3, 4), 1), op]))
+            .into_iter()
+            .map(|violation| violation.what)
+            .collect()
     }
 
     const PROMOTED: &str = "turn mode=primary reign=2 index=9";
 
     #[test]
     fn a_promotion_begins_a_new_reign() {
-        let write = || at_dr(put(1, 2, (30, 31), 2));
-        assert!(found(PROMOTED, write()).is_empty());
-        assert!(found("turn mode=primary reign=1 index=9", write())[0].starts_with("two sites"));
+        let write = || move_to_dr(put(1, 2, (30, 31), 2));
+        assert!(run_check(PROMOTED, write()).is_empty());
+        assert!(run_check("turn mode=primary reign=1 index=9", write())[0].starts_with("two sites"));
     }
 
     #[test]
@@ -99,9 +104,9 @@ mod tests {
 
     #[test]
     fn a_secondary_answers_no_client() {
-        assert!(found(PROMOTED, at_dr(get(1, (10, 11), 1, 1)))[0].starts_with("a secondary answered"));
-        assert!(found(PROMOTED, at_dr(put(1, 2, (10, 11), 2)))[0].starts_with("a secondary answered"));
-        assert!(found(PROMOTED, at_dr(get(1, (19, 21), 1, 1))).is_empty(), "it was promoted during the call");
-        assert!(found(PROMOTED, at_dr(lost_put(1, 2, 10))).is_empty());
+        assert!(run_check(PROMOTED, move_to_dr(get(1, (10, 11), 1, 1)))[0].starts_with("a secondary answered"));
+        assert!(run_check(PROMOTED, move_to_dr(put(1, 2, (10, 11), 2)))[0].starts_with("a secondary answered"));
+        assert!(run_check(PROMOTED, move_to_dr(get(1, (19, 21), 1, 1))).is_empty(), "it was promoted during the call");
+        assert!(run_check(PROMOTED, move_to_dr(lost_put(1, 2, 10))).is_empty());
     }
 }

@@ -4,24 +4,24 @@ use std::collections::BTreeMap;
 
 use super::Evidence;
 use crate::outcome::Violation;
-use crate::workload::history::{Ask, Op, Outcome};
+use crate::workload::history::{KvCall, KvOp, KvOutcome};
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
-    let attempts: BTreeMap<u64, &Op> = evidence
+    let attempts: BTreeMap<u64, &KvOp> = evidence
         .ops
         .iter()
-        .filter_map(|op| match op.ask {
-            Ask::Put { serial, .. } => Some((serial, op)),
-            Ask::Get => None,
+        .filter_map(|op| match op.call {
+            KvCall::Put { serial, .. } => Some((serial, op)),
+            KvCall::Get => None,
         })
         .collect();
     let mut violations = Vec::new();
     for op in &evidence.ops {
-        let Outcome::Read { serial, .. } = op.outcome else { continue };
+        let KvOutcome::Read { serial, .. } = op.outcome else { continue };
         let what = match attempts.get(&serial) {
             None => format!("a read returned data that no client wrote: {op}"),
             Some(put) if put.key != op.key => format!("a read returned data of another key: {op} saw {put}"),
-            Some(put) if matches!(put.outcome, Outcome::Rejected { .. }) => {
+            Some(put) if matches!(put.outcome, KvOutcome::Rejected { .. }) => {
                 format!("a read returned a rejected write: {op} saw {put}")
             }
             Some(_) => continue,
@@ -33,16 +33,16 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::sample::{cas, get, history, lost_put, put};
+    use super::super::sample::{cas, evidence_from_ops, get, lost_put, put};
     use super::*;
 
     #[test]
     fn only_attempts_that_were_not_rejected_may_be_read() {
-        let read = |put: Op| check(&history(vec![put, get(1, (50, 60), 1, 7)]));
+        let read = |put: KvOp| check(&evidence_from_ops(vec![put, get(1, (50, 60), 1, 7)]));
         assert!(read(put(0, 7, (0, 10), 1)).is_empty());
         assert!(read(lost_put(0, 7, 0)).is_empty());
         assert!(read(put(0, 8, (0, 10), 1))[0].what.contains("no client wrote"));
-        let rejected = cas(0, 7, 0, (0, 10), Outcome::Rejected { status: 400 });
+        let rejected = cas(0, 7, 0, (0, 10), KvOutcome::Rejected { status: 400 });
         assert!(read(rejected)[0].what.contains("rejected write"));
         let mut elsewhere = put(0, 7, (0, 10), 1);
         elsewhere.key = "other".to_string();

@@ -8,37 +8,37 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use regex::bytes::Regex;
 
 use super::Evidence;
-use crate::rng::stream_seed;
 use crate::outcome::Violation;
+use crate::rng::stream_seed;
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
-    evidence.spilled.iter().map(|what| Violation::safety("kept-secret", what)).collect()
+    evidence.plaintext_leaks.iter().map(|what| Violation::safety("kept-secret", what)).collect()
 }
 
 /// Returns the mark of a run, which each value that its clients write contains.
-pub fn mark(seed: u64) -> String {
+pub fn secret_marker(seed: u64) -> String {
     format!("marked{}", hex::encode(&stream_seed(seed, "mark")[..12]))
 }
 
 /// Searches for marked secrets and keeps the places where it found them.
-pub struct Search {
+pub struct PlaintextScanner {
     marks: Regex,
     found: Mutex<Vec<String>>,
 }
 
-impl Search {
+impl PlaintextScanner {
     /// Creates a search for these secrets. It ignores short secrets, because it would find them by chance.
-    pub fn new(secrets: &[String]) -> Search {
+    pub fn new(secrets: &[String]) -> PlaintextScanner {
         let forms: Vec<String> =
-            secrets.iter().filter(|secret| secret.len() >= 12).flat_map(|secret| forms(secret)).collect();
+            secrets.iter().filter(|secret| secret.len() >= 12).flat_map(|secret| encoded_forms(secret)).collect();
         // An empty pattern would match everything.
         let pattern = if forms.is_empty() { "[^\\s\\S]".to_string() } else { forms.join("|") };
         #[allow(clippy::expect_used, reason = "escaped words are a pattern")]
-        Search { marks: Regex::new(&pattern).expect("a pattern"), found: Mutex::default() }
+        PlaintextScanner { marks: Regex::new(&pattern).expect("a pattern"), found: Mutex::default() }
     }
 
     /// Searches some bytes of `place`.
-    pub fn look(&self, place: &str, bytes: &[u8]) {
+    pub fn scan(&self, place: &str, bytes: &[u8]) {
         let Some(found) = self.marks.find(bytes) else { return };
         let mut all = self.found.lock().unwrap_or_else(PoisonError::into_inner);
         let what = format!("{place} contains a marked secret in plain text");
@@ -50,14 +50,14 @@ impl Search {
     }
 
     /// Returns the places where a secret was found.
-    pub fn found(&self) -> Vec<String> {
+    pub fn leaks(&self) -> Vec<String> {
         self.found.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
 /// Returns the forms in which a file may contain a secret. The base64 form depends on the secret's offset modulo three,
 /// and its ends depend on the neighbouring bytes: the ends are left out.
-fn forms(secret: &str) -> Vec<String> {
+fn encoded_forms(secret: &str) -> Vec<String> {
     let mut forms = vec![regex::escape(secret), hex::encode(secret)];
     for before in 0..3 {
         let text = STANDARD_NO_PAD.encode([&vec![0; before], secret.as_bytes()].concat());
@@ -76,11 +76,11 @@ mod tests {
 
     #[test]
     fn a_secret_is_found_in_each_of_its_forms() {
-        let secret = mark(7);
+        let secret = secret_marker(7);
         let found = |bytes: &[u8]| {
-            let search = Search::new(std::slice::from_ref(&secret));
-            search.look("n1 /data/x", bytes);
-            search.found().len()
+            let search = PlaintextScanner::new(std::slice::from_ref(&secret));
+            search.scan("n1 /data/x", bytes);
+            search.leaks().len()
         };
         assert_eq!(found(format!("..{secret}..").as_bytes()), 1);
         assert_eq!(found(hex::encode(format!("..{secret}..")).as_bytes()), 1);
@@ -88,15 +88,15 @@ mod tests {
             let text = STANDARD_NO_PAD.encode(format!("{before}{secret}{before}."));
             assert_eq!(found(text.as_bytes()), 1, "{before}");
         }
-        assert_eq!(found(mark(8).as_bytes()), 0);
-        let none = Search::new(&[]);
-        none.look("x", b"anything");
-        assert!(none.found().is_empty());
+        assert_eq!(found(secret_marker(8).as_bytes()), 0);
+        let none = PlaintextScanner::new(&[]);
+        none.scan("x", b"anything");
+        assert!(none.leaks().is_empty());
     }
 
     #[test]
     fn a_secret_that_was_found_is_a_violation() {
-        let evidence = Evidence { spilled: vec!["n1 /data/x has".into()], ..Evidence::default() };
+        let evidence = Evidence { plaintext_leaks: vec!["n1 /data/x has".into()], ..Evidence::default() };
         assert_eq!(check(&evidence)[0].property, "kept-secret");
         assert!(check(&Evidence::default()).is_empty());
     }

@@ -11,7 +11,7 @@ use super::raft::RaftEvent;
 use crate::outcome::Violation;
 use crate::sites::name_of;
 use crate::trace::Event;
-use crate::workload::rounds::Reply;
+use crate::workload::object_history::Reply;
 
 /// Kind of the events: `committed` of a node, and the operator's `answer` and `share`.
 pub const SEAL: &str = "seal";
@@ -30,14 +30,14 @@ struct Served<'a> {
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let (served, mut is_committed, mut found) = (served(evidence), false, Vec::new());
     for (at, event) in evidence.events.iter().enumerate().filter(|(_, event)| event.kind == SEAL) {
-        let answer = RaftEvent::of(event);
+        let answer = RaftEvent::from_event(event);
         is_committed |= answer.name == "committed";
         if answer.name != "answer" {
             continue;
         }
-        let site = evidence.sites.of_name(answer.text("node"));
-        let may_lift = |event: &&Event| match (event.kind, RaftEvent::of(event)) {
-            (SEAL, share) => share.name == "share" && evidence.sites.of_name(share.text("node")) == site,
+        let site = evidence.sites.site_of_name(answer.text("node"));
+        let may_lift = |event: &&Event| match (event.kind, RaftEvent::from_event(event)) {
+            (SEAL, share) => share.name == "share" && evidence.sites.site_of_name(share.text("node")) == site,
             ("world", step) => {
                 step.name == "step" && event.text.split(' ').nth(2).is_some_and(|it| LOSSES.contains(&it))
             }
@@ -45,7 +45,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
         };
         let lifted_ns = evidence.events[at..].iter().find(may_lift).map_or(u64::MAX, |event| event.ns);
         let excused: Vec<&str> = answer.text("unconfirmed").split(',').filter(|_| !is_committed).collect();
-        let is_sealed = |node: usize| evidence.sites.of(node) == site && !excused.contains(&name_of(node).as_str());
+        let is_sealed = |node: usize| evidence.sites.site_of(node) == site && !excused.contains(&name_of(node).as_str());
         let wrong = served.iter().find(|it| event.ns < it.start_ns && it.end_ns < lifted_ns && is_sealed(it.node));
         found.extend(wrong.map(|wrong| {
             format!("a sealed cluster served {}, after the {} at {} ns", wrong.call, event.text, event.ns)
@@ -56,9 +56,9 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 }
 
 fn served(evidence: &Evidence) -> Vec<Served<'_>> {
-    let ops = evidence.ops.iter().filter(|op| op.witness().is_some());
+    let ops = evidence.ops.iter().filter(|op| op.observed_version().is_some());
     let ops = ops.map(|call| Served { node: call.node, start_ns: call.start_ns, end_ns: call.end_ns, call });
-    let acts = evidence.acts.iter().filter(|act| act.is_done());
+    let acts = evidence.access_ops.iter().filter(|act| act.is_done());
     let acts = acts.map(|call| Served { node: call.node, start_ns: call.start_ns, end_ns: call.end_ns, call });
     // The completion of a call has its id, but is no request.
     let mut ids = BTreeSet::new();

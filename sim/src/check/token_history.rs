@@ -3,129 +3,138 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::workload::access_history::{Act, Deed, Terms, Verdict};
+use crate::workload::access_history::{AccessCall, AccessOp, AccessOutcome, TokenParams};
 
 /// Largest difference between the times at which two nodes expire a token. Each wall clock is wrong by up to 200 ms.
 pub const SKEW: Duration = Duration::from_millis(400);
 
-pub struct Tokens<'a> {
+pub struct TokenHistory<'a> {
     /// The acknowledged creation of each token.
-    births: BTreeMap<usize, (&'a Act, &'a Terms)>,
-    revocations: BTreeMap<usize, Vec<&'a Act>>,
-    renewals: BTreeMap<usize, Vec<&'a Act>>,
+    creations: BTreeMap<usize, (&'a AccessOp, &'a TokenParams)>,
+    revocations: BTreeMap<usize, Vec<&'a AccessOp>>,
+    renewals: BTreeMap<usize, Vec<&'a AccessOp>>,
     /// Calls that each token made.
-    asked: BTreeMap<usize, Vec<&'a Act>>,
+    calls: BTreeMap<usize, Vec<&'a AccessOp>>,
 }
 
-impl<'a> Tokens<'a> {
-    pub fn new(acts: &'a [Act]) -> Tokens<'a> {
-        let mut tokens = Tokens {
-            births: BTreeMap::new(),
+impl<'a> TokenHistory<'a> {
+    pub fn new(acts: &'a [AccessOp]) -> TokenHistory<'a> {
+        let mut tokens = TokenHistory {
+            creations: BTreeMap::new(),
             revocations: BTreeMap::new(),
             renewals: BTreeMap::new(),
-            asked: BTreeMap::new(),
+            calls: BTreeMap::new(),
         };
         for act in acts {
-            match &act.deed {
-                Deed::Create { token, terms } if act.is_done() => drop(tokens.births.insert(*token, (act, terms))),
-                Deed::Revoke { token } => tokens.revocations.entry(*token).or_default().push(act),
-                Deed::Renew { token } => tokens.renewals.entry(*token).or_default().push(act),
+            match &act.call {
+                AccessCall::Create { token, terms } if act.is_acknowledged() => {
+                    drop(tokens.creations.insert(*token, (act, terms)))
+                }
+                AccessCall::Revoke { token } => tokens.revocations.entry(*token).or_default().push(act),
+                AccessCall::Renew { token } => tokens.renewals.entry(*token).or_default().push(act),
                 _ => {}
             }
-            if let Some(token) = act.deed.by() {
-                tokens.asked.entry(token).or_default().push(act);
+            if let Some(token) = act.call.calling_token() {
+                tokens.calls.entry(token).or_default().push(act);
             }
         }
         tokens
     }
 
     /// Returns the properties that a token was created with, if its creation was acknowledged.
-    pub fn terms(&self, token: usize) -> Option<&'a Terms> {
-        self.births.get(&token).map(|(_, terms)| *terms)
+    pub fn params(&self, token: usize) -> Option<&'a TokenParams> {
+        self.creations.get(&token).map(|(_, terms)| *terms)
     }
 
     /// Returns the token and all its ancestors.
     pub fn lineage(&self, token: usize) -> Vec<usize> {
-        std::iter::successors(Some(token), |token| self.terms(*token)?.parent).collect()
+        std::iter::successors(Some(token), |token| self.params(*token)?.parent).collect()
     }
 
     /// Returns the calls that a token made, in the order in which they began.
-    pub fn asked(&self, token: usize) -> &[&'a Act] {
-        self.asked.get(&token).map_or(&[], Vec::as_slice)
+    pub fn calls_by(&self, token: usize) -> &[&'a AccessOp] {
+        self.calls.get(&token).map_or(&[], Vec::as_slice)
     }
 
     pub fn all(&self) -> impl Iterator<Item = usize> + '_ {
-        self.births.keys().copied()
+        self.creations.keys().copied()
     }
 
     /// Returns a revocation of the token or of an ancestor that was acknowledged before `act` began.
-    pub fn revoked_before(&self, token: usize, act: &Act) -> Option<&'a Act> {
+    pub fn revocation_before(&self, token: usize, act: &AccessOp) -> Option<&'a AccessOp> {
         let lineage = self.lineage(token);
         let all = lineage.iter().filter_map(|token| self.revocations.get(token)).flatten();
-        all.copied().find(|revocation| revocation.is_done() && revocation.end_ns < act.start_ns)
+        all.copied().find(|revocation| revocation.is_acknowledged() && revocation.end_ns < act.start_ns)
     }
 
     /// Returns the reason why the token had expired before `act` began, if it had.
-    pub fn expired_before(&self, token: usize, act: &Act) -> Option<String> {
-        let dead = |token: &usize| self.latest_end(*token).is_some_and(|end| end + ns(SKEW) < act.start_ns);
+    pub fn expiry_reason(&self, token: usize, act: &AccessOp) -> Option<String> {
+        let dead = |token: &usize| self.latest_expiry(*token).is_some_and(|end| end + to_nanos(SKEW) < act.start_ns);
         let dead = self.lineage(token).into_iter().find(dead)?;
-        Some(format!("token {dead} lived until {:.3} ms at the latest", self.latest_end(dead)? as f64 / 1e6))
+        Some(format!("token {dead} lived until {:.3} ms at the latest", self.latest_expiry(dead)? as f64 / 1e6))
     }
 
     /// Whether the token may have been dead (revoked, expired or without uses) at any time during `act`.
-    pub fn may_be_dead(&self, token: usize, act: &Act) -> bool {
+    pub fn may_be_dead(&self, token: usize, act: &AccessOp) -> bool {
         let revoked = |token: &usize| {
             let all = self.revocations.get(token).into_iter().flatten();
-            all.into_iter().any(|revocation| revocation.may_be_done() && revocation.start_ns < act.end_ns)
+            all.into_iter().any(|revocation| revocation.may_have_effect() && revocation.start_ns < act.end_ns)
         };
-        let expired = |token: &usize| self.earliest_end(*token, act).is_none_or(|end| end < act.end_ns + ns(SKEW));
+        let expired =
+            |token: &usize| self.earliest_expiry(*token, act).is_none_or(|end| end < act.end_ns + to_nanos(SKEW));
         self.lineage(token).iter().any(|token| revoked(token) || expired(token)) || self.may_be_used_up(token, act)
     }
 
-    fn may_be_used_up(&self, token: usize, act: &Act) -> bool {
-        let Some(terms) = self.terms(token) else { return true };
-        let asked = self.asked(token).iter().filter(|other| other.id != act.id && other.verdict != Verdict::Unsent);
+    fn may_be_used_up(&self, token: usize, act: &AccessOp) -> bool {
+        let Some(terms) = self.params(token) else { return true };
+        let asked =
+            self.calls_by(token).iter().filter(|other| other.id != act.id && other.outcome != AccessOutcome::Unsent);
         let others = asked.filter(|other| other.start_ns < act.end_ns).count();
         terms.uses > 0 && others as u64 >= terms.uses
     }
 
     /// Returns the latest time at which the token may be valid.
-    fn latest_end(&self, token: usize) -> Option<u64> {
-        let (birth, terms) = self.births.get(&token)?;
-        let last = birth.end_ns + ns(terms.max);
-        let renewed = self.renewals.get(&token).into_iter().flatten().filter_map(|renewal| match renewal.verdict {
-            Verdict::Unknown { .. } => Some(last),
-            _ if renewal.is_done() => Some(last.min(renewal.end_ns + ns(terms.ttl))),
+    fn latest_expiry(&self, token: usize) -> Option<u64> {
+        let (birth, terms) = self.creations.get(&token)?;
+        let last = birth.end_ns + to_nanos(terms.max);
+        let renewed = self.renewals.get(&token).into_iter().flatten().filter_map(|renewal| match renewal.outcome {
+            AccessOutcome::Unknown { .. } => Some(last),
+            _ if renewal.is_acknowledged() => Some(last.min(renewal.end_ns + to_nanos(terms.ttl))),
             _ => None,
         });
-        renewed.chain([birth.end_ns + ns(terms.ttl)]).max()
+        renewed.chain([birth.end_ns + to_nanos(terms.ttl)]).max()
     }
 
     /// Returns the earliest time at which the token may have expired, given the renewals that ended before `act`.
-    fn earliest_end(&self, token: usize, act: &Act) -> Option<u64> {
-        let (birth, terms) = self.births.get(&token)?;
-        let last = birth.start_ns + ns(terms.max);
+    fn earliest_expiry(&self, token: usize, act: &AccessOp) -> Option<u64> {
+        let (birth, terms) = self.creations.get(&token)?;
+        let last = birth.start_ns + to_nanos(terms.max);
         let renewals = self.renewals.get(&token).into_iter().flatten();
-        let before = renewals.filter(|renewal| renewal.is_done() && renewal.end_ns < act.start_ns);
-        let renewed = before.map(|renewal| last.min(renewal.start_ns + ns(terms.ttl)));
-        renewed.chain([birth.start_ns + ns(terms.ttl)]).max()
+        let before = renewals.filter(|renewal| renewal.is_acknowledged() && renewal.end_ns < act.start_ns);
+        let renewed = before.map(|renewal| last.min(renewal.start_ns + to_nanos(terms.ttl)));
+        renewed.chain([birth.start_ns + to_nanos(terms.ttl)]).max()
     }
 }
 
 /// Whether a register may have had the value of `write` at any time during `act`: `write` may have taken effect by
 /// then, and no later write was acknowledged before `act` began. `later(a, b)` returns whether `a` is after `b` for
 /// reasons other than their times.
-pub fn may_hold(write: &Act, all: &[&Act], act: &Act, later: impl Fn(&Act, &Act) -> bool) -> bool {
-    let overwrites = |other: &&Act| {
+pub fn may_be_visible(
+    write: &AccessOp,
+    all: &[&AccessOp],
+    act: &AccessOp,
+    later: impl Fn(&AccessOp, &AccessOp) -> bool,
+) -> bool {
+    let overwrites = |other: &&AccessOp| {
         other.id != write.id
-            && other.is_done()
+            && other.is_acknowledged()
             && other.end_ns < act.start_ns
             && (other.start_ns > write.end_ns || later(other, write))
     };
-    write.may_be_done() && write.start_ns <= act.end_ns && !all.iter().any(overwrites)
+    write.may_have_effect() && write.start_ns <= act.end_ns && !all.iter().any(overwrites)
 }
 
-fn ns(duration: Duration) -> u64 {
+fn to_nanos(duration: Duration) -> u64 {
     u64::try_from(duration.as_nanos()).unwrap_or(u64::MAX)
 }
 
@@ -136,36 +145,36 @@ pub(crate) mod sample {
     use crate::check::Evidence;
     use crate::workload::history::Phase;
 
-    pub fn act(id: usize, deed: Deed, span: (u64, u64), verdict: Verdict) -> Act {
+    pub fn access_op(id: usize, deed: AccessCall, span: (u64, u64), verdict: AccessOutcome) -> AccessOp {
         let at = |seconds: u64| seconds.saturating_mul(1_000_000_000);
         let (start_ns, end_ns) = (at(span.0), at(span.1));
-        Act { id, client: id, node: 0, deed, phase: Phase::Load, start_ns, end_ns, verdict }
+        AccessOp { id, client: id, node: 0, call: deed, phase: Phase::Load, start_ns, end_ns, outcome: verdict }
     }
 
-    pub fn done(id: usize, deed: Deed, span: (u64, u64)) -> Act {
-        act(id, deed, span, Verdict::Done)
+    pub fn acknowledged_op(id: usize, deed: AccessCall, span: (u64, u64)) -> AccessOp {
+        access_op(id, deed, span, AccessOutcome::Done)
     }
 
-    pub fn lost(id: usize, deed: Deed, start: u64) -> Act {
-        act(id, deed, (start, u64::MAX), Verdict::Unknown { why: "deadline".into() })
+    pub fn unanswered_op(id: usize, deed: AccessCall, start: u64) -> AccessOp {
+        access_op(id, deed, (start, u64::MAX), AccessOutcome::Unknown { why: "deadline".into() })
     }
 
     /// A token that lives for 100 s, or for 200 s if it is renewed.
-    pub fn birth(id: usize, token: usize, parent: Option<usize>, uses: u64) -> Act {
+    pub fn create_token_op(id: usize, token: usize, parent: Option<usize>, uses: u64) -> AccessOp {
         let seconds = Duration::from_secs;
-        let terms = Terms { parent, policy: Some(0), uses, ttl: seconds(100), max: seconds(200) };
-        done(id, Deed::Create { token, terms }, (0, 1))
+        let terms = TokenParams { parent, policy: Some(0), uses, ttl: seconds(100), max: seconds(200) };
+        acknowledged_op(id, AccessCall::Create { token, terms }, (0, 1))
     }
 
-    pub fn use_of(token: usize) -> Deed {
-        Deed::Use { token, policy: 0 }
+    pub fn use_token(token: usize) -> AccessCall {
+        AccessCall::Use { token, policy: 0 }
     }
 
-    pub fn evidence(acts: Vec<Act>) -> Evidence {
-        Evidence { acts, ..Evidence::default() }
+    pub fn evidence(acts: Vec<AccessOp>) -> Evidence {
+        Evidence { access_ops: acts, ..Evidence::default() }
     }
 
-    pub fn found(check: fn(&Evidence) -> Vec<crate::outcome::Violation>, acts: Vec<Act>) -> Vec<String> {
+    pub fn run_check(check: fn(&Evidence) -> Vec<crate::outcome::Violation>, acts: Vec<AccessOp>) -> Vec<String> {
         check(&evidence(acts)).into_iter().map(|violation| violation.what).collect()
     }
 }

@@ -16,12 +16,12 @@ use holdfast::runtime::delay::{DelayPoint, delay};
 use holdfast::runtime::disk::{DirEntry, DiskSource, File, FileOptions, FileSource};
 use holdfast::runtime::{Disk, Trace};
 
-use crate::rng::Draw;
-use crate::world::gate::Gate;
+use crate::rng::SeededRng;
+use crate::world::gate::IoGate;
 
 /// Present faults of a disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Faults {
+pub struct ActiveFaults {
     /// Duration of a read or a write.
     pub latency: Range<Duration>,
     /// Duration of a sync.
@@ -38,10 +38,10 @@ pub struct Faults {
     pub nearly_full: bool,
 }
 
-impl Default for Faults {
+impl Default for ActiveFaults {
     /// A healthy disk: most calls return at once, a sync takes up to two milliseconds.
-    fn default() -> Faults {
-        Faults {
+    fn default() -> ActiveFaults {
+        ActiveFaults {
             latency: Duration::ZERO..Duration::from_micros(50),
             sync_latency: Duration::ZERO..Duration::from_millis(2),
             fail_sync: false,
@@ -56,67 +56,67 @@ impl Default for Faults {
 /// Switches for the faults of one node's disk. Clones share them.
 #[derive(Clone, Default)]
 pub struct DiskFaults {
-    faults: Arc<Mutex<Faults>>,
-    stuck: Gate,
+    faults: Arc<Mutex<ActiveFaults>>,
+    stuck: IoGate,
 }
 
 impl DiskFaults {
-    pub fn change(&self, change: impl FnOnce(&mut Faults)) {
+    pub fn change(&self, change: impl FnOnce(&mut ActiveFaults)) {
         change(&mut self.faults.lock().unwrap_or_else(PoisonError::into_inner));
     }
 
     /// Makes all syncs hang, including those that run now.
-    pub fn stick_syncs(&self) {
-        self.stuck.shut();
+    pub fn hang_syncs(&self) {
+        self.stuck.close();
     }
 
     /// Heals the disk. Hanging syncs return.
     pub fn heal(&self) {
-        self.change(|faults| *faults = Faults::default());
+        self.change(|faults| *faults = ActiveFaults::default());
         self.stuck.open();
     }
 
     /// Returns the present faults.
-    pub fn now(&self) -> Faults {
+    pub fn current(&self) -> ActiveFaults {
         self.faults.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Whether the disk has any fault now.
-    pub fn any(&self) -> bool {
-        self.now() != Faults::default() || self.stuck.is_shut()
+    pub fn has_fault(&self) -> bool {
+        self.current() != ActiveFaults::default() || self.stuck.is_closed()
     }
 }
 
 #[derive(Clone)]
 pub struct FaultDisk {
     inner: Disk,
-    layer: Layer,
+    layer: FaultLayer,
     /// Path of another disk's mount point, and the faults of that disk.
     other: Option<(PathBuf, DiskFaults)>,
 }
 
 #[derive(Clone)]
-struct Layer {
+struct FaultLayer {
     faults: DiskFaults,
-    draw: Draw,
-    gate: Gate,
+    draw: SeededRng,
+    gate: IoGate,
     trace: Trace,
 }
 
 impl FaultDisk {
     /// Adds `faults` to `inner`. `gate` is closed while the process is suspended.
-    pub fn new(inner: Disk, faults: DiskFaults, draw: Draw, gate: Gate, trace: Trace) -> FaultDisk {
-        FaultDisk { inner, layer: Layer { faults, draw, gate, trace }, other: None }
+    pub fn new(inner: Disk, faults: DiskFaults, draw: SeededRng, gate: IoGate, trace: Trace) -> FaultDisk {
+        FaultDisk { inner, layer: FaultLayer { faults, draw, gate, trace }, other: None }
     }
 
     /// Adds another disk below `path` with its own faults.
     #[must_use]
-    pub fn with_other(self, path: &str, faults: DiskFaults) -> FaultDisk {
+    pub fn with_second_disk(self, path: &str, faults: DiskFaults) -> FaultDisk {
         FaultDisk { other: Some((path.into(), faults)), ..self }
     }
 
     /// Returns the disk of `path` and its faults.
-    fn at(&self, path: &Path) -> (Disk, Layer) {
+    fn disk_for(&self, path: &Path) -> (Disk, FaultLayer) {
         let mut layer = self.layer.clone();
         if let Some((below, faults)) = &self.other
             && path.starts_with(below)
@@ -134,7 +134,7 @@ impl FaultDisk {
 
 /// Kind of a call, which decides the faults that apply to it.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Call {
+enum IoKind {
     Read,
     Write,
     /// A write that needs no space.
@@ -142,22 +142,22 @@ enum Call {
     Sync,
 }
 
-impl Layer {
+impl FaultLayer {
     /// Runs `call` with the latency and the faults of this moment.
-    async fn run<T>(&self, call: Call, what: &str, run: impl Future<Output = io::Result<T>>) -> io::Result<T> {
+    async fn run<T>(&self, call: IoKind, what: &str, run: impl Future<Output = io::Result<T>>) -> io::Result<T> {
         delay(DelayPoint::Disk).await;
-        self.gate.pass().await;
-        let faults = self.faults.now();
-        let latency = if call == Call::Sync { &faults.sync_latency } else { &faults.latency };
+        self.gate.wait_until_open().await;
+        let faults = self.faults.current();
+        let latency = if call == IoKind::Sync { &faults.sync_latency } else { &faults.latency };
         let latency = self.draw.duration(latency);
         // Timers have a resolution of one millisecond: for a shorter latency, either none or one is drawn.
         if latency.as_micros() >= 1000 || self.draw.below(1000) < latency.as_micros() as u64 {
             tokio::time::sleep(latency).await;
         }
-        if call == Call::Sync {
-            self.faults.stuck.pass().await;
+        if call == IoKind::Sync {
+            self.faults.stuck.wait_until_open().await;
         }
-        let result = match self.errno(call) {
+        let result = match self.injected_errno(call) {
             None => run.await,
             Some(errno) => {
                 if self.draw.one_in(2) {
@@ -168,18 +168,18 @@ impl Layer {
             }
         };
         delay(DelayPoint::Disk).await;
-        self.gate.pass().await;
+        self.gate.wait_until_open().await;
         result
     }
 
-    fn errno(&self, call: Call) -> Option<i32> {
-        let faults = self.faults.now();
+    fn injected_errno(&self, call: IoKind) -> Option<i32> {
+        let faults = self.faults.current();
         let fails = match call {
-            Call::Read => faults.fail_read,
-            Call::Write | Call::Free => faults.fail_write,
-            Call::Sync => faults.fail_sync,
+            IoKind::Read => faults.fail_read,
+            IoKind::Write | IoKind::Free => faults.fail_write,
+            IoKind::Sync => faults.fail_sync,
         };
-        let full = faults.full && call == Call::Write;
+        let full = faults.full && call == IoKind::Write;
         if fails { Some(EIO) } else { full.then_some(ENOSPC) }
     }
 }
@@ -189,9 +189,9 @@ const ENOSPC: i32 = 28;
 
 impl DiskSource for FaultDisk {
     fn open(&self, path: PathBuf, open: FileOptions) -> BoxFuture<'static, io::Result<Box<dyn FileSource>>> {
-        let (inner, layer) = self.at(&path);
+        let (inner, layer) = self.disk_for(&path);
         Box::pin(async move {
-            let call = if open.create { Call::Write } else { Call::Read };
+            let call = if open.create { IoKind::Write } else { IoKind::Read };
             let file = layer.run(call, "open", inner.open(&path, open)).await?;
             let name = path.to_string_lossy().into_owned();
             Ok(Box::new(FaultFile { inner: file, name: name.into(), layer }) as Box<dyn FileSource>)
@@ -199,53 +199,53 @@ impl DiskSource for FaultDisk {
     }
 
     fn rename(&self, from: PathBuf, to: PathBuf) -> BoxFuture<'static, io::Result<()>> {
-        let (inner, layer) = self.at(&from);
+        let (inner, layer) = self.disk_for(&from);
         Box::pin(async move {
             layer.trace.event("disk", format_args!("rename {} {}", from.display(), to.display()));
-            layer.run(Call::Free, "rename", inner.rename(&from, &to)).await
+            layer.run(IoKind::Free, "rename", inner.rename(&from, &to)).await
         })
     }
 
     fn remove(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
-        let (inner, layer) = self.at(&path);
+        let (inner, layer) = self.disk_for(&path);
         Box::pin(async move {
             layer.trace.event("disk", format_args!("remove {}", path.display()));
-            layer.run(Call::Free, "remove", inner.remove(&path)).await
+            layer.run(IoKind::Free, "remove", inner.remove(&path)).await
         })
     }
 
     fn remove_all(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
-        let (inner, layer) = self.at(&path);
-        Box::pin(async move { layer.run(Call::Free, "remove_all", inner.remove_all(&path)).await })
+        let (inner, layer) = self.disk_for(&path);
+        Box::pin(async move { layer.run(IoKind::Free, "remove_all", inner.remove_all(&path)).await })
     }
 
     fn create_dir_all(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
-        let (inner, layer) = self.at(&path);
-        Box::pin(async move { layer.run(Call::Write, "create_dir_all", inner.create_dir_all(&path)).await })
+        let (inner, layer) = self.disk_for(&path);
+        Box::pin(async move { layer.run(IoKind::Write, "create_dir_all", inner.create_dir_all(&path)).await })
     }
 
     fn list(&self, path: PathBuf) -> BoxFuture<'static, io::Result<Vec<DirEntry>>> {
-        let (inner, layer) = self.at(&path);
-        Box::pin(async move { layer.run(Call::Read, "list", inner.list(&path)).await })
+        let (inner, layer) = self.disk_for(&path);
+        Box::pin(async move { layer.run(IoKind::Read, "list", inner.list(&path)).await })
     }
 
     fn sync_dir(&self, path: PathBuf) -> BoxFuture<'static, io::Result<()>> {
-        let (inner, layer) = self.at(&path);
+        let (inner, layer) = self.disk_for(&path);
         Box::pin(async move {
-            layer.run(Call::Sync, "sync_dir", inner.sync_dir(&path)).await?;
+            layer.run(IoKind::Sync, "sync_dir", inner.sync_dir(&path)).await?;
             layer.trace.event("disk", format_args!("sync_dir {}", path.display()));
             Ok(())
         })
     }
 
     fn free_space(&self, path: PathBuf) -> BoxFuture<'static, io::Result<u64>> {
-        let (inner, layer) = self.at(&path);
+        let (inner, layer) = self.disk_for(&path);
         Box::pin(async move {
-            let free = layer.run(Call::Read, "free_space", inner.free_space(&path)).await?;
-            Ok(match layer.faults.now() {
-                Faults { full: true, .. } => 0,
+            let free = layer.run(IoKind::Read, "free_space", inner.free_space(&path)).await?;
+            Ok(match layer.faults.current() {
+                ActiveFaults { full: true, .. } => 0,
                 // Between the space that writes need and the space that deletions need.
-                Faults { nearly_full: true, .. } => holdfast::limits::DISK_RESERVE * 3 / 4,
+                ActiveFaults { nearly_full: true, .. } => holdfast::limits::DISK_RESERVE * 3 / 4,
                 _ => free,
             })
         })
@@ -255,13 +255,13 @@ impl DiskSource for FaultDisk {
 struct FaultFile {
     inner: File,
     name: Arc<str>,
-    layer: Layer,
+    layer: FaultLayer,
 }
 
 impl FileSource for FaultFile {
     fn read_at(&self, offset: u64, len: usize) -> BoxFuture<'static, io::Result<Bytes>> {
         let (inner, layer) = (self.inner.clone(), self.layer.clone());
-        Box::pin(async move { layer.run(Call::Read, "read", inner.read_at(offset, len)).await })
+        Box::pin(async move { layer.run(IoKind::Read, "read", inner.read_at(offset, len)).await })
     }
 
     fn write_at(&self, offset: u64, bytes: Bytes) -> BoxFuture<'static, io::Result<()>> {
@@ -272,7 +272,7 @@ impl FileSource for FaultFile {
             layer.trace.event("disk", format_args!("write {name} {offset}+{} {hash:08x}", bytes.len()));
             let end = offset + bytes.len() as u64;
             // On a full disk, a write into space that the file already has succeeds.
-            let call = if inner.size().await? < end { Call::Write } else { Call::Free };
+            let call = if inner.size().await? < end { IoKind::Write } else { IoKind::Free };
             layer.run(call, "write", inner.write_at(offset, bytes)).await
         })
     }
@@ -280,7 +280,7 @@ impl FileSource for FaultFile {
     fn sync(&self) -> BoxFuture<'static, io::Result<()>> {
         let (inner, layer, name) = (self.inner.clone(), self.layer.clone(), Arc::clone(&self.name));
         Box::pin(async move {
-            layer.run(Call::Sync, "sync", inner.sync()).await?;
+            layer.run(IoKind::Sync, "sync", inner.sync()).await?;
             layer.trace.event("disk", format_args!("sync {name}"));
             Ok(())
         })
@@ -288,17 +288,17 @@ impl FileSource for FaultFile {
 
     fn len(&self) -> BoxFuture<'static, io::Result<u64>> {
         let (inner, layer) = (self.inner.clone(), self.layer.clone());
-        Box::pin(async move { layer.run(Call::Read, "len", inner.size()).await })
+        Box::pin(async move { layer.run(IoKind::Read, "len", inner.size()).await })
     }
 
     fn set_len(&self, len: u64) -> BoxFuture<'static, io::Result<()>> {
         let (inner, layer) = (self.inner.clone(), self.layer.clone());
-        Box::pin(async move { layer.run(Call::Write, "set_len", inner.set_len(len)).await })
+        Box::pin(async move { layer.run(IoKind::Write, "set_len", inner.set_len(len)).await })
     }
 
     fn preallocate(&self, len: u64) -> BoxFuture<'static, io::Result<()>> {
         let (inner, layer) = (self.inner.clone(), self.layer.clone());
-        Box::pin(async move { layer.run(Call::Write, "preallocate", inner.preallocate(len)).await })
+        Box::pin(async move { layer.run(IoKind::Write, "preallocate", inner.preallocate(len)).await })
     }
 }
 
@@ -307,9 +307,9 @@ mod tests {
     use super::*;
     use crate::disk::MemDisk;
 
-    fn layered(faults: &DiskFaults) -> Disk {
-        let draw = Draw::new(1, "disk");
-        FaultDisk::new(MemDisk::new().disk(), faults.clone(), draw, Gate::default(), Trace::default()).disk()
+    fn faulty_disk(faults: &DiskFaults) -> Disk {
+        let draw = SeededRng::new(1, "disk");
+        FaultDisk::new(MemDisk::new().disk(), faults.clone(), draw, IoGate::default(), Trace::default()).disk()
     }
 
     fn run<T>(future: impl Future<Output = T>) -> T {
@@ -320,7 +320,7 @@ mod tests {
     fn faults_come_and_go_at_run_time() {
         run(async {
             let faults = DiskFaults::default();
-            let disk = layered(&faults);
+            let disk = faulty_disk(&faults);
             let file = disk.open(Path::new("/log"), FileOptions::WRITE).await.unwrap();
             faults.change(|faults| faults.fail_sync = true);
             assert_eq!(file.sync().await.unwrap_err().raw_os_error(), Some(EIO));
@@ -337,8 +337,8 @@ mod tests {
     fn a_stuck_sync_returns_only_after_healing() {
         run(async {
             let faults = DiskFaults::default();
-            let file = layered(&faults).open(Path::new("/log"), FileOptions::WRITE).await.unwrap();
-            faults.stick_syncs();
+            let file = faulty_disk(&faults).open(Path::new("/log"), FileOptions::WRITE).await.unwrap();
+            faults.hang_syncs();
             let hour = Duration::from_secs(3600);
             assert!(tokio::time::timeout(hour, file.sync()).await.is_err());
             let syncing = tokio::spawn(async move { file.sync().await });

@@ -6,13 +6,13 @@ use hyper::Method;
 use serde_json::{Value, json};
 
 use super::Driver;
-use super::rekey::texts;
+use super::rekey::json_strings;
 use crate::check::sealed::SEAL;
 use crate::cluster::name_of;
 use crate::sites::Site;
+use crate::workload::http::HttpResponse;
 use crate::workload::throttle;
-use crate::workload::http::Answer;
-use crate::world::kms::Stanza;
+use crate::world::kms::SealConfig;
 
 /// Time that the operator waits for one answer.
 const DEADLINE: Duration = Duration::from_secs(5);
@@ -21,35 +21,35 @@ pub const PAUSE: Duration = Duration::from_millis(50);
 
 /// Keys that `operator init` returned.
 #[derive(Clone, Debug, Default)]
-pub struct Keys {
+pub struct InitKeys {
     pub shares: Vec<String>,
     /// Invalid shares: they were replaced, or they are new and not verified yet.
-    pub void: Vec<String>,
+    pub invalid_shares: Vec<String>,
     pub token: String,
 }
 
-impl Keys {
+impl InitKeys {
     /// Makes the new shares the valid ones, and the old shares invalid.
-    pub fn swap(&mut self) {
-        std::mem::swap(&mut self.shares, &mut self.void);
+    pub fn swap_shares(&mut self) {
+        std::mem::swap(&mut self.shares, &mut self.invalid_shares);
     }
 }
 
 impl Driver {
     /// Waits before the next look at something that may take minutes. The pause is longer in calm times, but the last
     /// look is at most one short pause after `end`.
-    pub(super) async fn pause(&self, end: tokio::time::Instant) {
-        let pause = throttle::duration(&self.hands).map_or(PAUSE, |_| 10 * PAUSE);
+    pub(super) async fn wait_before_poll(&self, end: tokio::time::Instant) {
+        let pause = throttle::idle_time(&self.cluster).map_or(PAUSE, |_| 10 * PAUSE);
         tokio::time::sleep_until((tokio::time::Instant::now() + pause).min(self.prolonged(end) + PAUSE)).await;
     }
 
     /// Returns the deadline of the present step, which is later than `end` if the step has met unusually many stalls.
     pub(super) fn prolonged(&self, end: tokio::time::Instant) -> tokio::time::Instant {
-        end + self.hands.delays().map(|delays| delays.beyond_allowance(self.step_began)).unwrap_or_default()
+        end + self.cluster.delays().map(|delays| delays.beyond_allowance(self.step_began)).unwrap_or_default()
     }
 
     /// Calls a node with the root token. Returns `None` if it does not answer in time.
-    pub async fn call(&self, node: usize, method: Method, path: &str, body: Option<Value>) -> Option<Answer> {
+    pub async fn call(&self, node: usize, method: Method, path: &str, body: Option<Value>) -> Option<HttpResponse> {
         self.call_as(&self.keys_of(node)[0].token, node, method, path, body).await
     }
 
@@ -61,7 +61,7 @@ impl Driver {
         method: Method,
         path: &str,
         body: Option<Value>,
-    ) -> Option<Answer> {
+    ) -> Option<HttpResponse> {
         self.call_within(DEADLINE, token, node, method, path, body.as_ref()).await
     }
 
@@ -73,25 +73,26 @@ impl Driver {
         method: Method,
         path: &str,
         body: Option<&Value>,
-    ) -> Option<Answer> {
-        let began = self.hands.trace().now();
+    ) -> Option<HttpResponse> {
+        let began = self.cluster.trace().now();
         if path == "/v1/sys/unseal" {
-            self.hands.trace().event("load", SEAL, format_args!("share node={}", name_of(node)));
+            self.cluster.trace().event("load", SEAL, format_args!("share node={}", name_of(node)));
         }
-        let mut call = Box::pin(self.http.call(self.hands.address(node), method.clone(), path, token, body));
+        let mut call = Box::pin(self.http.call(self.cluster.address(node), method.clone(), path, token, body));
         let mut answer = tokio::time::timeout(deadline, &mut call).await;
-        if let Some(delays) = self.hands.delays().filter(|delays| answer.is_err() && delays.has_stalled_since(began)) {
-            answer = tokio::time::timeout(delays.allowance(), &mut call).await;
+        if let Some(delays) = self.cluster.delays().filter(|delays| answer.is_err() && delays.has_stalled_since(began))
+        {
+            answer = tokio::time::timeout(delays.extra_timeout(), &mut call).await;
         }
         let answer = answer.ok().and_then(Result::ok);
         let status = answer.as_ref().map_or(0, |answer| answer.status);
-        self.hands.trace().event("load", "api", format_args!("n{} {method} {path} {status}", node + 1));
+        self.cluster.trace().event("load", "api", format_args!("n{} {method} {path} {status}", node + 1));
         answer
     }
 
     /// Returns the keys that may be valid on a node. During the first copy, `dr` changes from its own to those of `main`.
-    pub(super) fn keys_of(&self, node: usize) -> Vec<&Keys> {
-        match self.operator.own_keys.get(&self.scenario.sites.of(node)) {
+    pub(super) fn keys_of(&self, node: usize) -> Vec<&InitKeys> {
+        match self.operator.own_keys.get(&self.scenario.sites.site_of(node)) {
             None => vec![&self.keys],
             Some(own) if self.operator.is_replicated => vec![&self.keys, own],
             Some(own) => vec![own],
@@ -102,16 +103,16 @@ impl Driver {
     pub async fn init(&mut self, site: Site) -> Result<(), String> {
         let kms = if site == Site::Main { self.scenario.kms } else { self.scenario.dr_kms };
         let first = self.scenario.sites.nodes(site).start;
-        let (body, keys) = match kms.is_some_and(Stanza::is_auto) {
+        let (body, keys) = match kms.is_some_and(SealConfig::is_auto) {
             true => (json!({"recovery_shares": SHARES, "recovery_threshold": THRESHOLD}), "recovery_keys"),
             false => (json!({"secret_shares": SHARES, "secret_threshold": THRESHOLD}), "keys"),
         };
         for _ in 0..400 {
             match self.call(first, Method::PUT, "/v1/sys/init", Some(body.clone())).await {
                 Some(answer) if answer.status == 200 => {
-                    let shares = texts(&answer.body[keys]);
+                    let shares = json_strings(&answer.body[keys]);
                     let token = answer.body["root_token"].as_str().unwrap_or_default().to_string();
-                    let keys = Keys { shares, void: Vec::new(), token };
+                    let keys = InitKeys { shares, invalid_shares: Vec::new(), token };
                     if site == Site::Main {
                         self.keys = keys;
                     } else {
@@ -141,7 +142,7 @@ impl Driver {
                     continue;
                 }
             };
-            last = self.give_keys(node, migrates).await;
+            last = self.enter_shares(node, migrates).await;
             let pending = last.as_ref().is_some_and(|answer| !answer.body["pending"].is_null());
             let unsealed = last.as_ref().is_some_and(|answer| answer.body["sealed"] == json!(false));
             if pending || unsealed {
@@ -153,7 +154,7 @@ impl Driver {
     }
 
     /// Enters shares on `node` until it accepts no more, and returns its last answer.
-    pub(super) async fn give_keys(&self, node: usize, migrates: bool) -> Option<Answer> {
+    pub(super) async fn enter_shares(&self, node: usize, migrates: bool) -> Option<HttpResponse> {
         let mut last = None;
         for keys in self.keys_of(node) {
             for share in keys.shares.iter().take(THRESHOLD) {
@@ -171,12 +172,12 @@ impl Driver {
     }
 
     /// Returns the node of the primary that says that it is active. If several do, it is the first one asked.
-    pub async fn active(&self) -> Option<usize> {
-        self.active_at(self.hands.primary()).await
+    pub async fn active_node(&self) -> Option<usize> {
+        self.active_node_at(self.cluster.primary()).await
     }
 
-    async fn active_at(&self, site: Site) -> Option<usize> {
-        for node in self.live_at(site) {
+    async fn active_node_at(&self, site: Site) -> Option<usize> {
+        for node in self.live_nodes_at(site) {
             let answer = self.call(node, Method::GET, "/v1/sys/health", None).await;
             if answer.is_some_and(|answer| answer.status == 200) {
                 return Some(node);
@@ -187,13 +188,13 @@ impl Driver {
 
     /// Waits for an active node of the primary, and fails after `within`.
     pub async fn wait_active(&self, within: Duration) -> Result<usize, String> {
-        self.wait_active_at(self.hands.primary(), within).await
+        self.wait_active_at(self.cluster.primary(), within).await
     }
 
     pub(super) async fn wait_active_at(&self, site: Site, within: Duration) -> Result<usize, String> {
         let search = async {
             loop {
-                if let Some(node) = self.active_at(site).await {
+                if let Some(node) = self.active_node_at(site).await {
                     return node;
                 }
                 tokio::time::sleep(PAUSE).await;
@@ -231,7 +232,7 @@ impl Driver {
     }
 
     /// Mounts KV v2 at `secret/` unless it is mounted already.
-    pub async fn mount(&self) -> Result<(), String> {
+    pub async fn mount_kv(&self) -> Result<(), String> {
         let node = self.wait_active(Duration::from_secs(20)).await?;
         let body = json!({"type": "kv", "options": {"version": "2"}});
         let mut said = None;

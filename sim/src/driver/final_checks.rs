@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use super::steps::DRIVER;
-use super::{Carried, Driver, api::PAUSE};
-use crate::cluster::{Change, Status};
+use super::{Driver, StepResult, api::PAUSE};
+use crate::cluster::{ClusterChange, ProcessStatus};
 use crate::outcome::Violation;
 use crate::scenario::AuditFault;
 use crate::sites::Site;
-use crate::workload::history::{Ask, Outcome, Phase};
+use crate::workload::history::{KvCall, KvOutcome, Phase};
 use crate::world::accounts;
-use crate::world::kms::Mood;
+use crate::world::kms::KmsFaultMode;
 
 /// Longest time until a node is active after all faults ended and all nodes were unsealed.
 const ACTIVE_WITHIN: Duration = Duration::from_secs(15);
@@ -19,8 +19,8 @@ const ACTIVE_WITHIN: Duration = Duration::from_secs(15);
 const SERVE_WITHIN: Duration = Duration::from_secs(30);
 
 impl Driver {
-    pub(super) async fn finale(&mut self) -> Carried {
-        self.hands.note(format_args!("finale"));
+    pub(super) async fn run_final_checks(&mut self) -> StepResult {
+        self.cluster.trace_event(format_args!("finale"));
         if self.operator.is_demoted {
             return Err(Violation::harness("the scenario ends without a primary: promote a site"));
         }
@@ -31,67 +31,67 @@ impl Driver {
         }
         self.wait_active(ACTIVE_WITHIN).await.map_err(failed)?;
         self.wait_all_serve(SERVE_WITHIN).await.map_err(failed)?;
-        self.wait_voters(self.hands.primary(), SERVE_WITHIN).await.map_err(failed)?;
-        self.wait_statuses(SERVE_WITHIN).await.map_err(failed)?;
-        self.atlas.whole();
+        self.wait_voters(self.cluster.primary(), SERVE_WITHIN).await.map_err(failed)?;
+        self.wait_correct_statuses(SERVE_WITHIN).await.map_err(failed)?;
+        self.damage_budget.clear_damage();
         self.stop_load().await;
-        self.final_calls().await;
+        self.make_final_calls().await;
         if let Some(objects) = &self.objects {
-            let failed = objects.finale(&self.members()).await;
+            let failed = objects.run_final_checks(&self.members()).await;
             self.violations.extend(failed);
         }
         if let Some(access) = &self.access {
-            let is_alone = self.lending.is_none() && self.objects.is_none();
-            let failed = access.finale(&self.http, &self.members(), is_alone).await;
+            let is_alone = self.lease_workload.is_none() && self.objects.is_none();
+            let failed = access.run_final_checks(&self.http, &self.members(), is_alone).await;
             self.violations.extend(failed.into_iter().map(|what| Violation::liveness("serves-again", what)));
         }
-        if let Some(lending) = &self.lending {
-            let failed = lending.finale(&self.http, &self.members()).await;
+        if let Some(lending) = &self.lease_workload {
+            let failed = lending.run_final_checks(&self.http, &self.members()).await;
             self.violations.extend(failed.into_iter().map(|what| Violation::liveness("serves-again", what)));
         }
         // The load on secrets deletes nothing.
-        if self.access.is_some() || self.lending.is_some() || self.objects.is_some() {
+        if self.access.is_some() || self.lease_workload.is_some() || self.objects.is_some() {
             self.expect_no_leftovers().await?;
         }
         if self.operator.secondary.is_some() {
-            self.expect_in_step(SERVE_WITHIN).await?;
-            self.expect_secondary(self.hands.primary().other(), SERVE_WITHIN).await?;
+            self.expect_caught_up(SERVE_WITHIN).await?;
+            self.expect_secondary(self.cluster.primary().other(), SERVE_WITHIN).await?;
         }
-        self.watch_exits();
+        self.report_exits();
         Ok(())
     }
 
     /// Heals links and disks, continues suspended processes and starts nodes that are down. Restarts nodes whose disk
     /// failed, because only a new process uses such a disk again.
-    async fn heal_all(&mut self) -> Carried {
-        self.watch_exits();
-        self.hands.change(Change::HealLinks).await?;
+    async fn heal_all(&mut self) -> StepResult {
+        self.report_exits();
+        self.cluster.apply_change(ClusterChange::HealLinks).await?;
         if self.scenario.kms.is_some() {
-            self.hands.change(Change::Kms { number: None, mood: Mood::Well }).await?;
+            self.cluster.apply_change(ClusterChange::Kms { number: None, mood: KmsFaultMode::Well }).await?;
         }
         if self.scenario.leases.is_some() {
-            self.hands.change(Change::Services(accounts::Mood::Well)).await?;
+            self.cluster.apply_change(ClusterChange::Services(accounts::ServiceFaultMode::Well)).await?;
         }
-        for node in 0..self.hands.size() {
-            if self.hands.is_paused(node) {
-                self.hands.change(Change::Resume(vec![node])).await?;
+        for node in 0..self.cluster.size() {
+            if self.cluster.is_paused(node) {
+                self.cluster.apply_change(ClusterChange::Resume(vec![node])).await?;
             }
-            let failing = self.hands.has_disk_fault(node);
+            let failing = self.cluster.has_disk_fault(node);
             if failing {
-                self.hands.change(Change::HealDisk(node)).await?;
+                self.cluster.apply_change(ClusterChange::HealDisk(node)).await?;
             }
             if !self.scenario.audit.is_empty() {
-                self.hands.change(Change::Audit(node, AuditFault::None)).await?;
+                self.cluster.apply_change(ClusterChange::Audit(node, AuditFault::None)).await?;
             }
-            let running = self.hands.status(node) == Status::Running;
+            let running = self.cluster.status(node) == ProcessStatus::Running;
             if self.abandoned.contains(&node) || (running && !self.excused.contains(&node) && !failing) {
                 continue;
             }
-            if running && !self.atlas.is_damaged(node) {
-                self.hands.change(Change::Crash(vec![node])).await?;
-                self.hands.change(Change::Start(node)).await?;
+            if running && !self.damage_budget.is_damaged(node) {
+                self.cluster.apply_change(ClusterChange::Crash(vec![node])).await?;
+                self.cluster.apply_change(ClusterChange::Start(node)).await?;
             } else if !running {
-                self.hands.change(Change::Start(node)).await?;
+                self.cluster.apply_change(ClusterChange::Start(node)).await?;
             }
         }
         Ok(())
@@ -99,7 +99,7 @@ impl Driver {
 
     /// Returns the nodes that must serve the clients.
     pub(super) fn members(&self) -> Vec<usize> {
-        self.members_at(self.hands.primary())
+        self.members_at(self.cluster.primary())
     }
 
     pub(super) fn members_at(&self, site: Site) -> Vec<usize> {
@@ -129,11 +129,11 @@ impl Driver {
     }
 
     /// Writes through each node, then reads every key through each node.
-    async fn final_calls(&mut self) {
+    async fn make_final_calls(&mut self) {
         for node in self.members() {
-            let ask = Ask::Put { serial: self.kv.next_serial(), cas: None };
+            let ask = KvCall::Put { serial: self.kv.next_serial(), cas: None };
             let op = self.kv.call(&self.http, DRIVER, node, "final", ask, Phase::Final).await;
-            if !matches!(op.outcome, Outcome::Written { .. }) {
+            if !matches!(op.outcome, KvOutcome::Written { .. }) {
                 let what = format!("a new write on a healed cluster failed: {op}");
                 self.violations.push(Violation::liveness("serves-again", what));
             }
@@ -141,7 +141,7 @@ impl Driver {
         let keys: Vec<String> = self.kv.keys().into_iter().chain(["probe".to_string(), "final".to_string()]).collect();
         for node in self.members() {
             for key in &keys {
-                self.kv.call(&self.http, DRIVER, node, key, Ask::Get, Phase::Final).await;
+                self.kv.call(&self.http, DRIVER, node, key, KvCall::Get, Phase::Final).await;
             }
         }
     }

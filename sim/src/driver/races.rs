@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::replication::DR;
-use super::{Carried, Driver};
+use super::{StepResult, Driver};
 use crate::cluster::name_of;
 use crate::outcome::Violation;
 use crate::scenario::{ApiCall, HoldAction, Step};
@@ -24,21 +24,21 @@ impl Driver {
             bound: self.bound.clone(),
             snapshots: self.snapshots.clone(),
             abandoned: self.abandoned.clone(),
-            ..Driver::new(self.hands.clone(), self.scenario.clone())
+            ..Driver::new(self.cluster.clone(), self.scenario.clone())
         };
         rival.operator.secrets.clear();
         // The rival's own list of violations has only processes that ended, which this driver reports too.
-        let done = futures_util::future::try_join(rival.steps(rival_steps), self.steps(steps)).await;
+        let done = futures_util::future::try_join(rival.run_steps(rival_steps), self.run_steps(steps)).await;
         self.operator.secrets.append(&mut rival.operator.secrets);
         done.map(drop)
     }
 
     pub(super) async fn hold(&mut self, action: &HoldAction, bind: Option<&str>) -> Carried {
-        let delays = self.hands.delays().cloned();
+        let delays = self.cluster.delays().cloned();
         let delays = delays.ok_or_else(|| Violation::harness("only simulated nodes can hold a task"))?;
         match *action {
             HoldAction::Begin { point, ref who, count } => {
-                let nodes = self.choose(who, bind).await?;
+                let nodes = self.select_nodes(who, bind).await?;
                 delays.holds().add(point, nodes.into_iter().map(name_of).collect(), count);
             }
             // A server that does not come to the point in time is not wrong. The marks show whether the race happens.
@@ -57,9 +57,9 @@ impl Driver {
     pub(super) async fn send_call(&mut self, call: &ApiCall, bind: Option<&str>) -> Carried {
         let ApiCall { who, method, path, body, statuses } = call;
         let path = format!("/v1/{path}");
-        for node in self.choose(who, bind).await? {
+        for node in self.select_nodes(who, bind).await? {
             let token = match path.starts_with(&format!("{DR}/secondary/")) {
-                true => self.operation_token(self.scenario.sites.of(node)).await?,
+                true => self.operation_token(self.scenario.sites.site_of(node)).await?,
                 false => self.keys_of(node)[0].token.clone(),
             };
             let answer = self.call_within(CALL_DEADLINE, &token, node, method.clone(), &path, body.as_ref()).await;

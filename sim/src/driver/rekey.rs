@@ -8,11 +8,11 @@ use hyper::Method;
 use serde_json::{Value, json};
 
 use super::api::{PAUSE, SHARES, THRESHOLD};
-use super::{Carried, Driver};
-use crate::cluster::Change;
+use super::{Driver, StepResult};
+use crate::cluster::ClusterChange;
 use crate::draw::Draw;
 use crate::outcome::Violation;
-use crate::workload::http::Answer;
+use crate::workload::http::HttpResponse;
 
 /// Time after the start of the verification at which nodes are killed.
 const DYING: Range<Duration> = Duration::ZERO..Duration::from_millis(20);
@@ -23,7 +23,7 @@ pub(super) const UNSEAL_FORMS: [&str; 2] = ["/v1/sys/rekey", "/v1/sys/rotate/roo
 const RECOVERY_FORMS: [&str; 2] = ["/v1/sys/rekey-recovery-key", "/v1/sys/rotate/recovery"];
 
 /// Result of an attempt to create new shares with the present ones.
-pub(super) enum Made {
+pub(super) enum RekeyOutcome {
     /// New shares, which become valid once they are verified.
     New(Vec<String>),
     /// The present shares are invalid: the new ones have become valid.
@@ -34,61 +34,63 @@ pub(super) enum Made {
 
 impl Driver {
     /// Creates new shares, which are not valid yet.
-    pub(super) async fn make_shares(&mut self) -> Carried {
+    pub(super) async fn make_shares(&mut self) -> StepResult {
         for _ in 0..100 {
-            match self.made_from(&self.keys.shares).await? {
-                Made::New(shares) => {
-                    self.keys.void = shares;
+            match self.try_rekey(&self.keys.shares).await? {
+                RekeyOutcome::New(shares) => {
+                    self.keys.invalid_shares = shares;
                     return Ok(());
                 }
-                Made::Void => return Err(Violation::safety("one-set-of-shares", "the valid shares were refused")),
-                Made::Gone => tokio::time::sleep(PAUSE).await,
+                RekeyOutcome::Void => {
+                    return Err(Violation::safety("one-set-of-shares", "the valid shares were refused"));
+                }
+                RekeyOutcome::Gone => tokio::time::sleep(PAUSE).await,
             }
         }
         Err(Violation::liveness("serves-again", "no new shares could be created"))
     }
 
-    async fn made_from(&self, shares: &[String]) -> Result<Made, Violation> {
+    async fn try_rekey(&self, shares: &[String]) -> Result<RekeyOutcome, Violation> {
         let active = self.wait_active(Duration::from_secs(30)).await;
         let active = active.map_err(|what| Violation::liveness("serves-again", what))?;
-        Ok(self.made_at(active, self.rekey_form(active).await, shares).await)
+        Ok(self.try_rekey_at(active, self.rekey_form(active).await, shares).await)
     }
 
     /// Returns the path below which this run replaces the cluster's shares.
     async fn rekey_form(&self, active: usize) -> &'static str {
         let has_kms = match self.has_kms() {
             Some(has_kms) => has_kms,
-            None => self.status(active).await["recovery_seal"] == json!(true),
+            None => self.seal_status(active).await["recovery_seal"] == json!(true),
         };
         let forms = if has_kms { RECOVERY_FORMS } else { UNSEAL_FORMS };
         // The free operator leaves attempts of the first form behind, and only one attempt may be under way.
-        forms[if self.operator.is_free { 0 } else { Draw::new(self.hands.seed(), "rekey").index(forms.len()) }]
+        forms[if self.operator.is_free { 0 } else { Draw::new(self.cluster.seed(), "rekey").index(forms.len()) }]
     }
 
-    pub(super) async fn made_at(&self, active: usize, form: &str, shares: &[String]) -> Made {
+    pub(super) async fn try_rekey_at(&self, active: usize, form: &str, shares: &[String]) -> RekeyOutcome {
         let path = format!("{form}/init");
         let _ = self.call(active, Method::DELETE, &path, None).await;
         let wanted = json!({"secret_shares": SHARES, "secret_threshold": THRESHOLD, "require_verification": true});
         let begun = fields(self.call(active, Method::PUT, &path, Some(wanted)).await);
-        let last = fields(self.give(active, &format!("{form}/update"), shares, &begun["nonce"]).await);
+        let last = fields(self.submit_shares(active, &format!("{form}/update"), shares, &begun["nonce"]).await);
         match last["complete"] == json!(true) {
-            true => Made::New(texts(&last["keys"])),
-            false if last["errors"].to_string().contains("invalid key") => Made::Void,
-            false => Made::Gone,
+            true => RekeyOutcome::New(json_strings(&last["keys"])),
+            false if last["errors"].to_string().contains("invalid key") => RekeyOutcome::Void,
+            false => RekeyOutcome::Gone,
         }
     }
 
     /// Finds out which of these sets of shares is valid at the primary, and keeps that one.
-    pub(super) async fn keep_valid_shares(&mut self, sets: &[Vec<String>]) -> Carried {
+    pub(super) async fn keep_valid_shares(&mut self, sets: &[Vec<String>]) -> StepResult {
         for shares in sets.iter().rev() {
             for _ in 0..100 {
-                match self.made_from(shares).await? {
-                    Made::New(void) => {
-                        (self.keys.shares, self.keys.void) = (shares.clone(), void);
+                match self.try_rekey(shares).await? {
+                    RekeyOutcome::New(void) => {
+                        (self.keys.shares, self.keys.invalid_shares) = (shares.clone(), void);
                         return Ok(());
                     }
-                    Made::Void => break,
-                    Made::Gone => tokio::time::sleep(PAUSE).await,
+                    RekeyOutcome::Void => break,
+                    RekeyOutcome::Gone => tokio::time::sleep(PAUSE).await,
                 }
             }
         }
@@ -96,45 +98,51 @@ impl Driver {
     }
 
     /// Verifies the new shares, which makes them valid. The nodes `dying` are killed meanwhile.
-    pub(super) async fn replace_shares(&mut self, mut dying: Vec<usize>) -> Carried {
+    pub(super) async fn replace_shares(&mut self, mut dying: Vec<usize>) -> StepResult {
         for _ in 0..100 {
-            if self.verified(std::mem::take(&mut dying)).await {
+            if self.verify_new_shares(std::mem::take(&mut dying)).await {
                 return Ok(());
             }
             // It is unknown which shares are valid now: only valid shares can start another rekey.
-            match self.made_from(&self.keys.shares).await? {
-                Made::New(shares) => self.keys.void = shares,
-                Made::Void => {
-                    self.keys.swap();
+            match self.try_rekey(&self.keys.shares).await? {
+                RekeyOutcome::New(shares) => self.keys.invalid_shares = shares,
+                RekeyOutcome::Void => {
+                    self.keys.swap_shares();
                     return Ok(());
                 }
-                Made::Gone => tokio::time::sleep(PAUSE).await,
+                RekeyOutcome::Gone => tokio::time::sleep(PAUSE).await,
             }
         }
         Err(Violation::liveness("serves-again", "the new shares could not be verified"))
     }
 
-    async fn verified(&mut self, dying: Vec<usize>) -> bool {
-        let Some(active) = self.active().await else { return false };
+    async fn verify_new_shares(&mut self, dying: Vec<usize>) -> bool {
+        let Some(active) = self.active_node().await else { return false };
         let path = &format!("{}/verify", self.rekey_form(active).await);
         let nonce = fields(self.call(active, Method::GET, path, None).await)["nonce"].clone();
-        let (moment, hands) = (self.draw.duration(&DYING), self.hands.clone());
+        let (moment, hands) = (self.draw.duration(&DYING), self.cluster.clone());
         let kill = async {
             if !dying.is_empty() {
                 tokio::time::sleep(moment).await;
                 // The result does not matter: the answers of the verification show what happened.
-                let _ = hands.change(Change::Crash(dying)).await;
+                let _ = hands.apply_change(ClusterChange::Crash(dying)).await;
             }
         };
-        let (last, ()) = tokio::join!(self.give(active, path, &self.keys.void, &nonce), kill);
+        let (last, ()) = tokio::join!(self.submit_shares(active, path, &self.keys.invalid_shares, &nonce), kill);
         let done = fields(last)["complete"] == json!(true);
         if done {
-            self.keys.swap();
+            self.keys.swap_shares();
         }
         done
     }
 
-    pub(super) async fn give(&self, node: usize, path: &str, shares: &[String], nonce: &Value) -> Option<Answer> {
+    pub(super) async fn submit_shares(
+        &self,
+        node: usize,
+        path: &str,
+        shares: &[String],
+        nonce: &Value,
+    ) -> Option<HttpResponse> {
         let mut last = None;
         for share in shares.iter().take(THRESHOLD) {
             last = self.call(node, Method::PUT, path, Some(json!({"key": share, "nonce": nonce}))).await;
@@ -143,7 +151,7 @@ impl Driver {
     }
 
     /// Checks that a sealed node is unsealed by the valid shares, and not by the invalid ones.
-    pub(super) async fn expect_shares(&self, node: usize, within: Duration) -> Carried {
+    pub(super) async fn expect_shares(&self, node: usize, within: Duration) -> StepResult {
         let end = tokio::time::Instant::now() + within;
         let late = |what: &str| Violation::liveness("serves-again", format!("n{} {what} within {within:?}", node + 1));
         // A node that has not caught up keeps the shares that it gets, and drops them once it has.
@@ -157,14 +165,17 @@ impl Driver {
                 }
                 Some(status) if status["progress"] == json!(0) && given => break,
                 Some(status) if status["progress"] == json!(0) => {
-                    given = self.give(node, "/v1/sys/unseal", &self.keys.void, &Value::Null).await.is_some();
+                    given = self
+                        .submit_shares(node, "/v1/sys/unseal", &self.keys.invalid_shares, &Value::Null)
+                        .await
+                        .is_some();
                 }
                 _ if tokio::time::Instant::now() > self.prolonged(end) => return Err(late("did not check its shares")),
                 _ => tokio::time::sleep(PAUSE).await,
             }
         }
         self.unseal(node, within).await.map_err(|what| Violation::liveness("serves-again", what))?;
-        while !self.is_open(node).await {
+        while !self.is_unsealed(node).await {
             if tokio::time::Instant::now() > self.prolonged(end) {
                 return Err(late("was not unsealed by the valid shares"));
             }
@@ -173,19 +184,19 @@ impl Driver {
         Ok(())
     }
 
-    pub(super) async fn is_open(&self, node: usize) -> bool {
+    pub(super) async fn is_unsealed(&self, node: usize) -> bool {
         let status = self.call(node, Method::GET, "/v1/sys/seal-status", None).await;
         status.is_some_and(|answer| answer.body["sealed"] == json!(false))
     }
 }
 
 /// Returns the fields of an answer. Only the forms that need a token have them below `data`.
-pub(super) fn fields(answer: Option<Answer>) -> Value {
+pub(super) fn fields(answer: Option<HttpResponse>) -> Value {
     let body = answer.map_or(Value::Null, |answer| answer.body);
     body.get("data").filter(|data| data.is_object()).unwrap_or(&body).clone()
 }
 
 /// Returns the texts of a JSON list.
-pub(super) fn texts(list: &Value) -> Vec<String> {
+pub(super) fn json_strings(list: &Value) -> Vec<String> {
     list.as_array().into_iter().flatten().filter_map(|text| Some(text.as_str()?.to_string())).collect()
 }

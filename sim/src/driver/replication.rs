@@ -9,19 +9,19 @@ use hyper::Method;
 use serde_json::{Value, json};
 
 use super::api::PAUSE;
-use super::{Carried, Driver, Keys};
+use super::{Driver, InitKeys, StepResult};
 use crate::check::failovers::PROMOTION;
-use crate::cluster::Change;
+use crate::cluster::ClusterChange;
 use crate::outcome::Violation;
 use crate::scenario::SiteAction;
 use crate::sites::Site;
-use crate::workload::http::Answer;
+use crate::workload::http::HttpResponse;
 
 /// The operator's knowledge of the two sites.
 #[derive(Clone, Default)]
-pub(super) struct Operator {
+pub(super) struct ReplicationState {
     /// The keys of a secondary's own `operator init`, until all its nodes have the first copy.
-    pub own_keys: BTreeMap<Site, Keys>,
+    pub own_keys: BTreeMap<Site, InitKeys>,
     /// Whether `dr` was made a secondary.
     pub is_replicated: bool,
     /// Whether the free operator has acted. The checks of the runbook's steps cannot follow its history.
@@ -45,68 +45,68 @@ pub(super) const PATIENCE: Duration = Duration::from_secs(30);
 const DEADLINE: Duration = Duration::from_secs(15);
 
 impl Driver {
-    pub(super) async fn sites(&mut self, action: &SiteAction) -> Carried {
+    pub(super) async fn run_site_step(&mut self, action: &SiteAction) -> StepResult {
         match *action {
             _ if self.operator.is_free => Err(Violation::harness("no step for two sites may follow `operate-freely`")),
             SiteAction::OperateFreely { least, most } => {
-                self.operate_freely(least + self.draw.below(most - least + 1)).await
+                self.run_free_operator(least + self.draw.below(most - least + 1)).await
             }
-            SiteAction::Replicate => self.replicate().await,
+            SiteAction::Replicate => self.set_up_replication().await,
             SiteAction::Demote(site) => self.demote(site).await,
             SiteAction::Promote { site, force } => self.promote(site, force).await,
-            SiteAction::Follow(site) => self.follow(site).await,
+            SiteAction::Follow(site) => self.follow_primary(site).await,
             SiteAction::RevokeSecondary => self.revoke_secondary().await,
             SiteAction::CutSites => {
                 let [main, dr]: [Vec<usize>; 2] = Site::ALL.map(|site| self.scenario.sites.nodes(site).collect());
-                self.hands.change(Change::Cut { from: main.clone(), to: dr.clone() }).await?;
-                self.hands.change(Change::Cut { from: dr, to: main }).await
+                self.cluster.apply_change(ClusterChange::Cut { from: main.clone(), to: dr.clone() }).await?;
+                self.cluster.apply_change(ClusterChange::Cut { from: dr, to: main }).await
             }
-            SiteAction::ExpectInStep(within) => self.expect_in_step(within).await,
+            SiteAction::ExpectInStep(within) => self.expect_caught_up(within).await,
             SiteAction::ExpectSecondary { site, within } => self.expect_secondary(site, within).await,
             SiteAction::ExpectFenced { site, within } => self.expect_fenced(site, within).await,
             SiteAction::ExpectNoPromotion(site) => self.expect_no_promotion(site).await,
         }
     }
 
-    async fn replicate(&mut self) -> Carried {
+    async fn set_up_replication(&mut self) -> StepResult {
         if self.operator.is_replicated {
             return Err(Violation::harness("`replicate` works once; a secondary gets a new primary with `follow`"));
         }
         let root = self.keys.token.clone();
-        self.turn(Site::Main, "primary/enable", &root, json!({}), "primary").await?;
+        self.change_mode(Site::Main, "primary/enable", &root, json!({}), "primary").await?;
         let token = self.activation_token().await?;
         let own = self.operator.own_keys.get(&Site::Dr).cloned().unwrap_or_default().token;
-        self.turn(Site::Dr, "secondary/enable", &own, json!({ "token": token }), "secondary").await?;
+        self.change_mode(Site::Dr, "secondary/enable", &own, json!({ "token": token }), "secondary").await?;
         self.operator.is_replicated = true;
         Ok(())
     }
 
-    async fn demote(&mut self, site: Site) -> Carried {
-        self.turn(site, "primary/demote", &self.keys.token, json!({}), "secondary").await?;
-        self.operator.is_demoted |= site == self.hands.primary();
+    async fn demote(&mut self, site: Site) -> StepResult {
+        self.change_mode(site, "primary/demote", &self.keys.token, json!({}), "secondary").await?;
+        self.operator.is_demoted |= site == self.cluster.primary();
         Ok(())
     }
 
     /// Promotes a site and sends the clients there.
-    async fn promote(&mut self, site: Site, force: bool) -> Carried {
+    async fn promote(&mut self, site: Site, force: bool) -> StepResult {
         let is_planned = self.operator.is_demoted;
-        if !is_planned && self.lending.is_some() {
+        if !is_planned && self.lease_workload.is_some() {
             let what = "an unplanned promotion loses leases, whose accounts then stay: leave out [leases]";
             return Err(Violation::harness(what));
         }
         let token = self.operation_token(site).await?;
         let lag = self.site_status(site).await?["lag_seconds"].as_f64();
         let lag = lag.map_or("-".to_string(), |seconds| format!("{:.0}", seconds * 1e3));
-        self.hands.note(format_args!("{PROMOTION} site={site} planned={is_planned} lag_ms={lag}"));
+        self.cluster.trace_event(format_args!("{PROMOTION} site={site} planned={is_planned} lag_ms={lag}"));
         let body = json!({ "dr_operation_token": token, "force": force });
-        self.turn(site, "secondary/promote", "", body, "primary").await?;
-        self.hands.send_clients_to(site);
+        self.change_mode(site, "secondary/promote", "", body, "primary").await?;
+        self.cluster.send_clients_to(site);
         (self.operator.is_demoted, self.operator.secondary) = (false, None);
         Ok(())
     }
 
     /// Checks that a secondary is not promoted without `force` while its primary serves.
-    async fn expect_no_promotion(&mut self, site: Site) -> Carried {
+    async fn expect_no_promotion(&mut self, site: Site) -> StepResult {
         let body = json!({ "dr_operation_token": self.operation_token(site).await? });
         let answer = self.post(site, "secondary/promote", "", &body).await?;
         let is_refused = answer.as_ref().is_some_and(|it| it.status == 400 && it.body.to_string().contains("force"));
@@ -117,8 +117,8 @@ impl Driver {
     }
 
     /// Makes a secondary follow the present primary.
-    async fn follow(&mut self, site: Site) -> Carried {
-        if site == self.hands.primary() {
+    async fn follow_primary(&mut self, site: Site) -> StepResult {
+        if site == self.cluster.primary() {
             return Err(Violation::harness(format!(
                 "{site} has the clients, so it cannot follow: promote the other site"
             )));
@@ -128,22 +128,28 @@ impl Driver {
             // A call whose answer was lost has ended its operation token.
             let body = json!({ "dr_operation_token": self.operation_token(site).await?, "token": token });
             let answer = self.post(site, "secondary/update-primary", "", &body).await?;
-            if is_done(answer.as_ref()) {
+            if is_success(answer.as_ref()) {
                 return Ok(());
             }
-            pause(end, || format!("secondary/update-primary failed at {site}: {answer:?}")).await?;
+            wait_or_time_out(end, || format!("secondary/update-primary failed at {site}: {answer:?}")).await?;
         }
     }
 
-    async fn revoke_secondary(&mut self) -> Carried {
+    async fn revoke_secondary(&mut self) -> StepResult {
         let id = self.operator.secondary.take().ok_or_else(|| Violation::harness("the primary has no secondary"))?;
-        self.insist(self.hands.primary(), "primary/revoke-secondary", &self.keys.token, &json!({ "id": id })).await?;
+        self.post_until_success(
+            self.cluster.primary(),
+            "primary/revoke-secondary",
+            &self.keys.token,
+            &json!({ "id": id }),
+        )
+        .await?;
         self.expect_cut_off().await
     }
 
     /// Asks the primary for a token with which the other site can follow it.
     async fn activation_token(&mut self) -> Result<String, Violation> {
-        let (primary, end) = (self.hands.primary(), tokio::time::Instant::now() + PATIENCE);
+        let (primary, end) = (self.cluster.primary(), tokio::time::Instant::now() + PATIENCE);
         loop {
             // A token whose answer was lost has used up its name.
             self.operator.tokens += 1;
@@ -154,7 +160,7 @@ impl Driver {
                 self.operator.secondary = Some(id);
                 return Ok(token.to_string());
             }
-            pause(end, || format!("{primary} made no activation token: {answer:?}")).await?;
+            wait_or_time_out(end, || format!("{primary} made no activation token: {answer:?}")).await?;
         }
     }
 
@@ -167,44 +173,44 @@ impl Driver {
             let _ = self.call_as("", node, Method::DELETE, &attempt, None).await;
             let begun = self.call_as("", node, Method::POST, &attempt, Some(json!({}))).await;
             let begun = begun.map_or(Value::Null, |answer| answer.body);
-            let last = self.give(node, &update, &self.keys.shares, &begun["nonce"]).await;
+            let last = self.submit_shares(node, &update, &self.keys.shares, &begun["nonce"]).await;
             let encoded = last.as_ref().and_then(|answer| answer.body["encoded_token"].as_str());
-            if let Some(token) = encoded.zip(begun["otp"].as_str()).and_then(|(token, otp)| decoded(token, otp)) {
+            if let Some(token) = encoded.zip(begun["otp"].as_str()).and_then(|(token, otp)| decode_token(token, otp)) {
                 self.operator.secrets.push(token.clone());
                 return Ok(token);
             }
-            pause(end, || format!("{site} made no DR operation token: {begun}, {last:?}")).await?;
+            wait_or_time_out(end, || format!("{site} made no DR operation token: {begun}, {last:?}")).await?;
         }
     }
 
     /// Repeats a call until it succeeds, or until the site has this mode, because an answer may be lost.
-    async fn turn(&self, site: Site, path: &str, token: &str, body: Value, mode: &str) -> Carried {
+    async fn change_mode(&self, site: Site, path: &str, token: &str, body: Value, mode: &str) -> StepResult {
         let end = tokio::time::Instant::now() + PATIENCE;
         loop {
             let answer = self.post(site, path, token, &body).await?;
-            if is_done(answer.as_ref()) || self.site_status(site).await?["mode"] == mode {
+            if is_success(answer.as_ref()) || self.site_status(site).await?["mode"] == mode {
                 return Ok(());
             }
-            pause(end, || format!("{path} failed at {site}: {answer:?}")).await?;
+            wait_or_time_out(end, || format!("{path} failed at {site}: {answer:?}")).await?;
         }
     }
 
     /// Repeats a call until it succeeds.
-    async fn insist(&self, site: Site, path: &str, token: &str, body: &Value) -> Carried {
+    async fn post_until_success(&self, site: Site, path: &str, token: &str, body: &Value) -> StepResult {
         let end = tokio::time::Instant::now() + PATIENCE;
         loop {
             let answer = self.post(site, path, token, body).await?;
             // The answer to an earlier revocation may have been lost.
             let is_gone = answer.as_ref().is_some_and(|it| it.body.to_string().contains("no secondary has this id"));
-            if is_done(answer.as_ref()) || is_gone {
+            if is_success(answer.as_ref()) || is_gone {
                 return Ok(());
             }
-            pause(end, || format!("{path} failed at {site}: {answer:?}")).await?;
+            wait_or_time_out(end, || format!("{path} failed at {site}: {answer:?}")).await?;
         }
     }
 
     /// Calls a path below `sys/replication/dr` on the leader of a site.
-    async fn post(&self, site: Site, path: &str, token: &str, body: &Value) -> Result<Option<Answer>, Violation> {
+    async fn post(&self, site: Site, path: &str, token: &str, body: &Value) -> Result<Option<HttpResponse>, Violation> {
         let node = self.leader_at(site).await?;
         Ok(self.call_within(DEADLINE, token, node, Method::POST, &format!("{DR}/{path}"), Some(body)).await)
     }
@@ -216,7 +222,7 @@ impl Driver {
             if let Some(status) = self.node_status(self.leader_at(site).await?).await {
                 return Ok(status);
             }
-            pause(end, || format!("{site} does not report the status of replication")).await?;
+            wait_or_time_out(end, || format!("{site} does not report the status of replication")).await?;
         }
     }
 
@@ -226,12 +232,12 @@ impl Driver {
     }
 }
 
-fn is_done(answer: Option<&Answer>) -> bool {
+fn is_success(answer: Option<&HttpResponse>) -> bool {
     answer.is_some_and(|answer| answer.status < 300)
 }
 
 /// Waits before the next attempt, or fails with the text of `what` if `end` has passed.
-pub(super) async fn pause(end: tokio::time::Instant, what: impl FnOnce() -> String) -> Carried {
+pub(super) async fn wait_or_time_out(end: tokio::time::Instant, what: impl FnOnce() -> String) -> StepResult {
     if tokio::time::Instant::now() > end {
         return Err(Violation::liveness("replicates", what()));
     }
@@ -240,7 +246,7 @@ pub(super) async fn pause(end: tokio::time::Instant, what: impl FnOnce() -> Stri
 }
 
 /// Decodes a token that is XORed with a one-time password. An attempt that is not complete has an empty one.
-pub(super) fn decoded(encoded: &str, otp: &str) -> Option<String> {
+pub(super) fn decode_token(encoded: &str, otp: &str) -> Option<String> {
     let bytes = STANDARD_NO_PAD.decode(encoded.trim_end_matches('=')).ok().filter(|bytes| !bytes.is_empty())?;
     String::from_utf8(bytes.iter().zip(otp.bytes()).map(|(byte, pad)| byte ^ pad).collect()).ok()
 }

@@ -9,7 +9,7 @@ use serde_json::json;
 use super::api::{PAUSE, THRESHOLD};
 use super::rekey::fields;
 use super::replication::decoded;
-use super::{Carried, Driver};
+use super::{StepResult, Driver};
 use crate::outcome::Violation;
 
 /// The paths that start an attempt, each with the path for its shares.
@@ -61,7 +61,7 @@ impl Driver {
 
     /// A node that cannot answer is no error: the scenario may have a fault.
     async fn expect_root(&self, token: &str) -> Carried {
-        for node in self.live_at(self.hands.primary()) {
+        for node in self.live_nodes_at(self.cluster.primary()) {
             let answer = self.call_as(token, node, Method::GET, "/v1/auth/token/lookup-self", None).await;
             if let Some(answer) = answer.filter(|it| it.status < 500 && it.body["data"]["policies"] != json!(["root"]))
             {

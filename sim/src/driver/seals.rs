@@ -7,11 +7,11 @@ use hyper::Method;
 use serde_json::{Value, json};
 
 use super::api::PAUSE;
-use super::{Carried, Driver};
-use crate::cluster::Change;
+use super::{Driver, StepResult};
+use crate::cluster::ClusterChange;
 use crate::outcome::Violation;
 use crate::scenario::{Action, Step};
-use crate::world::kms::Stanza;
+use crate::world::kms::SealConfig;
 
 /// Time after the start of a seal migration at which nodes are killed.
 const DYING: Range<Duration> = Duration::ZERO..Duration::from_millis(1500);
@@ -20,35 +20,35 @@ const DYING: Range<Duration> = Duration::ZERO..Duration::from_millis(1500);
 const PATIENCE: Duration = Duration::from_secs(60);
 
 impl Driver {
-    pub(super) async fn seals(&mut self, action: &Action, bind: Option<&str>) -> Carried {
+    pub(super) async fn run_seal_step(&mut self, action: &Action, bind: Option<&str>) -> StepResult {
         match action {
             Action::Kms { number, mood } => {
-                self.hands.change(Change::Kms { number: *number, mood: *mood }).await?;
+                self.cluster.apply_change(ClusterChange::Kms { number: *number, mood: *mood }).await?;
             }
             Action::Configure { who, seal } => {
-                for node in self.choose(who, bind).await? {
-                    self.hands.change(Change::Configure(node, *seal)).await?;
+                for node in self.select_nodes(who, bind).await? {
+                    self.cluster.apply_change(ClusterChange::Configure(node, *seal)).await?;
                 }
             }
             Action::Reload(who) => {
-                for node in self.choose(who, bind).await? {
-                    self.hands.change(Change::Reload(node)).await?;
+                for node in self.select_nodes(who, bind).await? {
+                    self.cluster.apply_change(ClusterChange::Reload(node)).await?;
                 }
             }
             Action::Lift(who) => {
-                for node in self.choose(who, bind).await? {
-                    self.lift(node).await?;
+                for node in self.select_nodes(who, bind).await? {
+                    self.lift_manual_seal(node).await?;
                 }
             }
             Action::Migrate(who) => {
                 let dying = match who {
-                    Some(who) => self.choose(who, bind).await?,
+                    Some(who) => self.select_nodes(who, bind).await?,
                     None => Vec::new(),
                 };
-                self.migrate(dying).await?;
+                self.migrate_seal(dying).await?;
             }
             Action::ExpectSeal { who, seal, within } => {
-                for node in self.choose(who, bind).await? {
+                for node in self.select_nodes(who, bind).await? {
                     self.expect_seal(node, *seal, *within).await?;
                 }
             }
@@ -59,20 +59,20 @@ impl Driver {
 
     /// Returns whether a KMS unseals the clients' cluster, or `None` if that may change during the run.
     pub(super) fn has_kms(&self) -> Option<bool> {
-        let [main, dr] = [self.scenario.kms, self.scenario.dr_kms].map(|kms| kms.is_some_and(Stanza::is_auto));
-        let sites_differ = self.scenario.sites.are_two() && main != dr;
+        let [main, dr] = [self.scenario.kms, self.scenario.dr_kms].map(|kms| kms.is_some_and(SealConfig::is_auto));
+        let sites_differ = self.scenario.sites.is_multi_site() && main != dr;
         (!sites_differ && !configures_seals(&self.scenario.steps)).then_some(main)
     }
 
     /// Enters recovery keys until they have ended a deliberate seal. After that, the KMS unseals the node.
-    pub(super) async fn lift(&self, node: usize) -> Carried {
+    pub(super) async fn lift_manual_seal(&self, node: usize) -> StepResult {
         let end = tokio::time::Instant::now() + PATIENCE;
         let mut last = None;
         while tokio::time::Instant::now() < end {
-            if self.status(node).await["sealed"] == json!(false) {
+            if self.seal_status(node).await["sealed"] == json!(false) {
                 return Ok(());
             }
-            last = self.give_keys(node, false).await;
+            last = self.enter_shares(node, false).await;
             tokio::time::sleep(PAUSE).await;
         }
         let what = format!("n{} was not unsealed by its recovery keys; its last answer was {last:?}", node + 1);
@@ -80,24 +80,24 @@ impl Driver {
     }
 
     /// Enters shares on the active node until the seal migration is complete. The nodes `dying` are killed meanwhile.
-    pub(super) async fn migrate(&mut self, mut dying: Vec<usize>) -> Carried {
+    pub(super) async fn migrate_seal(&mut self, mut dying: Vec<usize>) -> StepResult {
         let failed = |what: String| Violation::liveness("serves-again", what);
         let end = tokio::time::Instant::now() + PATIENCE;
         while tokio::time::Instant::now() < end {
             let active = self.wait_active(Duration::from_secs(30)).await.map_err(failed)?;
-            if self.status(active).await["migration"] == json!(false) && dying.is_empty() {
+            if self.seal_status(active).await["migration"] == json!(false) && dying.is_empty() {
                 return Ok(());
             }
-            let (moment, hands) = (self.draw.duration(&DYING), self.hands.clone());
+            let (moment, hands) = (self.draw.duration(&DYING), self.cluster.clone());
             let doomed = std::mem::take(&mut dying);
             let kill = async {
                 if doomed.is_empty() {
                     return Ok(());
                 }
                 tokio::time::sleep(moment).await;
-                hands.change(Change::Crash(doomed)).await
+                hands.apply_change(ClusterChange::Crash(doomed)).await
             };
-            let (_, killed) = tokio::join!(self.give_keys(active, true), kill);
+            let (_, killed) = tokio::join!(self.enter_shares(active, true), kill);
             killed?;
             tokio::time::sleep(PAUSE).await;
         }
@@ -105,11 +105,11 @@ impl Driver {
     }
 
     /// Waits until the node is unsealed by the seals in its configuration.
-    pub(super) async fn expect_seal(&self, node: usize, seal: Stanza, within: Duration) -> Carried {
+    pub(super) async fn expect_seal(&self, node: usize, seal: SealConfig, within: Duration) -> StepResult {
         let end = tokio::time::Instant::now() + within;
         loop {
-            let status = self.status(node).await;
-            let is_so = status["type"] == json!(seal.kind())
+            let status = self.seal_status(node).await;
+            let is_so = status["type"] == json!(seal.seal_type())
                 && status["migration"] == json!(false)
                 && status["sealed"] == json!(false);
             let backends = self.call(node, Method::GET, "/v1/sys/seal-backend-status", None).await;
@@ -122,11 +122,11 @@ impl Driver {
                     format!("n{} did not use the seal {seal:?} within {within:?}: {status} {backends}", node + 1);
                 return Err(Violation::liveness("seal-changes", what));
             }
-            self.pause(end).await;
+            self.wait_before_poll(end).await;
         }
     }
 
-    pub(super) async fn status(&self, node: usize) -> Value {
+    pub(super) async fn seal_status(&self, node: usize) -> Value {
         let answer = self.call(node, Method::GET, "/v1/sys/seal-status", None).await;
         answer.map_or(Value::Null, |answer| answer.body)
     }

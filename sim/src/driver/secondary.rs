@@ -5,11 +5,11 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::replication::pause;
-use super::{Carried, Driver};
+use super::replication::wait_or_time_out;
+use super::{Driver, StepResult};
+use crate::check::failovers::{HistoryPosition, REPLICATION, parse_position};
 use crate::check::raft::RaftEvent;
-use crate::check::failovers::{Position, REPLICATION, position};
-use crate::cluster::name_of;
+use crate::cluster::node_name;
 use crate::outcome::Violation;
 use crate::sites::Site;
 use crate::workload::http::SECONDARY;
@@ -22,16 +22,16 @@ const WRITE_WITHIN: Duration = Duration::from_secs(20);
 
 impl Driver {
     /// Waits until each running node of the secondary has everything that the primary has applied now.
-    pub(super) async fn expect_in_step(&mut self, within: Duration) -> Carried {
+    pub(super) async fn expect_caught_up(&mut self, within: Duration) -> StepResult {
         let end = tokio::time::Instant::now() + within;
-        let (site, head) = (self.hands.primary().other(), self.head().await?);
-        let nodes = self.live_at(site);
+        let (site, head) = (self.cluster.primary().other(), self.primary_position().await?);
+        let nodes = self.live_nodes_at(site);
         if nodes.is_empty() {
             return Err(Violation::harness(format!("no node of {site} runs")));
         }
         for node in &nodes {
-            while let Some(what) = self.out_of_step(*node, head).await {
-                pause(self.prolonged(end), || {
+            while let Some(what) = self.describe_lag(*node, head).await {
+                wait_or_time_out(self.prolonged(end), || {
                     format!("n{} was not in step with {head:?} within {within:?}: {what}", node + 1)
                 })
                 .await?;
@@ -44,21 +44,21 @@ impl Driver {
     }
 
     /// Returns the position of the primary.
-    async fn head(&self) -> Result<Position, Violation> {
-        let status = self.site_status(self.hands.primary()).await?;
+    async fn primary_position(&self) -> Result<HistoryPosition, Violation> {
+        let status = self.site_status(self.cluster.primary()).await?;
         let head = status["reign"].as_u64().zip(status["last_wal"].as_u64());
         head.ok_or_else(|| Violation::liveness("replicates", format!("the primary reports no position: {status}")))
     }
 
     /// Returns what shows that a node is behind `head`. A sealed node is judged by its events alone.
-    async fn out_of_step(&self, node: usize, head: Position) -> Option<String> {
+    async fn describe_lag(&self, node: usize, head: HistoryPosition) -> Option<String> {
         // A node that gets a snapshot from its leader emits no event for the steps in it.
-        let copied = self.copied_at(self.scenario.sites.of(node));
+        let copied = self.site_position(self.scenario.sites.site_of(node));
         if copied < Some(head) {
             return Some(format!("its site is at {copied:?}, and it reports {:?}", self.node_status(node).await));
         }
-        match self.health(node).await {
-            Some(503) if self.copied(node) >= Some(head) => return None,
+        match self.health_status(node).await {
+            Some(503) if self.node_position(node) >= Some(head) => return None,
             Some(SECONDARY) => {}
             other => return Some(format!("sys/health answers {other:?}")),
         }
@@ -70,30 +70,30 @@ impl Driver {
         (!is_so).then(|| format!("it reports {status}"))
     }
 
-    fn copied_at(&self, site: Site) -> Option<Position> {
-        self.scenario.sites.nodes(site).filter_map(|node| self.copied(node)).max()
+    fn site_position(&self, site: Site) -> Option<HistoryPosition> {
+        self.scenario.sites.nodes(site).filter_map(|node| self.node_position(node)).max()
     }
 
     /// Returns the position of the last step that a node of a secondary has applied.
-    fn copied(&self, node: usize) -> Option<Position> {
-        let name = name_of(node);
-        self.hands.trace().look(|events| {
+    fn node_position(&self, node: usize) -> Option<HistoryPosition> {
+        let name = node_name(node);
+        self.cluster.trace().with_events(|events| {
             let own = events.iter().rev().filter(|event| event.kind == REPLICATION && event.node == name);
-            position(&own.map(RaftEvent::of).find(|event| event.name == "follow")?)
+            parse_position(&own.map(RaftEvent::from_event).find(|event| event.name == "follow")?)
         })
     }
 
-    async fn health(&self, node: usize) -> Option<u16> {
+    async fn health_status(&self, node: usize) -> Option<u16> {
         self.call_as("", node, Method::GET, "/v1/sys/health", None).await.map(|answer| answer.status)
     }
 
     /// Waits until no running node of a site offers itself to load balancers, and all say that they are a secondary.
-    pub(super) async fn expect_secondary(&self, site: Site, within: Duration) -> Carried {
+    pub(super) async fn expect_secondary(&self, site: Site, within: Duration) -> StepResult {
         let end = tokio::time::Instant::now() + within;
-        for node in self.live_at(site) {
-            while let Some(health) = Some(self.health(node).await).filter(|health| *health != Some(SECONDARY)) {
+        for node in self.live_nodes_at(site) {
+            while let Some(health) = Some(self.health_status(node).await).filter(|health| *health != Some(SECONDARY)) {
                 let what = || format!("n{} was no secondary within {within:?}: sys/health says {health:?}", node + 1);
-                pause(self.prolonged(end), what).await?;
+                wait_or_time_out(self.prolonged(end), what).await?;
             }
         }
         Ok(())
@@ -101,22 +101,22 @@ impl Driver {
 
     /// Reads through each running node of a former primary until it refuses as a secondary. No read may succeed,
     /// unless a task has stalled.
-    pub(super) async fn expect_fenced(&self, site: Site, within: Duration) -> Carried {
-        let began = self.hands.trace().now();
+    pub(super) async fn expect_fenced(&self, site: Site, within: Duration) -> StepResult {
+        let began = self.cluster.trace().now();
         let end = tokio::time::Instant::now() + within;
-        for node in self.live_at(site) {
+        for node in self.live_nodes_at(site) {
             loop {
                 let answer = self.call(node, Method::GET, "/v1/secret/data/k0", None).await;
                 // A primary serves if its secondaries do not answer within a second, and a stall takes longer.
-                let has_stalled = self.hands.delays().is_some_and(|delays| delays.has_stalled_since(began));
+                let has_stalled = self.cluster.delays().is_some_and(|delays| delays.has_stalled_since(began));
                 match &answer {
-                    Some(answer) if answer.is_of_secondary() => break,
+                    Some(answer) if answer.is_secondary_refusal() => break,
                     Some(answer) if matches!(answer.status, 200 | 404) && !has_stalled => {
                         let what = format!("n{} served a read although the other site was promoted", node + 1);
                         return Err(Violation::safety("one-primary", what));
                     }
                     _ => {
-                        pause(self.prolonged(end), || {
+                        wait_or_time_out(self.prolonged(end), || {
                             format!("n{} was no secondary within {within:?}: {answer:?}", node + 1)
                         })
                         .await?
@@ -128,11 +128,11 @@ impl Driver {
     }
 
     /// Checks that the other site gets no entry that the primary applies from now on.
-    pub(super) async fn expect_cut_off(&self) -> Carried {
-        let (primary, head) = (self.hands.primary(), self.head().await?);
-        self.progress(self.leader_at(primary).await?, WRITE_WITHIN).await?;
+    pub(super) async fn expect_cut_off(&self) -> StepResult {
+        let (primary, head) = (self.cluster.primary(), self.primary_position().await?);
+        self.expect_progress(self.leader_at(primary).await?, WRITE_WITHIN).await?;
         tokio::time::sleep(WATCHED).await;
-        let copied = self.copied_at(primary.other());
+        let copied = self.site_position(primary.other());
         if copied > Some(head) {
             let what = format!("the secondary was revoked before {head:?}, but it copied up to {copied:?}");
             return Err(Violation::safety("revoked-gets-nothing", what));

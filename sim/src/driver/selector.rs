@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use super::Driver;
-use super::replication::pause;
+use super::replication::wait_or_time_out;
 use crate::check::raft::RaftEvent;
-use crate::cluster::name_of;
+use crate::cluster::node_name;
 use crate::outcome::Violation;
-use crate::scenario::Who;
+use crate::scenario::NodeSelector;
 use crate::sites::Site;
 
 /// Longest time until a site has a leader.
@@ -15,10 +15,10 @@ const LEADER_WITHIN: Duration = Duration::from_secs(30);
 
 impl Driver {
     /// Returns the nodes that `who` names now. Fails if there is no leader in time, or no node to choose from.
-    pub(super) async fn resolve(&self, who: &Who) -> Result<Vec<usize>, Violation> {
+    pub(super) async fn resolve_selector(&self, who: &NodeSelector) -> Result<Vec<usize>, Violation> {
         let (who, site) = match who {
-            Who::At(who, site) => (who.as_ref(), *site),
-            who => (who, self.hands.primary()),
+            NodeSelector::At(who, site) => (who.as_ref(), *site),
+            who => (who, self.cluster.primary()),
         };
         let all: Vec<usize> = self.scenario.sites.nodes(site).collect();
         let but = |names: &[String]| {
@@ -26,68 +26,68 @@ impl Driver {
             all.iter().copied().filter(|node| !out(node)).collect::<Vec<_>>()
         };
         Ok(match who {
-            Who::All => all,
-            Who::Node(node) => vec![*node],
-            Who::Bound(name) => self.bound[name].clone(),
-            Who::Others(names) => but(names),
-            Who::Other(names) => vec![self.one_of(&but(names))?],
-            Who::Any => vec![self.one_of(&self.live_at(site))?],
-            Who::Quorum => {
-                let (mut live, mut chosen) = (self.live_at(site), Vec::new());
+            NodeSelector::All => all,
+            NodeSelector::Node(node) => vec![*node],
+            NodeSelector::Bound(name) => self.bound[name].clone(),
+            NodeSelector::Others(names) => but(names),
+            NodeSelector::Other(names) => vec![self.draw_one_of(&but(names))?],
+            NodeSelector::Any => vec![self.draw_one_of(&self.live_nodes_at(site))?],
+            NodeSelector::Quorum => {
+                let (mut live, mut chosen) = (self.live_nodes_at(site), Vec::new());
                 while live.len() * 2 > all.len() {
-                    let node = self.one_of(&live)?;
+                    let node = self.draw_one_of(&live)?;
                     live.retain(|other| *other != node);
                     chosen.push(node);
                 }
                 chosen
             }
-            Who::Leader => vec![self.leader_at(site).await?],
-            Who::Follower => {
+            NodeSelector::Leader => vec![self.leader_at(site).await?],
+            NodeSelector::Follower => {
                 let leader = self.leader_at(site).await?;
-                let rest: Vec<usize> = self.live_at(site).into_iter().filter(|node| *node != leader).collect();
-                vec![self.one_of(&rest)?]
+                let rest: Vec<usize> = self.live_nodes_at(site).into_iter().filter(|node| *node != leader).collect();
+                vec![self.draw_one_of(&rest)?]
             }
-            Who::At(..) => unreachable!("the parser allows one site"),
+            NodeSelector::At(..) => unreachable!("the parser allows one site"),
         })
     }
 
     /// Returns the nodes of a site whose process runs and is not suspended.
-    pub(super) fn live_at(&self, site: Site) -> Vec<usize> {
-        self.hands.live().into_iter().filter(|node| self.scenario.sites.of(*node) == site).collect()
+    pub(super) fn live_nodes_at(&self, site: Site) -> Vec<usize> {
+        self.cluster.live_nodes().into_iter().filter(|node| self.scenario.sites.site_of(*node) == site).collect()
     }
 
     /// Waits for the active node of a site. With two sites this is the Raft leader, because `sys/health` does not show
     /// the active node of a secondary. At the site of the clients it must be unsealed.
     pub(super) async fn leader_at(&self, site: Site) -> Result<usize, Violation> {
-        if !self.scenario.sites.are_two() {
+        if !self.scenario.sites.is_multi_site() {
             let found = self.wait_active(LEADER_WITHIN).await;
             return found.map_err(|what| Violation::liveness("serves-again", what));
         }
         let end = tokio::time::Instant::now() + LEADER_WITHIN;
         loop {
             if let Some(node) = self.raft_leader(site)
-                && (site != self.hands.primary() || self.is_open(node).await)
+                && (site != self.cluster.primary() || self.is_unsealed(node).await)
             {
                 return Ok(node);
             }
-            pause(end, || format!("{site} had no leader within {LEADER_WITHIN:?}")).await?;
+            wait_or_time_out(end, || format!("{site} had no leader within {LEADER_WITHIN:?}")).await?;
         }
     }
 
     /// Returns the running node of a site that leads in the highest term, according to its events.
     pub(super) fn raft_leader(&self, site: Site) -> Option<usize> {
         let term = |node: usize| {
-            let name = name_of(node);
-            self.hands.trace().look(|events| {
-                let own = events.iter().rev().filter(|event| event.node == name).map(RaftEvent::of);
+            let name = node_name(node);
+            self.cluster.trace().with_events(|events| {
+                let own = events.iter().rev().filter(|event| event.node == name).map(RaftEvent::from_event);
                 let role = own.take_while(|event| event.name != "start").find(|event| event.name == "role")?;
-                role.number("term").filter(|_| role.text("role") == "leader")
+                role.number_field("term").filter(|_| role.text_field("role") == "leader")
             })
         };
-        self.live_at(site).into_iter().filter_map(|node| Some((term(node)?, node))).max().map(|(_, node)| node)
+        self.live_nodes_at(site).into_iter().filter_map(|node| Some((term(node)?, node))).max().map(|(_, node)| node)
     }
 
-    fn one_of(&self, nodes: &[usize]) -> Result<usize, Violation> {
+    fn draw_one_of(&self, nodes: &[usize]) -> Result<usize, Violation> {
         if nodes.is_empty() {
             return Err(Violation::harness("the step has no node to choose from"));
         }

@@ -6,11 +6,11 @@ use bytes::Bytes;
 use hyper::Method;
 use serde_json::json;
 
-use super::{Carried, Driver, api::PAUSE};
+use super::{Driver, StepResult, api::PAUSE};
 use crate::check::{NEW_CLUSTER, leftovers};
-use crate::cluster::Change;
+use crate::cluster::ClusterChange;
 use crate::outcome::Violation;
-use crate::scenario::Who;
+use crate::scenario::NodeSelector;
 
 /// Longest duration of a restore during which nodes die and start again.
 const WITHIN: Duration = Duration::from_secs(60);
@@ -28,28 +28,28 @@ const SCHEDULE: &str = "/v1/sys/storage/raft/snapshot-auto/config/often";
 const STATUS: &str = "/v1/sys/storage/raft/snapshot-auto/status/often";
 
 impl Driver {
-    pub(super) async fn save_snapshot(&mut self, node: usize, name: Option<&str>) -> Carried {
+    pub(super) async fn save_snapshot(&mut self, node: usize, name: Option<&str>) -> StepResult {
         let name = name.ok_or_else(|| Violation::harness("the step `save-snapshot` needs the key `as`"))?;
         let end = tokio::time::Instant::now() + WITHIN;
-        let saved = self.snapshot(node, end).await?;
+        let saved = self.download_snapshot(node, end).await?;
         self.snapshots.insert(name.to_string(), saved);
         let later = json!({ "data": { "v": 1 } });
         while self.call(node, Method::POST, LATER, Some(later.clone())).await.is_none_or(|said| said.status != 200) {
             if tokio::time::Instant::now() > self.prolonged(end) {
-                return Err(failed("a write after a snapshot failed".into()));
+                return Err(liveness_violation("a write after a snapshot failed".into()));
             }
             tokio::time::sleep(PAUSE).await;
         }
         Ok(())
     }
 
-    async fn snapshot(&self, node: usize, end: tokio::time::Instant) -> Result<Bytes, Violation> {
+    async fn download_snapshot(&self, node: usize, end: tokio::time::Instant) -> Result<Bytes, Violation> {
         loop {
-            match self.raw(node, Method::GET, Bytes::new()).await {
+            match self.call_snapshot_api(node, Method::GET, Bytes::new()).await {
                 Some((200, bytes)) => return Ok(bytes),
                 said if tokio::time::Instant::now() > self.prolonged(end) => {
                     let status = said.map(|said| said.0);
-                    return Err(failed(format!("n{} did not save a snapshot: {status:?}", node + 1)));
+                    return Err(liveness_violation(format!("n{} did not save a snapshot: {status:?}", node + 1)));
                 }
                 _ => tokio::time::sleep(PAUSE).await,
             }
@@ -57,11 +57,12 @@ impl Driver {
     }
 
     /// Waits until the background jobs have deleted all records of deleted mounts, tokens and leases.
-    pub(super) async fn expect_no_leftovers(&self) -> Carried {
+    pub(super) async fn expect_no_leftovers(&self) -> StepResult {
         let end = tokio::time::Instant::now() + WITHIN;
         loop {
-            let snapshot = self.snapshot(self.members()[0], end).await?;
-            let found = leftovers::find(&snapshot).map_err(|error| failed(format!("a saved snapshot: {error}")))?;
+            let snapshot = self.download_snapshot(self.members()[0], end).await?;
+            let found = leftovers::find_orphan_records(&snapshot)
+                .map_err(|error| liveness_violation(format!("a saved snapshot: {error}")))?;
             let Some(first) = found.first() else { return Ok(()) };
             if tokio::time::Instant::now() > self.prolonged(end) {
                 let what = format!("{} records of deleted things are left after {WITHIN:?}: {first}", found.len());
@@ -71,25 +72,26 @@ impl Driver {
         }
     }
 
-    pub(super) async fn restore_snapshot(&mut self, name: &str, dying: Vec<usize>) -> Carried {
+    pub(super) async fn restore_snapshot(&mut self, name: &str, dying: Vec<usize>) -> StepResult {
         let snapshot = self.snapshots.get(name).cloned();
         let snapshot =
             snapshot.ok_or_else(|| Violation::harness(format!("there is no snapshot with the name {name:?}")))?;
-        let first = self.scenario.sites.nodes(self.hands.primary()).start;
+        let first = self.scenario.sites.nodes(self.cluster.primary()).start;
         let through = self.members().into_iter().find(|node| !dying.contains(node)).unwrap_or(first);
         let when = self.draw.duration(&(Duration::ZERO..Duration::from_millis(600)));
-        let restoring = async { self.raw(through, Method::POST, snapshot.clone()).await.map(|said| said.0) };
+        let restoring =
+            async { self.call_snapshot_api(through, Method::POST, snapshot.clone()).await.map(|said| said.0) };
         let killing = async {
             if dying.is_empty() {
                 return Ok(());
             }
             tokio::time::sleep(when).await;
-            self.hands.change(Change::Crash(dying.clone())).await
+            self.cluster.apply_change(ClusterChange::Crash(dying.clone())).await
         };
         let (mut said, killed) = tokio::join!(restoring, killing);
         killed?;
         for node in &dying {
-            self.hands.change(Change::Start(*node)).await?;
+            self.cluster.apply_change(ClusterChange::Start(*node)).await?;
         }
         for node in &dying {
             // A failure shows in the next calls.
@@ -98,16 +100,16 @@ impl Driver {
         let end = tokio::time::Instant::now() + WITHIN;
         while said != Some(204) {
             if tokio::time::Instant::now() > self.prolonged(end) {
-                return Err(failed(format!("the snapshot was not restored within {WITHIN:?}: {said:?}")));
+                return Err(liveness_violation(format!("the snapshot was not restored within {WITHIN:?}: {said:?}")));
             }
             tokio::time::sleep(PAUSE).await;
-            said = self.raw(through, Method::POST, snapshot.clone()).await.map(|said| said.0);
+            said = self.call_snapshot_api(through, Method::POST, snapshot.clone()).await.map(|said| said.0);
         }
         self.expect_restored(end).await
     }
 
     /// Checks on every node that the path written after the snapshot is gone.
-    async fn expect_restored(&self, end: tokio::time::Instant) -> Carried {
+    async fn expect_restored(&self, end: tokio::time::Instant) -> StepResult {
         for node in self.members() {
             loop {
                 let said = self.call(node, Method::GET, LATER, None).await.map(|said| said.status);
@@ -118,7 +120,10 @@ impl Driver {
                         return Err(Violation::safety("restored", what));
                     }
                     _ if tokio::time::Instant::now() > self.prolonged(end) => {
-                        return Err(failed(format!("n{} did not serve after a restore: {said:?}", node + 1)));
+                        return Err(liveness_violation(format!(
+                            "n{} did not serve after a restore: {said:?}",
+                            node + 1
+                        )));
                     }
                     _ => tokio::time::sleep(PAUSE).await,
                 }
@@ -128,18 +133,18 @@ impl Driver {
     }
 
     /// Follows the guide for the loss of a quorum: initialises a new cluster, then forces the restore of a snapshot.
-    pub(super) async fn take_over(&mut self, name: &str, node: usize) -> Carried {
+    pub(super) async fn restore_into_new_cluster(&mut self, name: &str, node: usize) -> StepResult {
         let snapshot = self.snapshots.get(name).cloned();
         let snapshot =
             snapshot.ok_or_else(|| Violation::harness(format!("there is no snapshot with the name {name:?}")))?;
-        self.hands.trace().event("world", "world", format_args!("{NEW_CLUSTER}n{}", node + 1));
+        self.cluster.trace().event("world", "world", format_args!("{NEW_CLUSTER}n{}", node + 1));
         let end = tokio::time::Instant::now() + WITHIN;
         let one = json!({ "secret_shares": 1, "secret_threshold": 1 });
         let made = loop {
             match self.call(node, Method::PUT, "/v1/sys/init", Some(one.clone())).await {
                 Some(answer) if answer.status == 200 => break answer.body,
                 said if tokio::time::Instant::now() > self.prolonged(end) => {
-                    return Err(failed(format!("the new cluster could not be initialised: {said:?}")));
+                    return Err(liveness_violation(format!("the new cluster could not be initialised: {said:?}")));
                 }
                 _ => tokio::time::sleep(PAUSE).await,
             }
@@ -148,33 +153,33 @@ impl Driver {
         let path = format!("{SNAPSHOT}-force");
         loop {
             let _ = self.call(node, Method::PUT, "/v1/sys/unseal", Some(json!({ "key": made["keys"][0] }))).await;
-            let said = self.raw_as(&token, node, Method::POST, &path, snapshot.clone()).await.map(|said| said.0);
+            let said = self.call_raw_as(&token, node, Method::POST, &path, snapshot.clone()).await.map(|said| said.0);
             if said == Some(204) {
                 break;
             }
             if tokio::time::Instant::now() > self.prolonged(end) {
-                return Err(failed(format!("the new cluster did not restore the snapshot: {said:?}")));
+                return Err(liveness_violation(format!("the new cluster did not restore the snapshot: {said:?}")));
             }
             tokio::time::sleep(PAUSE).await;
         }
         // Now the keys of the old cluster unseal this node.
-        self.atlas.whole();
-        self.unseal(node, WITHIN).await.map_err(failed)
+        self.damage_budget.clear_damage();
+        self.unseal(node, WITHIN).await.map_err(liveness_violation)
     }
 
-    pub(super) async fn schedule_snapshots(&mut self, interval: Duration) -> Carried {
-        let (interval, folder) = (interval.as_secs(), self.hands.backups());
+    pub(super) async fn schedule_snapshots(&mut self, interval: Duration) -> StepResult {
+        let (interval, folder) = (interval.as_secs(), self.cluster.snapshot_folder());
         let schedule = json!({
             "interval": interval, "retain": 3, "storage_type": "local", "path_prefix": folder, "local_max_space": 0
         });
-        let leader = self.resolve(&Who::Leader).await?[0];
+        let leader = self.resolve_selector(&NodeSelector::Leader).await?[0];
         match self.call(leader, Method::POST, SCHEDULE, Some(schedule)).await {
             Some(answer) if answer.status < 300 => Ok(()),
-            said => Err(failed(format!("the schedule of snapshots was refused: {said:?}"))),
+            said => Err(liveness_violation(format!("the schedule of snapshots was refused: {said:?}"))),
         }
     }
 
-    pub(super) async fn expect_snapshots(&mut self, count: usize, within: Duration) -> Carried {
+    pub(super) async fn expect_snapshots(&mut self, count: usize, within: Duration) -> StepResult {
         let end = tokio::time::Instant::now() + within;
         let mut seen = std::collections::BTreeSet::new();
         loop {
@@ -189,13 +194,15 @@ impl Driver {
                 return Ok(());
             }
             if tokio::time::Instant::now() > self.prolonged(end) {
-                return Err(failed(format!("only the snapshots {seen:?} were taken within {within:?}: {said:?}")));
+                return Err(liveness_violation(format!(
+                    "only the snapshots {seen:?} were taken within {within:?}: {said:?}"
+                )));
             }
-            self.pause(end).await;
+            self.wait_before_poll(end).await;
         }
     }
 
-    pub(super) async fn expect_full(&mut self, node: usize, within: Duration) -> Carried {
+    pub(super) async fn expect_disk_full(&mut self, node: usize, within: Duration) -> StepResult {
         let end = tokio::time::Instant::now() + within;
         let text = json!({ "data": { "v": 1 } });
         loop {
@@ -203,7 +210,7 @@ impl Driver {
             let refused =
                 write.as_ref().is_some_and(|said| said.status == 503 && said.body.to_string().contains("full"));
             let deleted = self.call(node, Method::DELETE, LATER, None).await.map(|said| said.status);
-            let saved = self.raw(node, Method::GET, Bytes::new()).await.map(|said| said.0);
+            let saved = self.call_snapshot_api(node, Method::GET, Bytes::new()).await.map(|said| said.0);
             if refused && deleted == Some(204) && saved == Some(200) {
                 return Ok(());
             }
@@ -212,25 +219,32 @@ impl Driver {
                     "n{} has little space and answers a write, a deletion and a snapshot with {write:?}, {deleted:?}, {saved:?}",
                     node + 1
                 );
-                return Err(failed(what));
+                return Err(liveness_violation(what));
             }
             tokio::time::sleep(PAUSE).await;
         }
     }
 
-    async fn raw(&self, node: usize, method: Method, body: Bytes) -> Option<(u16, Bytes)> {
-        self.raw_as(&self.keys.token, node, method, SNAPSHOT, body).await
+    async fn call_snapshot_api(&self, node: usize, method: Method, body: Bytes) -> Option<(u16, Bytes)> {
+        self.call_raw_as(&self.keys.token, node, method, SNAPSHOT, body).await
     }
 
-    async fn raw_as(&self, token: &str, node: usize, method: Method, path: &str, body: Bytes) -> Option<(u16, Bytes)> {
-        let call = self.http.call_raw(self.hands.address(node), method.clone(), path, token, body, None);
+    async fn call_raw_as(
+        &self,
+        token: &str,
+        node: usize,
+        method: Method,
+        path: &str,
+        body: Bytes,
+    ) -> Option<(u16, Bytes)> {
+        let call = self.http.call_raw(self.cluster.address(node), method.clone(), path, token, body, None);
         let answer = tokio::time::timeout(DEADLINE, call).await.ok().and_then(Result::ok);
         let status = answer.as_ref().map_or(0, |answer| answer.0);
-        self.hands.trace().event("load", "api", format_args!("n{} {method} {path} {status}", node + 1));
+        self.cluster.trace().event("load", "api", format_args!("n{} {method} {path} {status}", node + 1));
         answer
     }
 }
 
-fn failed(what: String) -> Violation {
+fn liveness_violation(what: String) -> Violation {
     Violation::liveness("serves-again", what)
 }

@@ -12,9 +12,9 @@ use super::api::PAUSE;
 impl Driver {
     /// Waits until all nodes describe the cluster correctly. Returns the first wrong field after the time `within`. The
     /// toy server, which has none of these paths, is not asked.
-    pub(super) async fn wait_statuses(&self, within: Duration) -> Result<(), String> {
+    pub(super) async fn wait_correct_statuses(&self, within: Duration) -> Result<(), String> {
         let end = tokio::time::Instant::now() + within;
-        while let Some(wrong) = self.wrong_status().await {
+        while let Some(wrong) = self.find_wrong_status().await {
             if tokio::time::Instant::now() > end {
                 return Err(format!("after {within:?}, {wrong}"));
             }
@@ -23,8 +23,8 @@ impl Driver {
         Ok(())
     }
 
-    async fn wrong_status(&self) -> Option<String> {
-        let Some(active) = self.active().await else { return Some("no node is active".into()) };
+    async fn find_wrong_status(&self) -> Option<String> {
+        let Some(active) = self.active_node().await else { return Some("no node is active".into()) };
         let members = self.call(active, Method::GET, "/v1/sys/storage/raft/configuration", None).await;
         let first = self.call(active, Method::GET, "/v1/sys/leader", None).await;
         let (Some(members), Some(first)) = (members, first) else {

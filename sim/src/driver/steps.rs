@@ -6,14 +6,14 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::{Carried, Driver, api::PAUSE, rekey::texts};
+use super::{Driver, StepResult, api::PAUSE, rekey::texts};
 use crate::check::sealed::SEAL;
-use crate::cluster::{Change, Status, name_of, names_of};
+use crate::cluster::{ClusterChange, ProcessStatus, format_node_names, node_name};
 use crate::outcome::Violation;
-use crate::scenario::{Action, Step, Who};
+use crate::scenario::{Action, NodeSelector, Step};
 use crate::sites::Site;
-use crate::workload::history::{Ask, Outcome, Phase};
-use crate::workload::http::Answer;
+use crate::workload::history::{KvCall, KvOutcome, Phase};
+use crate::workload::http::HttpResponse;
 
 /// After a refusal of a KMS, a node waits up to 45 seconds before its next attempt.
 const UNSEAL: Duration = Duration::from_secs(60);
@@ -22,7 +22,7 @@ const UNSEAL: Duration = Duration::from_secs(60);
 const UNCONFIRMED: &str = "not confirmed sealed yet:";
 
 impl Driver {
-    pub(super) async fn step(&mut self, step: &Step) -> Carried {
+    pub(super) async fn run_step(&mut self, step: &Step) -> StepResult {
         let bind = step.bind.as_deref();
         match &step.action {
             Action::Wait(span) => tokio::time::sleep(self.draw.duration(span)).await,
@@ -34,26 +34,26 @@ impl Driver {
             Action::Repeat { times, steps } => {
                 let times = times.start + self.draw.below(times.end - times.start);
                 for _ in 0..times {
-                    self.steps(steps).await?;
+                    self.run_steps(steps).await?;
                 }
             }
             Action::Race { steps, rival } => self.race(steps, rival).await?,
             Action::Hold(action) => self.hold(action, bind).await?,
             Action::Call(call) => self.send_call(call, bind).await?,
-            Action::Choose(who) => drop(self.choose(who, bind).await?),
-            Action::Sites(action) => self.sites(action).await?,
+            Action::Choose(who) => drop(self.select_nodes(who, bind).await?),
+            Action::Sites(action) => self.run_site_step(action).await?,
             Action::StartLoad => self.start_load().await?,
             Action::StopLoad => self.stop_load().await,
-            Action::Services(mood) => self.hands.change(Change::Services(*mood)).await?,
+            Action::Services(mood) => self.cluster.apply_change(ClusterChange::Services(*mood)).await?,
             Action::RevokeLeases | Action::RotateRoot | Action::CrashAt { .. } | Action::MoveClock { .. } => {
-                self.leases(&step.action, bind).await?;
+                self.run_lease_step(&step.action, bind).await?;
             }
             Action::Kms { .. }
             | Action::Configure { .. }
             | Action::Reload(_)
             | Action::Lift(_)
             | Action::Migrate(_)
-            | Action::ExpectSeal { .. } => self.seals(&step.action, bind).await?,
+            | Action::ExpectSeal { .. } => self.run_seal_step(&step.action, bind).await?,
             Action::Init
             | Action::Mount
             | Action::Unseal(_)
@@ -64,28 +64,28 @@ impl Driver {
             | Action::MakeShares
             | Action::ReplaceShares(_)
             | Action::RemovePeer(_) => {
-                self.operate(&step.action, bind).await?;
+                self.run_operator_step(&step.action, bind).await?;
             }
             Action::SaveSnapshot(who) => {
-                let node = self.choose(who, None).await?[0];
+                let node = self.select_nodes(who, None).await?[0];
                 self.save_snapshot(node, bind).await?;
             }
             Action::RestoreSnapshot { image, who } => {
                 let dying = match who {
-                    Some(who) => self.choose(who, bind).await?,
+                    Some(who) => self.select_nodes(who, bind).await?,
                     None => Vec::new(),
                 };
                 self.restore_snapshot(image, dying).await?;
             }
             Action::TakeOver { image, who } => {
-                let node = self.choose(who, bind).await?[0];
-                self.take_over(image, node).await?;
+                let node = self.select_nodes(who, bind).await?[0];
+                self.restore_into_new_cluster(image, node).await?;
             }
             Action::ScheduleSnapshots(interval) => self.schedule_snapshots(*interval).await?,
             Action::ExpectSnapshots { count, within } => self.expect_snapshots(*count, *within).await?,
             Action::ExpectFull { who, within } => {
-                for node in self.choose(who, bind).await? {
-                    self.expect_full(node, *within).await?;
+                for node in self.select_nodes(who, bind).await? {
+                    self.expect_disk_full(node, *within).await?;
                 }
             }
             Action::Crash(_)
@@ -93,10 +93,10 @@ impl Driver {
             | Action::PowerCut(_)
             | Action::Pause { .. }
             | Action::Abandon(_) => {
-                self.processes(&step.action, bind).await?;
+                self.run_process_step(&step.action, bind).await?;
             }
             Action::Cut { .. } | Action::Isolate(_) | Action::HealLinks | Action::Degrade { .. } => {
-                self.links(&step.action, bind).await?;
+                self.run_link_step(&step.action, bind).await?;
             }
             Action::Disk { .. }
             | Action::Audit { .. }
@@ -107,7 +107,7 @@ impl Driver {
             | Action::Image(_)
             | Action::RestoreImage(_)
             | Action::Upgrade(_)
-            | Action::Readdress(_) => self.disks(&step.action, bind).await?,
+            | Action::Readdress(_) => self.run_disk_step(&step.action, bind).await?,
             Action::WaitActive(_)
             | Action::Progress { .. }
             | Action::ExpectReads { .. }
@@ -118,29 +118,29 @@ impl Driver {
             | Action::ExpectSealed { .. }
             | Action::ExpectShares { .. }
             | Action::ExpectRefusal { .. }
-            | Action::ExpectRemoved { .. } => self.expect(&step.action, bind).await?,
+            | Action::ExpectRemoved { .. } => self.run_expect_step(&step.action, bind).await?,
         }
         Ok(())
     }
 
     /// Steps for the load of accounts with leases.
-    async fn leases(&mut self, action: &Action, bind: Option<&str>) -> Carried {
+    async fn run_lease_step(&mut self, action: &Action, bind: Option<&str>) -> StepResult {
         let failed = |what: String| Violation::liveness("serves-again", what);
         match action {
             Action::MoveClock { who, by, back } => {
                 let ns = i64::try_from(by.as_nanos()).unwrap_or(i64::MAX);
                 let ns = if *back { -ns } else { ns };
-                for node in self.choose(who, bind).await? {
-                    self.hands.change(Change::MoveClock { node, ns }).await?;
+                for node in self.select_nodes(who, bind).await? {
+                    self.cluster.apply_change(ClusterChange::MoveClock { node, ns }).await?;
                 }
             }
             Action::CrashAt { event, within } => {
-                let (start, end) = (self.hands.trace().now(), tokio::time::Instant::now() + *within);
+                let (start, end) = (self.cluster.trace().now(), tokio::time::Instant::now() + *within);
                 loop {
-                    let said = self.hands.trace().said_since(start.as_nanos() as u64 + 1, "outside", event);
-                    let node = (0..self.hands.size()).find(|node| said.as_ref() == Some(&name_of(*node)));
+                    let said = self.cluster.trace().find_emitter_since(start.as_nanos() as u64 + 1, "outside", event);
+                    let node = (0..self.cluster.size()).find(|node| said.as_ref() == Some(&node_name(*node)));
                     if let Some(node) = node {
-                        self.hands.change(Change::Crash(vec![node])).await?;
+                        self.cluster.apply_change(ClusterChange::Crash(vec![node])).await?;
                         bind.map(|name| self.bound.insert(name.to_string(), vec![node]));
                         return Ok(());
                     }
@@ -151,8 +151,8 @@ impl Driver {
                 }
             }
             _ => {
-                let node = self.resolve(&Who::Leader).await?[0];
-                let Some(lending) = &self.lending else {
+                let node = self.resolve_selector(&NodeSelector::Leader).await?[0];
+                let Some(lending) = &self.lease_workload else {
                     return Err(Violation::harness("this step needs the table [leases] in the scenario".to_string()));
                 };
                 match action {
@@ -164,48 +164,52 @@ impl Driver {
         Ok(())
     }
 
-    pub(super) async fn choose(&mut self, who: &Who, bind: Option<&str>) -> Result<Vec<usize>, Violation> {
-        let nodes = self.resolve(who).await?;
+    pub(super) async fn select_nodes(
+        &mut self,
+        who: &NodeSelector,
+        bind: Option<&str>,
+    ) -> Result<Vec<usize>, Violation> {
+        let nodes = self.resolve_selector(who).await?;
         if let Some(name) = bind {
-            self.hands.note(format_args!("named {name} {}", names_of(&nodes)));
+            self.cluster.trace_event(format_args!("named {name} {}", format_node_names(&nodes)));
             self.bound.insert(name.to_string(), nodes.clone());
         }
         Ok(nodes)
     }
 
-    async fn operate(&mut self, action: &Action, bind: Option<&str>) -> Carried {
+    async fn run_operator_step(&mut self, action: &Action, bind: Option<&str>) -> StepResult {
         let failed = |what: String| Violation::liveness("serves-again", what);
         match action {
             Action::Init => self.init(Site::Main).await.map_err(failed)?,
-            Action::Mount => self.mount().await.map_err(failed)?,
+            Action::Mount => self.mount_kv().await.map_err(failed)?,
             Action::Unseal(who) => {
-                for node in self.choose(who, bind).await? {
+                for node in self.select_nodes(who, bind).await? {
                     self.unseal(node, UNSEAL).await.map_err(failed)?;
                 }
             }
             Action::Seal => {
-                let leader = self.resolve(&Who::Leader).await?[0];
+                let leader = self.resolve_selector(&NodeSelector::Leader).await?[0];
                 let answer = self.call(leader, Method::PUT, "/v1/sys/seal", None).await;
-                let Some(Answer { status: ..300, body }) = &answer else {
+                let Some(HttpResponse { status: ..300, body }) = &answer else {
                     return Err(failed(format!("sys/seal failed: {answer:?}")));
                 };
                 let mut warnings = texts(&body["warnings"]).into_iter();
                 let named = warnings.find_map(|text| Some(text.strip_prefix(UNCONFIRMED)?.replace(' ', "")));
-                let (node, named) = (name_of(leader), named.unwrap_or("-".into()));
-                self.hands.trace().event("load", SEAL, format_args!("answer node={node} unconfirmed={named}"));
+                let (node, named) = (node_name(leader), named.unwrap_or("-".into()));
+                self.cluster.trace().event("load", SEAL, format_args!("answer node={node} unconfirmed={named}"));
             }
             Action::StepDown => {
-                let leader = self.resolve(&Who::Leader).await?[0];
+                let leader = self.resolve_selector(&NodeSelector::Leader).await?[0];
                 // The node may refuse, because there may be no voter that can take over.
                 let _ = self.call(leader, Method::PUT, "/v1/sys/step-down", None).await;
             }
             Action::RemovePeer(who) => {
-                for node in self.choose(who, bind).await? {
+                for node in self.select_nodes(who, bind).await? {
                     self.remove_peer(node).await.map_err(failed)?;
                 }
             }
             Action::CleanUpDead => {
-                let leader = self.resolve(&Who::Leader).await?[0];
+                let leader = self.resolve_selector(&NodeSelector::Leader).await?[0];
                 let config = json!({
                     "cleanup_dead_servers": true, "dead_server_last_contact_threshold": "1m", "min_quorum": 3
                 });
@@ -218,7 +222,7 @@ impl Driver {
             Action::GenerateRoot => self.generate_root().await?,
             Action::MakeShares => self.make_shares().await?,
             Action::ReplaceShares(who) => {
-                let dying = self.choose(who, bind).await?;
+                let dying = self.select_nodes(who, bind).await?;
                 self.replace_shares(dying).await?;
             }
             _ => unreachable!("not an operator's step"),
@@ -227,7 +231,7 @@ impl Driver {
     }
 
     async fn remove_peer(&self, node: usize) -> Result<(), String> {
-        let body = json!({"server_id": name_of(node)});
+        let body = json!({"server_id": node_name(node)});
         let mut said = None;
         for _ in 0..100 {
             let leader = self.wait_active(Duration::from_secs(20)).await?;
@@ -240,20 +244,20 @@ impl Driver {
         Err(format!("remove-peer failed: {said:?}"))
     }
 
-    async fn processes(&mut self, action: &Action, bind: Option<&str>) -> Carried {
+    async fn run_process_step(&mut self, action: &Action, bind: Option<&str>) -> StepResult {
         match action {
             Action::Crash(who) => {
-                let nodes = self.choose(who, bind).await?;
-                self.hands.change(Change::Crash(nodes)).await?;
+                let nodes = self.select_nodes(who, bind).await?;
+                self.cluster.apply_change(ClusterChange::Crash(nodes)).await?;
             }
             Action::PowerCut(who) => {
-                let nodes = self.choose(who, bind).await?;
-                self.hands.change(Change::PowerCut(nodes)).await?;
+                let nodes = self.select_nodes(who, bind).await?;
+                self.cluster.apply_change(ClusterChange::PowerCut(nodes)).await?;
             }
             Action::Start { who, sealed } => {
-                let nodes = self.choose(who, bind).await?;
+                let nodes = self.select_nodes(who, bind).await?;
                 for node in &nodes {
-                    self.hands.change(Change::Start(*node)).await?;
+                    self.cluster.apply_change(ClusterChange::Start(*node)).await?;
                 }
                 for node in nodes.into_iter().filter(|_| !sealed) {
                     // A failure shows in a later `progress` step or in the finale.
@@ -261,13 +265,13 @@ impl Driver {
                 }
             }
             Action::Pause { who, span } => {
-                let nodes = self.choose(who, bind).await?;
-                self.hands.change(Change::Pause(nodes.clone())).await?;
+                let nodes = self.select_nodes(who, bind).await?;
+                self.cluster.apply_change(ClusterChange::Pause(nodes.clone())).await?;
                 tokio::time::sleep(self.draw.duration(span)).await;
-                self.hands.change(Change::Resume(nodes)).await?;
+                self.cluster.apply_change(ClusterChange::Resume(nodes)).await?;
             }
             Action::Abandon(who) => {
-                let nodes = self.choose(who, bind).await?;
+                let nodes = self.select_nodes(who, bind).await?;
                 self.abandoned.extend(nodes);
             }
             _ => unreachable!("not a step of processes"),
@@ -275,91 +279,91 @@ impl Driver {
         Ok(())
     }
 
-    async fn links(&mut self, action: &Action, bind: Option<&str>) -> Carried {
+    async fn run_link_step(&mut self, action: &Action, bind: Option<&str>) -> StepResult {
         match action {
             Action::Cut { from, to } => {
-                let from = self.choose(from, bind).await?;
-                let to = self.choose(to, None).await?;
-                self.hands.change(Change::Cut { from, to }).await?;
+                let from = self.select_nodes(from, bind).await?;
+                let to = self.select_nodes(to, None).await?;
+                self.cluster.apply_change(ClusterChange::Cut { from, to }).await?;
             }
             Action::Isolate(who) => {
-                let nodes = self.choose(who, bind).await?;
-                let rest: Vec<usize> = (0..self.hands.size()).filter(|node| !nodes.contains(node)).collect();
-                self.hands.change(Change::Cut { from: nodes.clone(), to: rest.clone() }).await?;
-                self.hands.change(Change::Cut { from: rest, to: nodes }).await?;
+                let nodes = self.select_nodes(who, bind).await?;
+                let rest: Vec<usize> = (0..self.cluster.size()).filter(|node| !nodes.contains(node)).collect();
+                self.cluster.apply_change(ClusterChange::Cut { from: nodes.clone(), to: rest.clone() }).await?;
+                self.cluster.apply_change(ClusterChange::Cut { from: rest, to: nodes }).await?;
             }
-            Action::HealLinks => self.hands.change(Change::HealLinks).await?,
+            Action::HealLinks => self.cluster.apply_change(ClusterChange::HealLinks).await?,
             Action::Degrade { who, loss_millionths, latency_max } => {
-                let nodes = self.choose(who, bind).await?;
+                let nodes = self.select_nodes(who, bind).await?;
                 let (loss_millionths, latency_max) = (*loss_millionths, *latency_max);
-                self.hands.change(Change::Degrade { nodes, loss_millionths, latency_max }).await?;
+                self.cluster.apply_change(ClusterChange::Degrade { nodes, loss_millionths, latency_max }).await?;
             }
             _ => unreachable!("not a step of links"),
         }
         Ok(())
     }
 
-    async fn disks(&mut self, action: &Action, bind: Option<&str>) -> Carried {
+    async fn run_disk_step(&mut self, action: &Action, bind: Option<&str>) -> StepResult {
         match action {
             Action::Disk { who, fault } => {
-                for node in self.choose(who, bind).await? {
+                for node in self.select_nodes(who, bind).await? {
                     self.excused.insert(node);
-                    self.hands.change(Change::Disk(node, fault.clone())).await?;
+                    self.cluster.apply_change(ClusterChange::Disk(node, fault.clone())).await?;
                 }
             }
             Action::HealDisk(who) => {
-                for node in self.choose(who, bind).await? {
-                    self.hands.change(Change::HealDisk(node)).await?;
+                for node in self.select_nodes(who, bind).await? {
+                    self.cluster.apply_change(ClusterChange::HealDisk(node)).await?;
                 }
             }
             Action::Audit { who, fault } => {
-                for node in self.choose(who, bind).await? {
-                    self.hands.change(Change::Audit(node, *fault)).await?;
+                for node in self.select_nodes(who, bind).await? {
+                    self.cluster.apply_change(ClusterChange::Audit(node, *fault)).await?;
                 }
             }
             Action::Rot { who, path } => {
-                for node in self.choose(who, bind).await? {
-                    self.damaged(node)?;
-                    self.hands.change(Change::Rot(node, path.clone(), self.draw.clone())).await?;
+                for node in self.select_nodes(who, bind).await? {
+                    self.record_damage(node)?;
+                    self.cluster.apply_change(ClusterChange::Rot(node, path.clone(), self.draw.clone())).await?;
                 }
             }
             Action::Wipe(who) => {
-                for node in self.choose(who, bind).await? {
+                for node in self.select_nodes(who, bind).await? {
                     if !self.removed.remove(&node) {
-                        self.damaged(node)?;
+                        self.record_damage(node)?;
                     }
-                    self.hands.change(Change::Wipe(node)).await?;
+                    self.cluster.apply_change(ClusterChange::Wipe(node)).await?;
                 }
             }
             Action::Recover(who) => {
-                for node in self.choose(who, bind).await? {
-                    self.hands.change(Change::Recover(node)).await?;
-                    self.atlas.whole();
+                for node in self.select_nodes(who, bind).await? {
+                    self.cluster.apply_change(ClusterChange::Recover(node)).await?;
+                    self.damage_budget.clear_damage();
                 }
             }
             Action::Image(who) => {
                 let name = bind.ok_or_else(|| Violation::harness("the step `image` needs the key `as`"))?;
-                let node = self.choose(who, bind).await?[0];
-                self.hands.change(Change::Image(node, name.to_string())).await?;
+                let node = self.select_nodes(who, bind).await?[0];
+                self.cluster.apply_change(ClusterChange::Image(node, name.to_string())).await?;
                 self.images.insert(name.to_string(), node);
             }
             Action::RestoreImage(name) => {
                 let Some(node) = self.images.get(name).copied() else {
                     return Err(Violation::harness(format!("there is no image with the name `{name}`")));
                 };
-                self.damaged(node)?;
-                self.hands.change(Change::RestoreImage(node, name.clone())).await?;
+                self.record_damage(node)?;
+                self.cluster.apply_change(ClusterChange::RestoreImage(node, name.clone())).await?;
             }
             Action::Upgrade(who) => {
-                for node in self.choose(who, bind).await? {
-                    self.hands.change(Change::Upgrade(node)).await?;
+                for node in self.select_nodes(who, bind).await? {
+                    self.cluster.apply_change(ClusterChange::Upgrade(node)).await?;
                 }
             }
             Action::Readdress(who) => {
-                let nodes = self.choose(who, bind).await?;
+                let nodes = self.select_nodes(who, bind).await?;
                 self.addresses += 1;
                 for node in nodes {
-                    self.hands.change(Change::Readdress(node, self.addresses)).await?;
+                    self.cluster.apply_change(ClusterChange::Readdress(node, self.addresses)).await?;
                 }
             }
             _ => unreachable!("not a step of disks"),
@@ -368,50 +372,50 @@ impl Driver {
     }
 
     /// Notes the damage to a node, which must be down.
-    fn damaged(&mut self, node: usize) -> Carried {
-        if self.hands.status(node) == Status::Running {
+    fn record_damage(&mut self, node: usize) -> StepResult {
+        if self.cluster.status(node) == ProcessStatus::Running {
             return Err(Violation::harness(format!("n{} must be down to be damaged", node + 1)));
         }
         self.excused.insert(node);
-        self.atlas.damage(node).map_err(Violation::harness)
+        self.damage_budget.record_damage(node).map_err(Violation::harness)
     }
 
-    async fn expect(&mut self, action: &Action, bind: Option<&str>) -> Carried {
+    async fn run_expect_step(&mut self, action: &Action, bind: Option<&str>) -> StepResult {
         match action {
             Action::WaitActive(within) => {
                 let found = self.wait_active(*within).await;
                 found.map_err(|what| Violation::liveness("serves-again", what))?;
             }
             Action::Progress { who, within } => {
-                for node in self.choose(who, bind).await? {
-                    self.progress(node, *within).await?;
+                for node in self.select_nodes(who, bind).await? {
+                    self.expect_progress(node, *within).await?;
                 }
             }
             Action::ExpectReads { who, span, within } => {
-                let node = self.choose(who, bind).await?[0];
+                let node = self.select_nodes(who, bind).await?[0];
                 self.expect_reads(node, span, *within).await?;
             }
             Action::ExpectPeers { count, within } => self.expect_peers(*count, *within).await?,
             Action::ExpectNoActive(span) => self.expect_no_active(span).await?,
-            Action::ExpectRisen(within) => self.expect_risen(*within).await?,
-            Action::ExpectNotRisen(span) => self.expect_not_risen(span).await?,
+            Action::ExpectRisen(within) => self.expect_new_feature(*within).await?,
+            Action::ExpectNotRisen(span) => self.expect_no_new_feature(span).await?,
             Action::ExpectSealed { who, within } => {
-                for node in self.choose(who, bind).await? {
+                for node in self.select_nodes(who, bind).await? {
                     self.expect_sealed(node, *within).await?;
                 }
             }
             Action::ExpectShares { who, within } => {
-                for node in self.choose(who, bind).await? {
+                for node in self.select_nodes(who, bind).await? {
                     self.expect_shares(node, *within).await?;
                 }
             }
             Action::ExpectRefusal { who, within } => {
-                for node in self.choose(who, bind).await? {
+                for node in self.select_nodes(who, bind).await? {
                     self.expect_refusal(node, *within).await?;
                 }
             }
             Action::ExpectRemoved { who, within } => {
-                for node in self.choose(who, bind).await? {
+                for node in self.select_nodes(who, bind).await? {
                     self.expect_removed(node, *within).await?;
                     self.removed.insert(node);
                 }
@@ -422,25 +426,25 @@ impl Driver {
     }
 
     /// Checks that `node` accepts a new write in time.
-    pub(super) async fn progress(&self, node: usize, within: Duration) -> Carried {
+    pub(super) async fn expect_progress(&self, node: usize, within: Duration) -> StepResult {
         let end = tokio::time::Instant::now() + within;
         loop {
-            let ask = Ask::Put { serial: self.kv.next_serial(), cas: None };
+            let ask = KvCall::Put { serial: self.kv.next_serial(), cas: None };
             let op = self.kv.call(&self.http, DRIVER, node, "probe", ask, Phase::Load).await;
-            if matches!(op.outcome, Outcome::Written { .. }) {
+            if matches!(op.outcome, KvOutcome::Written { .. }) {
                 return Ok(());
             }
             if tokio::time::Instant::now() > self.prolonged(end) {
                 let what = format!("n{} accepted no write within {within:?}; the last one: {op}", node + 1);
                 return Err(Violation::liveness("serves-again", what));
             }
-            self.pause(end).await;
+            self.wait_before_poll(end).await;
         }
     }
 
     /// Mounts an engine that the older release does not have. Returns the last answer, if there was one.
-    async fn use_new_feature(&self) -> Option<Answer> {
-        let leader = self.active().await?;
+    async fn use_new_feature(&self) -> Option<HttpResponse> {
+        let leader = self.active_node().await?;
         match self.scenario.old_version {
             1 => self.call(leader, Method::POST, "/v1/sys/mounts/new", Some(json!({"type": "totp"}))).await,
             _ => self.call(leader, Method::POST, "/v1/sys/rotate/batch-token-key", None).await,
@@ -448,7 +452,7 @@ impl Driver {
     }
 
     /// Waits until a feature of the new release works.
-    async fn expect_risen(&self, within: Duration) -> Carried {
+    async fn expect_new_feature(&self, within: Duration) -> StepResult {
         let end = tokio::time::Instant::now() + within;
         loop {
             let answer = self.use_new_feature().await;
@@ -466,7 +470,7 @@ impl Driver {
 
     /// Checks that a feature of the new release is refused during the whole time: a node of the older release could
     /// become the leader, and it does not have the feature.
-    async fn expect_not_risen(&self, span: &Range<Duration>) -> Carried {
+    async fn expect_no_new_feature(&self, span: &Range<Duration>) -> StepResult {
         let end = tokio::time::Instant::now() + self.draw.duration(span);
         while tokio::time::Instant::now() < end {
             let answer = self.use_new_feature().await;
@@ -480,15 +484,15 @@ impl Driver {
     }
 
     /// Checks that `node` answers each read in time.
-    async fn expect_reads(&self, node: usize, span: &Range<Duration>, within: Duration) -> Carried {
+    async fn expect_reads(&self, node: usize, span: &Range<Duration>, within: Duration) -> StepResult {
         let end = tokio::time::Instant::now() + self.draw.duration(span);
         while tokio::time::Instant::now() < end {
-            let (began, at) = (tokio::time::Instant::now(), self.hands.trace().now());
-            let op = self.kv.call(&self.http, DRIVER, node, "probe", Ask::Get, Phase::Load).await;
-            let is_read = matches!(op.outcome, Outcome::Read { .. } | Outcome::Missing);
+            let (began, at) = (tokio::time::Instant::now(), self.cluster.trace().now());
+            let op = self.kv.call(&self.http, DRIVER, node, "probe", KvCall::Get, Phase::Load).await;
+            let is_read = matches!(op.outcome, KvOutcome::Read { .. } | KvOutcome::Missing);
             // The read may have waited for any delayed task, and a stall may have cost the leadership.
-            let delayed = self.hands.delays().map(|delays| delays.sum_since(at)).unwrap_or_default();
-            let has_stalled = self.hands.delays().is_some_and(|delays| delays.has_stalled_since(at));
+            let delayed = self.cluster.delays().map(|delays| delays.total_delay_since(at)).unwrap_or_default();
+            let has_stalled = self.cluster.delays().is_some_and(|delays| delays.has_stalled_since(at));
             if !is_read && !has_stalled || began.elapsed() > within + delayed {
                 let what = format!("a read through n{} took {:?}: {op}", node + 1, began.elapsed());
                 return Err(Violation::liveness("reads-go-on", what));
@@ -498,10 +502,10 @@ impl Driver {
         Ok(())
     }
 
-    async fn expect_peers(&self, count: usize, within: Duration) -> Carried {
+    async fn expect_peers(&self, count: usize, within: Duration) -> StepResult {
         let end = tokio::time::Instant::now() + within;
         loop {
-            let active = self.resolve(&Who::Leader).await?[0];
+            let active = self.resolve_selector(&NodeSelector::Leader).await?[0];
             let answer = self.call(active, Method::GET, "/v1/sys/storage/raft/configuration", None).await;
             let servers = answer.as_ref().and_then(|answer| answer.body["data"]["config"]["servers"].as_array());
             if servers.is_some_and(|servers| servers.len() == count) {
@@ -511,14 +515,14 @@ impl Driver {
                 let what = format!("the cluster did not have {count} members within {within:?}: {answer:?}");
                 return Err(Violation::liveness("dead-are-removed", what));
             }
-            self.pause(end).await;
+            self.wait_before_poll(end).await;
         }
     }
 
-    async fn expect_no_active(&self, span: &Range<Duration>) -> Carried {
+    async fn expect_no_active(&self, span: &Range<Duration>) -> StepResult {
         let end = tokio::time::Instant::now() + self.draw.duration(span);
         while tokio::time::Instant::now() < end {
-            if let Some(node) = self.active().await {
+            if let Some(node) = self.active_node().await {
                 let what = format!("n{} is active although no node may be active", node + 1);
                 return Err(Violation::safety("no-active", what));
             }
@@ -528,7 +532,7 @@ impl Driver {
     }
 
     /// Waits until the node is sealed, and checks that it answers no path that needs a token (first half of I16).
-    async fn expect_sealed(&self, node: usize, within: Duration) -> Carried {
+    async fn expect_sealed(&self, node: usize, within: Duration) -> StepResult {
         let end = tokio::time::Instant::now() + within;
         loop {
             let answer = self.call(node, Method::GET, "/v1/sys/seal-status", None).await;
@@ -541,15 +545,15 @@ impl Driver {
             }
             tokio::time::sleep(PAUSE).await;
         }
-        let served = self.serves_nothing(node).await;
+        let served = self.check_serves_nothing(node).await;
         served.map_err(|what| Violation::safety("sealed-means-sealed", format!("sealed {what}")))
     }
 
-    async fn expect_refusal(&self, node: usize, within: Duration) -> Carried {
+    async fn expect_refusal(&self, node: usize, within: Duration) -> StepResult {
         let end = tokio::time::Instant::now() + within;
-        let name = name_of(node);
+        let name = node_name(node);
         loop {
-            if self.hands.refuses(node) || matches!(self.hands.status(node), Status::Exited(_)) {
+            if self.cluster.refuses_to_join(node) || matches!(self.cluster.status(node), ProcessStatus::Exited(_)) {
                 return Ok(());
             }
             if tokio::time::Instant::now() > self.prolonged(end) {
@@ -561,12 +565,13 @@ impl Driver {
 
     /// Checks that a removed node reports its removal, serves nothing, and is no member. A request that the node
     /// received before it learnt of the removal does not count.
-    async fn expect_removed(&self, node: usize, within: Duration) -> Carried {
+    async fn expect_removed(&self, node: usize, within: Duration) -> StepResult {
         let violation = |what: String| Violation::safety("removed-stays-out", what);
         let end = tokio::time::Instant::now() + within;
         loop {
             let answer = self.call(node, Method::GET, "/v1/sys/health", None).await;
-            let said = |answer: &Answer| answer.status == 530 && answer.body["removed_from_cluster"] == json!(true);
+            let said =
+                |answer: &HttpResponse| answer.status == 530 && answer.body["removed_from_cluster"] == json!(true);
             if answer.as_ref().is_some_and(said) {
                 break;
             }
@@ -576,13 +581,13 @@ impl Driver {
             }
             tokio::time::sleep(PAUSE).await;
         }
-        self.serves_nothing(node).await.map_err(violation)?;
+        self.check_serves_nothing(node).await.map_err(violation)?;
         let answer = self.call(node, Method::GET, "/v1/secret/data/k0", None).await;
         if !answer.as_ref().is_some_and(|answer| answer.body.to_string().contains("removed")) {
             return Err(violation(format!("n{} answered a request without naming its removal: {answer:?}", node + 1)));
         }
-        let active = self.resolve(&Who::Leader).await?[0];
-        let name = name_of(node);
+        let active = self.resolve_selector(&NodeSelector::Leader).await?[0];
+        let name = node_name(node);
         let answer = self.call(active, Method::GET, "/v1/sys/storage/raft/configuration", None).await;
         let servers = answer.as_ref().and_then(|answer| answer.body["data"]["config"]["servers"].as_array());
         let is_member = |servers: &Vec<Value>| servers.iter().any(|server| server["node_id"] == json!(name));
@@ -593,7 +598,7 @@ impl Driver {
     }
 
     /// Checks that the node answers no path that needs a token.
-    async fn serves_nothing(&self, node: usize) -> Result<(), String> {
+    async fn check_serves_nothing(&self, node: usize) -> Result<(), String> {
         for path in ["/v1/secret/data/k0", "/v1/sys/mounts", "/v1/auth/token/lookup-self"] {
             let answer = self.call(node, Method::GET, path, None).await;
             if answer.as_ref().is_some_and(|answer| answer.status < 500) {

@@ -8,12 +8,12 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-pub use page::page;
-pub use text::timeline;
+pub use page::render_html;
+pub use text::render_text;
 
 /// Contents of a trace.
 #[derive(Clone, Debug, Default, Serialize)]
-pub struct Story {
+pub struct Timeline {
     pub scenario: String,
     pub seed: String,
     /// Names of the nodes.
@@ -23,9 +23,9 @@ pub struct Story {
     /// Roles, faults, steps and other spans of time.
     pub spans: Vec<Span>,
     /// Events without a duration.
-    pub marks: Vec<Mark>,
+    pub marks: Vec<PointEvent>,
     /// The clients' calls.
-    pub calls: Vec<Call>,
+    pub calls: Vec<ClientCall>,
     /// Violations, as the trace has them.
     pub violations: Vec<String>,
     /// Whether the trace has the run's last event. Without it, violations may be missing.
@@ -50,7 +50,7 @@ pub struct Span {
 
 /// An event without a duration.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Mark {
+pub struct PointEvent {
     pub lane: String,
     /// Time in nanoseconds.
     pub at: u64,
@@ -59,7 +59,7 @@ pub struct Mark {
 
 /// A client's call.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Call {
+pub struct ClientCall {
     /// Name in violations, such as `op355` or `act12`.
     pub id: String,
     pub client: String,
@@ -76,28 +76,28 @@ pub struct Call {
 }
 
 /// A line of a trace, split into its parts.
-struct Line<'a> {
+struct TraceLine<'a> {
     at: u64,
     node: &'a str,
     kind: &'a str,
     text: &'a str,
 }
 
-impl<'a> Line<'a> {
-    fn read(line: &'a str) -> Option<Line<'a>> {
+impl<'a> TraceLine<'a> {
+    fn parse(line: &'a str) -> Option<TraceLine<'a>> {
         let (at, rest) = line.strip_prefix('[')?.split_once("] ")?;
         let mut words = rest.splitn(3, ' ');
         let (node, kind) = (words.next()?, words.next()?);
-        Some(Line { at: at.trim().parse().ok()?, node, kind, text: words.next().unwrap_or_default() })
+        Some(TraceLine { at: at.trim().parse().ok()?, node, kind, text: words.next().unwrap_or_default() })
     }
 }
 
-impl Story {
+impl Timeline {
     /// Reads a trace. The error is a text, and means that this is no trace.
-    pub fn read(trace: &str) -> Result<Story, String> {
-        let mut reader = Reader::default();
-        trace.lines().filter_map(Line::read).for_each(|line| reader.take(&line));
-        if reader.story.scenario.is_empty() {
+    pub fn from_trace(trace: &str) -> Result<Timeline, String> {
+        let mut reader = TimelineBuilder::default();
+        trace.lines().filter_map(TraceLine::parse).for_each(|line| reader.add_line(&line));
+        if reader.timeline.scenario.is_empty() {
             return Err("this is no trace: the first event of a trace is `world world scenario=...`".to_string());
         }
         Ok(reader.finish())
@@ -126,44 +126,44 @@ impl Story {
 }
 
 #[derive(Default)]
-struct Reader {
-    story: Story,
+struct TimelineBuilder {
+    timeline: Timeline,
     /// Spans that have not ended yet, by lane and kind.
     open: BTreeMap<(String, &'static str), Span>,
     step: Option<Span>,
 }
 
-impl Reader {
-    fn take(&mut self, line: &Line<'_>) {
-        self.story.end = self.story.end.max(line.at);
+impl TimelineBuilder {
+    fn add_line(&mut self, line: &TraceLine<'_>) {
+        self.timeline.end = self.timeline.end.max(line.at);
         match (line.node, line.kind) {
-            ("world", "world") => self.world(line),
-            ("world", "violation") => self.story.violations.push(line.text.to_string()),
-            ("world", "verdict") => self.story.is_complete = true,
-            ("load", "op" | "act" | "object") => self.call(line),
+            ("world", "world") => self.add_world_event(line),
+            ("world", "violation") => self.timeline.violations.push(line.text.to_string()),
+            ("world", "verdict") => self.timeline.is_complete = true,
+            ("load", "op" | "act" | "object") => self.add_call(line),
             ("load", _) => {}
-            (node, "kms") => self.mark(node, line.at, line.text),
-            (node, "node") => self.process(node, line),
-            (node, "raft") => self.raft(node, line),
-            (node, "core") => self.core(node, line),
-            (node, "replication") if line.text.starts_with("turn ") => self.mark(node, line.at, line.text),
-            (node, "said") => self.mark(node, line.at, line.text),
+            (node, "kms") => self.add_point_event(node, line.at, line.text),
+            (node, "node") => self.add_process_event(node, line),
+            (node, "raft") => self.add_raft_event(node, line),
+            (node, "core") => self.add_core_event(node, line),
+            (node, "replication") if line.text.starts_with("turn ") => self.add_point_event(node, line.at, line.text),
+            (node, "said") => self.add_point_event(node, line.at, line.text),
             _ => {}
         }
     }
 
-    fn world(&mut self, line: &Line<'_>) {
+    fn add_world_event(&mut self, line: &TraceLine<'_>) {
         let (verb, rest) = line.text.split_once(' ').unwrap_or((line.text, ""));
         if let Some(name) = verb.strip_prefix("scenario=") {
             let word = |key: &str| rest.split(' ').find_map(|word| word.strip_prefix(key)).unwrap_or_default();
             let count: usize = word("nodes=").parse().unwrap_or(0);
-            (self.story.scenario, self.story.seed) = (name.to_string(), word("seed=").to_string());
-            self.story.nodes = (1..=count).map(|node| format!("n{node}")).collect();
+            (self.timeline.scenario, self.timeline.seed) = (name.to_string(), word("seed=").to_string());
+            self.timeline.nodes = (1..=count).map(|node| format!("n{node}")).collect();
             return;
         }
         let nodes: Vec<String> = rest
             .split([',', ' '])
-            .filter(|word| self.story.nodes.iter().any(|node| node == word))
+            .filter(|word| self.timeline.nodes.iter().any(|node| node == word))
             .map(str::to_string)
             .collect();
         let first = nodes.first().cloned().unwrap_or_default();
@@ -176,69 +176,77 @@ impl Reader {
             }
             "crash" | "power-cut" => {
                 for node in &nodes {
-                    self.close(node, "role", line.at);
-                    self.close(node, "pause", line.at);
-                    self.open(node, "role", "down", line.at, if verb == "crash" { "killed" } else { "without power" });
+                    self.close_span(node, "role", line.at);
+                    self.close_span(node, "pause", line.at);
+                    self.open_span(
+                        node,
+                        "role",
+                        "down",
+                        line.at,
+                        if verb == "crash" { "killed" } else { "without power" },
+                    );
                 }
             }
             "start" => {}
-            "pause" => nodes.iter().for_each(|node| self.open(node, "pause", "paused", line.at, "paused")),
-            "resume" => nodes.iter().for_each(|node| self.close(node, "pause", line.at)),
+            "pause" => nodes.iter().for_each(|node| self.open_span(node, "pause", "paused", line.at, "paused")),
+            "resume" => nodes.iter().for_each(|node| self.close_span(node, "pause", line.at)),
             "cut" => {
                 let from = rest.split(" -> ").next().unwrap_or_default();
                 for node in from.split(',') {
-                    self.open(node, "link", "cut", line.at, &format!("cut {rest}"));
+                    self.open_span(node, "link", "cut", line.at, &format!("cut {rest}"));
                 }
             }
-            "degrade" => nodes.iter().for_each(|node| self.open(node, "link", "lossy", line.at, line.text)),
+            "degrade" => nodes.iter().for_each(|node| self.open_span(node, "link", "lossy", line.at, line.text)),
             "heal" => {
-                let nodes = self.story.nodes.clone();
-                nodes.iter().for_each(|node| self.close(node, "link", line.at));
+                let nodes = self.timeline.nodes.clone();
+                nodes.iter().for_each(|node| self.close_span(node, "link", line.at));
             }
             "disk" | "audit" => {
                 let lane = format!("{verb} {first}");
-                self.close(&lane, "disk", line.at);
+                self.close_span(&lane, "disk", line.at);
                 if !matches!(what, "Healed" | "None") {
-                    self.open(&lane, "disk", "fault", line.at, what);
+                    self.open_span(&lane, "disk", "fault", line.at, what);
                 }
             }
             "rotten" | "wipe" | "image" | "restore-image" => {
-                self.mark(&format!("disk {first}"), line.at, &format!("{verb} {what}"))
+                self.add_point_event(&format!("disk {first}"), line.at, &format!("{verb} {what}"))
             }
-            "readdress" => self.mark(&first, line.at, "gets a new address"),
+            "readdress" => self.add_point_event(&first, line.at, "gets a new address"),
             "kms" | "kms-1" | "kms-2" => {
                 for lane in KMS.into_iter().filter(|lane| verb == "kms" || *lane == verb) {
-                    self.close(lane, "kms", line.at);
+                    self.close_span(lane, "kms", line.at);
                     if rest != "Well" {
-                        self.open(lane, "kms", "fault", line.at, rest);
+                        self.open_span(lane, "kms", "fault", line.at, rest);
                     }
                 }
             }
             "services" => {
-                self.close(SERVICES, "services", line.at);
+                self.close_span(SERVICES, "services", line.at);
                 if rest != "Well" {
-                    self.open(SERVICES, "services", "fault", line.at, rest);
+                    self.open_span(SERVICES, "services", "fault", line.at, rest);
                 }
             }
-            "upgrade" => self.mark(&first, line.at, "is upgraded to the present release"),
-            "recover" => self.mark(&first, line.at, "is set to continue without the other nodes"),
-            "configure" => self.mark(&first, line.at, &format!("gets a new configuration with the seals {what}")),
-            "reload" => self.mark(&first, line.at, "reads its configuration again"),
-            "clock" => self.mark(&first, line.at, &format!("its wall clock moves by {what}")),
+            "upgrade" => self.add_point_event(&first, line.at, "is upgraded to the present release"),
+            "recover" => self.add_point_event(&first, line.at, "is set to continue without the other nodes"),
+            "configure" => {
+                self.add_point_event(&first, line.at, &format!("gets a new configuration with the seals {what}"))
+            }
+            "reload" => self.add_point_event(&first, line.at, "reads its configuration again"),
+            "clock" => self.add_point_event(&first, line.at, &format!("its wall clock moves by {what}")),
             _ => {}
         }
     }
 
-    fn process(&mut self, node: &str, line: &Line<'_>) {
-        self.close(node, "role", line.at);
+    fn add_process_event(&mut self, node: &str, line: &TraceLine<'_>) {
+        self.close_span(node, "role", line.at);
         match line.text.split_once(' ') {
-            Some(("start", _)) => self.become_role(node, "sealed", line.at, "starts"),
-            Some(("exit", said)) => self.open(node, "role", "down", line.at, &format!("ended by itself: {said}")),
+            Some(("start", _)) => self.set_role(node, "sealed", line.at, "starts"),
+            Some(("exit", said)) => self.open_span(node, "role", "down", line.at, &format!("ended by itself: {said}")),
             _ => {}
         }
     }
 
-    fn raft(&mut self, node: &str, line: &Line<'_>) {
+    fn add_raft_event(&mut self, node: &str, line: &TraceLine<'_>) {
         let word = |key: &str| line.text.split(' ').find_map(|word| word.strip_prefix(key)).unwrap_or_default();
         match line.text.split(' ').next() {
             Some("role") => {
@@ -248,32 +256,36 @@ impl Reader {
                     "learner" => "learner",
                     _ => "follower",
                 };
-                self.become_role(node, role, line.at, &format!("{role}, term {}", word("term=")));
+                self.set_role(node, role, line.at, &format!("{role}, term {}", word("term=")));
             }
-            Some("refuse") => {
-                self.mark(node, line.at, &format!("refuses to take part: {}", word("reason=").replace('_', " ")))
+            Some("refuse") => self.add_point_event(
+                node,
+                line.at,
+                &format!("refuses to take part: {}", word("reason=").replace('_', " ")),
+            ),
+            Some("install") => {
+                self.add_point_event(node, line.at, &format!("installs a snapshot of index {}", word("index=")))
             }
-            Some("install") => self.mark(node, line.at, &format!("installs a snapshot of index {}", word("index="))),
             Some("truncate") => {
-                self.mark(node, line.at, &format!("drops its log entries from index {} on", word("from=")))
+                self.add_point_event(node, line.at, &format!("drops its log entries from index {} on", word("from=")))
             }
             _ => {}
         }
     }
 
-    fn core(&mut self, node: &str, line: &Line<'_>) {
+    fn add_core_event(&mut self, node: &str, line: &TraceLine<'_>) {
         match line.text.split_once(" term=") {
-            Some(("active", term)) => self.become_role(node, "active", line.at, &format!("active, term {term}")),
+            Some(("active", term)) => self.set_role(node, "active", line.at, &format!("active, term {term}")),
             _ => match line.text {
                 // Real nodes do not report their Raft role.
-                "not active" => self.become_role(node, "follower", line.at, "standby"),
-                "unsealed" if self.is(node, "sealed") => self.become_role(node, "follower", line.at, "standby"),
-                text => self.mark(node, line.at, text),
+                "not active" => self.set_role(node, "follower", line.at, "standby"),
+                "unsealed" if self.has_role(node, "sealed") => self.set_role(node, "follower", line.at, "standby"),
+                text => self.add_point_event(node, line.at, text),
             },
         }
     }
 
-    fn call(&mut self, line: &Line<'_>) {
+    fn add_call(&mut self, line: &TraceLine<'_>) {
         // `355 c1->n2 k0 Put { .. } Written { version: 3 } after 3000000`
         let (text, took) = line.text.rsplit_once(" after ").unwrap_or((line.text, "0"));
         let mut words = text.splitn(3, ' ');
@@ -285,7 +297,7 @@ impl Reader {
             () if is(&[" Rejected {", " Denied", " Refused {", " Unsent"]) => "refused",
             () => "done",
         };
-        self.story.calls.push(Call {
+        self.timeline.calls.push(ClientCall {
             id: format!("{}{number}", line.kind),
             client: match (line.kind, client) {
                 (_, "c99") => "driver".to_string(),
@@ -301,46 +313,46 @@ impl Reader {
         });
     }
 
-    fn mark(&mut self, lane: &str, at: u64, text: &str) {
-        self.story.marks.push(Mark { lane: lane.to_string(), at, text: text.to_string() });
+    fn add_point_event(&mut self, lane: &str, at: u64, text: &str) {
+        self.timeline.marks.push(PointEvent { lane: lane.to_string(), at, text: text.to_string() });
     }
 
-    fn become_role(&mut self, node: &str, role: &'static str, at: u64, text: &str) {
+    fn set_role(&mut self, node: &str, role: &'static str, at: u64, text: &str) {
         // The Raft leader becomes active a little later. The timeline shows both as one role.
-        self.close(node, "role", at);
-        self.open(node, "role", role, at, text);
+        self.close_span(node, "role", at);
+        self.open_span(node, "role", role, at, text);
     }
 
-    fn is(&self, node: &str, role: &str) -> bool {
+    fn has_role(&self, node: &str, role: &str) -> bool {
         self.open.get(&(node.to_string(), "role")).is_some_and(|span| span.kind == role)
     }
 
     fn next_step(&mut self, at: u64, text: Option<String>) {
         if let Some(step) = self.step.take() {
-            self.story.spans.push(Span { to: at, ..step });
+            self.timeline.spans.push(Span { to: at, ..step });
         }
         self.step = text.map(|text| Span { lane: STEPS.into(), kind: "step", from: at, to: at, text });
     }
 
-    fn open(&mut self, lane: &str, sort: &'static str, kind: &'static str, from: u64, text: &str) {
+    fn open_span(&mut self, lane: &str, sort: &'static str, kind: &'static str, from: u64, text: &str) {
         let span = Span { lane: lane.to_string(), kind, from, to: from, text: text.to_string() };
         // A second fault of the same kind extends the first one.
         self.open.entry((lane.to_string(), sort)).or_insert(span);
     }
 
-    fn close(&mut self, lane: &str, sort: &'static str, to: u64) {
+    fn close_span(&mut self, lane: &str, sort: &'static str, to: u64) {
         if let Some(span) = self.open.remove(&(lane.to_string(), sort)) {
-            self.story.spans.push(Span { to, ..span });
+            self.timeline.spans.push(Span { to, ..span });
         }
     }
 
-    fn finish(mut self) -> Story {
-        let end = self.story.end;
+    fn finish(mut self) -> Timeline {
+        let end = self.timeline.end;
         self.next_step(end, None);
         for (lane, sort) in self.open.keys().cloned().collect::<Vec<_>>() {
-            self.close(&lane, sort, end);
+            self.close_span(&lane, sort, end);
         }
-        let mut story = self.story;
+        let mut story = self.timeline;
         story.spans.retain(|span| span.to > span.from || span.kind == "step");
         story.spans.sort_by_key(|span| span.from);
         let first = story.violations.first().cloned().unwrap_or_default();
@@ -385,7 +397,7 @@ mod tests {
 
     #[test]
     fn a_trace_is_read() {
-        let story = Story::read(TRACE).unwrap();
+        let story = Timeline::from_trace(TRACE).unwrap();
         assert_eq!((story.scenario.as_str(), story.seed.as_str(), story.nodes.len()), ("leader-crash", "7", 3));
         assert_eq!(story.lanes(), ["steps", "n1", "n2", "disk n2", "n3", "c0", "c1", "driver"]);
         let span =
@@ -396,14 +408,17 @@ mod tests {
         let outcomes: Vec<_> = story.calls.iter().map(|call| (call.outcome, call.named, call.from)).collect();
         assert_eq!(outcomes, [("done", true, 8_000_000), ("unknown", false, 12_000_000), ("done", true, 39_000_000)]);
         assert_eq!(story.first_violation, Some(40_000_000));
-        assert!(Story::read("nothing\n").is_err());
+        assert!(Timeline::from_trace("nothing\n").is_err());
     }
 
     #[test]
     fn only_a_complete_trace_says_that_all_properties_hold() {
         let (cut, _) = TRACE.split_once("[    50000000]").unwrap();
-        assert!(timeline(&Story::read(cut).unwrap()).ends_with("no verdict: the trace ends before the run did\n"));
+        assert!(
+            render_text(&Timeline::from_trace(cut).unwrap())
+                .ends_with("no verdict: the trace ends before the run did\n")
+        );
         let complete = format!("{cut}[    50000000] world verdict violations=0\n");
-        assert!(timeline(&Story::read(&complete).unwrap()).ends_with("all properties hold\n"));
+        assert!(render_text(&Timeline::from_trace(&complete).unwrap()).ends_with("all properties hold\n"));
     }
 }

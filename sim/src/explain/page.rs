@@ -2,10 +2,10 @@
 
 use serde_json::json;
 
-use super::{Story, timeline};
+use super::{Timeline, render_text};
 
 /// Returns the page. It has a lane for the steps, for each node and its disks, for the KMS and for each client.
-pub fn page(story: &Story) -> String {
+pub fn render_html(story: &Timeline) -> String {
     let mut data = json!(story);
     data["lanes"] = json!(story.lanes());
     // Texts of clients and servers must not end the script.
@@ -13,7 +13,9 @@ pub fn page(story: &Story) -> String {
     let title = format!("{}, seed {}", story.scenario, story.seed);
     let mut page = String::new();
     let mut rest = TEMPLATE;
-    for (place, text) in [("{title}", escaped(&title)), ("{timeline}", escaped(&timeline(story))), ("{story}", data)] {
+    for (place, text) in
+        [("{title}", escape_html(&title)), ("{timeline}", escape_html(&render_text(story))), ("{story}", data)]
+    {
         let (before, after) = rest.split_once(place).unwrap_or((rest, ""));
         page += before;
         page += &text;
@@ -22,7 +24,7 @@ pub fn page(story: &Story) -> String {
     page + rest
 }
 
-fn escaped(text: &str) -> String {
+fn escape_html(text: &str) -> String {
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
 }
 
@@ -35,7 +37,7 @@ mod tests {
     #[test]
     fn texts_of_clients_are_escaped() {
         let trace = super::super::tests::TRACE.replace("deadline", "</script><b>");
-        let page = page(&Story::read(&trace).unwrap());
+        let page = render_html(&Timeline::from_trace(&trace).unwrap());
         assert_eq!(page.matches("</script>").count(), 1);
         assert!(page.contains("leader-crash, seed 7") && page.ends_with("</html>\n"), "{page}");
         let outside = ["src=", "href=", "url(", "@import", "fetch("].into_iter().find(|part| page.contains(part));

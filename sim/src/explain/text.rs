@@ -1,10 +1,10 @@
 //! The timeline as lines of text.
 
-use super::Story;
+use super::Timeline;
 
 /// Returns the incident as a timeline for a terminal: steps, effects, and the number of calls with each result in
 /// between.
-pub fn timeline(story: &Story) -> String {
+pub fn render_text(story: &Timeline) -> String {
     let mut rows: Vec<(u64, u8, String)> = Vec::new();
     for span in &story.spans {
         let row = match span.kind {
@@ -12,7 +12,7 @@ pub fn timeline(story: &Story) -> String {
             "follower" | "learner" | "candidate" | "sealed" => continue,
             "leader" | "active" => (2, format!("{} is {}", span.lane, span.text)),
             _ => {
-                let lasts = seconds(span.to - span.from);
+                let lasts = format_seconds(span.to - span.from);
                 (1, format!("{}: {}, for {lasts} s", span.lane, span.text))
             }
         };
@@ -23,7 +23,7 @@ pub fn timeline(story: &Story) -> String {
             .marks
             .iter()
             .filter(|mark| !mark.lane.starts_with("kms"))
-            .map(|mark| (mark.at, 2, format!("{}: {}", mark.lane, shortened(&mark.text)))),
+            .map(|mark| (mark.at, 2, format!("{}: {}", mark.lane, shorten(&mark.text)))),
     );
     for call in story.calls.iter().filter(|call| call.named) {
         rows.push((call.from, 3, format!("{} {} asks {} (named by the violation)", call.id, call.client, call.text)));
@@ -32,18 +32,23 @@ pub fn timeline(story: &Story) -> String {
         rows.push((at, 4, "!! the first violation is visible".to_string()));
     }
     rows.sort();
-    let mut out =
-        format!("{}, seed {}, {} nodes, {} s\n", story.scenario, story.seed, story.nodes.len(), seconds(story.end));
+    let mut out = format!(
+        "{}, seed {}, {} nodes, {} s\n",
+        story.scenario,
+        story.seed,
+        story.nodes.len(),
+        format_seconds(story.end)
+    );
     let mut calls: Vec<_> = story.calls.iter().map(|call| (call.to, call.outcome)).collect();
     calls.sort_unstable();
     let mut told = 0;
     for (at, _, text) in &rows {
         let until = calls.partition_point(|(to, _)| to < at);
-        out += &calls_line(&calls[told..until]);
+        out += &format_call_counts(&calls[told..until]);
         told = until;
-        out += &format!("{:>9}  {text}\n", seconds(*at));
+        out += &format!("{:>9}  {text}\n", format_seconds(*at));
     }
-    out += &calls_line(&calls[told..]);
+    out += &format_call_counts(&calls[told..]);
     match story.violations.is_empty() {
         true if story.is_complete => out += "all properties hold\n",
         true => out += "no verdict: the trace ends before the run did\n",
@@ -53,14 +58,14 @@ pub fn timeline(story: &Story) -> String {
 }
 
 /// Shortens long log lines. The page and the trace have the whole lines.
-fn shortened(text: &str) -> String {
+fn shorten(text: &str) -> String {
     match text.char_indices().nth(LONGEST) {
         Some((end, _)) => format!("{}...", &text[..end]),
         None => text.to_string(),
     }
 }
 
-fn calls_line(calls: &[(u64, &'static str)]) -> String {
+fn format_call_counts(calls: &[(u64, &'static str)]) -> String {
     let count = |outcome: &str| calls.iter().filter(|(_, is)| *is == outcome).count();
     let named = [("done", "answered"), ("refused", "refused"), ("unknown", "with unknown outcome")];
     let parts: Vec<String> = named
@@ -72,7 +77,7 @@ fn calls_line(calls: &[(u64, &'static str)]) -> String {
     if parts.is_empty() { String::new() } else { format!("{:>9}  calls: {}\n", "", parts.join(", ")) }
 }
 
-fn seconds(ns: u64) -> String {
+fn format_seconds(ns: u64) -> String {
     format!("{:.3}", ns as f64 / 1e9)
 }
 
@@ -85,7 +90,7 @@ mod tests {
 
     #[test]
     fn the_timeline_is_in_order() {
-        let text = timeline(&Story::read(super::super::tests::TRACE).unwrap());
+        let text = render_text(&Timeline::from_trace(super::super::tests::TRACE).unwrap());
         let at = |part: &str| text.find(part).unwrap_or_else(|| panic!("{part} is missing in\n{text}"));
         assert!(at("n1 is active, term 1") < at("== line 5 Crash(Leader)"));
         assert!(at("== line 5") < at("n1: killed") && at("n1: killed") < at("== everything heals"));

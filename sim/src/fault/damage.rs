@@ -4,32 +4,32 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use crate::disk::DiskImage;
-use crate::rng::Draw;
+use crate::rng::SeededRng;
 use crate::world::installation::{AUDIT, DATA};
 use crate::world::node::Node;
 
 /// A copy of all data of a node: its simulated disk and its directory on the real file system.
-pub struct Copy {
+pub struct DiskImage {
     pub node: usize,
     disk: DiskImage,
     real: tempfile::TempDir,
 }
 
 /// Copies all data of `node`.
-pub fn image(node: &Node) -> io::Result<Copy> {
+pub fn take_image(node: &Node) -> io::Result<DiskImage> {
     let real = tempfile::tempdir()?;
     copy_tree(&node.real_dir(), real.path())?;
-    Ok(Copy { node: node.index, disk: node.disk.image(), real })
+    Ok(DiskImage { node: node.index, disk: node.disk.image(), real })
 }
 
-pub async fn restore(node: &Node, copy: &Copy) -> io::Result<()> {
-    empty(&node.real_dir())?;
+pub async fn restore_image(node: &Node, copy: &DiskImage) -> io::Result<()> {
+    remove_folder(&node.real_dir())?;
     copy_tree(copy.real.path(), &node.real_dir())?;
-    but_audit_logs(node, || node.disk.restore(&copy.disk)).await
+    preserve_audit_logs(node, || node.disk.restore(&copy.disk)).await
 }
 
 /// Changes the whole disk of a node except its audit logs, which are on another disk.
-async fn but_audit_logs(node: &Node, change: impl FnOnce()) -> io::Result<()> {
+async fn preserve_audit_logs(node: &Node, change: impl FnOnce()) -> io::Result<()> {
     let paths = node.disk.paths().into_iter().filter(|path| path.starts_with(AUDIT));
     let logs: Vec<_> = paths.filter_map(|path| Some((node.disk.bytes(&path)?, path))).collect();
     change();
@@ -46,31 +46,31 @@ async fn but_audit_logs(node: &Node, change: impl FnOnce()) -> io::Result<()> {
 
 /// Deletes all data of `node`.
 pub async fn wipe(node: &Node) -> io::Result<()> {
-    empty(&node.real_dir())?;
-    but_audit_logs(node, || node.disk.wipe()).await
+    remove_folder(&node.real_dir())?;
+    preserve_audit_logs(node, || node.disk.wipe()).await
 }
 
 /// Flips one to three bits of one synced byte in a drawn file whose path contains `part`, and returns the place. Spares
 /// the newest bytes (see [`NEWEST`]) and zeros: files are preallocated and padded with zeros, and nothing depends on
 /// them. Returns `NotFound` if there is no such byte.
-pub fn rot(node: &Node, part: &str, draw: &Draw) -> io::Result<String> {
+pub fn flip_bits(node: &Node, part: &str, draw: &SeededRng) -> io::Result<String> {
     let paths = node.disk.paths().into_iter().filter(|path| path.to_string_lossy().contains(part));
     let files = paths.map(|path| (path.clone(), node.disk.bytes(&path).unwrap_or_default())).collect();
-    let (path, offset, mask) = rotten_byte(files, part, draw)?;
+    let (path, offset, mask) = draw_bit_flip(files, part, draw)?;
     node.disk.flip_bits(&path, offset, mask)?;
     Ok(format!("{}:{offset} mask={mask:08b}", path.display()))
 }
 
 /// Does the same as [`rot`] to real files below `folder`.
-pub fn rot_files(folder: &Path, part: &str, draw: &Draw) -> io::Result<String> {
+pub fn flip_bits_in_files(folder: &Path, part: &str, draw: &SeededRng) -> io::Result<String> {
     let mut files = Vec::new();
-    each_file(folder, &mut |path, bytes| {
+    for_each_file(folder, &mut |path, bytes| {
         if path.contains(part) {
             files.push((PathBuf::from(path), bytes.to_vec()));
         }
     });
     files.sort();
-    let (path, offset, mask) = rotten_byte(files, part, draw)?;
+    let (path, offset, mask) = draw_bit_flip(files, part, draw)?;
     let mut bytes = std::fs::read(&path)?;
     bytes[offset as usize] ^= mask;
     std::fs::write(&path, bytes)?;
@@ -78,7 +78,7 @@ pub fn rot_files(folder: &Path, part: &str, draw: &Draw) -> io::Result<String> {
 }
 
 /// Calls `give` with the path and the contents of every readable file below `folder`.
-pub fn each_file(folder: &Path, give: &mut dyn FnMut(&str, &[u8])) {
+pub fn for_each_file(folder: &Path, give: &mut dyn FnMut(&str, &[u8])) {
     let mut folders = vec![folder.to_path_buf()];
     while let Some(folder) = folders.pop() {
         let entries = std::fs::read_dir(&folder).into_iter().flatten();
@@ -93,7 +93,7 @@ pub fn each_file(folder: &Path, give: &mut dyn FnMut(&str, &[u8])) {
 }
 
 /// Draws a file, an offset in it and the bits to flip.
-fn rotten_byte(files: Vec<(PathBuf, Vec<u8>)>, part: &str, draw: &Draw) -> io::Result<(PathBuf, u64, u8)> {
+fn draw_bit_flip(files: Vec<(PathBuf, Vec<u8>)>, part: &str, draw: &SeededRng) -> io::Result<(PathBuf, u64, u8)> {
     let written = |bytes: Vec<u8>| (0..).zip(bytes).filter(|(_, byte)| *byte != 0).map(|(at, _)| at).collect();
     let mut files: Vec<(PathBuf, Vec<u64>)> = files.into_iter().map(|(path, bytes)| (path, written(bytes))).collect();
     // Start with the newest file.
@@ -121,18 +121,18 @@ fn rotten_byte(files: Vec<(PathBuf, Vec<u8>)>, part: &str, draw: &Draw) -> io::R
 const NEWEST: u64 = 8192;
 
 /// Writes the file that lets a node continue without the other nodes.
-pub async fn give_up_quorum(node: &Node) -> io::Result<()> {
-    let (file, text) = peers(&node.name);
+pub async fn write_peers_file(node: &Node) -> io::Result<()> {
+    let (file, text) = peers_file(&node.name);
     node.disk.disk().replace(&Path::new(DATA).join(file), text.into_bytes().into()).await
 }
 
 /// Returns that file's path below the node's data, and its text.
-pub fn peers(name: &str) -> (&'static str, String) {
+pub fn peers_file(name: &str) -> (&'static str, String) {
     (holdfast::raft::recover::PEERS, format!("[{{\"id\": \"{name}\"}}]"))
 }
 
 /// Removes a folder with all its files, if it exists.
-pub fn empty(folder: &Path) -> io::Result<()> {
+pub fn remove_folder(folder: &Path) -> io::Result<()> {
     match std::fs::remove_dir_all(folder) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
         result => result,

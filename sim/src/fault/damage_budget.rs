@@ -20,24 +20,24 @@
 
 use std::collections::BTreeSet;
 
-use crate::sites::Sites;
+use crate::sites::SiteLayout;
 
 /// Counts the damaged nodes, and refuses more damage than the fault atlas allows.
 #[derive(Clone, Debug)]
-pub struct Atlas {
-    sites: Sites,
+pub struct DamageBudget {
+    sites: SiteLayout,
     damaged: BTreeSet<usize>,
 }
 
-impl Atlas {
-    pub fn new(sites: Sites) -> Atlas {
-        Atlas { sites, damaged: BTreeSet::new() }
+impl DamageBudget {
+    pub fn new(sites: SiteLayout) -> DamageBudget {
+        DamageBudget { sites, damaged: BTreeSet::new() }
     }
 
     /// Marks `node` as damaged. The error is a text that names the nodes that are damaged already.
-    pub fn damage(&mut self, node: usize) -> Result<(), String> {
+    pub fn record_damage(&mut self, node: usize) -> Result<(), String> {
         self.damaged.insert(node);
-        let nodes = self.sites.nodes(self.sites.of(node));
+        let nodes = self.sites.nodes(self.sites.site_of(node));
         let names: Vec<String> = self.damaged.range(nodes.clone()).map(|node| format!("n{}", node + 1)).collect();
         let (all, most) = (nodes.len(), (nodes.len() - 1) / 2);
         if names.len() <= most {
@@ -52,7 +52,7 @@ impl Atlas {
     }
 
     /// Notes that all nodes have caught up: none counts as damaged any more.
-    pub fn whole(&mut self) {
+    pub fn clear_damage(&mut self) {
         self.damaged.clear();
     }
 }
@@ -63,24 +63,24 @@ mod tests {
 
     #[test]
     fn damage_is_bounded_by_f() {
-        let mut three = Atlas::new(Sites::one(3));
-        three.damage(1).unwrap();
-        three.damage(1).unwrap();
-        assert!(three.damage(2).unwrap_err().contains("n2, n3"));
-        let mut five = Atlas::new(Sites::one(5));
-        five.damage(0).unwrap();
-        five.damage(1).unwrap();
-        assert!(five.damage(2).is_err());
-        five.whole();
-        five.damage(2).unwrap();
-        assert!(Atlas::new(Sites::one(1)).damage(0).is_err());
+        let mut three = DamageBudget::new(SiteLayout::single(3));
+        three.record_damage(1).unwrap();
+        three.record_damage(1).unwrap();
+        assert!(three.record_damage(2).unwrap_err().contains("n2, n3"));
+        let mut five = DamageBudget::new(SiteLayout::single(5));
+        five.record_damage(0).unwrap();
+        five.record_damage(1).unwrap();
+        assert!(five.record_damage(2).is_err());
+        five.clear_damage();
+        five.record_damage(2).unwrap();
+        assert!(DamageBudget::new(SiteLayout::single(1)).record_damage(0).is_err());
     }
 
     #[test]
     fn each_site_has_its_own_bound() {
-        let mut two = Atlas::new(Sites { main: 3, dr: 3, dr2: 0 });
-        two.damage(2).unwrap();
-        two.damage(3).unwrap();
-        assert!(two.damage(5).unwrap_err().contains("to n4, n6 at once"));
+        let mut two = DamageBudget::new(SiteLayout { main: 3, dr: 3, dr2: 0 });
+        two.record_damage(2).unwrap();
+        two.record_damage(3).unwrap();
+        assert!(two.record_damage(5).unwrap_err().contains("to n4, n6 at once"));
     }
 }

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use holdfast::logical::{Operation, Response};
 use holdfast_sim::check::Evidence;
-use holdfast_sim::rng::Draw;
 use holdfast_sim::outcome::Violation;
+use holdfast_sim::rng::SeededRng;
 use holdfast_sim::trace::TraceLog;
-use holdfast_sim::workload::history::{History, Outcome, Phase};
+use holdfast_sim::workload::history::{KvHistory, KvOutcome, Phase};
 use serde_json::{Value, json};
 
-use super::load::{Load, request};
+use super::load::{KvWorkload, build_request};
 use super::world::{NODES, World};
 
 /// Simulated time after which a run ends as failed.
@@ -23,16 +23,16 @@ const SERVE_WITHIN: Duration = Duration::from_secs(30);
 /// Number of the driver among the clients.
 const DRIVER: usize = 99;
 
-type Carried<T = ()> = Result<T, String>;
+type StepResult<T = ()> = Result<T, String>;
 
 /// Runs the simulation of `seed`.
-pub fn play(seed: u64, trace: &TraceLog) -> (Evidence, Vec<Violation>) {
+pub fn run_simulation(seed: u64, trace: &TraceLog) -> (Evidence, Vec<Violation>) {
     let mut runtime = madsim::runtime::Runtime::with_seed_and_config(seed, madsim::Config::default());
     runtime.set_time_limit(LIMIT);
-    let history = History::default();
+    let history = KvHistory::default();
     let end = catch_unwind(AssertUnwindSafe(|| {
         runtime.block_on(async {
-            let outcome = drive(World::new(seed, trace), &history).await;
+            let outcome = run_phases(World::new(seed, trace), &history).await;
             trace.set_now(trace.now());
             outcome
         })
@@ -52,26 +52,26 @@ pub fn play(seed: u64, trace: &TraceLog) -> (Evidence, Vec<Violation>) {
             }]
         }
     };
-    (Evidence { ops: history.ops(), events: trace.kept(), ..Evidence::default() }, violations)
+    (Evidence { ops: history.ops(), events: trace.checker_events(), ..Evidence::default() }, violations)
 }
 
-async fn drive(world: World, history: &History) -> Carried {
-    let keys = form(&world).await?;
-    let load = Load::new(&world, &keys.token, history);
+async fn run_phases(world: World, history: &KvHistory) -> StepResult {
+    let keys = form_cluster(&world).await?;
+    let load = KvWorkload::new(&world, &keys.token, history);
     let clients = load.start(3);
-    let draw = world.draw("faults");
+    let draw = world.rng_for("faults");
     for _ in 0..6 + draw.below(8) {
-        pause(&draw, 1500).await;
-        fault(&world, &draw, &keys).await?;
+        sleep_randomly(&draw, 1500).await;
+        inject_fault(&world, &draw, &keys).await?;
     }
-    world.note(format_args!("finale"));
+    world.trace_event(format_args!("finale"));
     for node in 0..NODES {
         unseal(&world, node, &keys, SERVE_WITHIN).await?;
     }
-    until("the cluster accepted no new write", SERVE_WITHIN, async || {
+    poll_until("the cluster accepted no new write", SERVE_WITHIN, async || {
         for node in 0..NODES {
-            let op = load.call(DRIVER, node, "final", load.put(None), Phase::Load).await;
-            if matches!(op.outcome, Outcome::Written { .. }) {
+            let op = load.call(DRIVER, node, "final", load.next_put(None), Phase::Load).await;
+            if matches!(op.outcome, KvOutcome::Written { .. }) {
                 return Some(());
             }
         }
@@ -82,11 +82,11 @@ async fn drive(world: World, history: &History) -> Carried {
     for client in clients {
         let _ = client.await;
     }
-    for key in Load::keys() {
-        until("the cluster answered no read", SERVE_WITHIN, async || {
+    for key in KvWorkload::keys() {
+        poll_until("the cluster answered no read", SERVE_WITHIN, async || {
             for node in 0..NODES {
-                let op = load.call(DRIVER, node, &key, holdfast_sim::workload::history::Ask::Get, Phase::Load).await;
-                if matches!(op.outcome, Outcome::Read { .. } | Outcome::Missing) {
+                let op = load.call(DRIVER, node, &key, holdfast_sim::workload::history::KvCall::Get, Phase::Load).await;
+                if matches!(op.outcome, KvOutcome::Read { .. } | KvOutcome::Missing) {
                     return Some(());
                 }
             }
@@ -98,30 +98,30 @@ async fn drive(world: World, history: &History) -> Carried {
 }
 
 /// Keys that init returned.
-struct Keys {
+struct InitKeys {
     share: String,
     token: String,
 }
 
 /// Creates a cluster of three unsealed voters with a KV store at `secret/`.
-async fn form(world: &World) -> Carried<Keys> {
+async fn form_cluster(world: &World) -> StepResult<InitKeys> {
     (0..NODES).for_each(|node| world.start(node));
     let init = json!({"secret_shares": 1, "secret_threshold": 1});
-    let answer = until("n1 was not initialised", SERVE_WITHIN, async || {
-        let call = request(Operation::Update, "sys/init", None, init.clone());
+    let answer = poll_until("n1 was not initialised", SERVE_WITHIN, async || {
+        let call = build_request(Operation::Update, "sys/init", None, init.clone());
         world.call(0, call, SERVE_WITHIN).await?.ok()
     })
     .await?;
-    let answer = body(&answer);
+    let answer = response_body(&answer);
     let text = |value: &Value| value.as_str().unwrap_or_default().to_string();
-    let keys = Keys { share: text(&answer["keys"][0]), token: text(&answer["root_token"]) };
+    let keys = InitKeys { share: text(&answer["keys"][0]), token: text(&answer["root_token"]) };
     unseal(world, 0, &keys, SERVE_WITHIN).await?;
     for node in 1..NODES {
         unseal(world, node, &keys, SERVE_WITHIN).await?;
     }
     let mount = json!({"type": "kv", "options": {"version": "2"}});
-    until("KV could not be mounted", SERVE_WITHIN, async || {
-        let call = request(Operation::Update, "sys/mounts/secret", Some(&keys.token), mount.clone());
+    poll_until("KV could not be mounted", SERVE_WITHIN, async || {
+        let call = build_request(Operation::Update, "sys/mounts/secret", Some(&keys.token), mount.clone());
         world.call(0, call, SERVE_WITHIN).await?.ok()
     })
     .await?;
@@ -129,23 +129,23 @@ async fn form(world: &World) -> Carried<Keys> {
 }
 
 /// Enters the share until the node is unsealed.
-async fn unseal(world: &World, node: usize, keys: &Keys, within: Duration) -> Carried {
-    until(&format!("n{} was not unsealed", node + 1), within, async || {
-        let status = request(Operation::Read, "sys/seal-status", None, json!({}));
+async fn unseal(world: &World, node: usize, keys: &InitKeys, within: Duration) -> StepResult {
+    poll_until(&format!("n{} was not unsealed", node + 1), within, async || {
+        let status = build_request(Operation::Read, "sys/seal-status", None, json!({}));
         if let Some(Ok(answer)) = world.call(node, status, Duration::from_secs(5)).await
-            && body(&answer)["sealed"] == false
+            && response_body(&answer)["sealed"] == false
         {
             return Some(());
         }
-        let call = request(Operation::Update, "sys/unseal", None, json!({"key": keys.share}));
+        let call = build_request(Operation::Update, "sys/unseal", None, json!({"key": keys.share}));
         let answer = world.call(node, call, Duration::from_secs(5)).await?.ok()?;
-        (body(&answer)["sealed"] == false).then_some(())
+        (response_body(&answer)["sealed"] == false).then_some(())
     })
     .await
 }
 
 /// Causes one fault and ends it.
-async fn fault(world: &World, draw: &Draw, keys: &Keys) -> Carried {
+async fn inject_fault(world: &World, draw: &SeededRng, keys: &InitKeys) -> StepResult {
     let (a, b) = (draw.index(NODES), draw.index(NODES));
     let mut others = (0..NODES).filter(|node| *node != a);
     match draw.below(6) {
@@ -154,43 +154,43 @@ async fn fault(world: &World, draw: &Draw, keys: &Keys) -> Carried {
             down.extend((a != b && draw.one_in(3)).then_some(b));
             let power = draw.one_in(2);
             down.iter().for_each(|node| world.kill(*node, power));
-            pause(draw, 2500).await;
+            sleep_randomly(draw, 2500).await;
             down.iter().for_each(|node| world.start(*node));
-            pause(draw, 500).await;
+            sleep_randomly(draw, 500).await;
             for node in down {
                 unseal(world, node, keys, SERVE_WITHIN).await?;
             }
         }
         2 => {
             let links: Vec<(usize, usize)> = others.flat_map(|other| [(a, other), (other, a)]).collect();
-            cut(world, draw, &links).await;
+            cut_links(world, draw, &links).await;
         }
         3 => {
             let to = others.next().unwrap_or(a);
-            cut(world, draw, &[(a, to)]).await;
+            cut_links(world, draw, &[(a, to)]).await;
         }
         4 => {
-            world.note(format_args!("step-down at n{}", a + 1));
-            let call = request(Operation::Update, "sys/step-down", Some(&keys.token), json!({}));
+            world.trace_event(format_args!("step-down at n{}", a + 1));
+            let call = build_request(Operation::Update, "sys/step-down", Some(&keys.token), json!({}));
             let _ = world.call(a, call, Duration::from_secs(5)).await;
         }
-        _ => pause(draw, 2000).await,
+        _ => sleep_randomly(draw, 2000).await,
     }
     Ok(())
 }
 
-async fn cut(world: &World, draw: &Draw, links: &[(usize, usize)]) {
-    links.iter().for_each(|(from, to)| world.clog(*from, *to, true));
-    pause(draw, 3000).await;
-    links.iter().for_each(|(from, to)| world.clog(*from, *to, false));
+async fn cut_links(world: &World, draw: &SeededRng, links: &[(usize, usize)]) {
+    links.iter().for_each(|(from, to)| world.set_link_blocked(*from, *to, true));
+    sleep_randomly(draw, 3000).await;
+    links.iter().for_each(|(from, to)| world.set_link_blocked(*from, *to, false));
 }
 
-async fn pause(draw: &Draw, upto_ms: u64) {
+async fn sleep_randomly(draw: &SeededRng, upto_ms: u64) {
     tokio::time::sleep(Duration::from_millis(1 + draw.below(upto_ms))).await;
 }
 
 /// Repeats `look` until it returns something.
-async fn until<T>(what: &str, within: Duration, mut look: impl AsyncFnMut() -> Option<T>) -> Carried<T> {
+async fn poll_until<T>(what: &str, within: Duration, mut look: impl AsyncFnMut() -> Option<T>) -> StepResult<T> {
     let end = tokio::time::Instant::now() + within;
     loop {
         if let Some(found) = look().await {
@@ -204,6 +204,6 @@ async fn until<T>(what: &str, within: Duration, mut look: impl AsyncFnMut() -> O
 }
 
 /// Returns the response's body.
-fn body(response: &Response) -> Value {
+fn response_body(response: &Response) -> Value {
     response.raw.as_ref().and_then(|raw| serde_json::from_slice(&raw.body).ok()).unwrap_or_default()
 }

@@ -15,9 +15,9 @@ mod world;
 use std::io::Write;
 
 use clap::{Args, Parser, Subcommand};
-use holdfast_sim::outcome::{Class, Outcome, Violation};
+use holdfast_sim::outcome::{RunOutcome, Violation, ViolationClass};
 use holdfast_sim::trace::TraceLog;
-use holdfast_sim::{check, program, sweep, determinism};
+use holdfast_sim::{check, determinism, program, sweep};
 
 #[derive(Parser)]
 #[command(name = "holdfast-interleave", about = "Runs three nodes' core and Raft under random interleaving", version)]
@@ -31,7 +31,7 @@ enum Command {
     /// Run one seed
     Run {
         #[command(flatten)]
-        what: What,
+        what: RunArgs,
         /// Write the event trace to this file (`-`: standard output)
         #[arg(long, value_name = "FILE")]
         trace: Option<String>,
@@ -42,7 +42,7 @@ enum Command {
     /// Run one seed in two processes and print the first line that differs
     Verify {
         #[command(flatten)]
-        what: What,
+        what: RunArgs,
     },
     /// Run many seeds, each in its own process
     Sweep {
@@ -59,7 +59,7 @@ enum Command {
 }
 
 #[derive(Args)]
-struct What {
+struct RunArgs {
     /// Name of the scenario; there is only one
     #[arg(default_value = SCENARIO)]
     scenario: String,
@@ -79,7 +79,7 @@ fn main() {
         Command::Sweep { mutant, .. } => mutant,
     };
     if let Err(error) = program::check_mutant(planted.as_deref()) {
-        std::process::exit(harness(&error));
+        std::process::exit(report_harness_error(&error));
     }
     let code = match command {
         Command::Run { what, trace, log } => {
@@ -92,7 +92,7 @@ fn main() {
         }
         Command::Verify { what } => {
             let mut words = vec!["run".to_string(), what.scenario, "--seed".to_string(), what.seed.to_string()];
-            words.extend(mutant(what.mutant));
+            words.extend(mutant_args(what.mutant));
             determinism::verify(&words)
         }
         Command::Sweep { seeds, jobs, mutant: name, .. } => {
@@ -100,9 +100,9 @@ fn main() {
             match range {
                 Some(seeds) => {
                     let scenarios = vec![SCENARIO.to_string()];
-                    let (extra, points) = (mutant(name), Default::default());
+                    let (extra, points) = (mutant_args(name), Default::default());
                     let (lasts, keep, twice, shard, junit) = (None, None, false, sweep::Shard::WHOLE, None);
-                    sweep::sweep(&sweep::Sweep {
+                    sweep::sweep(&sweep::SweepConfig {
                         scenarios,
                         seeds,
                         lasts,
@@ -111,47 +111,47 @@ fn main() {
                         extra,
                         keep,
                         points,
-                        marks: sweep::Marks::default(),
+                        marks: sweep::MarkCoverage::default(),
                         shard,
                         junit,
                     })
                 }
-                None => harness(&format!("--seeds {seeds}: expected a range such as 1..21")),
+                None => report_harness_error(&format!("--seeds {seeds}: expected a range such as 1..21")),
             }
         }
     };
     std::process::exit(code);
 }
 
-fn mutant(name: Option<String>) -> Vec<String> {
+fn mutant_args(name: Option<String>) -> Vec<String> {
     name.into_iter().flat_map(|name| ["--mutant".to_string(), name]).collect()
 }
 
 fn run(seed: u64, output: Option<&str>) -> i32 {
-    let output = match output.map(open).transpose() {
+    let output = match output.map(open_trace_output).transpose() {
         Ok(output) => output,
-        Err(error) => return harness(&error.to_string()),
+        Err(error) => return report_harness_error(&error.to_string()),
     };
     let trace = TraceLog::new(output);
-    let (evidence, mut violations) = driver::play(seed, &trace);
+    let (evidence, mut violations) = driver::run_simulation(seed, &trace);
     violations.extend(check::check_all(&evidence));
     violations.sort_by_key(|violation: &Violation| violation.class);
     trace.finish(&violations);
     let (events, digest) = trace.digest();
     let sim_seconds = trace.step_time().as_secs_f64();
-    let outcome = Outcome { scenario: SCENARIO.into(), seed, sim_seconds, events, digest, violations };
+    let outcome = RunOutcome { scenario: SCENARIO.into(), seed, sim_seconds, events, digest, violations };
     println!("{outcome}");
     outcome.exit_code()
 }
 
-fn open(path: &str) -> std::io::Result<Box<dyn Write + Send>> {
+fn open_trace_output(path: &str) -> std::io::Result<Box<dyn Write + Send>> {
     if path == "-" {
         return Ok(Box::new(std::io::BufWriter::new(std::io::stdout())));
     }
     Ok(Box::new(std::io::BufWriter::new(std::fs::File::create(path)?)))
 }
 
-fn harness(error: &str) -> i32 {
+fn report_harness_error(error: &str) -> i32 {
     eprintln!("error: {error}");
-    Class::Harness as i32
+    ViolationClass::Harness as i32
 }

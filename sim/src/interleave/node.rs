@@ -19,7 +19,7 @@ use holdfast::runtime::Runtime;
 use holdfast::telemetry::Metrics;
 
 /// Settings of a process.
-pub struct Spec {
+pub struct ProcessSpec {
     /// The `node_id` of the configuration.
     pub label: String,
     /// `host:port` of the cluster port.
@@ -33,7 +33,7 @@ pub struct Spec {
 }
 
 /// Starts the node. Its tasks run until the process is killed. The error is the reason why the node gave up.
-pub async fn start(spec: Spec, runtime: Runtime) -> Result<Core, String> {
+pub async fn start(spec: ProcessSpec, runtime: Runtime) -> Result<Core, String> {
     let timing = Timing::new(1);
     let setup = Setup {
         options: Options {
@@ -84,12 +84,12 @@ pub async fn start(spec: Spec, runtime: Runtime) -> Result<Core, String> {
     serve_cluster_port(&core.node);
     tokio::spawn(core.node.clone().follow_role());
     tokio::spawn(run_seal_driver(core.node.clone()));
-    tokio::spawn(follow_others(core.node.clone(), spec.others));
+    tokio::spawn(keep_joining(core.node.clone(), spec.others));
     Ok(core)
 }
 
 /// Joins the cluster of the first node that answers. Contacts the other nodes again when there is no leader.
-async fn follow_others(node: Node, others: Vec<String>) {
+async fn keep_joining(node: Node, others: Vec<String>) {
     loop {
         for address in &others {
             match node.is_in_cluster() {
@@ -105,12 +105,12 @@ async fn follow_others(node: Node, others: Vec<String>) {
 async fn join_at(node: &Node, address: &str) {
     if node.wants_challenge()
         && let Some(JoinReply::Challenge(challenge)) =
-            ask(node, address, MessageKind::JoinChallenge, Bytes::new()).await
+            send_join_message(node, address, MessageKind::JoinChallenge, Bytes::new()).await
     {
         node.store_challenge(*challenge, address);
     }
     let Some(Ok(answer)) = node.join_answer() else { return };
-    let granted = match ask(node, address, MessageKind::JoinAnswer, join::encode(&answer)).await {
+    let granted = match send_join_message(node, address, MessageKind::JoinAnswer, join::encode(&answer)).await {
         Some(JoinReply::Granted(granted)) => node.accept_grant(&granted).await.is_ok(),
         _ => false,
     };
@@ -120,7 +120,7 @@ async fn join_at(node: &Node, address: &str) {
 }
 
 /// Sends a message to `address`, and a second time to the address that the reply names.
-async fn ask(node: &Node, address: &str, kind: MessageKind, message: Bytes) -> Option<JoinReply> {
+async fn send_join_message(node: &Node, address: &str, kind: MessageKind, message: Bytes) -> Option<JoinReply> {
     let mut address = address.to_string();
     for _ in 0..2 {
         let bytes = node.join_call(&address, kind, message.clone(), Duration::from_secs(3)).await.ok()?;

@@ -11,14 +11,14 @@ use holdfast::runtime::clock::ClockSource;
 use holdfast::runtime::mem_disk::MemDisk;
 use holdfast::runtime::offload::{Job, OffloadSource, Pool};
 use holdfast::runtime::{Clock, Entropy, Offload, Runtime, UnixTime, raft_rt, real};
-use holdfast_sim::rng::{Draw, stream_seed};
 use holdfast_sim::limits;
+use holdfast_sim::rng::{SeededRng, stream_seed};
 use holdfast_sim::trace::TraceLog;
 use madsim::net::NetSim;
 use madsim::runtime::Handle;
 use madsim::task::NodeId;
 
-use super::node::{self, Spec};
+use super::node::{self, ProcessSpec};
 
 /// Number of nodes.
 pub const NODES: usize = 3;
@@ -28,9 +28,9 @@ const EPOCH: UnixTime = UnixTime(1_767_571_200_000_000_000);
 
 /// The simulated machines. Clones share them.
 #[derive(Clone)]
-pub struct World(Arc<Inner>);
+pub struct World(Arc<WorldInner>);
 
-struct Inner {
+struct WorldInner {
     seed: u64,
     trace: TraceLog,
     nodes: Vec<Node>,
@@ -49,14 +49,14 @@ struct Node {
 impl World {
     /// Creates the machines without a process.
     pub fn new(seed: u64, trace: &TraceLog) -> World {
-        let draw = Draw::new(seed, "skew");
+        let draw = SeededRng::new(seed, "skew");
         let nodes = (0..NODES).map(|index| {
             let name = format!("n{}", index + 1);
             let id = Handle::current().create_node().name(&name).ip([10, 0, 0, index as u8 + 1].into()).build().id();
             let skew_ns = draw.below(400_000_000) as i64 - 200_000_000;
             Node { name, id, disk: MemDisk::new(), skew_ns, starts: AtomicU64::new(0), core: Mutex::new(None) }
         });
-        World(Arc::new(Inner { seed, trace: trace.clone(), nodes: nodes.collect() }))
+        World(Arc::new(WorldInner { seed, trace: trace.clone(), nodes: nodes.collect() }))
     }
 
     pub fn trace(&self) -> &TraceLog {
@@ -64,8 +64,8 @@ impl World {
     }
 
     /// Returns the stream of draws for a purpose.
-    pub fn draw(&self, purpose: &str) -> Draw {
-        Draw::new(self.0.seed, purpose)
+    pub fn rng_for(&self, purpose: &str) -> SeededRng {
+        SeededRng::new(self.0.seed, purpose)
     }
 
     /// Returns the core of a node, if the node runs.
@@ -74,33 +74,33 @@ impl World {
     }
 
     /// Adds an event of the world to the trace.
-    pub fn note(&self, text: std::fmt::Arguments<'_>) {
+    pub fn trace_event(&self, text: std::fmt::Arguments<'_>) {
         self.0.trace.event("world", "world", text);
     }
 
     /// Starts a process on a machine that has none.
     pub fn start(&self, index: usize) {
-        self.note(format_args!("start n{}", index + 1));
+        self.trace_event(format_args!("start n{}", index + 1));
         let (world, node) = (self.clone(), &self.0.nodes[index]);
         Handle::current().restart(node.id);
         let machine = Handle::current().get_node(node.id).expect("a machine of this world");
-        machine.spawn(async move { world.process(index).await });
+        machine.spawn(async move { world.run_process(index).await });
     }
 
-    async fn process(&self, index: usize) {
+    async fn run_process(&self, index: usize) {
         let node = &self.0.nodes[index];
         let start = node.starts.fetch_add(1, Ordering::Relaxed) + 1;
         let trace = &self.0.trace;
         trace.event(&node.name, "node", format_args!("start {start}"));
-        let sizes = self.draw("sizes");
-        let spec = Spec {
+        let sizes = self.rng_for("sizes");
+        let spec = ProcessSpec {
             label: node.name.clone(),
             address: address(index),
             others: (0..NODES).filter(|other| *other != index).map(address).collect(),
             segment_bytes: 1 << (15 + sizes.below(5)),
             checkpoint_log_bytes: 1 << (13 + sizes.below(6)),
         };
-        let raft_seed = self.draw(&format!("raft {} {start}", node.name)).bits();
+        let raft_seed = self.rng_for(&format!("raft {} {start}", node.name)).next_u64();
         match raft_rt::with_seed(raft_seed, node::start(spec, self.runtime(node, start))).await {
             Ok(core) => *node.core.lock().unwrap_or_else(PoisonError::into_inner) = Some(core),
             Err(error) => trace.event(&node.name, "node", format_args!("exit {error}")),
@@ -114,21 +114,21 @@ impl World {
             disk: node.disk.disk(),
             clock: Clock::new(MadsimClock { trace: self.0.trace.clone(), skew_ns: node.skew_ns }),
             entropy: Entropy::seeded(stream_seed(self.0.seed, &stream("entropy"))),
-            offload: Offload::new(Inline(self.draw(&stream("offload")))),
+            offload: Offload::new(InlineOffload(self.rng_for(&stream("offload")))),
             trace: self.0.trace.for_node(&node.name),
-            limits: limits::draw(self.0.seed, &node.name),
+            limits: limits::draw_limits(self.0.seed, &node.name),
         }
     }
 
     /// Kills a process. With `power`, the data that was not synced is lost too.
     pub fn kill(&self, index: usize, power: bool) {
-        self.note(format_args!("{} n{}", if power { "power-cut" } else { "crash" }, index + 1));
+        self.trace_event(format_args!("{} n{}", if power { "power-cut" } else { "crash" }, index + 1));
         let node = &self.0.nodes[index];
         Handle::current().kill(node.id);
         *node.core.lock().unwrap_or_else(PoisonError::into_inner) = None;
         match power {
             true => {
-                let draw = self.draw(&format!("power {} {}", node.name, node.starts.load(Ordering::Relaxed)));
+                let draw = self.rng_for(&format!("power {} {}", node.name, node.starts.load(Ordering::Relaxed)));
                 node.disk.power_cut(&mut |bound| draw.below(bound));
             }
             false => node.disk.crash(),
@@ -136,8 +136,8 @@ impl World {
     }
 
     /// Blocks the messages from `from` to `to`, or delivers them again.
-    pub fn clog(&self, from: usize, to: usize, clogged: bool) {
-        self.note(format_args!("{} n{} -> n{}", if clogged { "cut" } else { "heal" }, from + 1, to + 1));
+    pub fn set_link_blocked(&self, from: usize, to: usize, clogged: bool) {
+        self.trace_event(format_args!("{} n{} -> n{}", if clogged { "cut" } else { "heal" }, from + 1, to + 1));
         let (net, from, to) = (NetSim::current(), self.0.nodes[from].id, self.0.nodes[to].id);
         if clogged { net.clog_link(from, to) } else { net.unclog_link(from, to) }
     }
@@ -172,9 +172,9 @@ impl ClockSource for MadsimClock {
 }
 
 /// Runs blocking work inline. The number of other tasks that run before its answer, or the time that passes, is drawn.
-struct Inline(Draw);
+struct InlineOffload(SeededRng);
 
-impl OffloadSource for Inline {
+impl OffloadSource for InlineOffload {
     fn run(&self, pool: Pool, job: Job) -> BoxFuture<'static, ()> {
         let draw = self.0.clone();
         Box::pin(async move {

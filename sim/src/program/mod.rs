@@ -14,13 +14,13 @@ pub const MARKS: &[&str] = include!(concat!(env!("OUT_DIR"), "/marks.rs"));
 pub const HOLD_POINTS: &[&str] = include!(concat!(env!("OUT_DIR"), "/hold_points.rs"));
 
 /// Returns the version and the commit. A seed repeats a run only with the same program.
-pub fn identity() -> String {
+pub fn version_and_commit() -> String {
     let version = env!("CARGO_PKG_VERSION");
     if let Some(commit) = option_env!("HOLDFAST_COMMIT") {
         return format!("{version} (commit {commit})");
     }
     // A development build has no commit built in, because each commit would compile the simulator again.
-    match checkout::commit(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..")) {
+    match checkout::current_commit(&Path::new(env!("CARGO_MANIFEST_DIR")).join("..")) {
         Some(commit) => format!("{version} (development build, checkout at commit {commit})"),
         None => format!("{version} (development build, commit unknown)"),
     }

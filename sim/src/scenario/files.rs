@@ -4,14 +4,14 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use super::{Scenario, ScenarioError, parse_sized};
+use super::{Scenario, ScenarioError, parse_with_nodes};
 use crate::swarm;
 
 /// Path and text of each scenario of the repository, from the build script.
 const BUILT_IN: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/scenarios.rs"));
 
 /// A scenario's file.
-struct Source {
+struct ScenarioFile {
     path: PathBuf,
     /// The text, if the scenario is built in.
     built_in: Option<&'static str>,
@@ -19,13 +19,13 @@ struct Source {
 
 /// Reads the scenario `name`: a path that ends with `.toml`, or a name.
 pub fn load(name: &str) -> Result<Scenario, ScenarioError> {
-    load_sized(name, None)
+    load_with_nodes(name, None)
 }
 
-fn load_sized(name: &str, nodes: Option<usize>) -> Result<Scenario, ScenarioError> {
+fn load_with_nodes(name: &str, nodes: Option<usize>) -> Result<Scenario, ScenarioError> {
     let source = find(name)?;
     let (path, stem) = (source.path.display(), source.name());
-    let scenario = parse_sized(&path.to_string(), &source.text()?, nodes)?;
+    let scenario = parse_with_nodes(&path.to_string(), &source.text()?, nodes)?;
     if scenario.name != stem {
         return Err(ScenarioError(format!("{path}: name: must be the name of the file, `{stem}`")));
     }
@@ -34,21 +34,25 @@ fn load_sized(name: &str, nodes: Option<usize>) -> Result<Scenario, ScenarioErro
 
 /// Does the same as [`load`], and also accepts [`swarm`], which draws a scenario from the seed. `nodes` replaces the
 /// scenario's number of nodes.
-pub fn load_for(name: &str, seed: u64, nodes: Option<usize>) -> Result<Scenario, ScenarioError> {
-    if name == swarm::SWARM { parse_sized(name, &swarm::draw(seed), nodes) } else { load_sized(name, nodes) }
+pub fn load_or_draw(name: &str, seed: u64, nodes: Option<usize>) -> Result<Scenario, ScenarioError> {
+    if name == swarm::SWARM {
+        parse_with_nodes(name, &swarm::draw_scenario(seed), nodes)
+    } else {
+        load_with_nodes(name, nodes)
+    }
 }
 
 /// Returns the name of a scenario and its text.
-pub fn text(name: &str, seed: u64) -> Result<(String, String), ScenarioError> {
+pub fn read_text(name: &str, seed: u64) -> Result<(String, String), ScenarioError> {
     if name == swarm::SWARM {
-        return Ok((name.to_string(), swarm::draw(seed)));
+        return Ok((name.to_string(), swarm::draw_scenario(seed)));
     }
     Ok((load(name)?.name, find(name)?.text()?))
 }
 
 /// Returns the names of the planted bugs that scenarios find (`scenarios/mutants.txt`). They are places in the code
 /// that runs should reach.
-pub fn points() -> BTreeSet<String> {
+pub fn planted_bug_names() -> BTreeSet<String> {
     let text = include_str!("../../../scenarios/mutants.txt");
     let words = text.lines().filter_map(|line| line.split('#').next()?.split_whitespace().next());
     words.map(str::to_string).collect()
@@ -56,9 +60,9 @@ pub fn points() -> BTreeSet<String> {
 
 /// Returns what [`load`] needs for each scenario except those in `negative/`, in the order of the names: the path of
 /// a file, or the name of a built-in scenario.
-pub fn all() -> Vec<PathBuf> {
-    let is_negative = |source: &Source| source.path.components().any(|part| part.as_os_str() == "negative");
-    let sources = sources().into_iter().filter(|source| !is_negative(source));
+pub fn list_all() -> Vec<PathBuf> {
+    let is_negative = |source: &ScenarioFile| source.path.components().any(|part| part.as_os_str() == "negative");
+    let sources = list_files().into_iter().filter(|source| !is_negative(source));
     sources.map(|source| if source.built_in.is_some() { source.name().into() } else { source.path }).collect()
 }
 
@@ -67,13 +71,13 @@ pub fn folder() -> PathBuf {
     PathBuf::from("scenarios")
 }
 
-fn find(name: &str) -> Result<Source, ScenarioError> {
+fn find(name: &str) -> Result<ScenarioFile, ScenarioError> {
     let path = PathBuf::from(name);
     if is_toml(&path) {
-        return Ok(Source { path, built_in: None });
+        return Ok(ScenarioFile { path, built_in: None });
     }
     let missing = || format!("no scenario `{name}` is built in or in scenarios/; `holdfast-sim list` shows all names");
-    let mut found = sources().into_iter().filter(|source| source.name() == name);
+    let mut found = list_files().into_iter().filter(|source| source.name() == name);
     match (found.next(), found.next()) {
         (None, _) => Err(ScenarioError(missing())),
         (Some(source), None) => Ok(source),
@@ -86,37 +90,37 @@ fn find(name: &str) -> Result<Source, ScenarioError> {
 
 /// Returns whether the program itself has a scenario with this name.
 pub fn is_built_in(name: &str) -> bool {
-    name == swarm::SWARM || built_in().any(|source| source.name() == name)
+    name == swarm::SWARM || built_in_files().any(|source| source.name() == name)
 }
 
 /// Returns the path of the scenario `name` if it has the name of a built-in scenario, but another text.
-pub fn replacement(name: &str) -> Option<PathBuf> {
+pub fn overriding_file(name: &str) -> Option<PathBuf> {
     let source = find(name).ok()?;
-    let original = built_in().find(|original| original.name() == source.name())?;
+    let original = built_in_files().find(|original| original.name() == source.name())?;
     (original.text().ok()? != source.text().ok()?).then_some(source.path)
 }
 
-fn built_in() -> impl Iterator<Item = Source> {
-    BUILT_IN.iter().map(|(path, text)| Source { path: path.into(), built_in: Some(text) })
+fn built_in_files() -> impl Iterator<Item = ScenarioFile> {
+    BUILT_IN.iter().map(|(path, text)| ScenarioFile { path: path.into(), built_in: Some(text) })
 }
 
 /// Returns all scenarios in the order of their names. A file replaces the built-in scenario of the same name.
-fn sources() -> Vec<Source> {
+fn list_files() -> Vec<ScenarioFile> {
     let mut files = Vec::new();
-    collect(&folder(), &mut files);
+    collect_toml_files(&folder(), &mut files);
     files.sort();
-    let mut sources: Vec<Source> = files.into_iter().map(|path| Source { path, built_in: None }).collect();
-    let replaced: BTreeSet<String> = sources.iter().map(Source::name).collect();
-    sources.extend(built_in().filter(|source| !replaced.contains(&source.name())));
-    sources.sort_by_cached_key(Source::name);
+    let mut sources: Vec<ScenarioFile> = files.into_iter().map(|path| ScenarioFile { path, built_in: None }).collect();
+    let replaced: BTreeSet<String> = sources.iter().map(ScenarioFile::name).collect();
+    sources.extend(built_in_files().filter(|source| !replaced.contains(&source.name())));
+    sources.sort_by_cached_key(ScenarioFile::name);
     sources
 }
 
-fn collect(folder: &Path, found: &mut Vec<PathBuf>) {
+fn collect_toml_files(folder: &Path, found: &mut Vec<PathBuf>) {
     let Ok(entries) = std::fs::read_dir(folder) else { return };
     for path in entries.filter_map(|entry| Some(entry.ok()?.path())) {
         if path.is_dir() {
-            collect(&path, found);
+            collect_toml_files(&path, found);
         } else if is_toml(&path) {
             found.push(path);
         }
@@ -127,7 +131,7 @@ fn is_toml(path: &Path) -> bool {
     path.extension().is_some_and(|extension| extension == "toml")
 }
 
-impl Source {
+impl ScenarioFile {
     fn name(&self) -> String {
         self.path.file_stem().unwrap_or_default().to_string_lossy().into_owned()
     }

@@ -2,22 +2,22 @@
 //! choices are ranges from which the seed draws.
 
 mod files;
-mod timeouts;
-mod schema;
 mod ranges;
+mod schema;
 pub mod step_kinds;
+mod timeouts;
 pub mod write;
 
 use std::ops::Range;
 use std::time::Duration;
 
-pub use files::{all, folder, is_built_in, load, load_for, points, replacement, text};
-pub use timeouts::extend_limits;
-pub use schema::{parse, parse_sized};
-pub use ranges::duration;
+pub use files::{folder, is_built_in, list_all, load, load_or_draw, overriding_file, planted_bug_names, read_text};
+pub use ranges::parse_duration;
+pub use schema::{parse, parse_with_nodes};
+pub use timeouts::extend_timeouts;
 
-use crate::sites::{Site, Sites};
-use crate::world::kms::{Mood, Stanza};
+use crate::sites::{Site, SiteLayout};
+use crate::world::kms::{KmsFaultMode, SealConfig};
 
 /// A scenario after all checks.
 #[derive(Clone, Debug)]
@@ -28,14 +28,14 @@ pub struct Scenario {
     pub about: String,
     /// Number of nodes, at both sites together.
     pub nodes: usize,
-    pub sites: Sites,
+    pub sites: SiteLayout,
     /// Whether the steps initialise the cluster and start the load. Otherwise the driver does both before the first
     /// step.
     pub bare: bool,
     /// The seals in the nodes' first configurations, or `None` if there is no KMS.
-    pub kms: Option<Stanza>,
+    pub kms: Option<SealConfig>,
     /// The same for the site `dr`.
-    pub dr_kms: Option<Stanza>,
+    pub dr_kms: Option<SealConfig>,
     /// Simulated time after which the run ends as failed.
     pub limit: Duration,
     /// Maximum latency of a message on a healthy link.
@@ -53,13 +53,13 @@ pub struct Scenario {
     pub old_version: u32,
     /// Whether every seed has many delays and stalls of tasks, or no seed has any. If missing, the seed decides.
     pub stalls: Option<bool>,
-    pub load: crate::workload::kv::Shape,
+    pub load: crate::workload::kv::KvConfig,
     /// The load on tokens, policies, mounts and wrapped answers, if there is one.
-    pub access: Option<crate::workload::access::Shape>,
+    pub access: Option<crate::workload::access::AccessConfig>,
     /// The load on accounts with leases, if there is one.
-    pub leases: Option<crate::workload::leases::Shape>,
+    pub leases: Option<crate::workload::leases::LeaseConfig>,
     /// The load on objects of all kinds, if there is one.
-    pub objects: Option<crate::workload::objects::Shape>,
+    pub objects: Option<crate::workload::objects::ObjectsConfig>,
     /// The steps, in order.
     pub steps: Vec<Step>,
 }
@@ -69,7 +69,7 @@ pub struct Step {
     /// Line number in the scenario's file.
     pub line: usize,
     /// Kind and keys of the step, as text.
-    pub words: String,
+    pub summary: String,
     pub action: Action,
     /// Name for the nodes of this step, which later steps may use.
     pub bind: Option<String>,
@@ -77,7 +77,7 @@ pub struct Step {
 
 /// The nodes that a step applies to.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Who {
+pub enum NodeSelector {
     All,
     /// The active node, once there is one.
     Leader,
@@ -96,7 +96,7 @@ pub enum Who {
     /// A random node that is none of these (`other:a,b`).
     Other(Vec<String>),
     /// Nodes of this site (`leader@dr`). Without a site, nodes are chosen at the primary.
-    At(Box<Who>, Site),
+    At(Box<NodeSelector>, Site),
 }
 
 /// Effect of a step.
@@ -106,79 +106,79 @@ pub enum Action {
     /// Initialises the cluster through the first node.
     Init,
     /// Enters unseal shares until the nodes are unsealed or have enough pending shares.
-    Unseal(Who),
+    Unseal(NodeSelector),
     Mount,
     StartLoad,
     /// Stops the clients and waits for their last calls.
     StopLoad,
     /// Kills processes. The data that they wrote stays.
-    Crash(Who),
+    Crash(NodeSelector),
     /// Starts processes and, unless `sealed` is set, enters shares as soon as they answer.
     Start {
-        who: Who,
+        who: NodeSelector,
         /// Whether the nodes stay sealed.
         sealed: bool,
     },
     /// Cuts the power of machines. Unsynced data is lost.
-    PowerCut(Who),
+    PowerCut(NodeSelector),
     /// Stops all I/O of processes for some time.
     Pause {
-        who: Who,
+        who: NodeSelector,
         span: Range<Duration>,
     },
     /// Drops the messages from `from` to `to`.
     Cut {
-        from: Who,
-        to: Who,
+        from: NodeSelector,
+        to: NodeSelector,
     },
     /// Drops all messages between these nodes and the others.
-    Isolate(Who),
+    Isolate(NodeSelector),
     /// Ends all cuts, loss and latency.
     HealLinks,
     /// Sets message loss and latency on the links of nodes.
     Degrade {
-        who: Who,
+        who: NodeSelector,
         /// Lost messages in a million.
         loss_millionths: u64,
         /// Maximum latency of a message.
         latency_max: Option<Duration>,
     },
     Disk {
-        who: Who,
+        who: NodeSelector,
         fault: DiskFault,
     },
-    HealDisk(Who),
+    HealDisk(NodeSelector),
     /// Breaks the audit devices of nodes.
     Audit {
-        who: Who,
+        who: NodeSelector,
         fault: AuditFault,
     },
     /// Flips bits of a synced byte in a file whose path contains `path`. The node must be down.
     Rot {
-        who: Who,
+        who: NodeSelector,
         /// A part of the file's path.
         path: String,
     },
     /// Deletes all files on the disks of nodes that are down.
-    Wipe(Who),
+    Wipe(NodeSelector),
     /// Lets nodes that are down continue without the other nodes after their next start.
-    Recover(Who),
+    Recover(NodeSelector),
     /// Copies the disks of nodes that are down. The step's `as` names the copies.
-    Image(Who),
+    Image(NodeSelector),
     /// Puts a copy back on the disk of its node, which must be down.
     RestoreImage(String),
     /// Installs the present release on nodes that are down.
-    Upgrade(Who),
+    Upgrade(NodeSelector),
     /// Waits until the features of the present release work, because the cluster's version was upgraded.
     ExpectRisen(Duration),
     /// Checks that the features of the present release are refused during this time.
     ExpectNotRisen(Range<Duration>),
     /// Gives nodes new addresses at their next start.
-    Readdress(Who),
+    Readdress(NodeSelector),
     /// Seals the cluster with `sys/seal`.
     Seal,
     /// Changes the behaviour of the database and the service that hand out accounts.
-    Services(crate::world::accounts::Mood),
+    Services(crate::world::accounts::ServiceFaultMode),
     /// Lets one of five transactions end with an unknown outcome, for this time.
     LoseAnswers(Range<Duration>),
     /// Revokes all leases.
@@ -193,7 +193,7 @@ pub enum Action {
         within: Duration,
     },
     MoveClock {
-        who: Who,
+        who: NodeSelector,
         by: Duration,
         /// Whether the clocks move back instead of forward.
         back: bool,
@@ -202,36 +202,36 @@ pub enum Action {
     Kms {
         /// 1 or 2, or `None` for both.
         number: Option<u8>,
-        mood: Mood,
+        mood: KmsFaultMode,
     },
     /// Replaces the configurations of nodes.
     Configure {
-        who: Who,
+        who: NodeSelector,
         /// The seals in the configurations.
-        seal: Stanza,
+        seal: SealConfig,
     },
     /// Makes processes reload their configuration.
-    Reload(Who),
+    Reload(NodeSelector),
     /// Enters recovery keys until they have ended a deliberate seal.
-    Lift(Who),
+    Lift(NodeSelector),
     /// Enters the unseal shares until the seal migration is complete. These nodes are killed meanwhile.
-    Migrate(Option<Who>),
+    Migrate(Option<NodeSelector>),
     /// Waits until nodes are unsealed by the seals in their configuration.
     ExpectSeal {
-        who: Who,
+        who: NodeSelector,
         /// The seals in the configuration.
-        seal: Stanza,
+        seal: SealConfig,
         /// Longest time to wait.
         within: Duration,
     },
     StepDown,
-    RemovePeer(Who),
+    RemovePeer(NodeSelector),
     /// Creates a root token from the shares, and uses it.
     GenerateRoot,
     /// Creates new unseal shares, which are invalid until they are verified.
     MakeShares,
     /// Verifies the new shares, which makes them valid and the old ones invalid. These nodes are killed meanwhile.
-    ReplaceShares(Who),
+    ReplaceShares(NodeSelector),
     /// Lets autopilot remove members that are dead for a minute, as long as three voters stay.
     CleanUpDead,
     /// Waits until the cluster has this number of members.
@@ -241,19 +241,19 @@ pub enum Action {
         within: Duration,
     },
     /// Saves a snapshot through a node. The step's `as` names it. No client may write until the snapshot is restored.
-    SaveSnapshot(Who),
+    SaveSnapshot(NodeSelector),
     /// Restores a snapshot. These nodes are killed meanwhile and start again.
     RestoreSnapshot {
         /// Name of the snapshot.
         image: String,
         /// Nodes that are killed, if any.
-        who: Option<Who>,
+        who: Option<NodeSelector>,
     },
     /// Founds a new cluster on a wiped node and restores a snapshot of the old cluster there.
     TakeOver {
         /// Name of the snapshot.
         image: String,
-        who: Who,
+        who: NodeSelector,
     },
     /// Lets the active node take snapshots automatically, at this interval.
     ScheduleSnapshots(Duration),
@@ -266,7 +266,7 @@ pub enum Action {
     /// Waits until a node refuses writes because its disk is full, while secrets can still be deleted and snapshots
     /// saved.
     ExpectFull {
-        who: Who,
+        who: NodeSelector,
         /// Longest time to wait.
         within: Duration,
     },
@@ -274,13 +274,13 @@ pub enum Action {
     WaitActive(Duration),
     /// Waits until a node acknowledges a new write (L1).
     Progress {
-        who: Who,
+        who: NodeSelector,
         /// Longest time to wait.
         within: Duration,
     },
     /// Checks that a node answers every read in time.
     ExpectReads {
-        who: Who,
+        who: NodeSelector,
         /// Duration of the check.
         span: Range<Duration>,
         /// Longest time for each read.
@@ -290,34 +290,34 @@ pub enum Action {
     ExpectNoActive(Range<Duration>),
     /// Waits until nodes are sealed and answer no path that needs a token.
     ExpectSealed {
-        who: Who,
+        who: NodeSelector,
         /// Longest time to wait.
         within: Duration,
     },
     /// Waits until sealed nodes are unsealed by the valid shares, and checks that invalid shares do not unseal them.
     ExpectShares {
-        who: Who,
+        who: NodeSelector,
         /// Longest time to wait.
         within: Duration,
     },
     /// Waits until a node refuses to take part: it ends by itself or emits the event `refuse`.
     ExpectRefusal {
-        who: Who,
+        who: NodeSelector,
         /// Longest time to wait.
         within: Duration,
     },
     /// Waits until a node reports that it was removed, serves nothing, and is no member.
     ExpectRemoved {
-        who: Who,
+        who: NodeSelector,
         /// Longest time to wait.
         within: Duration,
     },
     /// A step that needs two sites.
     Sites(SiteAction),
     /// Only gives nodes a name.
-    Choose(Who),
+    Choose(NodeSelector),
     /// Leaves nodes dead in the finale.
-    Abandon(Who),
+    Abandon(NodeSelector),
     /// Repeats steps.
     Repeat {
         times: Range<u64>,
@@ -339,7 +339,7 @@ pub enum Action {
 #[derive(Clone, Debug)]
 pub enum HoldAction {
     /// Holds the next `count` tasks of these nodes that reach the point.
-    Begin { point: &'static str, who: Who, count: usize },
+    Begin { point: &'static str, who: NodeSelector, count: usize },
     /// Waits until these tasks are held, for this time at most.
     Await { point: &'static str, within: Duration },
     /// Lets the tasks at this point continue.
@@ -349,7 +349,7 @@ pub enum HoldAction {
 /// The request of a step `call`.
 #[derive(Clone, Debug)]
 pub struct ApiCall {
-    pub who: Who,
+    pub who: NodeSelector,
     pub method: hyper::Method,
     /// The path after `/v1/`.
     pub path: String,

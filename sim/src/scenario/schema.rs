@@ -10,30 +10,30 @@ use std::time::Duration;
 use serde::Deserialize;
 use toml::Spanned;
 
-use super::ranges::{duration, durations, numbers};
-use super::step_kinds::{EVENTS, nearest};
-use super::{Action, AuditFault, DiskFault, HoldAction, Scenario, ScenarioError, SiteAction, Step, Who};
-use crate::sites::{Site, Sites};
-use crate::workload::access::{self, Kind};
-use crate::workload::kv::Shape;
+use super::ranges::{parse_duration, parse_duration_range, parse_number_range};
+use super::step_kinds::{EVENTS, suggest_kind};
+use super::{Action, AuditFault, DiskFault, HoldAction, NodeSelector, Scenario, ScenarioError, SiteAction, Step};
+use crate::sites::{Site, SiteLayout};
+use crate::workload::access::{self, AccessCallKind};
+use crate::workload::kv::KvConfig;
 use crate::workload::leases;
 use crate::workload::objects;
 use crate::world::accounts;
 use crate::world::installation::AUDIT_DEVICES;
-use crate::world::kms::{self, Mood, Stanza};
+use crate::world::kms::{self, KmsFaultMode, SealConfig};
 
 /// Parses a scenario. Errors name line and key, and use `file` as the file's name.
 pub fn parse(file: &str, text: &str) -> Result<Scenario, ScenarioError> {
-    parse_sized(file, text, None)
+    parse_with_nodes(file, text, None)
 }
 
 /// Does the same as [`parse`]. `nodes` replaces the scenario's number of nodes.
-pub fn parse_sized(file: &str, text: &str, nodes: Option<usize>) -> Result<Scenario, ScenarioError> {
+pub fn parse_with_nodes(file: &str, text: &str, nodes: Option<usize>) -> Result<Scenario, ScenarioError> {
     let raw: RawScenario = toml::from_str(text).map_err(|error| {
-        let line = error.span().map_or(1, |span| line_of(text, span.start));
+        let line = error.span().map_or(1, |span| line_number_at(text, span.start));
         ScenarioError(format!("{file}:{line}: {}", error.message().replace('\n', " ")))
     })?;
-    Parser { file, text }.scenario(raw, nodes)
+    Parser { file, text }.parse_scenario(raw, nodes)
 }
 
 #[derive(Deserialize)]
@@ -148,7 +148,7 @@ struct RawStep {
 
 impl RawStep {
     /// Returns the step in a few words, for traces.
-    fn words(&self) -> String {
+    fn summary(&self) -> String {
         let keys = [
             ("", &self.who),
             ("", &self.site),
@@ -175,12 +175,12 @@ struct Parser<'a> {
     text: &'a str,
 }
 
-type Parsed<T> = Result<T, ScenarioError>;
+type ParseResult<T> = Result<T, ScenarioError>;
 
 impl Parser<'_> {
-    fn scenario(&self, raw: RawScenario, nodes: Option<usize>) -> Parsed<Scenario> {
-        let sites = self.sites(&raw, nodes)?;
-        let (kms, dr_kms) = self.seals(&raw, sites)?;
+    fn parse_scenario(&self, raw: RawScenario, nodes: Option<usize>) -> ParseResult<Scenario> {
+        let sites = self.parse_sites(&raw, nodes)?;
+        let (kms, dr_kms) = self.parse_seals(&raw, sites)?;
         let is_device = |name: &String| AUDIT_DEVICES.contains(&name.as_str());
         if let Some(devices) = raw.audit.as_ref().filter(|devices| !devices.get_ref().iter().all(is_device)) {
             return Err(self.error(devices, "audit", &format!("expected one of {}", AUDIT_DEVICES.join(", "))));
@@ -194,10 +194,10 @@ impl Parser<'_> {
             return Err(self.error(version, "old_version", "expected 1 or 3, and `old_release = true`"));
         }
         let or = |text: &Option<Spanned<String>>, key, default: u64| match text {
-            Some(text) => self.with(text, key, duration),
+            Some(text) => self.parse_value(text, key, parse_duration),
             None => Ok(Duration::from_millis(default)),
         };
-        let load = Shape {
+        let load = KvConfig {
             clients: raw.load.clients.unwrap_or(3),
             keys: raw.load.keys.unwrap_or(4),
             read_percent: raw.load.read_percent.unwrap_or(40),
@@ -205,15 +205,15 @@ impl Parser<'_> {
             pause_max: or(&raw.load.pause_max, "pause_max", 80)?,
             deadline: or(&raw.load.deadline, "deadline", 6000)?,
         };
-        let objects = raw.objects.as_ref().map(|objects| self.objects(objects, &raw, sites)).transpose()?;
-        let access = raw.access.map(|access| self.access(access)).transpose()?;
-        let leases = raw.leases.map(|leases| self.leases(&leases)).transpose()?;
+        let objects = raw.objects.as_ref().map(|objects| self.parse_objects(objects, &raw, sites)).transpose()?;
+        let access = raw.access.map(|access| self.parse_access(access)).transpose()?;
+        let leases = raw.leases.map(|leases| self.parse_leases(&leases)).transpose()?;
         let mut names = BTreeSet::new();
-        let steps = self.steps(raw.step, sites, &mut names)?;
+        let steps = self.parse_steps(raw.step, sites, &mut names)?;
         Ok(Scenario {
             name: raw.name,
             about: raw.about,
-            nodes: sites.size(),
+            nodes: sites.node_count(),
             sites,
             bare: raw.bare,
             kms,
@@ -235,11 +235,11 @@ impl Parser<'_> {
     }
 
     /// Returns the number of nodes at each site. `nodes` replaces the scenario's number of nodes.
-    fn sites(&self, raw: &RawScenario, nodes: Option<usize>) -> Parsed<Sites> {
+    fn parse_sites(&self, raw: &RawScenario, nodes: Option<usize>) -> ParseResult<SiteLayout> {
         let Some(sites) = &raw.sites else {
             let given = raw.nodes.clone().unwrap_or_else(|| Spanned::new(0..0, 3));
             return match nodes.unwrap_or(*given.get_ref()) {
-                nodes @ 1..=9 => Ok(Sites::one(nodes)),
+                nodes @ 1..=9 => Ok(SiteLayout::single(nodes)),
                 _ => Err(self.error(&given, "nodes", "expected 1 to 9 nodes")),
             };
         };
@@ -249,59 +249,65 @@ impl Parser<'_> {
                 wrong("this key gives the number of nodes: leave out `nodes`")
             }
             _ if raw.bare => wrong("a scenario with two sites cannot be `bare`"),
-            [main @ 1..=8, dr @ 1..=8] if main + dr <= 9 => Ok(Sites { main, dr, dr2: 0 }),
+            [main @ 1..=8, dr @ 1..=8] if main + dr <= 9 => Ok(SiteLayout { main, dr, dr2: 0 }),
             [_, _, _] if raw.kms.is_some() || raw.dr_kms.is_some() => wrong("three sites cannot have a KMS"),
-            [main @ 1..=7, dr @ 1..=7, dr2 @ 1..=7] if main + dr + dr2 <= 9 => Ok(Sites { main, dr, dr2 }),
+            [main @ 1..=7, dr @ 1..=7, dr2 @ 1..=7] if main + dr + dr2 <= 9 => Ok(SiteLayout { main, dr, dr2 }),
             _ => wrong("expected two or three numbers of nodes, together at most 9, like [3, 3]"),
         }
     }
 
     /// Returns the seals of both sites. If `main` has a KMS, `dr` has the second one, unless the scenario says otherwise.
-    fn seals(&self, raw: &RawScenario, sites: Sites) -> Parsed<(Option<Stanza>, Option<Stanza>)> {
-        let kms = raw.kms.as_ref().map(|text| self.with(text, "kms", stanza)).transpose()?;
+    fn parse_seals(
+        &self,
+        raw: &RawScenario,
+        sites: SiteLayout,
+    ) -> ParseResult<(Option<SealConfig>, Option<SealConfig>)> {
+        let kms = raw.kms.as_ref().map(|text| self.parse_value(text, "kms", parse_seal_config)).transpose()?;
         match &raw.dr_kms {
-            None => Ok((kms, kms.filter(|kms| kms.is_auto()).map(|_| Stanza::Second))),
-            Some(text) if !sites.are_two() => Err(self.error(text, "dr_kms", NEEDS_SITES)),
-            Some(text) => Ok((kms.or(Some(Stanza::Shares)), Some(self.with(text, "dr_kms", stanza)?))),
+            None => Ok((kms, kms.filter(|kms| kms.is_auto()).map(|_| SealConfig::Second))),
+            Some(text) if !sites.is_multi_site() => Err(self.error(text, "dr_kms", NEEDS_SITES)),
+            Some(text) => {
+                Ok((kms.or(Some(SealConfig::Shares)), Some(self.parse_value(text, "dr_kms", parse_seal_config)?)))
+            }
         }
     }
 
-    fn access(&self, raw: RawAccess) -> Parsed<access::Shape> {
+    fn parse_access(&self, raw: RawAccess) -> ParseResult<access::AccessConfig> {
         let or = |text: &Option<Spanned<String>>, key, default: u64| match text {
-            Some(text) => self.with(text, key, duration),
+            Some(text) => self.parse_value(text, key, parse_duration),
             None => Ok(Duration::from_millis(default)),
         };
         let mut acts = Vec::new();
         for (name, weight) in raw.acts.get_ref() {
-            let kind = Kind::named(name);
+            let kind = AccessCallKind::from_name(name);
             acts.push((kind.ok_or_else(|| self.error(&raw.acts, name, "unknown act"))?, *weight));
         }
         if acts.iter().all(|(_, weight)| *weight == 0) {
             return Err(self.error(&raw.acts, "acts", "expected at least one act"));
         }
-        Ok(access::Shape {
+        Ok(access::AccessConfig {
             clients: raw.clients.unwrap_or(4),
             policies: raw.policies.unwrap_or(2).max(1),
             mounts: raw.mounts.unwrap_or(1).max(1),
             newest: raw.newest.unwrap_or(4),
-            uses: raw.uses.map_or(Ok(0..1), |text| self.with(&text, "uses", numbers))?,
-            ttl: raw.ttl.map_or(Ok(MINUTE..MINUTE), |text| self.with(&text, "ttl", durations))?,
+            uses: raw.uses.map_or(Ok(0..1), |text| self.parse_value(&text, "uses", parse_number_range))?,
+            ttl: raw.ttl.map_or(Ok(MINUTE..MINUTE), |text| self.parse_value(&text, "ttl", parse_duration_range))?,
             pause_max: or(&raw.pause_max, "pause_max", 60)?,
             deadline: or(&raw.deadline, "deadline", 6000)?,
             acts,
         })
     }
 
-    fn leases(&self, raw: &RawLeases) -> Parsed<leases::Shape> {
+    fn parse_leases(&self, raw: &RawLeases) -> ParseResult<leases::LeaseConfig> {
         let or = |text: &Option<Spanned<String>>, key, default: u64| match text {
-            Some(text) => self.with(text, key, duration),
+            Some(text) => self.parse_value(text, key, parse_duration),
             None => Ok(Duration::from_millis(default)),
         };
         let ttl = match &raw.ttl {
-            Some(text) => self.with(text, "ttl", durations)?,
+            Some(text) => self.parse_value(text, "ttl", parse_duration_range)?,
             None => Duration::from_secs(10)..Duration::from_secs(40),
         };
-        Ok(leases::Shape {
+        Ok(leases::LeaseConfig {
             clients: raw.clients.unwrap_or(3),
             ttl,
             pause_max: or(&raw.pause_max, "pause_max", 500)?,
@@ -311,13 +317,19 @@ impl Parser<'_> {
         })
     }
 
-    fn objects(&self, raw: &RawObjects, scenario: &RawScenario, sites: Sites) -> Parsed<objects::Shape> {
+    fn parse_objects(
+        &self,
+        raw: &RawObjects,
+        scenario: &RawScenario,
+        sites: SiteLayout,
+    ) -> ParseResult<objects::ObjectsConfig> {
         let or = |text: &Option<Spanned<String>>, key, default: u64| {
-            text.as_ref().map_or(Ok(Duration::from_millis(default)), |text| self.with(text, key, duration))
+            text.as_ref().map_or(Ok(Duration::from_millis(default)), |text| self.parse_value(text, key, parse_duration))
         };
         let has_audit = scenario.audit.as_ref().is_some_and(|devices| !devices.get_ref().is_empty());
-        let obstacle =
-            |kind: &objects::kinds::Kind| kind.obstacle(scenario.leases.is_some(), has_audit, sites.are_two());
+        let obstacle = |kind: &objects::kinds::ObjectKind| {
+            kind.unsupported_reason(scenario.leases.is_some(), has_audit, sites.is_multi_site())
+        };
         let all = objects::kinds::KINDS.iter();
         let kinds = match &raw.kinds {
             None => all.filter(|kind| kind.is_default && obstacle(kind).is_none()).collect(),
@@ -329,10 +341,10 @@ impl Parser<'_> {
                         all.clone().find(|kind| kind.name == name).ok_or_else(|| wrong("is no kind of object"))?;
                     obstacle(kind).map_or(Ok(kind), |why| Err(wrong(why)))
                 };
-                names.get_ref().iter().map(named).collect::<Parsed<_>>()?
+                names.get_ref().iter().map(named).collect::<ParseResult<_>>()?
             }
         };
-        Ok(objects::Shape {
+        Ok(objects::ObjectsConfig {
             clients: raw.clients.unwrap_or(4),
             kinds,
             pause_max: or(&raw.pause_max, "pause_max", 100)?,
@@ -340,146 +352,159 @@ impl Parser<'_> {
         })
     }
 
-    fn steps(&self, raw: Vec<Spanned<RawStep>>, sites: Sites, names: &mut BTreeSet<String>) -> Parsed<Vec<Step>> {
-        raw.into_iter().map(|step| self.step(step.into_inner(), sites, names)).collect()
+    fn parse_steps(
+        &self,
+        raw: Vec<Spanned<RawStep>>,
+        sites: SiteLayout,
+        names: &mut BTreeSet<String>,
+    ) -> ParseResult<Vec<Step>> {
+        raw.into_iter().map(|step| self.parse_step(step.into_inner(), sites, names)).collect()
     }
 
-    fn step(&self, mut raw: RawStep, sites: Sites, names: &mut BTreeSet<String>) -> Parsed<Step> {
-        let line = line_of(self.text, raw.kind.span().start);
+    fn parse_step(&self, mut raw: RawStep, sites: SiteLayout, names: &mut BTreeSet<String>) -> ParseResult<Step> {
+        let line = line_number_at(self.text, raw.kind.span().start);
         let kind = raw.kind.get_ref().clone();
-        let words = raw.words();
+        let words = raw.summary();
         let bind = match raw.bind.take() {
-            Some(name) if is_word(name.get_ref()) => {
+            Some(name) if is_reserved_word(name.get_ref()) => {
                 return Err(self.error(&name, "as", &format!("`{}` already has a meaning", name.get_ref())));
             }
             name => name.map(Spanned::into_inner),
         };
         let action = match kind.as_str() {
             "repeat" => {
-                let times = self.need(raw.times.take(), &raw.kind, "times")?;
-                let steps = self.need(raw.steps.take(), &raw.kind, "steps")?.into_inner();
-                let steps = self.steps(steps, sites, names)?;
-                Action::Repeat { times: self.with(&times, "times", numbers)?, steps }
+                let times = self.require_key(raw.times.take(), &raw.kind, "times")?;
+                let steps = self.require_key(raw.steps.take(), &raw.kind, "steps")?.into_inner();
+                let steps = self.parse_steps(steps, sites, names)?;
+                Action::Repeat { times: self.parse_value(&times, "times", parse_number_range)?, steps }
             }
             "race" => self.race(&mut raw, sites, names)?,
-            _ => self.action(&kind, &mut raw, sites, names)?,
+            _ => self.parse_action(&kind, &mut raw, sites, names)?,
         };
-        self.nothing_left(&raw)?;
+        self.reject_unused_keys(&raw)?;
         names.extend(bind.clone());
-        Ok(Step { line, words, action, bind })
+        Ok(Step { line, summary: words, action, bind })
     }
 
-    fn action(&self, kind: &str, raw: &mut RawStep, sites: Sites, names: &BTreeSet<String>) -> Parsed<Action> {
-        let mut fields = Fields { parser: self, raw, sites, names };
+    fn parse_action(
+        &self,
+        kind: &str,
+        raw: &mut RawStep,
+        sites: SiteLayout,
+        names: &BTreeSet<String>,
+    ) -> ParseResult<Action> {
+        let mut fields = StepFields { parser: self, raw, sites, names };
         Ok(match kind {
             "wait" => Action::Wait(fields.span()?),
             "init" => Action::Init,
-            "unseal" => Action::Unseal(fields.who()?),
+            "unseal" => Action::Unseal(fields.selector()?),
             "mount" => Action::Mount,
             "start-load" => Action::StartLoad,
             "stop-load" => Action::StopLoad,
-            "crash" => Action::Crash(fields.who()?),
-            "start" => Action::Start { who: fields.who()?, sealed: fields.sealed() },
-            "power-cut" => Action::PowerCut(fields.who()?),
-            "pause" => Action::Pause { who: fields.who()?, span: fields.span()? },
-            "cut" => Action::Cut { from: fields.from()?, to: fields.to()? },
-            "isolate" => Action::Isolate(fields.who()?),
+            "crash" => Action::Crash(fields.selector()?),
+            "start" => Action::Start { who: fields.selector()?, sealed: fields.sealed() },
+            "power-cut" => Action::PowerCut(fields.selector()?),
+            "pause" => Action::Pause { who: fields.selector()?, span: fields.span()? },
+            "cut" => Action::Cut { from: fields.from_nodes()?, to: fields.to_nodes()? },
+            "isolate" => Action::Isolate(fields.selector()?),
             "heal-links" => Action::HealLinks,
             "degrade" => Action::Degrade {
-                who: fields.who()?,
+                who: fields.selector()?,
                 loss_millionths: fields.loss()?,
                 latency_max: fields.latency_max()?,
             },
-            "slow-disk" => Action::Disk { who: fields.who()?, fault: DiskFault::SlowSync(fields.sync()?) },
-            "stuck-disk" => Action::Disk { who: fields.who()?, fault: DiskFault::StuckSync },
-            "failing-disk" => Action::Disk { who: fields.who()?, fault: fields.failing_calls()? },
-            "full-disk" => Action::Disk { who: fields.who()?, fault: DiskFault::Full },
-            "nearly-full-disk" => Action::Disk { who: fields.who()?, fault: DiskFault::NearlyFull },
-            "full-audit-disk" => Action::Audit { who: fields.who()?, fault: AuditFault::FullDisk },
-            "deaf-collector" => Action::Audit { who: fields.who()?, fault: AuditFault::DeafCollector },
-            "heal-audit" => Action::Audit { who: fields.who()?, fault: AuditFault::None },
-            "heal-disk" => Action::HealDisk(fields.who()?),
-            "rot" => Action::Rot { who: fields.who()?, path: fields.path()? },
-            "wipe" => Action::Wipe(fields.who()?),
-            "recover" => Action::Recover(fields.who()?),
-            "image" => Action::Image(fields.who()?),
+            "slow-disk" => Action::Disk { who: fields.selector()?, fault: DiskFault::SlowSync(fields.sync()?) },
+            "stuck-disk" => Action::Disk { who: fields.selector()?, fault: DiskFault::StuckSync },
+            "failing-disk" => Action::Disk { who: fields.selector()?, fault: fields.failing_calls()? },
+            "full-disk" => Action::Disk { who: fields.selector()?, fault: DiskFault::Full },
+            "nearly-full-disk" => Action::Disk { who: fields.selector()?, fault: DiskFault::NearlyFull },
+            "full-audit-disk" => Action::Audit { who: fields.selector()?, fault: AuditFault::FullDisk },
+            "deaf-collector" => Action::Audit { who: fields.selector()?, fault: AuditFault::DeafCollector },
+            "heal-audit" => Action::Audit { who: fields.selector()?, fault: AuditFault::None },
+            "heal-disk" => Action::HealDisk(fields.selector()?),
+            "rot" => Action::Rot { who: fields.selector()?, path: fields.path()? },
+            "wipe" => Action::Wipe(fields.selector()?),
+            "recover" => Action::Recover(fields.selector()?),
+            "image" => Action::Image(fields.selector()?),
             "restore-image" => Action::RestoreImage(fields.image()?),
-            "readdress" => Action::Readdress(fields.who()?),
-            "upgrade" => Action::Upgrade(fields.who()?),
+            "readdress" => Action::Readdress(fields.selector()?),
+            "upgrade" => Action::Upgrade(fields.selector()?),
             "expect-risen" => Action::ExpectRisen(fields.within()?),
             "expect-not-risen" => Action::ExpectNotRisen(fields.span()?),
             "seal" => Action::Seal,
             "lose-answers" => Action::LoseAnswers(fields.span()?),
-            "services-up" => Action::Services(accounts::Mood::Well),
-            "services-shaky" => Action::Services(accounts::Mood::Shaky),
-            "services-down" => Action::Services(accounts::Mood::Down),
+            "services-up" => Action::Services(accounts::ServiceFaultMode::Well),
+            "services-shaky" => Action::Services(accounts::ServiceFaultMode::Shaky),
+            "services-down" => Action::Services(accounts::ServiceFaultMode::Down),
             "revoke-leases" => Action::RevokeLeases,
             "rotate-root" => Action::RotateRoot,
             "crash-at" => Action::CrashAt { event: fields.event()?, within: fields.within()? },
-            "clock-ahead" => Action::MoveClock { who: fields.who()?, by: fields.by()?, back: false },
-            "clock-back" => Action::MoveClock { who: fields.who()?, by: fields.by()?, back: true },
-            "kms-up" => Action::Kms { number: fields.number()?, mood: Mood::Well },
-            "kms-down" => Action::Kms { number: fields.number()?, mood: Mood::Down },
-            "kms-slow" => Action::Kms { number: fields.number()?, mood: Mood::Slow },
-            "kms-throttles" => Action::Kms { number: fields.number()?, mood: Mood::Throttling },
-            "kms-flaps" => Action::Kms { number: fields.number()?, mood: Mood::Flapping },
-            "kms-refuses" => Action::Kms { number: fields.number()?, mood: Mood::Refusing },
-            "kms-key-disabled" => Action::Kms { number: fields.number()?, mood: Mood::Disabled },
-            "kms-key-replaced" => Action::Kms { number: fields.number()?, mood: Mood::Replaced },
-            "configure" => Action::Configure { who: fields.who()?, seal: fields.seal()? },
-            "reload" => Action::Reload(fields.who()?),
-            "lift" => Action::Lift(fields.who()?),
-            "migrate" => Action::Migrate(if fields.raw.who.is_some() { Some(fields.who()?) } else { None }),
-            "expect-seal" => Action::ExpectSeal { who: fields.who()?, seal: fields.seal()?, within: fields.within()? },
+            "clock-ahead" => Action::MoveClock { who: fields.selector()?, by: fields.clock_offset()?, back: false },
+            "clock-back" => Action::MoveClock { who: fields.selector()?, by: fields.clock_offset()?, back: true },
+            "kms-up" => Action::Kms { number: fields.kms_number()?, mood: KmsFaultMode::Well },
+            "kms-down" => Action::Kms { number: fields.kms_number()?, mood: KmsFaultMode::Down },
+            "kms-slow" => Action::Kms { number: fields.kms_number()?, mood: KmsFaultMode::Slow },
+            "kms-throttles" => Action::Kms { number: fields.kms_number()?, mood: KmsFaultMode::Throttling },
+            "kms-flaps" => Action::Kms { number: fields.kms_number()?, mood: KmsFaultMode::Flapping },
+            "kms-refuses" => Action::Kms { number: fields.kms_number()?, mood: KmsFaultMode::Refusing },
+            "kms-key-disabled" => Action::Kms { number: fields.kms_number()?, mood: KmsFaultMode::Disabled },
+            "kms-key-replaced" => Action::Kms { number: fields.kms_number()?, mood: KmsFaultMode::Replaced },
+            "configure" => Action::Configure { who: fields.selector()?, seal: fields.seal()? },
+            "reload" => Action::Reload(fields.selector()?),
+            "lift" => Action::Lift(fields.selector()?),
+            "migrate" => Action::Migrate(if fields.raw.who.is_some() { Some(fields.selector()?) } else { None }),
+            "expect-seal" => {
+                Action::ExpectSeal { who: fields.selector()?, seal: fields.seal()?, within: fields.within()? }
+            }
             "step-down" => Action::StepDown,
-            "remove-peer" => Action::RemovePeer(fields.who()?),
+            "remove-peer" => Action::RemovePeer(fields.selector()?),
             "clean-up-dead" => Action::CleanUpDead,
             "expect-peers" => Action::ExpectPeers { count: fields.count()?, within: fields.within()? },
-            "save-snapshot" => Action::SaveSnapshot(fields.who()?),
+            "save-snapshot" => Action::SaveSnapshot(fields.selector()?),
             "restore-snapshot" => Action::RestoreSnapshot {
                 image: fields.image()?,
-                who: if fields.raw.who.is_some() { Some(fields.who()?) } else { None },
+                who: if fields.raw.who.is_some() { Some(fields.selector()?) } else { None },
             },
-            "take-over" if sites.are_two() => {
+            "take-over" if sites.is_multi_site() => {
                 return Err(self.error(&fields.raw.kind, "do", "`take-over` works only without `sites`"));
             }
-            "take-over" => Action::TakeOver { image: fields.image()?, who: fields.who()? },
+            "take-over" => Action::TakeOver { image: fields.image()?, who: fields.selector()? },
             "schedule-snapshots" => Action::ScheduleSnapshots(match fields.raw.within {
                 Some(_) => fields.within()?,
                 None => Duration::from_secs(2),
             }),
             "expect-snapshots" => Action::ExpectSnapshots { count: fields.count()?, within: fields.within()? },
-            "expect-full" => Action::ExpectFull { who: fields.who()?, within: fields.within()? },
+            "expect-full" => Action::ExpectFull { who: fields.selector()?, within: fields.within()? },
             "generate-root" => Action::GenerateRoot,
             "make-shares" => Action::MakeShares,
-            "replace-shares" => Action::ReplaceShares(fields.who()?),
+            "replace-shares" => Action::ReplaceShares(fields.selector()?),
             "wait-active" => Action::WaitActive(fields.within()?),
-            "progress" => Action::Progress { who: fields.who()?, within: fields.within()? },
+            "progress" => Action::Progress { who: fields.selector()?, within: fields.within()? },
             "expect-reads" => {
-                Action::ExpectReads { who: fields.who()?, span: fields.span()?, within: fields.within()? }
+                Action::ExpectReads { who: fields.selector()?, span: fields.span()?, within: fields.within()? }
             }
             "expect-no-active" => Action::ExpectNoActive(fields.span()?),
-            "expect-sealed" => Action::ExpectSealed { who: fields.who()?, within: fields.within()? },
-            "expect-shares" => Action::ExpectShares { who: fields.who()?, within: fields.within()? },
-            "expect-refusal" => Action::ExpectRefusal { who: fields.who()?, within: fields.within()? },
-            "expect-removed" => Action::ExpectRemoved { who: fields.who()?, within: fields.within()? },
-            "replicate" => fields.of_sites(|_| Ok(SiteAction::Replicate))?,
-            "demote" => fields.of_sites(|it| Ok(SiteAction::Demote(it.site()?)))?,
-            "promote" => fields.of_sites(|it| Ok(SiteAction::Promote { site: it.site()?, force: it.force() }))?,
-            "follow" => fields.of_sites(|it| Ok(SiteAction::Follow(it.site()?)))?,
-            "revoke-secondary" => fields.of_sites(|_| Ok(SiteAction::RevokeSecondary))?,
-            "cut-sites" => fields.of_sites(|_| Ok(SiteAction::CutSites))?,
-            "expect-in-step" => fields.of_sites(|it| Ok(SiteAction::ExpectInStep(it.within()?)))?,
-            "expect-secondary" => {
-                fields.of_sites(|it| Ok(SiteAction::ExpectSecondary { site: it.site()?, within: it.within()? }))?
+            "expect-sealed" => Action::ExpectSealed { who: fields.selector()?, within: fields.within()? },
+            "expect-shares" => Action::ExpectShares { who: fields.selector()?, within: fields.within()? },
+            "expect-refusal" => Action::ExpectRefusal { who: fields.selector()?, within: fields.within()? },
+            "expect-removed" => Action::ExpectRemoved { who: fields.selector()?, within: fields.within()? },
+            "replicate" => fields.parse_site_action(|_| Ok(SiteAction::Replicate))?,
+            "demote" => fields.parse_site_action(|it| Ok(SiteAction::Demote(it.site()?)))?,
+            "promote" => {
+                fields.parse_site_action(|it| Ok(SiteAction::Promote { site: it.site()?, force: it.force() }))?
             }
-            "expect-fenced" => {
-                fields.of_sites(|it| Ok(SiteAction::ExpectFenced { site: it.site()?, within: it.within()? }))?
-            }
-            "expect-no-promotion" => fields.of_sites(|it| Ok(SiteAction::ExpectNoPromotion(it.site()?)))?,
-            "operate-freely" => fields.of_sites(|it| {
+            "follow" => fields.parse_site_action(|it| Ok(SiteAction::Follow(it.site()?)))?,
+            "revoke-secondary" => fields.parse_site_action(|_| Ok(SiteAction::RevokeSecondary))?,
+            "cut-sites" => fields.parse_site_action(|_| Ok(SiteAction::CutSites))?,
+            "expect-in-step" => fields.parse_site_action(|it| Ok(SiteAction::ExpectInStep(it.within()?)))?,
+            "expect-secondary" => fields
+                .parse_site_action(|it| Ok(SiteAction::ExpectSecondary { site: it.site()?, within: it.within()? }))?,
+            "expect-fenced" => fields
+                .parse_site_action(|it| Ok(SiteAction::ExpectFenced { site: it.site()?, within: it.within()? }))?,
+            "expect-no-promotion" => fields.parse_site_action(|it| Ok(SiteAction::ExpectNoPromotion(it.site()?)))?,
+            "operate-freely" => fields.parse_site_action(|it| {
                 let times = it.take("times", |raw| raw.times.take())?;
-                let rounds = self.with(&times, "times", numbers)?;
+                let rounds = self.parse_value(&times, "times", parse_number_range)?;
                 Ok(SiteAction::OperateFreely {
                     least: rounds.start,
                     most: rounds.end.saturating_sub(1).max(rounds.start),
@@ -489,17 +514,17 @@ impl Parser<'_> {
             "wait-held" => Action::Hold(HoldAction::Await { point: fields.point()?, within: fields.within()? }),
             "release" => Action::Hold(HoldAction::Release(fields.point()?)),
             "call" => fields.call()?,
-            "choose" => Action::Choose(fields.who()?),
-            "abandon" => Action::Abandon(fields.who()?),
+            "choose" => Action::Choose(fields.selector()?),
+            "abandon" => Action::Abandon(fields.selector()?),
             _ => {
-                let near = nearest(kind).map(|near| format!("; `{near}`?")).unwrap_or_default();
+                let near = suggest_kind(kind).map(|near| format!("; `{near}`?")).unwrap_or_default();
                 return Err(self.error(&fields.raw.kind, "do", &format!("no step is called `{kind}`{near}")));
             }
         })
     }
 
     /// Reports keys that this kind of step does not have.
-    fn nothing_left(&self, raw: &RawStep) -> Parsed<()> {
+    fn reject_unused_keys(&self, raw: &RawStep) -> ParseResult<()> {
         let kind = raw.kind.get_ref();
         let left = |key: &str, span: Option<Range<usize>>| match span {
             Some(span) => Err(self.error_at(span.start, key, &format!("`{kind}` has no such key"))),
@@ -534,11 +559,16 @@ impl Parser<'_> {
         left("steps", raw.steps.as_ref().map(Spanned::span))
     }
 
-    fn need<T>(&self, value: Option<Spanned<T>>, kind: &Spanned<String>, key: &str) -> Parsed<Spanned<T>> {
+    fn require_key<T>(&self, value: Option<Spanned<T>>, kind: &Spanned<String>, key: &str) -> ParseResult<Spanned<T>> {
         value.ok_or_else(|| self.error(kind, key, &format!("`{}` needs this key", kind.get_ref())))
     }
 
-    fn with<T>(&self, text: &Spanned<String>, key: &str, parse: impl Fn(&str) -> Result<T, String>) -> Parsed<T> {
+    fn parse_value<T>(
+        &self,
+        text: &Spanned<String>,
+        key: &str,
+        parse: impl Fn(&str) -> Result<T, String>,
+    ) -> ParseResult<T> {
         parse(text.get_ref()).map_err(|what| self.error(text, key, &what))
     }
 
@@ -547,32 +577,36 @@ impl Parser<'_> {
     }
 
     fn error_at(&self, at: usize, key: &str, what: &str) -> ScenarioError {
-        ScenarioError(format!("{}:{}: {key}: {what}", self.file, line_of(self.text, at)))
+        ScenarioError(format!("{}:{}: {key}: {what}", self.file, line_number_at(self.text, at)))
     }
 }
 
 /// The keys of one step. Each can be taken once.
-struct Fields<'a, 'p> {
+struct StepFields<'a, 'p> {
     parser: &'a Parser<'p>,
     raw: &'a mut RawStep,
-    sites: Sites,
+    sites: SiteLayout,
     names: &'a BTreeSet<String>,
 }
 
-impl Fields<'_, '_> {
-    fn take(&mut self, key: &str, field: impl Fn(&mut RawStep) -> Option<Spanned<String>>) -> Parsed<Spanned<String>> {
+impl StepFields<'_, '_> {
+    fn take(
+        &mut self,
+        key: &str,
+        field: impl Fn(&mut RawStep) -> Option<Spanned<String>>,
+    ) -> ParseResult<Spanned<String>> {
         let value = field(self.raw);
-        self.parser.need(value, &self.raw.kind, key)
+        self.parser.require_key(value, &self.raw.kind, key)
     }
 
-    fn who(&mut self) -> Parsed<Who> {
+    fn selector(&mut self) -> ParseResult<NodeSelector> {
         let text = self.take("who", |raw| raw.who.take())?;
-        self.nodes_of(&text, "who")
+        self.parse_selector(&text, "who")
     }
 
     /// Reads a step that needs two sites.
-    fn of_sites(&mut self, read: impl FnOnce(&mut Self) -> Parsed<SiteAction>) -> Parsed<Action> {
-        if !self.sites.are_two() {
+    fn parse_site_action(&mut self, read: impl FnOnce(&mut Self) -> ParseResult<SiteAction>) -> ParseResult<Action> {
+        if !self.sites.is_multi_site() {
             return Err(self.parser.error(&self.raw.kind, "do", NEEDS_SITES));
         }
         if self.sites.dr2 > 0 && self.raw.kind.get_ref() != "operate-freely" {
@@ -581,50 +615,50 @@ impl Fields<'_, '_> {
         read(self).map(Action::Sites)
     }
 
-    fn site(&mut self) -> Parsed<Site> {
+    fn site(&mut self) -> ParseResult<Site> {
         let text = self.take("site", |raw| raw.site.take())?;
-        self.parser.with(&text, "site", |text| site(text, self.sites))
+        self.parser.parse_value(&text, "site", |text| parse_site(text, self.sites))
     }
 
     fn force(&mut self) -> bool {
         self.raw.force.take().is_some_and(Spanned::into_inner)
     }
 
-    fn from(&mut self) -> Parsed<Who> {
+    fn from_nodes(&mut self) -> ParseResult<NodeSelector> {
         let text = self.take("from", |raw| raw.from.take())?;
-        self.nodes_of(&text, "from")
+        self.parse_selector(&text, "from")
     }
 
-    fn to(&mut self) -> Parsed<Who> {
+    fn to_nodes(&mut self) -> ParseResult<NodeSelector> {
         let text = self.take("to", |raw| raw.to.take())?;
-        self.nodes_of(&text, "to")
+        self.parse_selector(&text, "to")
     }
 
-    fn span(&mut self) -> Parsed<Range<Duration>> {
+    fn span(&mut self) -> ParseResult<Range<Duration>> {
         let text = self.take("for", |raw| raw.span.take())?;
-        self.parser.with(&text, "for", durations)
+        self.parser.parse_value(&text, "for", parse_duration_range)
     }
 
-    fn within(&mut self) -> Parsed<Duration> {
+    fn within(&mut self) -> ParseResult<Duration> {
         let text = self.take("within", |raw| raw.within.take())?;
-        self.parser.with(&text, "within", duration)
+        self.parser.parse_value(&text, "within", parse_duration)
     }
 
-    fn sync(&mut self) -> Parsed<Range<Duration>> {
+    fn sync(&mut self) -> ParseResult<Range<Duration>> {
         let text = self.take("sync", |raw| raw.sync.take())?;
-        self.parser.with(&text, "sync", durations)
+        self.parser.parse_value(&text, "sync", parse_duration_range)
     }
 
-    fn path(&mut self) -> Parsed<String> {
+    fn path(&mut self) -> ParseResult<String> {
         Ok(self.take("path", |raw| raw.path.take())?.into_inner())
     }
 
-    fn by(&mut self) -> Parsed<Duration> {
+    fn clock_offset(&mut self) -> ParseResult<Duration> {
         let text = self.take("by", |raw| raw.by.take())?;
-        self.parser.with(&text, "by", duration)
+        self.parser.parse_value(&text, "by", parse_duration)
     }
 
-    fn event(&mut self) -> Parsed<String> {
+    fn event(&mut self) -> ParseResult<String> {
         let text = self.take("event", |raw| raw.event.take())?;
         if EVENTS.contains(&text.get_ref().as_str()) {
             return Ok(text.into_inner());
@@ -632,7 +666,7 @@ impl Fields<'_, '_> {
         Err(self.parser.error(&text, "event", &format!("expected one of {}", EVENTS.join(", "))))
     }
 
-    fn image(&mut self) -> Parsed<String> {
+    fn image(&mut self) -> ParseResult<String> {
         let text = self.take("image", |raw| raw.image.take())?;
         if self.names.contains(text.get_ref()) {
             return Ok(text.into_inner());
@@ -640,18 +674,18 @@ impl Fields<'_, '_> {
         Err(self.parser.error(&text, "image", "no earlier step has this name as its `as`"))
     }
 
-    fn count(&mut self) -> Parsed<usize> {
+    fn count(&mut self) -> ParseResult<usize> {
         let count = self.raw.count.take();
-        Ok(self.parser.need(count, &self.raw.kind, "count")?.into_inner())
+        Ok(self.parser.require_key(count, &self.raw.kind, "count")?.into_inner())
     }
 
-    fn seal(&mut self) -> Parsed<Stanza> {
+    fn seal(&mut self) -> ParseResult<SealConfig> {
         let text = self.take("seal", |raw| raw.seal.take())?;
-        self.parser.with(&text, "seal", stanza)
+        self.parser.parse_value(&text, "seal", parse_seal_config)
     }
 
     /// Returns the number of the KMS, or `None` for all.
-    fn number(&mut self) -> Parsed<Option<u8>> {
+    fn kms_number(&mut self) -> ParseResult<Option<u8>> {
         match self.raw.number.take() {
             Some(number) if !(1..=kms::COUNT).contains(number.get_ref()) => {
                 Err(self.parser.error(&number, "number", "expected 1 or 2"))
@@ -664,7 +698,7 @@ impl Fields<'_, '_> {
         self.raw.sealed.take().is_some_and(Spanned::into_inner)
     }
 
-    fn loss(&mut self) -> Parsed<u64> {
+    fn loss(&mut self) -> ParseResult<u64> {
         let Some(percent) = self.raw.loss_percent.take() else { return Ok(0) };
         match *percent.get_ref() {
             loss if (0.0..=100.0).contains(&loss) => Ok((loss * 1e4) as u64),
@@ -672,14 +706,14 @@ impl Fields<'_, '_> {
         }
     }
 
-    fn latency_max(&mut self) -> Parsed<Option<Duration>> {
+    fn latency_max(&mut self) -> ParseResult<Option<Duration>> {
         let Some(text) = self.raw.latency_max.take() else { return Ok(None) };
-        self.parser.with(&text, "latency_max", duration).map(Some)
+        self.parser.parse_value(&text, "latency_max", parse_duration).map(Some)
     }
 
-    fn failing_calls(&mut self) -> Parsed<DiskFault> {
+    fn failing_calls(&mut self) -> ParseResult<DiskFault> {
         let text = self.take("calls", |raw| raw.calls.take())?;
-        self.parser.with(&text, "calls", |text| match text {
+        self.parser.parse_value(&text, "calls", |text| match text {
             "sync" => Ok(DiskFault::FailSync),
             "write" => Ok(DiskFault::FailWrite),
             "read" => Ok(DiskFault::FailRead),
@@ -687,36 +721,44 @@ impl Fields<'_, '_> {
         })
     }
 
-    fn nodes_of(&self, text: &Spanned<String>, key: &str) -> Parsed<Who> {
+    fn parse_selector(&self, text: &Spanned<String>, key: &str) -> ParseResult<NodeSelector> {
         let known = |name: &str| match self.names.contains(name) {
             true => Ok(name.to_string()),
             false => Err(format!("no earlier step has `as = \"{name}\"`")),
         };
         let who = |text: &str| match text {
-            "all" => Ok(Who::All),
-            "leader" => Ok(Who::Leader),
-            "follower" => Ok(Who::Follower),
-            "any" => Ok(Who::Any),
-            "quorum" => Ok(Who::Quorum),
+            "all" => Ok(NodeSelector::All),
+            "leader" => Ok(NodeSelector::Leader),
+            "follower" => Ok(NodeSelector::Follower),
+            "any" => Ok(NodeSelector::Any),
+            "quorum" => Ok(NodeSelector::Quorum),
             _ => match (text.split_once(':'), text.strip_prefix('n').and_then(|number| number.parse::<usize>().ok())) {
-                (Some(("others", names)), _) => names.split(',').map(known).collect::<Result<_, _>>().map(Who::Others),
-                (Some(("other", names)), _) => names.split(',').map(known).collect::<Result<_, _>>().map(Who::Other),
-                (_, Some(number)) if (1..=self.sites.size()).contains(&number) => Ok(Who::Node(number - 1)),
+                (Some(("others", names)), _) => {
+                    names.split(',').map(known).collect::<Result<_, _>>().map(NodeSelector::Others)
+                }
+                (Some(("other", names)), _) => {
+                    names.split(',').map(known).collect::<Result<_, _>>().map(NodeSelector::Other)
+                }
+                (_, Some(number)) if (1..=self.sites.node_count()).contains(&number) => {
+                    Ok(NodeSelector::Node(number - 1))
+                }
                 (_, Some(_)) => Err(format!("there is no node `{text}`")),
-                _ => known(text).map(Who::Bound),
+                _ => known(text).map(NodeSelector::Bound),
             },
         };
-        self.parser.with(text, key, |text| match text.split_once('@').filter(|_| self.sites.are_two()) {
+        self.parser.parse_value(text, key, |text| match text.split_once('@').filter(|_| self.sites.is_multi_site()) {
             None => who(text),
             Some((nodes, at)) => match who(nodes)? {
-                Who::Node(_) | Who::Bound(_) => Err(format!("`{nodes}` names its nodes without a site")),
-                who => Ok(Who::At(Box::new(who), site(at, self.sites)?)),
+                NodeSelector::Node(_) | NodeSelector::Bound(_) => {
+                    Err(format!("`{nodes}` names its nodes without a site"))
+                }
+                who => Ok(NodeSelector::At(Box::new(who), parse_site(at, self.sites)?)),
             },
         })
     }
 }
 
-fn site(text: &str, sites: Sites) -> Result<Site, String> {
+fn parse_site(text: &str, sites: SiteLayout) -> Result<Site, String> {
     let names: Vec<&str> = sites.all().map(Site::name).collect();
     let site = sites.all().find(|site| site.name() == text);
     site.ok_or_else(|| format!("there is no site `{text}`: expected {}", names.join(" or ")))
@@ -724,20 +766,20 @@ fn site(text: &str, sites: Sites) -> Result<Site, String> {
 
 const NEEDS_SITES: &str = "this needs two sites, like `sites = [3, 3]`";
 
-fn stanza(text: &str) -> Result<Stanza, String> {
-    Stanza::named(text).ok_or_else(|| "expected shares, first, no-more, both, moving or second".to_string())
+fn parse_seal_config(text: &str) -> Result<SealConfig, String> {
+    SealConfig::from_name(text).ok_or_else(|| "expected shares, first, no-more, both, moving or second".to_string())
 }
 
 /// TTL of tokens, if the scenario sets none.
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// Whether `name` is a word with a fixed meaning in `who`.
-fn is_word(name: &str) -> bool {
+fn is_reserved_word(name: &str) -> bool {
     let node = name.strip_prefix('n').is_some_and(|number| number.parse::<usize>().is_ok());
     node || name.contains([':', ',']) || matches!(name, "all" | "leader" | "follower" | "any" | "quorum")
 }
 
-fn line_of(text: &str, at: usize) -> usize {
+fn line_number_at(text: &str, at: usize) -> usize {
     text.as_bytes()[..at.min(text.len())].iter().filter(|byte| **byte == b'\n').count() + 1
 }
 
@@ -747,7 +789,7 @@ mod tests {
 
     const HEAD: &str = "name = \"x\"\nabout = \"y\"\n";
 
-    fn error(rest: &str) -> String {
+    fn parse_error(rest: &str) -> String {
         parse("x.toml", &format!("{HEAD}{rest}")).expect_err("must not parse").to_string()
     }
 
@@ -767,10 +809,12 @@ mod tests {
     fn a_scenario_has_one_site_or_two() {
         let crash = |who: &str| format!("sites = [3, 1]\nkms = \"first\"\n[[step]]\ndo = \"crash\"\nwho = \"{who}\"\n");
         let two = parse("x.toml", &format!("{HEAD}{}", crash("leader@dr"))).unwrap();
-        assert_eq!((two.nodes, two.sites.nodes(Site::Dr), two.dr_kms), (4, 3..4, Some(Stanza::Second)));
-        assert!(matches!(&two.steps[0].action, Action::Crash(Who::At(who, Site::Dr)) if **who == Who::Leader));
-        assert_eq!(error(&crash("all@moon")), "x.toml:7: who: there is no site `moon`: expected main or dr");
-        assert_eq!(error(&crash("n1@dr")), "x.toml:7: who: `n1` names its nodes without a site");
+        assert_eq!((two.nodes, two.sites.nodes(Site::Dr), two.dr_kms), (4, 3..4, Some(SealConfig::Second)));
+        assert!(
+            matches!(&two.steps[0].action, Action::Crash(NodeSelector::At(who, Site::Dr)) if **who == NodeSelector::Leader)
+        );
+        assert_eq!(parse_error(&crash("all@moon")), "x.toml:7: who: there is no site `moon`: expected main or dr");
+        assert_eq!(parse_error(&crash("n1@dr")), "x.toml:7: who: `n1` names its nodes without a site");
         for sites in [
             "[3]",
             "[3, 0]",
@@ -780,29 +824,29 @@ mod tests {
             "[3, 3]\nnodes = 6",
             "[3, 3]\nbare = true",
         ] {
-            assert!(error(&format!("sites = {sites}\n")).starts_with("x.toml:3: sites: "), "{sites}");
+            assert!(parse_error(&format!("sites = {sites}\n")).starts_with("x.toml:3: sites: "), "{sites}");
         }
-        assert_eq!(error("[[step]]\ndo = \"replicate\"\n"), format!("x.toml:4: do: {NEEDS_SITES}"));
-        assert!(error("sites = [1, 1, 1]\n[[step]]\ndo = \"replicate\"\n").ends_with("not with three"));
-        assert_eq!(error("dr_kms = \"first\"\n"), format!("x.toml:3: dr_kms: {NEEDS_SITES}"));
+        assert_eq!(parse_error("[[step]]\ndo = \"replicate\"\n"), format!("x.toml:4: do: {NEEDS_SITES}"));
+        assert!(parse_error("sites = [1, 1, 1]\n[[step]]\ndo = \"replicate\"\n").ends_with("not with three"));
+        assert_eq!(parse_error("dr_kms = \"first\"\n"), format!("x.toml:3: dr_kms: {NEEDS_SITES}"));
     }
 
     #[test]
     fn errors_name_line_and_key() {
-        assert!(error("node = 3\n").starts_with("x.toml:3: unknown field `node`"));
-        assert_eq!(error("performance_multiplier = 0\n"), "x.toml:3: performance_multiplier: expected 1 to 10");
-        assert_eq!(error("nodes = 12\n"), "x.toml:3: nodes: expected 1 to 9 nodes");
-        assert_eq!(error("[[step]]\ndo = \"fly\"\n"), "x.toml:4: do: no step is called `fly`");
-        assert_eq!(error("[[step]]\ndo = \"crash\"\n"), "x.toml:4: who: `crash` needs this key");
+        assert!(parse_error("node = 3\n").starts_with("x.toml:3: unknown field `node`"));
+        assert_eq!(parse_error("performance_multiplier = 0\n"), "x.toml:3: performance_multiplier: expected 1 to 10");
+        assert_eq!(parse_error("nodes = 12\n"), "x.toml:3: nodes: expected 1 to 9 nodes");
+        assert_eq!(parse_error("[[step]]\ndo = \"fly\"\n"), "x.toml:4: do: no step is called `fly`");
+        assert_eq!(parse_error("[[step]]\ndo = \"crash\"\n"), "x.toml:4: who: `crash` needs this key");
         let dead = "[[step]]\ndo = \"crash\"\nwho = \"dead\"\n";
-        assert_eq!(error(dead), "x.toml:5: who: no earlier step has `as = \"dead\"`");
+        assert_eq!(parse_error(dead), "x.toml:5: who: no earlier step has `as = \"dead\"`");
         let named = "[[step]]\ndo = \"crash\"\nwho = \"any\"\nas = \"leader\"\n";
-        assert_eq!(error(named), "x.toml:6: as: `leader` already has a meaning");
-        assert_eq!(error("[[step]]\ndo = \"init\"\nwho = \"all\"\n"), "x.toml:5: who: `init` has no such key");
+        assert_eq!(parse_error(named), "x.toml:6: as: `leader` already has a meaning");
+        assert_eq!(parse_error("[[step]]\ndo = \"init\"\nwho = \"all\"\n"), "x.toml:5: who: `init` has no such key");
         let hours = "[[step]]\ndo = \"wait\"\nfor = \"3h\"\n";
-        assert_eq!(error(hours), "x.toml:5: for: `h` is no unit of time: us, ms, s or m");
-        assert_eq!(error("[access]\nacts = { fly = 1 }\n"), "x.toml:4: fly: unknown act");
-        assert_eq!(error("[access]\nacts = { use = 0 }\n"), "x.toml:4: acts: expected at least one act");
-        assert!(error("[[step]]\ndo = \"wait\"\nfore = \"3s\"\n").starts_with("x.toml:5: unknown field `fore`"));
+        assert_eq!(parse_error(hours), "x.toml:5: for: `h` is no unit of time: us, ms, s or m");
+        assert_eq!(parse_error("[access]\nacts = { fly = 1 }\n"), "x.toml:4: fly: unknown act");
+        assert_eq!(parse_error("[access]\nacts = { use = 0 }\n"), "x.toml:4: acts: expected at least one act");
+        assert!(parse_error("[[step]]\ndo = \"wait\"\nfore = \"3s\"\n").starts_with("x.toml:5: unknown field `fore`"));
     }
 }

@@ -14,213 +14,228 @@ pub struct StepKind {
     /// Value of `do`.
     pub name: &'static str,
     /// Required keys.
-    pub needs: &'static [&'static str],
+    pub required_keys: &'static [&'static str],
     /// Optional keys.
-    pub may: &'static [&'static str],
+    pub optional_keys: &'static [&'static str],
     /// Description.
     pub about: &'static str,
 }
 
-const fn kind(
+const fn step_kind(
     name: &'static str,
     needs: &'static [&'static str],
     may: &'static [&'static str],
     about: &'static str,
 ) -> StepKind {
-    StepKind { name, needs, may, about }
+    StepKind { name, required_keys: needs, optional_keys: may, about }
 }
 
 pub const STEPS: &[StepKind] = &[
-    kind("wait", &["for"], &[], "waits"),
-    kind("choose", &["who"], &["as"], "only gives nodes a name"),
-    kind("repeat", &["times", "steps"], &[], "repeats steps"),
-    kind(
+    step_kind("wait", &["for"], &[], "waits"),
+    step_kind("choose", &["who"], &["as"], "only gives nodes a name"),
+    step_kind("repeat", &["times", "steps"], &[], "repeats steps"),
+    step_kind(
         "race",
         &["steps", "rival"],
         &[],
         "runs `steps` while a second operator runs the steps `rival`, and waits for both",
     ),
-    kind(
+    step_kind(
         "hold",
         &["point"],
         &["who", "count", "as"],
         "stops the next task of these nodes that reaches the point, or `count` tasks",
     ),
-    kind("wait-held", &["point", "within"], &[], "waits until these tasks are stopped, but at most for this time"),
-    kind("release", &["point"], &[], "lets the tasks at the point continue, and stops no further ones"),
-    kind(
+    step_kind("wait-held", &["point", "within"], &[], "waits until these tasks are stopped, but at most for this time"),
+    step_kind("release", &["point"], &[], "lets the tasks at the point continue, and stops no further ones"),
+    step_kind(
         "call",
         &["who", "request", "status"],
         &["body", "as"],
         "sends one request, and checks that its status is in the list",
     ),
-    kind("init", &[], &[], "initialises the cluster through n1 (`bare` only)"),
-    kind("mount", &[], &[], "mounts the clients' secrets (`bare` only)"),
-    kind("start-load", &[], &[], "starts the clients (`bare` only)"),
-    kind("stop-load", &[], &[], "stops the clients and waits for their last calls"),
-    kind("unseal", &["who"], &["as"], "enters shares until the nodes are unsealed or have enough pending shares"),
-    kind("crash", &["who"], &["as"], "kills processes; the data that they wrote stays"),
-    kind("power-cut", &["who"], &["as"], "cuts the power of machines; unsynced data is lost"),
-    kind("start", &["who"], &["sealed", "as"], "starts processes and, unless `sealed`, enters shares"),
-    kind("pause", &["who", "for"], &["as"], "suspends processes for some time"),
-    kind("isolate", &["who"], &["as"], "drops all messages between these nodes and the others"),
-    kind("cut", &["from", "to"], &["as"], "drops messages in one direction; `as` names the senders"),
-    kind(
+    step_kind("init", &[], &[], "initialises the cluster through n1 (`bare` only)"),
+    step_kind("mount", &[], &[], "mounts the clients' secrets (`bare` only)"),
+    step_kind("start-load", &[], &[], "starts the clients (`bare` only)"),
+    step_kind("stop-load", &[], &[], "stops the clients and waits for their last calls"),
+    step_kind("unseal", &["who"], &["as"], "enters shares until the nodes are unsealed or have enough pending shares"),
+    step_kind("crash", &["who"], &["as"], "kills processes; the data that they wrote stays"),
+    step_kind("power-cut", &["who"], &["as"], "cuts the power of machines; unsynced data is lost"),
+    step_kind("start", &["who"], &["sealed", "as"], "starts processes and, unless `sealed`, enters shares"),
+    step_kind("pause", &["who", "for"], &["as"], "suspends processes for some time"),
+    step_kind("isolate", &["who"], &["as"], "drops all messages between these nodes and the others"),
+    step_kind("cut", &["from", "to"], &["as"], "drops messages in one direction; `as` names the senders"),
+    step_kind(
         "degrade",
         &["who"],
         &["loss_percent", "latency_max", "as"],
         "sets message loss and latency on the links of nodes",
     ),
-    kind("heal-links", &[], &[], "ends all cuts, loss and latency"),
-    kind("slow-disk", &["who", "sync"], &["as"], "each sync takes the time `sync`"),
-    kind("stuck-disk", &["who"], &["as"], "syncs hang"),
-    kind("full-disk", &["who"], &["as"], "calls that need space fail (ENOSPC)"),
-    kind("nearly-full-disk", &["who"], &["as"], "there is less free space than the server requires for writes"),
-    kind("failing-disk", &["who", "calls"], &["as"], "`sync`, `write` or `read` fails (EIO)"),
-    kind("heal-disk", &["who"], &["as"], "ends all faults of disks"),
-    kind("full-audit-disk", &["who"], &["as"], "the disk of the audit log is full"),
-    kind("deaf-collector", &["who"], &["as"], "the log collector does not read from the audit socket"),
-    kind("heal-audit", &["who"], &["as"], "ends all faults of audit devices"),
-    kind("rot", &["who", "path"], &["as"], "flips bits of a synced byte in a file with `path` in its path; node down"),
-    kind("wipe", &["who"], &["as"], "deletes all files on the disk; node down"),
-    kind("recover", &["who"], &["as"], "lets a node continue without the others (`raft/peers.json`); node down"),
-    kind("image", &["who", "as"], &[], "copies a disk; node down"),
-    kind("restore-image", &["image"], &[], "puts the copy of a disk back; node down"),
-    kind("readdress", &["who"], &["as"], "gives nodes new addresses at their next start"),
-    kind("upgrade", &["who"], &["as"], "installs the present release (`old_release` only); node down"),
-    kind("kms-up", &[], &["number"], "one KMS works, or both"),
-    kind("kms-down", &[], &["number"], "the KMS does not answer"),
-    kind("kms-slow", &[], &["number"], "the KMS answers after all deadlines"),
-    kind("kms-throttles", &[], &["number"], "the KMS refuses all calls because there are too many"),
-    kind("kms-flaps", &[], &["number"], "two of three calls to the KMS fail"),
-    kind("kms-refuses", &[], &["number"], "the nodes have no rights in the KMS"),
-    kind("kms-key-disabled", &[], &["number"], "the key in the KMS is disabled"),
-    kind("kms-key-replaced", &[], &["number"], "the key in the KMS was replaced by another"),
-    kind("configure", &["who", "seal"], &["as"], "changes the seals in the configurations"),
-    kind("reload", &["who"], &["as"], "makes processes reload their configuration (SIGHUP)"),
-    kind("lift", &["who"], &["as"], "enters recovery keys until they have ended a deliberate seal"),
-    kind(
+    step_kind("heal-links", &[], &[], "ends all cuts, loss and latency"),
+    step_kind("slow-disk", &["who", "sync"], &["as"], "each sync takes the time `sync`"),
+    step_kind("stuck-disk", &["who"], &["as"], "syncs hang"),
+    step_kind("full-disk", &["who"], &["as"], "calls that need space fail (ENOSPC)"),
+    step_kind("nearly-full-disk", &["who"], &["as"], "there is less free space than the server requires for writes"),
+    step_kind("failing-disk", &["who", "calls"], &["as"], "`sync`, `write` or `read` fails (EIO)"),
+    step_kind("heal-disk", &["who"], &["as"], "ends all faults of disks"),
+    step_kind("full-audit-disk", &["who"], &["as"], "the disk of the audit log is full"),
+    step_kind("deaf-collector", &["who"], &["as"], "the log collector does not read from the audit socket"),
+    step_kind("heal-audit", &["who"], &["as"], "ends all faults of audit devices"),
+    step_kind(
+        "rot",
+        &["who", "path"],
+        &["as"],
+        "flips bits of a synced byte in a file with `path` in its path; node down",
+    ),
+    step_kind("wipe", &["who"], &["as"], "deletes all files on the disk; node down"),
+    step_kind("recover", &["who"], &["as"], "lets a node continue without the others (`raft/peers.json`); node down"),
+    step_kind("image", &["who", "as"], &[], "copies a disk; node down"),
+    step_kind("restore-image", &["image"], &[], "puts the copy of a disk back; node down"),
+    step_kind("readdress", &["who"], &["as"], "gives nodes new addresses at their next start"),
+    step_kind("upgrade", &["who"], &["as"], "installs the present release (`old_release` only); node down"),
+    step_kind("kms-up", &[], &["number"], "one KMS works, or both"),
+    step_kind("kms-down", &[], &["number"], "the KMS does not answer"),
+    step_kind("kms-slow", &[], &["number"], "the KMS answers after all deadlines"),
+    step_kind("kms-throttles", &[], &["number"], "the KMS refuses all calls because there are too many"),
+    step_kind("kms-flaps", &[], &["number"], "two of three calls to the KMS fail"),
+    step_kind("kms-refuses", &[], &["number"], "the nodes have no rights in the KMS"),
+    step_kind("kms-key-disabled", &[], &["number"], "the key in the KMS is disabled"),
+    step_kind("kms-key-replaced", &[], &["number"], "the key in the KMS was replaced by another"),
+    step_kind("configure", &["who", "seal"], &["as"], "changes the seals in the configurations"),
+    step_kind("reload", &["who"], &["as"], "makes processes reload their configuration (SIGHUP)"),
+    step_kind("lift", &["who"], &["as"], "enters recovery keys until they have ended a deliberate seal"),
+    step_kind(
         "migrate",
         &[],
         &["who", "as"],
         "enters shares until the seal migration is complete; these nodes are killed meanwhile",
     ),
-    kind(
+    step_kind(
         "expect-seal",
         &["who", "seal", "within"],
         &["as"],
         "waits until nodes are unsealed by the seals in their configuration, and no migration runs",
     ),
-    kind("services-up", &[], &[], "the database and the service that hand out accounts work"),
-    kind("services-shaky", &[], &[], "the database and the service are slow, break connections and delay changes"),
-    kind("services-down", &[], &[], "the database and the service do not answer"),
-    kind(
+    step_kind("services-up", &[], &[], "the database and the service that hand out accounts work"),
+    step_kind("services-shaky", &[], &[], "the database and the service are slow, break connections and delay changes"),
+    step_kind("services-down", &[], &[], "the database and the service do not answer"),
+    step_kind(
         "lose-answers",
         &["for"],
         &[],
         "lets one of five transactions end with an unknown outcome, while the leader stays",
     ),
-    kind("revoke-leases", &[], &[], "revokes all leases with `sys/leases/revoke-prefix`"),
-    kind("rotate-root", &[], &[], "changes the password of the database's first user, without waiting for the answer"),
-    kind("crash-at", &["event", "within"], &["as"], "kills the next node that reaches this event"),
-    kind("clock-ahead", &["who", "by"], &["as"], "moves wall clocks forward"),
-    kind("clock-back", &["who", "by"], &["as"], "moves wall clocks back"),
-    kind("seal", &[], &[], "calls `sys/seal` on the active node"),
-    kind("step-down", &[], &[], "calls `sys/step-down` on the active node"),
-    kind("remove-peer", &["who"], &["as"], "removes nodes from the cluster"),
-    kind(
+    step_kind("revoke-leases", &[], &[], "revokes all leases with `sys/leases/revoke-prefix`"),
+    step_kind(
+        "rotate-root",
+        &[],
+        &[],
+        "changes the password of the database's first user, without waiting for the answer",
+    ),
+    step_kind("crash-at", &["event", "within"], &["as"], "kills the next node that reaches this event"),
+    step_kind("clock-ahead", &["who", "by"], &["as"], "moves wall clocks forward"),
+    step_kind("clock-back", &["who", "by"], &["as"], "moves wall clocks back"),
+    step_kind("seal", &[], &[], "calls `sys/seal` on the active node"),
+    step_kind("step-down", &[], &[], "calls `sys/step-down` on the active node"),
+    step_kind("remove-peer", &["who"], &["as"], "removes nodes from the cluster"),
+    step_kind(
         "clean-up-dead",
         &[],
         &[],
         "lets autopilot remove members that are dead for a minute, as long as three voters stay",
     ),
-    kind("generate-root", &[], &[], "creates a root token from the shares, with the last two at once, and uses it"),
-    kind("make-shares", &[], &[], "creates new unseal shares, which are invalid until they are verified"),
-    kind(
+    step_kind("generate-root", &[], &[], "creates a root token from the shares, with the last two at once, and uses it"),
+    step_kind("make-shares", &[], &[], "creates new unseal shares, which are invalid until they are verified"),
+    step_kind(
         "replace-shares",
         &["who"],
         &["as"],
         "verifies the new shares, which makes them valid; these nodes are killed meanwhile",
     ),
-    kind("save-snapshot", &["who", "as"], &[], "saves a snapshot through a node; stop the load first"),
-    kind(
+    step_kind("save-snapshot", &["who", "as"], &[], "saves a snapshot through a node; stop the load first"),
+    step_kind(
         "restore-snapshot",
         &["image"],
         &["who", "as"],
         "restores a snapshot; these nodes are killed meanwhile and start again",
     ),
-    kind(
+    step_kind(
         "take-over",
         &["image", "who"],
         &["as"],
         "founds a new cluster on a wiped node and restores a snapshot of the old cluster there",
     ),
-    kind(
+    step_kind(
         "schedule-snapshots",
         &[],
         &["within"],
         "lets the active node take a snapshot in each such time, or every 2 s",
     ),
-    kind("expect-snapshots", &["count", "within"], &[], "waits until this number of further snapshots were taken"),
-    kind(
+    step_kind("expect-snapshots", &["count", "within"], &[], "waits until this number of further snapshots were taken"),
+    step_kind(
         "expect-full",
         &["who", "within"],
         &["as"],
         "waits until writes are refused because the disk is full; deletions and snapshots must still work",
     ),
-    kind("wait-active", &["within"], &[], "waits until a node is active"),
-    kind("progress", &["who", "within"], &["as"], "waits until the node acknowledges a new write"),
-    kind(
+    step_kind("wait-active", &["within"], &[], "waits until a node is active"),
+    step_kind("progress", &["who", "within"], &["as"], "waits until the node acknowledges a new write"),
+    step_kind(
         "expect-reads",
         &["who", "for", "within"],
         &["as"],
         "checks that the node answers each read within the time `within`",
     ),
-    kind("expect-risen", &["within"], &[], "waits until the features of the present release work"),
-    kind("expect-not-risen", &["for"], &[], "checks that the features of the present release are refused"),
-    kind("expect-no-active", &["for"], &[], "checks that no node is active"),
-    kind("expect-peers", &["count", "within"], &[], "waits until the cluster has this number of members"),
-    kind(
+    step_kind("expect-risen", &["within"], &[], "waits until the features of the present release work"),
+    step_kind("expect-not-risen", &["for"], &[], "checks that the features of the present release are refused"),
+    step_kind("expect-no-active", &["for"], &[], "checks that no node is active"),
+    step_kind("expect-peers", &["count", "within"], &[], "waits until the cluster has this number of members"),
+    step_kind(
         "expect-sealed",
         &["who", "within"],
         &["as"],
         "waits until nodes are sealed, and answer no path that needs a token",
     ),
-    kind("expect-shares", &["who", "within"], &["as"], "checks that only the valid shares unseal a sealed node"),
-    kind("expect-refusal", &["who", "within"], &["as"], "waits until the node refuses to take part, or ends by itself"),
-    kind(
+    step_kind("expect-shares", &["who", "within"], &["as"], "checks that only the valid shares unseal a sealed node"),
+    step_kind(
+        "expect-refusal",
+        &["who", "within"],
+        &["as"],
+        "waits until the node refuses to take part, or ends by itself",
+    ),
+    step_kind(
         "expect-removed",
         &["who", "within"],
         &["as"],
         "waits until the node reports that it was removed, and serves nothing",
     ),
-    kind("abandon", &["who"], &["as"], "leaves nodes dead in the finale"),
-    kind("replicate", &[], &[], "makes `main` a primary and `dr` its secondary, without waiting for the copy"),
-    kind("demote", &["site"], &[], "makes a primary a secondary"),
-    kind("promote", &["site"], &["force"], "makes a secondary the primary, and sends the clients there"),
-    kind("follow", &["site"], &[], "lets a secondary follow the present primary (`update-primary`)"),
-    kind("revoke-secondary", &[], &[], "revokes the secondary, and checks that it gets no later write"),
-    kind("cut-sites", &[], &[], "drops all messages between the sites"),
-    kind(
+    step_kind("abandon", &["who"], &["as"], "leaves nodes dead in the finale"),
+    step_kind("replicate", &[], &[], "makes `main` a primary and `dr` its secondary, without waiting for the copy"),
+    step_kind("demote", &["site"], &[], "makes a primary a secondary"),
+    step_kind("promote", &["site"], &["force"], "makes a secondary the primary, and sends the clients there"),
+    step_kind("follow", &["site"], &[], "lets a secondary follow the present primary (`update-primary`)"),
+    step_kind("revoke-secondary", &[], &[], "revokes the secondary, and checks that it gets no later write"),
+    step_kind("cut-sites", &[], &[], "drops all messages between the sites"),
+    step_kind(
         "expect-in-step",
         &["within"],
         &[],
         "waits until the secondary's running nodes have all that the primary has now",
     ),
-    kind(
+    step_kind(
         "expect-secondary",
         &["site", "within"],
         &[],
         "waits until a site's running nodes report that it is a secondary",
     ),
-    kind(
+    step_kind(
         "expect-fenced",
         &["site", "within"],
         &[],
         "waits until a former primary refuses clients, and checks that it serves none before",
     ),
-    kind("expect-no-promotion", &["site"], &[], "checks that a promotion without `force` is refused"),
-    kind(
+    step_kind("expect-no-promotion", &["site"], &[], "checks that a promotion without `force` is refused"),
+    step_kind(
         "operate-freely",
         &["times"],
         &[],
@@ -229,14 +244,14 @@ pub const STEPS: &[StepKind] = &[
 ];
 
 /// Returns the kind with the most similar name, if one is similar.
-pub fn nearest(name: &str) -> Option<&'static str> {
+pub fn suggest_kind(name: &str) -> Option<&'static str> {
     let near = STEPS.iter().map(|kind| (strsim::jaro_winkler(kind.name, name), kind.name));
     near.filter(|(nearness, _)| *nearness > 0.8).max_by(|a, b| a.0.total_cmp(&b.0)).map(|(_, name)| name)
 }
 
 /// Returns the JSON Schema of scenarios (draft 2020-12), which editors use for completion and checks (`#:schema` in the
 /// first line).
-pub fn schema() -> Value {
+pub fn json_schema() -> Value {
     let kinds: Vec<Value> = STEPS.iter().map(step_schema).collect();
     let acts: BTreeMap<&str, Value> =
         KINDS.iter().map(|(name, _)| (*name, json!({ "type": "integer", "minimum": 0 }))).collect();
@@ -339,9 +354,9 @@ fn objects_schema() -> Value {
 
 fn step_schema(kind: &StepKind) -> Value {
     let mut properties: BTreeMap<&str, Value> =
-        kind.needs.iter().chain(kind.may).map(|key| (*key, key_schema(kind.name, key))).collect();
+        kind.required_keys.iter().chain(kind.optional_keys).map(|key| (*key, key_schema(kind.name, key))).collect();
     properties.insert("do", json!({ "const": kind.name }));
-    let required: Vec<&str> = ["do"].iter().chain(kind.needs).copied().collect();
+    let required: Vec<&str> = ["do"].iter().chain(kind.required_keys).copied().collect();
     json!({
         "type": "object",
         "description": kind.about,
@@ -390,7 +405,7 @@ const DURATION: &str = "^[0-9]+(us|ms|s|m)$";
 mod tests {
     use super::*;
 
-    fn value(key: &str) -> &'static str {
+    fn sample_value(key: &str) -> &'static str {
         match key {
             "who" | "from" | "to" => "\"n1\"",
             "sealed" | "force" => "true",
@@ -414,9 +429,9 @@ mod tests {
         }
     }
 
-    fn parses(kind: &str, keys: &[&str]) -> Result<(), String> {
+    fn try_parse(kind: &str, keys: &[&str]) -> Result<(), String> {
         let earlier = "[[step]]\ndo = \"image\"\nwho = \"n1\"\nas = \"earlier\"\n";
-        let keys: String = keys.iter().map(|key| format!("{key} = {}\n", value(key))).collect();
+        let keys: String = keys.iter().map(|key| format!("{key} = {}\n", sample_value(key))).collect();
         let sites = if kind == "take-over" { "" } else { "sites = [3, 3]\n" };
         let text = format!("name = \"x\"\nabout = \"y\"\n{sites}{earlier}[[step]]\ndo = \"{kind}\"\n{keys}");
         super::super::parse("x.toml", &text).map(drop).map_err(|error| error.to_string())
@@ -424,14 +439,14 @@ mod tests {
 
     #[test]
     fn the_parser_accepts_the_steps_of_the_table() {
-        for StepKind { name, needs, may, .. } in STEPS {
+        for StepKind { name, required_keys: needs, optional_keys: may, .. } in STEPS {
             let all: Vec<&str> = needs.iter().chain(*may).copied().collect();
-            assert_eq!(parses(name, &all), Ok(()));
-            assert_eq!(parses(name, needs), Ok(()));
+            assert_eq!(try_parse(name, &all), Ok(()));
+            assert_eq!(try_parse(name, needs), Ok(()));
             // The parser does not require `as`. The step itself checks it.
             for missing in needs.iter().filter(|key| **key != "as") {
                 let rest: Vec<&str> = needs.iter().filter(|key| *key != missing).copied().collect();
-                assert!(parses(name, &rest).is_err(), "{name} was accepted without {missing}");
+                assert!(try_parse(name, &rest).is_err(), "{name} was accepted without {missing}");
             }
         }
     }
@@ -440,7 +455,7 @@ mod tests {
     fn the_schema_in_the_repository_is_up_to_date() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../scenarios/schema.json");
         let written: Value = serde_json::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
-        assert_eq!(written, schema(), "update it: holdfast-sim schema > scenarios/schema.json");
+        assert_eq!(written, json_schema(), "update it: holdfast-sim schema > scenarios/schema.json");
     }
 
     #[test]
@@ -457,8 +472,8 @@ mod tests {
 
     #[test]
     fn typing_errors_get_a_suggestion() {
-        assert_eq!(nearest("full-audit"), Some("full-audit-disk"));
-        assert_eq!(nearest("powercut"), Some("power-cut"));
-        assert_eq!(nearest("fly"), None);
+        assert_eq!(suggest_kind("full-audit"), Some("full-audit-disk"));
+        assert_eq!(suggest_kind("powercut"), Some("power-cut"));
+        assert_eq!(suggest_kind("fly"), None);
     }
 }

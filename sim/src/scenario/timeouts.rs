@@ -5,11 +5,11 @@ use std::time::Duration;
 use super::{Action, HoldAction, SiteAction, Step};
 
 /// Adds `by` to the time that each step waits for the cluster. `expect-reads` looks at the delays of each read instead.
-pub fn extend_limits(steps: &mut [Step], by: Duration) {
+pub fn extend_timeouts(steps: &mut [Step], by: Duration) {
     for step in steps {
         match &mut step.action {
-            Action::Repeat { steps, .. } => extend_limits(steps, by),
-            Action::Race { steps, rival } => [steps, rival].into_iter().for_each(|steps| extend_limits(steps, by)),
+            Action::Repeat { steps, .. } => extend_timeouts(steps, by),
+            Action::Race { steps, rival } => [steps, rival].into_iter().for_each(|steps| extend_timeouts(steps, by)),
             Action::ExpectRisen(within)
             | Action::Hold(HoldAction::Await { within, .. })
             | Action::WaitActive(within)

@@ -6,17 +6,17 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The marks that no run has reached so far.
 #[derive(Default)]
-pub struct Marks {
+pub struct MarkCoverage {
     missing: Mutex<BTreeSet<String>>,
     /// The marks that must be reached, each with a scenario and a seed that once reached it.
     required: BTreeMap<String, (String, u64)>,
 }
 
-impl Marks {
+impl MarkCoverage {
     /// `list` has a line `MARK SCENARIO SEED` for each mark that must be reached, and `MARK -` for each other mark.
     ///
     /// The error names the first line that is malformed or has an unknown mark, or a mark without a line.
-    pub fn new(all: &[&str], list: Option<&str>) -> Result<Marks, String> {
+    pub fn new(all: &[&str], list: Option<&str>) -> Result<MarkCoverage, String> {
         let (mut required, mut unlisted) = (BTreeMap::new(), BTreeSet::from_iter(all.iter().copied()));
         for (number, line) in (1..).zip(list.unwrap_or_default().lines()) {
             let words: Vec<&str> = line.split('#').next().unwrap_or_default().split_whitespace().collect();
@@ -35,7 +35,9 @@ impl Marks {
         }
         match unlisted.first().filter(|_| list.is_some()) {
             Some(mark) => Err(format!("the mark `{mark}` has no line")),
-            None => Ok(Marks { missing: Mutex::new(all.iter().map(|mark| mark.to_string()).collect()), required }),
+            None => {
+                Ok(MarkCoverage { missing: Mutex::new(all.iter().map(|mark| mark.to_string()).collect()), required })
+            }
         }
     }
 
@@ -44,13 +46,13 @@ impl Marks {
         self.required.values().map(|(scenario, _)| scenario)
     }
 
-    pub(super) fn note(&self, reached: &BTreeSet<String>) {
+    pub(super) fn record_reached(&self, reached: &BTreeSet<String>) {
         self.missing().retain(|mark| !reached.contains(mark));
     }
 
     /// Returns further runs for each required mark, as long as it is missing. Any change of the server may change the
     /// events of the listed seed, so other seeds follow it. `is_done` tells the runs that were made already.
-    pub(super) fn searches<'a>(
+    pub(super) fn extra_runs<'a>(
         &'a self,
         is_done: impl Fn(&str, u64) -> bool + Send + 'a,
     ) -> impl Iterator<Item = (String, u64)> + Send + 'a {
@@ -93,13 +95,13 @@ mod tests {
 
     #[test]
     fn the_search_for_a_mark_ends_when_it_is_reached() {
-        let marks = Marks::new(&["a", "b", "c", "d"], Some("a x 7\nb x 7 # a comment\n\nc y 2\nd -")).unwrap();
-        let mut searches = marks.searches(|scenario, seed| (scenario, seed) == ("x", 1));
+        let marks = MarkCoverage::new(&["a", "b", "c", "d"], Some("a x 7\nb x 7 # a comment\n\nc y 2\nd -")).unwrap();
+        let mut searches = marks.extra_runs(|scenario, seed| (scenario, seed) == ("x", 1));
         let run = |scenario: &str, seed| Some((scenario.to_string(), seed));
         assert_eq!([searches.next(), searches.next()], [run("x", 7), run("x", 2)]);
-        marks.note(&BTreeSet::from(["a".to_string()]));
+        marks.record_reached(&BTreeSet::from(["a".to_string()]));
         assert_eq!(searches.next(), run("x", 3), "no run is made twice");
-        marks.note(&BTreeSet::from(["b".to_string()]));
+        marks.record_reached(&BTreeSet::from(["b".to_string()]));
         assert_eq!(searches.filter(|(scenario, _)| scenario == "y").count() as u64, SEEDS);
         assert_eq!(marks.summary().unwrap(), "marks never reached: c d");
         assert_eq!(marks.errors(), ["60 seeds of y did not reach the mark `c`"]);
@@ -107,10 +109,10 @@ mod tests {
 
     #[test]
     fn a_list_has_one_line_for_each_mark() {
-        let error = |list| Marks::new(&["a"], Some(list)).err().unwrap();
+        let error = |list| MarkCoverage::new(&["a"], Some(list)).err().unwrap();
         assert_eq!(error(""), "the mark `a` has no line");
         assert!(error("a -\nb -").starts_with("line 2: this program has no mark `b`"));
         assert!(error("a x").starts_with("line 1: expected") && error("a x y").starts_with("line 1: expected"));
-        assert!(Marks::new(&["a"], None).unwrap().errors().is_empty());
+        assert!(MarkCoverage::new(&["a"], None).unwrap().errors().is_empty());
     }
 }

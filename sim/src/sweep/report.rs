@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::outcome::Class;
+use crate::outcome::ViolationClass;
 
 /// The results of all runs, by scenario and seed.
 #[derive(Default)]
-pub struct Report(BTreeMap<String, Vec<Run>>);
+pub struct SweepReport(BTreeMap<String, Vec<RunRecord>>);
 
-pub struct Run {
+pub struct RunRecord {
     pub seed: u64,
     /// Processor time of the run.
     pub cost: Duration,
@@ -28,8 +28,8 @@ pub struct Failure {
     pub folder: Option<String>,
 }
 
-impl Report {
-    pub fn add(&mut self, scenario: &str, run: Run) {
+impl SweepReport {
+    pub fn add(&mut self, scenario: &str, run: RunRecord) {
         let runs = self.0.entry(scenario.to_string()).or_default();
         runs.insert(runs.partition_point(|other| other.seed <= run.seed), run);
     }
@@ -58,19 +58,20 @@ impl Report {
     }
 
     /// Returns a test suite for each scenario, with a test case for each seed.
-    pub fn junit(&self) -> String {
-        let all = totals(self.0.values().flatten());
+    pub fn to_junit(&self) -> String {
+        let all = suite_attributes(self.0.values().flatten());
         let mut xml = format!("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<testsuites name=\"holdfast-sim\" {all}>\n");
         for (scenario, runs) in &self.0 {
-            let name = escape(&Path::new(scenario).file_stem().unwrap_or_default().to_string_lossy());
-            xml += &format!("  <testsuite name=\"{name}\" {}>\n", totals(runs.iter()));
-            for Run { seed, cost, failure } in runs {
+            let name = escape_xml(&Path::new(scenario).file_stem().unwrap_or_default().to_string_lossy());
+            xml += &format!("  <testsuite name=\"{name}\" {}>\n", suite_attributes(runs.iter()));
+            for RunRecord { seed, cost, failure } in runs {
                 let time = cost.as_secs_f64();
                 xml += &format!("    <testcase classname=\"{name}\" name=\"{name} seed {seed}\" time=\"{time:.3}\"");
                 xml += &match failure {
                     None => "/>\n".to_string(),
                     Some(failure) => {
-                        let (tag, message, text) = (failure.tag(), escape(&failure.violated), escape(&failure.details));
+                        let (tag, message, text) =
+                            (failure.junit_tag(), escape_xml(&failure.violated), escape_xml(&failure.details));
                         format!(">\n      <{tag} message=\"{message}\">{text}</{tag}>\n    </testcase>\n")
                     }
                 };
@@ -83,21 +84,21 @@ impl Report {
 
 impl Failure {
     /// In JUnit's words, a run without a verdict on the server is an error.
-    fn tag(&self) -> &'static str {
-        if self.code == Class::Harness as i32 { "error" } else { "failure" }
+    fn junit_tag(&self) -> &'static str {
+        if self.code == ViolationClass::Harness as i32 { "error" } else { "failure" }
     }
 }
 
 /// Returns the attributes of a suite with these runs.
-fn totals<'a>(runs: impl Iterator<Item = &'a Run> + Clone) -> String {
-    let count = |tag| runs.clone().filter_map(|run| run.failure.as_ref()).filter(|it| it.tag() == tag).count();
+fn suite_attributes<'a>(runs: impl Iterator<Item = &'a RunRecord> + Clone) -> String {
+    let count = |tag| runs.clone().filter_map(|run| run.failure.as_ref()).filter(|it| it.junit_tag() == tag).count();
     let (tests, failures, errors) = (runs.clone().count(), count("failure"), count("error"));
     let time = runs.map(|run| run.cost).sum::<Duration>().as_secs_f64();
     format!("tests=\"{tests}\" failures=\"{failures}\" errors=\"{errors}\" time=\"{time:.3}\"")
 }
 
 /// Escapes a text for XML, and replaces the characters that XML 1.0 forbids.
-fn escape(text: &str) -> String {
+fn escape_xml(text: &str) -> String {
     let is_forbidden = |c: char| (c < ' ' && !matches!(c, '\n' | '\t')) || matches!(c, '\u{fffe}' | '\u{ffff}');
     let text = text.replace(is_forbidden, "\u{fffd}");
     text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;").replace('"', "&quot;")
@@ -110,12 +111,12 @@ const SEEDS_SHOWN: usize = 10;
 mod tests {
     use super::*;
 
-    fn report() -> Report {
-        let mut report = Report::default();
+    fn sample_report() -> SweepReport {
+        let mut report = SweepReport::default();
         for (seed, code, violated) in [(3, 14, "harness harness"), (1, 0, ""), (2, 11, "safety durable")] {
             let (details, folder) = ("<\"a\" & \x1b>".to_string(), Some(format!("failures/x-{seed}")));
             let failure = (code != 0).then(|| Failure { code, violated: violated.into(), details, folder });
-            report.add("own/x.toml", Run { seed, cost: Duration::from_millis(500), failure });
+            report.add("own/x.toml", RunRecord { seed, cost: Duration::from_millis(500), failure });
         }
         report
     }
@@ -135,7 +136,7 @@ mod tests {
   </testsuite>
 </testsuites>
 "#;
-        assert_eq!(report().junit(), expected.replace('_', "\u{fffd}"));
+        assert_eq!(sample_report().to_junit(), expected.replace('_', "\u{fffd}"));
     }
 
     #[test]
@@ -145,6 +146,6 @@ mod tests {
             "    own/x.toml: harness harness; seeds 3; see failures/x-3",
             "    own/x.toml: safety durable; seeds 2; see failures/x-2",
         ];
-        assert_eq!(report().summary(), expected.join("\n"));
+        assert_eq!(sample_report().summary(), expected.join("\n"));
     }
 }

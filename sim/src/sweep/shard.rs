@@ -15,12 +15,12 @@ impl Shard {
     pub const WHOLE: Shard = Shard { index: 0, count: 1 };
 
     /// Whether this part runs `seed` of the scenario at this position in the sweep.
-    pub fn has(self, position: usize, seed: u64) -> bool {
+    pub fn contains(self, position: usize, seed: u64) -> bool {
         seed % self.count == self.remainder(position)
     }
 
     /// Returns how many of these seeds of a scenario this part runs.
-    pub fn runs(self, position: usize, seeds: &Range<u64>) -> u64 {
+    pub fn count_runs(self, position: usize, seeds: &Range<u64>) -> u64 {
         let below = |end: u64| end / self.count + u64::from(end % self.count > self.remainder(position));
         below(seeds.end).saturating_sub(below(seeds.start))
     }
@@ -61,11 +61,11 @@ mod tests {
         for (count, position) in (1..=5).flat_map(|count| (0..7).map(move |position| (count, position))) {
             let shards: Vec<Shard> = (1..=count).map(|part| format!("{part}/{count}").parse().unwrap()).collect();
             for seed in 3..20 {
-                assert_eq!(shards.iter().filter(|shard| shard.has(position, seed)).count(), 1);
+                assert_eq!(shards.iter().filter(|shard| shard.contains(position, seed)).count(), 1);
             }
             for shard in shards {
-                let runs = (3..20).filter(|seed| shard.has(position, *seed)).count();
-                assert_eq!(shard.runs(position, &(3..20)), runs as u64);
+                let runs = (3..20).filter(|seed| shard.contains(position, *seed)).count();
+                assert_eq!(shard.count_runs(position, &(3..20)), runs as u64);
             }
         }
     }

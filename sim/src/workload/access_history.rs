@@ -10,7 +10,7 @@ use super::history::Phase;
 
 /// Properties of a new token. The load gives each token a number.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Terms {
+pub struct TokenParams {
     /// The parent token; `None` is the root token.
     pub parent: Option<usize>,
     /// The token's only policy among those of the load; `None` means that it has all of them.
@@ -25,9 +25,9 @@ pub struct Terms {
 
 /// A client's call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Deed {
+pub enum AccessCall {
     /// Creates a token as a child of its parent.
-    Create { token: usize, terms: Terms },
+    Create { token: usize, terms: TokenParams },
     /// Renews a token with the token itself.
     Renew { token: usize },
     /// Revokes a token and all its descendants with the root token.
@@ -69,12 +69,12 @@ pub enum Deed {
     Load { mount: usize },
 }
 
-impl Deed {
+impl AccessCall {
     /// Returns the calling token; `None` is the root token or a wrapping token.
-    pub fn by(&self) -> Option<usize> {
+    pub fn calling_token(&self) -> Option<usize> {
         match self {
-            Deed::Create { terms, .. } => terms.parent,
-            Deed::Renew { token } | Deed::Use { token, .. } => Some(*token),
+            AccessCall::Create { terms, .. } => terms.parent,
+            AccessCall::Renew { token } | AccessCall::Use { token, .. } => Some(*token),
             _ => None,
         }
     }
@@ -82,7 +82,7 @@ impl Deed {
 
 /// Result of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum AccessOutcome {
     /// The call succeeded.
     Done,
     /// A read returned this serial number.
@@ -99,38 +99,38 @@ pub enum Verdict {
 
 /// A call with its result.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Act {
+pub struct AccessOp {
     /// Number of the call, in the order in which calls began.
     pub id: usize,
     /// Number of the client.
     pub client: usize,
     /// Number of the node that got the request.
     pub node: usize,
-    pub deed: Deed,
+    pub call: AccessCall,
     /// Phase of the run in which the call was made.
     pub phase: Phase,
     /// Simulated start time in nanoseconds.
     pub start_ns: u64,
     /// Simulated end time in nanoseconds, or the largest number while there is no answer.
     pub end_ns: u64,
-    pub verdict: Verdict,
+    pub outcome: AccessOutcome,
 }
 
-impl Act {
+impl AccessOp {
     /// Whether the call was acknowledged.
-    pub fn is_done(&self) -> bool {
-        matches!(self.verdict, Verdict::Done | Verdict::Saw { .. })
+    pub fn is_acknowledged(&self) -> bool {
+        matches!(self.outcome, AccessOutcome::Done | AccessOutcome::Saw { .. })
     }
 
     /// Whether the call may have had an effect.
-    pub fn may_be_done(&self) -> bool {
-        self.is_done() || matches!(self.verdict, Verdict::Unknown { .. })
+    pub fn may_have_effect(&self) -> bool {
+        self.is_acknowledged() || matches!(self.outcome, AccessOutcome::Unknown { .. })
     }
 }
 
-impl fmt::Display for Act {
+impl fmt::Display for AccessOp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Act { id, client, node, deed, start_ns, end_ns, verdict, .. } = self;
+        let AccessOp { id, client, node, call: deed, start_ns, end_ns, outcome: verdict, .. } = self;
         let ms = |ns: u64| if ns == u64::MAX { "-".to_string() } else { format!("{:.3}", ns as f64 / 1e6) };
         write!(f, "act{id} c{client}->n{} {deed:?} {verdict:?} [{}..{} ms]", node + 1, ms(*start_ns), ms(*end_ns))
     }
@@ -138,11 +138,11 @@ impl fmt::Display for Act {
 
 /// The calls of a run. Clones share them.
 #[derive(Clone, Default)]
-pub struct Acts(Arc<Mutex<Vec<Act>>>);
+pub struct AccessHistory(Arc<Mutex<Vec<AccessOp>>>);
 
-impl Acts {
+impl AccessHistory {
     /// Notes the start of a call and returns its number.
-    pub fn begin(&self, mut act: Act) -> usize {
+    pub fn begin(&self, mut act: AccessOp) -> usize {
         let mut acts = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         act.id = acts.len();
         acts.push(act);
@@ -150,17 +150,17 @@ impl Acts {
     }
 
     /// Notes the result of a call.
-    pub fn end(&self, id: usize, end_ns: u64, verdict: Verdict) -> Act {
+    pub fn end(&self, id: usize, end_ns: u64, verdict: AccessOutcome) -> AccessOp {
         let act = &mut self.0.lock().unwrap_or_else(PoisonError::into_inner)[id];
-        if !matches!(verdict, Verdict::Unknown { .. }) {
+        if !matches!(verdict, AccessOutcome::Unknown { .. }) {
             act.end_ns = end_ns;
         }
-        act.verdict = verdict;
+        act.outcome = verdict;
         act.clone()
     }
 
     /// Returns all calls so far, in the order in which they began.
-    pub fn all(&self) -> Vec<Act> {
+    pub fn all(&self) -> Vec<AccessOp> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }

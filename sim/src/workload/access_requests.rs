@@ -5,11 +5,11 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::access_history::{Deed, Terms, Verdict};
-use super::http::{Answer, HttpError};
+use super::access_history::{AccessCall, AccessOutcome, TokenParams};
+use super::http::{HttpError, HttpResponse};
 
 /// The request of a call.
-pub(super) struct Ask {
+pub(super) struct ApiRequest {
     pub method: Method,
     pub path: String,
     pub body: Option<Value>,
@@ -50,7 +50,7 @@ pub fn policy_text(policy: usize, open: bool) -> String {
     }
 }
 
-fn create(terms: &Terms, policies: usize) -> Value {
+fn create_token_body(terms: &TokenParams, policies: usize) -> Value {
     let own: Vec<usize> = terms.policy.map_or_else(|| (0..policies).collect(), |policy| vec![policy]);
     let names: Vec<String> = own.into_iter().map(policy_name).chain([GROW.to_string()]).collect();
     json!({
@@ -63,55 +63,62 @@ fn create(terms: &Terms, policies: usize) -> Value {
 }
 
 /// Returns the request of a call. `id` is the id of the token or wrapping token that the call is about.
-pub(super) fn ask(deed: &Deed, id: &str, policies: usize) -> Ask {
-    let post = |path: String, body: Value| Ask { method: Method::POST, path, body: Some(body), wrap: None };
+pub(super) fn build_request(deed: &AccessCall, id: &str, policies: usize) -> ApiRequest {
+    let post = |path: String, body: Value| ApiRequest { method: Method::POST, path, body: Some(body), wrap: None };
     let mount_path = |mount: &usize| format!("sys/mounts/m{mount}");
     let key_path = |mount: &usize| format!("m{mount}/data/key");
     match deed {
-        Deed::Create { terms, .. } => post("auth/token/create".into(), create(terms, policies)),
-        Deed::Renew { .. } => post("auth/token/renew-self".into(), json!({})),
-        Deed::Revoke { .. } => post("auth/token/revoke".into(), json!({ "token": id })),
-        Deed::Use { policy, .. } => Ask { method: Method::GET, path: secret_path(*policy), body: None, wrap: None },
-        Deed::SetPolicy { policy, open, cas } => {
+        AccessCall::Create { terms, .. } => post("auth/token/create".into(), create_token_body(terms, policies)),
+        AccessCall::Renew { .. } => post("auth/token/renew-self".into(), json!({})),
+        AccessCall::Revoke { .. } => post("auth/token/revoke".into(), json!({ "token": id })),
+        AccessCall::Use { policy, .. } => {
+            ApiRequest { method: Method::GET, path: secret_path(*policy), body: None, wrap: None }
+        }
+        AccessCall::SetPolicy { policy, open, cas } => {
             let cas = if *cas == 0 { -1 } else { i64::try_from(*cas).unwrap_or(i64::MAX) };
             let body = json!({ "policy": policy_text(*policy, *open), "cas": cas });
             post(format!("sys/policies/acl/{}", policy_name(*policy)), body)
         }
-        Deed::Wrap { wrap, ttl } => {
-            Ask { wrap: Some(*ttl), ..post("sys/wrapping/wrap".into(), json!({ "wrap": wrap })) }
+        AccessCall::Wrap { wrap, ttl } => {
+            ApiRequest { wrap: Some(*ttl), ..post("sys/wrapping/wrap".into(), json!({ "wrap": wrap })) }
         }
-        Deed::Unwrap { .. } => post("sys/wrapping/unwrap".into(), json!({})),
-        Deed::Issue { uses, .. } => post(format!("{ROLE}/secret-id"), json!({ "num_uses": uses })),
-        Deed::LogIn { .. } => post("auth/approle/login".into(), json!({ "role_id": ROLE_ID, "secret_id": id })),
-        Deed::Enable { mount } => post(mount_path(mount), json!({ "type": "kv", "options": { "version": "2" } })),
-        Deed::Disable { mount } => Ask { method: Method::DELETE, path: mount_path(mount), body: None, wrap: None },
-        Deed::Store { mount, serial } => post(key_path(mount), json!({ "data": { "serial": serial } })),
-        Deed::Load { mount } => Ask { method: Method::GET, path: key_path(mount), body: None, wrap: None },
+        AccessCall::Unwrap { .. } => post("sys/wrapping/unwrap".into(), json!({})),
+        AccessCall::Issue { uses, .. } => post(format!("{ROLE}/secret-id"), json!({ "num_uses": uses })),
+        AccessCall::LogIn { .. } => post("auth/approle/login".into(), json!({ "role_id": ROLE_ID, "secret_id": id })),
+        AccessCall::Enable { mount } => post(mount_path(mount), json!({ "type": "kv", "options": { "version": "2" } })),
+        AccessCall::Disable { mount } => {
+            ApiRequest { method: Method::DELETE, path: mount_path(mount), body: None, wrap: None }
+        }
+        AccessCall::Store { mount, serial } => post(key_path(mount), json!({ "data": { "serial": serial } })),
+        AccessCall::Load { mount } => ApiRequest { method: Method::GET, path: key_path(mount), body: None, wrap: None },
     }
 }
 
 /// Returns the result of a call by its answer, if there was one.
-pub(super) fn judge(deed: &Deed, result: &Result<Result<Answer, HttpError>, tokio::time::error::Elapsed>) -> Verdict {
-    let unknown = |why: String| Verdict::Unknown { why };
+pub(super) fn classify_response(
+    deed: &AccessCall,
+    result: &Result<Result<HttpResponse, HttpError>, tokio::time::error::Elapsed>,
+) -> AccessOutcome {
+    let unknown = |why: String| AccessOutcome::Unknown { why };
     let answer = match result {
         Ok(Ok(answer)) => answer,
-        Ok(Err(HttpError::Connect(_))) => return Verdict::Unsent,
+        Ok(Err(HttpError::Connect(_))) => return AccessOutcome::Unsent,
         Ok(Err(error)) => return unknown(error.to_string()),
         Err(_) => return unknown("deadline".to_string()),
     };
     match (deed, answer.status) {
-        (Deed::Load { .. }, 200) => match answer.body["data"]["data"]["serial"].as_u64() {
-            Some(serial) => Verdict::Saw { serial },
+        (AccessCall::Load { .. }, 200) => match answer.body["data"]["data"]["serial"].as_u64() {
+            Some(serial) => AccessOutcome::Saw { serial },
             None => unknown(format!("an answer without a serial: {}", answer.body)),
         },
-        (Deed::Unwrap { wrap }, 200) if answer.body["data"]["wrap"] != json!(wrap) => {
+        (AccessCall::Unwrap { wrap }, 200) if answer.body["data"]["wrap"] != json!(wrap) => {
             unknown(format!("another answer was wrapped: {}", answer.body))
         }
-        (_, 200..300) => Verdict::Done,
-        _ if answer.is_of_secondary() => Verdict::Unsent,
-        (_, 403) => Verdict::Denied,
+        (_, 200..300) => AccessOutcome::Done,
+        _ if answer.is_secondary_refusal() => AccessOutcome::Unsent,
+        (_, 403) => AccessOutcome::Denied,
         // Only sys/health uses 429 and 47x for nodes that are sealed or in standby.
-        (_, status @ 400..500) => Verdict::Refused { status },
+        (_, status @ 400..500) => AccessOutcome::Refused { status },
         (_, status) => unknown(format!("status {status}")),
     }
 }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// A client's call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Ask {
+pub enum KvCall {
     /// Writes a value with a unique serial number. With `cas`, it replaces only that version.
     Put {
         serial: u64,
@@ -19,7 +19,7 @@ pub enum Ask {
 
 /// Result of a call.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
+pub enum KvOutcome {
     /// A write was acknowledged and created this version.
     Written { version: u64 },
     /// A read returned this version and serial number.
@@ -47,7 +47,7 @@ pub enum Phase {
 
 /// A call with its result.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Op {
+pub struct KvOp {
     /// Number of the call, in the order in which calls began.
     pub id: usize,
     /// Number of the client.
@@ -55,38 +55,38 @@ pub struct Op {
     /// Number of the node that got the request.
     pub node: usize,
     pub key: String,
-    pub ask: Ask,
+    pub call: KvCall,
     /// Phase of the run in which the call was made.
     pub phase: Phase,
     /// Simulated start time in nanoseconds.
     pub start_ns: u64,
     /// Simulated end time in nanoseconds, or the largest number while there is no answer.
     pub end_ns: u64,
-    pub outcome: Outcome,
+    pub outcome: KvOutcome,
 }
 
-impl Op {
+impl KvOp {
     /// Returns the version that was the current one at some time during this call, if the result proves one.
-    pub fn witness(&self) -> Option<u64> {
+    pub fn observed_version(&self) -> Option<u64> {
         match self.outcome {
-            Outcome::Written { version } | Outcome::Read { version, .. } => Some(version),
-            Outcome::Missing => Some(0),
-            Outcome::Rejected { .. } | Outcome::Unknown { .. } => None,
+            KvOutcome::Written { version } | KvOutcome::Read { version, .. } => Some(version),
+            KvOutcome::Missing => Some(0),
+            KvOutcome::Rejected { .. } | KvOutcome::Unknown { .. } => None,
         }
     }
 
     /// Returns the serial number that this call wrote or may have written.
-    pub fn wrote(&self) -> Option<u64> {
-        match (&self.ask, &self.outcome) {
-            (Ask::Put { serial, .. }, Outcome::Written { .. } | Outcome::Unknown { .. }) => Some(*serial),
+    pub fn written_serial(&self) -> Option<u64> {
+        match (&self.call, &self.outcome) {
+            (KvCall::Put { serial, .. }, KvOutcome::Written { .. } | KvOutcome::Unknown { .. }) => Some(*serial),
             _ => None,
         }
     }
 }
 
-impl fmt::Display for Op {
+impl fmt::Display for KvOp {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Op { id, client, node, key, ask, start_ns, end_ns, outcome, .. } = self;
+        let KvOp { id, client, node, key, call: ask, start_ns, end_ns, outcome, .. } = self;
         let ms = |ns: u64| if ns == u64::MAX { "-".to_string() } else { format!("{:.3}", ns as f64 / 1e6) };
         write!(f, "op{id} c{client}->n{} {key} {ask:?} {outcome:?} [{}..{} ms]", node + 1, ms(*start_ns), ms(*end_ns))
     }
@@ -94,28 +94,28 @@ impl fmt::Display for Op {
 
 /// The calls of a run. Clones share them.
 #[derive(Clone, Default)]
-pub struct History(Arc<Mutex<Vec<Op>>>);
+pub struct KvHistory(Arc<Mutex<Vec<KvOp>>>);
 
-impl History {
+impl KvHistory {
     /// Notes the start of a call and returns its number.
-    pub fn begin(&self, mut op: Op) -> usize {
+    pub fn begin(&self, mut op: KvOp) -> usize {
         let mut ops = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         op.id = ops.len();
         op.end_ns = u64::MAX;
-        op.outcome = Outcome::Unknown { why: "in flight".to_string() };
+        op.outcome = KvOutcome::Unknown { why: "in flight".to_string() };
         ops.push(op);
         ops.len() - 1
     }
 
     /// Notes the result of a call.
-    pub fn end(&self, id: usize, end_ns: u64, outcome: Outcome) {
+    pub fn end(&self, id: usize, end_ns: u64, outcome: KvOutcome) {
         let op = &mut self.0.lock().unwrap_or_else(PoisonError::into_inner)[id];
         op.outcome = outcome;
         op.end_ns = end_ns;
     }
 
     /// Returns all calls so far, in the order in which they began.
-    pub fn ops(&self) -> Vec<Op> {
+    pub fn ops(&self) -> Vec<KvOp> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }

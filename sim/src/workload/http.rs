@@ -20,15 +20,15 @@ use tokio_rustls::TlsConnector;
 use crate::world::installation::API_PORT;
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Answer {
+pub struct HttpResponse {
     pub status: u16,
     /// The body as JSON, or null if it is no JSON.
     pub body: Value,
 }
 
-impl Answer {
+impl HttpResponse {
     /// Whether a node refused the request because its site is a secondary.
-    pub fn is_of_secondary(&self) -> bool {
+    pub fn is_secondary_refusal(&self) -> bool {
         self.status == 400 && self.body.to_string().contains("path disabled in replication DR secondary mode")
     }
 }
@@ -49,16 +49,16 @@ pub enum HttpError {
 
 /// A client. Clones share its connections.
 #[derive(Clone)]
-pub struct Http {
+pub struct HttpClient {
     runtime: Runtime,
     tls: Option<Arc<ClientConfig>>,
-    kept: Arc<Mutex<BTreeMap<IpAddr, SendRequest<Full<Bytes>>>>>,
+    connections: Arc<Mutex<BTreeMap<IpAddr, SendRequest<Full<Bytes>>>>>,
 }
 
-impl Http {
+impl HttpClient {
     /// Creates a client without connections. Without `tls`, it uses plain HTTP.
-    pub fn new(runtime: Runtime, tls: Option<Arc<ClientConfig>>) -> Http {
-        Http { runtime, tls, kept: Arc::default() }
+    pub fn new(runtime: Runtime, tls: Option<Arc<ClientConfig>>) -> HttpClient {
+        HttpClient { runtime, tls, connections: Arc::default() }
     }
 
     /// Sends a request. The caller sets the deadline: a dropped call closes its connection. The [`HttpError`] says
@@ -70,11 +70,11 @@ impl Http {
         path: &str,
         token: &str,
         body: Option<&Value>,
-    ) -> Result<Answer, HttpError> {
+    ) -> Result<HttpResponse, HttpError> {
         self.call_wrapped(to, method, path, token, body, None).await
     }
 
-    /// Does the same as [`Http::call`]. With `wrap`, it asks for a wrapped answer with this TTL.
+    /// Does the same as [`HttpClient::call`]. With `wrap`, it asks for a wrapped answer with this TTL.
     pub async fn call_wrapped(
         &self,
         to: IpAddr,
@@ -83,13 +83,13 @@ impl Http {
         token: &str,
         body: Option<&Value>,
         wrap: Option<String>,
-    ) -> Result<Answer, HttpError> {
+    ) -> Result<HttpResponse, HttpError> {
         let body = Bytes::from(body.map(Value::to_string).unwrap_or_default());
         let (status, bytes) = self.call_raw(to, method, path, token, body, wrap).await?;
-        Ok(Answer { status, body: serde_json::from_slice(&bytes).unwrap_or(Value::Null) })
+        Ok(HttpResponse { status, body: serde_json::from_slice(&bytes).unwrap_or(Value::Null) })
     }
 
-    /// Does the same as [`Http::call_wrapped`] with bodies that need not be JSON.
+    /// Does the same as [`HttpClient::call_wrapped`] with bodies that need not be JSON.
     pub async fn call_raw(
         &self,
         to: IpAddr,
@@ -99,7 +99,7 @@ impl Http {
         body: Bytes,
         wrap: Option<String>,
     ) -> Result<(u16, Bytes), HttpError> {
-        let mut sender = match self.take(to) {
+        let mut sender = match self.take_connection(to) {
             Some(sender) => sender,
             None => self.connect(to).await?,
         };
@@ -120,12 +120,12 @@ impl Http {
         let response = sender.send_request(request).await.map_err(broken)?;
         let status = response.status().as_u16();
         let bytes = response.into_body().collect().await.map_err(broken)?.to_bytes();
-        self.kept.lock().unwrap_or_else(PoisonError::into_inner).insert(to, sender);
+        self.connections.lock().unwrap_or_else(PoisonError::into_inner).insert(to, sender);
         Ok((status, bytes))
     }
 
-    fn take(&self, to: IpAddr) -> Option<SendRequest<Full<Bytes>>> {
-        let sender = self.kept.lock().unwrap_or_else(PoisonError::into_inner).remove(&to)?;
+    fn take_connection(&self, to: IpAddr) -> Option<SendRequest<Full<Bytes>>> {
+        let sender = self.connections.lock().unwrap_or_else(PoisonError::into_inner).remove(&to)?;
         (sender.is_ready() && !sender.is_closed()).then_some(sender)
     }
 

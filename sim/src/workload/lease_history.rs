@@ -4,20 +4,20 @@ use std::time::Duration;
 
 /// An account with a lease.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Loan {
+pub struct LeaseRecord {
     /// Name of the account at the service.
     pub account: String,
     /// The call that created the account.
-    pub made: Call,
+    pub made: LeaseCall,
     /// Renewals of the lease, including those of unknown outcome.
-    pub renewals: Vec<Call>,
+    pub renewals: Vec<LeaseCall>,
     /// Time of the first request to revoke the lease, even if that request failed.
     pub revoked_ns: Option<u64>,
 }
 
 /// A call that created or renewed a lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Call {
+pub struct LeaseCall {
     /// Simulated start time in nanoseconds.
     pub start_ns: u64,
     /// Simulated end time in nanoseconds, or the largest number if the outcome is unknown.
@@ -32,9 +32,9 @@ pub struct Account {
     /// The unique name.
     pub name: String,
     /// Time of its creation.
-    pub made_ns: u64,
+    pub created_ns: u64,
     /// Time of its removal.
-    pub gone_ns: Option<u64>,
+    pub removed_ns: Option<u64>,
 }
 
 /// A time during which the services failed to do what clients requested.

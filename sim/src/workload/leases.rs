@@ -10,17 +10,17 @@ use hyper::Method;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
+use super::http::{HttpClient, HttpResponse};
+use super::lease_history::{LeaseCall, LeaseRecord};
 use super::throttle;
-use super::http::{Answer, Http};
-use super::lease_history::{Call, Loan};
-use crate::cluster::Hands;
-use crate::rng::Draw;
+use crate::cluster::ClusterHandle;
+use crate::rng::SeededRng;
 use crate::world::accounts::{Accounts, ROOT, ROOT_PASSWORD};
-use crate::world::{postgres, account_service};
+use crate::world::{account_service, postgres};
 
 /// Settings of the load.
 #[derive(Clone, Debug)]
-pub struct Shape {
+pub struct LeaseConfig {
     /// Number of clients.
     pub clients: usize,
     /// TTL of a lease in whole seconds.
@@ -37,42 +37,44 @@ pub struct Shape {
 
 /// The load. Clones share its leases.
 #[derive(Clone)]
-pub struct Lending {
-    hands: Hands,
+pub struct LeaseWorkload {
+    cluster: ClusterHandle,
     accounts: Accounts,
-    shape: Shape,
+    config: LeaseConfig,
     root: Arc<str>,
-    known: Arc<Mutex<Known>>,
+    state: Arc<Mutex<LeaseState>>,
     stop: Arc<AtomicBool>,
 }
 
 #[derive(Default)]
-struct Known {
-    lent: Vec<Lent>,
-    tokens: Vec<Token>,
+struct LeaseState {
+    issued: Vec<IssuedLease>,
+    tokens: Vec<LoginToken>,
     /// Start and end of each request that revoked all leases.
-    swept: Vec<(u64, u64)>,
+    revoke_all_times: Vec<(u64, u64)>,
 }
 
 /// Token of a login.
-struct Token {
+struct LoginToken {
     id: String,
     /// Time of the first request that revokes the token.
     revoked_ns: Option<u64>,
 }
 
-impl Known {
+impl LeaseState {
     /// Returns the time of the first request that also revokes the lease which the call `made` created.
-    fn revoked_ns(&self, made: &Call, token: Option<usize>) -> Option<u64> {
+    fn revoked_ns(&self, made: &LeaseCall, token: Option<usize>) -> Option<u64> {
         let by_token = token.and_then(|token| self.tokens[token].revoked_ns);
-        let mut sweeps =
-            self.swept.iter().filter(|(from, to)| made.start_ns <= to.saturating_add(SKEW_NS) && *from <= made.end_ns);
+        let mut sweeps = self
+            .revoke_all_times
+            .iter()
+            .filter(|(from, to)| made.start_ns <= to.saturating_add(SKEW_NS) && *from <= made.end_ns);
         by_token.into_iter().chain(sweeps.next().map(|(from, _)| *from)).min()
     }
 }
 
-struct Lent {
-    loan: Loan,
+struct IssuedLease {
+    record: LeaseRecord,
     lease: String,
     password: String,
     /// Token that requested the lease; `None` is the root token.
@@ -95,26 +97,26 @@ const SKEW_NS: u64 = 400_000_000;
 /// Percentage of new accounts that are used for a login.
 const LOGIN_PERCENT: u64 = 20;
 
-impl Lending {
+impl LeaseWorkload {
     /// Creates the load. `root` is the root token.
-    pub fn new(hands: Hands, accounts: Accounts, shape: Shape, root: &str) -> Lending {
+    pub fn new(hands: ClusterHandle, accounts: Accounts, shape: LeaseConfig, root: &str) -> LeaseWorkload {
         let (known, stop) = Default::default();
-        Lending { hands, accounts, shape, root: root.into(), known, stop }
+        LeaseWorkload { cluster: hands, accounts, config: shape, root: root.into(), state: known, stop }
     }
 
-    fn known(&self) -> MutexGuard<'_, Known> {
-        self.known.lock().unwrap_or_else(PoisonError::into_inner)
+    fn state(&self) -> MutexGuard<'_, LeaseState> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the accounts that clients got.
-    pub fn loans(&self) -> Vec<Loan> {
-        self.known().lent.iter().map(|lent| lent.loan.clone()).collect()
+    pub fn lease_records(&self) -> Vec<LeaseRecord> {
+        self.state().issued.iter().map(|lent| lent.record.clone()).collect()
     }
 
     /// Mounts the engines and the auth method through `node`.
-    pub async fn set_up(&self, http: &Http, node: usize) -> Result<(), String> {
-        let seed = self.hands.seed();
-        let ttl = Draw::new(seed, "lease").duration(&self.shape.ttl).as_secs().max(1);
+    pub async fn set_up(&self, http: &HttpClient, node: usize) -> Result<(), String> {
+        let seed = self.cluster.seed();
+        let ttl = SeededRng::new(seed, "lease").duration(&self.config.ttl).as_secs().max(1);
         let policy = format!("sys/policies/acl/{}", account_service::POLICY);
         let paths = PATHS.map(|path| format!("path \"{path}\" {{ capabilities = [\"read\"] }}\n")).concat();
         let config = json!({
@@ -131,16 +133,17 @@ impl Lending {
             ("sys/auth/sample", json!({ "type": "sample-login" })),
             (policy.as_str(), json!({ "policy": paths })),
         ] {
-            self.must(http, node, path, &body).await?;
+            self.post_until_success(http, node, path, &body).await?;
         }
         Ok(())
     }
 
-    async fn must(&self, http: &Http, node: usize, path: &str, body: &Value) -> Result<(), String> {
+    async fn post_until_success(&self, http: &HttpClient, node: usize, path: &str, body: &Value) -> Result<(), String> {
         let mut said = None;
         for _ in 0..100 {
             said = self.call(http, node, Method::POST, path, &self.root, Some(body), PATIENCE).await;
-            let is_done = |answer: &Answer| answer.status < 300 || answer.body.to_string().contains("already in use");
+            let is_done =
+                |answer: &HttpResponse| answer.status < 300 || answer.body.to_string().contains("already in use");
             if said.as_ref().is_some_and(is_done) {
                 return Ok(());
             }
@@ -151,24 +154,24 @@ impl Lending {
 
     async fn call(
         &self,
-        http: &Http,
+        http: &HttpClient,
         node: usize,
         method: Method,
         path: &str,
         token: &str,
         body: Option<&Value>,
         within: Duration,
-    ) -> Option<Answer> {
+    ) -> Option<HttpResponse> {
         let url = format!("/v1/{path}");
-        let call = http.call(self.hands.address(node), method, &url, token, body);
+        let call = http.call(self.cluster.address(node), method, &url, token, body);
         let answer = tokio::time::timeout(within, call).await.ok().and_then(Result::ok);
         let status = answer.as_ref().map_or(0, |answer| answer.status);
-        self.hands.trace().event("load", "lease", format_args!("n{} {path} {status}", node + 1));
+        self.cluster.trace().event("load", "lease", format_args!("n{} {path} {status}", node + 1));
         answer
     }
 
     pub fn start(&self) -> Vec<JoinHandle<()>> {
-        (0..self.shape.clients).map(|client| tokio::spawn(self.clone().client(client))).collect()
+        (0..self.config.clients).map(|client| tokio::spawn(self.clone().run_client(client))).collect()
     }
 
     /// Ends each client after its present call.
@@ -176,24 +179,26 @@ impl Lending {
         self.stop.store(true, Ordering::Relaxed);
     }
 
-    async fn client(self, client: usize) {
-        let draw = Draw::new(self.hands.seed(), &format!("lease client {client}"));
-        let http = self.hands.http();
+    async fn run_client(self, client: usize) {
+        let draw = SeededRng::new(self.cluster.seed(), &format!("lease client {client}"));
+        let http = self.cluster.new_client();
         while !self.stop.load(Ordering::Relaxed) {
-            tokio::time::sleep(draw.duration(&(Duration::ZERO..self.shape.pause_max))).await;
-            if throttle::skips_call(&self.hands, self.shape.pause_max, &draw) {
+            tokio::time::sleep(draw.duration(&(Duration::ZERO..self.config.pause_max))).await;
+            if throttle::should_skip_call(&self.cluster, self.config.pause_max, &draw) {
                 continue;
             }
-            let node = self.hands.draw_node(self.hands.primary(), &draw);
+            let node = self.cluster.draw_node(self.cluster.primary(), &draw);
             let chosen = draw.below(100);
-            if chosen < self.shape.renew_percent {
+            if chosen < self.config.renew_percent {
                 self.renew(&draw, &http, node).await;
-            } else if chosen < self.shape.renew_percent + self.shape.revoke_percent {
+            } else if chosen < self.config.renew_percent + self.config.revoke_percent {
                 self.revoke(&draw, &http, node).await;
             } else {
-                let tokens = self.known().tokens.len();
+                let tokens = self.state().tokens.len();
                 let token = if tokens > 0 && draw.percent(50) { Some(draw.index(tokens)) } else { None };
-                let made = self.borrow(&http, node, PATHS[draw.index(PATHS.len())], token, self.shape.deadline).await;
+                let made = self
+                    .request_account(&http, node, PATHS[draw.index(PATHS.len())], token, self.config.deadline)
+                    .await;
                 if made.is_ok() && draw.percent(LOGIN_PERCENT) {
                     self.log_in(&http, node).await;
                 }
@@ -202,66 +207,66 @@ impl Lending {
     }
 
     fn now_ns(&self) -> u64 {
-        self.hands.trace().now().as_nanos() as u64
+        self.cluster.trace().now().as_nanos() as u64
     }
 
     /// Requests an account. Returns the answer if it has no account.
-    async fn borrow(
+    async fn request_account(
         &self,
-        http: &Http,
+        http: &HttpClient,
         node: usize,
         path: &str,
         token: Option<usize>,
         within: Duration,
-    ) -> Result<(), Option<Answer>> {
-        let by = token.map_or(self.root.to_string(), |token| self.known().tokens[token].id.clone());
+    ) -> Result<(), Option<HttpResponse>> {
+        let by = token.map_or(self.root.to_string(), |token| self.state().tokens[token].id.clone());
         let start_ns = self.now_ns();
         let answer = self.call(http, node, Method::GET, path, &by, None, within).await;
         let end_ns = self.now_ns();
         let text = |value: &Value| value.as_str().unwrap_or_default().to_string();
-        let Some(Answer { status: 200, body }) = answer else { return Err(answer) };
+        let Some(HttpResponse { status: 200, body }) = answer else { return Err(answer) };
         let ttl = Duration::from_secs(body["lease_duration"].as_u64().unwrap_or_default());
-        let made = Call { start_ns, end_ns, ttl };
+        let made = LeaseCall { start_ns, end_ns, ttl };
         let account = text(&body["data"]["username"]);
         let (lease, password) = (text(&body["lease_id"]), text(&body["data"]["password"]));
-        let mut known = self.known();
+        let mut known = self.state();
         let revoked_ns = known.revoked_ns(&made, token);
-        let loan = Loan { account, made, renewals: Vec::new(), revoked_ns };
-        known.lent.push(Lent { loan, lease, password, token });
+        let loan = LeaseRecord { account, made, renewals: Vec::new(), revoked_ns };
+        known.issued.push(IssuedLease { record: loan, lease, password, token });
         Ok(())
     }
 
     /// Draws a lease that may still be valid.
-    fn drawn(&self, draw: &Draw) -> Option<usize> {
+    fn draw_lease(&self, draw: &SeededRng) -> Option<usize> {
         let now = self.now_ns();
-        let known = self.known();
-        let is_living = |lent: &Lent| {
-            let last = lent.loan.renewals.last().unwrap_or(&lent.loan.made);
-            lent.loan.revoked_ns.is_none() && last.start_ns + last.ttl.as_nanos() as u64 > now
+        let known = self.state();
+        let is_living = |lent: &IssuedLease| {
+            let last = lent.record.renewals.last().unwrap_or(&lent.record.made);
+            lent.record.revoked_ns.is_none() && last.start_ns + last.ttl.as_nanos() as u64 > now
         };
-        let living: Vec<usize> = (0..known.lent.len()).filter(|at| is_living(&known.lent[*at])).collect();
+        let living: Vec<usize> = (0..known.issued.len()).filter(|at| is_living(&known.issued[*at])).collect();
         (!living.is_empty()).then(|| living[draw.index(living.len())])
     }
 
-    async fn renew(&self, draw: &Draw, http: &Http, node: usize) {
-        let Some(at) = self.drawn(draw) else { return };
-        let body = json!({ "lease_id": self.known().lent[at].lease });
+    async fn renew(&self, draw: &SeededRng, http: &HttpClient, node: usize) {
+        let Some(at) = self.draw_lease(draw) else { return };
+        let body = json!({ "lease_id": self.state().issued[at].lease });
         // Notes the call before its result is known.
-        let ttl = self.known().lent[at].loan.made.ttl;
-        let begun = Call { start_ns: self.now_ns(), end_ns: u64::MAX, ttl };
+        let ttl = self.state().issued[at].record.made.ttl;
+        let begun = LeaseCall { start_ns: self.now_ns(), end_ns: u64::MAX, ttl };
         let renewal = {
-            let mut known = self.known();
-            known.lent[at].loan.renewals.push(begun);
-            known.lent[at].loan.renewals.len() - 1
+            let mut known = self.state();
+            known.issued[at].record.renewals.push(begun);
+            known.issued[at].record.renewals.len() - 1
         };
-        let within = self.shape.deadline;
+        let within = self.config.deadline;
         let answer = self.call(http, node, Method::POST, "sys/leases/renew", &self.root, Some(&body), within).await;
-        let (end_ns, mut known) = (self.now_ns(), self.known());
-        let call = &mut known.lent[at].loan.renewals[renewal];
+        let (end_ns, mut known) = (self.now_ns(), self.state());
+        let call = &mut known.issued[at].record.renewals[renewal];
         match answer {
-            Some(Answer { status: 200, body }) => {
+            Some(HttpResponse { status: 200, body }) => {
                 let ttl = Duration::from_secs(body["lease_duration"].as_u64().unwrap_or_default());
-                *call = Call { end_ns, ttl, ..*call };
+                *call = LeaseCall { end_ns, ttl, ..*call };
             }
             // The call had no effect.
             Some(answer) if answer.status < 500 => call.ttl = Duration::ZERO,
@@ -269,17 +274,17 @@ impl Lending {
         }
     }
 
-    async fn revoke(&self, draw: &Draw, http: &Http, node: usize) {
-        let Some(at) = self.drawn(draw) else { return };
+    async fn revoke(&self, draw: &SeededRng, http: &HttpClient, node: usize) {
+        let Some(at) = self.draw_lease(draw) else { return };
         let now = self.now_ns();
         let (path, body) = {
-            let mut known = self.known();
+            let mut known = self.state();
             // Sometimes revokes the token that requested the lease, which revokes all leases of that token.
-            let token = known.lent[at].token.filter(|_| draw.percent(50));
-            let is_meant = |index: usize, lent: &Lent| index == at || token.is_some() && lent.token == token;
-            for (index, lent) in known.lent.iter_mut().enumerate() {
+            let token = known.issued[at].token.filter(|_| draw.percent(50));
+            let is_meant = |index: usize, lent: &IssuedLease| index == at || token.is_some() && lent.token == token;
+            for (index, lent) in known.issued.iter_mut().enumerate() {
                 if is_meant(index, lent) {
-                    lent.loan.revoked_ns.get_or_insert(now);
+                    lent.record.revoked_ns.get_or_insert(now);
                 }
             }
             match token {
@@ -287,38 +292,38 @@ impl Lending {
                     known.tokens[token].revoked_ns.get_or_insert(now);
                     ("auth/token/revoke", json!({ "token": known.tokens[token].id }))
                 }
-                None => ("sys/leases/revoke", json!({ "lease_id": known.lent[at].lease, "sync": draw.percent(50) })),
+                None => ("sys/leases/revoke", json!({ "lease_id": known.issued[at].lease, "sync": draw.percent(50) })),
             }
         };
-        self.call(http, node, Method::POST, path, &self.root, Some(&body), self.shape.deadline).await;
+        self.call(http, node, Method::POST, path, &self.root, Some(&body), self.config.deadline).await;
     }
 
     /// Logs in with the newest account of the service.
-    async fn log_in(&self, http: &Http, node: usize) {
+    async fn log_in(&self, http: &HttpClient, node: usize) {
         let newest = {
-            let known = self.known();
-            let lent = known.lent.iter().rev().find(|lent| lent.loan.account.starts_with("s-"));
-            lent.map(|lent| json!({ "name": lent.loan.account, "password": lent.password }))
+            let known = self.state();
+            let lent = known.issued.iter().rev().find(|lent| lent.record.account.starts_with("s-"));
+            lent.map(|lent| json!({ "name": lent.record.account, "password": lent.password }))
         };
         let Some(body) = newest else { return };
         let answer =
-            self.call(http, node, Method::POST, "auth/sample/login", "", Some(&body), self.shape.deadline).await;
+            self.call(http, node, Method::POST, "auth/sample/login", "", Some(&body), self.config.deadline).await;
         let token = answer.and_then(|answer| Some(answer.body["auth"]["client_token"].as_str()?.to_string()));
-        self.known().tokens.extend(token.map(|id| Token { id, revoked_ns: None }));
+        self.state().tokens.extend(token.map(|id| LoginToken { id, revoked_ns: None }));
     }
 
     /// Revokes all leases of both mounts.
-    pub async fn revoke_all(&self, http: &Http, node: usize) -> Result<(), String> {
-        let (now, sweep) = (self.now_ns(), self.known().swept.len());
-        self.known().swept.push((now, u64::MAX));
-        for lent in &mut self.known().lent {
-            lent.loan.revoked_ns.get_or_insert(now);
+    pub async fn revoke_all(&self, http: &HttpClient, node: usize) -> Result<(), String> {
+        let (now, sweep) = (self.now_ns(), self.state().revoke_all_times.len());
+        self.state().revoke_all_times.push((now, u64::MAX));
+        for lent in &mut self.state().issued {
+            lent.record.revoked_ns.get_or_insert(now);
         }
         for mount in ["database", "service"] {
             let path = format!("sys/leases/revoke-prefix/{mount}");
-            self.must(http, node, &path, &json!({ "sync": false })).await?;
+            self.post_until_success(http, node, &path, &json!({ "sync": false })).await?;
         }
-        self.known().swept[sweep].1 = self.now_ns();
+        self.state().revoke_all_times[sweep].1 = self.now_ns();
         Ok(())
     }
 
@@ -327,8 +332,8 @@ impl Lending {
     pub fn rotate_root(&self, node: usize) {
         let lending = self.clone();
         tokio::spawn(async move {
-            let (http, path) = (lending.hands.http(), "database/rotate-root/main");
-            let (root, within) = (Arc::clone(&lending.root), lending.shape.deadline);
+            let (http, path) = (lending.cluster.new_client(), "database/rotate-root/main");
+            let (root, within) = (Arc::clone(&lending.root), lending.config.deadline);
             lending.call(&http, node, Method::POST, path, &root, Some(&json!({})), within).await;
         });
     }
@@ -336,13 +341,13 @@ impl Lending {
     /// Checks on the healed cluster that each node creates accounts and accepts a login with an account. Then revokes
     /// all leases and waits until no account is left, including accounts whose answer no client got. Returns the
     /// failures as texts.
-    pub async fn finale(&self, http: &Http, nodes: &[usize]) -> Vec<String> {
+    pub async fn run_final_checks(&self, http: &HttpClient, nodes: &[usize]) -> Vec<String> {
         let mut failed = Vec::new();
         for node in nodes {
             for path in PATHS {
                 let mut made = Err(None);
                 for _ in 0..100 {
-                    made = self.borrow(http, *node, path, None, PATIENCE).await;
+                    made = self.request_account(http, *node, path, None, PATIENCE).await;
                     if made.is_ok() {
                         break;
                     }
@@ -352,16 +357,16 @@ impl Lending {
                     failed.push(format!("on the healed cluster {path} failed with {answer:?} on n{}", node + 1));
                 }
             }
-            let before = self.known().tokens.len();
+            let before = self.state().tokens.len();
             self.log_in(http, *node).await;
-            if self.known().tokens.len() == before {
+            if self.state().tokens.len() == before {
                 failed.push(format!("on the healed cluster a login on n{} failed", node + 1));
             }
         }
         failed.extend(self.revoke_all(http, nodes[0]).await.err());
         let end = tokio::time::Instant::now() + ALL_GONE_WITHIN;
         loop {
-            let living = self.accounts.living();
+            let living = self.accounts.existing_names();
             if living.is_empty() {
                 return failed;
             }

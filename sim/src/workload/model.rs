@@ -5,14 +5,14 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::object_history::{Call, Reply};
+use super::object_history::{ObjectCall, Reply};
 use crate::check::token_history::SKEW;
 
 const SKEW_NS: u64 = SKEW.as_nanos() as u64;
 
 /// The cells of an object. The value 0 means that a part does not exist.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct State([Cell; 12]);
+pub struct ObjectState([Cell; 12]);
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Cell {
@@ -24,27 +24,27 @@ struct Cell {
 }
 
 /// Success, or the status of a refusal.
-pub type Expected = Result<(), u16>;
+pub type ExpectedReply = Result<(), u16>;
 
 /// The model of one call.
 #[derive(Clone)]
-pub struct Model(Arc<dyn Fn(&mut Cells<'_>) -> Expected + Send + Sync>);
+pub struct CallModel(Arc<dyn Fn(&mut Cells<'_>) -> ExpectedReply + Send + Sync>);
 
-impl Model {
-    pub fn new(model: impl Fn(&mut Cells<'_>) -> Expected + Send + Sync + 'static) -> Model {
-        Model(Arc::new(model))
+impl CallModel {
+    pub fn new(model: impl Fn(&mut Cells<'_>) -> ExpectedReply + Send + Sync + 'static) -> CallModel {
+        CallModel(Arc::new(model))
     }
 }
 
-impl fmt::Debug for Model {
+impl fmt::Debug for CallModel {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Model")
     }
 }
 
-impl State {
+impl ObjectState {
     /// Returns the states that `call` may leave. There is none if its reply is impossible in this state.
-    pub fn after(&self, call: &Call) -> Vec<State> {
+    pub fn successors(&self, call: &ObjectCall) -> Vec<ObjectState> {
         let (mut states, mut choices, mut most) = (Vec::new(), 0, 0u32);
         while choices < (1u64 << most) {
             let mut cells = Cells { state: self.clone(), call, choices, chosen: 0, is_wrong: false };
@@ -66,9 +66,9 @@ impl State {
 
 /// The cells during one call.
 pub struct Cells<'a> {
-    state: State,
-    call: &'a Call,
-    /// The results of [`Cells::either`], one bit each.
+    state: ObjectState,
+    call: &'a ObjectCall,
+    /// The results of [`Cells::choose_either`], one bit each.
     choices: u64,
     chosen: u32,
     is_wrong: bool,
@@ -76,17 +76,17 @@ pub struct Cells<'a> {
 
 impl Cells<'_> {
     /// Lets the server choose: the model runs with both results.
-    pub fn either(&mut self) -> bool {
+    pub fn choose_either(&mut self) -> bool {
         self.chosen += 1;
         (self.choices >> (self.chosen - 1)) & 1 == 1
     }
 
     /// Returns the value, or 0 after its expiry. Near the expiry both are possible, because clocks differ.
     pub fn get(&mut self, cell: usize) -> u64 {
-        self.let_job_run(cell, self.is_ending(cell));
+        self.maybe_run_removal(cell, self.is_removal_pending(cell));
         let Cell { value, expiry, .. } = self.state.0[cell];
         let may_be_over = expiry.is_some_and(|(earliest, _)| self.call.end_ns.saturating_add(SKEW_NS) >= earliest);
-        if self.is_over(cell) || may_be_over && self.either() { 0 } else { value }
+        if self.is_expired(cell) || may_be_over && self.choose_either() { 0 } else { value }
     }
 
     pub fn has(&mut self, cell: usize) -> bool {
@@ -96,12 +96,12 @@ impl Cells<'_> {
     /// Returns whether the value is stored. An expired value is stored until a background job removes it.
     pub fn is_stored(&mut self, cell: usize) -> bool {
         let is_expired = !self.has(cell);
-        self.let_job_run(cell, is_expired);
-        self.last(cell) != 0
+        self.maybe_run_removal(cell, is_expired);
+        self.last_value(cell) != 0
     }
 
     /// Returns the last value that was set, even after its expiry.
-    pub fn last(&self, cell: usize) -> u64 {
+    pub fn last_value(&self, cell: usize) -> u64 {
         self.state.0[cell].value
     }
 
@@ -111,62 +111,62 @@ impl Cells<'_> {
     }
 
     /// Changes a value, and keeps its expiry.
-    pub fn change(&mut self, cell: usize, value: u64) {
+    pub fn update_value(&mut self, cell: usize, value: u64) {
         self.state.0[cell].value = value;
     }
 
     /// Lets the value expire `ttl` after this call.
-    pub fn expire(&mut self, cell: usize, ttl: Duration) {
+    pub fn expire_after(&mut self, cell: usize, ttl: Duration) {
         let after = |ns: u64| ns.saturating_add(ttl.as_nanos() as u64);
         self.state.0[cell].expiry = Some((after(self.call.start_ns), after(self.call.end_ns)));
     }
 
     /// Lets a background job remove the value: at any time from now on, but before the end of the run.
-    pub fn end_soon(&mut self, cell: usize) {
-        self.state.0[cell].is_ending = self.last(cell) != 0;
+    pub fn schedule_removal(&mut self, cell: usize) {
+        self.state.0[cell].is_ending = self.last_value(cell) != 0;
     }
 
-    pub fn is_ending(&self, cell: usize) -> bool {
+    pub fn is_removal_pending(&self, cell: usize) -> bool {
         self.state.0[cell].is_ending
     }
 
     /// Returns the number in the answer, if the call succeeded.
-    pub fn shown(&self) -> Option<u64> {
+    pub fn response_value(&self) -> Option<u64> {
         if let Reply::Done { shown } = self.call.reply { Some(shown) } else { None }
     }
 
     /// Requires that the answer has this number.
-    pub fn show(&mut self, value: impl Into<u64>) -> Expected {
+    pub fn expect_value(&mut self, value: impl Into<u64>) -> ExpectedReply {
         let value = value.into();
-        self.is_wrong |= self.shown().is_some_and(|shown| shown != value);
+        self.is_wrong |= self.response_value().is_some_and(|shown| shown != value);
         Ok(())
     }
 
     /// Requires that the answer has the value of the cell, or is a refusal with `status` if there is no value.
-    pub fn show_or(&mut self, cell: usize, status: u16) -> Expected {
+    pub fn expect_cell_or(&mut self, cell: usize, status: u16) -> ExpectedReply {
         let value = self.get(cell);
-        need(value != 0, status)?;
-        self.show(value)
+        require(value != 0, status)?;
+        self.expect_value(value)
     }
 
     /// Requires that the call is refused with `status` if the cell has no value.
-    pub fn need(&mut self, cell: usize, status: u16) -> Expected {
-        need(self.has(cell), status)
+    pub fn require_cell(&mut self, cell: usize, status: u16) -> ExpectedReply {
+        require(self.has(cell), status)
     }
 
-    fn is_over(&self, cell: usize) -> bool {
+    fn is_expired(&self, cell: usize) -> bool {
         self.state.0[cell].expiry.is_some_and(|(_, latest)| latest.saturating_add(SKEW_NS) < self.call.start_ns)
     }
 
-    fn let_job_run(&mut self, cell: usize, is_due: bool) {
-        let has_run = self.call.is_after_jobs && (self.is_ending(cell) || self.is_over(cell));
-        if is_due && self.last(cell) != 0 && (has_run || self.either()) {
+    fn maybe_run_removal(&mut self, cell: usize, is_due: bool) {
+        let has_run = self.call.is_after_jobs && (self.is_removal_pending(cell) || self.is_expired(cell));
+        if is_due && self.last_value(cell) != 0 && (has_run || self.choose_either()) {
             self.set(cell, 0);
         }
     }
 }
 
 /// Requires that the call is refused with `status` unless the condition holds.
-pub fn need(condition: bool, status: u16) -> Expected {
+pub fn require(condition: bool, status: u16) -> ExpectedReply {
     if condition { Ok(()) } else { Err(status) }
 }

@@ -2,28 +2,28 @@
 
 use std::fmt;
 
-use super::model::Model;
+use super::model::CallModel;
 
 #[derive(Clone, Debug, Default)]
-pub struct Round {
+pub struct ObjectRound {
     /// Name of the object, which begins with its kind.
     pub name: String,
     /// The calls that were sent, in the order in which they ended.
-    pub calls: Vec<Call>,
+    pub calls: Vec<ObjectCall>,
     /// Time at which the object was set up, if it was.
     pub ready_ns: Option<u64>,
 }
 
 /// A call with its result.
 #[derive(Clone, Debug)]
-pub struct Call {
+pub struct ObjectCall {
     /// Number of the call in the trace.
     pub id: u64,
     /// Number of the node that got the request.
     pub node: usize,
     /// Node, method and path.
     pub text: String,
-    pub model: Model,
+    pub model: CallModel,
     /// Simulated start time in nanoseconds.
     pub start_ns: u64,
     /// Simulated end time in nanoseconds, or the largest number if the outcome is unknown.
@@ -56,17 +56,17 @@ impl Reply {
     }
 }
 
-impl Call {
+impl ObjectCall {
     /// Returns this call as one that may or may not take effect.
-    pub fn without_answer(&self) -> Call {
+    pub fn with_unknown_reply(&self) -> ObjectCall {
         let reply = Reply::Unknown { why: "at a snapshot".into() };
-        Call { reply, end_ns: u64::MAX, order: (self.order.0, u64::MAX), ..self.clone() }
+        ObjectCall { reply, end_ns: u64::MAX, order: (self.order.0, u64::MAX), ..self.clone() }
     }
 }
 
-impl fmt::Display for Call {
+impl fmt::Display for ObjectCall {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Call { id, text, start_ns, end_ns, reply, .. } = self;
+        let ObjectCall { id, text, start_ns, end_ns, reply, .. } = self;
         let ms = |ns: u64| if ns == u64::MAX { "-".to_string() } else { (ns / 1_000_000).to_string() };
         write!(f, "object{id} {text} {reply:?} [{}..{} ms]", ms(*start_ns), ms(*end_ns))
     }

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use crate::cluster::Hands;
-use crate::rng::Draw;
+use crate::cluster::ClusterHandle;
+use crate::rng::SeededRng;
 
 /// Time without events after which the cluster is calm: three times as long as a failover takes.
 const CALM_AFTER: Duration = Duration::from_secs(2);
@@ -12,17 +12,17 @@ const LONG_CALM: Duration = Duration::from_secs(10);
 
 /// Returns for how long there was no step, start or change of a role. Returns `None` if this time is short, or if a
 /// disk or a link is slow or unreliable.
-pub fn duration(hands: &Hands) -> Option<Duration> {
-    Some(hands.trace().calm_for()).filter(|calm| *calm > CALM_AFTER && !hands.is_degraded())
+pub fn idle_time(hands: &ClusterHandle) -> Option<Duration> {
+    Some(hands.trace().idle_time()).filter(|calm| *calm > CALM_AFTER && !hands.is_degraded())
 }
 
 /// Draws whether a client with this longest pause leaves its next call out.
-pub fn skips_call(hands: &Hands, pause_max: Duration, draw: &Draw) -> bool {
-    duration(hands).is_some_and(|calm| !draw.one_in(one_call_in(calm, pause_max)))
+pub fn should_skip_call(hands: &ClusterHandle, pause_max: Duration, draw: &SeededRng) -> bool {
+    idle_time(hands).is_some_and(|calm| !draw.one_in(throttle_factor(calm, pause_max)))
 }
 
 /// Returns the number of calls of which a client makes one. Slow clients leave fewer out, so that they still make calls.
-fn one_call_in(calm: Duration, pause_max: Duration) -> u64 {
+fn throttle_factor(calm: Duration, pause_max: Duration) -> u64 {
     let (most, longest) = if calm > LONG_CALM { (32, LONG_CALM) } else { (8, CALM_AFTER) };
     (longest.as_millis() / pause_max.as_millis().max(1)).clamp(1, most) as u64
 }
@@ -33,7 +33,7 @@ mod tests {
 
     #[test]
     fn busy_clients_slow_down_more_than_slow_ones() {
-        let share = |seconds, pause_ms| one_call_in(Duration::from_secs(seconds), Duration::from_millis(pause_ms));
+        let share = |seconds, pause_ms| throttle_factor(Duration::from_secs(seconds), Duration::from_millis(pause_ms));
         assert_eq!([share(3, 0), share(3, 30), share(60, 30)], [8, 8, 32]);
         assert_eq!([share(3, 500), share(3, 5000), share(60, 5000)], [4, 1, 2]);
     }

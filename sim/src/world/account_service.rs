@@ -22,14 +22,14 @@ use hyper::Response;
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 
-use super::accounts::{Accounts, Fate};
+use super::accounts::{Accounts, CallOutcome};
 
 pub const ADDRESS: [u8; 4] = [10, 0, 0, 204];
 
 /// The backends, for the server's catalog.
 pub static BACKENDS: &[ExtraBackend] = &[
-    ExtraBackend { kind: "sample", is_auth: false, backend: &Engine },
-    ExtraBackend { kind: "sample-login", is_auth: true, backend: &Method },
+    ExtraBackend { kind: "sample", is_auth: false, backend: &AccountEngine },
+    ExtraBackend { kind: "sample-login", is_auth: true, backend: &AccountAuthMethod },
 ];
 
 /// Serves until the simulation ends. Fails if the port is in use.
@@ -39,14 +39,14 @@ pub async fn serve(accounts: Accounts, runtime: Runtime) -> io::Result<()> {
         let Ok((stream, _)) = listener.accept().await else { continue };
         let accounts = accounts.clone();
         tokio::spawn(async move {
-            let service = hyper::service::service_fn(move |request| answer(accounts.clone(), request));
+            let service = hyper::service::service_fn(move |request| handle_request(accounts.clone(), request));
             let mut connection = hyper::server::conn::http1::Builder::new();
             let _ = connection.auto_date_header(false).serve_connection(TokioIo::new(stream), service).await;
         });
     }
 }
 
-async fn answer(
+async fn handle_request(
     accounts: Accounts,
     request: hyper::Request<hyper::body::Incoming>,
 ) -> io::Result<Response<Full<Bytes>>> {
@@ -57,14 +57,14 @@ async fn answer(
     let (name, password) = (text("name"), text("password"));
     // The work runs in its own task: the service completes it even if the client disconnects.
     let done = tokio::spawn(async move {
-        let fate = accounts.fate().await;
-        if let Fate::Late(after) = fate {
+        let fate = accounts.draw_outcome().await;
+        if let CallOutcome::Late(after) = fate {
             tokio::time::sleep(after).await;
         }
         let status = match what.as_str() {
-            _ if fate == Fate::Lost => 500,
+            _ if fate == CallOutcome::Lost => 500,
             "make" => {
-                accounts.make(&name, &password);
+                accounts.create(&name, &password);
                 204
             }
             "remove" => {
@@ -72,18 +72,18 @@ async fn answer(
                 204
             }
             "renew" => 204,
-            "login" if accounts.knows(&name, &password) => 204,
+            "login" if accounts.accepts_login(&name, &password) => 204,
             "login" => 403,
             _ => 404,
         };
-        (fate == Fate::Done).then_some(status)
+        (fate == CallOutcome::Done).then_some(status)
     });
     let status = done.await.map_err(io::Error::other)?.ok_or(io::ErrorKind::ConnectionReset)?;
     Response::builder().status(status).body(Full::new(Bytes::new())).map_err(io::Error::other)
 }
 
 /// Sends a request to the service. Returns the status of its answer.
-async fn ask(runtime: &Runtime, what: &str, body: &Value) -> Result<u16> {
+async fn call_service(runtime: &Runtime, what: &str, body: &Value) -> Result<u16> {
     let http = Http::new(runtime.clone(), HttpOptions { deadline: Duration::from_secs(10), ..HttpOptions::default() });
     let [a, b, c, d] = ADDRESS;
     match http.send(Request::json(format!("http://{a}.{b}.{c}.{d}/{what}"), body)).await {
@@ -95,7 +95,7 @@ async fn ask(runtime: &Runtime, what: &str, body: &Value) -> Result<u16> {
 }
 
 /// Creates accounts at the service.
-struct Engine;
+struct AccountEngine;
 
 static ENGINE_ENDPOINTS: &[Endpoint] = &[Endpoint {
     path: "creds",
@@ -109,7 +109,7 @@ fn make_account(call: Call<'_>) -> BoxFuture<'_, Result<Effect>> {
     Box::pin(std::future::ready(Ok(Effect::Act(ExternalIntent(names)))))
 }
 
-impl Backend for Engine {
+impl Backend for AccountEngine {
     fn about(&self) -> &'static str {
         "Creates accounts at a slow and faulty service."
     }
@@ -120,7 +120,7 @@ impl Backend for Engine {
 
     fn act<'a>(&'a self, intent: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<ExternalResult>> {
         Box::pin(async move {
-            ask(outside.runtime, "make", intent).await?;
+            call_service(outside.runtime, "make", intent).await?;
             let data = json!({ "username": intent["name"], "password": intent["password"] }).as_object().cloned();
             let secret = json!({ "name": intent["name"] });
             let lease = NewLease { secret, ttl: Duration::ZERO, max_ttl: Duration::ZERO, renewable: true };
@@ -129,20 +129,20 @@ impl Backend for Engine {
     }
 
     fn undo<'a>(&'a self, intent: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Vec<RecordWrite>>> {
-        Box::pin(async move { ask(outside.runtime, "remove", intent).await.map(|_| Vec::new()) })
+        Box::pin(async move { call_service(outside.runtime, "remove", intent).await.map(|_| Vec::new()) })
     }
 
     fn renew<'a>(&'a self, secret: &'a Value, _: UnixTime, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move { ask(outside.runtime, "renew", secret).await.map(drop) })
+        Box::pin(async move { call_service(outside.runtime, "renew", secret).await.map(drop) })
     }
 
     fn revoke<'a>(&'a self, secret: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<()>> {
-        Box::pin(async move { ask(outside.runtime, "remove", secret).await.map(drop) })
+        Box::pin(async move { call_service(outside.runtime, "remove", secret).await.map(drop) })
     }
 }
 
 /// Accepts logins with accounts of the service.
-struct Method;
+struct AccountAuthMethod;
 
 static METHOD_ENDPOINTS: &[Endpoint] = &[Endpoint {
     path: "login",
@@ -173,7 +173,7 @@ fn log_in(call: Call<'_>) -> BoxFuture<'_, Result<Effect>> {
     Box::pin(std::future::ready(effect))
 }
 
-impl Backend for Method {
+impl Backend for AccountAuthMethod {
     fn about(&self) -> &'static str {
         "Logs in with accounts of a slow and faulty service."
     }
@@ -183,6 +183,6 @@ impl Backend for Method {
     }
 
     fn ask<'a>(&'a self, question: &'a Value, outside: ExternalContext<'a>) -> BoxFuture<'a, Result<Value>> {
-        Box::pin(async move { Ok(Value::Bool(ask(outside.runtime, "login", question).await? < 300)) })
+        Box::pin(async move { Ok(Value::Bool(call_service(outside.runtime, "login", question).await? < 300)) })
     }
 }

@@ -5,22 +5,22 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::rng::Draw;
+use crate::rng::SeededRng;
 use crate::trace::TraceLog;
 use crate::workload::lease_history::{Account, Outage};
 
 #[derive(Clone)]
-pub struct Accounts(Arc<Inner>);
+pub struct Accounts(Arc<AccountsInner>);
 
-struct Inner {
+struct AccountsInner {
     trace: TraceLog,
-    draw: Draw,
-    state: Mutex<State>,
+    draw: SeededRng,
+    state: Mutex<AccountsState>,
 }
 
 #[derive(Default)]
-struct State {
-    mood: Mood,
+struct AccountsState {
+    fault_mode: ServiceFaultMode,
     /// All accounts that ever existed by name, with their passwords.
     accounts: BTreeMap<String, (Account, String)>,
     /// Password of the user that creates the accounts.
@@ -30,7 +30,7 @@ struct State {
 
 /// Behaviour of the services.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Mood {
+pub enum ServiceFaultMode {
     /// The services work.
     #[default]
     Well,
@@ -42,7 +42,7 @@ pub enum Mood {
 
 /// What a service does with a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum CallOutcome {
     /// Makes the change and answers.
     Done,
     /// Breaks the connection without a change.
@@ -62,11 +62,11 @@ pub const ROOT_PASSWORD: &str = "first";
 impl Accounts {
     /// Creates the services without accounts.
     pub fn new(seed: u64, trace: TraceLog) -> Accounts {
-        let state = State { root: ROOT_PASSWORD.to_string(), ..State::default() };
-        Accounts(Arc::new(Inner { trace, draw: Draw::new(seed, "accounts"), state: Mutex::new(state) }))
+        let state = AccountsState { root: ROOT_PASSWORD.to_string(), ..AccountsState::default() };
+        Accounts(Arc::new(AccountsInner { trace, draw: SeededRng::new(seed, "accounts"), state: Mutex::new(state) }))
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, AccountsState> {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -74,55 +74,56 @@ impl Accounts {
         self.0.trace.now().as_nanos() as u64
     }
 
-    pub fn set(&self, mood: Mood) {
+    pub fn set_fault_mode(&self, mood: ServiceFaultMode) {
         let now = self.now_ns();
         let mut state = self.state();
         if let Some(last) = state.outages.last_mut().filter(|last| last.end_ns == u64::MAX) {
             last.end_ns = now;
         }
-        if mood != Mood::Well {
+        if mood != ServiceFaultMode::Well {
             state.outages.push(Outage { start_ns: now, end_ns: u64::MAX });
         }
-        state.mood = mood;
+        state.fault_mode = mood;
     }
 
-    pub fn mood(&self) -> Mood {
-        self.state().mood
+    pub fn fault_mode(&self) -> ServiceFaultMode {
+        self.state().fault_mode
     }
 
     /// Waits for as long as a request takes, and returns what the service does with it.
-    pub async fn fate(&self) -> Fate {
+    pub async fn draw_outcome(&self) -> CallOutcome {
         let ms = |from, to| self.0.draw.duration(&(Duration::from_millis(from)..Duration::from_millis(to)));
-        match self.mood() {
-            Mood::Well => {
+        match self.fault_mode() {
+            ServiceFaultMode::Well => {
                 tokio::time::sleep(ms(1, 20)).await;
-                Fate::Done
+                CallOutcome::Done
             }
-            Mood::Down => Fate::Lost,
-            Mood::Shaky => {
+            ServiceFaultMode::Down => CallOutcome::Lost,
+            ServiceFaultMode::Shaky => {
                 tokio::time::sleep(ms(10, 3000)).await;
                 match self.0.draw.below(10) {
-                    0 | 1 => Fate::Lost,
-                    2 | 3 => Fate::Unanswered,
-                    4 => Fate::Late(ms(5_000, 90_000)),
-                    _ => Fate::Done,
+                    0 | 1 => CallOutcome::Lost,
+                    2 | 3 => CallOutcome::Unanswered,
+                    4 => CallOutcome::Late(ms(5_000, 90_000)),
+                    _ => CallOutcome::Done,
                 }
             }
         }
     }
 
-    pub fn make(&self, name: &str, password: &str) {
+    pub fn create(&self, name: &str, password: &str) {
         self.0.trace.event("world", "account", format_args!("make {name}"));
-        let account = Account { name: name.to_string(), made_ns: self.now_ns(), gone_ns: None };
+        let account = Account { name: name.to_string(), created_ns: self.now_ns(), removed_ns: None };
         self.state().accounts.insert(name.to_string(), (account, password.to_string()));
     }
 
     /// Removes an account, if it exists.
     pub fn remove(&self, name: &str) {
         let now = self.now_ns();
-        if let Some((account, _)) = self.state().accounts.get_mut(name).filter(|(account, _)| account.gone_ns.is_none())
+        if let Some((account, _)) =
+            self.state().accounts.get_mut(name).filter(|(account, _)| account.removed_ns.is_none())
         {
-            account.gone_ns = Some(now);
+            account.removed_ns = Some(now);
             self.0.trace.event("world", "account", format_args!("remove {name}"));
         }
     }
@@ -135,16 +136,16 @@ impl Accounts {
             state.root = password.to_string();
             return true;
         }
-        let found = state.accounts.get_mut(name).filter(|(account, _)| account.gone_ns.is_none());
+        let found = state.accounts.get_mut(name).filter(|(account, _)| account.removed_ns.is_none());
         found.map(|(_, own)| *own = password.to_string()).is_some()
     }
 
     /// Whether this name and password allow a login.
-    pub fn knows(&self, name: &str, password: &str) -> bool {
+    pub fn accepts_login(&self, name: &str, password: &str) -> bool {
         let state = self.state();
         let own = match name {
             ROOT => Some(&state.root),
-            _ => state.accounts.get(name).filter(|(account, _)| account.gone_ns.is_none()).map(|(_, own)| own),
+            _ => state.accounts.get(name).filter(|(account, _)| account.removed_ns.is_none()).map(|(_, own)| own),
         };
         own.is_some_and(|own| own == password)
     }
@@ -155,8 +156,8 @@ impl Accounts {
     }
 
     /// Returns the names of the accounts that exist now.
-    pub fn living(&self) -> Vec<String> {
-        self.all().into_iter().filter(|account| account.gone_ns.is_none()).map(|account| account.name).collect()
+    pub fn existing_names(&self) -> Vec<String> {
+        self.all().into_iter().filter(|account| account.removed_ns.is_none()).map(|account| account.name).collect()
     }
 
     /// Returns the times at which the services failed or were slow.

@@ -14,9 +14,9 @@ pub const EPOCH: UnixTime = UnixTime(1_767_571_200_000_000_000);
 
 /// Error of a node's wall clock in nanoseconds. Clones share it.
 #[derive(Clone, Default)]
-pub struct Skew(Arc<AtomicI64>);
+pub struct ClockSkew(Arc<AtomicI64>);
 
-impl Skew {
+impl ClockSkew {
     pub fn set_ns(&self, ns: i64) {
         self.0.store(ns, Ordering::Relaxed);
     }
@@ -26,20 +26,20 @@ impl Skew {
         self.0.fetch_add(ns, Ordering::Relaxed);
     }
 
-    fn ns(&self) -> i64 {
+    fn offset_ns(&self) -> i64 {
         self.0.load(Ordering::Relaxed)
     }
 }
 
 pub struct SimClock {
     time: TraceLog,
-    skew: Skew,
+    skew: ClockSkew,
     booted: Duration,
 }
 
 impl SimClock {
     /// Creates the clocks of a machine that had been running for `booted` when the simulation started.
-    pub fn new(time: TraceLog, skew: Skew, booted: Duration) -> SimClock {
+    pub fn new(time: TraceLog, skew: ClockSkew, booted: Duration) -> SimClock {
         SimClock { time, skew, booted }
     }
 
@@ -51,7 +51,7 @@ impl SimClock {
 
 impl ClockSource for SimClock {
     fn now(&self) -> UnixTime {
-        UnixTime(EPOCH.plus(self.elapsed()).0.saturating_add(self.skew.ns()))
+        UnixTime(EPOCH.plus(self.elapsed()).0.saturating_add(self.skew.offset_ns()))
     }
 
     fn boot(&self) -> Duration {

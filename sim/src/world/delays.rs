@@ -13,42 +13,42 @@ use futures_util::future::BoxFuture;
 use holdfast::raft::settings::Timing;
 use holdfast::runtime::delay::{DelayPoint, DelaySource};
 
-use super::gate::Gate;
+use super::gate::IoGate;
 use super::holds::Holds;
-use crate::rng::Draw;
+use crate::rng::SeededRng;
 use crate::server_log;
 use crate::trace::TraceLog;
 
 /// The delays of all nodes. Clones share them.
 #[derive(Clone)]
-pub struct Delays(Arc<Inner>);
+pub struct Delays(Arc<DelaysInner>);
 
-struct Inner {
+struct DelaysInner {
     seed: u64,
-    level: Level,
+    level: DelayLevel,
     /// Duration of a stall.
     stall: Range<Duration>,
     /// The gate of each node. Other hosts get no delays.
-    gates: BTreeMap<String, Gate>,
+    gates: BTreeMap<String, IoGate>,
     trace: TraceLog,
-    draw: Draw,
+    draw: SeededRng,
     /// One of this number of reads misses its cache; 0 is none.
     misses: u64,
-    state: Mutex<State>,
+    state: Mutex<DelayState>,
     holds: Holds,
 }
 
 #[derive(Default)]
-struct State {
+struct DelayState {
     may_stall: bool,
-    habits: BTreeMap<DelayPoint, Habit>,
+    profiles: BTreeMap<DelayPoint, WaitProfile>,
     /// The time for which each delay so far has held the cluster up. For a stall it includes an election.
     past: Vec<Range<Duration>>,
     /// The times in which any stall has held the cluster up, in order and without overlaps.
     stalled: Vec<Range<Duration>>,
 }
 
-impl State {
+impl DelayState {
     /// Returns the end of the last stall, and of the election that it may cause.
     fn stalled_until(&self) -> Duration {
         self.stalled.last().map_or(Duration::ZERO, |last| last.end)
@@ -64,7 +64,7 @@ impl State {
 
 /// How much a run is delayed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Level {
+pub enum DelayLevel {
     None,
     /// Some kinds of waits have delays.
     Delays,
@@ -74,19 +74,20 @@ pub enum Level {
     Races,
 }
 
-impl Level {
+impl DelayLevel {
     /// Returns the level of a run. `stalls` is the key of the scenario.
-    pub fn of(seed: u64, stalls: Option<bool>) -> Level {
+    pub fn from_seed(seed: u64, stalls: Option<bool>) -> DelayLevel {
         match stalls {
-            Some(true) => Level::Races,
-            Some(false) => Level::None,
-            None => [Level::None, Level::Delays, Level::Stalls, Level::Stalls][Draw::new(seed, "level").index(4)],
+            Some(true) => DelayLevel::Races,
+            Some(false) => DelayLevel::None,
+            None => [DelayLevel::None, DelayLevel::Delays, DelayLevel::Stalls, DelayLevel::Stalls]
+                [SeededRng::new(seed, "level").index(4)],
         }
     }
 }
 
 /// The behaviour of one kind of wait in a run.
-struct Habit {
+struct WaitProfile {
     /// One of this number of waits is delayed; 0 is none.
     one_in: u64,
     /// Earliest time of the next stall, if this kind has stalls.
@@ -95,16 +96,22 @@ struct Habit {
 
 impl Delays {
     /// Creates the delays of the nodes that have these names and gates.
-    pub fn new(seed: u64, level: Level, timing: Timing, gates: BTreeMap<String, Gate>, trace: TraceLog) -> Delays {
-        let draw = Draw::new(seed, "delays");
+    pub fn new(
+        seed: u64,
+        level: DelayLevel,
+        timing: Timing,
+        gates: BTreeMap<String, IoGate>,
+        trace: TraceLog,
+    ) -> Delays {
+        let draw = SeededRng::new(seed, "delays");
         let misses = match level {
-            Level::None => 0,
-            Level::Delays | Level::Stalls => [0, 4, 32][draw.index(3)],
-            Level::Races => 8,
+            DelayLevel::None => 0,
+            DelayLevel::Delays | DelayLevel::Stalls => [0, 4, 32][draw.index(3)],
+            DelayLevel::Races => 8,
         };
         let stall = timing.max_leaderless_time()..3 * timing.max_leaderless_time();
         let (state, holds) = Default::default();
-        Delays(Arc::new(Inner { seed, level, stall, gates, trace, draw, misses, state, holds }))
+        Delays(Arc::new(DelaysInner { seed, level, stall, gates, trace, draw, misses, state, holds }))
     }
 
     /// Returns the tasks that the scenario holds on purpose.
@@ -128,11 +135,11 @@ impl Delays {
 
     /// Returns the time by which the delays of this run may prolong a step: that of two stalls in a row, each with an
     /// election, or of several long delays.
-    pub fn allowance(&self) -> Duration {
+    pub fn extra_timeout(&self) -> Duration {
         match self.0.level {
-            Level::None => Duration::ZERO,
-            Level::Delays => Duration::from_millis(8 * LONGEST_DELAY_MS),
-            Level::Stalls | Level::Races => 2 * (self.0.stall.end + self.election()),
+            DelayLevel::None => Duration::ZERO,
+            DelayLevel::Delays => Duration::from_millis(8 * LONGEST_DELAY_MS),
+            DelayLevel::Stalls | DelayLevel::Races => 2 * (self.0.stall.end + self.election_time()),
         }
     }
 
@@ -140,11 +147,11 @@ impl Delays {
     /// may follow each other without end, and a cluster that never recovers must still miss its deadline.
     pub fn beyond_allowance(&self, began: Duration) -> Duration {
         let stalled: Duration = self.state().stalled.iter().map(|it| it.end.saturating_sub(it.start.max(began))).sum();
-        stalled.saturating_sub(self.allowance()).min(2 * self.allowance())
+        stalled.saturating_sub(self.extra_timeout()).min(2 * self.extra_timeout())
     }
 
     /// Returns the sum of all delays and stalls that may have held up a call that began at this time.
-    pub fn sum_since(&self, began: Duration) -> Duration {
+    pub fn total_delay_since(&self, began: Duration) -> Duration {
         self.state().past.iter().map(|held| held.end.saturating_sub(held.start.max(began))).sum()
     }
 
@@ -154,17 +161,17 @@ impl Delays {
     }
 
     /// Returns the time in which the cluster has an active node again, even after a split vote.
-    fn election(&self) -> Duration {
+    fn election_time(&self) -> Duration {
         2 * self.0.stall.start
     }
 
     /// Draws the time of one wait.
-    fn draw(&self, wait: DelayPoint) -> Option<Duration> {
-        let Inner { draw, trace, stall, .. } = &*self.0;
-        let State { may_stall, habits, .. } = &mut *self.state();
-        let habit = habits.entry(wait).or_insert_with(|| self.habit(wait));
+    fn draw_delay(&self, wait: DelayPoint) -> Option<Duration> {
+        let DelaysInner { draw, trace, stall, .. } = &*self.0;
+        let DelayState { may_stall, profiles: habits, .. } = &mut *self.state();
+        let habit = habits.entry(wait).or_insert_with(|| self.draw_profile(wait));
         // A stall finds most if the cluster changes meanwhile, and the driver ends the calm shortly before each step.
-        let chance = if trace.calm_for() < BEFORE_A_STEP { 4 } else { 64 };
+        let chance = if trace.idle_time() < BEFORE_A_STEP { 4 } else { 64 };
         if *may_stall && habit.next_stall.is_some_and(|next| next <= trace.now()) && draw.one_in(chance) {
             let time = draw.duration(stall);
             habit.next_stall = Some(trace.now() + time + draw.duration(&BETWEEN_STALLS));
@@ -180,9 +187,9 @@ impl Delays {
         })
     }
 
-    fn habit(&self, wait: DelayPoint) -> Habit {
-        let Inner { seed, level, .. } = *self.0;
-        let draw = Draw::new(seed, &format!("habit {wait:?}"));
+    fn draw_profile(&self, wait: DelayPoint) -> WaitProfile {
+        let DelaysInner { seed, level, .. } = *self.0;
+        let draw = SeededRng::new(seed, &format!("habit {wait:?}"));
         // A request passes the frequent waits many times, and the cluster must still keep up with its clients.
         let often = match wait {
             DelayPoint::View => 1,
@@ -192,34 +199,34 @@ impl Delays {
             DelayPoint::Disk => 64,
         };
         let (is_delayed, stalls) = match level {
-            Level::None => (false, false),
-            Level::Delays => (draw.one_in(2), false),
-            Level::Stalls => (draw.one_in(2), draw.one_in(3)),
-            Level::Races => (true, draw.one_in(2)),
+            DelayLevel::None => (false, false),
+            DelayLevel::Delays => (draw.one_in(2), false),
+            DelayLevel::Stalls => (draw.one_in(2), draw.one_in(3)),
+            DelayLevel::Races => (true, draw.one_in(2)),
         };
         let one_in = if is_delayed { often << (2 * draw.below(2)) } else { 0 };
-        Habit {
+        WaitProfile {
             one_in,
             next_stall: stalls.then(|| self.0.trace.now() + draw.duration(&(Duration::ZERO..BETWEEN_STALLS.end))),
         }
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, DelayState> {
         self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl DelaySource for Delays {
     fn delay(&self, wait: DelayPoint) -> Option<BoxFuture<'static, ()>> {
-        if self.0.level == Level::None {
+        if self.0.level == DelayLevel::None {
             return None;
         }
-        let time = self.draw(wait)?;
-        let node = server_log::speaker()?;
+        let time = self.draw_delay(wait)?;
+        let node = server_log::current_host()?;
         let gate = self.0.gates.get(&*node)?.clone();
         let (now, is_stall) = (self.0.trace.now(), time >= self.0.stall.start);
         let mut state = self.state();
-        let until = now + time + if is_stall { self.election() } else { Duration::ZERO };
+        let until = now + time + if is_stall { self.election_time() } else { Duration::ZERO };
         state.past.push(now..until);
         if is_stall {
             state.add_stall(now..until);
@@ -228,7 +235,7 @@ impl DelaySource for Delays {
         self.0.trace.event(&node, "wait", format_args!("{word} {wait:?} {}ms", time.as_millis()));
         Some(Box::pin(async move {
             tokio::time::sleep(time).await;
-            gate.pass().await;
+            gate.wait_until_open().await;
         }))
     }
 
@@ -237,7 +244,7 @@ impl DelaySource for Delays {
     }
 
     fn hold(&self, point: &'static str) -> Option<BoxFuture<'static, ()>> {
-        let node = said::speaker()?;
+        let node = server_log::speaker()?;
         let (release, gate) = (self.0.holds.catch(point, &node)?, self.0.gates.get(&*node)?.clone());
         self.0.trace.event(&node, "wait", format_args!("held {point}"));
         Some(Box::pin(async move {
@@ -256,15 +263,15 @@ const BEFORE_A_STEP: Duration = Duration::from_millis(600);
 mod tests {
     use super::*;
 
-    fn delays(seed: u64, level: Level) -> Delays {
+    fn delays(seed: u64, level: DelayLevel) -> Delays {
         Delays::new(seed, level, Timing::new(1), BTreeMap::new(), TraceLog::new(None))
     }
 
     /// Returns the longest of many waits during a minute.
-    fn longest(delays: &Delays) -> Duration {
+    fn longest_wait(delays: &Delays) -> Duration {
         let wait = |ms| {
             delays.0.trace.set_now(Duration::from_millis(ms));
-            [DelayPoint::Read, DelayPoint::Lock, DelayPoint::Disk].map(|wait| delays.draw(wait))
+            [DelayPoint::Read, DelayPoint::Lock, DelayPoint::Disk].map(|wait| delays.draw_delay(wait))
         };
         (0..6000).flat_map(|tick| wait(10 * tick)).flatten().max().unwrap_or_default()
     }
@@ -287,12 +294,12 @@ mod tests {
         let stalling = |seed, level| {
             let delays = delays(seed, level);
             delays.begin_stalls();
-            longest(&delays)
+            longest_wait(&delays)
         };
-        assert!((1..9).any(|seed| stalling(seed, Level::Races) >= election));
+        assert!((1..9).any(|seed| stalling(seed, DelayLevel::Races) >= election));
         for seed in 1..9 {
-            assert!(stalling(seed, Level::None).is_zero() && stalling(seed, Level::Delays) < election);
-            let before_the_steps = longest(&delays(seed, Level::Races));
+            assert!(stalling(seed, DelayLevel::None).is_zero() && stalling(seed, DelayLevel::Delays) < election);
+            let before_the_steps = longest_wait(&delays(seed, DelayLevel::Races));
             assert!(!before_the_steps.is_zero() && before_the_steps < election);
         }
     }

@@ -9,16 +9,16 @@ use std::task::{Context, Poll, Waker};
 
 /// A gate, which is open at first. Clones share it.
 #[derive(Clone, Default)]
-pub struct Gate(Arc<Mutex<State>>);
+pub struct IoGate(Arc<Mutex<GateState>>);
 
 #[derive(Default)]
-struct State {
+struct GateState {
     shut: bool,
     waiting: Vec<Waker>,
 }
 
-impl Gate {
-    pub fn shut(&self) {
+impl IoGate {
+    pub fn close(&self) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).shut = true;
     }
 
@@ -33,11 +33,11 @@ impl Gate {
     }
 
     /// Whether the gate is closed.
-    pub fn is_shut(&self) -> bool {
+    pub fn is_closed(&self) -> bool {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).shut
     }
 
-    pub fn poll_pass(&self, context: &mut Context<'_>) -> Poll<()> {
+    pub fn poll_open(&self, context: &mut Context<'_>) -> Poll<()> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if !state.shut {
             return Poll::Ready(());
@@ -48,7 +48,7 @@ impl Gate {
         Poll::Pending
     }
 
-    pub async fn pass(&self) {
-        std::future::poll_fn(|context| self.poll_pass(context)).await
+    pub async fn wait_until_open(&self) {
+        std::future::poll_fn(|context| self.poll_open(context)).await
     }
 }

@@ -12,13 +12,13 @@ use holdfast::runtime::{Disk, Runtime};
 use holdfast::server::{Node, Tuning};
 
 use super::installation::{CONFIG_FILE, ETC, Installation};
-use super::node::Seals;
-use super::toy_server;
+use super::node::SharedSealConfig;
 use super::tls::Tls;
+use super::toy_server;
 
 /// Settings of a node's process.
 #[derive(Clone)]
-pub struct Spec {
+pub struct ProcessSpec {
     /// The `node_id` of the configuration.
     pub label: String,
     pub address: IpAddr,
@@ -29,7 +29,7 @@ pub struct Spec {
     /// The cluster's certificates; `None` for the toy server.
     pub tls: Option<Arc<Tls>>,
     /// The seals in the configuration.
-    pub seals: Seals,
+    pub seals: SharedSealConfig,
     /// Directory on the real file system for RocksDB's state. Without it, the state is in memory and is written to the
     /// simulated disk.
     pub rocks: Option<PathBuf>,
@@ -40,45 +40,45 @@ pub struct Spec {
     /// Length of the log since the last checkpoint at which the node takes a new one, in bytes.
     pub checkpoint_log_bytes: u64,
     /// The latest cluster version that this program supports.
-    pub knows: u32,
+    pub max_cluster_version: u32,
 }
 
 /// Runs the server until it stops by itself. The error is the reason why it stopped.
-pub async fn run(spec: Spec, runtime: Runtime) -> Result<(), String> {
+pub async fn run(spec: ProcessSpec, runtime: Runtime) -> Result<(), String> {
     let Some(tls) = spec.tls.clone() else {
         return toy_server::run(spec, runtime).await.map_err(|error| error.to_string());
     };
-    let config = configured(&spec, &tls, &runtime).await?;
+    let config = load_config(&spec, &tls, &runtime).await?;
     let tuning = Tuning {
         disk_engine: if spec.rocks.is_some() { EngineKind::Rocks } else { EngineKind::Memory },
         engine_dir: spec.rocks.clone(),
         background_flush: false,
         segment_bytes: spec.segment_bytes,
         checkpoint_log_bytes: spec.checkpoint_log_bytes,
-        knows: spec.knows,
+        knows: spec.max_cluster_version,
         ..Tuning::default()
     };
     let node = Node::start(config, runtime.clone(), tuning).await.map_err(|error| error.to_string())?;
     loop {
-        spec.seals.hung_up().await;
-        let config = configured(&spec, &tls, &runtime).await?;
+        spec.seals.wait_for_sighup().await;
+        let config = load_config(&spec, &tls, &runtime).await?;
         node.set_seals(&config).await.map_err(|error| error.to_string())?;
     }
 }
 
 /// Writes the configuration, and reads it with the server's parser.
-async fn configured(spec: &Spec, tls: &Tls, runtime: &Runtime) -> Result<config::Config, String> {
-    install(spec, tls).await.map_err(|error| error.to_string())?;
+async fn load_config(spec: &ProcessSpec, tls: &Tls, runtime: &Runtime) -> Result<config::Config, String> {
+    install_files(spec, tls).await.map_err(|error| error.to_string())?;
     let files = [Path::new(ETC).join(CONFIG_FILE)];
     config::load(&runtime.disk, &files, &BTreeMap::new()).await.map_err(|error| error.to_string())
 }
 
 /// Writes the files that an operator would write: the configuration and the certificates.
-async fn install(spec: &Spec, tls: &Tls) -> std::io::Result<()> {
+async fn install_files(spec: &ProcessSpec, tls: &Tls) -> std::io::Result<()> {
     spec.disk.create_dir_all(Path::new(ETC)).await?;
     let collector = format!("collector:{COLLECTOR_PORT}");
-    let Spec { label, address, others, audit, seals, .. } = spec;
-    let seal = &seals.text();
+    let ProcessSpec { label, address, others, audit, seals, .. } = spec;
+    let seal = &seals.to_hcl();
     let node = Installation {
         label,
         address: *address,

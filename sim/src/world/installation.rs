@@ -57,11 +57,11 @@ impl Installation<'_> {
     }
 
     fn audit_device(&self, kind: &str) -> String {
-        let (kind, options) = match audit_log(kind, self.label) {
+        let (kind, options) = match audit_log_path(kind, self.label) {
             // The disks of these runs are small, so warnings about low space would be useless.
             Some(path) => {
                 let path = format!("{}{path}", self.root);
-                let sync = sync(kind);
+                let sync = audit_sync_mode(kind);
                 ("file", format!("file_path = \"{path}\"\n    sync = \"{sync}\"\n    low_space_bytes = \"0\""))
             }
             None => (kind, format!("address = \"{}\"", self.collector)),
@@ -70,14 +70,14 @@ impl Installation<'_> {
     }
 }
 
-fn sync(kind: &str) -> &str {
+fn audit_sync_mode(kind: &str) -> &str {
     if kind == "synced-file" { "data" } else { "none" }
 }
 
 pub const AUDIT_DEVICES: [&str; 4] = ["file", "synced-file", "own-file", "socket"];
 
 /// Returns the path of such a device's log, if it writes to a file. The file is on a separate disk.
-pub fn audit_log(kind: &str, label: &str) -> Option<String> {
+pub fn audit_log_path(kind: &str, label: &str) -> Option<String> {
     match kind {
         "file" | "synced-file" => Some(format!("{AUDIT}/audit.log")),
         "own-file" => Some(format!("{AUDIT}/{label}/log")),
@@ -86,13 +86,13 @@ pub fn audit_log(kind: &str, label: &str) -> Option<String> {
 }
 
 /// Returns the address of a node in its `generation`, from 1.
-pub fn address_of(generation: u8, index: usize) -> IpAddr {
+pub fn node_address(generation: u8, index: usize) -> IpAddr {
     IpAddr::from([10, 0, generation, index as u8 + 1])
 }
 
 /// Returns all addresses that this number of nodes may ever have.
-pub fn addresses(nodes: usize) -> Vec<IpAddr> {
-    (1..=GENERATIONS).flat_map(|generation| (0..nodes).map(move |node| address_of(generation, node))).collect()
+pub fn all_addresses(nodes: usize) -> Vec<IpAddr> {
+    (1..=GENERATIONS).flat_map(|generation| (0..nodes).map(move |node| node_address(generation, node))).collect()
 }
 
 /// Maximum number of addresses of a node.

@@ -18,18 +18,18 @@ use serde_json::{Value, json};
 #[derive(Clone)]
 pub struct Kms {
     number: u8,
-    state: Arc<Mutex<State>>,
+    state: Arc<Mutex<KmsState>>,
 }
 
 #[derive(Default)]
-struct State {
-    mood: Mood,
+struct KmsState {
+    fault_mode: KmsFaultMode,
     calls: u64,
 }
 
 /// Behaviour of a KMS.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Mood {
+pub enum KmsFaultMode {
     /// The KMS answers.
     #[default]
     Well,
@@ -54,7 +54,7 @@ pub const COUNT: u8 = 2;
 
 /// The seals in a node's configuration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Stanza {
+pub enum SealConfig {
     /// No KMS: operators have the shares.
     Shares,
     /// The first KMS unseals.
@@ -69,54 +69,54 @@ pub enum Stanza {
     Second,
 }
 
-impl Stanza {
+impl SealConfig {
     /// Returns the seals with this name in scenarios.
-    pub fn named(name: &str) -> Option<Stanza> {
+    pub fn from_name(name: &str) -> Option<SealConfig> {
         Some(match name {
-            "shares" => Stanza::Shares,
-            "first" => Stanza::First,
-            "no-more" => Stanza::NoMore,
-            "both" => Stanza::Both,
-            "moving" => Stanza::Moving,
-            "second" => Stanza::Second,
+            "shares" => SealConfig::Shares,
+            "first" => SealConfig::First,
+            "no-more" => SealConfig::NoMore,
+            "both" => SealConfig::Both,
+            "moving" => SealConfig::Moving,
+            "second" => SealConfig::Second,
             _ => return None,
         })
     }
 
     /// Whether a KMS unseals a cluster that starts with these seals.
     pub fn is_auto(self) -> bool {
-        !matches!(self, Stanza::Shares | Stanza::NoMore)
+        !matches!(self, SealConfig::Shares | SealConfig::NoMore)
     }
 
     /// Whether the configuration names the KMS with this number, even as a disabled seal.
-    pub fn names(self, number: u8) -> bool {
+    pub fn uses_kms(self, number: u8) -> bool {
         match self {
-            Stanza::Shares => false,
-            Stanza::First => number == 1,
-            Stanza::Second => number == 2,
-            Stanza::NoMore | Stanza::Both | Stanza::Moving => true,
+            SealConfig::Shares => false,
+            SealConfig::First => number == 1,
+            SealConfig::Second => number == 2,
+            SealConfig::NoMore | SealConfig::Both | SealConfig::Moving => true,
         }
     }
 
     /// Returns the type in `sys/seal-status` once the cluster uses these seals.
-    pub fn kind(self) -> &'static str {
+    pub fn seal_type(self) -> &'static str {
         if self.is_auto() { "awskms" } else { "shamir" }
     }
 
     /// Returns the lines of the configuration.
-    pub fn text(self) -> String {
+    pub fn to_hcl(self) -> String {
         match self {
-            Stanza::Shares => String::new(),
-            Stanza::First => seal(1, false),
-            Stanza::NoMore => seal(1, true) + &seal(2, true),
-            Stanza::Both => seal(1, false) + &seal(2, false),
-            Stanza::Moving => seal(1, true) + &seal(2, false),
-            Stanza::Second => seal(2, false),
+            SealConfig::Shares => String::new(),
+            SealConfig::First => format_seal_stanza(1, false),
+            SealConfig::NoMore => format_seal_stanza(1, true) + &format_seal_stanza(2, true),
+            SealConfig::Both => format_seal_stanza(1, false) + &format_seal_stanza(2, false),
+            SealConfig::Moving => format_seal_stanza(1, true) + &format_seal_stanza(2, false),
+            SealConfig::Second => format_seal_stanza(2, false),
         }
     }
 }
 
-fn seal(number: u8, disabled: bool) -> String {
+fn format_seal_stanza(number: u8, disabled: bool) -> String {
     format!(
         "seal \"awskms\" {{\n  name = \"kms-{number}\"\n  priority = {number}\n  disabled = \"{disabled}\"\n  region = \"sim-1\"\n  \
          kms_key_id = \"alias/holdfast\"\n  endpoint = \"http://{}:80\"\n  access_key = \"simulated\"\n  secret_key = \
@@ -147,16 +147,16 @@ impl Kms {
         address(self.number)
     }
 
-    pub fn set(&self, mood: Mood) {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner).mood = mood;
+    pub fn set_fault_mode(&self, mood: KmsFaultMode) {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).fault_mode = mood;
     }
 
     /// Returns the behaviour for the next call.
-    fn mood(&self) -> Mood {
+    fn next_fault_mode(&self) -> KmsFaultMode {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
         state.calls += 1;
-        match state.mood {
-            Mood::Flapping if state.calls.is_multiple_of(3) => Mood::Well,
+        match state.fault_mode {
+            KmsFaultMode::Flapping if state.calls.is_multiple_of(3) => KmsFaultMode::Well,
             mood => mood,
         }
     }
@@ -168,7 +168,8 @@ impl Kms {
             let Ok((stream, _)) = listener.accept().await else { continue };
             let (kms, trace) = (self.clone(), runtime.trace.clone());
             tokio::spawn(async move {
-                let service = hyper::service::service_fn(move |request| answer(kms.clone(), trace.clone(), request));
+                let service =
+                    hyper::service::service_fn(move |request| handle_request(kms.clone(), trace.clone(), request));
                 let connection = hyper::server::conn::http1::Builder::new();
                 let _ =
                     connection.clone().auto_date_header(false).serve_connection(TokioIo::new(stream), service).await;
@@ -177,27 +178,31 @@ impl Kms {
     }
 }
 
-async fn answer(kms: Kms, trace: Trace, request: Request<hyper::body::Incoming>) -> io::Result<Response<Full<Bytes>>> {
+async fn handle_request(
+    kms: Kms,
+    trace: Trace,
+    request: Request<hyper::body::Incoming>,
+) -> io::Result<Response<Full<Bytes>>> {
     let target = request.headers().get("x-amz-target").and_then(|target| target.to_str().ok()).unwrap_or_default();
     let operation = target.trim_start_matches("TrentService.").to_string();
     let is_signed = request.headers().contains_key("authorization");
     let body = request.into_body().collect().await.map_err(io::Error::other)?.to_bytes();
-    let mood = kms.mood();
+    let mood = kms.next_fault_mode();
     let refused = |name: &str| (400, json!({ "__type": name, "message": "simulated" }));
     let (status, answer) = match (mood, serde_json::from_slice::<Value>(&body)) {
-        (Mood::Down, _) => return Err(io::ErrorKind::ConnectionReset.into()),
-        (Mood::Flapping, _) => (500, json!({ "__type": "KMSInternalException", "message": "simulated" })),
-        (Mood::Throttling, _) => refused("ThrottlingException"),
-        (Mood::Refusing, _) => refused("AccessDeniedException"),
+        (KmsFaultMode::Down, _) => return Err(io::ErrorKind::ConnectionReset.into()),
+        (KmsFaultMode::Flapping, _) => (500, json!({ "__type": "KMSInternalException", "message": "simulated" })),
+        (KmsFaultMode::Throttling, _) => refused("ThrottlingException"),
+        (KmsFaultMode::Refusing, _) => refused("AccessDeniedException"),
         (_, Err(_)) => refused("ValidationException"),
         (_, Ok(_)) if !is_signed => refused("MissingAuthenticationTokenException"),
-        (_, Ok(call)) => match serve(kms.number, &operation, &call, mood) {
+        (_, Ok(call)) => match run_operation(kms.number, &operation, &call, mood) {
             Ok(answer) => (200, answer),
             Err(name) => refused(name),
         },
     };
     trace.event("kms", format_args!("{operation} {status}"));
-    if mood == Mood::Slow {
+    if mood == KmsFaultMode::Slow {
         tokio::time::sleep(SLOW).await;
     }
     let answer = Response::builder().status(status).body(Full::new(Bytes::from(answer.to_string())));
@@ -205,17 +210,17 @@ async fn answer(kms: Kms, trace: Trace, request: Request<hyper::body::Incoming>)
 }
 
 /// Answers one call. The error is its name in the KMS protocol.
-fn serve(number: u8, operation: &str, call: &Value, mood: Mood) -> Result<Value, &'static str> {
+fn run_operation(number: u8, operation: &str, call: &Value, mood: KmsFaultMode) -> Result<Value, &'static str> {
     let context = &call["EncryptionContext"];
     // Replacing a key creates another key, to which the alias then points.
-    let version = if mood == Mood::Replaced { 2 } else { 1 };
+    let version = if mood == KmsFaultMode::Replaced { 2 } else { 1 };
     let arn = format!("arn:aws:kms:sim-1:{number}:key/{version}");
     match operation {
         "DescribeKey" => {
-            let state = if mood == Mood::Disabled { "Disabled" } else { "Enabled" };
+            let state = if mood == KmsFaultMode::Disabled { "Disabled" } else { "Enabled" };
             Ok(json!({ "KeyMetadata": { "Arn": arn, "KeyState": state } }))
         }
-        _ if mood == Mood::Disabled => Err("DisabledException"),
+        _ if mood == KmsFaultMode::Disabled => Err("DisabledException"),
         "Encrypt" => {
             let blob = json!({ "plain": call["Plaintext"], "context": context, "by": arn }).to_string();
             Ok(json!({ "CiphertextBlob": STANDARD.encode(blob), "KeyId": arn }))

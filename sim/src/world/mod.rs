@@ -1,5 +1,6 @@
 //! Implements the library's `Runtime` on turmoil, which runs the hosts, their clocks and their network.
 
+pub mod account_service;
 pub mod accounts;
 pub mod clock;
 pub mod delays;
@@ -13,9 +14,8 @@ pub mod node;
 pub mod offload;
 pub mod postgres;
 pub mod routes;
-pub mod account_service;
 pub mod simulated;
-pub mod toy_server;
 pub mod tls;
+pub mod toy_server;
 
-pub use simulated::{Simulated, World};
+pub use simulated::{SimCluster, World};

@@ -16,17 +16,17 @@ use holdfast::runtime::net::{Listener, ListenerSource, NetworkSource, Peer, Sock
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use turmoil::net::{TcpListener, TcpStream};
 
-use super::gate::Gate;
+use super::gate::IoGate;
 use super::host::COLLECTOR_PORT;
 use super::routes::Routes;
-use crate::check::plaintext::Search;
+use crate::check::plaintext::PlaintextScanner;
 
 /// The virtual address of each host. Clones share the table.
 #[derive(Clone, Default)]
-pub struct Names(Arc<Mutex<Table>>);
+pub struct AddressTable(Arc<Mutex<AddressState>>);
 
 #[derive(Default)]
-struct Table {
+struct AddressState {
     host_of: BTreeMap<IpAddr, String>,
     address_of: BTreeMap<String, IpAddr>,
     /// Hosts that run without a process: they refuse connections.
@@ -38,7 +38,7 @@ struct Table {
     turns: BTreeMap<IpAddr, usize>,
 }
 
-impl Names {
+impl AddressTable {
     /// Gives `host` the virtual address `address`. Its old address becomes invalid.
     pub fn assign(&self, host: &str, address: IpAddr) {
         let mut table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -80,7 +80,7 @@ impl Names {
         table.routes.destination(from, to, turn)
     }
 
-    fn refuses(&self, from: &str, to: &str) -> bool {
+    fn is_refused(&self, from: &str, to: &str) -> bool {
         let table = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let cut = |a: &str, b: &str| table.cut.contains(&(a.to_string(), b.to_string()));
         table.refusing.contains(to) && !cut(from, to) && !cut(to, from)
@@ -94,26 +94,26 @@ impl Names {
 pub struct SimNetwork {
     pub host: String,
     /// The addresses of all hosts.
-    pub names: Names,
+    pub names: AddressTable,
     /// The gate, which is closed while the process is suspended.
-    pub gate: Gate,
+    pub gate: IoGate,
     /// The collector of the node's audit entries.
-    pub collector: Collector,
+    pub collector: AuditCollector,
     /// The trace for connects and accepts.
     pub trace: Trace,
     /// The search for secrets in all bytes that are sent.
-    pub wire: Arc<Search>,
+    pub wire: Arc<PlaintextScanner>,
 }
 
 /// Reads the output of a node's audit socket. Clones share it.
 #[derive(Clone, Default)]
-pub struct Collector {
+pub struct AuditCollector {
     /// The gate, which is closed while the collector does not read.
-    pub gate: Gate,
+    pub gate: IoGate,
     log: Arc<Mutex<Vec<u8>>>,
 }
 
-impl Collector {
+impl AuditCollector {
     /// Returns all bytes that the collector has read.
     pub fn log(&self) -> Vec<u8> {
         self.log.lock().unwrap_or_else(PoisonError::into_inner).clone()
@@ -121,12 +121,12 @@ impl Collector {
 }
 
 /// Returns a connection to the collector of audit entries, which reads everything while its gate is open.
-fn collect(collector: Collector) -> Stream {
+fn connect_collector(collector: AuditCollector) -> Stream {
     let (ours, mut theirs) = tokio::io::duplex(4096);
     tokio::spawn(async move {
         let mut read = [0; 4096];
         loop {
-            collector.gate.pass().await;
+            collector.gate.wait_until_open().await;
             let Ok(length @ 1..) = theirs.read(&mut read).await else { return };
             collector.log.lock().unwrap_or_else(PoisonError::into_inner).extend_from_slice(&read[..length]);
         }
@@ -139,12 +139,12 @@ impl NetworkSource for SimNetwork {
         let (me, names, gate, trace) = (self.host.clone(), self.names.clone(), self.gate.clone(), self.trace.clone());
         let (collector, wire) = (self.collector.clone(), Arc::clone(&self.wire));
         Box::pin(async move {
-            gate.pass().await;
+            gate.wait_until_open().await;
             if address == format!("collector:{COLLECTOR_PORT}") {
-                return Ok(collect(collector));
+                return Ok(connect_collector(collector));
             }
-            let (ip, port) = parse(&address)?;
-            let Some(ip) = names.destination(&me, ip) else { return refuse(&trace, &address).await };
+            let (ip, port) = parse_address(&address)?;
+            let Some(ip) = names.destination(&me, ip) else { return refuse_connection(&trace, &address).await };
             let target = if ip.is_loopback() { Some(me.clone()) } else { names.host(ip) };
             let Some(target) = target else {
                 trace.event("net", format_args!("connect {address} nobody"));
@@ -152,11 +152,11 @@ impl NetworkSource for SimNetwork {
                 return Err(io::ErrorKind::HostUnreachable.into());
             };
             // In turmoil a connect to a crashed host waits forever, but a real machine refuses it at once.
-            if names.refuses(&me, &target) {
-                return refuse(&trace, &address).await;
+            if names.is_refused(&me, &target) {
+                return refuse_connection(&trace, &address).await;
             }
             let result = TcpStream::connect((target.as_str(), port)).await;
-            gate.pass().await;
+            gate.wait_until_open().await;
             match &result {
                 Ok(_) => trace.event("net", format_args!("connect {address} ok")),
                 Err(error) => trace.event("net", format_args!("connect {address} {:?}", error.kind())),
@@ -170,7 +170,7 @@ impl NetworkSource for SimNetwork {
         let (me, names, gate, trace) = (self.host.clone(), self.names.clone(), self.gate.clone(), self.trace.clone());
         let wire = Arc::clone(&self.wire);
         Box::pin(async move {
-            let (ip, port) = parse(&address)?;
+            let (ip, port) = parse_address(&address)?;
             let own = names.address(&me);
             if !ip.is_unspecified() && !ip.is_loopback() && ip != own {
                 return Err(io::ErrorKind::AddrNotAvailable.into());
@@ -191,7 +191,7 @@ impl NetworkSource for SimNetwork {
     }
 }
 
-async fn refuse(trace: &Trace, address: &str) -> io::Result<Stream> {
+async fn refuse_connection(trace: &Trace, address: &str) -> io::Result<Stream> {
     trace.event("net", format_args!("connect {address} refused"));
     tokio::time::sleep(Duration::from_millis(1)).await;
     Err(io::ErrorKind::ConnectionRefused.into())
@@ -200,7 +200,7 @@ async fn refuse(trace: &Trace, address: &str) -> io::Result<Stream> {
 /// Time after which a connection to an unused address fails.
 const NOBODY_ANSWERS: Duration = Duration::from_secs(3);
 
-fn parse(address: &str) -> io::Result<(IpAddr, u16)> {
+fn parse_address(address: &str) -> io::Result<(IpAddr, u16)> {
     let parsed = match address.strip_prefix("localhost:") {
         Some(port) => port.parse().ok().map(|port| SocketAddr::from(([127, 0, 0, 1], port))),
         None => address.parse().ok(),
@@ -211,11 +211,11 @@ fn parse(address: &str) -> io::Result<(IpAddr, u16)> {
 
 struct SimListener {
     inner: TcpListener,
-    wire: Arc<Search>,
+    wire: Arc<PlaintextScanner>,
     local: SocketAddr,
     me: String,
-    names: Names,
-    gate: Gate,
+    names: AddressTable,
+    gate: IoGate,
     trace: Trace,
 }
 
@@ -223,7 +223,7 @@ impl ListenerSource for SimListener {
     fn accept(&self) -> BoxFuture<'_, io::Result<(Stream, Peer)>> {
         Box::pin(async move {
             let (inner, from) = self.inner.accept().await?;
-            self.gate.pass().await;
+            self.gate.wait_until_open().await;
             let peer = turmoil::reverse_lookup(from.ip()).ok_or(io::ErrorKind::HostUnreachable)?;
             let ip = if peer == self.me { IpAddr::from([127, 0, 0, 1]) } else { self.names.address(&peer) };
             self.trace.event("net", format_args!("accept :{} from {ip}", self.local.port()));
@@ -241,23 +241,23 @@ impl ListenerSource for SimListener {
 /// A connection that blocks while its node is suspended.
 struct SimStream {
     inner: TcpStream,
-    gate: Gate,
-    wire: Arc<Search>,
+    gate: IoGate,
+    wire: Arc<PlaintextScanner>,
     /// Description of the traffic, for messages about secrets in it.
     place: String,
 }
 
 impl AsyncRead for SimStream {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        std::task::ready!(self.gate.poll_pass(cx));
+        std::task::ready!(self.gate.poll_open(cx));
         Pin::new(&mut self.inner).poll_read(cx, buf)
     }
 }
 
 impl AsyncWrite for SimStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
-        std::task::ready!(self.gate.poll_pass(cx));
-        self.wire.look(&self.place, buf);
+        std::task::ready!(self.gate.poll_open(cx));
+        self.wire.scan(&self.place, buf);
         Pin::new(&mut self.inner).poll_write(cx, buf)
     }
 

@@ -7,14 +7,14 @@ use std::time::Duration;
 
 use tokio::sync::Notify;
 
-use super::clock::Skew;
-use super::gate::Gate;
-use super::kms::Stanza;
-use super::net::Collector;
-use crate::cluster::Status;
+use super::clock::ClockSkew;
+use super::gate::IoGate;
+use super::kms::SealConfig;
+use super::net::AuditCollector;
+use crate::cluster::ProcessStatus;
 use crate::disk::{DiskFaults, MemDisk};
-use crate::rng::Draw;
 use crate::fault::damage;
+use crate::rng::SeededRng;
 use crate::scenario::DiskFault;
 
 pub struct Node {
@@ -28,41 +28,41 @@ pub struct Node {
     /// Faults of the audit log's disk.
     pub audit_faults: DiskFaults,
     /// Collector of the audit socket's entries.
-    pub collector: Collector,
+    pub collector: AuditCollector,
     /// The gate, which is closed while the process is suspended.
-    pub gate: Gate,
+    pub gate: IoGate,
     /// Error of the wall clock.
-    pub skew: Skew,
-    pub seals: Seals,
+    pub skew: ClockSkew,
+    pub seals: SharedSealConfig,
     real_dir: tempfile::TempDir,
     pub(super) booted: Duration,
     upgraded: AtomicBool,
     starts: AtomicU64,
-    status: Mutex<Status>,
+    status: Mutex<ProcessStatus>,
 }
 
 /// The seals in a node's configuration. Clones share them.
 #[derive(Clone, Default)]
-pub struct Seals(Arc<(Mutex<Option<Stanza>>, Notify)>);
+pub struct SharedSealConfig(Arc<(Mutex<Option<SealConfig>>, Notify)>);
 
-impl Seals {
+impl SharedSealConfig {
     /// Returns the lines of the configuration.
-    pub fn text(&self) -> String {
+    pub fn to_hcl(&self) -> String {
         let stanza = *self.0.0.lock().unwrap_or_else(PoisonError::into_inner);
-        stanza.map(Stanza::text).unwrap_or_default()
+        stanza.map(SealConfig::to_hcl).unwrap_or_default()
     }
 
     /// Replaces the seals. The process reads them at its next start or SIGHUP.
-    pub fn set(&self, stanza: Stanza) {
+    pub fn set(&self, stanza: SealConfig) {
         *self.0.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(stanza);
     }
 
     /// Sends a SIGHUP to the process.
-    pub fn hang_up(&self) {
+    pub fn send_sighup(&self) {
         self.0.1.notify_one();
     }
 
-    pub async fn hung_up(&self) {
+    pub async fn wait_for_sighup(&self) {
         self.0.1.notified().await;
     }
 }
@@ -70,9 +70,9 @@ impl Seals {
 impl Node {
     /// Creates node number `index` without starting it. Fails if its directory on the real file system cannot be
     /// created.
-    pub fn new(index: usize, draw: &Draw) -> std::io::Result<Node> {
+    pub fn new(index: usize, draw: &SeededRng) -> std::io::Result<Node> {
         let second = Duration::from_secs(1);
-        let skew = Skew::default();
+        let skew = ClockSkew::default();
         skew.set_ns(draw.below(400_000_000) as i64 - 200_000_000);
         Ok(Node {
             name: format!("n{}", index + 1),
@@ -80,22 +80,22 @@ impl Node {
             disk: MemDisk::new(),
             faults: DiskFaults::default(),
             audit_faults: DiskFaults::default(),
-            collector: Collector::default(),
-            gate: Gate::default(),
+            collector: AuditCollector::default(),
+            gate: IoGate::default(),
             skew,
-            seals: Seals::default(),
-            real_dir: real_dir()?,
+            seals: SharedSealConfig::default(),
+            real_dir: create_real_dir()?,
             booted: draw.duration(&(60 * second..1_000_000 * second)),
             upgraded: AtomicBool::new(false),
             starts: AtomicU64::new(0),
-            status: Mutex::new(Status::Running),
+            status: Mutex::new(ProcessStatus::Running),
         })
     }
 
     pub fn break_disk(&self, fault: &DiskFault) {
         match fault {
             DiskFault::SlowSync(span) => self.faults.change(|faults| faults.sync_latency = span.clone()),
-            DiskFault::StuckSync => self.faults.stick_syncs(),
+            DiskFault::StuckSync => self.faults.hang_syncs(),
             DiskFault::FailSync => self.faults.change(|faults| faults.fail_sync = true),
             DiskFault::FailWrite => self.faults.change(|faults| faults.fail_write = true),
             DiskFault::FailRead => self.faults.change(|faults| faults.fail_read = true),
@@ -121,22 +121,22 @@ impl Node {
     }
 
     /// Returns the state of the process.
-    pub fn status(&self) -> Status {
+    pub fn status(&self) -> ProcessStatus {
         self.status.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// Whether the process ended by itself.
     pub(super) fn has_exited(&self) -> bool {
-        matches!(*self.status.lock().unwrap_or_else(PoisonError::into_inner), Status::Exited(_))
+        matches!(*self.status.lock().unwrap_or_else(PoisonError::into_inner), ProcessStatus::Exited(_))
     }
 
-    pub(super) fn set_status(&self, status: Status) {
+    pub(super) fn set_status(&self, status: ProcessStatus) {
         *self.status.lock().unwrap_or_else(PoisonError::into_inner) = status;
     }
 
     /// Returns the directory of the present or last process on the real file system, which has RocksDB's files.
     pub fn real_dir(&self) -> PathBuf {
-        self.real_dir.path().join(self.starts().to_string())
+        self.real_dir.path().join(self.start_count().to_string())
     }
 
     /// Returns the parent directory of all these directories.
@@ -150,11 +150,11 @@ impl Node {
     }
 
     /// Calls `give` with the path and the contents of every file on both disks.
-    pub fn all_bytes(&self, give: &mut dyn FnMut(&str, &[u8])) {
+    pub fn for_each_file(&self, give: &mut dyn FnMut(&str, &[u8])) {
         for path in self.disk.paths() {
             give(&path.display().to_string(), &self.disk.bytes(&path).unwrap_or_default());
         }
-        damage::each_file(self.real_dir.path(), give);
+        damage::for_each_file(self.real_dir.path(), give);
     }
 
     /// Removes the node's files from the real file system.
@@ -163,13 +163,13 @@ impl Node {
     }
 
     /// Returns how often the process was started.
-    pub fn starts(&self) -> u64 {
+    pub fn start_count(&self) -> u64 {
         self.starts.load(Ordering::Relaxed)
     }
 }
 
 /// Creates a directory, in memory if possible, for RocksDB's files, which are not on the simulated disk.
-fn real_dir() -> std::io::Result<tempfile::TempDir> {
+fn create_real_dir() -> std::io::Result<tempfile::TempDir> {
     let shm = std::path::Path::new("/dev/shm");
     let builder = || tempfile::Builder::new().prefix(crate::trace::REAL_DIR_PREFIX).to_owned();
     builder().tempdir_in(shm).or_else(|_| builder().tempdir())

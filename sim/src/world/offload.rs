@@ -6,17 +6,17 @@ use futures_util::future::BoxFuture;
 use holdfast::runtime::delay::{DelayPoint, delay};
 use holdfast::runtime::offload::{Job, OffloadSource, Pool};
 
-use super::gate::Gate;
-use crate::rng::Draw;
+use super::gate::IoGate;
+use crate::rng::SeededRng;
 
 pub struct SimOffload {
-    draw: Draw,
-    gate: Gate,
+    draw: SeededRng,
+    gate: IoGate,
 }
 
 impl SimOffload {
     /// Creates pools that draw the durations from `draw`.
-    pub fn new(draw: Draw, gate: Gate) -> SimOffload {
+    pub fn new(draw: SeededRng, gate: IoGate) -> SimOffload {
         SimOffload { draw, gate }
     }
 }
@@ -26,10 +26,10 @@ impl OffloadSource for SimOffload {
         let (draw, gate) = (self.draw.clone(), self.gate.clone());
         Box::pin(async move {
             delay(DelayPoint::Pool).await;
-            gate.pass().await;
+            gate.wait_until_open().await;
             job();
             delay(DelayPoint::Pool).await;
-            match cost(&draw, pool) {
+            match draw_job_duration(&draw, pool) {
                 Some(cost) => tokio::time::sleep(cost).await,
                 // A real thread never answers in the same poll. The number of other tasks that run before its answer is
                 // drawn.
@@ -39,14 +39,14 @@ impl OffloadSource for SimOffload {
                     }
                 }
             }
-            gate.pass().await;
+            gate.wait_until_open().await;
         })
     }
 }
 
 /// Returns the duration of a job. Timers have a resolution of one millisecond, so most cheap jobs take no time, and
 /// some take a millisecond or more.
-fn cost(draw: &Draw, pool: Pool) -> Option<Duration> {
+fn draw_job_duration(draw: &SeededRng, pool: Pool) -> Option<Duration> {
     let (one_in, upto_ms) = match pool {
         Pool::Disk | Pool::State => (64, 3),
         Pool::Sync | Pool::Audit => (16, 4),

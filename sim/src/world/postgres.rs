@@ -6,7 +6,7 @@ use std::io;
 use holdfast::runtime::{Runtime, Stream};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::accounts::{Accounts, Fate, ROOT};
+use super::accounts::{Accounts, CallOutcome, ROOT};
 
 pub const ADDRESS: [u8; 4] = [10, 0, 0, 203];
 
@@ -30,58 +30,58 @@ pub async fn serve(accounts: Accounts, runtime: Runtime) -> io::Result<()> {
         let accounts = accounts.clone();
         tokio::spawn(async move {
             // Errors of a connection are reported to the client only.
-            let _ = talk(&accounts, stream).await;
+            let _ = serve_connection(&accounts, stream).await;
         });
     }
 }
 
-async fn talk(accounts: &Accounts, mut stream: Stream) -> io::Result<()> {
+async fn serve_connection(accounts: &Accounts, mut stream: Stream) -> io::Result<()> {
     let user = loop {
-        let hello = read(&mut stream).await?;
+        let hello = read_message(&mut stream).await?;
         match hello.get(..4) {
             Some(code) if code == TLS.to_be_bytes() => stream.write_all(b"N").await?,
-            Some(_) => break value_of("user", &hello[4..]),
+            Some(_) => break find_parameter("user", &hello[4..]),
             None => return Err(io::ErrorKind::InvalidData.into()),
         }
     };
-    write(&mut stream, b'R', &3_u32.to_be_bytes()).await?;
+    write_message(&mut stream, b'R', &3_u32.to_be_bytes()).await?;
     let _kind = stream.read_u8().await?;
-    let password = read(&mut stream).await?;
+    let password = read_message(&mut stream).await?;
     let password = String::from_utf8_lossy(&password).trim_end_matches('\0').to_string();
-    if !accounts.knows(&user, &password) {
-        return refuse(&mut stream, "28P01", "password authentication failed").await;
+    if !accounts.accepts_login(&user, &password) {
+        return write_error(&mut stream, "28P01", "password authentication failed").await;
     }
-    write(&mut stream, b'R', &0_u32.to_be_bytes()).await?;
-    write(&mut stream, b'Z', b"I").await?;
+    write_message(&mut stream, b'R', &0_u32.to_be_bytes()).await?;
+    write_message(&mut stream, b'Z', b"I").await?;
     while stream.read_u8().await? == b'Q' {
-        let text = read(&mut stream).await?;
+        let text = read_message(&mut stream).await?;
         let text = String::from_utf8_lossy(&text).trim_end_matches('\0').to_string();
-        let fate = accounts.fate().await;
+        let fate = accounts.draw_outcome().await;
         // A PostgreSQL server cancels slow statements itself, so no change is made late here.
-        if matches!(fate, Fate::Lost | Fate::Late(_)) {
+        if matches!(fate, CallOutcome::Lost | CallOutcome::Late(_)) {
             return Ok(());
         }
         let is_allowed = user == ROOT;
         if is_allowed {
-            text.split(";\n").for_each(|statement| carry_out(accounts, statement.trim()));
+            text.split(";\n").for_each(|statement| execute_statement(accounts, statement.trim()));
         }
-        if fate == Fate::Unanswered {
+        if fate == CallOutcome::Unanswered {
             return Ok(());
         }
         match is_allowed {
-            true => write(&mut stream, b'C', b"DONE\0").await?,
-            false => refuse(&mut stream, "42501", "permission denied").await?,
+            true => write_message(&mut stream, b'C', b"DONE\0").await?,
+            false => write_error(&mut stream, "42501", "permission denied").await?,
         }
-        write(&mut stream, b'Z', b"I").await?;
+        write_message(&mut stream, b'Z', b"I").await?;
     }
     Ok(())
 }
 
-fn carry_out(accounts: &Accounts, statement: &str) {
+fn execute_statement(accounts: &Accounts, statement: &str) {
     let within = |text: &str, quote: char| text.split(quote).nth(1).unwrap_or_default().to_string();
     let password = || statement.split_once("PASSWORD ").map(|(_, rest)| within(rest, '\''));
     if statement.starts_with("CREATE ROLE") {
-        accounts.make(&within(statement, '"'), &password().unwrap_or_default());
+        accounts.create(&within(statement, '"'), &password().unwrap_or_default());
     } else if statement.starts_with("DO ") {
         accounts.remove(&within(statement, '\''));
     } else if let (true, Some(password)) = (statement.starts_with("ALTER ROLE"), password()) {
@@ -90,7 +90,7 @@ fn carry_out(accounts: &Accounts, statement: &str) {
 }
 
 /// Returns the value of a name from a list of names and values, which all end with a zero byte.
-fn value_of(name: &str, pairs: &[u8]) -> String {
+fn find_parameter(name: &str, pairs: &[u8]) -> String {
     let mut texts = pairs.split(|byte| *byte == 0).map(|text| String::from_utf8_lossy(text).into_owned());
     while let (Some(key), Some(value)) = (texts.next(), texts.next()) {
         if key == name {
@@ -101,7 +101,7 @@ fn value_of(name: &str, pairs: &[u8]) -> String {
 }
 
 /// Reads the body of a message, which follows its kind.
-async fn read(stream: &mut Stream) -> io::Result<Vec<u8>> {
+async fn read_message(stream: &mut Stream) -> io::Result<Vec<u8>> {
     let length = (stream.read_u32().await? as usize).saturating_sub(4);
     if length > MESSAGE_MAX {
         return Err(io::ErrorKind::InvalidData.into());
@@ -111,11 +111,11 @@ async fn read(stream: &mut Stream) -> io::Result<Vec<u8>> {
     Ok(body)
 }
 
-async fn write(stream: &mut Stream, kind: u8, body: &[u8]) -> io::Result<()> {
+async fn write_message(stream: &mut Stream, kind: u8, body: &[u8]) -> io::Result<()> {
     let length = (body.len() as u32 + 4).to_be_bytes();
     stream.write_all(&[&[kind], length.as_slice(), body].concat()).await
 }
 
-async fn refuse(stream: &mut Stream, code: &str, why: &str) -> io::Result<()> {
-    write(stream, b'E', format!("SERROR\0C{code}\0M{why}\0\0").as_bytes()).await
+async fn write_error(stream: &mut Stream, code: &str, why: &str) -> io::Result<()> {
+    write_message(stream, b'E', format!("SERROR\0C{code}\0M{why}\0\0").as_bytes()).await
 }

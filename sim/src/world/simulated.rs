@@ -14,35 +14,35 @@ use holdfast::runtime::{Clock, Entropy, Network, Offload, Runtime, raft_rt};
 use tokio::sync::oneshot;
 
 use super::accounts::{self, Accounts};
-use super::clock::{EPOCH, SimClock, Skew};
-use super::delays::{Delays, Level};
-use super::gate::Gate;
+use super::clock::{ClockSkew, EPOCH, SimClock};
+use super::delays::{DelayLevel, Delays};
+use super::gate::IoGate;
 use super::host;
-use super::installation::{AUDIT, address_of, addresses};
-use super::kms::{self, Kms, Mood, Stanza};
-use super::net::{Names, SimNetwork};
+use super::installation::{AUDIT, all_addresses, node_address};
+use super::kms::{self, Kms, KmsFaultMode, SealConfig};
+use super::net::{AddressTable, SimNetwork};
 use super::node::Node;
 use super::offload::SimOffload;
 use super::tls::Tls;
-use super::{postgres, account_service};
-use crate::check::plaintext::{Search, mark};
-use crate::cluster::{Change, Cluster, Status};
+use super::{account_service, postgres};
+use crate::check::plaintext::{PlaintextScanner, secret_marker};
+use crate::cluster::{Cluster, ClusterChange, ProcessStatus};
 use crate::disk::{FaultDisk, MemDisk};
-use crate::rng::{Draw, stream_seed};
 use crate::fault::damage;
 use crate::limits;
 use crate::outcome::Violation;
-use crate::server_log;
+use crate::rng::{SeededRng, stream_seed};
 use crate::scenario::AuditFault;
-use crate::sites::{Site, Sites};
+use crate::server_log;
+use crate::sites::{Site, SiteLayout};
 use crate::trace::TraceLog;
-use crate::workload::http::Http;
+use crate::workload::http::HttpClient;
 
 /// Settings of a simulated cluster.
 #[derive(Clone, Debug)]
-pub struct Settings {
+pub struct WorldSettings {
     pub seed: u64,
-    pub sites: Sites,
+    pub sites: SiteLayout,
     /// Simulated time after which the run ends as failed.
     pub limit: Duration,
     /// Maximum latency of a message on a healthy link.
@@ -55,20 +55,20 @@ pub struct Settings {
     pub old_release: bool,
     pub old_version: u32,
     /// The seals in the nodes' first configurations, or `None` if there is no KMS.
-    pub kms: Option<Stanza>,
+    pub kms: Option<SealConfig>,
     /// The same for the site `dr`.
-    pub dr_kms: Option<Stanza>,
+    pub dr_kms: Option<SealConfig>,
     /// Whether there are a database and a service that hand out accounts.
     pub accounts: bool,
     /// Whether the toy server of [`super::stand_in`] runs on the nodes instead of Holdfast.
     pub stand_in: bool,
-    pub delays: Level,
+    pub delays: DelayLevel,
 }
 
-impl Settings {
+impl WorldSettings {
     /// Returns the duration of a step. turmoil runs every host in every step, so idle time costs processor time, and
     /// long scenarios get longer steps. Timers stay exact, but messages arrive only at the start of a step.
-    fn step(&self) -> Duration {
+    fn step_duration(&self) -> Duration {
         let whole_ms = Duration::from_millis(self.latency_max.as_millis() as u64);
         if self.limit > LONG_SCENARIO { whole_ms.clamp(STEP, LONG_STEP) } else { STEP }
     }
@@ -76,7 +76,7 @@ impl Settings {
     /// Returns the least latency of a message. In a long step, a message without latency could reach a host whose clock
     /// is still before the time of sending.
     fn latency_min(&self) -> Duration {
-        if self.step() > STEP { STEP } else { Duration::ZERO }
+        if self.step_duration() > STEP { STEP } else { Duration::ZERO }
     }
 }
 
@@ -107,22 +107,22 @@ impl Service {
 
 /// The simulated cluster. Any task of the load may use clones of it.
 #[derive(Clone)]
-pub struct Simulated(Arc<Inner>);
+pub struct SimCluster(Arc<ClusterInner>);
 
-struct Inner {
-    settings: Settings,
+struct ClusterInner {
+    settings: WorldSettings,
     nodes: Vec<Arc<Node>>,
-    names: Names,
+    names: AddressTable,
     trace: TraceLog,
     tls: Option<Arc<Tls>>,
     kms: Vec<Kms>,
     accounts: Accounts,
     delays: Delays,
-    orders: Mutex<VecDeque<(Order, oneshot::Sender<()>)>>,
+    commands: Mutex<VecDeque<(WorldCommand, oneshot::Sender<()>)>>,
     faults: Mutex<LinkFaults>,
     /// Searches for secrets in all bytes that leave a machine.
-    wire: Arc<Search>,
-    images: Mutex<BTreeMap<String, Arc<damage::Copy>>>,
+    wire: Arc<PlaintextScanner>,
+    images: Mutex<BTreeMap<String, Arc<damage::DiskImage>>>,
 }
 
 /// Faults of the links between nodes. The network is set from them.
@@ -136,60 +136,73 @@ struct LinkFaults {
     loss_millionths: BTreeMap<(usize, usize), u64>,
 }
 
-enum Order {
+enum WorldCommand {
     Crash(Vec<usize>),
     PowerCut(Vec<usize>),
     Start(usize),
     Links,
     /// Adds the hosts of the KMS that these seals name.
-    Kms(Stanza),
+    Kms(SealConfig),
 }
 
 pub struct World {
     sim: turmoil::Sim<'static>,
     /// The names of all hosts so far.
     hosts: Vec<Arc<str>>,
-    hands: Simulated,
+    cluster: SimCluster,
 }
 
 impl World {
     /// Creates a world and starts its nodes. Fails if the nodes' directories on the real file system or the
     /// certificates cannot be created.
-    pub fn new(settings: Settings, trace: TraceLog) -> Result<World, String> {
-        let draw = Draw::new(settings.seed, "world");
+    pub fn new(settings: WorldSettings, trace: TraceLog) -> Result<World, String> {
+        let draw = SeededRng::new(settings.seed, "world");
         let nodes: std::io::Result<Vec<_>> =
-            (0..settings.sites.size()).map(|index| Node::new(index, &draw).map(Arc::new)).collect();
+            (0..settings.sites.node_count()).map(|index| Node::new(index, &draw).map(Arc::new)).collect();
         let nodes = nodes.map_err(|error| error.to_string())?;
         for node in &nodes {
-            trace.hide(&node.real_root());
+            trace.mask_path(&node.real_root());
         }
-        if is_on_rocks(settings.seed) {
-            trace.hide_snapshot_bytes();
+        if uses_rocksdb(settings.seed) {
+            trace.mask_snapshot_hashes();
         }
-        let tls = if settings.stand_in { None } else { Some(Arc::new(certificates(&settings, &trace)?)) };
+        let tls = if settings.stand_in { None } else { Some(Arc::new(create_certificates(&settings, &trace)?)) };
         let (names, orders, faults, images) = Default::default();
         // The toy server has no secrets and uses plain HTTP.
-        let marked = if settings.stand_in { Vec::new() } else { vec![mark(settings.seed)] };
-        let wire = Arc::new(Search::new(&marked));
+        let marked = if settings.stand_in { Vec::new() } else { vec![secret_marker(settings.seed)] };
+        let wire = Arc::new(PlaintextScanner::new(&marked));
         let kms: Vec<Kms> = settings.kms.iter().flat_map(|_| 1..=kms::COUNT).map(Kms::new).collect();
         for (site, stanza) in [(Site::Main, settings.kms), (Site::Dr, settings.dr_kms)] {
             let Some(stanza) = stanza else { continue };
             nodes[settings.sites.nodes(site)].iter().for_each(|node| node.seals.set(stanza));
         }
         let accounts = Accounts::new(settings.seed, trace.clone());
-        let (sim, stanzas) = (builder(&settings).build(), [settings.kms, settings.dr_kms]);
+        let (sim, stanzas) = (turmoil_builder(&settings).build(), [settings.kms, settings.dr_kms]);
         let gates = nodes.iter().map(|node| (node.name.clone(), node.gate.clone())).collect();
         let timing = Timing::new(settings.performance_multiplier);
         let delays = Delays::new(settings.seed, settings.delays, timing, gates, trace.clone());
         holdfast::runtime::delay::install(delays.clone());
-        let inner = Inner { nodes, names, trace, tls, kms, accounts, delays, orders, faults, wire, images, settings };
-        let hands = Simulated(Arc::new(inner));
-        let mut world = World { sim, hosts: Vec::new(), hands: hands.clone() };
+        let inner = ClusterInner {
+            nodes,
+            names,
+            trace,
+            tls,
+            kms,
+            accounts,
+            delays,
+            commands: orders,
+            faults,
+            wire,
+            images,
+            settings,
+        };
+        let hands = SimCluster(Arc::new(inner));
+        let mut world = World { sim, hosts: Vec::new(), cluster: hands.clone() };
         holdfast::catalog::register_backends(account_service::BACKENDS);
         for node in hands.nodes() {
             let (hands, own) = (hands.clone(), Arc::clone(node));
-            let software = move || process(hands.clone(), Arc::clone(&own));
-            world.add_host(&node.name, address_of(1, node.index), software);
+            let software = move || run_process(hands.clone(), Arc::clone(&own));
+            world.add_host(&node.name, node_address(1, node.index), software);
         }
         stanzas.into_iter().flatten().for_each(|stanza| world.add_kms(stanza));
         if hands.0.settings.accounts {
@@ -209,40 +222,48 @@ impl World {
     }
 
     fn register(&mut self, name: &str, address: IpAddr) -> Arc<str> {
-        self.hands.0.names.assign(name, address);
+        self.cluster.0.names.assign(name, address);
         let name = Arc::from(name);
         self.hosts.push(Arc::clone(&name));
         name
     }
 
     /// Adds the missing hosts of the KMS that `stanza` names. A host costs time in each step, even if nobody calls it.
-    fn add_kms(&mut self, stanza: Stanza) {
-        for (name, kms) in KMS.into_iter().zip(self.hands.0.kms.clone()) {
-            if stanza.names(kms.number()) && !self.hosts.iter().any(|host| **host == *name) {
+    fn add_kms(&mut self, stanza: SealConfig) {
+        for (name, kms) in KMS.into_iter().zip(self.cluster.0.kms.clone()) {
+            if stanza.uses_kms(kms.number()) && !self.hosts.iter().any(|host| **host == *name) {
                 self.add_service(name, Service::Kms(kms));
             }
         }
     }
 
     fn add_service(&mut self, name: &'static str, service: Service) {
-        let hands = self.hands.clone();
+        let hands = self.cluster.clone();
         self.add_host(name, service.address(), move || {
             let seed = hands.0.settings.seed;
-            let runtime = hands.runtime(name, 0, SimDisk::None, Gate::default(), Skew::default(), Duration::ZERO, seed);
+            let runtime = hands.build_runtime(
+                name,
+                0,
+                SimDisk::None,
+                IoGate::default(),
+                ClockSkew::default(),
+                Duration::ZERO,
+                seed,
+            );
             let serving = service.clone().serve(runtime);
             async move { serving.await.expect("the port of a service is free") }
         });
     }
 
-    pub fn cluster(&self) -> Simulated {
-        self.hands.clone()
+    pub fn cluster(&self) -> SimCluster {
+        self.cluster.clone()
     }
 
     /// Runs until `load` has ended. Returns a liveness violation if the time limit passes first.
     pub fn run(&mut self, load: impl Future<Output = ()> + Send + 'static) -> Result<(), Violation> {
         let name = self.register(LOAD, IpAddr::from([10, 0, 0, 200]));
         self.sim.client(LOAD, run_on_host(name, load));
-        let limit = self.hands.0.settings.limit;
+        let limit = self.cluster.0.settings.limit;
         loop {
             match self.sim.step() {
                 Ok(true) => return Ok(()),
@@ -253,38 +274,38 @@ impl World {
                 Err(error) => return Err(Violation::crash(error.to_string())),
             }
             // All events of a step have the time of its start, so that the trace is in the order of time.
-            self.hands.0.trace.set_now(self.sim.elapsed());
-            self.carry_out_orders();
-            self.bury_exited();
+            self.cluster.0.trace.set_now(self.sim.elapsed());
+            self.run_commands();
+            self.clean_up_exited();
         }
     }
 
-    fn carry_out_orders(&mut self) {
+    fn run_commands(&mut self) {
         loop {
-            let order = self.hands.0.orders.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
+            let order = self.cluster.0.commands.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
             let Some((order, done)) = order else { return };
             match order {
-                Order::Crash(nodes) => {
+                WorldCommand::Crash(nodes) => {
                     for node in nodes {
                         self.crash(node);
-                        self.hands.0.names.set_refusing(&self.hands.nodes()[node].name, true);
+                        self.cluster.0.names.set_refusing(&self.cluster.nodes()[node].name, true);
                     }
                 }
-                Order::PowerCut(nodes) => self.power_cut(&nodes),
-                Order::Start(node) => self.start(node),
-                Order::Links => self.set_links(),
-                Order::Kms(stanza) => self.add_kms(stanza),
+                WorldCommand::PowerCut(nodes) => self.power_cut(&nodes),
+                WorldCommand::Start(node) => self.start(node),
+                WorldCommand::Links => self.set_links(),
+                WorldCommand::Kms(stanza) => self.add_kms(stanza),
             }
             let _ = done.send(());
         }
     }
 
     /// Removes the tasks and sockets of processes that ended by themselves.
-    fn bury_exited(&mut self) {
-        for node in &self.hands.0.nodes {
+    fn clean_up_exited(&mut self) {
+        for node in &self.cluster.0.nodes {
             if node.has_exited() && self.sim.is_host_running(node.name.as_str()) {
                 self.sim.crash(node.name.as_str());
-                self.hands.0.names.set_refusing(&node.name, true);
+                self.cluster.0.names.set_refusing(&node.name, true);
             }
         }
     }
@@ -292,37 +313,40 @@ impl World {
     /// Kills a process. Its tasks end immediately, its sockets close, and its written data stays. Data that was not
     /// synced stays unsynced: a later power cut still loses it, even if the next process runs already.
     fn crash(&mut self, index: usize) {
-        let node = Arc::clone(&self.hands.nodes()[index]);
+        let node = Arc::clone(&self.cluster.nodes()[index]);
         self.sim.crash(node.name.as_str());
         node.gate.open();
-        node.set_status(Status::Down);
+        node.set_status(ProcessStatus::Down);
     }
 
     /// Cuts the power of the machines: they send nothing more, not even the end of a connection, and unsynced data is
     /// lost.
     fn power_cut(&mut self, indexes: &[usize]) {
-        let nodes: Vec<_> = indexes.iter().map(|index| Arc::clone(&self.hands.nodes()[*index])).collect();
+        let nodes: Vec<_> = indexes.iter().map(|index| Arc::clone(&self.cluster.nodes()[*index])).collect();
         for node in &nodes {
             self.hosts.iter().for_each(|other| self.sim.partition(node.name.as_str(), &**other));
         }
         for node in &nodes {
             self.crash(node.index);
-            let draw = Draw::new(self.hands.0.settings.seed, &format!("power-cut {} {}", node.name, node.starts()));
+            let draw = SeededRng::new(
+                self.cluster.0.settings.seed,
+                &format!("power-cut {} {}", node.name, node.start_count()),
+            );
             node.disk.power_cut(&mut |bound| draw.below(bound));
         }
         self.set_links();
     }
 
     fn start(&mut self, index: usize) {
-        let node = Arc::clone(&self.hands.nodes()[index]);
-        node.set_status(Status::Running);
-        self.hands.0.names.set_refusing(&node.name, false);
+        let node = Arc::clone(&self.cluster.nodes()[index]);
+        node.set_status(ProcessStatus::Running);
+        self.cluster.0.names.set_refusing(&node.name, false);
         self.sim.bounce(node.name.as_str());
     }
 
     /// Applies the present faults to all links.
     fn set_links(&mut self) {
-        let Inner { names, faults, nodes, settings, .. } = &*self.hands.0;
+        let ClusterInner { names, faults, nodes, settings, .. } = &*self.cluster.0;
         let LinkFaults { cut, latency_max, loss_millionths } =
             faults.lock().unwrap_or_else(PoisonError::into_inner).clone();
         names.set_cuts(cut.iter().map(|(a, b)| (nodes[*a].name.clone(), nodes[*b].name.clone())).collect());
@@ -333,7 +357,7 @@ impl World {
             self.sim.partition_oneway(nodes[*from].name.as_str(), nodes[*to].name.as_str());
         }
         let all: Vec<usize> = (0..nodes.len()).collect();
-        for pair @ (a, b) in pairs(&all, &all).into_iter().filter(|(a, b)| a < b) {
+        for pair @ (a, b) in link_pairs(&all, &all).into_iter().filter(|(a, b)| a < b) {
             let (first, second) = (nodes[a].name.as_str(), nodes[b].name.as_str());
             let latency = latency_max.get(&pair).copied().unwrap_or(settings.latency_max);
             self.sim.set_link_max_message_latency(first, second, latency.max(settings.latency_min()));
@@ -345,18 +369,18 @@ impl World {
     }
 }
 
-impl Simulated {
+impl SimCluster {
     pub fn nodes(&self) -> &[Arc<Node>] {
         &self.0.nodes
     }
 
-    pub fn settings(&self) -> &Settings {
+    pub fn settings(&self) -> &WorldSettings {
         &self.0.settings
     }
 
     /// Returns the places where traffic contained a marked secret in plain text.
-    pub fn spilled(&self) -> Vec<String> {
-        self.0.wire.found()
+    pub fn plaintext_leaks(&self) -> Vec<String> {
+        self.0.wire.leaks()
     }
 
     /// Returns the accounts of the database and the service.
@@ -365,19 +389,19 @@ impl Simulated {
     }
 
     /// Changes the behaviour of one KMS or of all.
-    fn set_kms(&self, number: Option<u8>, mood: Mood) {
+    fn set_kms(&self, number: Option<u8>, mood: KmsFaultMode) {
         for (name, kms) in KMS.into_iter().zip(&self.0.kms) {
             if number.is_none_or(|number| kms.number() == number) {
-                kms.set(mood);
-                self.0.names.set_refusing(name, mood == Mood::Down);
+                kms.set_fault_mode(mood);
+                self.0.names.set_refusing(name, mood == KmsFaultMode::Down);
             }
         }
     }
 
-    async fn degrade(&self, nodes: &[usize], loss_millionths: u64, latency_max: Option<Duration>) {
+    async fn degrade_links(&self, nodes: &[usize], loss_millionths: u64, latency_max: Option<Duration>) {
         let all: Vec<usize> = (0..self.0.nodes.len()).collect();
         self.change_links(|links| {
-            for (a, b) in pairs(nodes, &all) {
+            for (a, b) in link_pairs(nodes, &all) {
                 let pair = (a.min(b), a.max(b));
                 links.loss_millionths.insert(pair, loss_millionths);
                 match latency_max {
@@ -391,33 +415,33 @@ impl Simulated {
 
     async fn change_links(&self, change: impl FnOnce(&mut LinkFaults)) {
         change(&mut self.0.faults.lock().unwrap_or_else(PoisonError::into_inner));
-        self.order(Order::Links).await;
+        self.queue_command(WorldCommand::Links).await;
     }
 
-    async fn order(&self, order: Order) {
+    async fn queue_command(&self, order: WorldCommand) {
         let (done, carried_out) = oneshot::channel();
-        self.0.orders.lock().unwrap_or_else(PoisonError::into_inner).push_back((order, done));
+        self.0.commands.lock().unwrap_or_else(PoisonError::into_inner).push_back((order, done));
         let _ = carried_out.await;
     }
 
-    fn runtime(
+    fn build_runtime(
         &self,
         name: &str,
         start: u64,
         disk: SimDisk<'_>,
-        gate: Gate,
-        skew: Skew,
+        gate: IoGate,
+        skew: ClockSkew,
         booted: Duration,
         seed: u64,
     ) -> Runtime {
         let trace = self.0.trace.for_node(name);
-        let draw = |what: &str| Draw::new(seed, &format!("{what} {name} {start}"));
+        let draw = |what: &str| SeededRng::new(seed, &format!("{what} {name} {start}"));
         let disk = match disk {
             SimDisk::None => MemDisk::new().disk(),
             SimDisk::Of(node) => {
                 let faults = node.faults.clone();
                 let all = FaultDisk::new(node.disk.disk(), faults, draw("disk"), gate.clone(), trace.clone());
-                all.with_other(AUDIT, node.audit_faults.clone()).disk()
+                all.with_second_disk(AUDIT, node.audit_faults.clone()).disk()
             }
         };
         let collector = self.0.nodes.iter().find(|node| node.name == name).map(|node| node.collector.clone());
@@ -432,12 +456,12 @@ impl Simulated {
             entropy: Entropy::seeded(stream_seed(seed, &format!("entropy {name} {start}"))),
             offload: Offload::new(SimOffload::new(draw("offload"), gate)),
             trace,
-            limits: limits::draw(seed, name),
+            limits: limits::draw_limits(seed, name),
         }
     }
 }
 
-impl Cluster for Simulated {
+impl Cluster for SimCluster {
     fn seed(&self) -> u64 {
         self.0.settings.seed
     }
@@ -446,7 +470,7 @@ impl Cluster for Simulated {
         self.0.nodes.len()
     }
 
-    fn sites(&self) -> Sites {
+    fn sites(&self) -> SiteLayout {
         self.0.settings.sites
     }
 
@@ -454,37 +478,38 @@ impl Cluster for Simulated {
         &self.0.trace
     }
 
-    fn http(&self) -> Http {
+    fn new_client(&self) -> HttpClient {
         let seed = self.0.settings.seed;
-        let runtime = self.runtime(LOAD, 0, SimDisk::None, Gate::default(), Skew::default(), Duration::ZERO, seed);
-        Http::new(runtime, self.0.tls.as_ref().map(|tls| Arc::clone(&tls.client)))
+        let runtime =
+            self.build_runtime(LOAD, 0, SimDisk::None, IoGate::default(), ClockSkew::default(), Duration::ZERO, seed);
+        HttpClient::new(runtime, self.0.tls.as_ref().map(|tls| Arc::clone(&tls.client)))
     }
 
     fn address(&self, node: usize) -> IpAddr {
         self.0.names.address(&self.0.nodes[node].name)
     }
 
-    fn status(&self, node: usize) -> Status {
+    fn status(&self, node: usize) -> ProcessStatus {
         self.0.nodes[node].status()
     }
 
     fn is_paused(&self, node: usize) -> bool {
-        self.0.nodes[node].gate.is_shut()
+        self.0.nodes[node].gate.is_closed()
     }
 
     fn has_disk_fault(&self, node: usize) -> bool {
-        self.0.nodes[node].faults.any()
+        self.0.nodes[node].faults.has_fault()
     }
 
     fn is_degraded(&self) -> bool {
         let faults = self.0.faults.lock().unwrap_or_else(PoisonError::into_inner);
         let has_slow_link = !faults.latency_max.is_empty() || !faults.loss_millionths.is_empty();
-        has_slow_link || self.0.nodes.iter().any(|node| node.faults.any())
+        has_slow_link || self.0.nodes.iter().any(|node| node.faults.has_fault())
     }
 
-    fn refuses(&self, node: usize) -> bool {
+    fn refuses_to_join(&self, node: usize) -> bool {
         let name = &self.0.nodes[node].name;
-        self.0.trace.look(|events| {
+        self.0.trace.with_events(|events| {
             let of_node = events.iter().rev().filter(|event| event.node == *name);
             let mut since_start = of_node.take_while(|event| !event.text.starts_with("start"));
             since_start.any(|event| event.text.starts_with("refuse"))
@@ -499,61 +524,63 @@ impl Cluster for Simulated {
         Some(&self.0.delays)
     }
 
-    fn change(&self, change: Change) -> BoxFuture<'_, Result<(), String>> {
+    fn apply_change(&self, change: ClusterChange) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(async move {
             let nodes = self.nodes();
             let failed = |error: std::io::Error| format!("damage: {error}");
             match change {
-                Change::Crash(nodes) => self.order(Order::Crash(nodes)).await,
-                Change::PowerCut(nodes) => self.order(Order::PowerCut(nodes)).await,
-                Change::Start(node) => self.order(Order::Start(node)).await,
-                Change::Pause(paused) => paused.iter().for_each(|node| nodes[*node].gate.shut()),
-                Change::Resume(paused) => paused.iter().for_each(|node| nodes[*node].gate.open()),
-                Change::Cut { from, to } => self.change_links(|links| links.cut.extend(pairs(&from, &to))).await,
-                Change::HealLinks => self.change_links(|links| *links = LinkFaults::default()).await,
-                Change::Routes(routes) => self.0.names.set_routes(routes),
-                Change::Degrade { nodes, loss_millionths, latency_max } => {
-                    self.degrade(&nodes, loss_millionths, latency_max).await;
+                ClusterChange::Crash(nodes) => self.queue_command(WorldCommand::Crash(nodes)).await,
+                ClusterChange::PowerCut(nodes) => self.queue_command(WorldCommand::PowerCut(nodes)).await,
+                ClusterChange::Start(node) => self.queue_command(WorldCommand::Start(node)).await,
+                ClusterChange::Pause(paused) => paused.iter().for_each(|node| nodes[*node].gate.close()),
+                ClusterChange::Resume(paused) => paused.iter().for_each(|node| nodes[*node].gate.open()),
+                ClusterChange::Cut { from, to } => {
+                    self.change_links(|links| links.cut.extend(link_pairs(&from, &to))).await
                 }
-                Change::Disk(node, fault) => nodes[node].break_disk(&fault),
-                Change::HealDisk(node) => nodes[node].faults.heal(),
-                Change::Audit(node, AuditFault::None) => nodes[node].heal_audit(),
-                Change::Audit(node, AuditFault::FullDisk) => {
+                ClusterChange::HealLinks => self.change_links(|links| *links = LinkFaults::default()).await,
+                ClusterChange::Routes(routes) => self.0.names.set_routes(routes),
+                ClusterChange::Degrade { nodes, loss_millionths, latency_max } => {
+                    self.degrade_links(&nodes, loss_millionths, latency_max).await;
+                }
+                ClusterChange::Disk(node, fault) => nodes[node].break_disk(&fault),
+                ClusterChange::HealDisk(node) => nodes[node].faults.heal(),
+                ClusterChange::Audit(node, AuditFault::None) => nodes[node].heal_audit(),
+                ClusterChange::Audit(node, AuditFault::FullDisk) => {
                     nodes[node].audit_faults.change(|faults| faults.full = true)
                 }
-                Change::Audit(node, AuditFault::DeafCollector) => nodes[node].collector.gate.shut(),
-                Change::Rot(node, path, draw) => {
-                    let place = damage::rot(&nodes[node], &path, &draw).map_err(failed)?;
+                ClusterChange::Audit(node, AuditFault::DeafCollector) => nodes[node].collector.gate.close(),
+                ClusterChange::Rot(node, path, draw) => {
+                    let place = damage::flip_bits(&nodes[node], &path, &draw).map_err(failed)?;
                     self.0.trace.event("world", "world", format_args!("rotten {} {place}", nodes[node].name));
                 }
-                Change::Wipe(node) => damage::wipe(&nodes[node]).await.map_err(failed)?,
-                Change::Image(node, name) => {
-                    let copy = damage::image(&nodes[node]).map_err(failed)?;
+                ClusterChange::Wipe(node) => damage::wipe(&nodes[node]).await.map_err(failed)?,
+                ClusterChange::Image(node, name) => {
+                    let copy = damage::take_image(&nodes[node]).map_err(failed)?;
                     self.0.images.lock().unwrap_or_else(PoisonError::into_inner).insert(name, Arc::new(copy));
                 }
-                Change::RestoreImage(node, name) => {
+                ClusterChange::RestoreImage(node, name) => {
                     let copy = self.0.images.lock().unwrap_or_else(PoisonError::into_inner).get(&name).cloned();
                     let copy = copy.ok_or_else(|| format!("there is no image with the name `{name}`"))?;
-                    damage::restore(&nodes[node], &copy).await.map_err(failed)?;
+                    damage::restore_image(&nodes[node], &copy).await.map_err(failed)?;
                 }
-                Change::Readdress(node, generation) => {
-                    self.0.names.assign(&nodes[node].name, address_of(generation, node));
+                ClusterChange::Readdress(node, generation) => {
+                    self.0.names.assign(&nodes[node].name, node_address(generation, node));
                 }
-                Change::Upgrade(node) => nodes[node].upgrade(),
-                Change::Recover(node) => damage::give_up_quorum(&nodes[node]).await.map_err(failed)?,
-                Change::Kms { number, mood } => self.set_kms(number, mood),
-                Change::Configure(node, stanza) => {
-                    self.order(Order::Kms(stanza)).await;
+                ClusterChange::Upgrade(node) => nodes[node].upgrade(),
+                ClusterChange::Recover(node) => damage::write_peers_file(&nodes[node]).await.map_err(failed)?,
+                ClusterChange::Kms { number, mood } => self.set_kms(number, mood),
+                ClusterChange::Configure(node, stanza) => {
+                    self.queue_command(WorldCommand::Kms(stanza)).await;
                     nodes[node].seals.set(stanza);
                 }
-                Change::Reload(node) => nodes[node].seals.hang_up(),
-                Change::Services(mood) => {
-                    self.0.accounts.set(mood);
+                ClusterChange::Reload(node) => nodes[node].seals.send_sighup(),
+                ClusterChange::Services(mood) => {
+                    self.0.accounts.set_fault_mode(mood);
                     for service in [DATABASE, SERVICE] {
-                        self.0.names.set_refusing(service, mood == accounts::Mood::Down);
+                        self.0.names.set_refusing(service, mood == accounts::ServiceFaultMode::Down);
                     }
                 }
-                Change::MoveClock { node, ns } => nodes[node].skew.move_by_ns(ns),
+                ClusterChange::MoveClock { node, ns } => nodes[node].skew.move_by_ns(ns),
             }
             Ok(())
         })
@@ -568,12 +595,12 @@ enum SimDisk<'a> {
 /// Runs `software` as an ordinary task of the present host. At a crash, turmoil drops its own task outside of the
 /// host's runtime, where destructors would read the real clock and could not spawn tasks.
 async fn run_on_host(name: Arc<str>, software: impl Future<Output = ()> + Send + 'static) -> turmoil::Result {
-    server_log::speaks(&name);
+    server_log::set_current_host(&name);
     Ok(tokio::spawn(software).await?)
 }
 
 /// Runs one process of `node` from its start until it is killed.
-async fn process(hands: Simulated, node: Arc<Node>) {
+async fn run_process(hands: SimCluster, node: Arc<Node>) {
     let before = node.real_dir();
     let start = node.next_start();
     // RocksDB stays open in the simulator's process after its node was killed, and keeps its lock. So the next process
@@ -581,13 +608,13 @@ async fn process(hands: Simulated, node: Arc<Node>) {
     damage::copy_tree(&before, &node.real_dir()).expect("RocksDB's files can be copied");
     let seed = hands.0.settings.seed;
     let (gate, skew) = (node.gate.clone(), node.skew.clone());
-    let runtime = hands.runtime(&node.name, start, SimDisk::Of(&node), gate, skew, node.booted, seed);
+    let runtime = hands.build_runtime(&node.name, start, SimDisk::Of(&node), gate, skew, node.booted, seed);
     let trace = runtime.trace.clone();
     trace.event("node", format_args!("start {start}"));
-    let sizes = Draw::new(seed, "sizes");
+    let sizes = SeededRng::new(seed, "sizes");
     let (segment_bytes, checkpoint_log_bytes) = (1 << (15 + sizes.below(5)), 1 << (13 + sizes.below(6)));
-    let own_site = hands.sites().nodes(hands.sites().of(node.index));
-    let spec = host::Spec {
+    let own_site = hands.sites().nodes(hands.sites().site_of(node.index));
+    let spec = host::ProcessSpec {
         label: node.name.clone(),
         address: hands.address(node.index),
         others: own_site.filter(|i| *i != node.index).map(|i| hands.address(i)).collect(),
@@ -596,36 +623,40 @@ async fn process(hands: Simulated, node: Arc<Node>) {
         audit: hands.0.settings.audit.clone(),
         performance_multiplier: hands.0.settings.performance_multiplier,
         seals: node.seals.clone(),
-        rocks: is_on_rocks(seed).then(|| node.real_dir()),
+        rocks: uses_rocksdb(seed).then(|| node.real_dir()),
         segment_bytes,
         checkpoint_log_bytes: hands.0.settings.log_kept.unwrap_or(checkpoint_log_bytes),
-        knows: if hands.0.settings.old_release && !node.is_upgraded() { hands.0.settings.old_version } else { KNOWN },
+        max_cluster_version: if hands.0.settings.old_release && !node.is_upgraded() {
+            hands.0.settings.old_version
+        } else {
+            KNOWN
+        },
     };
-    let raft_seed = Draw::new(seed, &format!("raft {} {start}", node.name)).bits();
+    let raft_seed = SeededRng::new(seed, &format!("raft {} {start}", node.name)).next_u64();
     let said = match raft_rt::with_seed(raft_seed, host::run(spec, runtime)).await {
         Ok(()) => "stopped".to_string(),
         Err(error) => error,
     };
     trace.event("node", format_args!("exit {said}"));
-    node.set_status(Status::Exited(said));
+    node.set_status(ProcessStatus::Exited(said));
     // The step loop ends the rest of the process. If this future returned, it would freeze the process instead.
     std::future::pending().await
 }
 
 /// Creates certificates for all addresses that the nodes may get.
-fn certificates(settings: &Settings, trace: &TraceLog) -> Result<Tls, String> {
-    let addresses = addresses(settings.sites.size());
-    let clock = Clock::new(SimClock::new(trace.clone(), Skew::default(), Duration::ZERO));
+fn create_certificates(settings: &WorldSettings, trace: &TraceLog) -> Result<Tls, String> {
+    let addresses = all_addresses(settings.sites.node_count());
+    let clock = Clock::new(SimClock::new(trace.clone(), ClockSkew::default(), Duration::ZERO));
     Tls::new(settings.seed, &addresses, clock)
 }
 
-fn builder(settings: &Settings) -> turmoil::Builder {
+fn turmoil_builder(settings: &WorldSettings) -> turmoil::Builder {
     let mut builder = turmoil::Builder::new();
     builder
-        .rng_seed(Draw::new(settings.seed, "turmoil").bits())
+        .rng_seed(SeededRng::new(settings.seed, "turmoil").next_u64())
         .enable_random_order()
         .epoch(UNIX_EPOCH + Duration::from_nanos(EPOCH.0 as u64))
-        .tick_duration(settings.step())
+        .tick_duration(settings.step_duration())
         .simulation_duration(settings.limit)
         .min_message_latency(settings.latency_min())
         .max_message_latency(settings.latency_max)
@@ -638,11 +669,11 @@ fn builder(settings: &Settings) -> turmoil::Builder {
 
 /// Whether the nodes of this seed keep their state in RocksDB. Those of other seeds, and of a build without RocksDB,
 /// keep it in memory.
-fn is_on_rocks(seed: u64) -> bool {
+fn uses_rocksdb(seed: u64) -> bool {
     cfg!(feature = "rocksdb") && seed.is_multiple_of(ROCKS_SHARE)
 }
 
-fn pairs(from: &[usize], to: &[usize]) -> Vec<(usize, usize)> {
+fn link_pairs(from: &[usize], to: &[usize]) -> Vec<(usize, usize)> {
     from.iter().flat_map(|a| to.iter().map(|b| (*a, *b))).filter(|(a, b)| a != b).collect()
 }
 

@@ -18,14 +18,14 @@ use hyper::{Method, Request, Response};
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 
-use super::host::Spec;
+use super::host::ProcessSpec;
 use super::installation::API_PORT;
-use crate::workload::http::Http;
+use crate::workload::http::HttpClient;
 
-struct Server {
-    spec: Spec,
+struct ToyServer {
+    spec: ProcessSpec,
     runtime: Runtime,
-    forward: Http,
+    forward: HttpClient,
     log: TaskLock<Log>,
 }
 
@@ -36,24 +36,24 @@ struct Log {
 }
 
 /// Runs the toy server. Fails if its log has an I/O error.
-pub async fn run(spec: Spec, runtime: Runtime) -> io::Result<()> {
+pub async fn run(spec: ProcessSpec, runtime: Runtime) -> io::Result<()> {
     let listener = runtime.net.listen(&format!("{}:{API_PORT}", spec.address)).await?;
     let log = TaskLock::new(Log::open(&runtime).await?);
-    let forward = Http::new(runtime.clone(), None);
-    let server = Arc::new(Server { spec, runtime, forward, log });
+    let forward = HttpClient::new(runtime.clone(), None);
+    let server = Arc::new(ToyServer { spec, runtime, forward, log });
     loop {
         let Ok((stream, _)) = listener.accept().await else { continue };
         let server = Arc::clone(&server);
         tokio::spawn(async move {
-            let service = hyper::service::service_fn(move |request| answer(Arc::clone(&server), request));
+            let service = hyper::service::service_fn(move |request| handle_request(Arc::clone(&server), request));
             let connection = hyper::server::conn::http1::Builder::new();
             let _ = connection.clone().auto_date_header(false).serve_connection(TokioIo::new(stream), service).await;
         });
     }
 }
 
-async fn answer(
-    server: Arc<Server>,
+async fn handle_request(
+    server: Arc<ToyServer>,
     request: Request<hyper::body::Incoming>,
 ) -> Result<Response<Full<Bytes>>, Infallible> {
     let (parts, body) = request.into_parts();
@@ -65,7 +65,7 @@ async fn answer(
     Ok(response)
 }
 
-impl Server {
+impl ToyServer {
     async fn handle(&self, method: &Method, path: &str, body: Value) -> (u16, Value) {
         let first = self.spec.label == "n1";
         match path {
@@ -75,9 +75,9 @@ impl Server {
             "/v1/sys/health" => (if first { 200 } else { 429 }, json!({"initialized": true, "standby": !first})),
             "/v1/sys/leader" => (200, json!({"is_self": first, "ha_enabled": true})),
             "/v1/sys/mounts/secret" => (204, Value::Null),
-            _ if mutant("stand-in-stale-read") && method == Method::GET => self.kv(method, path, body).await,
+            _ if mutant("stand-in-stale-read") && method == Method::GET => self.handle_kv(method, path, body).await,
             _ if !first => self.forward(method, path, body).await,
-            _ => self.kv(method, path, body).await,
+            _ => self.handle_kv(method, path, body).await,
         }
     }
 
@@ -91,7 +91,7 @@ impl Server {
         }
     }
 
-    async fn kv(&self, method: &Method, path: &str, body: Value) -> (u16, Value) {
+    async fn handle_kv(&self, method: &Method, path: &str, body: Value) -> (u16, Value) {
         let mut log = self.log.lock().await;
         let (version, value) = log.kv.get(path).cloned().unwrap_or_default();
         if method == Method::GET {

@@ -1,23 +1,25 @@
 //! When all links work, at most one of two sites that know each other serves, and a site serves on all its nodes or on
 //! none. A site stops serving only if its operator demotes it, or for a primary that was not cut off from all sites.
 
-use super::{Journal, Link, Survey};
+use super::{NodeSurvey, OperatorJournal, ReplicationLink};
 use crate::check::Evidence;
-use crate::check::failovers::Turn;
+use crate::check::failovers::ModeChange;
 use crate::outcome::Violation;
 use crate::sites::Site;
 
 const NAME: &str = "one-site-serves";
 
-/// Finds the sites that stopped without a reason. The driver calls [`judge`] for the rest of the property.
+/// Finds the sites that stopped without a reason. The driver calls [`check_survey`] for the rest of the property.
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
-    let journal = Journal::of(evidence);
+    let journal = OperatorJournal::from_evidence(evidence);
     let mut found = Vec::new();
     for site in journal.sites.all().filter(|_| !journal.notes.is_empty()) {
-        for (start, end) in reigns(&journal, site) {
+        for (start, end) in primary_periods(&journal, site) {
             let Some(end) = end.filter(|end| end.change() == "demote") else { continue };
-            let is_rival = |other: Site| other != site && could_claim(&journal, other, start, end.ns());
-            if journal.calls("demote", site, end.ns()..=end.ns()).is_empty() && !journal.sites.all().any(is_rival) {
+            let is_rival = |other: Site| other != site && could_overrule(&journal, other, start, end.time_ns());
+            if journal.calls_during("demote", site, end.time_ns()..=end.time_ns()).is_empty()
+                && !journal.sites.all().any(is_rival)
+            {
                 let what = format!("{site} stopped serving, although no other primary could reach it: {}", end.event);
                 found.push(Violation::safety(NAME, what));
             }
@@ -27,54 +29,57 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 }
 
 /// Returns the turns that began and ended each reign of a site.
-fn reigns<'j, 'a>(journal: &'j Journal<'a>, site: Site) -> Vec<(&'j Turn<'a>, Option<&'j Turn<'a>>)> {
-    let next = journal.turns_of(site).skip(1).map(Some).chain([None]);
-    journal.turns_of(site).zip(next).filter(|(turn, _)| turn.is_to("primary")).collect()
+fn primary_periods<'j, 'a>(
+    journal: &'j OperatorJournal<'a>,
+    site: Site,
+) -> Vec<(&'j ModeChange<'a>, Option<&'j ModeChange<'a>>)> {
+    let next = journal.mode_changes_of(site).skip(1).map(Some).chain([None]);
+    journal.mode_changes_of(site).zip(next).filter(|(turn, _)| turn.has_new_mode("primary")).collect()
 }
 
 /// Returns whether `site` had a reign before `at` that overrules the one of `overruled`, and was no rehearsal.
-fn could_claim(journal: &Journal<'_>, site: Site, overruled: &Turn<'_>, at: u64) -> bool {
-    reigns(journal, site).into_iter().any(|(start, end)| {
-        start.ns() <= at
-            && start.event.number("reign") >= overruled.event.number("reign")
-            && !journal.is_isolated(site, start.ns()..=end.map_or(at, Turn::ns))
+fn could_overrule(journal: &OperatorJournal<'_>, site: Site, overruled: &ModeChange<'_>, at: u64) -> bool {
+    primary_periods(journal, site).into_iter().any(|(start, end)| {
+        start.time_ns() <= at
+            && start.event.number_field("reign") >= overruled.event.number_field("reign")
+            && !journal.is_isolated(site, start.time_ns()..=end.map_or(at, ModeChange::time_ns))
     })
 }
 
 /// Judges the answers of all nodes at the time `at`, after the links have healed.
-pub fn judge(journal: &Journal<'_>, survey: &Survey, at: u64) -> Option<Violation> {
+pub fn check_survey(journal: &OperatorJournal<'_>, survey: &NodeSurvey, at: u64) -> Option<Violation> {
     let serves = |site: Site| journal.sites.nodes(site).any(|node| survey.serving.contains(&node));
     let refuses = |site: Site| journal.sites.nodes(site).any(|node| survey.refusing.contains(&node));
     if let Some(site) = journal.sites.all().find(|site| serves(*site) && refuses(*site)) {
         return Some(Violation::safety(NAME, format!("{site} serves on some nodes, and refuses clients on others")));
     }
-    let mut links = journal.sites.all().filter_map(|site| journal.link(site, at));
-    let are_connected = |Link { secondary, primary, .. }| {
+    let mut links = journal.sites.all().filter_map(|site| journal.link_at(site, at));
+    let are_connected = |ReplicationLink { secondary, primary, .. }| {
         !survey.closed.contains(&(secondary, primary))
             || !survey.closed.contains(&(primary, secondary)) && !survey.guarded.contains(&secondary)
     };
-    let Link { secondary, primary, .. } = links.find(|link| {
-        serves(link.secondary) && serves(link.primary) && are_connected(*link) && know_each_other(journal, *link, at)
+    let ReplicationLink { secondary, primary, .. } = links.find(|link| {
+        serves(link.secondary) && serves(link.primary) && are_connected(*link) && are_linked(journal, *link, at)
     })?;
     Some(Violation::safety(NAME, format!("{secondary} and its former primary {primary} both serve")))
 }
 
-fn know_each_other(journal: &Journal<'_>, link: Link, at: u64) -> bool {
-    let calls = |name| journal.calls(name, link.secondary, link.asked_ns..=at);
+fn are_linked(journal: &OperatorJournal<'_>, link: ReplicationLink, at: u64) -> bool {
+    let calls = |name| journal.calls_during(name, link.secondary, link.requested_ns..=at);
     journal.is_admitted(link, at)
         && journal
-            .calls("join", link.primary, link.asked_ns..=at)
+            .calls_during("join", link.primary, link.requested_ns..=at)
             .iter()
-            .all(|call| call.text("other") != link.secondary.name())
+            .all(|call| call.text_field("other") != link.secondary.name())
         && calls("forget").is_empty()
-        && calls("move").iter().all(|call| call.text("other") == link.primary.name())
+        && calls("move").iter().all(|call| call.text_field("other") == link.primary.name())
 }
 
 #[cfg(test)]
 mod tests {
-    use super::super::sample::{SECOND, run};
+    use super::super::sample::{SECOND, build_evidence};
     use super::*;
-    use crate::sites::Sites;
+    use crate::sites::SiteLayout;
 
     const PROMOTED: &str = "turn mode=primary reign=2 index=5 change=promote";
 
@@ -82,9 +87,9 @@ mod tests {
     fn of_two_sites_that_know_each_other_one_serves() {
         let is_found = |call: &str, guarded: &[Site]| {
             let (closed, guarded) = ([(Site::Dr, Site::Main)].into(), guarded.iter().copied().collect());
-            let survey = Survey { serving: [0, 1].into(), closed, guarded, ..Survey::default() };
-            let evidence = run(&[(10, "load", call), (20, "n2", PROMOTED)], &[]);
-            judge(&Journal::of(&evidence), &survey, 30 * SECOND).is_some()
+            let survey = NodeSurvey { serving: [0, 1].into(), closed, guarded, ..NodeSurvey::default() };
+            let evidence = build_evidence(&[(10, "load", call), (20, "n2", PROMOTED)], &[]);
+            check_survey(&OperatorJournal::from_evidence(&evidence), &survey, 30 * SECOND).is_some()
         };
         assert!(is_found("heal", &[]) && !is_found("heal", &[Site::Dr]));
         assert!(!is_found("forget site=dr status=200", &[]));
@@ -94,9 +99,13 @@ mod tests {
 
     #[test]
     fn a_site_serves_on_all_nodes_or_on_none() {
-        let evidence = Evidence { sites: Sites { main: 2, dr: 1, dr2: 0 }, ..Evidence::default() };
-        let survey = |refusing| Survey { serving: [0].into(), refusing: [refusing].into(), ..Survey::default() };
-        assert_eq!([1, 2].map(|node| judge(&Journal::of(&evidence), &survey(node), 0).is_some()), [true, false]);
+        let evidence = Evidence { sites: SiteLayout { main: 2, dr: 1, dr2: 0 }, ..Evidence::default() };
+        let survey =
+            |refusing| NodeSurvey { serving: [0].into(), refusing: [refusing].into(), ..NodeSurvey::default() };
+        assert_eq!(
+            [1, 2].map(|node| check_survey(&OperatorJournal::from_evidence(&evidence), &survey(node), 0).is_some()),
+            [true, false]
+        );
     }
 
     #[test]
@@ -112,7 +121,7 @@ mod tests {
                 (30, "n1", "turn mode=secondary reign=2 index=9 change=demote"),
                 (30, "load", after),
             ];
-            check(&run(&lines, &[])).len()
+            check(&build_evidence(&lines, &[])).len()
         };
         assert_eq!(found("isolate site=dr", "heal"), 1);
         assert_eq!([found("heal", "heal"), found("isolate site=dr", "demote site=main status=200")], [0, 0]);

@@ -18,16 +18,16 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
     for event in super::events(&evidence.events) {
         let node = event.event.node.as_str();
         match event.name {
-            "found" | "install" => drop(flushed.insert(node, event.number("index").unwrap_or(0))),
+            "found" | "install" => drop(flushed.insert(node, event.number_field("index").unwrap_or(0))),
             "mark" => {
-                flushed.extend(event.number("flushed").map(|index| (node, index)));
+                flushed.extend(event.number_field("flushed").map(|index| (node, index)));
                 let marks: Vec<(&str, u64)> =
-                    MARKS.iter().filter_map(|mark| Some((*mark, event.number(mark)?))).collect();
+                    MARKS.iter().filter_map(|mark| Some((*mark, event.number_field(mark)?))).collect();
                 for pair in marks.windows(2).filter(|pair| pair[0].1 > pair[1].1) {
                     let what = format!("{} is above {}: {event}", pair[0].0, pair[1].0);
                     violations.push(Violation::safety("raft-order", what));
                 }
-                if let (Some(purged), Some(flushed)) = (event.number("purged"), flushed.get(node))
+                if let (Some(purged), Some(flushed)) = (event.number_field("purged"), flushed.get(node))
                     && purged > *flushed
                 {
                     let what = format!("purged is above flushed, {flushed}: {event}");
@@ -43,13 +43,13 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::sample::events;
+    use crate::check::sample::evidence_from_events;
 
     #[test]
     fn marks_out_of_order_fail() {
         let all = |lines: &[&str]| {
             let lines: Vec<_> = lines.iter().map(|line| ("n1", "raft", *line)).collect();
-            check(&events(&lines)).len()
+            check(&evidence_from_events(&lines)).len()
         };
         let found = |line: &str| all(&[line]);
         assert_eq!(found("mark last=9 committed=8 applied=7 flushed=6 snapshot=5 purged=5"), 0);

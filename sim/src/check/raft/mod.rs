@@ -16,9 +16,9 @@
 //! ```
 
 pub mod election_safety;
+pub mod index_order;
 pub mod leader_completeness;
 pub mod monotonic;
-pub mod index_order;
 pub mod state_machine_safety;
 
 use std::collections::BTreeMap;
@@ -35,21 +35,21 @@ pub struct RaftEvent<'a> {
 
 impl<'a> RaftEvent<'a> {
     /// Reads one event, without regard to its incarnation.
-    pub fn of(event: &'a Event) -> RaftEvent<'a> {
+    pub fn from_event(event: &'a Event) -> RaftEvent<'a> {
         RaftEvent { event, name: event.text.split(' ').next().unwrap_or(""), incarnation: 0 }
     }
 
     /// Returns the text of a field, or an empty text if the field is missing.
-    pub fn text(&self, key: &str) -> &'a str {
+    pub fn text_field(&self, key: &str) -> &'a str {
         field(self.event, key).unwrap_or("")
     }
 
-    pub fn number(&self, key: &str) -> Option<u64> {
-        self.text(key).parse().ok()
+    pub fn number_field(&self, key: &str) -> Option<u64> {
+        self.text_field(key).parse().ok()
     }
 
     /// Returns the node and its incarnation, which are bound by a durable promise.
-    pub fn who(&self) -> (&'a str, u64) {
+    pub fn node_incarnation(&self) -> (&'a str, u64) {
         (self.event.node.as_str(), self.incarnation)
     }
 }
@@ -66,8 +66,8 @@ fn field<'a>(event: &'a Event, key: &str) -> Option<&'a str> {
 }
 
 /// Returns the events of another kind that have the same form.
-pub fn events_of<'a>(kind: &'static str, events: &'a [Event]) -> impl Iterator<Item = RaftEvent<'a>> {
-    events.iter().filter(move |event| event.kind == kind).map(RaftEvent::of)
+pub fn events_of_kind<'a>(kind: &'static str, events: &'a [Event]) -> impl Iterator<Item = RaftEvent<'a>> {
+    events.iter().filter(move |event| event.kind == kind).map(RaftEvent::from_event)
 }
 
 /// Returns the Raft events of a run, in order. An event without an incarnation belongs to the incarnation of the node's
@@ -75,7 +75,7 @@ pub fn events_of<'a>(kind: &'static str, events: &'a [Event]) -> impl Iterator<I
 pub fn events(events: &[Event]) -> impl Iterator<Item = RaftEvent<'_>> {
     let mut incarnations: BTreeMap<&str, u64> = BTreeMap::new();
     events.iter().filter(|event| event.kind == "raft").map(move |event| {
-        let name = RaftEvent::of(event).name;
+        let name = RaftEvent::from_event(event).name;
         let node = event.node.as_str();
         let said = field(event, "incarnation").and_then(|text| text.parse().ok());
         let incarnation = said.or_else(|| incarnations.get(node).copied()).unwrap_or(0);

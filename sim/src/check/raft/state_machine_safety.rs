@@ -18,14 +18,16 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
         match event.name {
             "start" => drop(next.remove(node)),
             // After a snapshot, a node continues behind the snapshot's index.
-            "install" => drop(next.insert(node, event.number("index").unwrap_or(0) + 1)),
+            "install" => drop(next.insert(node, event.number_field("index").unwrap_or(0) + 1)),
             "apply" => {
-                let Some(index) = event.number("index") else { continue };
+                let Some(index) = event.number_field("index") else { continue };
                 if next.insert(node, index + 1).is_some_and(|due| due != index) {
                     violation(format!("an index was applied out of order or twice: {event}"));
                 }
                 let first = entries.entry(index).or_insert_with(|| event.clone());
-                if first.text("term") != event.text("term") || first.text("entry") != event.text("entry") {
+                if first.text_field("term") != event.text_field("term")
+                    || first.text_field("entry") != event.text_field("entry")
+                {
                     violation(format!("two entries at one index: {first}, and {event}"));
                 }
             }
@@ -38,12 +40,16 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::sample::events;
+    use crate::check::sample::evidence_from_events;
 
     #[test]
     fn two_entries_at_one_index_fail() {
         let found = |second: &'static str| {
-            check(&events(&[("n1", "raft", "apply index=5 term=2 entry=aa state=1"), ("n2", "raft", second)])).len()
+            check(&evidence_from_events(&[
+                ("n1", "raft", "apply index=5 term=2 entry=aa state=1"),
+                ("n2", "raft", second),
+            ]))
+            .len()
         };
         assert_eq!(found("apply index=5 term=2 entry=aa state=1"), 0);
         assert_eq!(found("apply index=5 term=3 entry=aa state=1"), 1);
@@ -55,7 +61,7 @@ mod tests {
         let apply = |index| format!("apply index={index} term=1 entry={index} state=-");
         let found = |lines: &[String]| {
             let lines: Vec<_> = lines.iter().map(|line| ("n1", "raft", line.as_str())).collect();
-            check(&events(&lines)).len()
+            check(&evidence_from_events(&lines)).len()
         };
         assert_eq!(found(&[apply(1), apply(2), "start last=2".to_string(), apply(1)]), 0);
         assert_eq!(found(&[apply(1), "install index=7".to_string(), apply(8)]), 0);

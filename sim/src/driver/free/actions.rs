@@ -5,13 +5,13 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::{FreeOperator, pick};
-use crate::check::failovers::turns;
-use crate::cluster::{Change, Status};
-use crate::rng::Draw;
-use crate::driver::Carried;
+use crate::check::failovers::find_mode_changes;
+use crate::cluster::{ClusterChange, ProcessStatus};
+use crate::driver::StepResult;
+use crate::rng::SeededRng;
 use crate::sites::Site;
 
-/// Time between two acts, and the time of [`Act::Wait`].
+/// Time between two acts, and the time of [`OperatorAction::Wait`].
 const PAUSE: Range<Duration> = Duration::ZERO..Duration::from_millis(700);
 const WAIT: Range<Duration> = Duration::from_secs(1)..Duration::from_millis(2500);
 
@@ -19,7 +19,7 @@ const WAIT: Range<Duration> = Duration::from_secs(1)..Duration::from_millis(2500
 const SLOW: Duration = Duration::from_millis(400);
 
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Act {
+pub(super) enum OperatorAction {
     Promote {
         site: Site,
         force: bool,
@@ -55,11 +55,11 @@ pub(super) enum Act {
 
 impl FreeOperator<'_> {
     /// Carries out one or two procedures.
-    pub(super) async fn improvise(&self, draw: &Draw) -> Carried {
+    pub(super) async fn run_random_procedures(&self, draw: &SeededRng) -> StepResult {
         for _ in 0..=draw.below(2) {
-            for act in self.procedure(draw) {
+            for act in self.draw_procedure(draw) {
                 if draw.one_in(10) {
-                    self.perform(self.any_act(draw), draw).await?;
+                    self.perform(self.draw_action(draw), draw).await?;
                 }
                 if !draw.one_in(12) {
                     self.perform(act, draw).await?;
@@ -72,170 +72,213 @@ impl FreeOperator<'_> {
         Ok(())
     }
 
-    fn procedure(&self, draw: &Draw) -> Vec<Act> {
-        let (old, new, third) = self.cast(draw);
-        let promote = |site| Act::Promote { site, force: draw.one_in(2) };
-        let trouble = [Act::Isolate(old), Act::Isolate(new), Act::Cut(old, new), Act::Slow(new), Act::KillAll(new)];
+    fn draw_procedure(&self, draw: &SeededRng) -> Vec<OperatorAction> {
+        let (old, new, third) = self.draw_sites(draw);
+        let promote = |site| OperatorAction::Promote { site, force: draw.one_in(2) };
+        let trouble = [
+            OperatorAction::Isolate(old),
+            OperatorAction::Isolate(new),
+            OperatorAction::Cut(old, new),
+            OperatorAction::Slow(new),
+            OperatorAction::KillAll(new),
+        ];
         match draw.below(10) {
             // A planned switch.
             0 | 1 => vec![
-                if draw.one_in(4) { Act::Heal } else { pick(draw, &trouble) },
-                Act::Wait,
-                Act::Demote(old),
-                pick(draw, &[Act::KillLeader(old), Act::Heal, Act::Wait]),
+                if draw.one_in(4) { OperatorAction::Heal } else { pick(draw, &trouble) },
+                OperatorAction::Wait,
+                OperatorAction::Demote(old),
+                pick(draw, &[OperatorAction::KillLeader(old), OperatorAction::Heal, OperatorAction::Wait]),
                 promote(new),
-                Act::Join(old, new),
+                OperatorAction::Join(old, new),
             ],
             // A failover, and its sequel.
             2..=4 => vec![
-                pick(draw, &[Act::Isolate(old), Act::KillAll(old), Act::Cut(new, old), Act::Reroute]),
+                pick(
+                    draw,
+                    &[
+                        OperatorAction::Isolate(old),
+                        OperatorAction::KillAll(old),
+                        OperatorAction::Cut(new, old),
+                        OperatorAction::Reroute,
+                    ],
+                ),
                 promote(new),
-                if draw.one_in(4) { Act::Heal } else { Act::Settle },
-                Act::Wait,
-                Act::Wait,
-                pick(draw, &[promote(old), promote(old), promote(third), promote(third), Act::Join(old, new)]),
+                if draw.one_in(4) { OperatorAction::Heal } else { OperatorAction::Settle },
+                OperatorAction::Wait,
+                OperatorAction::Wait,
+                pick(
+                    draw,
+                    &[promote(old), promote(old), promote(third), promote(third), OperatorAction::Join(old, new)],
+                ),
             ],
             // A rehearsal.
             5 | 6 => vec![
-                Act::Isolate(new),
-                Act::Wait,
+                OperatorAction::Isolate(new),
+                OperatorAction::Wait,
                 promote(new),
-                Act::Demote(new),
-                Act::Heal,
-                pick(draw, &[Act::Restart(old), Act::Restart(old), Act::Restart(old), Act::StepDown(old)]),
-                Act::Wait,
-                Act::Join(new, old),
+                OperatorAction::Demote(new),
+                OperatorAction::Heal,
+                pick(
+                    draw,
+                    &[
+                        OperatorAction::Restart(old),
+                        OperatorAction::Restart(old),
+                        OperatorAction::Restart(old),
+                        OperatorAction::StepDown(old),
+                    ],
+                ),
+                OperatorAction::Wait,
+                OperatorAction::Join(new, old),
             ],
             // A promotion beside a primary that serves, which the third site misses.
             7 | 8 => vec![
-                if third == old { Act::Reroute } else { pick(draw, &[Act::Isolate(third), Act::KillAll(third)]) },
-                Act::Wait,
-                pick(draw, &[Act::Wait, Act::Restart(old), Act::Demote(old)]),
-                Act::Promote { site: new, force: true },
-                Act::Wait,
-                Act::Settle,
-                Act::Wait,
+                if third == old {
+                    OperatorAction::Reroute
+                } else {
+                    pick(draw, &[OperatorAction::Isolate(third), OperatorAction::KillAll(third)])
+                },
+                OperatorAction::Wait,
+                pick(draw, &[OperatorAction::Wait, OperatorAction::Restart(old), OperatorAction::Demote(old)]),
+                OperatorAction::Promote { site: new, force: true },
+                OperatorAction::Wait,
+                OperatorAction::Settle,
+                OperatorAction::Wait,
                 promote(third),
             ],
-            _ => (0..5).map(|_| self.any_act(draw)).collect(),
+            _ => (0..5).map(|_| self.draw_action(draw)).collect(),
         }
     }
 
-    pub(super) fn any_act(&self, draw: &Draw) -> Act {
+    pub(super) fn draw_action(&self, draw: &SeededRng) -> OperatorAction {
         let all: Vec<Site> = self.sites.all().collect();
         let (any, other) = (pick(draw, &all), pick(draw, &all));
-        let (primary, secondary) = match self.cast(draw) {
+        let (primary, secondary) = match self.draw_sites(draw) {
             _ if draw.one_in(4) => (any, other),
             (primary, secondary, _) => (primary, secondary),
         };
         let acts = [
-            Act::Promote { site: secondary, force: false },
-            Act::Promote { site: secondary, force: true },
-            Act::Demote(primary),
-            Act::Join(secondary, primary),
-            Act::Forget(secondary),
-            Act::Move(secondary, primary),
-            Act::Enable(any),
-            Act::Disable(any),
-            Act::Revoke(primary),
-            Act::Rekey(primary),
-            Act::StepDown(any),
-            Act::Isolate(any),
-            Act::Cut(any, other),
-            Act::Slow(any),
-            Act::Reroute,
-            Act::Restart(any),
-            Act::KillLeader(any),
-            Act::KillAll(any),
-            Act::Heal,
+            OperatorAction::Promote { site: secondary, force: false },
+            OperatorAction::Promote { site: secondary, force: true },
+            OperatorAction::Demote(primary),
+            OperatorAction::Join(secondary, primary),
+            OperatorAction::Forget(secondary),
+            OperatorAction::Move(secondary, primary),
+            OperatorAction::Enable(any),
+            OperatorAction::Disable(any),
+            OperatorAction::Revoke(primary),
+            OperatorAction::Rekey(primary),
+            OperatorAction::StepDown(any),
+            OperatorAction::Isolate(any),
+            OperatorAction::Cut(any, other),
+            OperatorAction::Slow(any),
+            OperatorAction::Reroute,
+            OperatorAction::Restart(any),
+            OperatorAction::KillLeader(any),
+            OperatorAction::KillAll(any),
+            OperatorAction::Heal,
         ];
         pick(draw, &acts)
     }
 
     /// Draws a primary if there is one, and two other sites, the secondaries first. Of two sites the third is the first.
-    pub(super) fn cast(&self, draw: &Draw) -> (Site, Site, Site) {
+    pub(super) fn draw_sites(&self, draw: &SeededRng) -> (Site, Site, Site) {
         let evidence = self.evidence();
-        let turns = turns(&evidence);
-        let is = |site, mode| turns.iter().rfind(|turn| turn.site == site).is_some_and(|turn| turn.is_to(mode));
+        let turns = find_mode_changes(&evidence);
+        let is = |site, mode| turns.iter().rfind(|turn| turn.site == site).is_some_and(|turn| turn.has_new_mode(mode));
         let mut sites: Vec<Site> = self.sites.all().collect();
-        sites.sort_by_cached_key(|site| (!is(*site, "primary"), draw.bits()));
+        sites.sort_by_cached_key(|site| (!is(*site, "primary"), draw.next_u64()));
         sites[1..].sort_by_key(|site| !is(*site, "secondary"));
         (sites[0], sites[1], sites[2 % sites.len()])
     }
 
-    pub(super) async fn perform(&self, act: Act, draw: &Draw) -> Carried {
-        let hands = &self.driver.hands;
+    pub(super) async fn perform(&self, act: OperatorAction, draw: &SeededRng) -> StepResult {
+        let hands = &self.driver.cluster;
         // The act has its own stream, because the number of its draws depends on the answers.
-        let draw = &Draw::new(draw.bits(), "act");
+        let draw = &SeededRng::new(draw.next_u64(), "act");
         let nodes = |site| self.sites.nodes(site).collect::<Vec<usize>>();
-        hands.note(format_args!("act {act:?}"));
+        hands.trace_event(format_args!("act {act:?}"));
         match act {
-            Act::Promote { site, force } => {
+            OperatorAction::Promote { site, force } => {
                 if self.promote(site, force, draw).await.is_some_and(|answer| answer.status == 400) && !draw.one_in(3) {
                     self.promote(site, true, draw).await;
                 }
             }
-            Act::Demote(site) => self.demote(site, draw).await,
-            Act::Join(site, primary) => self.join(site, primary, draw).await,
-            Act::Forget(site) => self.forget(site, draw).await,
-            Act::Move(site, primary) => self.move_primary(site, primary, draw).await,
-            Act::Enable(site) => self.enable(site, draw).await,
-            Act::Disable(site) => self.disable(site, draw).await,
-            Act::Revoke(site) => self.revoke_any(site, draw).await,
-            Act::Rekey(site) => self.rekey(site, draw).await,
-            Act::StepDown(site) => self.step_down(site, draw).await,
-            Act::Isolate(site) => {
-                let rest: Vec<usize> = (0..hands.size()).filter(|node| self.sites.of(*node) != site).collect();
+            OperatorAction::Demote(site) => self.demote(site, draw).await,
+            OperatorAction::Join(site, primary) => self.join(site, primary, draw).await,
+            OperatorAction::Forget(site) => self.forget_primary(site, draw).await,
+            OperatorAction::Move(site, primary) => self.move_primary(site, primary, draw).await,
+            OperatorAction::Enable(site) => self.enable_primary(site, draw).await,
+            OperatorAction::Disable(site) => self.disable_replication(site, draw).await,
+            OperatorAction::Revoke(site) => self.revoke_random_secondary(site, draw).await,
+            OperatorAction::Rekey(site) => self.rekey(site, draw).await,
+            OperatorAction::StepDown(site) => self.step_down(site, draw).await,
+            OperatorAction::Isolate(site) => {
+                let rest: Vec<usize> = (0..hands.size()).filter(|node| self.sites.site_of(*node) != site).collect();
                 let heals = self.state().network.heals;
-                hands.change(Change::Cut { from: nodes(site), to: rest.clone() }).await?;
-                hands.change(Change::Cut { from: rest, to: nodes(site) }).await?;
+                hands.apply_change(ClusterChange::Cut { from: nodes(site), to: rest.clone() }).await?;
+                hands.apply_change(ClusterChange::Cut { from: rest, to: nodes(site) }).await?;
                 if heals == self.state().network.heals {
-                    self.note(format_args!("isolate site={site}"));
+                    self.trace_event(format_args!("isolate site={site}"));
                 }
             }
-            Act::Cut(from, to) => hands.change(Change::Cut { from: nodes(from), to: nodes(to) }).await?,
-            Act::Slow(site) => {
-                let nodes = vec![hands.draw_node(site, draw)];
-                hands.change(Change::Degrade { nodes, loss_millionths: 0, latency_max: Some(SLOW) }).await?;
+            OperatorAction::Cut(from, to) => {
+                hands.apply_change(ClusterChange::Cut { from: nodes(from), to: nodes(to) }).await?
             }
-            Act::Reroute => self.reroute(draw).await?,
-            Act::Restart(site) => {
+            OperatorAction::Slow(site) => {
+                let nodes = vec![hands.draw_node(site, draw)];
+                hands
+                    .apply_change(ClusterChange::Degrade { nodes, loss_millionths: 0, latency_max: Some(SLOW) })
+                    .await?;
+            }
+            OperatorAction::Reroute => self.reroute(draw).await?,
+            OperatorAction::Restart(site) => {
                 let node = hands.draw_node(site, draw);
                 self.kill(vec![node], draw).await?;
                 tokio::time::sleep(draw.duration(&PAUSE)).await;
                 self.start(node).await?;
             }
-            Act::KillLeader(site) => self.kill(self.driver.raft_leader(site).into_iter().collect(), draw).await?,
-            Act::KillAll(site) => self.kill(nodes(site), draw).await?,
-            Act::Heal => self.heal().await?,
-            Act::Settle => self.settle().await?,
-            Act::Wait => tokio::time::sleep(draw.duration(&WAIT)).await,
+            OperatorAction::KillLeader(site) => {
+                self.kill(self.driver.raft_leader(site).into_iter().collect(), draw).await?
+            }
+            OperatorAction::KillAll(site) => self.kill(nodes(site), draw).await?,
+            OperatorAction::Heal => self.heal().await?,
+            OperatorAction::Settle => self.heal_and_wait().await?,
+            OperatorAction::Wait => tokio::time::sleep(draw.duration(&WAIT)).await,
         }
         Ok(())
     }
 
-    async fn kill(&self, mut nodes: Vec<usize>, draw: &Draw) -> Carried {
-        let hands = &self.driver.hands;
-        nodes.retain(|node| hands.status(*node) == Status::Running);
+    async fn kill(&self, mut nodes: Vec<usize>, draw: &SeededRng) -> StepResult {
+        let hands = &self.driver.cluster;
+        nodes.retain(|node| hands.status(*node) == ProcessStatus::Running);
         match nodes.is_empty() {
             true => Ok(()),
-            false => hands.change(if draw.one_in(4) { Change::PowerCut(nodes) } else { Change::Crash(nodes) }).await,
+            false => {
+                hands
+                    .apply_change(if draw.one_in(4) {
+                        ClusterChange::PowerCut(nodes)
+                    } else {
+                        ClusterChange::Crash(nodes)
+                    })
+                    .await
+            }
         }
     }
 
-    async fn start(&self, node: usize) -> Carried {
-        if self.driver.hands.status(node) == Status::Down {
-            self.driver.hands.change(Change::Start(node)).await?;
+    async fn start(&self, node: usize) -> StepResult {
+        if self.driver.cluster.status(node) == ProcessStatus::Down {
+            self.driver.cluster.apply_change(ClusterChange::Start(node)).await?;
             self.state().sealed.insert(node);
         }
         Ok(())
     }
 
-    pub(super) async fn heal(&self) -> Carried {
+    pub(super) async fn heal(&self) -> StepResult {
         self.state().network.heals += 1;
-        self.note(format_args!("heal"));
-        self.driver.hands.change(Change::HealLinks).await?;
-        for node in 0..self.sites.size() {
+        self.trace_event(format_args!("heal"));
+        self.driver.cluster.apply_change(ClusterChange::HealLinks).await?;
+        for node in 0..self.sites.node_count() {
             self.start(node).await?;
         }
         Ok(())

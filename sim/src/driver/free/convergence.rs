@@ -9,11 +9,11 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::{FreeOperator, LOOK};
-use crate::check::operator::{Journal, Survey, honest_readiness, one_site_serves};
-use crate::rng::Draw;
-use crate::driver::Carried;
-use crate::driver::rekey::texts;
+use crate::check::operator::{NodeSurvey, OperatorJournal, honest_readiness, one_site_serves};
+use crate::driver::StepResult;
+use crate::driver::rekey::json_strings;
 use crate::outcome::Violation;
+use crate::rng::SeededRng;
 use crate::sites::Site;
 
 /// Longest time until the sites have settled. A promoted site that its former primary has refused pauses for 30 s.
@@ -27,18 +27,20 @@ const MANY_IDS: usize = 6;
 
 impl FreeOperator<'_> {
     /// Heals the links, and waits until the answers of all nodes fit together. Firewalls and balancers stay.
-    pub(super) async fn settle(&self) -> Carried {
+    pub(super) async fn heal_and_wait(&self) -> StepResult {
         let end = Instant::now() + SETTLE_WITHIN;
         loop {
             // The second operator may have caused another fault.
             self.heal().await?;
             tokio::time::sleep(2 * LOOK).await;
-            let (survey, evidence) = (self.survey().await, self.evidence());
-            let mut nodes = 0..self.sites.size();
+            let (survey, evidence) = (self.survey_nodes().await, self.evidence());
+            let mut nodes = 0..self.sites.node_count();
             let silent = nodes.find(|node| !survey.serving.contains(node) && !survey.refusing.contains(node));
             let silent = silent.map(|node| format!("n{} neither serves nor refuses as a secondary", node + 1));
-            let wrong = honest_readiness::judge(&survey)
-                .or_else(|| one_site_serves::judge(&Journal::of(&evidence), &survey, self.now_ns()))
+            let wrong = honest_readiness::check_readiness(&survey)
+                .or_else(|| {
+                    one_site_serves::check_survey(&OperatorJournal::from_evidence(&evidence), &survey, self.now_ns())
+                })
                 .or_else(|| silent.map(|what| Violation::liveness("serves-again", what)));
             match wrong {
                 None => return Ok(()),
@@ -48,13 +50,13 @@ impl FreeOperator<'_> {
         }
     }
 
-    async fn survey(&self) -> Survey {
+    async fn survey_nodes(&self) -> NodeSurvey {
         let (closed, guarded) = self.state().network.firewalls();
-        let mut survey = Survey { closed, guarded, ..Survey::default() };
-        for node in self.driver.hands.live() {
+        let mut survey = NodeSurvey { closed, guarded, ..NodeSurvey::default() };
+        for node in self.driver.cluster.live_nodes() {
             let read = self.driver.call_as(&self.driver.keys.token, node, Method::GET, "/v1/secret/data/ping", None);
             match read.await {
-                Some(answer) if answer.is_of_secondary() => survey.refusing.insert(node),
+                Some(answer) if answer.is_secondary_refusal() => survey.refusing.insert(node),
                 Some(answer) if answer.status == 404 => survey.serving.insert(node),
                 _ => self.state().sealed.insert(node),
             };
@@ -65,27 +67,27 @@ impl FreeOperator<'_> {
     }
 
     /// Makes one site the primary, and waits until the others are in step with it. Returns that site.
-    pub(super) async fn restore_order(&self, draw: &Draw) -> Result<Site, Violation> {
+    pub(super) async fn restore_single_primary(&self, draw: &SeededRng) -> Result<Site, Violation> {
         self.open_routes().await?;
-        let (drawn, is_first) = (self.cast(draw).0, !self.state().strangers.is_empty());
+        let (drawn, is_first) = (self.draw_sites(draw).0, !self.state().never_joined.is_empty());
         let primary = if is_first { Site::Main } else { drawn };
-        self.driver.hands.note(format_args!("order primary={primary}"));
-        let (draw, end) = (Draw::new(draw.bits(), "order"), Instant::now() + ORDER_WITHIN);
+        self.driver.cluster.trace_event(format_args!("order primary={primary}"));
+        let (draw, end) = (SeededRng::new(draw.next_u64(), "order"), Instant::now() + ORDER_WITHIN);
         let mut head = None;
-        while let Some(what) = self.approach(primary, &mut head, &draw).await {
+        while let Some(what) = self.step_toward_primary(primary, &mut head, &draw).await {
             if Instant::now() > end {
                 let what = format!("the sites did not follow {primary} within {ORDER_WITHIN:?}: {what}");
                 return Err(Violation::liveness("replicates", what));
             }
             tokio::time::sleep(LOOK).await;
         }
-        self.state().strangers.clear();
+        self.state().never_joined.clear();
         Ok(primary)
     }
 
     /// Makes the next calls on the way to order. Returns the status of a site that is not yet as it should be. `head`
     /// is the position that the secondaries must reach.
-    async fn approach(&self, primary: Site, head: &mut Option<u64>, draw: &Draw) -> Option<String> {
+    async fn step_toward_primary(&self, primary: Site, head: &mut Option<u64>, draw: &SeededRng) -> Option<String> {
         let mut others = Vec::new();
         for site in self.sites.all().filter(|site| *site != primary) {
             let status = self.status(site, draw).await;
@@ -99,8 +101,8 @@ impl FreeOperator<'_> {
             Some("primary") => {}
             role => {
                 match role {
-                    Some("disabled") => self.enable(primary, draw).await,
-                    Some("empty") => self.disable(primary, draw).await,
+                    Some("disabled") => self.enable_primary(primary, draw).await,
+                    Some("empty") => self.disable_replication(primary, draw).await,
                     _ => drop(self.promote(primary, true, draw).await),
                 }
                 *head = None;
@@ -110,19 +112,19 @@ impl FreeOperator<'_> {
         *head = head.or(own["last_wal"].as_u64());
         let admitted = own["secondaries"].as_array().into_iter().flatten();
         let admitted: BTreeSet<&str> = admitted.filter_map(|secondary| secondary["node_id"].as_str()).collect();
-        let ids = texts(&own["known_secondaries"]);
+        let ids = json_strings(&own["known_secondaries"]);
         for id in ids.iter().filter(|id| ids.len() >= MANY_IDS && !admitted.contains(id.as_str())) {
-            self.revoke(primary, id, draw).await;
+            self.revoke_secondary(primary, id, draw).await;
         }
         let mut wrong = None;
         for (site, status) in others {
-            let is_misled = self.state().misled.remove(&site);
+            let is_misled = self.state().misdirected.remove(&site);
             let is_admitted = status["secondary_id"].as_str().is_some_and(|id| admitted.contains(id));
             if is_misled || !is_admitted {
                 // The new token replaces the old one, so a join that fails here is repeated.
                 self.join(site, primary, draw).await;
             }
-            if is_misled || !is_admitted || !is_in_step(&status, *head) {
+            if is_misled || !is_admitted || !is_caught_up(&status, *head) {
                 wrong = Some(format!("{site} reports {status}"));
             }
         }
@@ -130,7 +132,7 @@ impl FreeOperator<'_> {
     }
 }
 
-fn is_in_step(status: &Value, head: Option<u64>) -> bool {
+fn is_caught_up(status: &Value, head: Option<u64>) -> bool {
     status["role"] == "following"
         && status["state"] == "stream-wals"
         && status["promotable"] == true

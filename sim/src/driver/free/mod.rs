@@ -11,8 +11,8 @@
 
 mod actions;
 mod calls;
-mod network;
 mod convergence;
+mod network;
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -25,14 +25,14 @@ use hyper::Method;
 use serde_json::{Value, json};
 
 use super::steps::DRIVER;
-use super::{Carried, Driver};
+use super::{Driver, StepResult};
 use crate::check::Evidence;
-use crate::check::operator::{FOLDER, OPERATOR};
 use crate::check::failovers::REPLICATION;
-use crate::rng::Draw;
+use crate::check::operator::{FOLDER, OPERATOR};
 use crate::outcome::Violation;
-use crate::sites::{Site, Sites};
-use crate::workload::history::{Ask, Outcome, Phase};
+use crate::rng::SeededRng;
+use crate::sites::{Site, SiteLayout};
+use crate::workload::history::{KvCall, KvOutcome, Phase};
 
 /// Time between two looks at the nodes.
 const LOOK: Duration = Duration::from_millis(250);
@@ -42,14 +42,14 @@ const INTERFERENCE: Range<Duration> = Duration::ZERO..Duration::from_secs(4);
 
 struct FreeOperator<'a> {
     driver: &'a Driver,
-    sites: Sites,
+    sites: SiteLayout,
     /// The DR operation token. It is a batch token, so it works at every site.
     token: String,
-    state: Mutex<State>,
+    state: Mutex<OperatorState>,
 }
 
 #[derive(Default)]
-struct State {
+struct OperatorState {
     /// All sets of shares that may be valid at some site, the newest last.
     shares: Vec<Vec<String>>,
     activation_tokens: Vec<String>,
@@ -58,94 +58,95 @@ struct State {
     /// Nodes that may be sealed.
     sealed: BTreeSet<usize>,
     /// Sites that still have the data and the root token of their own `operator init`.
-    strangers: BTreeSet<Site>,
+    never_joined: BTreeSet<Site>,
     /// Secondaries that may have wrong addresses of their primary.
-    misled: BTreeSet<Site>,
-    network: network::Network,
+    misdirected: BTreeSet<Site>,
+    network: network::SiteNetwork,
 }
 
 impl Driver {
     /// Connects the sites, and lets the free operator play some rounds. Afterwards all sites follow one primary.
-    pub(super) async fn operate_freely(&mut self, rounds: u64) -> Carried {
-        if self.operator.is_replicated || self.scenario.kms.is_some() || self.lending.is_some() {
+    pub(super) async fn run_free_operator(&mut self, rounds: u64) -> StepResult {
+        if self.operator.is_replicated || self.scenario.kms.is_some() || self.lease_workload.is_some() {
             let what = "`operate-freely` connects the sites itself, and works only without `kms` and `[leases]`";
             return Err(Violation::harness(what));
         }
         // The checkers of the other loads know only histories with a single successor for each primary.
         self.stop_load().await;
         let (sites, token) = (self.scenario.sites, self.batch_operation_token().await?);
-        let state = State {
+        let state = OperatorState {
             shares: vec![self.keys.shares.clone()],
-            strangers: self.operator.own_keys.keys().copied().collect(),
-            network: network::Network::new(sites, &Draw::new(self.hands.seed(), "balancers")),
-            ..State::default()
+            never_joined: self.operator.own_keys.keys().copied().collect(),
+            network: network::SiteNetwork::new(sites, &SeededRng::new(self.cluster.seed(), "balancers")),
+            ..OperatorState::default()
         };
         self.operator.is_replicated = true;
         let operator = FreeOperator { driver: self, sites, token, state: Mutex::new(state) };
         let ended = tokio::select! {
             biased;
-            ended = Box::pin(operator.play(rounds)) => ended,
-            failed = operator.check_health() => Err(failed),
-            never = operator.unseal() => never,
-            _ = join_all(sites.all().map(|site| operator.write(site))) => unreachable!("the clients never end"),
+            ended = Box::pin(operator.run_rounds(rounds)) => ended,
+            failed = operator.run_health_checks() => Err(failed),
+            never = operator.keep_unsealing() => never,
+            _ = join_all(sites.all().map(|site| operator.write_keys(site))) => unreachable!("the clients never end"),
         };
         let (token, state) = (operator.token.clone(), std::mem::take(&mut *operator.state()));
         self.operator.secrets.extend([state.shares.concat(), state.activation_tokens, vec![token]].concat());
         self.operator.is_free = true;
         self.operator.own_keys.clear();
-        self.hands.send_clients_to(ended?);
+        self.cluster.send_clients_to(ended?);
         self.keep_valid_shares(&state.shares).await
     }
 }
 
 impl FreeOperator<'_> {
     /// Returns the primary at the end.
-    async fn play(&self, rounds: u64) -> Result<Site, Violation> {
-        let seed = self.driver.hands.seed();
+    async fn run_rounds(&self, rounds: u64) -> Result<Site, Violation> {
+        let seed = self.driver.cluster.seed();
         for round in 0..rounds {
             // With a stream for each round, a change of the server changes few of the acts.
-            let [draw, second] = ["first", "second"].map(|who| Draw::new(seed, &format!("{who} operator {round}")));
+            let [draw, second] =
+                ["first", "second"].map(|who| SeededRng::new(seed, &format!("{who} operator {round}")));
             if !draw.one_in(4) || round == 0 {
-                self.restore_order(&draw).await?;
+                self.restore_single_primary(&draw).await?;
             }
             self.reroute(&draw).await?;
             let interfere = async {
                 if second.one_in(3) {
                     tokio::time::sleep(second.duration(&INTERFERENCE)).await;
-                    self.perform(self.any_act(&second), &second).await?;
+                    self.perform(self.draw_action(&second), &second).await?;
                 }
                 Ok::<(), Violation>(())
             };
-            tokio::try_join!(self.improvise(&draw), interfere)?;
-            self.settle().await?;
+            tokio::try_join!(self.run_random_procedures(&draw), interfere)?;
+            self.heal_and_wait().await?;
         }
-        self.restore_order(&Draw::new(seed, "last order")).await
+        self.restore_single_primary(&SeededRng::new(seed, "last order")).await
     }
 
     /// Writes new keys at a site, like a client that never learns of another address.
-    async fn write(&self, site: Site) {
-        let Driver { hands, kv, scenario, .. } = self.driver;
-        let (draw, http) = (Draw::new(hands.seed(), &format!("client at {site}")), hands.http());
+    async fn write_keys(&self, site: Site) {
+        let Driver { cluster: hands, kv, scenario, .. } = self.driver;
+        let (draw, http) = (SeededRng::new(hands.seed(), &format!("client at {site}")), hands.new_client());
         let mut pause_max = scenario.load.pause_max;
         loop {
             tokio::time::sleep(draw.duration(&(Duration::ZERO..pause_max))).await;
             let (node, serial) = (hands.draw_node(site, &draw), kv.next_serial());
-            let (key, ask) = (format!("{FOLDER}{serial}"), Ask::Put { serial, cas: None });
+            let (key, ask) = (format!("{FOLDER}{serial}"), KvCall::Put { serial, cas: None });
             let op = kv.call(&http, DRIVER, node, &key, ask, Phase::Load).await;
             // A refusal ends the connection, and handshakes cost processor time.
-            pause_max = scenario.load.pause_max * if matches!(op.outcome, Outcome::Written { .. }) { 1 } else { 3 };
+            pause_max = scenario.load.pause_max * if matches!(op.outcome, KvOutcome::Written { .. }) { 1 } else { 3 };
         }
     }
 
     /// Tries the sets of shares at each sealed node, the newest first. Never ends.
-    async fn unseal<T>(&self) -> T {
+    async fn keep_unsealing<T>(&self) -> T {
         loop {
             tokio::time::sleep(LOOK).await;
             let (sealed, sets) = {
                 let state = self.state();
                 (state.sealed.clone(), state.shares.clone())
             };
-            for node in self.driver.hands.live().into_iter().filter(|node| sealed.contains(node)) {
+            for node in self.driver.cluster.live_nodes().into_iter().filter(|node| sealed.contains(node)) {
                 for shares in sets.iter().rev() {
                     let status = self.driver.call_as("", node, Method::GET, "/v1/sys/seal-status", None).await;
                     let Some(status) = status.map(|answer| answer.body) else { break };
@@ -158,7 +159,7 @@ impl FreeOperator<'_> {
                     if status["progress"] != 0 {
                         self.driver.call(node, Method::PUT, "/v1/sys/unseal", Some(json!({ "reset": true }))).await;
                     }
-                    self.driver.give(node, "/v1/sys/unseal", shares, &Value::Null).await;
+                    self.driver.submit_shares(node, "/v1/sys/unseal", shares, &Value::Null).await;
                 }
             }
         }
@@ -166,7 +167,7 @@ impl FreeOperator<'_> {
 
     /// Returns the changes of roles and the operator's events so far.
     fn evidence(&self) -> Evidence {
-        let events = self.driver.hands.trace().look(|events| {
+        let events = self.driver.cluster.trace().with_events(|events| {
             let kept = events
                 .iter()
                 .filter(|event| event.kind == OPERATOR || event.kind == REPLICATION && event.text.starts_with("turn "));
@@ -175,20 +176,20 @@ impl FreeOperator<'_> {
         Evidence { events, sites: self.sites, ..Evidence::default() }
     }
 
-    fn note(&self, text: fmt::Arguments<'_>) {
-        self.driver.hands.trace().event("load", OPERATOR, text);
+    fn trace_event(&self, text: fmt::Arguments<'_>) {
+        self.driver.cluster.trace().event("load", OPERATOR, text);
     }
 
     fn now_ns(&self) -> u64 {
-        self.driver.hands.trace().now().as_nanos() as u64
+        self.driver.cluster.trace().now().as_nanos() as u64
     }
 
-    fn state(&self) -> MutexGuard<'_, State> {
+    fn state(&self) -> MutexGuard<'_, OperatorState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// Draws an element of a list that is not empty.
-fn pick<T: Copy>(draw: &Draw, list: &[T]) -> T {
+fn pick<T: Copy>(draw: &SeededRng, list: &[T]) -> T {
     list[draw.index(list.len())]
 }

@@ -8,11 +8,11 @@ use std::time::Duration;
 use hyper::Method;
 
 use super::{FreeOperator, pick};
-use crate::cluster::Change;
-use crate::rng::Draw;
-use crate::driver::Carried;
+use crate::cluster::ClusterChange;
+use crate::driver::StepResult;
 use crate::outcome::Violation;
-use crate::sites::{Site, Sites};
+use crate::rng::SeededRng;
+use crate::sites::{Site, SiteLayout};
 use crate::world::installation::CLUSTER_PORT;
 use crate::world::routes::Routes;
 
@@ -20,7 +20,7 @@ use crate::world::routes::Routes;
 const CHECK_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Default)]
-pub(super) struct Network {
+pub(super) struct SiteNetwork {
     balancers: BTreeMap<Site, Balancer>,
     /// Pairs of sites of which the first cannot connect to the second.
     closed: BTreeSet<(Site, Site)>,
@@ -39,11 +39,11 @@ struct Balancer {
     is_only_way: bool,
 }
 
-impl Network {
+impl SiteNetwork {
     /// Draws the sites that have a balancer. Each site with several nodes has one.
-    pub fn new(sites: Sites, draw: &Draw) -> Network {
+    pub fn new(sites: SiteLayout, draw: &SeededRng) -> SiteNetwork {
         let balanced = sites.all().filter(|site| !draw.one_in(2) || sites.nodes(*site).len() > 1);
-        Network { balancers: balanced.map(|site| (site, Balancer::default())).collect(), ..Network::default() }
+        SiteNetwork { balancers: balanced.map(|site| (site, Balancer::default())).collect(), ..SiteNetwork::default() }
     }
 
     /// Returns the closed directions, and the sites that admit others only through their balancer.
@@ -55,26 +55,27 @@ impl Network {
 
 impl FreeOperator<'_> {
     /// Returns the address of the site's balancer, or an empty text if it has none.
-    pub(super) fn entrance(&self, site: Site) -> String {
+    pub(super) fn balancer_endpoint(&self, site: Site) -> String {
         let has_balancer = self.state().network.balancers.contains_key(&site);
         if has_balancer { format!("{}:{CLUSTER_PORT}", balancer_address(site)) } else { String::new() }
     }
 
     /// Returns the addresses that an operator would give to a secondary of this site.
     pub(super) fn cluster_addresses(&self, site: Site) -> Vec<String> {
-        let members = self.sites.nodes(site).map(|node| format!("{}:{CLUSTER_PORT}", self.driver.hands.address(node)));
-        Some(self.entrance(site)).filter(|it| !it.is_empty()).map_or_else(|| members.collect(), |it| vec![it])
+        let members =
+            self.sites.nodes(site).map(|node| format!("{}:{CLUSTER_PORT}", self.driver.cluster.address(node)));
+        Some(self.balancer_endpoint(site)).filter(|it| !it.is_empty()).map_or_else(|| members.collect(), |it| vec![it])
     }
 
     /// Draws new settings for the balancers and the firewalls.
-    pub(super) async fn reroute(&self, draw: &Draw) -> Carried {
+    pub(super) async fn reroute(&self, draw: &SeededRng) -> StepResult {
         let all: Vec<Site> = self.sites.all().collect();
         let checks = ["/v1/sys/health", "/v1/sys/health?standbyok=true&drsecondarycode=200"];
         {
             let network = &mut self.state().network;
             for (site, balancer) in &mut network.balancers {
                 // Without a check the balancer sticks to one node, and rarely to the leader, which hides most faults.
-                let nodes = [(); 2].map(|()| self.driver.hands.draw_node(*site, draw));
+                let nodes = [(); 2].map(|()| self.driver.cluster.draw_node(*site, draw));
                 let node = nodes[usize::from(Some(nodes[0]) == self.driver.raft_leader(*site))];
                 let check = Some(pick(draw, &checks)).filter(|_| draw.one_in(3));
                 *balancer = Balancer { check, pool: vec![node], is_only_way: !draw.one_in(6) };
@@ -86,7 +87,7 @@ impl FreeOperator<'_> {
     }
 
     /// Opens the firewalls, and lets each balancer pass connections to all nodes.
-    pub(super) async fn open_routes(&self) -> Carried {
+    pub(super) async fn open_routes(&self) -> StepResult {
         {
             let network = &mut self.state().network;
             for (site, balancer) in &mut network.balancers {
@@ -98,13 +99,13 @@ impl FreeOperator<'_> {
     }
 
     /// Runs the health checks of the balancers. Ends only if the harness fails.
-    pub(super) async fn check_health(&self) -> Violation {
+    pub(super) async fn run_health_checks(&self) -> Violation {
         loop {
             tokio::time::sleep(CHECK_PAUSE).await;
             let balancers = self.state().network.balancers.clone();
             for (site, check) in balancers.into_iter().filter_map(|(site, balancer)| Some((site, balancer.check?))) {
                 let mut pool = Vec::new();
-                for node in self.driver.live_at(site) {
+                for node in self.driver.live_nodes_at(site) {
                     let answer = self.driver.call_within(CHECK_PAUSE, "", node, Method::GET, check, None).await;
                     pool.extend(answer.filter(|answer| answer.status == 200).map(|_| node));
                 }
@@ -118,13 +119,13 @@ impl FreeOperator<'_> {
         }
     }
 
-    async fn set_routes(&self) -> Carried {
-        let addresses = |site| self.sites.nodes(site).map(|node| self.driver.hands.address(node));
+    async fn set_routes(&self) -> StepResult {
+        let addresses = |site| self.sites.nodes(site).map(|node| self.driver.cluster.address(node));
         let mut routes = Routes::default();
         {
             let network = &mut self.state().network;
             for (site, balancer) in &network.balancers {
-                let pool = balancer.pool.iter().map(|node| self.driver.hands.address(*node));
+                let pool = balancer.pool.iter().map(|node| self.driver.cluster.address(*node));
                 routes.pools.insert(balancer_address(*site), pool.collect());
             }
             for (from, to) in self.sites.all().flat_map(|from| self.sites.all().map(move |to| (from, to))) {
@@ -139,7 +140,7 @@ impl FreeOperator<'_> {
                 return Ok(());
             }
         }
-        self.driver.hands.change(Change::Routes(routes)).await
+        self.driver.cluster.apply_change(ClusterChange::Routes(routes)).await
     }
 }
 

@@ -8,16 +8,16 @@ use toml::Spanned;
 use super::{Fields, Parsed, Parser, RawStep};
 use crate::program::HOLD_POINTS;
 use crate::scenario::table::METHODS;
-use crate::scenario::{Action, ApiCall, HoldAction, Who};
-use crate::sites::Sites;
+use crate::scenario::{Action, ApiCall, HoldAction, NodeSelector};
+use crate::sites::SiteLayout;
 
 /// The steps of a second operator. They cause no fault and change no keys, so the first one need not learn of them.
 const RIVAL_STEPS: [&str; 7] = ["call", "wait", "wait-held", "seal", "step-down", "unseal", "restore-snapshot"];
 
 impl Parser<'_> {
     pub(super) fn race(&self, raw: &mut RawStep, sites: Sites, names: &mut BTreeSet<String>) -> Parsed<Action> {
-        let steps = self.need(raw.steps.take(), &raw.kind, "steps")?.into_inner();
-        let rival = self.need(raw.rival.take(), &raw.kind, "rival")?.into_inner();
+        let steps = self.require_key(raw.steps.take(), &raw.kind, "steps")?.into_inner();
+        let rival = self.require_key(raw.rival.take(), &raw.kind, "rival")?.into_inner();
         for step in rival.iter().map(Spanned::get_ref) {
             let kind = step.kind.get_ref().as_str();
             let kills = kind == "restore-snapshot" && step.who.is_some();
@@ -27,8 +27,8 @@ impl Parser<'_> {
             }
         }
         // Each operator keeps the names that it gives.
-        let rival = self.steps(rival, sites, &mut names.clone())?;
-        Ok(Action::Race { steps: self.steps(steps, sites, names)?, rival })
+        let rival = self.parse_steps(rival, sites, &mut names.clone())?;
+        Ok(Action::Race { steps: self.parse_steps(steps, sites, names)?, rival })
     }
 }
 

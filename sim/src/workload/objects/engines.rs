@@ -2,9 +2,9 @@
 
 use serde_json::json;
 
-use super::kinds::{Plan, Scene};
+use super::kinds::{RequestPlan, Scene};
 use super::request::{delete, get, post};
-use crate::workload::model::need;
+use crate::workload::model::require;
 
 /// Number of records in a mount: the largest page that a seed draws. Each has the cell with its number.
 const RECORDS: usize = 5;
@@ -19,16 +19,16 @@ pub(super) fn secret_ids(scene: &Scene) -> Plan {
     let role = json!({ "role_id": "role", "secret_id_ttl": ttl.as_secs() });
     let mut set_up = vec![post(format!("sys/{path}"), mount), post(format!("{path}/role/app"), role)];
     set_up.extend((0..RECORDS).map(|id| {
-        named("custom-secret-id", id).starting_ttl(true).effect(move |cells| {
+        named("custom-secret-id", id).with_ttl_restart(true).effect(move |cells| {
             cells.set(id, 1);
             cells.expire(id, ttl);
         })
     }));
     let log_in = |id: usize| {
         let request = post(format!("{path}/login"), json!({ "role_id": "role", "secret_id": format!("id{id}") }));
-        request.by("").model(move |cells| cells.need(id, 400))
+        request.with_token("").model(move |cells| cells.need(id, 400))
     };
-    let acts = vec![log_in(id), log_in(id), log_in(id), named("secret-id/destroy", id).sets(id, 0)];
+    let acts = vec![log_in(id), log_in(id), log_in(id), named("secret-id/destroy", id).sets_cell(id, 0)];
     Plan { set_up, acts, probes: vec![log_in(id), log_in((id + 1) % RECORDS)], ..Plan::default() }
 }
 
@@ -36,12 +36,12 @@ pub(super) fn secret_ids(scene: &Scene) -> Plan {
 pub(super) fn transit_keys(scene: &Scene) -> Plan {
     let (name, key) = (&scene.name, scene.part % RECORDS);
     let mut set_up = vec![post(format!("sys/mounts/{name}"), json!({ "type": "transit" }))];
-    set_up.extend((0..RECORDS).map(|key| post(format!("{name}/keys/k{key}"), json!({})).sets(key, 1)));
+    set_up.extend((0..RECORDS).map(|key| post(format!("{name}/keys/k{key}"), json!({})).sets_cell(key, 1)));
     let rotate = post(format!("{name}/keys/k{key}/rotate"), json!({}));
-    let acts = vec![rotate.effect(move |cells| cells.set(key, cells.last(key) + 1))];
+    let acts = vec![rotate.with_effect(move |cells| cells.set(key, cells.last(key) + 1))];
     let probes = [
-        get(format!("{name}/keys/k{key}")).showing("/data/latest_version"),
-        post(format!("{name}/encrypt/k{key}"), json!({ "plaintext": "" })).showing("/data/key_version"),
+        get(format!("{name}/keys/k{key}")).check_number_at("/data/latest_version"),
+        post(format!("{name}/encrypt/k{key}"), json!({ "plaintext": "" })).check_number_at("/data/key_version"),
     ];
     let probes = probes.map(|probe| probe.model(move |cells| cells.show(cells.last(key)))).into();
     Plan { set_up, acts, probes, ..Plan::default() }
@@ -55,10 +55,10 @@ pub(super) fn static_role(scene: &Scene) -> Plan {
     let path = format!("database/static-roles/{name}");
     let statement = format!("ALTER ROLE \"{{{{name}}}}\" PASSWORD '{{{{password}}}}' CONNECTION LIMIT {serial}");
     let role = json!({ "db_name": "main", "username": name, "rotation_period": 5, "rotation_statements": [statement] });
-    let write = post(&path, role).sets(STATEMENT, serial);
+    let write = post(&path, role).sets_cell(STATEMENT, serial);
     let probes = vec![
-        get(&path).showing("/data/rotation_statements").model(|cells| cells.show_or(STATEMENT, 404)),
-        get(format!("database/static-creds/{name}")).model(|cells| need(cells.has(STATEMENT), 400)),
+        get(&path).check_number_at("/data/rotation_statements").model(|cells| cells.show_or(STATEMENT, 404)),
+        get(format!("database/static-creds/{name}")).with_model(|cells| need(cells.has(STATEMENT), 400)),
     ];
     let acts = vec![write.clone(), post(format!("database/rotate-role/{name}"), json!({}))];
     Plan { set_up: vec![write], acts, probes, clean_up: vec![delete(path)], ..Plan::default() }

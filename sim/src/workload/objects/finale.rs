@@ -6,13 +6,13 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use tokio::time::{Instant, sleep};
 
-use super::kinds::Plan;
+use super::kinds::RequestPlan;
 use super::request::Request;
 use super::{Load, Object, Objects, lock};
 use crate::check::objects::{Rewind, judge};
 use crate::draw::Draw;
 use crate::outcome::Violation;
-use crate::workload::rounds::{Call, Reply};
+use crate::workload::object_history::{Call, Reply};
 
 /// Number of probes of each object.
 const PROBES: usize = 3;
@@ -33,7 +33,7 @@ impl Objects {
         let has_object = load.shape.clients == 0 || load.ensure_object().await;
         let were_well = load.hands.accounts().is_none_or(|accounts| accounts.outages().is_empty());
         let end = Instant::now() + if were_well { JOBS_WITHIN_IF_WELL } else { JOBS_WITHIN };
-        let (objects, rewind) = (lock(&load.objects).clone(), load.hands.trace().look(Rewind::of));
+        let (objects, rewind) = (lock(&load.objects).clone(), load.hands.trace().look(Rewind::from_events));
         // The futures are collected first: the compiler cannot prove that a closure in a stream is `Send`.
         let all: Vec<_> = objects.iter().map(|object| load.finish(object, nodes, rewind, end)).collect();
         let results: Vec<Result<(), String>> = futures_util::stream::iter(all).buffer_unordered(6).collect().await;
@@ -74,7 +74,7 @@ impl Load {
         probes.retain(|probe| probe.filled(&lock(&object.notes)).is_some());
         if self.probe(object, &probes, nodes, rewind, end).await? {
             let act = lock(&object.unanswered).take().or(acts.into_iter().next().filter(|_| is_ready));
-            if let Some(act) = act.filter(|act| act.filled(&lock(&object.notes)).is_some()) {
+            if let Some(act) = act.filter(|act| act.fill_placeholders(&lock(&object.notes)).is_some()) {
                 let is_answered = |call: &Call| call.reply.is_known() || call.reply == Reply::InternalError;
                 let mut calls = self.repeat(object, &act, nodes, end, is_answered).await?;
                 // After a rewind the notes may have texts of lost calls, which the models of acts do not expect.

@@ -2,13 +2,13 @@
 
 use serde_json::{Value, json};
 
-use super::kinds::{LONG, Plan, Scene};
+use super::kinds::{LONG, PlanParams, RequestPlan};
 use super::request::{Request, delete, get, post};
-use crate::workload::model::{Cells, need};
+use crate::workload::model::{Cells, require};
 
 /// An entity with a token. It gets a policy by itself, from its group, or from the group above. It may be merged into
 /// an heir.
-pub(super) fn entity(scene: &Scene) -> Plan {
+pub(super) fn plan_entity(scene: &PlanParams) -> RequestPlan {
     const ENTITY: usize = 0;
     const HEIR: usize = 1;
     const MERGED: usize = 2;
@@ -26,78 +26,78 @@ pub(super) fn entity(scene: &Scene) -> Plan {
     let if_on = |item: &str| if is_on { json!([item]) } else { json!([]) };
     let policy = format!("path \"{guarded}\" {{ capabilities = [\"read\"] }}");
     let token = json!({ "entity_alias": name, "policies": ["default"], "ttl": LONG.as_secs() });
-    let token = post(format!("auth/token/create/{name}"), token).noting("token", "/auth/client_token");
+    let token = post(format!("auth/token/create/{name}"), token).capture("token", "/auth/client_token");
     let group = json!({ "name": name, "member_entity_ids": ["<entity>"] });
     let set_up = vec![
         post(format!("sys/policies/acl/{name}"), json!({ "policy": policy })),
         post(&guarded, json!({ "allowed_entity_aliases": [name] })),
-        token.noting("entity", "/auth/entity_id").sets(ENTITY, 1),
-        post("identity/entity", json!({ "name": name })).noting("heir", "/data/id").sets(HEIR, 1),
+        token.capture("entity", "/auth/entity_id").sets_cell(ENTITY, 1),
+        post("identity/entity", json!({ "name": name })).capture("heir", "/data/id").sets_cell(HEIR, 1),
         post("identity/group", json!({ "name": format!("{name}-upper"), "policies": [name] }))
-            .noting("upper", "/data/id"),
-        post("identity/group", group).noting("group", "/data/id").effect(|cells| {
+            .capture("upper", "/data/id"),
+        post("identity/group", group).capture("group", "/data/id").with_effect(|cells| {
             cells.set(GROUP, 1);
             cells.set(MEMBER, 1);
         }),
     ];
     let (entity, group) = ("identity/entity/id/<entity>", "identity/group/id/<group>");
     let nest = |path: &str, member: &str, cell: usize, reverse: usize| {
-        post(path, json!({ "member_group_ids": if_on(member) })).model(move |cells| {
-            need(cells.has(GROUP) || cell == BELOW && !is_on, 400)?;
-            need(!is_on || !cells.has(reverse), 400)?;
+        post(path, json!({ "member_group_ids": if_on(member) })).with_model(move |cells| {
+            require(cells.has(GROUP) || cell == BELOW && !is_on, 400)?;
+            require(!is_on || !cells.has(reverse), 400)?;
             cells.set(cell, on);
             Ok(())
         })
     };
     let merge = json!({ "from_entity_ids": ["<entity>"], "to_entity_id": "<heir>" });
     let acts = vec![
-        post(entity, json!({ "policies": if_on(name) })).sets_if([ENTITY], OWN_POLICY, on),
-        post(entity, json!({ "disabled": !is_on })).sets_if([ENTITY], DISABLED, 1 - on),
-        post(group, json!({ "policies": if_on(name) })).sets_if([GROUP], GROUP_POLICY, on),
-        post(group, json!({ "policies": if_on(name) })).sets_if([GROUP], GROUP_POLICY, on),
-        post(group, json!({ "member_entity_ids": if_on("<entity>") })).model(move |cells| {
-            need(cells.has(GROUP) && (!is_on || cells.has(ENTITY)), 400)?;
+        post(entity, json!({ "policies": if_on(name) })).sets_cell_if([ENTITY], OWN_POLICY, on),
+        post(entity, json!({ "disabled": !is_on })).sets_cell_if([ENTITY], DISABLED, 1 - on),
+        post(group, json!({ "policies": if_on(name) })).sets_cell_if([GROUP], GROUP_POLICY, on),
+        post(group, json!({ "policies": if_on(name) })).sets_cell_if([GROUP], GROUP_POLICY, on),
+        post(group, json!({ "member_entity_ids": if_on("<entity>") })).with_model(move |cells| {
+            require(cells.has(GROUP) && (!is_on || cells.has(ENTITY)), 400)?;
             cells.set(MEMBER, on);
             Ok(())
         }),
         nest("identity/group/id/<upper>", "<group>", BELOW, ABOVE),
         nest("identity/group/id/<upper>", "<group>", BELOW, ABOVE),
         nest(group, "<upper>", ABOVE, BELOW),
-        post("identity/entity/merge", merge).model(|cells| {
-            need(cells.has(ENTITY) && cells.has(HEIR), 400)?;
+        post("identity/entity/merge", merge).with_model(|cells| {
+            require(cells.has(ENTITY) && cells.has(HEIR), 400)?;
             [ENTITY, DISABLED, OWN_POLICY].into_iter().for_each(|cell| cells.set(cell, 0));
             cells.set(MERGED, 1);
             Ok(())
         }),
         match scene.part % 3 {
-            0 => delete(entity).sets(ENTITY, 0),
-            1 => delete(group).sets(GROUP, 0),
-            _ => post("identity/entity/batch-delete", json!({ "entity_ids": ["<heir>"] })).sets(HEIR, 0),
+            0 => delete(entity).sets_cell(ENTITY, 0),
+            1 => delete(group).sets_cell(GROUP, 0),
+            _ => post("identity/entity/batch-delete", json!({ "entity_ids": ["<heir>"] })).sets_cell(HEIR, 0),
         },
     ];
     let exists = |cells: &mut Cells<'_>| cells.has(ENTITY) || cells.has(MERGED) && cells.has(HEIR);
-    let access = get(&guarded).by("<token>").model(move |cells| {
+    let access = get(&guarded).with_token("<token>").with_model(move |cells| {
         let by_group = cells.has(GROUP) && cells.has(MEMBER) && (cells.has(GROUP_POLICY) || cells.has(BELOW));
-        need(exists(cells) && !cells.has(DISABLED) && (cells.has(OWN_POLICY) || by_group), 403)
+        require(exists(cells) && !cells.has(DISABLED) && (cells.has(OWN_POLICY) || by_group), 403)
     });
     let probes = vec![
         access.clone(),
         access,
-        get(entity).showing("/data/disabled").model(|cells| {
-            cells.need(ENTITY, 404)?;
-            cells.show(cells.last(DISABLED))
+        get(entity).check_number_at("/data/disabled").with_model(|cells| {
+            cells.require_cell(ENTITY, 404)?;
+            cells.expect_value(cells.last_value(DISABLED))
         }),
-        get(group).containing("/data/member_entity_ids", "-").model(move |cells| {
-            cells.need(GROUP, 404)?;
+        get(group).check_contains("/data/member_entity_ids", "-").with_model(move |cells| {
+            cells.require_cell(GROUP, 404)?;
             let has_member = exists(cells) && cells.has(MEMBER);
-            cells.show(has_member)
+            cells.expect_value(has_member)
         }),
     ];
-    Plan { set_up, acts, probes, ..Plan::default() }
+    RequestPlan { set_up, actions: acts, probes, ..RequestPlan::default() }
 }
 
 /// An alias that moves between two entities, or between two external groups. The cells 1 and 2 are these owners.
-pub(super) fn alias(scene: &Scene) -> Plan {
+pub(super) fn plan_alias(scene: &PlanParams) -> RequestPlan {
     /// Number of the alias's owner.
     const OWNER: usize = 0;
     /// Whether the alias still has its first id.
@@ -110,37 +110,37 @@ pub(super) fn alias(scene: &Scene) -> Plan {
         if is_group {
             body["type"] = "external".into();
         }
-        post(format!("identity/{kind}"), body).noting(NOTES[owner], "/data/id").sets(owner, 1)
+        post(format!("identity/{kind}"), body).capture(NOTES[owner], "/data/id").sets_cell(owner, 1)
     };
     let body = |owner: usize| -> Value {
         json!({ "name": name, "mount_accessor": "<mount>", "canonical_id": format!("<{}>", NOTES[owner]) })
     };
     let (by_name, by_id) = (format!("identity/{kind}-alias"), format!("identity/{kind}-alias/id/<alias>"));
     let set_up = vec![
-        get("sys/auth/token").noting("mount", "/data/accessor"),
+        get("sys/auth/token").capture("mount", "/data/accessor"),
         create(1),
         create(2),
-        post(&by_name, body(1)).noting("alias", "/data/id").effect(|cells| {
+        post(&by_name, body(1)).capture("alias", "/data/id").with_effect(|cells| {
             cells.set(OWNER, 1);
             cells.set(FIRST, 1);
         }),
     ];
-    let move_by_id = post(&by_id, body(owner)).sets_if([FIRST, owner], OWNER, owner as u64);
+    let move_by_id = post(&by_id, body(owner)).sets_cell_if([FIRST, owner], OWNER, owner as u64);
     let acts = vec![
         move_by_id.clone(),
         move_by_id,
-        post(&by_name, body(owner)).model(move |cells| {
-            need(cells.has(owner) && !(is_group && cells.has(OWNER)), 400)?;
+        post(&by_name, body(owner)).with_model(move |cells| {
+            require(cells.has(owner) && !(is_group && cells.has(OWNER)), 400)?;
             cells.set(OWNER, owner as u64);
             Ok(())
         }),
-        delete(&by_id).effect(|cells| {
+        delete(&by_id).with_effect(|cells| {
             if cells.has(FIRST) {
                 [OWNER, FIRST].into_iter().for_each(|cell| cells.set(cell, 0));
             }
         }),
-        delete(format!("identity/{kind}/name/{name}-{owner}")).effect(move |cells| {
-            if cells.last(OWNER) == owner as u64 {
+        delete(format!("identity/{kind}/name/{name}-{owner}")).with_effect(move |cells| {
+            if cells.last_value(OWNER) == owner as u64 {
                 [OWNER, FIRST].into_iter().for_each(|cell| cells.set(cell, 0));
             }
             cells.set(owner, 0);
@@ -149,10 +149,10 @@ pub(super) fn alias(scene: &Scene) -> Plan {
     let look_up =
         post(format!("identity/lookup/{kind}"), json!({ "alias_name": name, "alias_mount_accessor": "<mount>" }));
     let probes = vec![
-        look_up.showing("/data/name").model(|cells| cells.show(cells.last(OWNER))),
-        get(&by_id).model(|cells| cells.need(FIRST, 404)),
+        look_up.check_number_at("/data/name").with_model(|cells| cells.expect_value(cells.last_value(OWNER))),
+        get(&by_id).with_model(|cells| cells.require_cell(FIRST, 404)),
     ];
-    Plan { set_up, acts, probes, ..Plan::default() }
+    RequestPlan { set_up, actions: acts, probes, ..RequestPlan::default() }
 }
 
 /// A record that cannot be deleted while another record refers to it.
@@ -160,51 +160,55 @@ const TARGET: usize = 0;
 const REFERRER: usize = 1;
 
 /// Returns the plan for a record at `target`, and for one at `referrer` whose `body` refers to it.
-fn reference(create: Request, target: &str, referrer: &str, body: Value) -> Plan {
-    let refer = post(referrer, body).sets_if([TARGET], REFERRER, 1);
-    let remove = delete(target).model(|cells| {
-        need(!cells.has(REFERRER), 400)?;
+fn plan_reference(create: Request, target: &str, referrer: &str, body: Value) -> RequestPlan {
+    let refer = post(referrer, body).sets_cell_if([TARGET], REFERRER, 1);
+    let remove = delete(target).with_model(|cells| {
+        require(!cells.has(REFERRER), 400)?;
         cells.set(TARGET, 0);
         Ok(())
     });
-    let probe = |path, cell| get(path).model(move |cells| cells.need(cell, 404));
-    Plan {
-        set_up: vec![create.sets(TARGET, 1)],
-        acts: vec![refer, remove, delete(referrer).sets(REFERRER, 0)],
+    let probe = |path, cell| get(path).with_model(move |cells| cells.require_cell(cell, 404));
+    RequestPlan {
+        set_up: vec![create.sets_cell(TARGET, 1)],
+        actions: vec![refer, remove, delete(referrer).sets_cell(REFERRER, 0)],
         probes: vec![probe(target, TARGET), probe(referrer, REFERRER)],
-        ..Plan::default()
+        ..RequestPlan::default()
     }
 }
 
 /// A key for identity tokens, and a role or a client that uses it.
-pub(super) fn oidc_key(scene: &Scene) -> Plan {
+pub(super) fn plan_oidc_key(scene: &PlanParams) -> RequestPlan {
     let (name, user) = (&scene.name, ["role", "client"][scene.variant]);
     let key = format!("identity/oidc/key/{name}");
     // Keys of the other algorithms take long to make, or cannot get a seed.
     let create = post(&key, json!({ "algorithm": "EdDSA" }));
-    let mut plan = reference(create.clone(), &key, &format!("identity/oidc/{user}/{name}"), json!({ "key": name }));
-    plan.acts.extend([create.sets(TARGET, 1), post(format!("{key}/rotate"), json!({})).sets_if([TARGET], TARGET, 1)]);
+    let mut plan =
+        plan_reference(create.clone(), &key, &format!("identity/oidc/{user}/{name}"), json!({ "key": name }));
+    plan.actions.extend([
+        create.sets_cell(TARGET, 1),
+        post(format!("{key}/rotate"), json!({})).sets_cell_if([TARGET], TARGET, 1),
+    ]);
     plan
 }
 
 /// A second factor, its enforcement, and the secret of an entity.
-pub(super) fn mfa(scene: &Scene) -> Plan {
+pub(super) fn plan_mfa(scene: &PlanParams) -> RequestPlan {
     const SECRET: usize = 2;
     let (name, methods) = (&scene.name, "identity/mfa/method/totp");
     let (method, settings) = (format!("{methods}/<method>"), json!({ "issuer": name, "qr_size": 0 }));
-    let create = post(methods, settings.clone()).noting("method", "/data/method_id");
+    let create = post(methods, settings.clone()).capture("method", "/data/method_id");
     let enforcement = json!({ "mfa_method_ids": ["<method>"], "identity_entity_ids": ["<entity>"] });
-    let mut plan = reference(create, &method, &format!("identity/mfa/login-enforcement/{name}"), enforcement);
-    plan.set_up.push(post("identity/entity", json!({ "name": name })).noting("entity", "/data/id"));
+    let mut plan = plan_reference(create, &method, &format!("identity/mfa/login-enforcement/{name}"), enforcement);
+    plan.set_up.push(post("identity/entity", json!({ "name": name })).capture("entity", "/data/id"));
     let ids = json!({ "method_id": "<method>", "entity_id": "<entity>" });
-    plan.acts.extend([
-        post(&method, settings).sets_if([TARGET], TARGET, 1),
-        post(format!("{methods}/admin-destroy"), ids.clone()).sets(SECRET, 0),
-        post(format!("{methods}/admin-generate"), ids).containing("/data/url", "otpauth").model(|cells| {
-            cells.need(TARGET, 400)?;
+    plan.actions.extend([
+        post(&method, settings).sets_cell_if([TARGET], TARGET, 1),
+        post(format!("{methods}/admin-destroy"), ids.clone()).sets_cell(SECRET, 0),
+        post(format!("{methods}/admin-generate"), ids).check_contains("/data/url", "otpauth").with_model(|cells| {
+            cells.require_cell(TARGET, 400)?;
             let is_new = !cells.has(SECRET);
             cells.set(SECRET, 1);
-            cells.show(is_new)
+            cells.expect_value(is_new)
         }),
     ]);
     plan

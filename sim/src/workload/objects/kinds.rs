@@ -8,7 +8,7 @@ use super::{engines, identity, leases, mounts, policies, records, secrets, token
 /// TTL of objects that must not expire during a run.
 pub const LONG: Duration = Duration::from_secs(36_000);
 
-pub struct Kind {
+pub struct ObjectKind {
     /// The name in scenarios.
     pub name: &'static str,
     /// Frequency of its rounds, relative to the other kinds.
@@ -21,62 +21,72 @@ pub struct Kind {
     pub expires_unused: bool,
     /// Whether a scenario without the key `kinds` has this kind.
     pub is_default: bool,
-    pub(super) plan: fn(&Scene) -> Plan,
+    pub(super) plan: fn(&PlanParams) -> RequestPlan,
 }
 
-const fn kind(name: &'static str, weight: u64, variants: usize, plan: fn(&Scene) -> Plan) -> Kind {
-    Kind { name, weight, variants, is_single: false, expires_unused: false, is_default: true, plan }
+const fn object_kind(
+    name: &'static str,
+    weight: u64,
+    variants: usize,
+    plan: fn(&PlanParams) -> RequestPlan,
+) -> ObjectKind {
+    ObjectKind { name, weight, variants, is_single: false, expires_unused: false, is_default: true, plan }
 }
 
-const fn single(name: &'static str, weight: u64, variants: usize, plan: fn(&Scene) -> Plan) -> Kind {
-    Kind { is_single: true, ..kind(name, weight, variants, plan) }
+const fn singleton_kind(
+    name: &'static str,
+    weight: u64,
+    variants: usize,
+    plan: fn(&PlanParams) -> RequestPlan,
+) -> ObjectKind {
+    ObjectKind { is_single: true, ..object_kind(name, weight, variants, plan) }
 }
 
-const fn expiring(name: &'static str, plan: fn(&Scene) -> Plan) -> Kind {
-    Kind { expires_unused: true, ..kind(name, 1, 1, plan) }
+const fn expiring(name: &'static str, plan: fn(&PlanParams) -> RequestPlan) -> ObjectKind {
+    ObjectKind { expires_unused: true, ..object_kind(name, 1, 1, plan) }
 }
 
-const fn optional(name: &'static str, plan: fn(&Scene) -> Plan) -> Kind {
-    Kind { is_default: false, ..kind(name, 1, 1, plan) }
+const fn optional(name: &'static str, plan: fn(&PlanParams) -> RequestPlan) -> ObjectKind {
+    ObjectKind { is_default: false, ..object_kind(name, 1, 1, plan) }
 }
 
-pub static KINDS: &[Kind] = &[
-    kind("token", 8, 1, tokens::tree),
-    kind("token-family", 1, 1, token_lifetimes::family),
-    kind("token-uses", 1, 1, token_lifetimes::limited_uses),
+pub static KINDS: &[ObjectKind] = &[
+    object_kind("token", 8, 1, tokens::plan_token_tree),
+    object_kind("token-family", 1, 1, token_lifetimes::family),
+    object_kind("token-uses", 1, 1, token_lifetimes::limited_uses),
     expiring("expiring-token", token_lifetimes::expiring_token),
     expiring("expiring-lease", leases::lease_of_expiring_token),
-    single("batch-token", 1, 1, tokens::batch),
-    kind("wrapping", 3, 1, tokens::wrapping),
-    kind("lease", 8, 3, leases::lease),
-    kind("login", 3, 1, leases::login),
-    kind("policy", 5, 1, policies::policy),
-    kind("mount", 5, 2, mounts::mount),
-    kind("secret", 2, 1, secrets::secret),
-    kind("keyring", 3, 1, secrets::keyring),
-    kind("seal-key", 1, 1, secrets::seal_key),
-    kind("entity", 4, 1, identity::entity),
-    kind("alias", 2, 2, identity::alias),
-    kind("oidc-key", 1, 2, identity::oidc_key),
-    single("mfa", 1, 1, identity::mfa),
-    kind("record", 4, records::NAMED.len(), records::named),
-    single("setting", 3, records::SETTINGS.len(), records::setting),
-    single("autopilot", 1, 1, records::autopilot),
-    single("audit-device", 1, 1, records::audit_device),
+    singleton_kind("batch-token", 1, 1, tokens::plan_batch_tokens),
+    object_kind("wrapping", 3, 1, tokens::plan_wrapping),
+    object_kind("lease", 8, 3, leases::plan_lease),
+    object_kind("login", 3, 1, leases::plan_login),
+    object_kind("policy", 5, 1, policies::plan_policy),
+    object_kind("mount", 5, 2, mounts::plan_mount),
+    object_kind("secret", 2, 1, secrets::plan_secret),
+    object_kind("keyring", 3, 1, secrets::plan_keyring),
+    object_kind("seal-key", 1, 1, secrets::plan_seal_key),
+    object_kind("entity", 4, 1, identity::plan_entity),
+    object_kind("alias", 2, 2, identity::plan_alias),
+    object_kind("oidc-key", 1, 2, identity::plan_oidc_key),
+    singleton_kind("mfa", 1, 1, identity::plan_mfa),
+    object_kind("record", 4, records::NAMED.len(), records::plan_named_record),
+    singleton_kind("setting", 3, records::SETTINGS.len(), records::plan_setting),
+    singleton_kind("autopilot", 1, 1, records::plan_autopilot),
+    singleton_kind("audit-device", 1, 1, records::plan_audit_device),
     optional("secret-id", engines::secret_ids),
     optional("transit-key", engines::transit_keys),
     optional("static-role", engines::static_role),
 ];
 
-impl std::fmt::Debug for Kind {
+impl std::fmt::Debug for ObjectKind {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(self.name)
     }
 }
 
-impl Kind {
+impl ObjectKind {
     /// Returns the reason why a scenario cannot have this kind, if there is one.
-    pub fn obstacle(&self, has_leases: bool, has_audit: bool, has_two_sites: bool) -> Option<&'static str> {
+    pub fn unsupported_reason(&self, has_leases: bool, has_audit: bool, has_two_sites: bool) -> Option<&'static str> {
         match self.name {
             "lease" | "expiring-lease" | "static-role" if !has_leases => Some("needs the table [leases]"),
             "audit-device" if has_audit => Some("would hide the failures of the devices in `audit`"),
@@ -88,7 +98,7 @@ impl Kind {
 
 /// The parameters of a plan.
 #[derive(Clone)]
-pub(super) struct Scene {
+pub(super) struct PlanParams {
     /// Name of the object. No other round uses it.
     pub name: String,
     pub variant: usize,
@@ -104,14 +114,14 @@ pub(super) struct Scene {
 
 /// The requests for one object.
 #[derive(Default)]
-pub(super) struct Plan {
+pub(super) struct RequestPlan {
     /// Requests that create the object, in order.
     pub set_up: Vec<Request>,
     /// Whether the object must be older than the error of the clocks before the acts begin. The server compares its time
     /// of creation with the clock of a later leader.
     pub must_age: bool,
     /// Requests that change the object. The finale repeats the first one, so it should leave little background work.
-    pub acts: Vec<Request>,
+    pub actions: Vec<Request>,
     /// Requests that read the object, also in the finale.
     pub probes: Vec<Request>,
     /// Requests at the end of the finale. They are repeated until they succeed, and are not judged.

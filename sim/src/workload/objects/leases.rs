@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::kinds::{LONG, Plan, Scene};
+use super::kinds::{LONG, PlanParams, RequestPlan};
 use super::request::{Request, delete, get, post};
-use crate::workload::model::{Cells, need};
+use crate::workload::model::{Cells, require};
 
 /// Whether the mount is at its first path.
 const MOUNT: usize = 0;
@@ -25,81 +25,82 @@ const LINK: usize = 6;
 const DESCRIPTION: usize = 7;
 
 /// Returns the acts that end everything that the mount at `path` has handed out. `table` is its path below `sys/`.
-fn mount_acts(path: &str, table: &str, revocation: &str, scene: &Scene) -> Vec<Request> {
+fn mount_actions(path: &str, table: &str, revocation: &str, scene: &PlanParams) -> Vec<Request> {
     let end_all = |cells: &mut Cells<'_>| {
         cells.set(MOUNT, 0);
-        [EARLY, LATE, OF_ROOT].into_iter().for_each(|cell| cells.end_soon(cell));
+        [EARLY, LATE, OF_ROOT].into_iter().for_each(|cell| cells.schedule_removal(cell));
     };
     let form = ["sys/leases", "sys"][scene.part % 2];
     let sweep = post(format!("{form}/{revocation}/{path}"), json!({ "sync": (scene.part / 2).is_multiple_of(2) }));
     vec![
-        delete(format!("sys/{table}")).effect(end_all),
-        post("sys/remount", json!({ "from": path, "to": format!("{path}-moved") })).model(move |cells| {
-            cells.need(MOUNT, 400)?;
+        delete(format!("sys/{table}")).with_effect(end_all),
+        post("sys/remount", json!({ "from": path, "to": format!("{path}-moved") })).with_model(move |cells| {
+            cells.require_cell(MOUNT, 400)?;
             end_all(cells);
             Ok(())
         }),
-        sweep.waiting_for(&[EARLY, OF_ROOT]).model(|cells| {
+        sweep.with_completion(&[EARLY, OF_ROOT]).with_model(|cells| {
             cells.set(SWEPT, 1);
-            [EARLY, OF_ROOT].into_iter().for_each(|cell| cells.end_soon(cell));
-            may_be_swept(cells);
-            cells.expire(SWEPT, Duration::ZERO);
+            [EARLY, OF_ROOT].into_iter().for_each(|cell| cells.schedule_removal(cell));
+            maybe_revoke_by_prefix(cells);
+            cells.expire_after(SWEPT, Duration::ZERO);
             // The answer reports if the engine fails. The server then tries again.
-            need(cells.either(), 400)
+            require(cells.choose_either(), 400)
         }),
     ]
 }
 
 /// A revocation by prefix compares times of creation, so it may or may not end a lease of about the same time.
-fn may_be_swept(cells: &mut Cells<'_>) {
-    if cells.has(SWEPT) && cells.either() {
-        cells.end_soon(LATE);
+fn maybe_revoke_by_prefix(cells: &mut Cells<'_>) {
+    if cells.has(SWEPT) && cells.choose_either() {
+        cells.schedule_removal(LATE);
     }
 }
 
 /// Sets the cell of a new lease or login, unless the clients have noted another one for it. Returns whether it did.
-fn hand_out(cells: &mut Cells<'_>, cell: usize) -> bool {
-    let is_noted = cells.shown() != Some(0);
+fn issue_lease(cells: &mut Cells<'_>, cell: usize) -> bool {
+    let is_noted = cells.response_value() != Some(0);
     if is_noted {
         cells.set(cell, 1);
-        may_be_swept(cells);
+        maybe_revoke_by_prefix(cells);
     }
     is_noted
 }
 
 /// Lets a lease end if its token has ended.
-fn follow_owner(cells: &mut Cells<'_>, lease: usize) {
+fn end_with_token(cells: &mut Cells<'_>, lease: usize) {
     if lease != OF_ROOT && !cells.has(OWNER) {
-        cells.end_soon(lease);
+        cells.schedule_removal(lease);
     }
 }
 
 /// Leases of accounts at a service. In one variant the token has the round's TTL, in the others the leases.
-pub(super) fn lease(scene: &Scene) -> Plan {
+pub(super) fn plan_lease(scene: &PlanParams) -> RequestPlan {
     let (name, parent, owner) = (&scene.name, format!("{}-parent", scene.name), format!("{}-owner", scene.name));
     let (token_ttl, ttl) = if scene.variant == 0 { (scene.ttl, LONG) } else { (LONG, scene.ttl) };
     let borrow = |cell: usize, note: &'static str| {
         let request = Request { token: (cell != OF_ROOT).then(|| owner.clone()), ..get(format!("{name}/creds")) };
-        request.noting(note, "/lease_id").model(move |cells| {
-            need(cell == OF_ROOT || cells.has(OWNER), 403)?;
-            cells.need(MOUNT, 404)?;
-            if hand_out(cells, cell) {
-                cells.expire(cell, ttl);
+        request.capture(note, "/lease_id").with_model(move |cells| {
+            require(cell == OF_ROOT || cells.has(OWNER), 403)?;
+            cells.require_cell(MOUNT, 404)?;
+            if issue_lease(cells, cell) {
+                cells.expire_after(cell, ttl);
             }
             Ok(())
         })
     };
     let mount = json!({ "type": "sample", "config": { "default_lease_ttl": format!("{}s", ttl.as_secs()) } });
-    let create_owner = post("auth/token/create", json!({ "id": owner, "ttl": token_ttl.as_secs() })).by(&parent);
+    let create_owner =
+        post("auth/token/create", json!({ "id": owner, "ttl": token_ttl.as_secs() })).with_token(&parent);
     let set_up = vec![
-        post(format!("sys/mounts/{name}"), mount).sets(MOUNT, 1),
+        post(format!("sys/mounts/{name}"), mount).sets_cell(MOUNT, 1),
         borrow(OF_ROOT, "of root"),
-        post("auth/token/create", json!({ "id": parent, "ttl": LONG.as_secs() })).sets(LINK, 1),
-        create_owner.starting_ttl(scene.variant == 0).effect(move |cells| {
+        post("auth/token/create", json!({ "id": parent, "ttl": LONG.as_secs() })).sets_cell(LINK, 1),
+        create_owner.with_ttl_restart(scene.variant == 0).with_effect(move |cells| {
             cells.set(OWNER, 1);
-            cells.expire(OWNER, token_ttl);
+            cells.expire_after(OWNER, token_ttl);
         }),
-        borrow(EARLY, "early").starting_ttl(scene.variant != 0),
+        borrow(EARLY, "early").with_ttl_restart(scene.variant != 0),
     ];
     let named = |verb: &str, id: &str, mut body: serde_json::Value| {
         let path = format!("{}/{verb}", ["sys/leases", "sys"][scene.part % 2]);
@@ -107,56 +108,56 @@ pub(super) fn lease(scene: &Scene) -> Plan {
         post(if (scene.part / 2).is_multiple_of(2) { path } else { format!("{path}/{id}") }, body)
     };
     let renew = |cell: usize, id: &str| {
-        named("renew", id, json!({ "increment": ttl.as_secs() })).model(move |cells| {
-            follow_owner(cells, cell);
-            need(cells.has(cell) && !(cells.is_ending(cell) && cells.either()), 400)?;
-            cells.expire(cell, ttl);
+        named("renew", id, json!({ "increment": ttl.as_secs() })).with_model(move |cells| {
+            end_with_token(cells, cell);
+            require(cells.has(cell) && !(cells.is_removal_pending(cell) && cells.choose_either()), 400)?;
+            cells.expire_after(cell, ttl);
             Ok(())
         })
     };
     let revoke = |cell: &'static [usize; 1], id: &str| {
-        named("revoke", id, json!({ "sync": (scene.part / 4).is_multiple_of(2) })).waiting_for(cell).model(
+        named("revoke", id, json!({ "sync": (scene.part / 4).is_multiple_of(2) })).with_completion(cell).with_model(
             move |cells| {
-                cells.end_soon(cell[0]);
-                need(cells.either(), 400)
+                cells.schedule_removal(cell[0]);
+                require(cells.choose_either(), 400)
             },
         )
     };
     let mut acts = vec![
         borrow(LATE, "late"),
         borrow(LATE, "late"),
-        renew(EARLY, "<early>").starting_ttl(scene.variant != 0),
+        renew(EARLY, "<early>").with_ttl_restart(scene.variant != 0),
         renew(OF_ROOT, "<of root>"),
         revoke(&[EARLY], "<early>"),
         revoke(&[OF_ROOT], "<of root>"),
-        post("auth/token/revoke", json!({ "token": owner })).sets(OWNER, 0),
-        post("auth/token/revoke", json!({ "token": parent })).effect(|cells| {
+        post("auth/token/revoke", json!({ "token": owner })).sets_cell(OWNER, 0),
+        post("auth/token/revoke", json!({ "token": parent })).with_effect(|cells| {
             if cells.has(LINK) {
                 cells.set(OWNER, 0);
             }
             cells.set(LINK, 0);
         }),
-        post("auth/token/revoke-orphan", json!({ "token": owner })).sets_if([OWNER], OWNER, 0),
-        post("auth/token/revoke-orphan", json!({ "token": parent })).sets_if([LINK], LINK, 0),
+        post("auth/token/revoke-orphan", json!({ "token": owner })).sets_cell_if([OWNER], OWNER, 0),
+        post("auth/token/revoke-orphan", json!({ "token": parent })).sets_cell_if([LINK], LINK, 0),
         post("sys/leases/tidy", json!({})),
     ];
-    acts.extend(mount_acts(name, &format!("mounts/{name}"), "revoke-prefix", scene));
+    acts.extend(mount_actions(name, &format!("mounts/{name}"), "revoke-prefix", scene));
     let probe = |(cell, id): (usize, &str)| {
-        post("sys/leases/lookup", json!({ "lease_id": id })).model(move |cells| {
-            follow_owner(cells, cell);
-            need(cells.is_stored(cell), 400)
+        post("sys/leases/lookup", json!({ "lease_id": id })).with_model(move |cells| {
+            end_with_token(cells, cell);
+            require(cells.is_stored(cell), 400)
         })
     };
     let probes = [(EARLY, "<early>"), (LATE, "<late>"), (OF_ROOT, "<of root>")].map(probe).into();
     let clean_up = vec![delete(format!("sys/mounts/{name}")), delete(format!("sys/mounts/{name}-moved"))];
-    Plan { set_up, must_age: true, acts, probes, clean_up }
+    RequestPlan { set_up, must_age: true, actions: acts, probes, clean_up }
 }
 
 /// A token that gets its first lease at its last moment.
-pub(super) fn lease_of_expiring_token(scene: &Scene) -> Plan {
+pub(super) fn lease_of_expiring_token(scene: &PlanParams) -> RequestPlan {
     let (name, ttl) = (&scene.name, scene.ttl);
     let mount = json!({ "type": "sample", "config": { "default_lease_ttl": format!("{}s", LONG.as_secs()) } });
-    let create = post("auth/token/create", json!({ "id": name, "ttl": ttl.as_secs() })).starting_ttl(true);
+    let create = post("auth/token/create", json!({ "id": name, "ttl": ttl.as_secs() })).with_ttl_restart(true);
     let set_up = vec![
         post(format!("sys/mounts/{name}"), mount),
         create.effect(move |cells| {
@@ -164,35 +165,35 @@ pub(super) fn lease_of_expiring_token(scene: &Scene) -> Plan {
             cells.expire(OWNER, ttl);
         }),
     ];
-    let borrow = get(format!("{name}/creds")).by(name).noting("late", "/lease_id").model(|cells| {
+    let borrow = get(format!("{name}/creds")).with_token(name).noting("late", "/lease_id").model(|cells| {
         cells.need(OWNER, 403)?;
-        hand_out(cells, LATE);
+        issue_lease(cells, LATE);
         Ok(())
     });
-    let probe = post("sys/leases/lookup", json!({ "lease_id": "<late>" })).model(|cells| {
-        follow_owner(cells, LATE);
-        need(cells.is_stored(LATE), 400)
+    let probe = post("sys/leases/lookup", json!({ "lease_id": "<late>" })).with_model(|cells| {
+        end_with_token(cells, LATE);
+        require(cells.is_stored(LATE), 400)
     });
     let clean_up = vec![delete(format!("sys/mounts/{name}"))];
-    Plan { set_up, acts: vec![borrow], probes: vec![probe], clean_up, ..Plan::default() }
+    RequestPlan { set_up, acts: vec![borrow], probes: vec![probe], clean_up, ..RequestPlan::default() }
 }
 
 /// An auth method with a role, and the tokens of its logins.
-pub(super) fn login(scene: &Scene) -> Plan {
+pub(super) fn plan_login(scene: &PlanParams) -> RequestPlan {
     let (path, serial) = (format!("auth/{}", scene.name), scene.serial);
     let log_in = |cell: usize, note: &'static str| {
-        let request = post(format!("{path}/login"), json!({ "role_id": "role" })).by("");
-        request.noting(note, "/auth/client_token").model(move |cells| {
+        let request = post(format!("{path}/login"), json!({ "role_id": "role" })).with_token("");
+        request.capture(note, "/auth/client_token").with_model(move |cells| {
             // A login is never repeated, so it may find the mount and then miss the role, which was deleted with it.
-            need(cells.has(MOUNT) || cells.either(), 403)?;
-            need(cells.has(MOUNT) && cells.has(OWNER), 400)?;
-            hand_out(cells, cell);
+            require(cells.has(MOUNT) || cells.choose_either(), 403)?;
+            require(cells.has(MOUNT) && cells.has(OWNER), 400)?;
+            issue_lease(cells, cell);
             Ok(())
         })
     };
     let set_role = |request: Request, value: u64| {
-        request.model(move |cells| {
-            cells.need(MOUNT, 404)?;
+        request.with_model(move |cells| {
+            cells.require_cell(MOUNT, 404)?;
             cells.set(OWNER, value);
             Ok(())
         })
@@ -201,7 +202,8 @@ pub(super) fn login(scene: &Scene) -> Plan {
     let write_role = set_role(post(format!("{path}/role/app"), role), 1);
     // Clients log in while the role is deleted. This must not lock them out.
     let mount = json!({ "type": "approle", "config": { "user_lockout_config": { "lockout_disable": true } } });
-    let set_up = vec![post(format!("sys/{path}"), mount).sets(MOUNT, 1), write_role.clone(), log_in(EARLY, "early")];
+    let set_up =
+        vec![post(format!("sys/{path}"), mount).sets_cell(MOUNT, 1), write_role.clone(), log_in(EARLY, "early")];
     let tune = post(format!("sys/{path}/tune"), json!({ "description": serial.to_string() }));
     let mut acts = vec![
         log_in(LATE, "late"),
@@ -209,15 +211,17 @@ pub(super) fn login(scene: &Scene) -> Plan {
         log_in(LATE, "late"),
         write_role,
         set_role(delete(format!("{path}/role/app")), 0),
-        tune.sets_if([MOUNT], DESCRIPTION, serial),
+        tune.sets_cell_if([MOUNT], DESCRIPTION, serial),
     ];
     // A forced revocation would leave accounts at a service that fails, so only this kind has it.
-    acts.extend(mount_acts(&path, &path, ["revoke-prefix", "revoke-force"][scene.part / 4 % 2], scene));
-    let probe = |token, cell| get("auth/token/lookup-self").by(token).model(move |cells| cells.need(cell, 403));
-    let described = get(format!("sys/{path}")).showing("/data/description").model(|cells| {
-        cells.need(MOUNT, 400)?;
-        cells.show(cells.last(DESCRIPTION))
+    acts.extend(mount_actions(&path, &path, ["revoke-prefix", "revoke-force"][scene.part / 4 % 2], scene));
+    let probe = |token, cell| {
+        get("auth/token/lookup-self").with_token(token).with_model(move |cells| cells.require_cell(cell, 403))
+    };
+    let described = get(format!("sys/{path}")).check_number_at("/data/description").with_model(|cells| {
+        cells.require_cell(MOUNT, 400)?;
+        cells.expect_value(cells.last_value(DESCRIPTION))
     });
     let probes = vec![probe("<early>", EARLY), probe("<late>", LATE), described];
-    Plan { set_up, must_age: true, acts, probes, ..Plan::default() }
+    RequestPlan { set_up, must_age: true, actions: acts, probes, ..RequestPlan::default() }
 }

@@ -30,21 +30,21 @@ use futures_util::future::join_all;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use self::kinds::{Kind, LONG, Plan, Scene};
-use self::request::{Notes, Request};
+use self::kinds::{LONG, ObjectKind, PlanParams, RequestPlan};
+use self::request::{CapturedValues, Request};
+use super::http::{HttpClient, HttpError, HttpResponse};
+use super::object_history::{ObjectCall, ObjectRound, Reply};
 use super::throttle;
-use super::http::{Answer, Http, HttpError};
-use super::object_history::{Call, Reply, Round};
 use crate::check::token_history::SKEW;
-use crate::cluster::{Hands, Status};
-use crate::rng::Draw;
+use crate::cluster::{ClusterHandle, ProcessStatus};
+use crate::rng::SeededRng;
 
 /// Settings of the load.
 #[derive(Clone, Debug)]
-pub struct Shape {
+pub struct ObjectsConfig {
     /// Number of clients.
     pub clients: usize,
-    pub kinds: Vec<&'static Kind>,
+    pub kinds: Vec<&'static ObjectKind>,
     /// Maximum pause of a client before a burst.
     pub pause_max: Duration,
     /// Time that a client waits for an answer.
@@ -53,19 +53,19 @@ pub struct Shape {
 
 /// The load. Clones share its rounds and its stop switch.
 #[derive(Clone)]
-pub struct Objects(Arc<Load>);
+pub struct ObjectWorkload(Arc<WorkloadInner>);
 
-struct Load {
-    hands: Hands,
-    shape: Shape,
+struct WorkloadInner {
+    cluster: ClusterHandle,
+    config: ObjectsConfig,
     root: String,
-    /// See [`Scene::has_kms`].
+    /// See [`PlanParams::has_kms`].
     has_kms: Option<bool>,
     objects: Mutex<Vec<Arc<Object>>>,
     /// Kinds and variants of the single objects that have their round.
     taken: Mutex<BTreeSet<(&'static str, usize)>>,
     /// Connections that no call uses now. Each new one costs a handshake.
-    idle: Mutex<Vec<Http>>,
+    idle: Mutex<Vec<HttpClient>>,
     /// Counts the starts and ends of calls, and gives the serial numbers.
     counter: AtomicU64,
     stop: AtomicBool,
@@ -73,12 +73,12 @@ struct Load {
 
 /// The object of a round.
 struct Object {
-    kind: &'static Kind,
-    scene: Scene,
+    kind: &'static ObjectKind,
+    scene: PlanParams,
     client: usize,
-    draw: Draw,
-    round: Mutex<Round>,
-    notes: Mutex<Notes>,
+    draw: SeededRng,
+    round: Mutex<ObjectRound>,
+    notes: Mutex<CapturedValues>,
     /// Time at which the last call began that started the TTL.
     renewed: Mutex<Option<Instant>>,
     /// The last act that had no effect and no answer, or the request at which the set-up stopped.
@@ -95,21 +95,31 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-impl Objects {
+impl ObjectWorkload {
     /// Creates the load. `root` is the root token. `has_kms` says whether a KMS unseals the cluster, if that cannot
     /// change.
-    pub fn new(hands: Hands, shape: Shape, root: &str, has_kms: Option<bool>) -> Objects {
+    pub fn new(hands: ClusterHandle, shape: ObjectsConfig, root: &str, has_kms: Option<bool>) -> ObjectWorkload {
         let (objects, taken, idle, counter, stop) = Default::default();
-        Objects(Arc::new(Load { hands, shape, root: root.into(), has_kms, objects, taken, idle, counter, stop }))
+        ObjectWorkload(Arc::new(WorkloadInner {
+            cluster: hands,
+            config: shape,
+            root: root.into(),
+            has_kms,
+            objects,
+            taken,
+            idle,
+            counter,
+            stop,
+        }))
     }
 
     /// Returns the clients' calls and their results.
-    pub fn rounds(&self) -> Vec<Round> {
+    pub fn rounds(&self) -> Vec<ObjectRound> {
         lock(&self.0.objects).iter().map(|object| lock(&object.round).clone()).collect()
     }
 
     pub fn start(&self) -> Vec<JoinHandle<()>> {
-        (0..self.0.shape.clients).map(|client| tokio::spawn(Arc::clone(&self.0).client(client))).collect()
+        (0..self.0.config.clients).map(|client| tokio::spawn(Arc::clone(&self.0).run_client(client))).collect()
     }
 
     /// Ends each client after its present burst.
@@ -118,27 +128,27 @@ impl Objects {
     }
 }
 
-impl Load {
-    async fn client(self: Arc<Load>, client: usize) {
-        let draw = Draw::new(self.hands.seed(), &format!("object client {client}"));
+impl WorkloadInner {
+    async fn run_client(self: Arc<WorkloadInner>, client: usize) {
+        let draw = SeededRng::new(self.cluster.seed(), &format!("object client {client}"));
         while self.pause(&draw).await {
-            if throttle::skips_call(&self.hands, self.shape.pause_max, &draw) {
+            if throttle::should_skip_call(&self.cluster, self.config.pause_max, &draw) {
                 continue;
             }
             if let Some(object) = self.new_object(client, &draw) {
-                self.round(&object).await;
+                self.run_round(&object).await;
             }
         }
     }
 
     /// Waits for a random time. Returns whether the load continues.
-    async fn pause(&self, draw: &Draw) -> bool {
-        sleep(draw.duration(&(Duration::from_millis(1)..self.shape.pause_max))).await;
+    async fn pause(&self, draw: &SeededRng) -> bool {
+        sleep(draw.duration(&(Duration::from_millis(1)..self.config.pause_max))).await;
         !self.stop.load(Ordering::Relaxed)
     }
 
-    fn new_object(&self, client: usize, draw: &Draw) -> Option<Arc<Object>> {
-        let weighted = self.shape.kinds.iter().flat_map(|kind| (0..kind.weight).map(move |_| *kind));
+    fn new_object(&self, client: usize, draw: &SeededRng) -> Option<Arc<Object>> {
+        let weighted = self.config.kinds.iter().flat_map(|kind| (0..kind.weight).map(move |_| *kind));
         let kind = weighted.clone().nth(draw.index(weighted.count()))?;
         let variant = draw.index(kind.variants);
         if kind.is_single && !lock(&self.taken).insert((kind.name, variant)) {
@@ -154,9 +164,9 @@ impl Load {
         objects.push(Arc::new(Object {
             kind,
             client,
-            draw: Draw::new(self.hands.seed(), &name),
-            round: Mutex::new(Round { name: name.clone(), ..Round::default() }),
-            scene: Scene { name, variant, ttl, serial: 0, part: 0, has_kms: self.has_kms },
+            draw: SeededRng::new(self.cluster.seed(), &name),
+            round: Mutex::new(ObjectRound { name: name.clone(), ..ObjectRound::default() }),
+            scene: PlanParams { name, variant, ttl, serial: 0, part: 0, has_kms: self.has_kms },
             notes: Mutex::default(),
             renewed: Mutex::default(),
             unanswered: Mutex::default(),
@@ -165,18 +175,18 @@ impl Load {
     }
 
     /// Returns the requests for a part of an object, with a new serial number.
-    fn plan(&self, object: &Object, part: usize) -> Plan {
+    fn plan(&self, object: &Object, part: usize) -> RequestPlan {
         // The random bit keeps the value of a serial number apart from the number of calls.
-        let serial = 1_000_000 + 2 * self.count() + object.draw.below(2);
-        (object.kind.plan)(&Scene { serial, part, ..object.scene.clone() })
+        let serial = 1_000_000 + 2 * self.next_serial() + object.draw.below(2);
+        (object.kind.plan)(&PlanParams { serial, part, ..object.scene.clone() })
     }
 
-    fn count(&self) -> u64 {
+    fn next_serial(&self) -> u64 {
         self.counter.fetch_add(1, Ordering::Relaxed)
     }
 
     /// Creates an object. Returns whether all requests succeeded.
-    async fn set_up(&self, object: &Object, plan: &Plan) -> bool {
+    async fn set_up(&self, object: &Object, plan: &RequestPlan) -> bool {
         for request in &plan.set_up {
             let mut reply = self.send(object, request).await;
             while reply.is_none() && self.pause(&object.draw).await {
@@ -214,7 +224,7 @@ impl Load {
                 sleep_until(renewed + object.scene.ttl + Duration::from_millis(10) - early).await;
             }
             // If all acts were refused, the object is probably gone.
-            if !self.burst(object, renewed.is_some()).await && draw.percent(75) {
+            if !self.send_burst(object, renewed.is_some()).await && draw.percent(75) {
                 return;
             }
         }
@@ -222,9 +232,9 @@ impl Load {
 
     /// Sends a few acts and probes at about the same time, and one more probe after their answers. Returns
     /// whether any act was not refused.
-    async fn burst(&self, object: &Object, is_last_moment: bool) -> bool {
+    async fn send_burst(&self, object: &Object, is_last_moment: bool) -> bool {
         let (draw, part) = (&object.draw, object.draw_part());
-        let Plan { acts, probes, .. } = self.plan(object, part);
+        let RequestPlan { actions: acts, probes, .. } = self.plan(object, part);
         let renewals: Vec<usize> = (0..acts.len()).filter(|at| acts[*at].starts_ttl).collect();
         let first = match is_last_moment && !renewals.is_empty() && draw.percent(75) {
             true => renewals[draw.index(renewals.len())],
@@ -233,7 +243,7 @@ impl Load {
         let mut requests = vec![acts[first].clone()];
         for _ in 0..1 + draw.below(2) {
             let is_twin = draw.one_in(3);
-            let mut acts = self.plan(object, if is_twin || draw.one_in(2) { part } else { object.draw_part() }).acts;
+            let mut acts = self.plan(object, if is_twin || draw.one_in(2) { part } else { object.draw_part() }).actions;
             requests.push(acts.swap_remove(if is_twin { first } else { draw.index(acts.len()) }));
         }
         let act_count = requests.len();
@@ -250,7 +260,7 @@ impl Load {
         let replies = join_all(sends).await;
         for (act, reply) in requests[..act_count].iter().zip(&replies) {
             // An act with several commits may take longer than the finale waits for an answer.
-            if reply.is_none() && act.completion.is_none() && act.filled(&lock(&object.notes)).is_some() {
+            if reply.is_none() && act.completion.is_none() && act.fill_placeholders(&lock(&object.notes)).is_some() {
                 *lock(&object.unanswered) = Some(act.clone());
             }
         }
@@ -260,11 +270,11 @@ impl Load {
 
     /// Sends a request to a running node, and adds the call to the round. Returns `None` if it had no effect.
     async fn send(&self, object: &Object, request: &Request) -> Option<Reply> {
-        let mut nodes: Vec<usize> = self.hands.sites().nodes(self.hands.primary()).collect();
-        nodes.retain(|node| self.hands.status(*node) == Status::Running);
+        let mut nodes: Vec<usize> = self.cluster.sites().nodes(self.cluster.primary()).collect();
+        nodes.retain(|node| self.cluster.status(*node) == ProcessStatus::Running);
         let node = *nodes.get(object.draw.below(nodes.len() as u64) as usize)?;
         let began = Instant::now();
-        let calls = self.call(object, request, node, self.shape.deadline).await?;
+        let calls = self.call(object, request, node, self.config.deadline).await?;
         let reply = calls[0].reply.clone();
         if request.starts_ttl && matches!(reply, Reply::Done { .. }) {
             *lock(&object.renewed) = Some(began);
@@ -274,24 +284,24 @@ impl Load {
     }
 
     /// Makes a call. Returns it with its completion, if it has one, or `None` if it can have had no effect.
-    async fn call(&self, object: &Object, request: &Request, node: usize, within: Duration) -> Option<Vec<Call>> {
-        let filled = request.filled(&lock(&object.notes))?;
-        let http = lock(&self.idle).pop().unwrap_or_else(|| self.hands.http());
-        let (id, start_ns) = (self.count(), self.now_ns());
+    async fn call(&self, object: &Object, request: &Request, node: usize, within: Duration) -> Option<Vec<ObjectCall>> {
+        let filled = request.fill_placeholders(&lock(&object.notes))?;
+        let http = lock(&self.idle).pop().unwrap_or_else(|| self.cluster.new_client());
+        let (id, start_ns) = (self.next_serial(), self.now_ns());
         let (path, token) = (format!("/v1/{}", filled.path), filled.token.as_ref().unwrap_or(&self.root));
-        let (address, wrap) = (self.hands.address(node), filled.wrap.map(|ttl| ttl.as_secs().to_string()));
+        let (address, wrap) = (self.cluster.address(node), filled.wrap.map(|ttl| ttl.as_secs().to_string()));
         let sent = http.call_raw(address, filled.method.clone(), &path, token, filled.body.clone().into(), wrap);
         let result = timeout(within, sent).await;
         lock(&self.idle).push(http);
         let (mut status, unknown) = (0, |why: String| Reply::Unknown { why });
         let reply = match result {
             Ok(Ok((code, body))) => {
-                let answer = Answer { status: code, body: serde_json::from_slice(&body).unwrap_or_default() };
-                if answer.is_of_secondary() {
+                let answer = HttpResponse { status: code, body: serde_json::from_slice(&body).unwrap_or_default() };
+                if answer.is_secondary_refusal() {
                     return None;
                 }
                 status = code;
-                request.reply(&answer, &mut lock(&object.notes))
+                request.parse_reply(&answer, &mut lock(&object.notes))
             }
             Ok(Err(HttpError::Connect(_))) => return None,
             Ok(Err(error)) => unknown(error.to_string()),
@@ -301,7 +311,7 @@ impl Load {
         let text = format!("n{} {} {}{by} {}", node + 1, request.method, request.path, request.body);
         let (took, client) = (self.now_ns() - start_ns, object.client);
         let name = &object.scene.name;
-        self.hands.trace().event(
+        self.cluster.trace().event(
             "load",
             "object",
             format_args!("{id} c{client}->{text} of {name} {reply:?} after {took}"),
@@ -310,18 +320,18 @@ impl Load {
         if status == 503 && request.completion.is_none() && !request.takes_use {
             return None;
         }
-        let (end, end_ns) = if reply.is_known() { (self.count(), self.now_ns()) } else { (u64::MAX, u64::MAX) };
+        let (end, end_ns) = if reply.is_known() { (self.next_serial(), self.now_ns()) } else { (u64::MAX, u64::MAX) };
         let (model, order, is_final, is_after_jobs) = (request.model.clone(), (id, end), false, false);
-        let call = Call { id, node, text, model, start_ns, end_ns, order, is_final, is_after_jobs, reply };
+        let call = ObjectCall { id, node, text, model, start_ns, end_ns, order, is_final, is_after_jobs, reply };
         let completion = request.completion.clone().filter(|_| status == 204).map(|model| {
-            let order = (self.count(), self.count());
-            Call { model, order, text: "has completed".into(), start_ns: end_ns, ..call.clone() }
+            let order = (self.next_serial(), self.next_serial());
+            ObjectCall { model, order, text: "has completed".into(), start_ns: end_ns, ..call.clone() }
         });
         Some([call].into_iter().chain(completion).collect())
     }
 
     fn now_ns(&self) -> u64 {
-        self.hands.trace().now().as_nanos() as u64
+        self.cluster.trace().now().as_nanos() as u64
     }
 }
 
@@ -331,5 +341,5 @@ impl Object {
     }
 }
 
-/// Number of values of [`Scene::part`]. The kinds divide it by 2, 3 and 4.
+/// Number of values of [`PlanParams::part`]. The kinds divide it by 2, 3 and 4.
 const PARTS: usize = 48;

@@ -3,9 +3,9 @@
 
 use serde_json::json;
 
-use super::kinds::{Plan, Scene};
+use super::kinds::{PlanParams, RequestPlan};
 use super::request::{Request, delete, get, list, post};
-use crate::workload::model::{Cells, Expected, need};
+use crate::workload::model::{Cells, ExpectedReply, require};
 
 /// Number of cells for each path. The first has the engine's version, or 0 if there is no mount.
 const CELLS: usize = 5;
@@ -17,27 +17,27 @@ const KEYS: usize = 3;
 const UPGRADING: usize = 2 * CELLS;
 
 /// Requires the refusals of a request in the form of this version, to the mount in the cells from `mount` on.
-fn serve(cells: &mut Cells<'_>, mount: usize, version: u64) -> Expected {
-    need(cells.get(mount) == version, 404)?;
-    need(!cells.has(UPGRADING), 400)
+fn require_kv_mount(cells: &mut Cells<'_>, mount: usize, version: u64) -> ExpectedReply {
+    require(cells.get(mount) == version, 404)?;
+    require(!cells.has(UPGRADING), 400)
 }
 
-pub(super) fn mount(scene: &Scene) -> Plan {
+pub(super) fn plan_mount(scene: &PlanParams) -> RequestPlan {
     let (serial, upgrades) = (scene.serial, scene.variant == 1);
     let paths = [scene.name.clone(), format!("{}-moved", scene.name)];
     // Most acts go to the first path.
     let (place, key) = (usize::from(scene.part.is_multiple_of(4)), scene.part / 4 % KEYS);
     let (path, mount, other) = (&paths[place], place * CELLS, (1 - place) * CELLS);
     let enable = |place: usize| {
-        post(format!("sys/mounts/{}", paths[place]), json!({ "type": "kv" })).model(move |cells| {
-            need(!cells.has(place * CELLS), 400)?;
+        post(format!("sys/mounts/{}", paths[place]), json!({ "type": "kv" })).with_model(move |cells| {
+            require(!cells.has(place * CELLS), 400)?;
             cells.set(place * CELLS, 1);
             Ok(())
         })
     };
     let store = |request: Request, version: u64, mount: usize, key: usize, value: u64| {
-        request.model(move |cells| {
-            serve(cells, mount, version)?;
+        request.with_model(move |cells| {
+            require_kv_mount(cells, mount, version)?;
             cells.set(mount + VALUE + key, value);
             Ok(())
         })
@@ -51,12 +51,13 @@ pub(super) fn mount(scene: &Scene) -> Plan {
         write(place, key),
         write(place, key),
         store(delete(format!("{path}/k{key}")), 1, mount, key, 0),
-        tune(json!({ "description": serial.to_string() })).sets_if([mount], mount + DESCRIPTION, serial),
-        delete(format!("sys/mounts/{path}")).effect(move |cells| (0..CELLS).for_each(|at| cells.set(mount + at, 0))),
-        post("sys/remount", json!({ "from": path, "to": paths[1 - place] })).model(move |cells| {
-            need(cells.has(mount) && !cells.has(other), 400)?;
+        tune(json!({ "description": serial.to_string() })).sets_cell_if([mount], mount + DESCRIPTION, serial),
+        delete(format!("sys/mounts/{path}"))
+            .with_effect(move |cells| (0..CELLS).for_each(|at| cells.set(mount + at, 0))),
+        post("sys/remount", json!({ "from": path, "to": paths[1 - place] })).with_model(move |cells| {
+            require(cells.has(mount) && !cells.has(other), 400)?;
             for at in 0..CELLS {
-                cells.set(other + at, cells.last(mount + at));
+                cells.set(other + at, cells.last_value(mount + at));
                 cells.set(mount + at, 0);
             }
             Ok(())
@@ -64,25 +65,26 @@ pub(super) fn mount(scene: &Scene) -> Plan {
     ];
     let read = |place: usize, key: usize, version: u64| {
         let request = match version {
-            1 => get(format!("{}/k{key}", paths[place])).showing("/data/serial"),
-            _ => get(format!("{}/data/k{key}", paths[place])).showing("/data/data/serial"),
+            1 => get(format!("{}/k{key}", paths[place])).check_number_at("/data/serial"),
+            _ => get(format!("{}/data/k{key}", paths[place])).check_number_at("/data/data/serial"),
         };
-        request.model(move |cells| {
-            serve(cells, place * CELLS, version)?;
-            cells.show_or(place * CELLS + VALUE + key, 404)
+        request.with_model(move |cells| {
+            require_kv_mount(cells, place * CELLS, version)?;
+            cells.expect_cell_or(place * CELLS + VALUE + key, 404)
         })
     };
-    let described = get(format!("sys/mounts/{path}/tune")).showing("/data/description").model(move |cells| {
-        cells.need(mount, 400)?;
-        cells.show(cells.last(mount + DESCRIPTION))
-    });
+    let described =
+        get(format!("sys/mounts/{path}/tune")).check_number_at("/data/description").with_model(move |cells| {
+            cells.require_cell(mount, 400)?;
+            cells.expect_value(cells.last_value(mount + DESCRIPTION))
+        });
     let mut probes = vec![read(0, key, 1), read(1, key, 1), described];
     if upgrades {
-        let upgrade = tune(json!({ "options": { "version": "2" } })).noting("upgraded", "").model(move |cells| {
-            cells.need(mount, 400)?;
-            if cells.last(mount) == 1 {
+        let upgrade = tune(json!({ "options": { "version": "2" } })).capture("upgraded", "").with_model(move |cells| {
+            cells.require_cell(mount, 400)?;
+            if cells.last_value(mount) == 1 {
                 cells.set(UPGRADING, 1);
-                cells.end_soon(UPGRADING);
+                cells.schedule_removal(UPGRADING);
             }
             cells.set(mount, 2);
             Ok(())
@@ -93,8 +95,10 @@ pub(super) fn mount(scene: &Scene) -> Plan {
         probes.extend([read(0, key, 2), read(0, (key + 1) % KEYS, 2), read(1, key, 2)]);
     } else {
         acts.extend([enable(place), enable(place)]);
-        probes
-            .push(list(path, &format!("k{key}")).model(move |cells| cells.show(cells.last(mount + VALUE + key) != 0)));
+        probes.push(
+            list(path, &format!("k{key}"))
+                .with_model(move |cells| cells.expect_value(cells.last_value(mount + VALUE + key) != 0)),
+        );
     }
-    Plan { set_up, acts, probes, ..Plan::default() }
+    RequestPlan { set_up, actions: acts, probes, ..RequestPlan::default() }
 }

@@ -2,31 +2,31 @@
 
 use serde_json::{Value, json};
 
-use super::kinds::{LONG, Plan, Scene};
+use super::kinds::{LONG, PlanParams, RequestPlan};
 use super::request::{delete, get, list, patch, post};
-use crate::workload::model::need;
+use crate::workload::model::require;
 
 /// Serial number of the policy's text. An even number allows a path, an odd one denies it.
 const TEXT: usize = 0;
 
-fn allows(serial: u64) -> bool {
+fn is_allowing_version(serial: u64) -> bool {
     serial != 0 && serial.is_multiple_of(2)
 }
 
-pub(super) fn policy(scene: &Scene) -> Plan {
-    let Scene { name, ttl, serial, .. } = scene.clone();
+pub(super) fn plan_policy(scene: &PlanParams) -> RequestPlan {
+    let PlanParams { name, ttl, serial, .. } = scene.clone();
     let (path, old_path) = (format!("sys/policies/acl/{name}"), format!("sys/policy/{name}"));
     let guarded = format!("secret/data/{name}");
-    let capability = if allows(serial) { "read" } else { "deny" };
+    let capability = if is_allowing_version(serial) { "read" } else { "deny" };
     let text = format!("path \"{guarded}\" {{ capabilities = [\"{capability}\"] }}\n# {serial}");
     let write = |path: &str, mut body: Value| {
         let (expires, must_be_new) = (!body["ttl"].is_null(), !body["cas"].is_null());
         body["policy"] = text.as_str().into();
-        post(path, body).starting_ttl(expires).model(move |cells| {
-            need(!must_be_new || !cells.has(TEXT), 400)?;
+        post(path, body).with_ttl_restart(expires).with_model(move |cells| {
+            require(!must_be_new || !cells.has(TEXT), 400)?;
             cells.set(TEXT, serial);
             if expires {
-                cells.expire(TEXT, ttl);
+                cells.expire_after(TEXT, ttl);
             }
             Ok(())
         })
@@ -38,26 +38,28 @@ pub(super) fn policy(scene: &Scene) -> Plan {
         write(&path, json!({ "ttl": ttl.as_secs(), "cas": -1 })),
         write(&path, json!({})),
         write(&old_path, json!({})),
-        patch(&path, json!({ "policy": text })).model(move |cells| {
-            cells.need(TEXT, 400)?;
-            cells.change(TEXT, serial);
+        patch(&path, json!({ "policy": text })).with_model(move |cells| {
+            cells.require_cell(TEXT, 400)?;
+            cells.update_value(TEXT, serial);
             Ok(())
         }),
-        delete([&path, &old_path][scene.part % 2]).sets(TEXT, 0),
+        delete([&path, &old_path][scene.part % 2]).sets_cell(TEXT, 0),
     ];
     let capabilities = post("sys/capabilities", json!({ "token": name, "paths": [guarded] }));
     let probes = vec![
-        get(&path).showing("/data/policy").model(|cells| cells.show_or(TEXT, 404)),
+        get(&path).check_number_at("/data/policy").with_model(|cells| cells.expect_cell_or(TEXT, 404)),
         // The secret does not exist.
-        get(&guarded).by(&name).model(|cells| Err(if allows(cells.get(TEXT)) { 404 } else { 403 })),
-        capabilities.containing("/data/capabilities", "read").model(|cells| {
+        get(&guarded)
+            .with_token(&name)
+            .with_model(|cells| Err(if is_allowing_version(cells.get(TEXT)) { 404 } else { 403 })),
+        capabilities.check_contains("/data/capabilities", "read").with_model(|cells| {
             let serial = cells.get(TEXT);
-            cells.show(allows(serial))
+            cells.expect_value(is_allowing_version(serial))
         }),
-        list("sys/policies/acl", &name).model(|cells| {
+        list("sys/policies/acl", &name).with_model(|cells| {
             let is_listed = cells.is_stored(TEXT);
-            cells.show(is_listed)
+            cells.expect_value(is_listed)
         }),
     ];
-    Plan { set_up, acts, probes, ..Plan::default() }
+    RequestPlan { set_up, actions: acts, probes, ..RequestPlan::default() }
 }

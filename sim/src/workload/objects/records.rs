@@ -2,9 +2,9 @@
 
 use serde_json::{Value, json};
 
-use super::kinds::{Plan, Scene};
+use super::kinds::{PlanParams, RequestPlan};
 use super::request::{delete, get, list, post};
-use crate::workload::model::{Cells, need};
+use crate::workload::model::{Cells, require};
 
 const EXISTS: usize = 0;
 const VALUE: usize = 1;
@@ -60,7 +60,7 @@ pub(super) const SETTINGS: [(Register, Option<u16>); 6] = [
 ];
 
 impl Register {
-    fn plan(&self, path: &str, serial: u64, missing: Option<u16>) -> Plan {
+    fn plan(&self, path: &str, serial: u64, missing: Option<u16>) -> RequestPlan {
         let value = if self.pointer.is_empty() { 0 } else { serial };
         let store = move |exists, value| {
             move |cells: &mut Cells<'_>| {
@@ -68,26 +68,26 @@ impl Register {
                 cells.set(VALUE, value);
             }
         };
-        let write = post(path, (self.body)(serial)).effect(store(1, value));
-        let read = get(path).model(move |cells| {
-            missing.filter(|status| *status != 200).map_or(Ok(()), |status| cells.need(EXISTS, status))?;
-            cells.show(cells.last(VALUE))
+        let write = post(path, (self.body)(serial)).with_effect(store(1, value));
+        let read = get(path).with_model(move |cells| {
+            missing.filter(|status| *status != 200).map_or(Ok(()), |status| cells.require_cell(EXISTS, status))?;
+            cells.expect_value(cells.last_value(VALUE))
         });
-        let read = if self.pointer.is_empty() { read } else { read.showing(format!("/data{}", self.pointer)) };
+        let read = if self.pointer.is_empty() { read } else { read.check_number_at(format!("/data{}", self.pointer)) };
         let mut acts = vec![write.clone(), write.clone()];
-        acts.extend(missing.map(|_| delete(path).effect(store(0, 0))));
-        Plan { set_up: vec![write], acts, probes: vec![read], ..Plan::default() }
+        acts.extend(missing.map(|_| delete(path).with_effect(store(0, 0))));
+        RequestPlan { set_up: vec![write], actions: acts, probes: vec![read], ..RequestPlan::default() }
     }
 }
 
-pub(super) fn named(scene: &Scene) -> Plan {
+pub(super) fn plan_named_record(scene: &PlanParams) -> RequestPlan {
     let register = &NAMED[scene.variant];
     let mut plan = register.plan(&format!("{}/{}", register.path, scene.name), scene.serial, Some(404));
-    plan.probes.push(list(register.path, &scene.name).model(|cells| cells.show(cells.last(EXISTS))));
+    plan.probes.push(list(register.path, &scene.name).with_model(|cells| cells.expect_value(cells.last_value(EXISTS))));
     plan
 }
 
-pub(super) fn setting(scene: &Scene) -> Plan {
+pub(super) fn plan_setting(scene: &PlanParams) -> RequestPlan {
     let (register, missing) = &SETTINGS[scene.variant];
     let path = match register.path {
         "sys/rotate/config" if scene.part.is_multiple_of(2) => "sys/rotate/keyring/config",
@@ -96,22 +96,27 @@ pub(super) fn setting(scene: &Scene) -> Plan {
     register.plan(path, scene.serial, *missing)
 }
 
-pub(super) fn autopilot(scene: &Scene) -> Plan {
+pub(super) fn plan_autopilot(scene: &PlanParams) -> RequestPlan {
     let path = "sys/storage/raft/autopilot/configuration";
     let register = register(path, "/max_trailing_logs", |n| json!({ "max_trailing_logs": n }));
     // The values are near the default, so that members are promoted as usual.
     register.plan(path, 1000 + scene.serial % 100, None)
 }
 
-pub(super) fn audit_device(scene: &Scene) -> Plan {
+pub(super) fn plan_audit_device(scene: &PlanParams) -> RequestPlan {
     let (path, serial) = (format!("sys/audit/{}", scene.name), scene.serial);
     let device = json!({ "type": "file", "description": serial.to_string(), "options": { "file_path": "discard" } });
-    let enable = post(&path, device).model(move |cells| {
-        need(!cells.has(VALUE), 400)?;
+    let enable = post(&path, device).with_model(move |cells| {
+        require(!cells.has(VALUE), 400)?;
         cells.set(VALUE, serial);
         Ok(())
     });
-    let listed = get("sys/audit").showing(format!("/data/{}~1/description", scene.name));
-    let probes = vec![listed.model(|cells| cells.show(cells.last(VALUE)))];
-    Plan { set_up: vec![enable.clone()], acts: vec![enable, delete(path).sets(VALUE, 0)], probes, ..Plan::default() }
+    let listed = get("sys/audit").check_number_at(format!("/data/{}~1/description", scene.name));
+    let probes = vec![listed.with_model(|cells| cells.expect_value(cells.last_value(VALUE)))];
+    RequestPlan {
+        set_up: vec![enable.clone()],
+        actions: vec![enable, delete(path).sets_cell(VALUE, 0)],
+        probes,
+        ..RequestPlan::default()
+    }
 }

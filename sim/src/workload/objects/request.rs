@@ -9,12 +9,12 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::Value;
 
-use crate::workload::http::Answer;
-use crate::workload::model::{Cells, Expected, Model};
+use crate::workload::http::HttpResponse;
+use crate::workload::model::{CallModel, Cells, ExpectedReply};
 use crate::workload::object_history::Reply;
 
 /// The texts that the answers of a round had, by name. The first text of a name stays.
-pub type Notes = BTreeMap<&'static str, String>;
+pub type CapturedValues = BTreeMap<&'static str, String>;
 
 #[derive(Clone)]
 pub struct Request {
@@ -26,21 +26,21 @@ pub struct Request {
     pub token: Option<String>,
     /// TTL of the wrapping token, if the answer is to be wrapped.
     pub wrap: Option<Duration>,
-    pub model: Model,
+    pub model: CallModel,
     /// Model of the moment of an answer with status 204, if the call takes effect in several commits.
-    pub completion: Option<Model>,
+    pub completion: Option<CallModel>,
     /// Whether the call starts the TTL of the round again.
     pub starts_ttl: bool,
     /// Whether the call may take a use of its token, even if its status is 503.
     pub takes_use: bool,
-    pub shown: Shown,
+    pub checked_value: CheckedValue,
     /// Names, and JSON pointers to their texts in the answer.
-    pub notes: Vec<(&'static str, &'static str)>,
+    pub captures: Vec<(&'static str, &'static str)>,
 }
 
 /// The number in an answer that the model checks.
 #[derive(Clone)]
-pub enum Shown {
+pub enum CheckedValue {
     /// No number of the answer. The model gets 1 if the answer has added a note.
     Nothing,
     /// The last number in the value at this JSON pointer; 1 for `true`.
@@ -56,18 +56,18 @@ pub fn get(path: impl Into<String>) -> Request {
         body: String::new(),
         token: None,
         wrap: None,
-        model: Model::new(|_| Ok(())),
+        model: CallModel::new(|_| Ok(())),
         completion: None,
         starts_ttl: false,
         takes_use: false,
-        shown: Shown::Nothing,
-        notes: Vec::new(),
+        checked_value: CheckedValue::Nothing,
+        captures: Vec::new(),
     }
 }
 
 /// Returns a request that shows whether the list at `path` has `key`.
 pub fn list(path: &str, key: &str) -> Request {
-    get(format!("{path}?list=true")).containing("/data/keys", format!("\"{key}\""))
+    get(format!("{path}?list=true")).check_contains("/data/keys", format!("\"{key}\""))
 }
 
 pub fn post(path: impl Into<String>, body: Value) -> Request {
@@ -83,58 +83,58 @@ pub fn delete(path: impl Into<String>) -> Request {
 }
 
 impl Request {
-    pub fn by(self, token: impl Into<String>) -> Request {
+    pub fn with_token(self, token: impl Into<String>) -> Request {
         Request { token: Some(token.into()), ..self }
     }
 
-    pub fn showing(self, pointer: impl Into<String>) -> Request {
-        Request { shown: Shown::Number(pointer.into()), ..self }
+    pub fn check_number_at(self, pointer: impl Into<String>) -> Request {
+        Request { checked_value: CheckedValue::Number(pointer.into()), ..self }
     }
 
-    pub fn containing(self, pointer: &'static str, text: impl Into<String>) -> Request {
-        Request { shown: Shown::Contains(pointer, text.into()), ..self }
+    pub fn check_contains(self, pointer: &'static str, text: impl Into<String>) -> Request {
+        Request { checked_value: CheckedValue::Contains(pointer, text.into()), ..self }
     }
 
     /// Notes the text at `pointer` after a success, or an empty text if there is none.
-    pub fn noting(mut self, name: &'static str, pointer: &'static str) -> Request {
-        self.notes.push((name, pointer));
+    pub fn capture(mut self, name: &'static str, pointer: &'static str) -> Request {
+        self.captures.push((name, pointer));
         self
     }
 
-    pub fn starting_ttl(self, starts_ttl: bool) -> Request {
+    pub fn with_ttl_restart(self, starts_ttl: bool) -> Request {
         Request { starts_ttl, ..self }
     }
 
     /// Sets the model. Without one, the call must succeed, and changes no cell.
-    pub fn model(self, model: impl Fn(&mut Cells<'_>) -> Expected + Send + Sync + 'static) -> Request {
-        Request { model: Model::new(model), ..self }
+    pub fn with_model(self, model: impl Fn(&mut Cells<'_>) -> ExpectedReply + Send + Sync + 'static) -> Request {
+        Request { model: CallModel::new(model), ..self }
     }
 
     /// Sets the model of a call that is never refused.
-    pub fn effect(self, effect: impl Fn(&mut Cells<'_>) + Send + Sync + 'static) -> Request {
-        self.model(move |cells| {
+    pub fn with_effect(self, effect: impl Fn(&mut Cells<'_>) + Send + Sync + 'static) -> Request {
+        self.with_model(move |cells| {
             effect(cells);
             Ok(())
         })
     }
 
     /// Sets the model of a call that is never refused and sets one cell.
-    pub fn sets(self, cell: usize, value: u64) -> Request {
-        self.effect(move |cells| cells.set(cell, value))
+    pub fn sets_cell(self, cell: usize, value: u64) -> Request {
+        self.with_effect(move |cells| cells.set(cell, value))
     }
 
     /// Sets the model of a call that sets a cell, and is refused with 400 unless the cells `needed` have values.
-    pub fn sets_if<const N: usize>(self, needed: [usize; N], cell: usize, value: u64) -> Request {
-        self.model(move |cells| {
-            needed.iter().try_for_each(|needed| cells.need(*needed, 400))?;
+    pub fn sets_cell_if<const N: usize>(self, needed: [usize; N], cell: usize, value: u64) -> Request {
+        self.with_model(move |cells| {
+            needed.iter().try_for_each(|needed| cells.require_cell(*needed, 400))?;
             cells.set(cell, value);
             Ok(())
         })
     }
 
     /// Requires that these cells have no values from the moment of an answer with status 204.
-    pub fn waiting_for(self, ended: &'static [usize]) -> Request {
-        let completion = Model::new(move |cells| {
+    pub fn with_completion(self, ended: &'static [usize]) -> Request {
+        let completion = CallModel::new(move |cells| {
             ended.iter().for_each(|cell| cells.set(*cell, 0));
             Ok(())
         });
@@ -142,7 +142,7 @@ impl Request {
     }
 
     /// Returns the request with the texts of `notes`, or `None` if a text is not known yet.
-    pub fn filled(&self, notes: &Notes) -> Option<Request> {
+    pub fn fill_placeholders(&self, notes: &CapturedValues) -> Option<Request> {
         let fill = |text: &str| {
             let mut parts = text.split('<');
             parts.next().map(str::to_string).and_then(|first| {
@@ -160,7 +160,7 @@ impl Request {
     }
 
     /// Returns the result of the call, and notes the texts of a success.
-    pub fn reply(&self, answer: &Answer, notes: &mut Notes) -> Reply {
+    pub fn parse_reply(&self, answer: &HttpResponse, notes: &mut CapturedValues) -> Reply {
         let at = |pointer: &str| answer.body.pointer(pointer).unwrap_or(&Value::Null);
         let error = at("/errors/0").as_str().unwrap_or_default();
         match answer.status {
@@ -172,19 +172,19 @@ impl Request {
             status => return Reply::Unknown { why: format!("status {status}: {error}") },
         }
         let known = notes.len();
-        for (name, pointer) in &self.notes {
+        for (name, pointer) in &self.captures {
             notes.entry(name).or_insert_with(|| at(pointer).as_str().unwrap_or_default().to_string());
         }
-        let shown = match &self.shown {
-            Shown::Nothing => u64::from(notes.len() > known),
-            Shown::Number(pointer) => number(at(pointer)),
-            Shown::Contains(pointer, text) => at(pointer).to_string().contains(text).into(),
+        let shown = match &self.checked_value {
+            CheckedValue::Nothing => u64::from(notes.len() > known),
+            CheckedValue::Number(pointer) => last_number_in(at(pointer)),
+            CheckedValue::Contains(pointer, text) => at(pointer).to_string().contains(text).into(),
         };
         Reply::Done { shown }
     }
 }
 
-fn number(value: &Value) -> u64 {
+fn last_number_in(value: &Value) -> u64 {
     let text = value.to_string();
     let last = text.rsplit(|letter: char| !letter.is_ascii_digit()).find_map(|digits| digits.parse().ok());
     last.unwrap_or((*value == true).into())
@@ -198,17 +198,21 @@ mod tests {
 
     #[test]
     fn a_request_waits_for_the_texts_of_earlier_answers() {
-        let (mut notes, request) = (Notes::new(), post("a/<id>/b", json!({ "id": "<id>" })).by("<id>"));
-        assert!(request.filled(&notes).is_none());
+        let (mut notes, request) =
+            (CapturedValues::new(), post("a/<id>/b", json!({ "id": "<id>" })).with_token("<id>"));
+        assert!(request.fill_placeholders(&notes).is_none());
         for (status, id) in [(400, "refused"), (200, "x"), (200, "later")] {
-            get("a").noting("id", "/id").reply(&Answer { status, body: json!({ "id": id }) }, &mut notes);
+            get("a").capture("id", "/id").parse_reply(&HttpResponse { status, body: json!({ "id": id }) }, &mut notes);
         }
-        let Request { path, body, token, .. } = request.filled(&notes).unwrap();
+        let Request { path, body, token, .. } = request.fill_placeholders(&notes).unwrap();
         assert_eq!([path, body, token.unwrap()], ["a/x/b", r#"{"id":"x"}"#, "x"]);
     }
 
     #[test]
     fn an_answer_shows_its_last_number() {
-        assert_eq!([json!(7), json!(["h1", "h25 "]), json!(true), json!(null)].map(|it| number(&it)), [7, 25, 1, 0]);
+        assert_eq!(
+            [json!(7), json!(["h1", "h25 "]), json!(true), json!(null)].map(|it| last_number_in(&it)),
+            [7, 25, 1, 0]
+        );
     }
 }

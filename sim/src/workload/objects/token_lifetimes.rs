@@ -3,9 +3,9 @@
 
 use serde_json::{Value, json};
 
-use super::kinds::{LONG, Plan, Scene};
+use super::kinds::{LONG, RequestPlan, Scene};
 use super::request::{Request, get, post};
-use crate::workload::model::{Cells, need};
+use crate::workload::model::{Cells, require};
 
 /// The cell of the round's token. The cells of its children follow.
 const TOKEN: usize = 0;
@@ -21,14 +21,14 @@ fn child_id(scene: &Scene, child: usize) -> String {
 }
 
 fn is_valid_child(cells: &mut Cells<'_>, child: usize) -> bool {
-    cells.last(child) == ORPHAN || cells.last(child) == LINKED && cells.has(TOKEN)
+    cells.last_value(child) == ORPHAN || cells.last_value(child) == LINKED && cells.has(TOKEN)
 }
 
 /// Creates the round's token with these further fields. Its cell gets `value`.
 fn create_token(scene: &Scene, mut body: Value, value: u64) -> Request {
     let ttl = scene.ttl;
     (body["id"], body["ttl"]) = (scene.name.as_str().into(), ttl.as_secs().into());
-    post("auth/token/create", body).starting_ttl(true).effect(move |cells| {
+    post("auth/token/create", body).with_ttl_restart(true).effect(move |cells| {
         cells.set(TOKEN, value);
         cells.expire(TOKEN, ttl);
     })
@@ -37,7 +37,7 @@ fn create_token(scene: &Scene, mut body: Value, value: u64) -> Request {
 fn renew_token(scene: &Scene) -> Request {
     let ttl = scene.ttl;
     let request = post("auth/token/renew", json!({ "token": scene.name, "increment": ttl.as_secs() }));
-    request.starting_ttl(true).model(move |cells| {
+    request.with_ttl_restart(true).model(move |cells| {
         cells.need(TOKEN, 400)?;
         cells.expire(TOKEN, ttl);
         Ok(())
@@ -45,12 +45,12 @@ fn renew_token(scene: &Scene) -> Request {
 }
 
 fn revoke_token(scene: &Scene) -> Request {
-    post("auth/token/revoke", json!({ "token": scene.name })).sets(TOKEN, 0)
+    post("auth/token/revoke", json!({ "token": scene.name })).sets_cell(TOKEN, 0)
 }
 
 fn create_child(scene: &Scene, child: usize) -> Request {
     let body = json!({ "id": child_id(scene, child), "ttl": LONG.as_secs() });
-    post("auth/token/create", body).by(&scene.name).model(move |cells| {
+    post("auth/token/create", body).with_token(&scene.name).model(move |cells| {
         cells.need(TOKEN, 403)?;
         need(cells.last(child) == 0, 400)?;
         cells.set(child, LINKED);
@@ -59,13 +59,13 @@ fn create_child(scene: &Scene, child: usize) -> Request {
 }
 
 fn look_up_child(scene: &Scene, child: usize) -> Request {
-    let request = get("auth/token/lookup-self").by(child_id(scene, child));
+    let request = get("auth/token/lookup-self").with_token(child_id(scene, child));
     request.model(move |cells| need(is_valid_child(cells, child), 403))
 }
 
 fn write_cubbyhole(scene: &Scene, key: usize) -> Request {
     let request = post(format!("cubbyhole/k{key}"), json!({ "serial": scene.serial }));
-    request.by(&scene.name).model(|cells| cells.need(TOKEN, 403))
+    request.with_token(&scene.name).model(|cells| cells.need(TOKEN, 403))
 }
 
 /// A token with many children and cubbyhole entries. The children end with it, or become orphans.
@@ -74,7 +74,7 @@ pub(super) fn family(scene: &Scene) -> Plan {
     let mut set_up = vec![create_token(scene, json!({}), 1)];
     set_up.extend((1..=CHILDREN).map(|child| create_child(scene, child)));
     set_up.extend((0..scene.part % CHILDREN).map(|key| write_cubbyhole(scene, key)));
-    let revoke_orphan = post("auth/token/revoke-orphan", json!({ "token": scene.name })).model(|cells| {
+    let revoke_orphan = post("auth/token/revoke-orphan", json!({ "token": scene.name })).with_model(|cells| {
         cells.need(TOKEN, 400)?;
         for child in 1..=CHILDREN {
             if cells.last(child) == LINKED {
@@ -86,8 +86,8 @@ pub(super) fn family(scene: &Scene) -> Plan {
     });
     let of_child = |verb: &str| post(format!("auth/token/{verb}"), json!({ "token": child_id(scene, child) }));
     let acts = vec![
-        of_child("renew").model(move |cells| need(is_valid_child(cells, child), 400)),
-        of_child("revoke").sets(child, 0),
+        of_child("renew").with_model(move |cells| need(is_valid_child(cells, child), 400)),
+        of_child("revoke").sets_cell(child, 0),
         revoke_orphan.clone(),
         revoke_orphan.clone(),
         revoke_orphan,
@@ -102,10 +102,10 @@ pub(super) fn expiring_token(scene: &Scene) -> Plan {
     let child = 1 + scene.part % 2;
     let (write, create) = (write_cubbyhole(scene, 0), create_child(scene, child));
     // A burst at the last moment prefers the renewals, which would leave few tokens to expire.
-    let renew = renew_token(scene).starting_ttl(false);
+    let renew = renew_token(scene).with_ttl_restart(false);
     let acts = vec![write.clone(), write, create.clone(), create, renew, revoke_token(scene)];
     let probes = vec![
-        get("auth/token/lookup-self").by(&scene.name).model(|cells| cells.need(TOKEN, 403)),
+        get("auth/token/lookup-self").with_token(&scene.name).model(|cells| cells.need(TOKEN, 403)),
         look_up_child(scene, child),
     ];
     Plan { set_up: vec![create_token(scene, json!({}), 1)], acts, probes, ..Plan::default() }
@@ -115,7 +115,7 @@ pub(super) fn expiring_token(scene: &Scene) -> Plan {
 pub(super) fn limited_uses(scene: &Scene) -> Plan {
     let uses = 2 + scene.part as u64 % 6;
     let using = |request: Request| {
-        Request { takes_use: true, ..request }.by(&scene.name).model(|cells| {
+        Request { takes_use: true, ..request }.with_token(&scene.name).model(|cells| {
             cells.need(TOKEN, 403)?;
             // The use has a commit of its own, and the token may expire after it.
             let is_still_valid = cells.has(TOKEN);
@@ -125,7 +125,7 @@ pub(super) fn limited_uses(scene: &Scene) -> Plan {
     };
     let write = using(post("cubbyhole/key", json!({ "serial": scene.serial })));
     let acts = vec![write.clone(), write, using(get("auth/token/lookup-self")), renew_token(scene)];
-    let look_up = post("auth/token/lookup", json!({ "token": scene.name })).showing("/data/num_uses");
+    let look_up = post("auth/token/lookup", json!({ "token": scene.name })).check_number_at("/data/num_uses");
     let probes = vec![look_up.model(|cells| cells.show_or(TOKEN, 403))];
     Plan { set_up: vec![create_token(scene, json!({ "num_uses": uses }), uses)], acts, probes, ..Plan::default() }
 }

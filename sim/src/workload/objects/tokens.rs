@@ -2,9 +2,9 @@
 
 use serde_json::json;
 
-use super::kinds::{LONG, Plan, Scene};
+use super::kinds::{LONG, PlanParams, RequestPlan};
 use super::request::{Request, delete, get, post};
-use crate::workload::model::{Cells, need};
+use crate::workload::model::{Cells, require};
 
 /// The parent of each token of the tree. The cell of a token has the serial number of its creation.
 const PARENTS: [Option<usize>; 4] = [None, Some(0), Some(1), Some(1)];
@@ -24,37 +24,37 @@ fn is_valid(cells: &mut Cells<'_>, token: usize) -> bool {
     cells.has(token) && PARENTS[token].is_none_or(|parent| !cells.has(LINK + token) || is_valid(cells, parent))
 }
 
-fn end_tree(cells: &mut Cells<'_>, token: usize) {
+fn revoke_tree(cells: &mut Cells<'_>, token: usize) {
     for child in children(token) {
         if cells.has(LINK + child) {
-            end_tree(cells, child);
+            revoke_tree(cells, child);
         }
     }
     [token, LINK + token, CUBBYHOLE + token].into_iter().for_each(|cell| cells.set(cell, 0));
 }
 
 /// Four tokens with chosen ids, so that a revoked token can be created again. The top one has the round's TTL.
-pub(super) fn tree(scene: &Scene) -> Plan {
+pub(super) fn plan_token_tree(scene: &PlanParams) -> RequestPlan {
     let id = |token: usize| format!("{}-{token}", scene.name);
     let ttl = |token: usize| if token == 0 { scene.ttl } else { LONG };
     let create = |token: usize, parent: Option<usize>, serial: u64| {
         let (ttl, path) = (ttl(token), if parent == PARENTS[token] { "create" } else { "create-orphan" });
         let body = json!({ "id": id(token), "ttl": ttl.as_secs(), "meta": { "serial": serial.to_string() } });
         let request = Request { token: parent.map(id), ..post(format!("auth/token/{path}"), body) };
-        request.starting_ttl(token == 0).model(move |cells| {
-            need(parent.is_none_or(|parent| is_valid(cells, parent)), 403)?;
+        request.with_ttl_restart(token == 0).with_model(move |cells| {
+            require(parent.is_none_or(|parent| is_valid(cells, parent)), 403)?;
             // An id is taken until the background jobs have removed all records of its last token.
-            need(!is_valid(cells, token) && (serial == FIRST || cells.either()), 400)?;
-            end_tree(cells, token);
+            require(!is_valid(cells, token) && (serial == FIRST || cells.choose_either()), 400)?;
+            revoke_tree(cells, token);
             cells.set(token, serial);
-            cells.expire(token, ttl);
+            cells.expire_after(token, ttl);
             cells.set(LINK + token, parent.is_some().into());
             Ok(())
         })
     };
     let store = |token: usize, serial: u64, request: Request| {
-        request.by(id(token)).model(move |cells| {
-            need(is_valid(cells, token), 403)?;
+        request.with_token(id(token)).with_model(move |cells| {
+            require(is_valid(cells, token), 403)?;
             cells.set(CUBBYHOLE + token, serial);
             Ok(())
         })
@@ -62,11 +62,11 @@ pub(super) fn tree(scene: &Scene) -> Plan {
     let renew = |token: usize, path: String, status: u16, only: Option<u64>| {
         let (ttl, accessor) = (ttl(token), format!("<{}>", ACCESSORS[token]));
         let body = json!({ "token": id(token), "accessor": accessor, "increment": ttl.as_secs() });
-        post(format!("auth/token/{path}"), body).starting_ttl(token == 0).model(move |cells| {
-            let is_renewable = is_valid(cells, token) && only.is_none_or(|serial| cells.last(token) == serial);
+        post(format!("auth/token/{path}"), body).with_ttl_restart(token == 0).with_model(move |cells| {
+            let is_renewable = is_valid(cells, token) && only.is_none_or(|serial| cells.last_value(token) == serial);
             // The caller's own token may expire between its check and its renewal.
-            need(is_renewable, if !is_renewable && status == 403 && cells.either() { 400 } else { status })?;
-            cells.expire(token, ttl);
+            require(is_renewable, if !is_renewable && status == 403 && cells.choose_either() { 400 } else { status })?;
+            cells.expire_after(token, ttl);
             Ok(())
         })
     };
@@ -78,7 +78,7 @@ pub(super) fn tree(scene: &Scene) -> Plan {
         _ => post(format!("auth/token/{path}"), json!({ field: value })),
     };
     let mut set_up: Vec<Request> = (0..PARENTS.len())
-        .map(|token| create(token, PARENTS[token], FIRST).noting(ACCESSORS[token], "/auth/accessor"))
+        .map(|token| create(token, PARENTS[token], FIRST).capture(ACCESSORS[token], "/auth/accessor"))
         .collect();
     set_up.push(store(token, serial, post("cubbyhole/key", json!({ "serial": serial }))));
     let acts = vec![
@@ -88,115 +88,120 @@ pub(super) fn tree(scene: &Scene) -> Plan {
         store(token, 0, delete("cubbyhole/key")),
         renew(0, "renew".into(), 400, None),
         renew(token, format!("renew/{own}"), 400, None),
-        renew(token, "renew-self".into(), 403, None).by(&own),
+        renew(token, "renew-self".into(), 403, None).with_token(&own),
         renew(token, "renew-accessor".into(), 400, Some(FIRST)),
-        named("revoke", "token", &own).effect(move |cells| end_tree(cells, token)),
-        named("revoke-accessor", "accessor", &accessor).effect(move |cells| {
-            if cells.last(token) == FIRST {
-                end_tree(cells, token);
+        named("revoke", "token", &own).with_effect(move |cells| revoke_tree(cells, token)),
+        named("revoke-accessor", "accessor", &accessor).with_effect(move |cells| {
+            if cells.last_value(token) == FIRST {
+                revoke_tree(cells, token);
             }
         }),
-        post("auth/token/revoke-self", json!({})).by(&own).model(move |cells| {
-            need(is_valid(cells, token), 403)?;
-            end_tree(cells, token);
+        post("auth/token/revoke-self", json!({})).with_token(&own).with_model(move |cells| {
+            require(is_valid(cells, token), 403)?;
+            revoke_tree(cells, token);
             Ok(())
         }),
-        named("revoke-orphan", "token", &id(token % 2)).model(move |cells| {
-            need(is_valid(cells, token % 2), 400)?;
+        named("revoke-orphan", "token", &id(token % 2)).with_model(move |cells| {
+            require(is_valid(cells, token % 2), 400)?;
             children(token % 2).for_each(|child| cells.set(LINK + child, 0));
-            end_tree(cells, token % 2);
+            revoke_tree(cells, token % 2);
             Ok(())
         }),
         post("auth/token/tidy", json!({})),
     ];
     let look_up = |request: Request, token: usize, status: u16, only: Option<u64>| {
-        request.showing("/data/meta/serial").model(move |cells| {
-            let serial = cells.last(token);
-            need(is_valid(cells, token) && only.is_none_or(|only| serial == only), status)?;
-            cells.show(serial)
+        request.check_number_at("/data/meta/serial").with_model(move |cells| {
+            let serial = cells.last_value(token);
+            require(is_valid(cells, token) && only.is_none_or(|only| serial == only), status)?;
+            cells.expect_value(serial)
         })
     };
     let probes = vec![
-        look_up(get("auth/token/lookup-self").by(&own), token, 403, None),
-        look_up(post("auth/token/lookup-self", json!({})).by(id(2)), 2, 403, None),
+        look_up(get("auth/token/lookup-self").with_token(&own), token, 403, None),
+        look_up(post("auth/token/lookup-self", json!({})).with_token(id(2)), 2, 403, None),
         look_up(named("lookup", "token", &own), token, 403, None),
         look_up(named("lookup-accessor", "accessor", &accessor), token, 400, Some(FIRST)),
-        get("cubbyhole/key").by(&own).showing("/data/serial").model(move |cells| {
-            need(is_valid(cells, token), 403)?;
-            cells.show_or(CUBBYHOLE + token, 404)
+        get("cubbyhole/key").with_token(&own).check_number_at("/data/serial").with_model(move |cells| {
+            require(is_valid(cells, token), 403)?;
+            cells.expect_cell_or(CUBBYHOLE + token, 404)
         }),
     ];
-    Plan { set_up, acts, probes, ..Plan::default() }
+    RequestPlan { set_up, actions: acts, probes, ..RequestPlan::default() }
 }
 
 /// Two batch tokens. One ends with its parent, even if the parent's id is used again; both end with their key.
-pub(super) fn batch(scene: &Scene) -> Plan {
+pub(super) fn plan_batch_tokens(scene: &PlanParams) -> RequestPlan {
     const PARENT: usize = 0;
     const CHILD: usize = 1;
     const ORPHAN: usize = 2;
     let (parent, ttl) = (&scene.name, scene.ttl);
-    let create_parent = post("auth/token/create", json!({ "id": parent, "ttl": LONG.as_secs() })).model(|cells| {
-        need(!cells.has(PARENT) && cells.either(), 400)?;
+    let create_parent = post("auth/token/create", json!({ "id": parent, "ttl": LONG.as_secs() })).with_model(|cells| {
+        require(!cells.has(PARENT) && cells.choose_either(), 400)?;
         cells.set(PARENT, 1);
         Ok(())
     });
     let body = |ttl: std::time::Duration| json!({ "type": "batch", "policies": ["default"], "ttl": ttl.as_secs() });
     let set_up = vec![
         create_parent.clone(),
-        post("auth/token/create", body(LONG)).by(parent).noting("child", "/auth/client_token").sets(CHILD, 1),
-        (post("auth/token/create-orphan", body(ttl)).noting("orphan", "/auth/client_token").starting_ttl(true)).effect(
-            move |cells| {
+        post("auth/token/create", body(LONG))
+            .with_token(parent)
+            .capture("child", "/auth/client_token")
+            .sets_cell(CHILD, 1),
+        (post("auth/token/create-orphan", body(ttl)).capture("orphan", "/auth/client_token").with_ttl_restart(true))
+            .with_effect(move |cells| {
                 cells.set(ORPHAN, 1);
-                cells.expire(ORPHAN, ttl);
-            },
-        ),
+                cells.expire_after(ORPHAN, ttl);
+            }),
     ];
     let end = |ended: [usize; 2]| move |cells: &mut Cells<'_>| ended.iter().for_each(|cell| cells.set(*cell, 0));
     let acts = vec![
         create_parent.clone(),
         create_parent,
-        post("auth/token/revoke", json!({ "token": parent })).effect(end([PARENT, CHILD])),
-        post("sys/rotate/batch-token-key", json!({})).effect(end([CHILD, ORPHAN])),
+        post("auth/token/revoke", json!({ "token": parent })).with_effect(end([PARENT, CHILD])),
+        post("sys/rotate/batch-token-key", json!({})).with_effect(end([CHILD, ORPHAN])),
     ];
-    let probe = |(token, cell)| get("auth/token/lookup-self").by(token).model(move |cells| cells.need(cell, 403));
+    let probe = |(token, cell)| {
+        get("auth/token/lookup-self").with_token(token).with_model(move |cells| cells.require_cell(cell, 403))
+    };
     let probes = [("<child>", CHILD), ("<orphan>", ORPHAN)].map(probe).into();
-    Plan { set_up, must_age: true, acts, probes, ..Plan::default() }
+    RequestPlan { set_up, must_age: true, actions: acts, probes, ..RequestPlan::default() }
 }
 
 /// A wrapped answer, which may move to a second wrapping token.
-pub(super) fn wrapping(scene: &Scene) -> Plan {
+pub(super) fn plan_wrapping(scene: &PlanParams) -> RequestPlan {
     const TOKENS: [&str; 2] = ["<first>", "<second>"];
     let (ttl, serial, cell) = (scene.ttl, scene.serial, scene.part % 2);
     let wrap = Request { wrap: Some(ttl), ..post("sys/wrapping/wrap", json!({ "serial": serial })) };
-    let wrap = wrap.noting("first", "/wrap_info/token").noting("accessor", "/wrap_info/accessor");
-    let set_up = vec![wrap.starting_ttl(true).effect(move |cells| {
+    let wrap = wrap.capture("first", "/wrap_info/token").capture("accessor", "/wrap_info/accessor");
+    let set_up = vec![wrap.with_ttl_restart(true).with_effect(move |cells| {
         cells.set(0, serial);
-        cells.expire(0, ttl);
+        cells.expire_after(0, ttl);
     })];
     let unwrap = |request: Request| {
-        request.showing("/data/serial").model(move |cells| {
-            cells.show_or(cell, 400)?;
+        request.check_number_at("/data/serial").with_model(move |cells| {
+            cells.expect_cell_or(cell, 400)?;
             cells.set(cell, 0);
             Ok(())
         })
     };
-    let rewrap = post("sys/wrapping/rewrap", json!({ "token": TOKENS[0] })).noting("second", "/wrap_info/token");
-    let rewrap = rewrap.starting_ttl(true).model(move |cells| {
-        cells.need(0, 400)?;
-        cells.set(1, cells.last(0));
-        cells.expire(1, ttl);
+    let rewrap = post("sys/wrapping/rewrap", json!({ "token": TOKENS[0] })).capture("second", "/wrap_info/token");
+    let rewrap = rewrap.with_ttl_restart(true).with_model(move |cells| {
+        cells.require_cell(0, 400)?;
+        cells.set(1, cells.last_value(0));
+        cells.expire_after(1, ttl);
         cells.set(0, 0);
         Ok(())
     });
     let acts = vec![
-        unwrap(post("sys/wrapping/unwrap", json!({})).by(TOKENS[cell])),
+        unwrap(post("sys/wrapping/unwrap", json!({})).with_token(TOKENS[cell])),
         unwrap(post("sys/wrapping/unwrap", json!({ "token": TOKENS[cell] }))),
         rewrap.clone(),
         rewrap,
-        post("auth/token/revoke-accessor", json!({ "accessor": "<accessor>" })).sets(0, 0),
+        post("auth/token/revoke-accessor", json!({ "accessor": "<accessor>" })).sets_cell(0, 0),
     ];
     let probe = |cell: usize| {
-        post("sys/wrapping/lookup", json!({ "token": TOKENS[cell] })).model(move |cells| cells.need(cell, 400))
+        post("sys/wrapping/lookup", json!({ "token": TOKENS[cell] }))
+            .with_model(move |cells| cells.require_cell(cell, 400))
     };
-    Plan { set_up, acts, probes: vec![probe(0), probe(1)], ..Plan::default() }
+    RequestPlan { set_up, actions: acts, probes: vec![probe(0), probe(1)], ..RequestPlan::default() }
 }

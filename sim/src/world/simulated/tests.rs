@@ -9,9 +9,9 @@ const MS: Duration = Duration::from_millis(1);
 const MINUTE: Duration = Duration::from_secs(60);
 
 fn world(limit: Duration, latency_max: Duration) -> World {
-    let settings = Settings {
+    let settings = WorldSettings {
         seed: 7,
-        sites: Sites::one(2),
+        sites: SiteLayout::single(2),
         limit,
         latency_max,
         log_kept: None,
@@ -19,19 +19,19 @@ fn world(limit: Duration, latency_max: Duration) -> World {
         audit: Vec::new(),
         old_release: false,
         old_version: 1,
-        kms: Some(Stanza::First),
+        kms: Some(SealConfig::First),
         dr_kms: None,
         accounts: false,
         stand_in: true,
-        delays: Level::None,
+        delays: DelayLevel::None,
     };
     World::new(settings, TraceLog::new(None)).unwrap()
 }
 
 /// Reads a missing secret through a node, over a new connection.
-async fn read(cluster: &Simulated, node: usize) -> String {
+async fn read(cluster: &SimCluster, node: usize) -> String {
     tokio::time::sleep(20 * MS).await;
-    let http = cluster.http();
+    let http = cluster.new_client();
     let call = http.call(cluster.address(node), Method::GET, "/v1/secret/data/a", "", None);
     match tokio::time::timeout(6000 * MS, call).await {
         Ok(Ok(answer)) => answer.status.to_string(),
@@ -47,12 +47,12 @@ fn a_dead_process_refuses_and_a_machine_without_power_is_silent() {
     let cluster = world.cluster();
     let load = async move {
         for (change, expected) in [
-            (Change::Crash(vec![0]), "ConnectionRefused"),
-            (Change::Start(0), "404"),
-            (Change::PowerCut(vec![0]), "silence"),
-            (Change::Start(0), "404"),
+            (ClusterChange::Crash(vec![0]), "ConnectionRefused"),
+            (ClusterChange::Start(0), "404"),
+            (ClusterChange::PowerCut(vec![0]), "silence"),
+            (ClusterChange::Start(0), "404"),
         ] {
-            cluster.change(change).await.unwrap();
+            cluster.apply_change(change).await.unwrap();
             assert_eq!(read(&cluster, 0).await, expected);
         }
     };
@@ -65,13 +65,14 @@ fn lost_messages_do_not_end_a_cut_in_one_direction() {
     let cluster = world.cluster();
     let load = async move {
         assert_eq!(read(&cluster, 1).await, "404");
-        let lossy = Change::Degrade { nodes: vec![0], loss_millionths: 200_000, latency_max: Some(Duration::ZERO) };
-        cluster.change(lossy).await.unwrap();
-        cluster.change(Change::Cut { from: vec![1], to: vec![0] }).await.unwrap();
+        let lossy =
+            ClusterChange::Degrade { nodes: vec![0], loss_millionths: 200_000, latency_max: Some(Duration::ZERO) };
+        cluster.apply_change(lossy).await.unwrap();
+        cluster.apply_change(ClusterChange::Cut { from: vec![1], to: vec![0] }).await.unwrap();
         for _ in 0..40 {
             assert_eq!(read(&cluster, 1).await, "500");
         }
-        cluster.change(Change::HealLinks).await.unwrap();
+        cluster.apply_change(ClusterChange::HealLinks).await.unwrap();
         assert_eq!(read(&cluster, 1).await, "404");
     };
     world.run(load).unwrap();
@@ -79,7 +80,7 @@ fn lost_messages_do_not_end_a_cut_in_one_direction() {
 
 #[test]
 fn only_long_scenarios_get_long_steps() {
-    let step = |limit, latency_max| world(limit, latency_max).cluster().settings().step();
+    let step = |limit, latency_max| world(limit, latency_max).cluster().settings().step_duration();
     assert_eq!([step(3 * MINUTE, 20 * MS), step(4 * MINUTE, 20 * MS)], [STEP, LONG_STEP]);
     assert_eq!([step(4 * MINUTE, 2 * MS), step(4 * MINUTE, Duration::ZERO)], [2 * MS, STEP]);
 }
@@ -87,7 +88,7 @@ fn only_long_scenarios_get_long_steps() {
 #[test]
 fn clocks_and_timers_are_exact_within_a_long_step() {
     let mut world = world(10 * MINUTE, 4 * MS);
-    let clock = SimClock::new(world.cluster().trace().clone(), Skew::default(), Duration::ZERO);
+    let clock = SimClock::new(world.cluster().trace().clone(), ClockSkew::default(), Duration::ZERO);
     let load = async move {
         let clock = Clock::new(clock);
         for wait in [MS, 2 * MS, 7 * MS, 500 * MS] {
@@ -105,7 +106,9 @@ fn a_kms_gets_its_host_when_a_configuration_names_it() {
     let has_second = |world: &World| world.hosts.iter().any(|host| &**host == "kms-2");
     assert!(!has_second(&world));
     let cluster = world.cluster();
-    world.run(async move { cluster.change(Change::Configure(0, Stanza::Moving)).await.unwrap() }).unwrap();
+    world
+        .run(async move { cluster.apply_change(ClusterChange::Configure(0, SealConfig::Moving)).await.unwrap() })
+        .unwrap();
     assert!(has_second(&world));
 }
 

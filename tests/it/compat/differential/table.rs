@@ -126,7 +126,7 @@ pub struct Difference {
     pub from: Option<Peer>,
     /// Names of areas, or `*` for all areas.
     pub areas: String,
-    /// Requests, as [`Request::shown`] writes them. `*` stands for any text.
+    /// Requests, as [`Request::checked_value`] writes them. `*` stands for any text.
     pub requests: Vec<String>,
     /// Place of the difference: `status`, `header NAME`, or a JSON pointer. `*` stands for any text.
     pub at: String,
