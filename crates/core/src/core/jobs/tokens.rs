@@ -20,6 +20,7 @@ pub(crate) async fn expire_tokens(core: &Core, unsealed: &UnsealedKeys, term: u6
     let mut txn = core.state.begin_in_term(unsealed, term);
     let now = core.leases.clock.now(&core.runtime.clock);
     let expired = token_store::list_expired(&mut txn, now, page as u32).await?;
+    crate::runtime::delay::hold_point("expired-tokens-listed").await;
     let Some(cubbyholes) = find_cubbyhole_prefix(core, unsealed).await? else { return Ok(false) };
     txn.fetch(expired.iter().map(|(_, hash)| keys::token(hash)).collect()).await?;
     for (at, hash) in &expired {
