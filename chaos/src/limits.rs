@@ -58,7 +58,7 @@ fn for_each_action(steps: &[Step], see: &mut dyn FnMut(&Action)) {
     for step in steps {
         match &step.action {
             Action::Repeat { steps, .. } => for_each_action(steps, see),
-            Action::Race { steps, rival } => [steps, rival].into_iter().for_each(|steps| each(steps, see)),
+            Action::Race { steps, rival } => [steps, rival].into_iter().for_each(|steps| for_each_action(steps, see)),
             action => see(action),
         }
     }

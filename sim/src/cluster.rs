@@ -11,7 +11,7 @@ use futures_util::future::BoxFuture;
 use crate::outcome::Violation;
 use crate::rng::SeededRng;
 use crate::scenario::{AuditFault, DiskFault};
-pub use crate::sites::name_of;
+pub use crate::sites::node_name;
 use crate::sites::{Site, SiteLayout};
 use crate::trace::TraceLog;
 use crate::workload::http::HttpClient;

@@ -94,6 +94,6 @@ impl SiteLayout {
 }
 
 /// Returns the name of a node, which is also its `node_id`.
-pub fn name_of(node: usize) -> String {
+pub fn node_name(node: usize) -> String {
     format!("n{}", node + 1)
 }

@@ -191,9 +191,17 @@ pub(super) mod tests {
 
     #[test]
     fn an_early_answer_of_the_finale_may_show_only_unfinished_work() {
-        let early = |call: Call| Call { is_final: true, ..call };
-        assert!(holds(&[create((0, 1)), delete_soon((2, 3)), early(found(4)), last(read(6, MISSING))]));
-        assert!(!holds(&[create((0, 1)), early(read(4, MISSING)), last(found(6))]), "one node lost the value");
+        let early = |call: ObjectCall| ObjectCall { is_final: true, ..call };
+        assert!(is_linearizable(&[
+            create((0, 1)),
+            delete_soon((2, 3)),
+            early(successful_read(4)),
+            as_final(read(6, MISSING))
+        ]));
+        assert!(
+            !is_linearizable(&[create((0, 1)), early(read(4, MISSING)), as_final(successful_read(6))]),
+            "one node lost the value"
+        );
     }
 
     #[test]

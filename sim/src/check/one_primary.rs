@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::Evidence;
 use super::failovers::{ModeChange, find_mode_changes};
 use crate::outcome::Violation;
-use crate::sites::name_of;
+use crate::sites::node_name;
 use crate::trace::Event;
 use crate::workload::history::{KvOp, KvOutcome};
 
@@ -46,7 +46,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 /// Returns whether a call began just after a demotion that its node had not applied yet. A follower may apply it before
 /// the leader does, and the operator gets no answer until then.
 fn is_demotion_pending(evidence: &Evidence, turn: &ModeChange<'_>, op: &KvOp) -> bool {
-    let node = name_of(op.node);
+    let node = node_name(op.node);
     let earlier = || evidence.events.iter().filter(|event| event.node == node && event.ns < op.start_ns);
     let delayed: u64 =
         earlier().filter_map(|event| Some(end_of_wait(event)?.saturating_sub(event.ns.max(turn.time_ns())))).sum();
@@ -94,7 +94,7 @@ mod tests {
     fn only_a_stall_of_its_node_excuses_an_answer_after_a_demotion() {
         let holds = |node: &str, stall: &str| {
             let lines = [(9, node, stall), (10, "n3", "turn mode=secondary reign=1 index=5 change=demote")];
-            let mut evidence = run(&lines, vec![at_dr(get(0, (13, 14), 1, 1))]);
+            let mut evidence = build_evidence(&lines, vec![move_to_dr(get(0, (13, 14), 1, 1))]);
             (evidence.events[0].kind, evidence.sites.dr) = ("wait", 2);
             check(&evidence).is_empty()
         };

@@ -9,7 +9,7 @@ use std::fmt::Display;
 use super::Evidence;
 use super::raft::RaftEvent;
 use crate::outcome::Violation;
-use crate::sites::name_of;
+use crate::sites::node_name;
 use crate::trace::Event;
 use crate::workload::object_history::Reply;
 
@@ -35,17 +35,18 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
         if answer.name != "answer" {
             continue;
         }
-        let site = evidence.sites.site_of_name(answer.text("node"));
+        let site = evidence.sites.site_of_name(answer.text_field("node"));
         let may_lift = |event: &&Event| match (event.kind, RaftEvent::from_event(event)) {
-            (SEAL, share) => share.name == "share" && evidence.sites.site_of_name(share.text("node")) == site,
+            (SEAL, share) => share.name == "share" && evidence.sites.site_of_name(share.text_field("node")) == site,
             ("world", step) => {
                 step.name == "step" && event.text.split(' ').nth(2).is_some_and(|it| LOSSES.contains(&it))
             }
             _ => false,
         };
         let lifted_ns = evidence.events[at..].iter().find(may_lift).map_or(u64::MAX, |event| event.ns);
-        let excused: Vec<&str> = answer.text("unconfirmed").split(',').filter(|_| !is_committed).collect();
-        let is_sealed = |node: usize| evidence.sites.site_of(node) == site && !excused.contains(&name_of(node).as_str());
+        let excused: Vec<&str> = answer.text_field("unconfirmed").split(',').filter(|_| !is_committed).collect();
+        let is_sealed =
+            |node: usize| evidence.sites.site_of(node) == site && !excused.contains(&node_name(node).as_str());
         let wrong = served.iter().find(|it| event.ns < it.start_ns && it.end_ns < lifted_ns && is_sealed(it.node));
         found.extend(wrong.map(|wrong| {
             format!("a sealed cluster served {}, after the {} at {} ns", wrong.call, event.text, event.ns)
@@ -58,7 +59,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 fn served(evidence: &Evidence) -> Vec<Served<'_>> {
     let ops = evidence.ops.iter().filter(|op| op.observed_version().is_some());
     let ops = ops.map(|call| Served { node: call.node, start_ns: call.start_ns, end_ns: call.end_ns, call });
-    let acts = evidence.access_ops.iter().filter(|act| act.is_done());
+    let acts = evidence.access_ops.iter().filter(|act| act.is_acknowledged());
     let acts = acts.map(|call| Served { node: call.node, start_ns: call.start_ns, end_ns: call.end_ns, call });
     // The completion of a call has its id, but is no request.
     let mut ids = BTreeSet::new();
@@ -72,16 +73,16 @@ fn served(evidence: &Evidence) -> Vec<Served<'_>> {
 mod tests {
     use super::super::sample::{get, lost_put};
     use super::*;
-    use crate::sites::Sites;
-    use crate::workload::history::Op;
+    use crate::sites::SiteLayout;
+    use crate::workload::history::KvOp;
 
     /// n1 answers the seal at the time 10 without the confirmation of n2. It gets a share at the time 20.
-    fn holds(is_committed: bool, node: usize, op: Op) -> bool {
+    fn holds(is_committed: bool, node: usize, op: KvOp) -> bool {
         let lines =
             [(9, "committed"), (10, "answer node=n1 unconfirmed=n2"), (15, "share node=n4"), (20, "share node=n1")];
         let event = |(ns, text): (u64, &str)| Event { ns, node: "load".into(), kind: SEAL, text: text.into() };
         let events = lines.into_iter().skip(usize::from(!is_committed)).map(event).collect();
-        let (ops, sites) = (vec![Op { node, ..op }], Sites { main: 3, dr: 1, dr2: 0 });
+        let (ops, sites) = (vec![KvOp { node, ..op }], SiteLayout { main: 3, dr: 1, dr2: 0 });
         check(&Evidence { events, ops, sites, ..Evidence::default() }).is_empty()
     }
 

@@ -25,7 +25,7 @@ fn check_unwraps(acts: &[AccessOp]) -> Vec<String> {
     for act in acts {
         match act.call {
             AccessCall::Wrap { wrap, ttl } if act.is_acknowledged() => {
-                drop(wraps.insert(wrap, (act, ttl.as_nanos() as u64)))
+                wraps.insert(wrap, (act, ttl.as_nanos() as u64));
             }
             AccessCall::Unwrap { wrap } => attempts.entry(wrap).or_default().push(act),
             _ => {}

@@ -28,7 +28,7 @@ impl<'a> TokenHistory<'a> {
         for act in acts {
             match &act.call {
                 AccessCall::Create { token, terms } if act.is_acknowledged() => {
-                    drop(tokens.creations.insert(*token, (act, terms)))
+                    tokens.creations.insert(*token, (act, terms));
                 }
                 AccessCall::Revoke { token } => tokens.revocations.entry(*token).or_default().push(act),
                 AccessCall::Renew { token } => tokens.renewals.entry(*token).or_default().push(act),

@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 use super::Driver;
 use super::rekey::json_strings;
 use crate::check::sealed::SEAL;
-use crate::cluster::name_of;
+use crate::cluster::node_name;
 use crate::sites::Site;
 use crate::workload::http::HttpResponse;
 use crate::workload::throttle;
@@ -45,7 +45,7 @@ impl Driver {
 
     /// Returns the deadline of the present step, which is later than `end` if the step has met unusually many stalls.
     pub(super) fn prolonged(&self, end: tokio::time::Instant) -> tokio::time::Instant {
-        end + self.cluster.delays().map(|delays| delays.beyond_allowance(self.step_began)).unwrap_or_default()
+        end + self.cluster.delays().map(|delays| delays.stalls_beyond_timeout(self.step_began)).unwrap_or_default()
     }
 
     /// Calls a node with the root token. Returns `None` if it does not answer in time.
@@ -76,7 +76,7 @@ impl Driver {
     ) -> Option<HttpResponse> {
         let began = self.cluster.trace().now();
         if path == "/v1/sys/unseal" {
-            self.cluster.trace().event("load", SEAL, format_args!("share node={}", name_of(node)));
+            self.cluster.trace().event("load", SEAL, format_args!("share node={}", node_name(node)));
         }
         let mut call = Box::pin(self.http.call(self.cluster.address(node), method.clone(), path, token, body));
         let mut answer = tokio::time::timeout(deadline, &mut call).await;

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::replication::DR;
-use super::{StepResult, Driver};
-use crate::cluster::name_of;
+use super::{Driver, StepResult};
+use crate::cluster::node_name;
 use crate::outcome::Violation;
 use crate::scenario::{ApiCall, HoldAction, Step};
 
@@ -16,7 +16,7 @@ const HOLD_POLL: Duration = Duration::from_millis(5);
 
 impl Driver {
     /// Runs `steps` while a second operator runs `rival_steps`. It knows what this one knows now.
-    pub(super) async fn race(&mut self, steps: &[Step], rival_steps: &[Step]) -> Carried {
+    pub(super) async fn race(&mut self, steps: &[Step], rival_steps: &[Step]) -> StepResult {
         let mut rival = Driver {
             draw: self.draw.clone(),
             keys: self.keys.clone(),
@@ -33,13 +33,13 @@ impl Driver {
         done.map(drop)
     }
 
-    pub(super) async fn hold(&mut self, action: &HoldAction, bind: Option<&str>) -> Carried {
+    pub(super) async fn hold(&mut self, action: &HoldAction, bind: Option<&str>) -> StepResult {
         let delays = self.cluster.delays().cloned();
         let delays = delays.ok_or_else(|| Violation::harness("only simulated nodes can hold a task"))?;
         match *action {
             HoldAction::Begin { point, ref who, count } => {
                 let nodes = self.select_nodes(who, bind).await?;
-                delays.holds().add(point, nodes.into_iter().map(name_of).collect(), count);
+                delays.holds().add(point, nodes.into_iter().map(node_name).collect(), count);
             }
             // A server that does not come to the point in time is not wrong. The marks show whether the race happens.
             HoldAction::Await { point, within } => {
@@ -54,7 +54,7 @@ impl Driver {
     }
 
     /// Sends the request to each chosen node, with the root token, or with a new operation token for a secondary.
-    pub(super) async fn send_call(&mut self, call: &ApiCall, bind: Option<&str>) -> Carried {
+    pub(super) async fn send_call(&mut self, call: &ApiCall, bind: Option<&str>) -> StepResult {
         let ApiCall { who, method, path, body, statuses } = call;
         let path = format!("/v1/{path}");
         for node in self.select_nodes(who, bind).await? {
@@ -63,7 +63,7 @@ impl Driver {
                 false => self.keys_of(node)[0].token.clone(),
             };
             let answer = self.call_within(CALL_DEADLINE, &token, node, method.clone(), &path, body.as_ref()).await;
-            let request = format!("{method} {path} at {}", name_of(node));
+            let request = format!("{method} {path} at {}", node_name(node));
             let answer =
                 answer.ok_or_else(|| Violation::liveness("serves-again", format!("{request} got no answer")))?;
             if !statuses.contains(&answer.status) {

@@ -10,8 +10,8 @@ use serde_json::{Value, json};
 use super::api::{PAUSE, SHARES, THRESHOLD};
 use super::{Driver, StepResult};
 use crate::cluster::ClusterChange;
-use crate::draw::Draw;
 use crate::outcome::Violation;
+use crate::rng::SeededRng;
 use crate::workload::http::HttpResponse;
 
 /// Time after the start of the verification at which nodes are killed.
@@ -64,15 +64,15 @@ impl Driver {
         };
         let forms = if has_kms { RECOVERY_FORMS } else { UNSEAL_FORMS };
         // The free operator leaves attempts of the first form behind, and only one attempt may be under way.
-        forms[if self.operator.is_free { 0 } else { Draw::new(self.cluster.seed(), "rekey").index(forms.len()) }]
+        forms[if self.operator.is_free { 0 } else { SeededRng::new(self.cluster.seed(), "rekey").index(forms.len()) }]
     }
 
     pub(super) async fn try_rekey_at(&self, active: usize, form: &str, shares: &[String]) -> RekeyOutcome {
         let path = format!("{form}/init");
         let _ = self.call(active, Method::DELETE, &path, None).await;
         let wanted = json!({"secret_shares": SHARES, "secret_threshold": THRESHOLD, "require_verification": true});
-        let begun = fields(self.call(active, Method::PUT, &path, Some(wanted)).await);
-        let last = fields(self.submit_shares(active, &format!("{form}/update"), shares, &begun["nonce"]).await);
+        let begun = json_body(self.call(active, Method::PUT, &path, Some(wanted)).await);
+        let last = json_body(self.submit_shares(active, &format!("{form}/update"), shares, &begun["nonce"]).await);
         match last["complete"] == json!(true) {
             true => RekeyOutcome::New(json_strings(&last["keys"])),
             false if last["errors"].to_string().contains("invalid key") => RekeyOutcome::Void,
@@ -119,7 +119,7 @@ impl Driver {
     async fn verify_new_shares(&mut self, dying: Vec<usize>) -> bool {
         let Some(active) = self.active_node().await else { return false };
         let path = &format!("{}/verify", self.rekey_form(active).await);
-        let nonce = fields(self.call(active, Method::GET, path, None).await)["nonce"].clone();
+        let nonce = json_body(self.call(active, Method::GET, path, None).await)["nonce"].clone();
         let (moment, hands) = (self.draw.duration(&DYING), self.cluster.clone());
         let kill = async {
             if !dying.is_empty() {
@@ -129,7 +129,7 @@ impl Driver {
             }
         };
         let (last, ()) = tokio::join!(self.submit_shares(active, path, &self.keys.invalid_shares, &nonce), kill);
-        let done = fields(last)["complete"] == json!(true);
+        let done = json_body(last)["complete"] == json!(true);
         if done {
             self.keys.swap_shares();
         }
@@ -191,7 +191,7 @@ impl Driver {
 }
 
 /// Returns the fields of an answer. Only the forms that need a token have them below `data`.
-pub(super) fn fields(answer: Option<HttpResponse>) -> Value {
+pub(super) fn json_body(answer: Option<HttpResponse>) -> Value {
     let body = answer.map_or(Value::Null, |answer| answer.body);
     body.get("data").filter(|data| data.is_object()).unwrap_or(&body).clone()
 }

@@ -7,9 +7,9 @@ use hyper::Method;
 use serde_json::json;
 
 use super::api::{PAUSE, THRESHOLD};
-use super::rekey::fields;
-use super::replication::decoded;
-use super::{StepResult, Driver};
+use super::rekey::json_body;
+use super::replication::decode_token;
+use super::{Driver, StepResult};
 use crate::outcome::Violation;
 
 /// The paths that start an attempt, each with the path for its shares.
@@ -26,7 +26,7 @@ const PROPERTY: &str = "root-from-shares";
 
 impl Driver {
     /// Creates a root token, and checks that each running node accepts it.
-    pub(super) async fn generate_root(&mut self) -> Carried {
+    pub(super) async fn generate_root(&mut self) -> StepResult {
         let end = tokio::time::Instant::now() + PATIENCE;
         while tokio::time::Instant::now() < end {
             if let Some(token) = self.attempt_root().await? {
@@ -43,7 +43,7 @@ impl Driver {
         let active = self.wait_active(PATIENCE).await.map_err(|what| Violation::liveness("serves-again", what))?;
         let (attempt, update) = FORMS[self.draw.index(FORMS.len())];
         let _ = self.call(active, Method::DELETE, attempt, None).await;
-        let begun = fields(self.call(active, Method::PUT, attempt, Some(json!({}))).await);
+        let begun = json_body(self.call(active, Method::PUT, attempt, Some(json!({}))).await);
         let give = |share: &String| {
             self.call(active, Method::PUT, update, Some(json!({ "key": share, "nonce": begun["nonce"] })))
         };
@@ -51,8 +51,8 @@ impl Driver {
         for share in first {
             give(share).await;
         }
-        let answers = join_all(last.iter().map(give)).await.into_iter().map(fields);
-        let mut tokens = answers.filter_map(|it| decoded(it["encoded_token"].as_str()?, begun["otp"].as_str()?));
+        let answers = join_all(last.iter().map(give)).await.into_iter().map(json_body);
+        let mut tokens = answers.filter_map(|it| decode_token(it["encoded_token"].as_str()?, begun["otp"].as_str()?));
         match (tokens.next(), tokens.next()) {
             (Some(_), Some(_)) => Err(Violation::safety(PROPERTY, "one attempt has created two root tokens")),
             (token, _) => Ok(token),
@@ -60,7 +60,7 @@ impl Driver {
     }
 
     /// A node that cannot answer is no error: the scenario may have a fault.
-    async fn expect_root(&self, token: &str) -> Carried {
+    async fn expect_root(&self, token: &str) -> StepResult {
         for node in self.live_nodes_at(self.cluster.primary()) {
             let answer = self.call_as(token, node, Method::GET, "/v1/auth/token/lookup-self", None).await;
             if let Some(answer) = answer.filter(|it| it.status < 500 && it.body["data"]["policies"] != json!(["root"]))

@@ -6,7 +6,7 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::{Driver, StepResult, api::PAUSE, rekey::texts};
+use super::{Driver, StepResult, api::PAUSE, rekey::json_strings};
 use crate::check::sealed::SEAL;
 use crate::cluster::{ClusterChange, ProcessStatus, format_node_names, node_name};
 use crate::outcome::Violation;
@@ -193,7 +193,7 @@ impl Driver {
                 let Some(HttpResponse { status: ..300, body }) = &answer else {
                     return Err(failed(format!("sys/seal failed: {answer:?}")));
                 };
-                let mut warnings = texts(&body["warnings"]).into_iter();
+                let mut warnings = json_strings(&body["warnings"]).into_iter();
                 let named = warnings.find_map(|text| Some(text.strip_prefix(UNCONFIRMED)?.replace(' ', "")));
                 let (node, named) = (node_name(leader), named.unwrap_or("-".into()));
                 self.cluster.trace().event("load", SEAL, format_args!("answer node={node} unconfirmed={named}"));

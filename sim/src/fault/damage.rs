@@ -9,20 +9,20 @@ use crate::world::installation::{AUDIT, DATA};
 use crate::world::node::Node;
 
 /// A copy of all data of a node: its simulated disk and its directory on the real file system.
-pub struct DiskImage {
+pub struct NodeImage {
     pub node: usize,
     disk: DiskImage,
     real: tempfile::TempDir,
 }
 
 /// Copies all data of `node`.
-pub fn take_image(node: &Node) -> io::Result<DiskImage> {
+pub fn take_image(node: &Node) -> io::Result<NodeImage> {
     let real = tempfile::tempdir()?;
     copy_tree(&node.real_dir(), real.path())?;
-    Ok(DiskImage { node: node.index, disk: node.disk.image(), real })
+    Ok(NodeImage { node: node.index, disk: node.disk.image(), real })
 }
 
-pub async fn restore_image(node: &Node, copy: &DiskImage) -> io::Result<()> {
+pub async fn restore_image(node: &Node, copy: &NodeImage) -> io::Result<()> {
     remove_folder(&node.real_dir())?;
     copy_tree(copy.real.path(), &node.real_dir())?;
     preserve_audit_logs(node, || node.disk.restore(&copy.disk)).await

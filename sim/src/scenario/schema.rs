@@ -405,7 +405,7 @@ impl Parser<'_> {
             "start" => Action::Start { who: fields.selector()?, sealed: fields.sealed() },
             "power-cut" => Action::PowerCut(fields.selector()?),
             "pause" => Action::Pause { who: fields.selector()?, span: fields.span()? },
-            "cut" => Action::Cut { from: fields.from_nodes()?, to: fields.to_nodes()? },
+            "cut" => Action::Cut { from: fields.source_nodes()?, to: fields.target_nodes()? },
             "isolate" => Action::Isolate(fields.selector()?),
             "heal-links" => Action::HealLinks,
             "degrade" => Action::Degrade {
@@ -624,12 +624,12 @@ impl StepFields<'_, '_> {
         self.raw.force.take().is_some_and(Spanned::into_inner)
     }
 
-    fn from_nodes(&mut self) -> ParseResult<NodeSelector> {
+    fn source_nodes(&mut self) -> ParseResult<NodeSelector> {
         let text = self.take("from", |raw| raw.from.take())?;
         self.parse_selector(&text, "from")
     }
 
-    fn to_nodes(&mut self) -> ParseResult<NodeSelector> {
+    fn target_nodes(&mut self) -> ParseResult<NodeSelector> {
         let text = self.take("to", |raw| raw.to.take())?;
         self.parse_selector(&text, "to")
     }

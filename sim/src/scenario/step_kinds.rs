@@ -144,7 +144,12 @@ pub const STEPS: &[StepKind] = &[
         &[],
         "lets autopilot remove members that are dead for a minute, as long as three voters stay",
     ),
-    step_kind("generate-root", &[], &[], "creates a root token from the shares, with the last two at once, and uses it"),
+    step_kind(
+        "generate-root",
+        &[],
+        &[],
+        "creates a root token from the shares, with the last two at once, and uses it",
+    ),
     step_kind("make-shares", &[], &[], "creates new unseal shares, which are invalid until they are verified"),
     step_kind(
         "replace-shares",

@@ -13,17 +13,16 @@ pub struct MarkCoverage {
 }
 
 impl MarkCoverage {
-    /// `list` has a line `MARK SCENARIO SEED` for each mark that must be reached, and `MARK -` for each other mark.
+    /// `list` has a line `MARK SCENARIO SEED` for each mark. Without a list, no mark must be reached.
     ///
     /// The error names the first line that is malformed or has an unknown mark, or a mark without a line.
     pub fn new(all: &[&str], list: Option<&str>) -> Result<MarkCoverage, String> {
         let (mut required, mut unlisted) = (BTreeMap::new(), BTreeSet::from_iter(all.iter().copied()));
         for (number, line) in (1..).zip(list.unwrap_or_default().lines()) {
             let words: Vec<&str> = line.split('#').next().unwrap_or_default().split_whitespace().collect();
-            let malformed = || format!("line {number}: expected MARK SCENARIO SEED, or MARK -");
+            let malformed = || format!("line {number}: expected MARK SCENARIO SEED");
             match words[..] {
                 [] => continue,
-                [_, "-"] => {}
                 [mark, scenario, seed] => {
                     required.insert(mark.to_string(), (scenario.to_string(), seed.parse().map_err(|_| malformed())?));
                 }
@@ -95,7 +94,7 @@ mod tests {
 
     #[test]
     fn the_search_for_a_mark_ends_when_it_is_reached() {
-        let marks = MarkCoverage::new(&["a", "b", "c", "d"], Some("a x 7\nb x 7 # a comment\n\nc y 2\nd -")).unwrap();
+        let marks = MarkCoverage::new(&["a", "b", "c"], Some("a x 7\nb x 7 # a comment\n\nc y 2")).unwrap();
         let mut searches = marks.extra_runs(|scenario, seed| (scenario, seed) == ("x", 1));
         let run = |scenario: &str, seed| Some((scenario.to_string(), seed));
         assert_eq!([searches.next(), searches.next()], [run("x", 7), run("x", 2)]);
@@ -103,7 +102,7 @@ mod tests {
         assert_eq!(searches.next(), run("x", 3), "no run is made twice");
         marks.record_reached(&BTreeSet::from(["b".to_string()]));
         assert_eq!(searches.filter(|(scenario, _)| scenario == "y").count() as u64, SEEDS);
-        assert_eq!(marks.summary().unwrap(), "marks never reached: c d");
+        assert_eq!(marks.summary().unwrap(), "marks never reached: c");
         assert_eq!(marks.errors(), ["60 seeds of y did not reach the mark `c`"]);
     }
 
@@ -111,8 +110,9 @@ mod tests {
     fn a_list_has_one_line_for_each_mark() {
         let error = |list| MarkCoverage::new(&["a"], Some(list)).err().unwrap();
         assert_eq!(error(""), "the mark `a` has no line");
-        assert!(error("a -\nb -").starts_with("line 2: this program has no mark `b`"));
+        assert!(error("a x 1\nb x 1").starts_with("line 2: this program has no mark `b`"));
         assert!(error("a x").starts_with("line 1: expected") && error("a x y").starts_with("line 1: expected"));
+        assert!(error("a -").starts_with("line 1: expected"), "no mark is excused");
         assert!(MarkCoverage::new(&["a"], None).unwrap().errors().is_empty());
     }
 }

@@ -145,7 +145,7 @@ impl Delays {
 
     /// Returns the time by which the stalls since `began` exceed the allowance. It is at most twice the allowance: stalls
     /// may follow each other without end, and a cluster that never recovers must still miss its deadline.
-    pub fn beyond_allowance(&self, began: Duration) -> Duration {
+    pub fn stalls_beyond_timeout(&self, began: Duration) -> Duration {
         let stalled: Duration = self.state().stalled.iter().map(|it| it.end.saturating_sub(it.start.max(began))).sum();
         stalled.saturating_sub(self.extra_timeout()).min(2 * self.extra_timeout())
     }
@@ -244,12 +244,12 @@ impl DelaySource for Delays {
     }
 
     fn hold(&self, point: &'static str) -> Option<BoxFuture<'static, ()>> {
-        let node = server_log::speaker()?;
+        let node = server_log::current_host()?;
         let (release, gate) = (self.0.holds.catch(point, &node)?, self.0.gates.get(&*node)?.clone());
         self.0.trace.event(&node, "wait", format_args!("held {point}"));
         Some(Box::pin(async move {
-            release.pass().await;
-            gate.pass().await;
+            release.wait_until_open().await;
+            gate.wait_until_open().await;
         }))
     }
 }
@@ -278,14 +278,14 @@ mod tests {
 
     #[test]
     fn only_real_stalls_prolong_a_deadline_beyond_the_allowance() {
-        let (delays, at) = (delays(1, Level::Races), Duration::from_secs);
-        assert_eq!(delays.allowance(), at(6));
+        let (delays, at) = (delays(1, DelayLevel::Races), Duration::from_secs);
+        assert_eq!(delays.extra_timeout(), at(6));
         [at(0)..at(3), at(1)..at(4), at(5)..at(7)].into_iter().for_each(|stall| delays.state().add_stall(stall));
-        assert_eq!(delays.beyond_allowance(at(0)), at(0), "stalls at the same time count once");
+        assert_eq!(delays.stalls_beyond_timeout(at(0)), at(0), "stalls at the same time count once");
         delays.state().add_stall(at(9)..at(12));
-        assert_eq!([delays.beyond_allowance(at(0)), delays.beyond_allowance(at(2))], [at(3), at(1)]);
+        assert_eq!([delays.stalls_beyond_timeout(at(0)), delays.stalls_beyond_timeout(at(2))], [at(3), at(1)]);
         delays.state().add_stall(at(12)..at(99));
-        assert_eq!(delays.beyond_allowance(at(0)), at(12));
+        assert_eq!(delays.stalls_beyond_timeout(at(0)), at(12));
     }
 
     #[test]

@@ -2,7 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::gate::Gate;
+use super::gate::IoGate;
 
 /// The holds of all nodes.
 #[derive(Default)]
@@ -16,14 +16,14 @@ struct Hold {
     /// Number of further tasks to hold.
     free_places: usize,
     /// The held tasks wait here.
-    release: Gate,
+    release: IoGate,
 }
 
 impl Holds {
     /// Holds the next `count` tasks of these nodes that reach the point.
     pub fn add(&self, point: &'static str, nodes: Vec<String>, count: usize) {
-        let release = Gate::default();
-        release.shut();
+        let release = IoGate::default();
+        release.close();
         self.lock().push(Hold { point, nodes, free_places: count, release });
     }
 
@@ -41,7 +41,7 @@ impl Holds {
     }
 
     /// Returns the gate at which a task of this node must wait, if it is held at the point.
-    pub(super) fn catch(&self, point: &str, node: &str) -> Option<Gate> {
+    pub(super) fn catch(&self, point: &str, node: &str) -> Option<IoGate> {
         let mut holds = self.lock();
         let mut at_point = holds.iter_mut().filter(|hold| hold.point == point && hold.free_places > 0);
         let hold = at_point.find(|hold| hold.nodes.iter().any(|name| name == node))?;
@@ -68,8 +68,8 @@ mod tests {
         assert!(holds.is_full("commit") && !holds.is_full("apply"));
         assert!(holds.catch("commit", "n1").is_none(), "only one task was to be held");
         holds.release(Some("commit"));
-        assert!(!commit.is_shut() && apply.is_shut());
+        assert!(!commit.is_closed() && apply.is_closed());
         holds.release(None);
-        assert!(!apply.is_shut() && holds.catch("apply", "n1").is_none());
+        assert!(!apply.is_closed() && holds.catch("apply", "n1").is_none());
     }
 }

@@ -122,7 +122,7 @@ struct ClusterInner {
     faults: Mutex<LinkFaults>,
     /// Searches for secrets in all bytes that leave a machine.
     wire: Arc<PlaintextScanner>,
-    images: Mutex<BTreeMap<String, Arc<damage::DiskImage>>>,
+    images: Mutex<BTreeMap<String, Arc<damage::NodeImage>>>,
 }
 
 /// Faults of the links between nodes. The network is set from them.

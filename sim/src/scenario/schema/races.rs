@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use hyper::Method;
 use toml::Spanned;
 
-use super::{Fields, Parsed, Parser, RawStep};
+use super::{ParseResult, Parser, RawStep, StepFields};
 use crate::program::HOLD_POINTS;
-use crate::scenario::table::METHODS;
+use crate::scenario::step_kinds::METHODS;
 use crate::scenario::{Action, ApiCall, HoldAction, NodeSelector};
 use crate::sites::SiteLayout;
 
@@ -15,7 +15,12 @@ use crate::sites::SiteLayout;
 const RIVAL_STEPS: [&str; 7] = ["call", "wait", "wait-held", "seal", "step-down", "unseal", "restore-snapshot"];
 
 impl Parser<'_> {
-    pub(super) fn race(&self, raw: &mut RawStep, sites: Sites, names: &mut BTreeSet<String>) -> Parsed<Action> {
+    pub(super) fn race(
+        &self,
+        raw: &mut RawStep,
+        sites: SiteLayout,
+        names: &mut BTreeSet<String>,
+    ) -> ParseResult<Action> {
         let steps = self.require_key(raw.steps.take(), &raw.kind, "steps")?.into_inner();
         let rival = self.require_key(raw.rival.take(), &raw.kind, "rival")?.into_inner();
         for step in rival.iter().map(Spanned::get_ref) {
@@ -32,31 +37,31 @@ impl Parser<'_> {
     }
 }
 
-impl Fields<'_, '_> {
-    pub(super) fn hold(&mut self) -> Parsed<Action> {
-        let who = if self.raw.who.is_some() { self.who()? } else { Who::All };
+impl StepFields<'_, '_> {
+    pub(super) fn hold(&mut self) -> ParseResult<Action> {
+        let who = if self.raw.who.is_some() { self.selector()? } else { NodeSelector::All };
         let count = self.raw.count.take().map_or(1, Spanned::into_inner);
         Ok(Action::Hold(HoldAction::Begin { point: self.point()?, who, count }))
     }
 
-    pub(super) fn point(&mut self) -> Parsed<&'static str> {
+    pub(super) fn point(&mut self) -> ParseResult<&'static str> {
         let text = self.take("point", |raw| raw.point.take())?;
         let point = HOLD_POINTS.iter().copied().find(|point| point == text.get_ref());
         point.ok_or_else(|| self.parser.error(&text, "point", &format!("expected one of {}", HOLD_POINTS.join(", "))))
     }
 
-    pub(super) fn call(&mut self) -> Parsed<Action> {
+    pub(super) fn call(&mut self) -> ParseResult<Action> {
         let text = self.take("request", |raw| raw.request.take())?;
-        let (method, path) = self.parser.with(&text, "request", request)?;
+        let (method, path) = self.parser.parse_value(&text, "request", parse_request)?;
         let status = self.raw.status.take();
-        let statuses = self.parser.need(status, &self.raw.kind, "status")?.into_inner();
+        let statuses = self.parser.require_key(status, &self.raw.kind, "status")?.into_inner();
         let body = self.raw.body.take().map(Spanned::into_inner);
-        Ok(Action::Call(ApiCall { who: self.who()?, method, path, body, statuses }))
+        Ok(Action::Call(ApiCall { who: self.selector()?, method, path, body, statuses }))
     }
 }
 
 /// Returns the method and the path of a text like `PUT sys/seal`.
-fn request(text: &str) -> Result<(Method, String), String> {
+fn parse_request(text: &str) -> Result<(Method, String), String> {
     let words = text.split_once(' ').filter(|(method, path)| METHODS.contains(method) && !path.starts_with('/'));
     let parsed = words.and_then(|(method, path)| Some((method.parse().ok()?, path.to_string())));
     parsed.ok_or_else(|| format!("expected one of {} and a path, like `PUT sys/seal`", METHODS.join(", ")))

@@ -8,11 +8,11 @@ use tokio::time::{Instant, sleep};
 
 use super::kinds::RequestPlan;
 use super::request::Request;
-use super::{Load, Object, Objects, lock};
-use crate::check::objects::{Rewind, judge};
-use crate::draw::Draw;
+use super::{Object, ObjectWorkload, WorkloadInner, lock};
+use crate::check::objects::{Rewind, check_round};
 use crate::outcome::Violation;
-use crate::workload::object_history::{Call, Reply};
+use crate::rng::SeededRng;
+use crate::workload::object_history::{ObjectCall, Reply};
 
 /// Number of probes of each object.
 const PROBES: usize = 3;
@@ -25,15 +25,15 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// Number of attempts to set up an object, if the faults of a run have prevented every set-up.
 const SET_UPS: usize = 20;
 
-impl Objects {
+impl ObjectWorkload {
     /// Reads and changes every object, and then removes the accounts of leases. Returns a violation for each request
     /// that got no answer. The checkers judge the answers.
-    pub async fn finale(&self, nodes: &[usize]) -> Vec<Violation> {
+    pub async fn run_final_checks(&self, nodes: &[usize]) -> Vec<Violation> {
         let load = &*self.0;
-        let has_object = load.shape.clients == 0 || load.ensure_object().await;
-        let were_well = load.hands.accounts().is_none_or(|accounts| accounts.outages().is_empty());
+        let has_object = load.config.clients == 0 || load.ensure_object().await;
+        let were_well = load.cluster.accounts().is_none_or(|accounts| accounts.outages().is_empty());
         let end = Instant::now() + if were_well { JOBS_WITHIN_IF_WELL } else { JOBS_WITHIN };
-        let (objects, rewind) = (lock(&load.objects).clone(), load.hands.trace().look(Rewind::from_events));
+        let (objects, rewind) = (lock(&load.objects).clone(), load.cluster.trace().with_events(Rewind::from_events));
         // The futures are collected first: the compiler cannot prove that a closure in a stream is `Send`.
         let all: Vec<_> = objects.iter().map(|object| load.finish(object, nodes, rewind, end)).collect();
         let results: Vec<Result<(), String>> = futures_util::stream::iter(all).buffer_unordered(6).collect().await;
@@ -43,10 +43,10 @@ impl Objects {
     }
 }
 
-impl Load {
+impl WorkloadInner {
     /// Sets up an object unless the run has one. Returns whether it has one now.
     async fn ensure_object(&self) -> bool {
-        let draw = Draw::new(self.hands.seed(), "object finale");
+        let draw = SeededRng::new(self.cluster.seed(), "object finale");
         let has_object = || lock(&self.objects).iter().any(|object| lock(&object.round).ready_ns.is_some());
         for _ in 0..SET_UPS {
             if has_object() {
@@ -66,16 +66,16 @@ impl Load {
         rewind: Option<Rewind>,
         end: Instant,
     ) -> Result<(), String> {
-        let Plan { mut probes, acts, clean_up, .. } = self.plan(object, object.draw_part());
+        let RequestPlan { mut probes, actions: acts, clean_up, .. } = self.plan(object, object.draw_part());
         let is_ready = lock(&object.round).ready_ns.is_some();
         while probes.len() > if is_ready { PROBES } else { 0 } {
             probes.swap_remove(object.draw.index(probes.len()));
         }
-        probes.retain(|probe| probe.filled(&lock(&object.notes)).is_some());
+        probes.retain(|probe| probe.fill_placeholders(&lock(&object.notes)).is_some());
         if self.probe(object, &probes, nodes, rewind, end).await? {
             let act = lock(&object.unanswered).take().or(acts.into_iter().next().filter(|_| is_ready));
             if let Some(act) = act.filter(|act| act.fill_placeholders(&lock(&object.notes)).is_some()) {
-                let is_answered = |call: &Call| call.reply.is_known() || call.reply == Reply::InternalError;
+                let is_answered = |call: &ObjectCall| call.reply.is_known() || call.reply == Reply::InternalError;
                 let mut calls = self.repeat(object, &act, nodes, end, is_answered).await?;
                 // After a rewind the notes may have texts of lost calls, which the models of acts do not expect.
                 calls.retain(|call| rewind.is_none() || call.reply == Reply::InternalError);
@@ -101,15 +101,16 @@ impl Load {
         // Only one call at a time counts as after the jobs. An early one may show unfinished work that another order of
         // the calls explains, and would then contradict a later one.
         let before = lock(&object.round).clone();
-        let with = |call: &Call, is_after_jobs: bool| {
+        let with = |call: &ObjectCall, is_after_jobs: bool| {
             let mut round = before.clone();
-            round.calls.push(Call { is_after_jobs, ..call.clone() });
+            round.calls.push(ObjectCall { is_after_jobs, ..call.clone() });
             round
         };
-        let fits = |call: &Call, is_after_jobs: bool| judge(&with(call, is_after_jobs), rewind).is_none();
-        let is_settled = |call: &Call| call.reply.is_known() && fits(call, true);
+        let fits = |call: &ObjectCall, is_after_jobs: bool| check_round(&with(call, is_after_jobs), rewind).is_none();
+        let is_settled = |call: &ObjectCall| call.reply.is_known() && fits(call, true);
         for probe in probes {
-            let is_last = |call: &Call| call.reply == Reply::InternalError || is_settled(call) || !fits(call, false);
+            let is_last =
+                |call: &ObjectCall| call.reply == Reply::InternalError || is_settled(call) || !fits(call, false);
             let calls = self.repeat(object, probe, nodes, end, is_last).await?;
             if let Some(wrong) = calls.last().filter(|call| !is_settled(call)) {
                 *lock(&object.round) = with(wrong, true);
@@ -127,14 +128,14 @@ impl Load {
         request: &Request,
         nodes: &[usize],
         end: Instant,
-        is_good: impl Fn(&Call) -> bool,
-    ) -> Result<Vec<Call>, String> {
+        is_good: impl Fn(&ObjectCall) -> bool,
+    ) -> Result<Vec<ObjectCall>, String> {
         let (mut calls, mut pause) = (Vec::new(), Duration::from_millis(200));
         // The jobs of other objects may have used up the time until `end`.
         let last_attempt = end.max(Instant::now()) + PATIENCE;
         loop {
             let made = self.call(object, request, nodes[object.draw.index(nodes.len())], PATIENCE).await;
-            let call = made.into_iter().flatten().next().map(|call| Call { is_final: true, ..call });
+            let call = made.into_iter().flatten().next().map(|call| ObjectCall { is_final: true, ..call });
             calls.extend(call.clone());
             match call {
                 Some(call) if is_good(&call) || call.reply.is_known() && Instant::now() > end => return Ok(calls),

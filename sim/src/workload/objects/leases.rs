@@ -160,13 +160,13 @@ pub(super) fn lease_of_expiring_token(scene: &PlanParams) -> RequestPlan {
     let create = post("auth/token/create", json!({ "id": name, "ttl": ttl.as_secs() })).with_ttl_restart(true);
     let set_up = vec![
         post(format!("sys/mounts/{name}"), mount),
-        create.effect(move |cells| {
+        create.with_effect(move |cells| {
             cells.set(OWNER, 1);
-            cells.expire(OWNER, ttl);
+            cells.expire_after(OWNER, ttl);
         }),
     ];
-    let borrow = get(format!("{name}/creds")).with_token(name).noting("late", "/lease_id").model(|cells| {
-        cells.need(OWNER, 403)?;
+    let borrow = get(format!("{name}/creds")).with_token(name).capture("late", "/lease_id").with_model(|cells| {
+        cells.require_cell(OWNER, 403)?;
         issue_lease(cells, LATE);
         Ok(())
     });
@@ -175,7 +175,7 @@ pub(super) fn lease_of_expiring_token(scene: &PlanParams) -> RequestPlan {
         require(cells.is_stored(LATE), 400)
     });
     let clean_up = vec![delete(format!("sys/mounts/{name}"))];
-    RequestPlan { set_up, acts: vec![borrow], probes: vec![probe], clean_up, ..RequestPlan::default() }
+    RequestPlan { set_up, actions: vec![borrow], probes: vec![probe], clean_up, ..RequestPlan::default() }
 }
 
 /// An auth method with a role, and the tokens of its logins.

@@ -201,7 +201,7 @@ impl WorkloadInner {
         true
     }
 
-    async fn round(&self, object: &Object) {
+    async fn run_round(&self, object: &Object) {
         let (draw, plan) = (&object.draw, self.plan(object, object.draw_part()));
         if !self.set_up(object, &plan).await {
             return;

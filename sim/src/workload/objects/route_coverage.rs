@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use holdfast::logical::Operation;
 
 use super::PARTS;
-use super::kinds::{KINDS, LONG, Scene};
+use super::kinds::{KINDS, LONG, PlanParams};
 
 /// Reasons, each with the methods and rows that it applies to.
 const NOT_CALLED: &[(&str, &[&str])] = &[
@@ -164,8 +164,9 @@ fn requests() -> BTreeSet<(String, String)> {
     let mut all = BTreeSet::new();
     for kind in KINDS {
         for (variant, part) in (0..kind.variants).flat_map(|variant| (0..PARTS).map(move |part| (variant, part))) {
-            let plan = (kind.plan)(&Scene { name: "name".into(), variant, ttl: LONG, serial: 2, part, has_kms: None });
-            let requests = [plan.set_up, plan.acts, plan.probes].into_iter().flatten();
+            let plan =
+                (kind.plan)(&PlanParams { name: "name".into(), variant, ttl: LONG, serial: 2, part, has_kms: None });
+            let requests = [plan.set_up, plan.actions, plan.probes].into_iter().flatten();
             all.extend(requests.map(|request| (request.method.to_string(), request.path)));
         }
     }
