@@ -80,3 +80,39 @@ async fn a_late_seal_is_proposed_again_if_the_disk_cannot_keep_it() {
     node.write("sys/seal", json!({})).await;
     assert!(node.call(Operation::Read, "sys/mounts", &node.root, json!({})).await.is_err(), "the node is not sealed");
 }
+
+/// Lets the policy `reader` allow the secret when the test's own task makes its first proposal.
+struct LateGrant(Cell<Weak<LocalNode>>);
+
+impl DelaySource for LateGrant {
+    fn delay(&self, wait: DelayPoint) -> Option<BoxFuture<'static, ()>> {
+        let is_own_proposal = wait == DelayPoint::Proposal && tokio::task::try_id().is_none();
+        let node = is_own_proposal.then(|| self.0.take())?.upgrade()?;
+        let policy = json!({ "policy": r#"path "kv/a" { capabilities = ["read"] }"# });
+        let write = tokio::spawn(async move { node.write("sys/policies/acl/reader", policy).await });
+        Some(Box::pin(async move { drop(write.await.expect("the other request ends")) }))
+    }
+
+    fn misses_cache(&self) -> bool {
+        false
+    }
+}
+
+#[tokio::test]
+async fn nothing_is_served_under_the_audit_entry_of_a_refusal() {
+    let node = LocalNode::start().await;
+    let folder = tempfile::tempdir().expect("a folder");
+    let log = folder.path().join("audit.log");
+    node.write("sys/mounts/kv", json!({ "type": "kv" })).await;
+    node.write("kv/a", json!({ "pass": "hunter2" })).await;
+    let (token, _) = node.create_token(&node.root, json!({ "policies": "reader", "num_uses": 3 })).await;
+    node.write("sys/audit/file", json!({ "type": "file", "options": { "file_path": log } })).await;
+    // The request is refused, proposes the count of its token's use, and is then checked again.
+    install(LateGrant(Cell::new(Arc::downgrade(&node))));
+    node.call(Operation::Read, "kv/a", &token, json!({})).await.expect("the second check allows the request");
+    let text = std::fs::read_to_string(&log).expect("the log");
+    let entries = text.lines().map(|line| serde_json::from_str::<serde_json::Value>(line).expect("an entry"));
+    let entries = entries.filter(|entry| entry["request"]["path"] == "kv/a");
+    let summary: Vec<_> = entries.map(|entry| json!([entry["type"], entry["error"].is_string()])).collect();
+    assert_eq!(summary, [json!(["request", true]), json!(["request", false]), json!(["response", false])]);
+}

@@ -46,7 +46,7 @@ pub(super) async fn authorize_and_dispatch(
     }
     if let Some(routed) = routed.as_ref().filter(|_| progress.target.is_login(request)) {
         let (authorized, mount) = (Ok(core.authorize_anonymous(txn, routed, request)), Some(&routed.mount));
-        audit_once(core, unsealed, request, None, mount, &authorized, progress).await?;
+        ensure_audited(core, unsealed, request, None, mount, &authorized, progress).await?;
         return dispatch_and_wrap(core, unsealed, txn, request, progress, authorized?).await;
     }
     let (caller, mut authorized) = check_access(core, unsealed, txn, request, routed.as_ref(), progress).await?;
@@ -63,7 +63,7 @@ pub(super) async fn authorize_and_dispatch(
         check_reads(core, txn, matches!(refusal, Error::Internal(_)), progress).await?;
     }
     progress.is_refused = authorized.is_err();
-    audit_once(core, unsealed, request, caller.as_ref(), mount, &authorized, progress).await?;
+    ensure_audited(core, unsealed, request, caller.as_ref(), mount, &authorized, progress).await?;
     let free = authorized.is_err() && crate::runtime::failpoint::mutant("free-denied-use");
     // An allowed unwrap needs no separate count of uses: its commit deletes the token together with the wrapped answer.
     let ends_with_it =
@@ -77,6 +77,7 @@ pub(super) async fn authorize_and_dispatch(
         // The count of uses has changed the token's record, so this reads everything again for a complete read set.
         *txn = core.state.begin(unsealed);
         (_, authorized) = check_access(core, unsealed, txn, request, routed.as_ref(), progress).await?;
+        ensure_audited(core, unsealed, request, caller.as_ref(), mount, &authorized, progress).await?;
     }
     dispatch_and_wrap(core, unsealed, txn, request, progress, authorized?).await
 }
@@ -177,8 +178,9 @@ async fn resolve_write_operation(
     Ok(if exists { Operation::Update } else { Operation::Create })
 }
 
-/// Writes the audit entry of the request, unless an earlier attempt has written it.
-async fn audit_once(
+/// Writes the audit entry of the request, unless an earlier check has written it. A request that was refused and is
+/// allowed now gets another entry, so that nothing is served under the entry of a refusal.
+async fn ensure_audited(
     core: &Core,
     unsealed: &UnsealedKeys,
     request: &Request,
@@ -188,7 +190,7 @@ async fn audit_once(
     progress: &mut RequestState,
 ) -> Result<()> {
     match authorized {
-        _ if progress.audited.is_some() => {}
+        _ if progress.audited.is_some() && !(progress.audited_refusal && authorized.is_ok()) => {}
         // No entry yet: another node or the next attempt will decide about this request.
         Err(error @ (Error::Standby | Error::Conflict)) => return Err(error.clone()),
         _ => {
@@ -196,6 +198,7 @@ async fn audit_once(
                 .audit_request(Some(unsealed), request, progress.target.audit_mode(), caller, mount, authorized)
                 .await;
             progress.skips_audit = audited.is_err();
+            progress.audited_refusal = authorized.is_err();
             progress.record_time(core, RequestStep::Audit);
             progress.audited = Some(match audited {
                 // The audit devices of this node refuse the entry, but those of the active node may accept it.
