@@ -44,6 +44,18 @@ struct ViewCache<T> {
     loading: BTreeMap<Bytes, (usize, bool)>,
 }
 
+/// Ends a load whose future is dropped. Otherwise its key would stay in `loading`, and never be cached after a write.
+struct LoadGuard<'a, T> {
+    cache: &'a Mutex<ViewCache<T>>,
+    key: &'a Bytes,
+}
+
+impl<T> Drop for LoadGuard<'_, T> {
+    fn drop(&mut self) {
+        self.cache.lock().unwrap_or_else(PoisonError::into_inner).finish_load(self.key);
+    }
+}
+
 /// Approximate size of a decoded record in memory without its texts, in bytes.
 const RECORD_ALLOWANCE: usize = 512;
 
@@ -68,8 +80,11 @@ impl<T: Send + Sync + 'static> View<T> {
             }
             cache.loading.entry(key.clone()).or_insert((0, false)).0 += 1;
         }
+        let guard = LoadGuard { cache: &self.cache, key };
         let loaded = self.load(state, keyring, key).await;
         delay(DelayPoint::View).await;
+        // The load ends below, under the same lock as the insertion.
+        std::mem::forget(guard);
         let mut cache = self.lock();
         let stale = mark_if("view-written-during-load", cache.finish_load(key));
         let Some((found, bytes)) = loaded? else { return Ok(None) };
@@ -266,5 +281,29 @@ mod tests {
         TABLE.mark_dirty(Some(&schema::key(schema::Kind::Setting, b"a")));
         TABLE.get(&store.state, &store.keyring).await.unwrap();
         assert_eq!(LOADS.load(Ordering::SeqCst), 2, "another kind of record");
+    }
+
+    #[cfg(feature = "mutants")]
+    #[tokio::test]
+    async fn a_cancelled_load_leaves_nothing_behind() {
+        use futures_util::future::{BoxFuture, FutureExt};
+
+        struct EndlessLoads;
+        impl crate::runtime::delay::DelaySource for EndlessLoads {
+            fn delay(&self, point: DelayPoint) -> Option<BoxFuture<'static, ()>> {
+                (point == DelayPoint::View).then(|| std::future::pending().boxed())
+            }
+
+            fn misses_cache(&self) -> bool {
+                false
+            }
+        }
+
+        let store = crate::barrier::testing::Store::new().await;
+        let view = View::new(|key, plain| Ok(Entry::decode(key, plain)?), 1 << 20);
+        crate::runtime::delay::install(EndlessLoads);
+        let key = schema::key(schema::Kind::Token, &[1; 32]);
+        assert!(view.get(&store.state, &store.keyring, &key).now_or_never().is_none());
+        assert!(view.lock().loading.is_empty());
     }
 }
