@@ -67,7 +67,7 @@ impl BugRunner {
             let names = list.lines().filter_map(|line| line.strip_suffix(": test")).map(String::from);
             judge.tests.extend(names.clone().map(|name| (name, program.clone())));
             let stem = program.file_name().unwrap_or_default().to_string_lossy();
-            judge.learn(&format!("reached-by-{stem}"), program, names.map(Check::Test).collect())?;
+            judge.record_baselines(&format!("reached-by-{stem}"), program, names.map(Check::Test).collect())?;
         }
         if let Some(simulator) = simulator {
             judge.simulator = simulator.clone();

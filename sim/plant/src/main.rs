@@ -82,13 +82,17 @@ fn plant_and_check(cli: &Cli) -> Result<(), String> {
     };
     let simulator = match cli.only_tests {
         true => None,
-        false => {
-            source_copy::build(&copy, &Program::Simulator, &planted)?.map_err(|_| "the simulator does not compile")?.pop()
-        }
+        false => source_copy::build(&copy, &Program::Simulator, &planted)?
+            .map_err(|_| "the simulator does not compile")?
+            .pop(),
     };
     let judge = BugRunner::new(&copy, &tests, simulator, &cli.scenario_seeds)?;
     let whole: Duration = judge.baselines.iter().map(|known| known.cost).sum();
-    eprintln!("{} scenarios and tests pass without a bug, in {} processor seconds", judge.baselines.len(), whole.as_secs());
+    eprintln!(
+        "{} scenarios and tests pass without a bug, in {} processor seconds",
+        judge.baselines.len(),
+        whole.as_secs()
+    );
     // Bugs that were found before stay found: the same bug has the same name.
     let kept = read_lines(&cli.into.join("found"));
     let found: BTreeMap<String, String> = kept
