@@ -14,9 +14,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use clap::{Args, Parser, Subcommand};
+use holdfast_sim::base::outcome::{Violation, ViolationClass};
 use holdfast_sim::explain::Timeline;
 use holdfast_sim::failure_case;
-use holdfast_sim::outcome::{Violation, ViolationClass};
 use holdfast_sim::scenario::{self, Scenario};
 
 #[derive(Parser)]

@@ -8,8 +8,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use holdfast_sim::cluster::ProcessStatus;
+use holdfast_sim::config::installation::{CONFIG_FILE, ETC};
 use holdfast_sim::scenario::DiskFault;
-use holdfast_sim::world::installation::{CONFIG_FILE, ETC};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::namespaces::{self, Machine};

@@ -6,14 +6,14 @@ use std::path::Path;
 use std::time::Duration;
 
 use holdfast::runtime::Runtime;
+use holdfast_sim::base::outcome::Violation;
+use holdfast_sim::base::trace::TraceLog;
 use holdfast_sim::check::{Evidence, check_all};
 use holdfast_sim::cluster::ClusterHandle;
+use holdfast_sim::draft::incident_logs::{self, LogEvent};
 use holdfast_sim::driver::{Driver, DriverReport, RunHistory};
 use holdfast_sim::failure_case::TRACE;
-use holdfast_sim::incident_logs::{self, LogEvent};
-use holdfast_sim::outcome::Violation;
 use holdfast_sim::scenario::Scenario;
-use holdfast_sim::trace::TraceLog;
 
 use crate::processes::ProcessCluster;
 

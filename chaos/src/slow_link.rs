@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-use holdfast_sim::rng::SeededRng;
+use holdfast_sim::base::rng::SeededRng;
 use socket2::{Domain, SockRef, Socket, Type};
 
 /// Returns the firewall rules that redirect a machine's connections to this program. Its own connections are excluded.

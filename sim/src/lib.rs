@@ -34,25 +34,16 @@
 #[cfg(not(tokio_unstable))]
 compile_error!("the simulator needs RUSTFLAGS=\"--cfg tokio_unstable\": without it task order is unseeded");
 
+pub mod base;
 pub mod check;
-pub mod child_process;
-pub mod determinism;
-pub mod limits;
-pub mod outcome;
+pub mod config;
+pub mod history;
 pub mod program;
-pub mod rng;
-pub mod sites;
 pub mod sweep;
-pub mod trace;
-pub mod workload;
 
 // These modules need the whole server, which does not run under madsim. `interleave/` is the program for madsim.
 #[cfg(not(madsim))]
 pub mod cluster;
-#[cfg(not(madsim))]
-pub mod deployment;
-#[cfg(not(madsim))]
-pub mod disk;
 #[cfg(not(madsim))]
 pub mod draft;
 #[cfg(not(madsim))]
@@ -64,16 +55,12 @@ pub mod failure_case;
 #[cfg(not(madsim))]
 pub mod fault;
 #[cfg(not(madsim))]
-pub mod incident_logs;
-#[cfg(not(madsim))]
 pub mod run;
 #[cfg(not(madsim))]
 pub mod scenario;
 #[cfg(not(madsim))]
-pub mod server_log;
+pub mod services;
 #[cfg(not(madsim))]
-pub mod shrink;
-#[cfg(not(madsim))]
-pub mod swarm;
+pub mod workload;
 #[cfg(not(madsim))]
 pub mod world;

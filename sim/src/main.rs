@@ -9,16 +9,17 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Parser, Subcommand};
-use holdfast_sim::child_process::{self, COST, RunResult};
-use holdfast_sim::deployment::Deployment;
+use holdfast_sim::base::outcome::ViolationClass;
+use holdfast_sim::base::server_log::LevelFilter;
+use holdfast_sim::draft::deployment::Deployment;
+use holdfast_sim::draft::incident_logs;
 use holdfast_sim::explain::{Timeline, render_html, render_text};
-use holdfast_sim::failure_case::{self, FailureCase};
-use holdfast_sim::outcome::ViolationClass;
+use holdfast_sim::failure_case::{self, FailureCase, shrink};
+use holdfast_sim::program::child_process::{self, COST, RunResult};
+use holdfast_sim::scenario::swarm::SWARM;
 use holdfast_sim::scenario::{self, ScenarioError, step_kinds};
-use holdfast_sim::server_log::LevelFilter;
-use holdfast_sim::swarm::SWARM;
-use holdfast_sim::sweep::{MarkCoverage, Shard, SweepConfig};
-use holdfast_sim::{determinism, draft, incident_logs, program, run, shrink, sweep};
+use holdfast_sim::sweep::{MarkCoverage, Shard, SweepConfig, determinism};
+use holdfast_sim::{draft, program, run, sweep};
 
 /// The server's allocator. It saves a fifth of a run's processor time.
 #[global_allocator]

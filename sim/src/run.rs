@@ -5,18 +5,18 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 
+use crate::base::outcome::{RunOutcome, Violation, ViolationClass};
+use crate::base::server_log::{LevelFilter, ServerLog};
+use crate::base::trace::{Event, TraceLog};
 use crate::check::plaintext::PlaintextScanner;
 use crate::check::{Evidence, check_all};
-use crate::child_process::Coverage;
 use crate::cluster::ClusterHandle;
+use crate::config::installation::audit_log_path;
 use crate::driver::{Driver, DriverReport, RunHistory};
-use crate::outcome::{RunOutcome, Violation, ViolationClass};
+use crate::fault::delays::{DelayLevel, Delays};
+use crate::program::child_process::Coverage;
 use crate::scenario::{Scenario, extend_timeouts};
-use crate::server_log::{LevelFilter, ServerLog};
-use crate::trace::{Event, TraceLog};
 use crate::world::World;
-use crate::world::delays::{DelayLevel, Delays};
-use crate::world::installation::audit_log_path;
 use crate::world::node::Node;
 use crate::world::simulated::WorldSettings;
 
@@ -153,7 +153,7 @@ fn start_watchdog(scenario: String, seed: u64, trace: TraceLog) {
                 trace.finish(&violations);
                 let (sim_seconds, (events, digest)) = (now.as_secs_f64(), trace.digest());
                 println!("{}", RunOutcome { scenario, seed, sim_seconds, events, digest, violations });
-                std::process::exit(crate::outcome::ViolationClass::Liveness as i32);
+                std::process::exit(crate::base::outcome::ViolationClass::Liveness as i32);
             }
         }
     });

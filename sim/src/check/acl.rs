@@ -3,9 +3,9 @@
 //! Anderson 1972; the register of Herlihy and Wing 1990, section 3).
 
 use super::Evidence;
-use super::token_history::{TokenHistory, may_be_visible};
-use crate::outcome::Violation;
-use crate::workload::access_history::{AccessCall, AccessOp, AccessOutcome};
+use super::support::token_history::{TokenHistory, may_be_visible};
+use crate::base::outcome::Violation;
+use crate::history::access::{AccessCall, AccessOp, AccessOutcome};
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let tokens = TokenHistory::new(&evidence.access_ops);
@@ -49,7 +49,7 @@ fn is_later_version(one: &AccessOp, other: &AccessOp) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use super::super::token_history::sample::{
+    use super::super::support::token_history::sample::{
         access_op, acknowledged_op, create_token_op, run_check, unanswered_op, use_token,
     };
     use super::*;

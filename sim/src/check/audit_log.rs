@@ -7,8 +7,8 @@ use std::collections::BTreeSet;
 use serde_json::Value;
 
 use super::Evidence;
-use crate::outcome::Violation;
-use crate::workload::history::{KvCall, KvOp, KvOutcome};
+use crate::base::outcome::Violation;
+use crate::history::kv::{KvCall, KvOp, KvOutcome};
 
 /// Calls that the audit logs contain.
 #[derive(Default)]

@@ -5,8 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Evidence, group_by_key};
-use crate::outcome::Violation;
-use crate::workload::history::{KvCall, KvOp, KvOutcome};
+use crate::base::outcome::Violation;
+use crate::history::kv::{KvCall, KvOp, KvOutcome};
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let found = group_by_key(&evidence.ops).into_values().flat_map(|ops| check_key(&ops));

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{Evidence, group_by_key};
-use crate::outcome::Violation;
-use crate::workload::history::{KvCall, KvOp, KvOutcome, Phase};
+use crate::base::outcome::Violation;
+use crate::history::kv::{KvCall, KvOp, KvOutcome, Phase};
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     group_by_key(&evidence.ops).into_values().flat_map(|ops| check_key(&ops)).collect()

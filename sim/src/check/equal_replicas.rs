@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::Evidence;
-use crate::outcome::Violation;
+use crate::base::outcome::Violation;
 
 /// The events that carry a state hash.
 const STATES: [&str; 3] = ["apply", "install", "found"];

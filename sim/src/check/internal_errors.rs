@@ -2,8 +2,8 @@
 //! requests must end with an answer or a retry, and a stored value must stay readable.
 
 use super::Evidence;
-use crate::outcome::Violation;
-use crate::workload::object_history::Reply;
+use crate::base::outcome::Violation;
+use crate::history::objects::Reply;
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let is_failure = |text: &str| match text.split(' ').next() {
@@ -26,7 +26,7 @@ mod tests {
     use super::super::objects::tests::call;
     use super::super::sample::evidence_from_events;
     use super::*;
-    use crate::workload::object_history::ObjectRound;
+    use crate::history::objects::ObjectRound;
 
     #[test]
     fn only_a_broken_disk_excuses_an_internal_error() {

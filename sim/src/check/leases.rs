@@ -5,9 +5,9 @@
 use std::time::Duration;
 
 use super::Evidence;
-use super::token_history::SKEW;
-use crate::outcome::Violation;
-use crate::workload::lease_history::{Account, LeaseRecord, Outage};
+use super::support::token_history::SKEW;
+use crate::base::outcome::Violation;
+use crate::history::leases::{Account, LeaseRecord, Outage};
 
 /// Longest time that an account may exist after its lease ended: another node may have to become active first.
 const SLACK: Duration = Duration::from_secs(60);
@@ -75,7 +75,7 @@ fn to_nanos(duration: Duration) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::workload::lease_history::LeaseCall;
+    use crate::history::leases::LeaseCall;
 
     const SECOND: u64 = 1_000_000_000;
 

@@ -3,8 +3,8 @@
 //! time (`serves-again`), see `driver/final_checks.rs`.
 
 use super::Evidence;
-use crate::outcome::Violation;
-use crate::workload::history::{KvOutcome, Phase};
+use crate::base::outcome::Violation;
+use crate::history::kv::{KvOutcome, Phase};
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let finals = evidence.ops.iter().filter(|op| op.phase == Phase::Final);

@@ -41,7 +41,6 @@ pub mod audit_log;
 pub mod cas;
 pub mod durability;
 pub mod equal_replicas;
-pub mod failovers;
 pub mod internal_errors;
 pub mod leases;
 pub mod leftovers;
@@ -59,16 +58,16 @@ pub mod recovery;
 pub mod recovery_point;
 pub mod sealed;
 pub mod single_use;
-pub mod token_history;
+pub mod support;
 pub mod token_lifetime;
 
-use crate::outcome::Violation;
-use crate::sites::SiteLayout;
-use crate::trace::Event;
-use crate::workload::access_history::AccessOp;
-use crate::workload::history::KvOp;
-use crate::workload::lease_history::{Account, LeaseRecord, Outage};
-use crate::workload::object_history::ObjectRound;
+use crate::base::outcome::Violation;
+use crate::base::sites::SiteLayout;
+use crate::base::trace::Event;
+use crate::history::access::AccessOp;
+use crate::history::kv::KvOp;
+use crate::history::leases::{Account, LeaseRecord, Outage};
+use crate::history::objects::ObjectRound;
 
 /// Data of a run that the checkers judge.
 #[derive(Clone, Debug, Default)]
@@ -144,13 +143,13 @@ const OF_ONE_CLUSTER: [&str; 4] =
 /// Start of the event that says that a node founds another cluster. The node's name follows.
 pub const NEW_CLUSTER: &str = "new cluster on ";
 
-/// Properties that hold for each branch of the clients' history alone, if it has several (see [`failovers`]).
+/// Properties that hold for each branch of the clients' history alone, if it has several (see [`support::failovers`]).
 const OF_ONE_BRANCH: [&str; 8] =
     ["durable", "phantom", "linearizable", "cas", "authority", "lifetime", "once", "mounts"];
 
 /// Checks all properties of a run.
 pub fn check_all(evidence: &Evidence) -> Vec<Violation> {
-    let (clusters, branches) = (split_by_cluster(evidence), failovers::history_branches(evidence));
+    let (clusters, branches) = (split_by_cluster(evidence), support::failovers::history_branches(evidence));
     let judge = |property: &Property| match property.name {
         name if OF_ONE_CLUSTER.contains(&name) && !clusters.is_empty() => {
             clusters.iter().flat_map(property.check).collect()
@@ -228,7 +227,7 @@ mod tests {
 #[cfg(test)]
 pub(crate) mod sample {
     use super::*;
-    use crate::workload::history::{KvCall, KvOutcome, Phase};
+    use crate::history::kv::{KvCall, KvOutcome, Phase};
 
     pub fn op(id: usize, ask: KvCall, span: (u64, u64), outcome: KvOutcome) -> KvOp {
         let (client, node, key) = (id, 0, "k".to_string());

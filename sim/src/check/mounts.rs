@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 
 use super::Evidence;
-use super::token_history::may_be_visible;
-use crate::outcome::Violation;
-use crate::workload::access_history::{AccessCall, AccessOp, AccessOutcome};
+use super::support::token_history::may_be_visible;
+use crate::base::outcome::Violation;
+use crate::history::access::{AccessCall, AccessOp, AccessOutcome};
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let mut mounts: BTreeMap<usize, Vec<&AccessOp>> = BTreeMap::new();
@@ -72,7 +72,7 @@ fn check_read(acts: &[&AccessOp], act: &AccessOp) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::token_history::sample::{access_op, acknowledged_op, run_check, unanswered_op};
+    use super::super::support::token_history::sample::{access_op, acknowledged_op, run_check, unanswered_op};
     use super::*;
 
     const ENABLE: AccessCall = AccessCall::Enable { mount: 0 };

@@ -5,10 +5,10 @@
 use std::collections::BTreeSet;
 
 use super::Evidence;
-use crate::outcome::Violation;
-use crate::trace::Event;
-use crate::workload::model::ObjectState;
-use crate::workload::object_history::{ObjectCall, ObjectRound};
+use crate::base::outcome::Violation;
+use crate::base::trace::Event;
+use crate::history::model::ObjectState;
+use crate::history::objects::{ObjectCall, ObjectRound};
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let rewind = Rewind::from_events(&evidence.events);
@@ -69,7 +69,8 @@ impl Rewind {
             Some((world.iter().find(|event| is_meant(&event.text))?.ns, end))
         };
         let does = |text: &str, step: &str| text.starts_with("step line=") && text.split(' ').nth(2) == Some(step);
-        let is_fork = |text: &str| text.starts_with(super::failovers::PROMOTION) && text.contains("planned=false");
+        let is_fork =
+            |text: &str| text.starts_with(super::support::failovers::PROMOTION) && text.contains("planned=false");
         let restored_ns = span(&|text| is_fork(text) || does(text, "restore-snapshot") || does(text, "take-over"))?;
         let saved_ns = span(&|text| does(text, "save-snapshot")).filter(|_| span(&is_fork).is_none());
         Some(Rewind { saved_ns: saved_ns.unwrap_or((0, u64::MAX)), restored_ns })
@@ -100,8 +101,8 @@ pub(super) mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::workload::model::{CallModel, Cells, ExpectedReply};
-    use crate::workload::object_history::Reply;
+    use crate::history::model::{CallModel, Cells, ExpectedReply};
+    use crate::history::objects::Reply;
 
     const SECOND: u64 = 1_000_000_000;
     const DONE: Reply = Reply::Done { shown: 0 };
@@ -115,7 +116,7 @@ pub(super) mod tests {
 
     fn create(span: (u64, u64)) -> ObjectCall {
         call(span, DONE, |cells| {
-            crate::workload::model::require(!cells.has(0), 400)?;
+            crate::history::model::require(!cells.has(0), 400)?;
             cells.set(0, 7);
             cells.expire_after(0, Duration::from_secs(100));
             Ok(())

@@ -4,10 +4,10 @@
 use std::collections::BTreeMap;
 
 use super::Evidence;
-use super::failovers::{HistoryPosition, REPLICATION, parse_position};
 use super::raft::{RaftEvent, events_of_kind};
-use crate::outcome::Violation;
-use crate::sites::Site;
+use super::support::failovers::{HistoryPosition, REPLICATION, parse_position};
+use crate::base::outcome::Violation;
+use crate::base::sites::Site;
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     // The free operator promotes sites that cannot know of each other, and these may begin the same reign.
@@ -39,7 +39,7 @@ pub fn check(evidence: &Evidence) -> Vec<Violation> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::failovers::sample::build_evidence;
+    use super::super::support::failovers::sample::build_evidence;
     use super::*;
 
     fn run_check(second: &str) -> Vec<String> {

@@ -4,11 +4,11 @@
 use std::collections::BTreeMap;
 
 use super::Evidence;
-use super::failovers::{ModeChange, find_mode_changes};
-use crate::outcome::Violation;
-use crate::sites::node_name;
-use crate::trace::Event;
-use crate::workload::history::{KvOp, KvOutcome};
+use super::support::failovers::{ModeChange, find_mode_changes};
+use crate::base::outcome::Violation;
+use crate::base::sites::node_name;
+use crate::base::trace::Event;
+use crate::history::kv::{KvOp, KvOutcome};
 
 /// Time in which a node without delays applies an entry that another node has applied, in nanoseconds.
 const APPLY_WITHIN: u64 = 100_000_000;
@@ -63,8 +63,8 @@ fn end_of_wait(event: &Event) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::failovers::sample::{build_evidence, move_to_dr};
     use super::super::sample::{get, lost_put, put};
+    use super::super::support::failovers::sample::{build_evidence, move_to_dr};
     use super::*;
 
     fn run_check(promoted: &str, op: KvOp) -> Vec<String> {

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::Evidence;
-use crate::outcome::Violation;
-use crate::workload::history::{KvCall, KvOp, KvOutcome};
+use crate::base::outcome::Violation;
+use crate::history::kv::{KvCall, KvOp, KvOutcome};
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let attempts: BTreeMap<u64, &KvOp> = evidence

@@ -8,8 +8,8 @@ use base64::engine::general_purpose::STANDARD_NO_PAD;
 use regex::bytes::Regex;
 
 use super::Evidence;
-use crate::outcome::Violation;
-use crate::rng::stream_seed;
+use crate::base::outcome::Violation;
+use crate::base::rng::stream_seed;
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     evidence.plaintext_leaks.iter().map(|what| Violation::safety("kept-secret", what)).collect()

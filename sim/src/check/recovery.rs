@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::Evidence;
 use super::raft::RaftEvent;
-use crate::outcome::Violation;
+use crate::base::outcome::Violation;
 
 /// Judges the events of each incarnation that started with less data than it had reported as durable.
 pub fn check(evidence: &Evidence) -> Vec<Violation> {

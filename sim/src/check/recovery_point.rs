@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::Evidence;
-use super::failovers::{CallSurvival, Failover, find_failovers};
-use crate::outcome::Violation;
-use crate::workload::history::{KvOp, KvOutcome};
+use super::support::failovers::{CallSurvival, Failover, find_failovers};
+use crate::base::outcome::Violation;
+use crate::history::kv::{KvOp, KvOutcome};
 
 /// Time by which a reported lag may be too short: the primary's answer and the status are on their way for a while.
 const SLACK: Duration = Duration::from_millis(250);
@@ -41,8 +41,8 @@ fn check_failover(fork: &Failover, evidence: &Evidence) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::failovers::sample::{failover_evidence, move_to_dr};
     use super::super::sample::{get, lost_put, put};
+    use super::super::support::failovers::sample::{failover_evidence, move_to_dr};
     use super::*;
 
     fn run_check(promotion: &str, rest: Vec<KvOp>) -> Vec<String> {

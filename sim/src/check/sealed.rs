@@ -8,10 +8,10 @@ use std::fmt::Display;
 
 use super::Evidence;
 use super::raft::RaftEvent;
-use crate::outcome::Violation;
-use crate::sites::node_name;
-use crate::trace::Event;
-use crate::workload::object_history::Reply;
+use crate::base::outcome::Violation;
+use crate::base::sites::node_name;
+use crate::base::trace::Event;
+use crate::history::objects::Reply;
 
 /// Kind of the events: `committed` of a node, and the operator's `answer` and `share`.
 pub const SEAL: &str = "seal";
@@ -73,8 +73,8 @@ fn served(evidence: &Evidence) -> Vec<Served<'_>> {
 mod tests {
     use super::super::sample::{get, lost_put};
     use super::*;
-    use crate::sites::SiteLayout;
-    use crate::workload::history::KvOp;
+    use crate::base::sites::SiteLayout;
+    use crate::history::kv::KvOp;
 
     /// n1 answers the seal at the time 10 without the confirmation of n2. It gets a share at the time 20.
     fn holds(is_committed: bool, node: usize, op: KvOp) -> bool {

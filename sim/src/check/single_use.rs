@@ -5,9 +5,9 @@
 use std::collections::BTreeMap;
 
 use super::Evidence;
-use super::token_history::{SKEW, TokenHistory};
-use crate::outcome::Violation;
-use crate::workload::access_history::{AccessCall, AccessOp, AccessOutcome};
+use super::support::token_history::{SKEW, TokenHistory};
+use crate::base::outcome::Violation;
+use crate::history::access::{AccessCall, AccessOp, AccessOutcome};
 
 /// Judges wrapped answers, secret ids and tokens with limited uses. The property `authority` finds lost uses of tokens,
 /// because it asks for the reason of each denial.
@@ -113,7 +113,7 @@ fn check_token_uses(acts: &[AccessOp]) -> Vec<String> {
 mod tests {
     use std::time::Duration;
 
-    use super::super::token_history::sample::{
+    use super::super::support::token_history::sample::{
         access_op, acknowledged_op, create_token_op, run_check, unanswered_op, use_token,
     };
     use super::*;

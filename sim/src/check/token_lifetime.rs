@@ -3,9 +3,9 @@
 //! renewal nor failover extends its maximum lifetime (Gray and Cheriton 1989, leases).
 
 use super::Evidence;
-use super::token_history::TokenHistory;
-use crate::outcome::Violation;
-use crate::workload::access_history::{AccessCall, AccessOp, AccessOutcome};
+use super::support::token_history::TokenHistory;
+use crate::base::outcome::Violation;
+use crate::history::access::{AccessCall, AccessOp, AccessOutcome};
 
 /// Judges every request that a token made.
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
@@ -31,7 +31,7 @@ fn check_request(tokens: &TokenHistory<'_>, act: &AccessOp) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::token_history::sample::{
+    use super::super::support::token_history::sample::{
         access_op, acknowledged_op, create_token_op, run_check, unanswered_op, use_token,
     };
     use super::*;

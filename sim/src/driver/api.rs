@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 
 use super::Driver;
 use super::rekey::json_strings;
+use crate::base::sites::Site;
 use crate::check::sealed::SEAL;
+use crate::cluster::http::HttpResponse;
 use crate::cluster::node_name;
-use crate::sites::Site;
-use crate::workload::http::HttpResponse;
+use crate::services::kms::SealConfig;
 use crate::workload::throttle;
-use crate::world::kms::SealConfig;
 
 /// Time that the operator waits for one answer.
 const DEADLINE: Duration = Duration::from_secs(5);

@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use super::steps::DRIVER;
 use super::{Driver, StepResult, api::PAUSE};
+use crate::base::outcome::Violation;
+use crate::base::sites::Site;
 use crate::cluster::{ClusterChange, ProcessStatus};
-use crate::outcome::Violation;
+use crate::history::kv::{KvCall, KvOutcome, Phase};
 use crate::scenario::AuditFault;
-use crate::sites::Site;
-use crate::workload::history::{KvCall, KvOutcome, Phase};
-use crate::world::accounts;
-use crate::world::kms::KmsFaultMode;
+use crate::services::accounts;
+use crate::services::kms::KmsFaultMode;
 
 /// Longest time until a node is active after all faults ended and all nodes were unsealed.
 const ACTIVE_WITHIN: Duration = Duration::from_secs(15);

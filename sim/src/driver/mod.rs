@@ -23,21 +23,21 @@ use tokio::task::JoinHandle;
 
 pub use api::InitKeys;
 
+use crate::base::outcome::Violation;
+use crate::base::rng::SeededRng;
+use crate::base::sites::Site;
 use crate::check::plaintext::secret_marker;
+use crate::cluster::http::HttpClient;
 use crate::cluster::{ClusterHandle, ProcessStatus, node_name};
 use crate::fault::damage_budget::DamageBudget;
-use crate::outcome::Violation;
-use crate::rng::SeededRng;
+use crate::history::access::AccessOp;
+use crate::history::kv::KvOp;
+use crate::history::leases::LeaseRecord;
+use crate::history::objects::ObjectRound;
 use crate::scenario::{Scenario, Step};
-use crate::sites::Site;
 use crate::workload::access::AccessWorkload;
-use crate::workload::access_history::AccessOp;
-use crate::workload::history::KvOp;
-use crate::workload::http::HttpClient;
 use crate::workload::kv::KvWorkload;
-use crate::workload::lease_history::LeaseRecord;
 use crate::workload::leases::LeaseWorkload;
-use crate::workload::object_history::ObjectRound;
 use crate::workload::objects::ObjectWorkload;
 use crate::workload::throttle;
 

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use super::replication::DR;
 use super::{Driver, StepResult};
+use crate::base::outcome::Violation;
 use crate::cluster::node_name;
-use crate::outcome::Violation;
 use crate::scenario::{ApiCall, HoldAction, Step};
 
 /// Time that a step `call` waits for its answer. The request may be held during several other steps.

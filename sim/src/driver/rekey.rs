@@ -9,10 +9,10 @@ use serde_json::{Value, json};
 
 use super::api::{PAUSE, SHARES, THRESHOLD};
 use super::{Driver, StepResult};
+use crate::base::outcome::Violation;
+use crate::base::rng::SeededRng;
 use crate::cluster::ClusterChange;
-use crate::outcome::Violation;
-use crate::rng::SeededRng;
-use crate::workload::http::HttpResponse;
+use crate::cluster::http::HttpResponse;
 
 /// Time after the start of the verification at which nodes are killed.
 const DYING: Range<Duration> = Duration::ZERO..Duration::from_millis(20);

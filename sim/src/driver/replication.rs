@@ -10,12 +10,12 @@ use serde_json::{Value, json};
 
 use super::api::PAUSE;
 use super::{Driver, InitKeys, StepResult};
-use crate::check::failovers::PROMOTION;
+use crate::base::outcome::Violation;
+use crate::base::sites::Site;
+use crate::check::support::failovers::PROMOTION;
 use crate::cluster::ClusterChange;
-use crate::outcome::Violation;
+use crate::cluster::http::HttpResponse;
 use crate::scenario::SiteAction;
-use crate::sites::Site;
-use crate::workload::http::HttpResponse;
 
 /// The operator's knowledge of the two sites.
 #[derive(Clone, Default)]

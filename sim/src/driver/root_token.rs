@@ -10,7 +10,7 @@ use super::api::{PAUSE, THRESHOLD};
 use super::rekey::json_body;
 use super::replication::decode_token;
 use super::{Driver, StepResult};
-use crate::outcome::Violation;
+use crate::base::outcome::Violation;
 
 /// The paths that start an attempt, each with the path for its shares.
 const FORMS: [(&str, &str); 3] = [

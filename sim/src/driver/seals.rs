@@ -8,10 +8,10 @@ use serde_json::{Value, json};
 
 use super::api::PAUSE;
 use super::{Driver, StepResult};
+use crate::base::outcome::Violation;
 use crate::cluster::ClusterChange;
-use crate::outcome::Violation;
 use crate::scenario::{Action, Step};
-use crate::world::kms::SealConfig;
+use crate::services::kms::SealConfig;
 
 /// Time after the start of a seal migration at which nodes are killed.
 const DYING: Range<Duration> = Duration::ZERO..Duration::from_millis(1500);

@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 
 use super::replication::wait_or_time_out;
 use super::{Driver, StepResult};
-use crate::check::failovers::{HistoryPosition, REPLICATION, parse_position};
+use crate::base::outcome::Violation;
+use crate::base::sites::Site;
 use crate::check::raft::RaftEvent;
+use crate::check::support::failovers::{HistoryPosition, REPLICATION, parse_position};
+use crate::cluster::http::SECONDARY;
 use crate::cluster::node_name;
-use crate::outcome::Violation;
-use crate::sites::Site;
-use crate::workload::http::SECONDARY;
 
 /// Time for which a revoked secondary is watched.
 const WATCHED: Duration = Duration::from_secs(3);

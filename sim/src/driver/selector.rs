@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use super::Driver;
 use super::replication::wait_or_time_out;
+use crate::base::outcome::Violation;
+use crate::base::sites::Site;
 use crate::check::raft::RaftEvent;
 use crate::cluster::node_name;
-use crate::outcome::Violation;
 use crate::scenario::NodeSelector;
-use crate::sites::Site;
 
 /// Longest time until a site has a leader.
 const LEADER_WITHIN: Duration = Duration::from_secs(30);

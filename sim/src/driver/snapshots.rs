@@ -7,9 +7,9 @@ use hyper::Method;
 use serde_json::json;
 
 use super::{Driver, StepResult, api::PAUSE};
+use crate::base::outcome::Violation;
 use crate::check::{NEW_CLUSTER, leftovers};
 use crate::cluster::ClusterChange;
-use crate::outcome::Violation;
 use crate::scenario::NodeSelector;
 
 /// Longest duration of a restore during which nodes die and start again.

@@ -7,13 +7,13 @@ use hyper::Method;
 use serde_json::{Value, json};
 
 use super::{Driver, StepResult, api::PAUSE, rekey::json_strings};
+use crate::base::outcome::Violation;
+use crate::base::sites::Site;
 use crate::check::sealed::SEAL;
+use crate::cluster::http::HttpResponse;
 use crate::cluster::{ClusterChange, ProcessStatus, format_node_names, node_name};
-use crate::outcome::Violation;
+use crate::history::kv::{KvCall, KvOutcome, Phase};
 use crate::scenario::{Action, NodeSelector, Step};
-use crate::sites::Site;
-use crate::workload::history::{KvCall, KvOutcome, Phase};
-use crate::workload::http::HttpResponse;
 
 /// After a refusal of a KMS, a node waits up to 45 seconds before its next attempt.
 const UNSEAL: Duration = Duration::from_secs(60);

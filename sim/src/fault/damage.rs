@@ -3,9 +3,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use crate::disk::DiskImage;
-use crate::rng::SeededRng;
-use crate::world::installation::{AUDIT, DATA};
+use crate::base::rng::SeededRng;
+use crate::config::installation::{AUDIT, DATA};
+use crate::fault::disk::DiskImage;
 use crate::world::node::Node;
 
 /// A copy of all data of a node: its simulated disk and its directory on the real file system.

@@ -20,7 +20,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::sites::SiteLayout;
+use crate::base::sites::SiteLayout;
 
 /// Counts the damaged nodes, and refuses more damage than the fault atlas allows.
 #[derive(Clone, Debug)]

@@ -4,11 +4,11 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use holdfast::logical::{Operation, Response};
+use holdfast_sim::base::outcome::Violation;
+use holdfast_sim::base::rng::SeededRng;
+use holdfast_sim::base::trace::TraceLog;
 use holdfast_sim::check::Evidence;
-use holdfast_sim::outcome::Violation;
-use holdfast_sim::rng::SeededRng;
-use holdfast_sim::trace::TraceLog;
-use holdfast_sim::workload::history::{KvHistory, KvOutcome, Phase};
+use holdfast_sim::history::kv::{KvHistory, KvOutcome, Phase};
 use serde_json::{Value, json};
 
 use super::load::{KvWorkload, build_request};
@@ -85,7 +85,7 @@ async fn run_phases(world: World, history: &KvHistory) -> StepResult {
     for key in KvWorkload::keys() {
         poll_until("the cluster answered no read", SERVE_WITHIN, async || {
             for node in 0..NODES {
-                let op = load.call(DRIVER, node, &key, holdfast_sim::workload::history::KvCall::Get, Phase::Load).await;
+                let op = load.call(DRIVER, node, &key, holdfast_sim::history::kv::KvCall::Get, Phase::Load).await;
                 if matches!(op.outcome, KvOutcome::Read { .. } | KvOutcome::Missing) {
                     return Some(());
                 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use holdfast::logical::{Client, Error, Operation, Request, Response};
 use holdfast::secret::Secret;
-use holdfast_sim::workload::history::{KvCall, KvHistory, KvOp, KvOutcome, Phase};
+use holdfast_sim::history::kv::{KvCall, KvHistory, KvOp, KvOutcome, Phase};
 use serde_json::{Map, Value, json};
 
 use super::world::{NODES, World};

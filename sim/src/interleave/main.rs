@@ -15,9 +15,10 @@ mod world;
 use std::io::Write;
 
 use clap::{Args, Parser, Subcommand};
-use holdfast_sim::outcome::{RunOutcome, Violation, ViolationClass};
-use holdfast_sim::trace::TraceLog;
-use holdfast_sim::{check, determinism, program, sweep};
+use holdfast_sim::base::outcome::{RunOutcome, Violation, ViolationClass};
+use holdfast_sim::base::trace::TraceLog;
+use holdfast_sim::sweep::determinism;
+use holdfast_sim::{check, program, sweep};
 
 #[derive(Parser)]
 #[command(name = "holdfast-interleave", about = "Runs three nodes' core and Raft under random interleaving", version)]

@@ -1,6 +1,7 @@
 //! Facts about this build of the simulator: its version and commit, and the bugs that can be planted in it.
 
 mod checkout;
+pub mod child_process;
 
 use std::path::Path;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use super::{Scenario, ScenarioError, parse_with_nodes};
-use crate::swarm;
+use crate::scenario::swarm;
 
 /// Path and text of each scenario of the repository, from the build script.
 const BUILT_IN: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/scenarios.rs"));

@@ -2,9 +2,10 @@
 //! choices are ranges from which the seed draws.
 
 mod files;
+mod parser;
 mod ranges;
-mod schema;
 pub mod step_kinds;
+pub mod swarm;
 mod timeouts;
 pub mod write;
 
@@ -12,12 +13,12 @@ use std::ops::Range;
 use std::time::Duration;
 
 pub use files::{folder, is_built_in, list_all, load, load_or_draw, overriding_file, planted_bug_names, read_text};
+pub use parser::{parse, parse_with_nodes};
 pub use ranges::parse_duration;
-pub use schema::{parse, parse_with_nodes};
 pub use timeouts::extend_timeouts;
 
-use crate::sites::{Site, SiteLayout};
-use crate::world::kms::{KmsFaultMode, SealConfig};
+use crate::base::sites::{Site, SiteLayout};
+use crate::services::kms::{KmsFaultMode, SealConfig};
 
 /// A scenario after all checks.
 #[derive(Clone, Debug)]
@@ -178,7 +179,7 @@ pub enum Action {
     /// Seals the cluster with `sys/seal`.
     Seal,
     /// Changes the behaviour of the database and the service that hand out accounts.
-    Services(crate::world::accounts::ServiceFaultMode),
+    Services(crate::services::accounts::ServiceFaultMode),
     /// Lets one of five transactions end with an unknown outcome, for this time.
     LoseAnswers(Range<Duration>),
     /// Revokes all leases.

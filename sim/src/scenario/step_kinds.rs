@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
 
-use crate::sites::Site;
+use crate::base::sites::Site;
+use crate::config::installation::AUDIT_DEVICES;
 use crate::workload::access::KINDS;
-use crate::world::installation::AUDIT_DEVICES;
 
 /// A kind of step.
 pub struct StepKind {

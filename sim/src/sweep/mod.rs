@@ -1,5 +1,6 @@
 //! Runs many seeds of many scenarios in parallel, each in its own process.
 
+pub mod determinism;
 mod marks;
 mod report;
 mod shard;
@@ -16,8 +17,8 @@ pub use marks::MarkCoverage;
 use report::{Failure, RunRecord, SweepReport};
 pub use shard::Shard;
 
-use crate::child_process::{self, Coverage, RunResult};
-use crate::outcome::ViolationClass;
+use crate::base::outcome::ViolationClass;
+use crate::program::child_process::{self, Coverage, RunResult};
 
 /// Settings of a sweep.
 pub struct SweepConfig {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use crate::outcome::ViolationClass;
+use crate::base::outcome::ViolationClass;
 
 /// The results of all runs, by scenario and seed.
 #[derive(Default)]

@@ -11,12 +11,12 @@ use hyper::Method;
 use serde_json::json;
 use tokio::task::JoinHandle;
 
-use super::access_history::{AccessCall, AccessHistory, AccessOp, AccessOutcome, TokenParams};
 use super::access_requests::{self, GROW, GROW_TEXT};
-use super::history::Phase;
-use super::http::{HttpClient, HttpResponse};
+use crate::base::rng::SeededRng;
 use crate::cluster::ClusterHandle;
-use crate::rng::SeededRng;
+use crate::cluster::http::{HttpClient, HttpResponse};
+use crate::history::access::{AccessCall, AccessHistory, AccessOp, AccessOutcome, TokenParams};
+use crate::history::kv::Phase;
 
 /// Settings of the load.
 #[derive(Clone, Debug)]

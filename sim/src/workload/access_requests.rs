@@ -5,8 +5,8 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::{Value, json};
 
-use super::access_history::{AccessCall, AccessOutcome, TokenParams};
-use super::http::{HttpError, HttpResponse};
+use crate::cluster::http::{HttpError, HttpResponse};
+use crate::history::access::{AccessCall, AccessOutcome, TokenParams};
 
 /// The request of a call.
 pub(super) struct ApiRequest {

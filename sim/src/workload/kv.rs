@@ -8,12 +8,12 @@ use hyper::Method;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
-use super::history::{KvCall, KvHistory, KvOp, KvOutcome, Phase};
-use super::http::{HttpClient, HttpError, HttpResponse, SECONDARY};
 use super::throttle;
+use crate::base::rng::SeededRng;
 use crate::check::plaintext::secret_marker;
 use crate::cluster::ClusterHandle;
-use crate::rng::SeededRng;
+use crate::cluster::http::{HttpClient, HttpError, HttpResponse, SECONDARY};
+use crate::history::kv::{KvCall, KvHistory, KvOp, KvOutcome, Phase};
 
 /// Settings of the load.
 #[derive(Clone, Debug)]

@@ -10,13 +10,13 @@ use hyper::Method;
 use serde_json::{Value, json};
 use tokio::task::JoinHandle;
 
-use super::http::{HttpClient, HttpResponse};
-use super::lease_history::{LeaseCall, LeaseRecord};
 use super::throttle;
+use crate::base::rng::SeededRng;
 use crate::cluster::ClusterHandle;
-use crate::rng::SeededRng;
-use crate::world::accounts::{Accounts, ROOT, ROOT_PASSWORD};
-use crate::world::{account_service, postgres};
+use crate::cluster::http::{HttpClient, HttpResponse};
+use crate::history::leases::{LeaseCall, LeaseRecord};
+use crate::services::accounts::{Accounts, ROOT, ROOT_PASSWORD};
+use crate::services::{account_service, postgres};
 
 /// Settings of the load.
 #[derive(Clone, Debug)]

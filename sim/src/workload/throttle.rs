@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
+use crate::base::rng::SeededRng;
 use crate::cluster::ClusterHandle;
-use crate::rng::SeededRng;
 
 /// Time without events after which the cluster is calm: three times as long as a failover takes.
 const CALM_AFTER: Duration = Duration::from_secs(2);

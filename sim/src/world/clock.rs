@@ -7,7 +7,7 @@ use std::time::Duration;
 use holdfast::runtime::UnixTime;
 use holdfast::runtime::clock::ClockSource;
 
-use crate::trace::TraceLog;
+use crate::base::trace::TraceLog;
 
 /// Wall clock at the start of every simulation: 2026-01-05T00:00:00Z.
 pub const EPOCH: UnixTime = UnixTime(1_767_571_200_000_000_000);

@@ -11,10 +11,10 @@ use holdfast::raft::state::EngineKind;
 use holdfast::runtime::{Disk, Runtime};
 use holdfast::server::{Node, Tuning};
 
-use super::installation::{CONFIG_FILE, ETC, Installation};
 use super::node::SharedSealConfig;
-use super::tls::Tls;
 use super::toy_server;
+use crate::config::installation::{CONFIG_FILE, ETC, Installation};
+use crate::config::tls::Tls;
 
 /// Settings of a node's process.
 #[derive(Clone)]

@@ -16,10 +16,10 @@ use holdfast::runtime::net::{Listener, ListenerSource, NetworkSource, Peer, Sock
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use turmoil::net::{TcpListener, TcpStream};
 
-use super::gate::IoGate;
 use super::host::COLLECTOR_PORT;
-use super::routes::Routes;
 use crate::check::plaintext::PlaintextScanner;
+use crate::fault::gate::IoGate;
+use crate::fault::routes::Routes;
 
 /// The virtual address of each host. Clones share the table.
 #[derive(Clone, Default)]

@@ -8,14 +8,14 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 use super::clock::ClockSkew;
-use super::gate::IoGate;
-use super::kms::SealConfig;
 use super::net::AuditCollector;
+use crate::base::rng::SeededRng;
 use crate::cluster::ProcessStatus;
-use crate::disk::{DiskFaults, MemDisk};
 use crate::fault::damage;
-use crate::rng::SeededRng;
+use crate::fault::disk::{DiskFaults, MemDisk};
+use crate::fault::gate::IoGate;
 use crate::scenario::DiskFault;
+use crate::services::kms::SealConfig;
 
 pub struct Node {
     /// Name of the node and of its machine: `n1`, `n2`, ...
@@ -171,6 +171,6 @@ impl Node {
 /// Creates a directory, in memory if possible, for RocksDB's files, which are not on the simulated disk.
 fn create_real_dir() -> std::io::Result<tempfile::TempDir> {
     let shm = std::path::Path::new("/dev/shm");
-    let builder = || tempfile::Builder::new().prefix(crate::trace::REAL_DIR_PREFIX).to_owned();
+    let builder = || tempfile::Builder::new().prefix(crate::base::trace::REAL_DIR_PREFIX).to_owned();
     builder().tempdir_in(shm).or_else(|_| builder().tempdir())
 }

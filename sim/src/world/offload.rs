@@ -6,8 +6,8 @@ use futures_util::future::BoxFuture;
 use holdfast::runtime::delay::{DelayPoint, delay};
 use holdfast::runtime::offload::{Job, OffloadSource, Pool};
 
-use super::gate::IoGate;
-use crate::rng::SeededRng;
+use crate::base::rng::SeededRng;
+use crate::fault::gate::IoGate;
 
 pub struct SimOffload {
     draw: SeededRng,

@@ -13,30 +13,30 @@ use holdfast::raft::version::KNOWN;
 use holdfast::runtime::{Clock, Entropy, Network, Offload, Runtime, raft_rt};
 use tokio::sync::oneshot;
 
-use super::accounts::{self, Accounts};
 use super::clock::{ClockSkew, EPOCH, SimClock};
-use super::delays::{DelayLevel, Delays};
-use super::gate::IoGate;
 use super::host;
-use super::installation::{AUDIT, all_addresses, node_address};
-use super::kms::{self, Kms, KmsFaultMode, SealConfig};
 use super::net::{AddressTable, SimNetwork};
 use super::node::Node;
 use super::offload::SimOffload;
-use super::tls::Tls;
-use super::{account_service, postgres};
+use crate::base::outcome::Violation;
+use crate::base::rng::{SeededRng, stream_seed};
+use crate::base::server_log;
+use crate::base::sites::{Site, SiteLayout};
+use crate::base::trace::TraceLog;
 use crate::check::plaintext::{PlaintextScanner, secret_marker};
+use crate::cluster::http::HttpClient;
 use crate::cluster::{Cluster, ClusterChange, ProcessStatus};
-use crate::disk::{FaultDisk, MemDisk};
+use crate::config::installation::{AUDIT, all_addresses, node_address};
+use crate::config::limits;
+use crate::config::tls::Tls;
 use crate::fault::damage;
-use crate::limits;
-use crate::outcome::Violation;
-use crate::rng::{SeededRng, stream_seed};
+use crate::fault::delays::{DelayLevel, Delays};
+use crate::fault::disk::{FaultDisk, MemDisk};
+use crate::fault::gate::IoGate;
 use crate::scenario::AuditFault;
-use crate::server_log;
-use crate::sites::{Site, SiteLayout};
-use crate::trace::TraceLog;
-use crate::workload::http::HttpClient;
+use crate::services::accounts::{self, Accounts};
+use crate::services::kms::{self, Kms, KmsFaultMode, SealConfig};
+use crate::services::{account_service, postgres};
 
 /// Settings of a simulated cluster.
 #[derive(Clone, Debug)]

@@ -19,8 +19,8 @@ use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 
 use super::host::ProcessSpec;
-use super::installation::API_PORT;
-use crate::workload::http::HttpClient;
+use crate::cluster::http::HttpClient;
+use crate::config::installation::API_PORT;
 
 struct ToyServer {
     spec: ProcessSpec,

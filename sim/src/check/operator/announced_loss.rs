@@ -1,8 +1,8 @@
 //! A promotion loses no write of which the promoted site can know, or its answer warns that writes may be missing.
 
 use super::{OperatorJournal, Promotion, call_time_range};
+use crate::base::outcome::Violation;
 use crate::check::Evidence;
-use crate::outcome::Violation;
 
 /// Time after a promotion in which the site's last request may still be on its way to its primary, in nanoseconds.
 const LAST_REQUEST: u64 = 4_000_000_000;

@@ -1,7 +1,7 @@
 //! When all links work, a node that refuses clients does not report that it is ready: load balancers would keep it.
 
 use super::NodeSurvey;
-use crate::outcome::Violation;
+use crate::base::outcome::Violation;
 
 /// Judges the answers of all nodes after the links have healed. The driver calls it.
 pub fn check_readiness(survey: &NodeSurvey) -> Option<Violation> {

@@ -2,10 +2,10 @@
 //! a lag which it has reported, and a site that is `promotable` needs no `force` once the other sites are lost.
 
 use super::{OperatorJournal, Promotion, call_time_range, with_site};
+use crate::base::outcome::Violation;
+use crate::base::sites::Site;
 use crate::check::Evidence;
 use crate::check::raft::{RaftEvent, events_of_kind};
-use crate::outcome::Violation;
-use crate::sites::Site;
 
 /// Time by which a reported lag may be too short, in nanoseconds: a warning rounds it to a tenth of a second.
 const SLACK: u64 = 100_000_000;

@@ -12,10 +12,10 @@ use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
 use super::Evidence;
-use super::failovers::{ModeChange, find_mode_changes};
 use super::raft::{RaftEvent, events_of_kind};
-use crate::sites::{Site, SiteLayout};
-use crate::workload::history::KvOutcome;
+use super::support::failovers::{ModeChange, find_mode_changes};
+use crate::base::sites::{Site, SiteLayout};
+use crate::history::kv::KvOutcome;
 
 /// Kind of the operator's events.
 pub const OPERATOR: &str = "operator";
@@ -256,8 +256,8 @@ fn listed_serials<'a>(list: &RaftEvent<'a>) -> impl Iterator<Item = u64> + use<'
 mod sample {
     use super::super::sample::put;
     use super::*;
-    use crate::trace::Event;
-    use crate::workload::history::KvOp;
+    use crate::base::trace::Event;
+    use crate::history::kv::KvOp;
 
     pub const SECOND: u64 = 1_000_000_000;
 
@@ -272,7 +272,7 @@ mod sample {
             (3, "load", "join site=dr2 other=main status=200"),
         ];
         let event = |(at, node, text): &(u64, &str, &str)| {
-            let kind = if *node == "load" { OPERATOR } else { super::super::failovers::REPLICATION };
+            let kind = if *node == "load" { OPERATOR } else { super::super::support::failovers::REPLICATION };
             Event { ns: at * SECOND, node: node.to_string(), kind, text: text.to_string() }
         };
         let op = |&(serial, node, at): &(u64, usize, u64)| KvOp {

@@ -2,10 +2,10 @@
 //! none. A site stops serving only if its operator demotes it, or for a primary that was not cut off from all sites.
 
 use super::{NodeSurvey, OperatorJournal, ReplicationLink};
+use crate::base::outcome::Violation;
+use crate::base::sites::Site;
 use crate::check::Evidence;
-use crate::check::failovers::ModeChange;
-use crate::outcome::Violation;
-use crate::sites::Site;
+use crate::check::support::failovers::ModeChange;
 
 const NAME: &str = "one-site-serves";
 
@@ -79,7 +79,7 @@ fn are_linked(journal: &OperatorJournal<'_>, link: ReplicationLink, at: u64) -> 
 mod tests {
     use super::super::sample::{SECOND, build_evidence};
     use super::*;
-    use crate::sites::SiteLayout;
+    use crate::base::sites::SiteLayout;
 
     const PROMOTED: &str = "turn mode=primary reign=2 index=5 change=promote";
 

@@ -2,10 +2,10 @@
 //! acknowledged write. Nor does the promotion of the demoted site itself (the runbook's "planned switch").
 
 use super::{OperatorJournal, Promotion};
+use crate::base::outcome::Violation;
+use crate::base::sites::Site;
 use crate::check::Evidence;
 use crate::check::raft::RaftEvent;
-use crate::outcome::Violation;
-use crate::sites::Site;
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     let journal = OperatorJournal::from_evidence(evidence);

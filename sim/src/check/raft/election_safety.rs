@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::base::outcome::Violation;
 use crate::check::Evidence;
-use crate::outcome::Violation;
 
 /// Judges every `role=leader` event, and every `vote` that no quorum has granted yet: a node votes once in a term, even
 /// if it restarts.

@@ -4,8 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::base::outcome::Violation;
 use crate::check::Evidence;
-use crate::outcome::Violation;
 
 /// The indexes, the lowest first. The check skips an index that a node does not report.
 const MARKS: [&str; 6] = ["purged", "snapshot", "flushed", "applied", "committed", "last"];

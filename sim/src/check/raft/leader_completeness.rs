@@ -1,8 +1,8 @@
 //! Leader completeness: a new leader has every entry that any node has applied before its election (Ongaro and Ousterhout
 //! 2014, figure 3; TLA+ `LeaderCompleteness`).
 
+use crate::base::outcome::Violation;
 use crate::check::Evidence;
-use crate::outcome::Violation;
 
 /// Judges every `role=leader` event by the applied entries before it.
 pub fn check(evidence: &Evidence) -> Vec<Violation> {

@@ -23,7 +23,7 @@ pub mod state_machine_safety;
 
 use std::collections::BTreeMap;
 
-use crate::trace::Event;
+use crate::base::trace::Event;
 
 /// An event of Raft or of replication, with its name and fields.
 #[derive(Clone, Debug)]

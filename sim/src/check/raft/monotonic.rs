@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
+use crate::base::outcome::Violation;
 use crate::check::Evidence;
-use crate::outcome::Violation;
 
 pub fn check(evidence: &Evidence) -> Vec<Violation> {
     // A node takes a role before its vote is durable, so a slow disk may report a vote after the role of a later term.

@@ -3,9 +3,9 @@
 
 use std::collections::BTreeMap;
 
+use crate::base::outcome::Violation;
 use crate::check::Evidence;
 use crate::check::raft::RaftEvent;
-use crate::outcome::Violation;
 
 /// Judges every `apply` event: there is one entry for an index, and a process applies each index once and in order.
 pub fn check(evidence: &Evidence) -> Vec<Violation> {

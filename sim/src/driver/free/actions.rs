@@ -5,11 +5,11 @@ use std::ops::Range;
 use std::time::Duration;
 
 use super::{FreeOperator, pick};
-use crate::check::failovers::find_mode_changes;
+use crate::base::rng::SeededRng;
+use crate::base::sites::Site;
+use crate::check::support::failovers::find_mode_changes;
 use crate::cluster::{ClusterChange, ProcessStatus};
 use crate::driver::StepResult;
-use crate::rng::SeededRng;
-use crate::sites::Site;
 
 /// Time between two acts, and the time of [`OperatorAction::Wait`].
 const PAUSE: Range<Duration> = Duration::ZERO..Duration::from_millis(700);

@@ -7,14 +7,14 @@ use hyper::Method;
 use serde_json::{Value, json};
 
 use super::{FreeOperator, LOOK, pick};
+use crate::base::outcome::Violation;
+use crate::base::rng::SeededRng;
+use crate::base::sites::Site;
 use crate::check::operator::FOLDER;
+use crate::cluster::http::HttpResponse;
 use crate::driver::Driver;
 use crate::driver::rekey::{RekeyOutcome, UNSEAL_FORMS, json_strings};
 use crate::driver::replication::{DR, PATIENCE, wait_or_time_out};
-use crate::outcome::Violation;
-use crate::rng::SeededRng;
-use crate::sites::Site;
-use crate::workload::http::HttpResponse;
 
 /// Time that the operator waits for an answer. It is longer than all waits of the server.
 const DEADLINE: Duration = Duration::from_secs(30);

@@ -9,12 +9,12 @@ use serde_json::Value;
 use tokio::time::Instant;
 
 use super::{FreeOperator, LOOK};
+use crate::base::outcome::Violation;
+use crate::base::rng::SeededRng;
+use crate::base::sites::Site;
 use crate::check::operator::{NodeSurvey, OperatorJournal, honest_readiness, one_site_serves};
 use crate::driver::StepResult;
 use crate::driver::rekey::json_strings;
-use crate::outcome::Violation;
-use crate::rng::SeededRng;
-use crate::sites::Site;
 
 /// Longest time until the sites have settled. A promoted site that its former primary has refused pauses for 30 s.
 const SETTLE_WITHIN: Duration = Duration::from_secs(60);

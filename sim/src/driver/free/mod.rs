@@ -26,13 +26,13 @@ use serde_json::{Value, json};
 
 use super::steps::DRIVER;
 use super::{Driver, StepResult};
+use crate::base::outcome::Violation;
+use crate::base::rng::SeededRng;
+use crate::base::sites::{Site, SiteLayout};
 use crate::check::Evidence;
-use crate::check::failovers::REPLICATION;
 use crate::check::operator::{FOLDER, OPERATOR};
-use crate::outcome::Violation;
-use crate::rng::SeededRng;
-use crate::sites::{Site, SiteLayout};
-use crate::workload::history::{KvCall, KvOutcome, Phase};
+use crate::check::support::failovers::REPLICATION;
+use crate::history::kv::{KvCall, KvOutcome, Phase};
 
 /// Time between two looks at the nodes.
 const LOOK: Duration = Duration::from_millis(250);

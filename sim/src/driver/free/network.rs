@@ -8,13 +8,13 @@ use std::time::Duration;
 use hyper::Method;
 
 use super::{FreeOperator, pick};
+use crate::base::outcome::Violation;
+use crate::base::rng::SeededRng;
+use crate::base::sites::{Site, SiteLayout};
 use crate::cluster::ClusterChange;
+use crate::config::installation::CLUSTER_PORT;
 use crate::driver::StepResult;
-use crate::outcome::Violation;
-use crate::rng::SeededRng;
-use crate::sites::{Site, SiteLayout};
-use crate::world::installation::CLUSTER_PORT;
-use crate::world::routes::Routes;
+use crate::fault::routes::Routes;
 
 /// Time between two health checks of a balancer.
 const CHECK_PAUSE: Duration = Duration::from_secs(1);

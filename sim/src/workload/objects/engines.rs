@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::kinds::{PlanParams, RequestPlan};
 use super::request::{delete, get, post};
-use crate::workload::model::require;
+use crate::history::model::require;
 
 /// Number of records in a mount: the largest page that a seed draws. Each has the cell with its number.
 const RECORDS: usize = 5;

@@ -9,10 +9,10 @@ use tokio::time::{Instant, sleep};
 use super::kinds::RequestPlan;
 use super::request::Request;
 use super::{Object, ObjectWorkload, WorkloadInner, lock};
+use crate::base::outcome::Violation;
+use crate::base::rng::SeededRng;
 use crate::check::objects::{Rewind, check_round};
-use crate::outcome::Violation;
-use crate::rng::SeededRng;
-use crate::workload::object_history::{ObjectCall, Reply};
+use crate::history::objects::{ObjectCall, Reply};
 
 /// Number of probes of each object.
 const PROBES: usize = 3;

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::kinds::{LONG, PlanParams, RequestPlan};
 use super::request::{Request, delete, get, post};
-use crate::workload::model::{Cells, require};
+use crate::history::model::{Cells, require};
 
 /// An entity with a token. It gets a policy by itself, from its group, or from the group above. It may be merged into
 /// an heir.

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::kinds::{LONG, PlanParams, RequestPlan};
 use super::request::{Request, delete, get, post};
-use crate::workload::model::{Cells, require};
+use crate::history::model::{Cells, require};
 
 /// Whether the mount is at its first path.
 const MOUNT: usize = 0;

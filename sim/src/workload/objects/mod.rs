@@ -32,12 +32,12 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use self::kinds::{LONG, ObjectKind, PlanParams, RequestPlan};
 use self::request::{CapturedValues, Request};
-use super::http::{HttpClient, HttpError, HttpResponse};
-use super::object_history::{ObjectCall, ObjectRound, Reply};
 use super::throttle;
-use crate::check::token_history::SKEW;
+use crate::base::rng::SeededRng;
+use crate::check::support::token_history::SKEW;
+use crate::cluster::http::{HttpClient, HttpError, HttpResponse};
 use crate::cluster::{ClusterHandle, ProcessStatus};
-use crate::rng::SeededRng;
+use crate::history::objects::{ObjectCall, ObjectRound, Reply};
 
 /// Settings of the load.
 #[derive(Clone, Debug)]

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::kinds::{PlanParams, RequestPlan};
 use super::request::{Request, delete, get, list, post};
-use crate::workload::model::{Cells, ExpectedReply, require};
+use crate::history::model::{Cells, ExpectedReply, require};
 
 /// Number of cells for each path. The first has the engine's version, or 0 if there is no mount.
 const CELLS: usize = 5;

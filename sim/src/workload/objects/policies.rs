@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::kinds::{LONG, PlanParams, RequestPlan};
 use super::request::{delete, get, list, patch, post};
-use crate::workload::model::require;
+use crate::history::model::require;
 
 /// Serial number of the policy's text. An even number allows a path, an odd one denies it.
 const TEXT: usize = 0;

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::kinds::{PlanParams, RequestPlan};
 use super::request::{delete, get, list, post};
-use crate::workload::model::{Cells, require};
+use crate::history::model::{Cells, require};
 
 const EXISTS: usize = 0;
 const VALUE: usize = 1;

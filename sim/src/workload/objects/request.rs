@@ -9,9 +9,9 @@ use std::time::Duration;
 use hyper::Method;
 use serde_json::Value;
 
-use crate::workload::http::HttpResponse;
-use crate::workload::model::{CallModel, Cells, ExpectedReply};
-use crate::workload::object_history::Reply;
+use crate::cluster::http::HttpResponse;
+use crate::history::model::{CallModel, Cells, ExpectedReply};
+use crate::history::objects::Reply;
 
 /// The texts that the answers of a round had, by name. The first text of a name stays.
 pub type CapturedValues = BTreeMap<&'static str, String>;

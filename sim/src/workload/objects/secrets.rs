@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::kinds::{PlanParams, RequestPlan};
 use super::request::{Request, delete, get, patch, post};
-use crate::workload::model::{Cells, ExpectedReply, require};
+use crate::history::model::{Cells, ExpectedReply, require};
 
 /// Number of the latest version.
 const VERSION: usize = 0;

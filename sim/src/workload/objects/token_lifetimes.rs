@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::kinds::{LONG, PlanParams, RequestPlan};
 use super::request::{Request, get, post};
-use crate::workload::model::{Cells, require};
+use crate::history::model::{Cells, require};
 
 /// The cell of the round's token. The cells of its children follow.
 const TOKEN: usize = 0;

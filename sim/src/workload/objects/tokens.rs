@@ -4,7 +4,7 @@ use serde_json::json;
 
 use super::kinds::{LONG, PlanParams, RequestPlan};
 use super::request::{Request, delete, get, post};
-use crate::workload::model::{Cells, require};
+use crate::history::model::{Cells, require};
 
 /// The parent of each token of the tree. The cell of a token has the serial number of its creation.
 const PARENTS: [Option<usize>; 4] = [None, Some(0), Some(1), Some(1)];

@@ -3,7 +3,7 @@
 use http::Method;
 
 use super::*;
-use crate::workload::http::HttpError;
+use crate::cluster::http::HttpError;
 
 const MS: Duration = Duration::from_millis(1);
 const MINUTE: Duration = Duration::from_secs(60);

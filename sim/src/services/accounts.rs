@@ -5,9 +5,9 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use crate::rng::SeededRng;
-use crate::trace::TraceLog;
-use crate::workload::lease_history::{Account, Outage};
+use crate::base::rng::SeededRng;
+use crate::base::trace::TraceLog;
+use crate::history::leases::{Account, Outage};
 
 #[derive(Clone)]
 pub struct Accounts(Arc<AccountsInner>);

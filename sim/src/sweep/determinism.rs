@@ -3,7 +3,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-use crate::outcome::ViolationClass;
+use crate::base::outcome::ViolationClass;
 
 /// Runs `arguments` (a `run` command line) in two child processes at the same time, and stops at the first line that
 /// differs. Returns the exit code.

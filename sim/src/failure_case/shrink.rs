@@ -7,8 +7,8 @@ use std::sync::{Mutex, PoisonError};
 
 use toml::{Table, Value};
 
-use crate::child_process::{self, RunResult};
 use crate::failure_case::FailureCase;
+use crate::program::child_process::{self, RunResult};
 use crate::scenario::{ScenarioError, parse, read_text, write::format_scenario};
 
 /// The smallest failing scenario that was found.

@@ -3,7 +3,7 @@
 
 use toml::{Table, Value};
 
-use crate::rng::SeededRng;
+use crate::base::rng::SeededRng;
 use crate::scenario::write::{build_step, format_scenario};
 
 /// Name of the scenario that is drawn from the seed and has no file.

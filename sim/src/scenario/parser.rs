@@ -13,14 +13,13 @@ use toml::Spanned;
 use super::ranges::{parse_duration, parse_duration_range, parse_number_range};
 use super::step_kinds::{EVENTS, suggest_kind};
 use super::{Action, AuditFault, DiskFault, HoldAction, NodeSelector, Scenario, ScenarioError, SiteAction, Step};
-use crate::sites::{Site, SiteLayout};
+use crate::base::sites::{Site, SiteLayout};
+use crate::config::installation::AUDIT_DEVICES;
+use crate::services::accounts;
+use crate::services::kms::{self, KmsFaultMode, SealConfig};
 use crate::workload::access::{self, AccessCallKind};
 use crate::workload::kv::KvConfig;
-use crate::workload::leases;
-use crate::workload::objects;
-use crate::world::accounts;
-use crate::world::installation::AUDIT_DEVICES;
-use crate::world::kms::{self, KmsFaultMode, SealConfig};
+use crate::workload::{leases, objects};
 
 /// Parses a scenario. Errors name line and key, and use `file` as the file's name.
 pub fn parse(file: &str, text: &str) -> Result<Scenario, ScenarioError> {

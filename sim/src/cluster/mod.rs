@@ -1,6 +1,8 @@
 //! A cluster as driver and clients see it. There are two kinds: the simulator ([`crate::world`]) and the real processes
 //! of `holdfast-chaos`. Both run the same steps, load and checks.
 
+pub mod http;
+
 use std::fmt;
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -8,18 +10,18 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
-use crate::outcome::Violation;
-use crate::rng::SeededRng;
+use crate::base::outcome::Violation;
+use crate::base::rng::SeededRng;
+pub use crate::base::sites::node_name;
+use crate::base::sites::{Site, SiteLayout};
+use crate::base::trace::TraceLog;
+use crate::cluster::http::HttpClient;
+use crate::config::installation::DATA;
+use crate::fault::delays::Delays;
+use crate::fault::routes::Routes;
 use crate::scenario::{AuditFault, DiskFault};
-pub use crate::sites::node_name;
-use crate::sites::{Site, SiteLayout};
-use crate::trace::TraceLog;
-use crate::workload::http::HttpClient;
-use crate::world::accounts::{self, Accounts};
-use crate::world::delays::Delays;
-use crate::world::installation::DATA;
-use crate::world::kms::{KmsFaultMode, SealConfig};
-use crate::world::routes::Routes;
+use crate::services::accounts::{self, Accounts};
+use crate::services::kms::{KmsFaultMode, SealConfig};
 
 /// State of a node's process.
 #[derive(Clone, Debug, PartialEq, Eq)]

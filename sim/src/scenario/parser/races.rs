@@ -6,10 +6,10 @@ use hyper::Method;
 use toml::Spanned;
 
 use super::{ParseResult, Parser, RawStep, StepFields};
+use crate::base::sites::SiteLayout;
 use crate::program::HOLD_POINTS;
 use crate::scenario::step_kinds::METHODS;
 use crate::scenario::{Action, ApiCall, HoldAction, NodeSelector};
-use crate::sites::SiteLayout;
 
 /// The steps of a second operator. They cause no fault and change no keys, so the first one need not learn of them.
 const RIVAL_STEPS: [&str; 7] = ["call", "wait", "wait-held", "seal", "step-down", "unseal", "restore-snapshot"];

@@ -14,10 +14,11 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use holdfast::runtime::delay::{DelayPoint, delay};
 use holdfast::runtime::disk::{DirEntry, DiskSource, File, FileOptions, FileSource};
+pub use holdfast::runtime::mem_disk::{DiskImage, MemDisk};
 use holdfast::runtime::{Disk, Trace};
 
-use crate::rng::SeededRng;
-use crate::world::gate::IoGate;
+use crate::base::rng::SeededRng;
+use crate::fault::gate::IoGate;
 
 /// Present faults of a disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -305,7 +306,7 @@ impl FileSource for FaultFile {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::disk::MemDisk;
+    use crate::fault::disk::MemDisk;
 
     fn faulty_disk(faults: &DiskFaults) -> Disk {
         let draw = SeededRng::new(1, "disk");

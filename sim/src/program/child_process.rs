@@ -7,7 +7,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::outcome::ViolationClass;
+use crate::base::outcome::ViolationClass;
 
 /// Result of a run.
 #[derive(Clone, Debug)]

@@ -15,9 +15,9 @@ use holdfast::runtime::delay::{DelayPoint, DelaySource};
 
 use super::gate::IoGate;
 use super::holds::Holds;
-use crate::rng::SeededRng;
-use crate::server_log;
-use crate::trace::TraceLog;
+use crate::base::rng::SeededRng;
+use crate::base::server_log;
+use crate::base::trace::TraceLog;
 
 /// The delays of all nodes. Clones share them.
 #[derive(Clone)]

@@ -1,13 +1,15 @@
 //! A failure as a folder: scenario, seed, trace, logs, and the incident as text and as an HTML page. The folder has all
 //! that is needed to replay the failure, even if the scenario in the repository has changed.
 
+pub mod shrink;
+
 use std::path::{Path, PathBuf};
 
 use toml::{Table, Value};
 
-use crate::child_process::{self, RunResult};
 use crate::explain::{Timeline, render_html, render_text};
 use crate::program;
+use crate::program::child_process::{self, RunResult};
 use crate::scenario::{self, ScenarioError};
 
 /// Input that repeats a run.

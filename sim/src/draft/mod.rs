@@ -1,11 +1,14 @@
 //! Drafts of scenarios: an empty one to fill in, and ones from the logs or the configuration of real nodes.
 
+pub mod deployment;
+pub mod incident_logs;
+
 use std::collections::BTreeSet;
 
 use toml::{Table, Value};
 
-use crate::deployment::Deployment;
-use crate::incident_logs::{LogEntry, LogEvent};
+use crate::draft::deployment::Deployment;
+use crate::draft::incident_logs::{LogEntry, LogEvent};
 use crate::scenario::write::{build_step, format_scenario};
 
 /// Returns a scenario with an example of each part.
@@ -13,7 +16,7 @@ pub fn from_template(name: &str) -> String {
     format_scenario(&example_scenario(name, 3, 1))
 }
 
-/// Returns a scenario that repeats an incident, as far as `entries` (of [`crate::incident_logs::read`]) show it.
+/// Returns a scenario that repeats an incident, as far as `entries` (of [`crate::draft::incident_logs::read`]) show it.
 pub fn from_logs(name: &str, entries: &[LogEntry]) -> String {
     format_scenario(&incident_scenario(name, entries))
 }
@@ -332,7 +335,7 @@ mod tests {
         let scenario = parse("x.toml", &from_deployment("x", &deployment, Some(&entries))).unwrap();
         assert_eq!((scenario.nodes, scenario.performance_multiplier), (2, 5));
         assert_eq!(scenario.audit, ["socket", "file"]);
-        assert_eq!(scenario.kms, Some(crate::world::kms::SealConfig::Both));
+        assert_eq!(scenario.kms, Some(crate::services::kms::SealConfig::Both));
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use holdfast::limits::Limits;
 
-use crate::rng::SeededRng;
+use crate::base::rng::SeededRng;
 
 /// Returns the limits of the node with this name. They stay the same when the node restarts.
 pub fn draw_limits(seed: u64, node: &str) -> &'static Limits {

@@ -10,7 +10,7 @@ use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
 use rustls::{ClientConfig, RootCertStore};
 
-use crate::rng::stream_seed;
+use crate::base::rng::stream_seed;
 
 /// Certificates of the cluster, and the configuration of its clients.
 pub struct Tls {

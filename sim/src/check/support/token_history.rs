@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::workload::access_history::{AccessCall, AccessOp, AccessOutcome, TokenParams};
+use crate::history::access::{AccessCall, AccessOp, AccessOutcome, TokenParams};
 
 /// Largest difference between the times at which two nodes expire a token. Each wall clock is wrong by up to 200 ms.
 pub const SKEW: Duration = Duration::from_millis(400);
@@ -143,7 +143,7 @@ fn to_nanos(duration: Duration) -> u64 {
 pub(crate) mod sample {
     use super::*;
     use crate::check::Evidence;
-    use crate::workload::history::Phase;
+    use crate::history::kv::Phase;
 
     pub fn access_op(id: usize, deed: AccessCall, span: (u64, u64), verdict: AccessOutcome) -> AccessOp {
         let at = |seconds: u64| seconds.saturating_mul(1_000_000_000);
@@ -174,7 +174,7 @@ pub(crate) mod sample {
         Evidence { access_ops: acts, ..Evidence::default() }
     }
 
-    pub fn run_check(check: fn(&Evidence) -> Vec<crate::outcome::Violation>, acts: Vec<AccessOp>) -> Vec<String> {
+    pub fn run_check(check: fn(&Evidence) -> Vec<crate::base::outcome::Violation>, acts: Vec<AccessOp>) -> Vec<String> {
         check(&evidence(acts)).into_iter().map(|violation| violation.what).collect()
     }
 }

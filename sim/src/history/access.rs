@@ -1,12 +1,12 @@
 //! The clients' calls for tokens, policies, mounts and wrapped answers, and their results. As in
-//! [`history`](super::history), the outcome of a timeout, a 5xx status or a broken connection is unknown. After a 4xx
+//! [`history`](super::kv), the outcome of a timeout, a 5xx status or a broken connection is unknown. After a 4xx
 //! status, the call had no effect.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use super::history::Phase;
+use super::kv::Phase;
 
 /// Properties of a new token. The load gives each token a number.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -17,7 +17,7 @@ use rustls::pki_types::ServerName;
 use serde_json::Value;
 use tokio_rustls::TlsConnector;
 
-use crate::world::installation::API_PORT;
+use crate::config::installation::API_PORT;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct HttpResponse {

@@ -5,8 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::object_history::{ObjectCall, Reply};
-use crate::check::token_history::SKEW;
+use super::objects::{ObjectCall, Reply};
+use crate::check::support::token_history::SKEW;
 
 const SKEW_NS: u64 = SKEW.as_nanos() as u64;
 

@@ -9,12 +9,12 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use super::Evidence;
-use super::raft::{RaftEvent, events_of_kind};
-use crate::sites::Site;
-use crate::trace::Event;
-use crate::workload::access_history::{AccessOp, AccessOutcome};
-use crate::workload::history::{KvOp, KvOutcome};
+use crate::base::sites::Site;
+use crate::base::trace::Event;
+use crate::check::Evidence;
+use crate::check::raft::{RaftEvent, events_of_kind};
+use crate::history::access::{AccessOp, AccessOutcome};
+use crate::history::kv::{KvOp, KvOutcome};
 
 /// Kind of the nodes' events.
 pub const REPLICATION: &str = "replication";
@@ -188,7 +188,7 @@ pub fn history_branches(evidence: &Evidence) -> Vec<Evidence> {
 #[cfg(test)]
 pub(crate) mod sample {
     use super::*;
-    use crate::sites::SiteLayout;
+    use crate::base::sites::SiteLayout;
 
     const SECOND: u64 = 1_000_000_000;
 
@@ -225,12 +225,12 @@ pub(crate) mod sample {
 
 #[cfg(test)]
 mod tests {
-    use super::super::check_all;
-    use super::super::sample::{get, get_missing, put};
     use super::super::token_history::sample::{acknowledged_op, create_token_op, use_token};
     use super::sample::{failover_evidence, move_to_dr};
     use super::*;
-    use crate::workload::access_history::AccessCall;
+    use crate::check::check_all;
+    use crate::check::sample::{get, get_missing, put};
+    use crate::history::access::AccessCall;
 
     const UNPLANNED: &str = "promotion site=dr planned=false lag_ms=30000";
 

@@ -1,0 +1,4 @@
+//! Views of a run that several checkers share. No file here is a property.
+
+pub mod failovers;
+pub mod token_history;
