@@ -1,6 +1,7 @@
 //! Differences between real processes and the simulator.
 
-use holdfast_sim::scenario::{Action, DiskFault, Scenario, Step};
+use holdfast_sim::fault::DiskFault;
+use holdfast_sim::scenario::{Action, Scenario, Step};
 
 /// Returns why a scenario cannot run on real processes; `None` if it can.
 pub fn unsupported_reason(scenario: &Scenario) -> Option<&'static str> {

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_sim::cluster::ProcessStatus;
 use holdfast_sim::config::installation::{CONFIG_FILE, ETC};
-use holdfast_sim::scenario::DiskFault;
+use holdfast_sim::fault::DiskFault;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::namespaces::{self, Machine};

@@ -1,26 +1,27 @@
 //! The simulator runs whole Holdfast servers in one process, on a simulated network, disk and clock, with faults drawn
 //! from a seed. Two runs with the same seed are equal, byte for byte.
 //!
+//! The modules are layers, from top to bottom. A module uses only modules in the rows below its own.
+//!
 //! | module | purpose |
 //! |---|---|
-//! | [`run`] | one scenario under one seed: build the world, drive it, check it |
-//! | [`sweep`] [`determinism`] | many seeds in parallel; one seed twice, compared line by line |
-//! | [`failure_case`] [`shrink`] | keep a failure as a folder that can be replayed; remove the steps that the failure does not need |
+//! | [`draft`] | write new scenarios, also from the logs and the configuration of real nodes |
+//! | [`failure_case`] | keep a failure as a folder that can be replayed; remove the steps that the failure does not need |
 //! | [`explain`] | show a run as a timeline, in text and as an HTML page |
-//! | [`draft`] [`incident_logs`] [`deployment`] | write new scenarios, also from the logs and the configuration of real nodes |
-//! | [`swarm`] | draw whole scenarios from the seed |
-//! | [`scenario`] | read scenarios, from files or built in; errors name line and key |
-//! | [`cluster`] | the interface to a cluster for driver and clients; `chaos/` implements it with real processes |
-//! | [`sites`] | the nodes of each site, in scenarios with two clusters |
+//! | [`sweep`] | many seeds in parallel; one seed twice, compared line by line |
+//! | [`run`] | one scenario under one seed: build the world, drive it, check it |
 //! | [`driver`] | run a scenario's steps: operator's calls over HTTP, faults through [`cluster`] |
-//! | [`workload`] | clients over HTTP, and the history of their calls |
+//! | [`scenario`] | declare the kinds of steps; read scenarios, write them, and draw them from the seed |
+//! | [`world`] | the simulated cluster: the library's `Runtime` on turmoil's hosts |
+//! | [`workload`] | clients that call the cluster over HTTP |
 //! | [`check`] | the properties, one file each, with an index in `mod.rs` |
-//! | [`limits`] | draw the limits of the nodes |
-//! | [`fault`] | faults, and the limits on simultaneous faults |
-//! | [`disk`] | a fault layer for each host over the library's disk in memory |
-//! | [`world`] | the library's `Runtime` on turmoil's hosts |
-//! | [`program`] | version, commit and planted bugs of this build |
-//! | [`trace`] | the event trace and its digest |
+//! | [`cluster`] | the interface to a cluster for driver and clients; `chaos/` implements it with real processes |
+//! | [`services`] | the outside services that nodes call: KMS, database, account service |
+//! | [`fault`] | faults of disks, processes, tasks and routes, and the limits on simultaneous faults |
+//! | [`config`] | the configuration file, the certificates and the drawn limits of a node |
+//! | [`history`] | the calls of the clients and their results |
+//! | [`program`] | version, commit and planted bugs of this build; runs in a child process |
+//! | [`base`] | random draws, sites, the event trace, the servers' log lines and the outcome of a run |
 //!
 //! `interleave/` is a separate program: everything from the core down to Raft under madsim, with the same checks.
 //!
@@ -64,3 +65,6 @@ pub mod services;
 pub mod workload;
 #[cfg(not(madsim))]
 pub mod world;
+
+#[cfg(test)]
+mod layer_tests;

@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 use super::Evidence;
-use super::support::token_history::SKEW;
 use crate::base::outcome::Violation;
+use crate::history::SKEW;
 use crate::history::leases::{Account, LeaseRecord, Outage};
 
 /// Longest time that an account may exist after its lease ended: another node may have to become active first.

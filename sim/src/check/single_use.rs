@@ -5,8 +5,9 @@
 use std::collections::BTreeMap;
 
 use super::Evidence;
-use super::support::token_history::{SKEW, TokenHistory};
+use super::support::token_history::TokenHistory;
 use crate::base::outcome::Violation;
+use crate::history::SKEW;
 use crate::history::access::{AccessCall, AccessOp, AccessOutcome};
 
 /// Judges wrapped answers, secret ids and tokens with limited uses. The property `authority` finds lost uses of tokens,

@@ -19,9 +19,9 @@ use crate::cluster::http::HttpClient;
 use crate::config::installation::DATA;
 use crate::fault::delays::Delays;
 use crate::fault::routes::Routes;
-use crate::scenario::{AuditFault, DiskFault};
-use crate::services::accounts::{self, Accounts};
-use crate::services::kms::{KmsFaultMode, SealConfig};
+use crate::fault::{AuditFault, DiskFault, KmsFaultMode, ServiceFaultMode};
+use crate::services::accounts::Accounts;
+use crate::services::kms::SealConfig;
 
 /// State of a node's process.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,7 +90,7 @@ pub enum ClusterChange {
     /// Makes a process reload its configuration.
     Reload(usize),
     /// Changes the behaviour of the services that hand out accounts. Only the simulator has them.
-    Services(accounts::ServiceFaultMode),
+    Services(ServiceFaultMode),
     /// Moves a node's wall clock. Only the simulator can do this.
     MoveClock {
         node: usize,

@@ -314,7 +314,8 @@ const SCHEMA: &str = ":schema schema.json";
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::scenario::{Action, AuditFault, NodeSelector, parse};
+    use crate::fault::AuditFault;
+    use crate::scenario::{Action, NodeSelector, parse};
 
     fn entry(seconds: i64, node: &str, said: LogEvent) -> LogEntry {
         LogEntry { at: seconds * SECOND, node: node.into(), event: said, text: "No space left".into() }

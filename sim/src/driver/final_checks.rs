@@ -8,10 +8,8 @@ use super::{Driver, StepResult, api::PAUSE};
 use crate::base::outcome::Violation;
 use crate::base::sites::Site;
 use crate::cluster::{ClusterChange, ProcessStatus};
+use crate::fault::{AuditFault, KmsFaultMode, ServiceFaultMode};
 use crate::history::kv::{KvCall, KvOutcome, Phase};
-use crate::scenario::AuditFault;
-use crate::services::accounts;
-use crate::services::kms::KmsFaultMode;
 
 /// Longest time until a node is active after all faults ended and all nodes were unsealed.
 const ACTIVE_WITHIN: Duration = Duration::from_secs(15);
@@ -70,7 +68,7 @@ impl Driver {
             self.cluster.apply_change(ClusterChange::Kms { number: None, mood: KmsFaultMode::Well }).await?;
         }
         if self.scenario.leases.is_some() {
-            self.cluster.apply_change(ClusterChange::Services(accounts::ServiceFaultMode::Well)).await?;
+            self.cluster.apply_change(ClusterChange::Services(ServiceFaultMode::Well)).await?;
         }
         for node in 0..self.cluster.size() {
             if self.cluster.is_paused(node) {

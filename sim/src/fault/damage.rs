@@ -5,8 +5,18 @@ use std::path::{Path, PathBuf};
 
 use crate::base::rng::SeededRng;
 use crate::config::installation::{AUDIT, DATA};
-use crate::fault::disk::DiskImage;
-use crate::world::node::Node;
+use crate::fault::disk::{DiskImage, MemDisk};
+
+/// The places in which a simulated node has its data.
+pub struct NodeStorage<'a> {
+    /// Name of the node.
+    pub name: &'a str,
+    /// Number of the node, from 0.
+    pub index: usize,
+    pub disk: &'a MemDisk,
+    /// The node's directory on the real file system.
+    pub real_dir: PathBuf,
+}
 
 /// A copy of all data of a node: its simulated disk and its directory on the real file system.
 pub struct NodeImage {
@@ -16,20 +26,20 @@ pub struct NodeImage {
 }
 
 /// Copies all data of `node`.
-pub fn take_image(node: &Node) -> io::Result<NodeImage> {
+pub fn take_image(node: &NodeStorage<'_>) -> io::Result<NodeImage> {
     let real = tempfile::tempdir()?;
-    copy_tree(&node.real_dir(), real.path())?;
+    copy_tree(&node.real_dir, real.path())?;
     Ok(NodeImage { node: node.index, disk: node.disk.image(), real })
 }
 
-pub async fn restore_image(node: &Node, copy: &NodeImage) -> io::Result<()> {
-    remove_folder(&node.real_dir())?;
-    copy_tree(copy.real.path(), &node.real_dir())?;
+pub async fn restore_image(node: &NodeStorage<'_>, copy: &NodeImage) -> io::Result<()> {
+    remove_folder(&node.real_dir)?;
+    copy_tree(copy.real.path(), &node.real_dir)?;
     preserve_audit_logs(node, || node.disk.restore(&copy.disk)).await
 }
 
 /// Changes the whole disk of a node except its audit logs, which are on another disk.
-async fn preserve_audit_logs(node: &Node, change: impl FnOnce()) -> io::Result<()> {
+async fn preserve_audit_logs(node: &NodeStorage<'_>, change: impl FnOnce()) -> io::Result<()> {
     let paths = node.disk.paths().into_iter().filter(|path| path.starts_with(AUDIT));
     let logs: Vec<_> = paths.filter_map(|path| Some((node.disk.bytes(&path)?, path))).collect();
     change();
@@ -45,15 +55,15 @@ async fn preserve_audit_logs(node: &Node, change: impl FnOnce()) -> io::Result<(
 }
 
 /// Deletes all data of `node`.
-pub async fn wipe(node: &Node) -> io::Result<()> {
-    remove_folder(&node.real_dir())?;
+pub async fn wipe(node: &NodeStorage<'_>) -> io::Result<()> {
+    remove_folder(&node.real_dir)?;
     preserve_audit_logs(node, || node.disk.wipe()).await
 }
 
 /// Flips one to three bits of one synced byte in a drawn file whose path contains `part`, and returns the place. Spares
 /// the newest bytes (see [`NEWEST`]) and zeros: files are preallocated and padded with zeros, and nothing depends on
 /// them. Returns `NotFound` if there is no such byte.
-pub fn flip_bits(node: &Node, part: &str, draw: &SeededRng) -> io::Result<String> {
+pub fn flip_bits(node: &NodeStorage<'_>, part: &str, draw: &SeededRng) -> io::Result<String> {
     let paths = node.disk.paths().into_iter().filter(|path| path.to_string_lossy().contains(part));
     let files = paths.map(|path| (path.clone(), node.disk.bytes(&path).unwrap_or_default())).collect();
     let (path, offset, mask) = draw_bit_flip(files, part, draw)?;
@@ -121,8 +131,8 @@ fn draw_bit_flip(files: Vec<(PathBuf, Vec<u8>)>, part: &str, draw: &SeededRng) -
 const NEWEST: u64 = 8192;
 
 /// Writes the file that lets a node continue without the other nodes.
-pub async fn write_peers_file(node: &Node) -> io::Result<()> {
-    let (file, text) = peers_file(&node.name);
+pub async fn write_peers_file(node: &NodeStorage<'_>) -> io::Result<()> {
+    let (file, text) = peers_file(node.name);
     node.disk.disk().replace(&Path::new(DATA).join(file), text.into_bytes().into()).await
 }
 

@@ -1,6 +1,15 @@
-//! Faults. The driver breaks links and processes through [`crate::cluster::ClusterHandle`], running disks through
-//! [`crate::fault::disk::DiskFaults`], and the data on a stopped disk through [`damage`]. [`damage_budget`] defines which faults a
-//! correct cluster must survive.
+//! The faults. The driver causes them through [`crate::cluster::ClusterChange`].
+//!
+//! | what breaks | module |
+//! |---|---|
+//! | calls to a running disk | [`disk`] |
+//! | the data on a stopped disk | [`damage`] |
+//! | all I/O of a process | [`gate`] |
+//! | the timing of single tasks | [`delays`] at random, [`holds`] on purpose |
+//! | connections between sites | [`routes`] |
+//!
+//! Crashes, cuts and loss are functions of turmoil, which [`crate::world`] calls. An outside service acts on its own fault
+//! mode. [`damage_budget`] defines which faults a correct cluster must survive.
 
 pub mod damage;
 pub mod damage_budget;
@@ -8,4 +17,7 @@ pub mod delays;
 pub mod disk;
 pub mod gate;
 pub mod holds;
+mod kinds;
 pub mod routes;
+
+pub use kinds::{AuditFault, DiskFault, KmsFaultMode, ServiceFaultMode};

@@ -5,3 +5,8 @@ pub mod kv;
 pub mod leases;
 pub mod model;
 pub mod objects;
+
+use std::time::Duration;
+
+/// Largest difference between the times at which two nodes expire a token. Each wall clock is wrong by up to 200 ms.
+pub const SKEW: Duration = Duration::from_millis(400);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::objects::{ObjectCall, Reply};
-use crate::check::support::token_history::SKEW;
+use crate::history::SKEW;
 
 const SKEW_NS: u64 = SKEW.as_nanos() as u64;
 

@@ -18,7 +18,8 @@ pub use ranges::parse_duration;
 pub use timeouts::extend_timeouts;
 
 use crate::base::sites::{Site, SiteLayout};
-use crate::services::kms::{KmsFaultMode, SealConfig};
+use crate::fault::{AuditFault, DiskFault, KmsFaultMode};
+use crate::services::kms::SealConfig;
 
 /// A scenario after all checks.
 #[derive(Clone, Debug)]
@@ -179,7 +180,7 @@ pub enum Action {
     /// Seals the cluster with `sys/seal`.
     Seal,
     /// Changes the behaviour of the database and the service that hand out accounts.
-    Services(crate::services::accounts::ServiceFaultMode),
+    Services(crate::fault::ServiceFaultMode),
     /// Lets one of five transactions end with an unknown outcome, for this time.
     LoseAnswers(Range<Duration>),
     /// Revokes all leases.
@@ -398,36 +399,6 @@ pub enum SiteAction {
         least: u64,
         most: u64,
     },
-}
-
-/// Fault of a disk.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum DiskFault {
-    /// Each sync takes this time.
-    SlowSync(Range<Duration>),
-    /// Syncs hang.
-    StuckSync,
-    /// Syncs fail with EIO.
-    FailSync,
-    /// Writes fail with EIO.
-    FailWrite,
-    /// Reads fail with EIO.
-    FailRead,
-    /// Calls that need space fail with ENOSPC.
-    Full,
-    /// There is less free space than the server requires for writes.
-    NearlyFull,
-}
-
-/// Fault of an audit device.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AuditFault {
-    /// All faults end.
-    None,
-    /// The disk of the audit file is full.
-    FullDisk,
-    /// The collector does not read from the socket.
-    DeafCollector,
 }
 
 /// The reason why a scenario is invalid: a text with file, line and key.

@@ -12,11 +12,11 @@ use toml::Spanned;
 
 use super::ranges::{parse_duration, parse_duration_range, parse_number_range};
 use super::step_kinds::{EVENTS, suggest_kind};
-use super::{Action, AuditFault, DiskFault, HoldAction, NodeSelector, Scenario, ScenarioError, SiteAction, Step};
+use super::{Action, HoldAction, NodeSelector, Scenario, ScenarioError, SiteAction, Step};
 use crate::base::sites::{Site, SiteLayout};
 use crate::config::installation::AUDIT_DEVICES;
-use crate::services::accounts;
-use crate::services::kms::{self, KmsFaultMode, SealConfig};
+use crate::fault::{AuditFault, DiskFault, KmsFaultMode, ServiceFaultMode};
+use crate::services::kms::{self, SealConfig};
 use crate::workload::access::{self, AccessCallKind};
 use crate::workload::kv::KvConfig;
 use crate::workload::{leases, objects};
@@ -432,9 +432,9 @@ impl Parser<'_> {
             "expect-not-risen" => Action::ExpectNotRisen(fields.span()?),
             "seal" => Action::Seal,
             "lose-answers" => Action::LoseAnswers(fields.span()?),
-            "services-up" => Action::Services(accounts::ServiceFaultMode::Well),
-            "services-shaky" => Action::Services(accounts::ServiceFaultMode::Shaky),
-            "services-down" => Action::Services(accounts::ServiceFaultMode::Down),
+            "services-up" => Action::Services(ServiceFaultMode::Well),
+            "services-shaky" => Action::Services(ServiceFaultMode::Shaky),
+            "services-down" => Action::Services(ServiceFaultMode::Down),
             "revoke-leases" => Action::RevokeLeases,
             "rotate-root" => Action::RotateRoot,
             "crash-at" => Action::CrashAt { event: fields.event()?, within: fields.within()? },

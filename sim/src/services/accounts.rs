@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use crate::base::rng::SeededRng;
 use crate::base::trace::TraceLog;
+use crate::fault::ServiceFaultMode;
 use crate::history::leases::{Account, Outage};
 
 #[derive(Clone)]
@@ -26,18 +27,6 @@ struct AccountsState {
     /// Password of the user that creates the accounts.
     root: String,
     outages: Vec<Outage>,
-}
-
-/// Behaviour of the services.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ServiceFaultMode {
-    /// The services work.
-    #[default]
-    Well,
-    /// The services are slow, and break connections before or after they make a change.
-    Shaky,
-    /// The services do not answer.
-    Down,
 }
 
 /// What a service does with a request.

@@ -14,6 +14,8 @@ use hyper::{Request, Response};
 use hyper_util::rt::TokioIo;
 use serde_json::{Value, json};
 
+use crate::fault::KmsFaultMode;
+
 /// A simulated KMS. Clones share it.
 #[derive(Clone)]
 pub struct Kms {
@@ -25,28 +27,6 @@ pub struct Kms {
 struct KmsState {
     fault_mode: KmsFaultMode,
     calls: u64,
-}
-
-/// Behaviour of a KMS.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum KmsFaultMode {
-    /// The KMS answers.
-    #[default]
-    Well,
-    /// The KMS does not answer.
-    Down,
-    /// The KMS answers after the callers' deadlines.
-    Slow,
-    /// The KMS refuses all calls because there are too many.
-    Throttling,
-    /// Two of three calls fail.
-    Flapping,
-    /// The nodes have no rights in the KMS.
-    Refusing,
-    /// The key is disabled.
-    Disabled,
-    /// The key was replaced by another one: old ciphertext cannot be decrypted.
-    Replaced,
 }
 
 /// Number of simulated KMS.

@@ -11,10 +11,9 @@ use super::clock::ClockSkew;
 use super::net::AuditCollector;
 use crate::base::rng::SeededRng;
 use crate::cluster::ProcessStatus;
-use crate::fault::damage;
 use crate::fault::disk::{DiskFaults, MemDisk};
 use crate::fault::gate::IoGate;
-use crate::scenario::DiskFault;
+use crate::fault::{DiskFault, damage};
 use crate::services::kms::SealConfig;
 
 pub struct Node {
@@ -137,6 +136,10 @@ impl Node {
     /// Returns the directory of the present or last process on the real file system, which has RocksDB's files.
     pub fn real_dir(&self) -> PathBuf {
         self.real_dir.path().join(self.start_count().to_string())
+    }
+
+    pub fn storage(&self) -> damage::NodeStorage<'_> {
+        damage::NodeStorage { name: &self.name, index: self.index, disk: &self.disk, real_dir: self.real_dir() }
     }
 
     /// Returns the parent directory of all these directories.

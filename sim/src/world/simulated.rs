@@ -29,13 +29,12 @@ use crate::cluster::{Cluster, ClusterChange, ProcessStatus};
 use crate::config::installation::{AUDIT, all_addresses, node_address};
 use crate::config::limits;
 use crate::config::tls::Tls;
-use crate::fault::damage;
 use crate::fault::delays::{DelayLevel, Delays};
 use crate::fault::disk::{FaultDisk, MemDisk};
 use crate::fault::gate::IoGate;
-use crate::scenario::AuditFault;
-use crate::services::accounts::{self, Accounts};
-use crate::services::kms::{self, Kms, KmsFaultMode, SealConfig};
+use crate::fault::{AuditFault, KmsFaultMode, ServiceFaultMode, damage};
+use crate::services::accounts::Accounts;
+use crate::services::kms::{self, Kms, SealConfig};
 use crate::services::{account_service, postgres};
 
 /// Settings of a simulated cluster.
@@ -550,24 +549,26 @@ impl Cluster for SimCluster {
                 }
                 ClusterChange::Audit(node, AuditFault::DeafCollector) => nodes[node].collector.gate.close(),
                 ClusterChange::Rot(node, path, draw) => {
-                    let place = damage::flip_bits(&nodes[node], &path, &draw).map_err(failed)?;
+                    let place = damage::flip_bits(&nodes[node].storage(), &path, &draw).map_err(failed)?;
                     self.0.trace.event("world", "world", format_args!("rotten {} {place}", nodes[node].name));
                 }
-                ClusterChange::Wipe(node) => damage::wipe(&nodes[node]).await.map_err(failed)?,
+                ClusterChange::Wipe(node) => damage::wipe(&nodes[node].storage()).await.map_err(failed)?,
                 ClusterChange::Image(node, name) => {
-                    let copy = damage::take_image(&nodes[node]).map_err(failed)?;
+                    let copy = damage::take_image(&nodes[node].storage()).map_err(failed)?;
                     self.0.images.lock().unwrap_or_else(PoisonError::into_inner).insert(name, Arc::new(copy));
                 }
                 ClusterChange::RestoreImage(node, name) => {
                     let copy = self.0.images.lock().unwrap_or_else(PoisonError::into_inner).get(&name).cloned();
                     let copy = copy.ok_or_else(|| format!("there is no image with the name `{name}`"))?;
-                    damage::restore_image(&nodes[node], &copy).await.map_err(failed)?;
+                    damage::restore_image(&nodes[node].storage(), &copy).await.map_err(failed)?;
                 }
                 ClusterChange::Readdress(node, generation) => {
                     self.0.names.assign(&nodes[node].name, node_address(generation, node));
                 }
                 ClusterChange::Upgrade(node) => nodes[node].upgrade(),
-                ClusterChange::Recover(node) => damage::write_peers_file(&nodes[node]).await.map_err(failed)?,
+                ClusterChange::Recover(node) => {
+                    damage::write_peers_file(&nodes[node].storage()).await.map_err(failed)?
+                }
                 ClusterChange::Kms { number, mood } => self.set_kms(number, mood),
                 ClusterChange::Configure(node, stanza) => {
                     self.queue_command(WorldCommand::Kms(stanza)).await;
@@ -577,7 +578,7 @@ impl Cluster for SimCluster {
                 ClusterChange::Services(mood) => {
                     self.0.accounts.set_fault_mode(mood);
                     for service in [DATABASE, SERVICE] {
-                        self.0.names.set_refusing(service, mood == accounts::ServiceFaultMode::Down);
+                        self.0.names.set_refusing(service, mood == ServiceFaultMode::Down);
                     }
                 }
                 ClusterChange::MoveClock { node, ns } => nodes[node].skew.move_by_ns(ns),

@@ -3,10 +3,8 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use crate::history::SKEW;
 use crate::history::access::{AccessCall, AccessOp, AccessOutcome, TokenParams};
-
-/// Largest difference between the times at which two nodes expire a token. Each wall clock is wrong by up to 200 ms.
-pub const SKEW: Duration = Duration::from_millis(400);
 
 pub struct TokenHistory<'a> {
     /// The acknowledged creation of each token.

@@ -34,9 +34,9 @@ use self::kinds::{LONG, ObjectKind, PlanParams, RequestPlan};
 use self::request::{CapturedValues, Request};
 use super::throttle;
 use crate::base::rng::SeededRng;
-use crate::check::support::token_history::SKEW;
 use crate::cluster::http::{HttpClient, HttpError, HttpResponse};
 use crate::cluster::{ClusterHandle, ProcessStatus};
+use crate::history::SKEW;
 use crate::history::objects::{ObjectCall, ObjectRound, Reply};
 
 /// Settings of the load.
