@@ -1,6 +1,7 @@
 //! Differences between real processes and the simulator.
 
 use holdfast_sim::fault::DiskFault;
+use holdfast_sim::scenario::steps::{DiskAction, FlowAction, LinkAction, ProcessAction, RaceAction};
 use holdfast_sim::scenario::{Action, Scenario, Step};
 
 /// Returns why a scenario cannot run on real processes; `None` if it can.
@@ -12,13 +13,7 @@ pub fn unsupported_reason(scenario: &Scenario) -> Option<&'static str> {
     if scenario.sites.is_multi_site() {
         found = Some("it has two sites, whose checks need events that only simulated nodes emit: use `holdfast-sim`");
     }
-    for_each_action(&scenario.steps, &mut |action| match action {
-        Action::MoveClock { .. } => found = Some("all nodes and other programs share the machine's wall clock"),
-        Action::CrashAt { .. } => found = Some("a real process cannot be killed at a given place in the code"),
-        Action::Hold(_) => found = Some("a task of a real process cannot be held at a given place in the code"),
-        Action::LoseAnswers(_) => found = Some("only a simulated server can be told to lose answers"),
-        _ => {}
-    });
+    for_each_step(&scenario.steps, &mut |step| found = step.kind.needs_simulator.or(found));
     found
 }
 
@@ -28,17 +23,21 @@ pub fn differences(scenario: &Scenario) -> Vec<&'static str> {
     if scenario.log_kept.is_some() {
         found.push("log_kept has no effect: the server takes snapshots as in production, after many more log entries");
     }
-    for_each_action(&scenario.steps, &mut |action| {
-        let difference = match action {
-            Action::Disk { fault: DiskFault::SlowSync(_), .. } => {
+    for_each_step(&scenario.steps, &mut |step| {
+        let difference = match &step.action {
+            Action::Disk(DiskAction::Disk { fault: DiskFault::SlowSync(_), .. }) => {
                 "slow-disk: each sync takes the average of the two times in the scenario"
             }
-            Action::Disk { fault: DiskFault::FailWrite, .. } => {
+            Action::Disk(DiskAction::Disk { fault: DiskFault::FailWrite, .. }) => {
                 "failing-disk: only writes of the log fail, not those of RocksDB"
             }
-            Action::Degrade { .. } => "degrade: TCP sends lost packets again; the simulator ends the connection",
-            Action::PowerCut(_) => "power-cut: the network is cut, but writes that were not synced are kept",
-            Action::Pause { .. } => "pause: the timers of a suspended process stop too",
+            Action::Link(LinkAction::Degrade { .. }) => {
+                "degrade: TCP sends lost packets again; the simulator ends the connection"
+            }
+            Action::Process(ProcessAction::PowerCut(_)) => {
+                "power-cut: the network is cut, but writes that were not synced are kept"
+            }
+            Action::Process(ProcessAction::Pause { .. }) => "pause: the timers of a suspended process stop too",
             _ => return,
         };
         if !found.contains(&difference) {
@@ -51,16 +50,21 @@ pub fn differences(scenario: &Scenario) -> Vec<&'static str> {
 /// Returns whether a scenario slows links down.
 pub fn has_slow_links(steps: &[Step]) -> bool {
     let mut slow = false;
-    for_each_action(steps, &mut |action| slow |= matches!(action, Action::Degrade { latency_max: Some(_), .. }));
+    for_each_step(steps, &mut |step| {
+        slow |= matches!(step.action, Action::Link(LinkAction::Degrade { latency_max: Some(_), .. }))
+    });
     slow
 }
 
-fn for_each_action(steps: &[Step], see: &mut dyn FnMut(&Action)) {
+fn for_each_step(steps: &[Step], see: &mut dyn FnMut(&Step)) {
     for step in steps {
         match &step.action {
-            Action::Repeat { steps, .. } => for_each_action(steps, see),
-            Action::Race { steps, rival } => [steps, rival].into_iter().for_each(|steps| for_each_action(steps, see)),
-            action => see(action),
+            Action::Flow(FlowAction::Repeat { steps, .. }) => for_each_step(steps, see),
+            Action::Race(RaceAction::Race { steps, rival }) => {
+                for_each_step(steps, see);
+                for_each_step(rival, see);
+            }
+            _ => see(step),
         }
     }
 }

@@ -16,8 +16,9 @@ use holdfast_sim::draft::incident_logs;
 use holdfast_sim::explain::{Timeline, render_html, render_text};
 use holdfast_sim::failure_case::{self, FailureCase, shrink};
 use holdfast_sim::program::child_process::{self, COST, RunResult};
+use holdfast_sim::scenario::steps::{StepKind, all_kinds};
 use holdfast_sim::scenario::swarm::SWARM;
-use holdfast_sim::scenario::{self, ScenarioError, step_kinds};
+use holdfast_sim::scenario::{self, ScenarioError};
 use holdfast_sim::sweep::{MarkCoverage, Shard, SweepConfig, determinism};
 use holdfast_sim::{draft, program, run, sweep};
 
@@ -206,7 +207,7 @@ fn main() {
         }
         Command::Verify { what } => determinism::verify(&[vec!["run".to_string()], run_arguments(&what)].concat()),
         Command::Schema => {
-            println!("{:#}", step_kinds::json_schema());
+            println!("{:#}", scenario::json_schema());
             0
         }
     };
@@ -409,7 +410,7 @@ fn draft_scenario(
     steps: bool,
 ) -> Result<i32, String> {
     if steps {
-        for step_kinds::StepKind { name, required_keys: needs, optional_keys: may, about } in step_kinds::STEPS {
+        for StepKind { name, required_keys: needs, optional_keys: may, about, .. } in all_kinds() {
             let may = may.iter().map(|key| format!("[{key}]"));
             let keys: Vec<String> = needs.iter().map(|key| key.to_string()).chain(may).collect();
             println!("{name:<18} {:<34} {about}", keys.join(" "));

@@ -315,6 +315,7 @@ const SCHEMA: &str = ":schema schema.json";
 mod tests {
     use super::*;
     use crate::fault::AuditFault;
+    use crate::scenario::steps::{DiskAction, ProcessAction};
     use crate::scenario::{Action, NodeSelector, parse};
 
     fn entry(seconds: i64, node: &str, said: LogEvent) -> LogEntry {
@@ -356,8 +357,17 @@ mod tests {
         assert_eq!((scenario.nodes, scenario.audit.as_slice()), (3, ["file".to_string()].as_slice()));
         let steps: Vec<&Action> = scenario.steps.iter().map(|step| &step.action).collect();
         let was_b = NodeSelector::Bound("was-b".into());
-        assert!(matches!(steps[1], Action::Audit { who: NodeSelector::Leader, fault: AuditFault::FullDisk }), "{text}");
-        assert!(matches!(steps[3], Action::Crash(who) if *who == was_b), "{text}");
-        assert!(matches!(steps[5], Action::Start { who, sealed: false } if *who == was_b), "{text}");
+        assert!(
+            matches!(
+                steps[1],
+                Action::Disk(DiskAction::Audit { who: NodeSelector::Leader, fault: AuditFault::FullDisk })
+            ),
+            "{text}"
+        );
+        assert!(matches!(steps[3], Action::Process(ProcessAction::Crash(who)) if *who == was_b), "{text}");
+        assert!(
+            matches!(steps[5], Action::Process(ProcessAction::Start { who, sealed: false }) if *who == was_b),
+            "{text}"
+        );
     }
 }

@@ -6,7 +6,8 @@ use super::replication::DR;
 use super::{Driver, StepResult};
 use crate::base::outcome::Violation;
 use crate::cluster::node_name;
-use crate::scenario::{ApiCall, HoldAction, Step};
+use crate::scenario::Step;
+use crate::scenario::steps::{ApiCall, HoldAction};
 
 /// Time that a step `call` waits for its answer. The request may be held during several other steps.
 const CALL_DEADLINE: Duration = Duration::from_secs(60);

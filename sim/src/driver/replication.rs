@@ -15,7 +15,7 @@ use crate::base::sites::Site;
 use crate::check::support::failovers::PROMOTION;
 use crate::cluster::ClusterChange;
 use crate::cluster::http::HttpResponse;
-use crate::scenario::SiteAction;
+use crate::scenario::steps::SiteAction;
 
 /// The operator's knowledge of the two sites.
 #[derive(Clone, Default)]

@@ -10,6 +10,7 @@ use super::api::PAUSE;
 use super::{Driver, StepResult};
 use crate::base::outcome::Violation;
 use crate::cluster::ClusterChange;
+use crate::scenario::steps::{FlowAction, RaceAction, SealAction};
 use crate::scenario::{Action, Step};
 use crate::services::kms::SealConfig;
 
@@ -20,39 +21,38 @@ const DYING: Range<Duration> = Duration::ZERO..Duration::from_millis(1500);
 const PATIENCE: Duration = Duration::from_secs(60);
 
 impl Driver {
-    pub(super) async fn run_seal_step(&mut self, action: &Action, bind: Option<&str>) -> StepResult {
+    pub(super) async fn run_seal_step(&mut self, action: &SealAction, bind: Option<&str>) -> StepResult {
         match action {
-            Action::Kms { number, mood } => {
+            SealAction::Kms { number, mood } => {
                 self.cluster.apply_change(ClusterChange::Kms { number: *number, mood: *mood }).await?;
             }
-            Action::Configure { who, seal } => {
+            SealAction::Configure { who, seal } => {
                 for node in self.select_nodes(who, bind).await? {
                     self.cluster.apply_change(ClusterChange::Configure(node, *seal)).await?;
                 }
             }
-            Action::Reload(who) => {
+            SealAction::Reload(who) => {
                 for node in self.select_nodes(who, bind).await? {
                     self.cluster.apply_change(ClusterChange::Reload(node)).await?;
                 }
             }
-            Action::Lift(who) => {
+            SealAction::Lift(who) => {
                 for node in self.select_nodes(who, bind).await? {
                     self.lift_manual_seal(node).await?;
                 }
             }
-            Action::Migrate(who) => {
+            SealAction::Migrate(who) => {
                 let dying = match who {
                     Some(who) => self.select_nodes(who, bind).await?,
                     None => Vec::new(),
                 };
                 self.migrate_seal(dying).await?;
             }
-            Action::ExpectSeal { who, seal, within } => {
+            SealAction::ExpectSeal { who, seal, within } => {
                 for node in self.select_nodes(who, bind).await? {
                     self.expect_seal(node, *seal, *within).await?;
                 }
             }
-            _ => unreachable!("not a step of seals"),
         }
         Ok(())
     }
@@ -134,8 +134,8 @@ impl Driver {
 
 fn configures_seals(steps: &[Step]) -> bool {
     steps.iter().any(|step| match &step.action {
-        Action::Repeat { steps, .. } => configures_seals(steps),
-        Action::Race { steps, rival } => configures_seals(steps) || configures_seals(rival),
-        action => matches!(action, Action::Configure { .. }),
+        Action::Flow(FlowAction::Repeat { steps, .. }) => configures_seals(steps),
+        Action::Race(RaceAction::Race { steps, rival }) => configures_seals(steps) || configures_seals(rival),
+        action => matches!(action, Action::Seal(SealAction::Configure { .. })),
     })
 }

@@ -13,6 +13,10 @@ use crate::check::sealed::SEAL;
 use crate::cluster::http::HttpResponse;
 use crate::cluster::{ClusterChange, ProcessStatus, format_node_names, node_name};
 use crate::history::kv::{KvCall, KvOutcome, Phase};
+use crate::scenario::steps::{
+    DiskAction, ExpectAction, FlowAction, LeaseAction, LinkAction, OperatorAction, ProcessAction, RaceAction,
+    SetupAction, SnapshotAction,
+};
 use crate::scenario::{Action, NodeSelector, Step};
 
 /// After a refusal of a KMS, a node waits up to 45 seconds before its next attempt.
@@ -25,116 +29,200 @@ impl Driver {
     pub(super) async fn run_step(&mut self, step: &Step) -> StepResult {
         let bind = step.bind.as_deref();
         match &step.action {
-            Action::Wait(span) => tokio::time::sleep(self.draw.duration(span)).await,
-            Action::LoseAnswers(span) => {
-                holdfast::runtime::failpoint::set_reply_loss(true);
-                tokio::time::sleep(self.draw.duration(span)).await;
-                holdfast::runtime::failpoint::set_reply_loss(false);
-            }
-            Action::Repeat { times, steps } => {
+            Action::Flow(action) => self.run_flow_step(action, bind).await,
+            Action::Race(action) => self.run_race_step(action, bind).await,
+            Action::Setup(action) => self.run_setup_step(action, bind).await,
+            Action::Process(action) => self.run_process_step(action, bind).await,
+            Action::Link(action) => self.run_link_step(action, bind).await,
+            Action::Disk(action) => self.run_disk_step(action, bind).await,
+            Action::Seal(action) => self.run_seal_step(action, bind).await,
+            Action::Lease(action) => self.run_lease_step(action, bind).await,
+            Action::Operator(action) => self.run_operator_step(action, bind).await,
+            Action::Snapshot(action) => self.run_snapshot_step(action, bind).await,
+            Action::Expect(action) => self.run_expect_step(action, bind).await,
+            Action::Sites(action) => self.run_site_step(action).await,
+        }
+    }
+
+    async fn run_flow_step(&mut self, action: &FlowAction, bind: Option<&str>) -> StepResult {
+        match action {
+            FlowAction::Wait(span) => tokio::time::sleep(self.draw.duration(span)).await,
+            FlowAction::Choose(who) => drop(self.select_nodes(who, bind).await?),
+            FlowAction::Repeat { times, steps } => {
                 let times = times.start + self.draw.below(times.end - times.start);
                 for _ in 0..times {
                     self.run_steps(steps).await?;
                 }
             }
-            Action::Race { steps, rival } => self.race(steps, rival).await?,
-            Action::Hold(action) => self.hold(action, bind).await?,
-            Action::Call(call) => self.send_call(call, bind).await?,
-            Action::Choose(who) => drop(self.select_nodes(who, bind).await?),
-            Action::Sites(action) => self.run_site_step(action).await?,
-            Action::StartLoad => self.start_load().await?,
-            Action::StopLoad => self.stop_load().await,
-            Action::Services(mood) => self.cluster.apply_change(ClusterChange::Services(*mood)).await?,
-            Action::RevokeLeases | Action::RotateRoot | Action::CrashAt { .. } | Action::MoveClock { .. } => {
-                self.run_lease_step(&step.action, bind).await?;
-            }
-            Action::Kms { .. }
-            | Action::Configure { .. }
-            | Action::Reload(_)
-            | Action::Lift(_)
-            | Action::Migrate(_)
-            | Action::ExpectSeal { .. } => self.run_seal_step(&step.action, bind).await?,
-            Action::Init
-            | Action::Mount
-            | Action::Unseal(_)
-            | Action::Seal
-            | Action::StepDown
-            | Action::CleanUpDead
-            | Action::GenerateRoot
-            | Action::MakeShares
-            | Action::ReplaceShares(_)
-            | Action::RemovePeer(_) => {
-                self.run_operator_step(&step.action, bind).await?;
-            }
-            Action::SaveSnapshot(who) => {
-                let node = self.select_nodes(who, None).await?[0];
-                self.save_snapshot(node, bind).await?;
-            }
-            Action::RestoreSnapshot { image, who } => {
-                let dying = match who {
-                    Some(who) => self.select_nodes(who, bind).await?,
-                    None => Vec::new(),
-                };
-                self.restore_snapshot(image, dying).await?;
-            }
-            Action::TakeOver { image, who } => {
-                let node = self.select_nodes(who, bind).await?[0];
-                self.restore_into_new_cluster(image, node).await?;
-            }
-            Action::ScheduleSnapshots(interval) => self.schedule_snapshots(*interval).await?,
-            Action::ExpectSnapshots { count, within } => self.expect_snapshots(*count, *within).await?,
-            Action::ExpectFull { who, within } => {
-                for node in self.select_nodes(who, bind).await? {
-                    self.expect_disk_full(node, *within).await?;
-                }
-            }
-            Action::Crash(_)
-            | Action::Start { .. }
-            | Action::PowerCut(_)
-            | Action::Pause { .. }
-            | Action::Abandon(_) => {
-                self.run_process_step(&step.action, bind).await?;
-            }
-            Action::Cut { .. } | Action::Isolate(_) | Action::HealLinks | Action::Degrade { .. } => {
-                self.run_link_step(&step.action, bind).await?;
-            }
-            Action::Disk { .. }
-            | Action::Audit { .. }
-            | Action::HealDisk(_)
-            | Action::Rot { .. }
-            | Action::Wipe(_)
-            | Action::Recover(_)
-            | Action::Image(_)
-            | Action::RestoreImage(_)
-            | Action::Upgrade(_)
-            | Action::Readdress(_) => self.run_disk_step(&step.action, bind).await?,
-            Action::WaitActive(_)
-            | Action::Progress { .. }
-            | Action::ExpectReads { .. }
-            | Action::ExpectPeers { .. }
-            | Action::ExpectNoActive(_)
-            | Action::ExpectRisen(_)
-            | Action::ExpectNotRisen(_)
-            | Action::ExpectSealed { .. }
-            | Action::ExpectShares { .. }
-            | Action::ExpectRefusal { .. }
-            | Action::ExpectRemoved { .. } => self.run_expect_step(&step.action, bind).await?,
         }
         Ok(())
     }
 
-    /// Steps for the load of accounts with leases.
-    async fn run_lease_step(&mut self, action: &Action, bind: Option<&str>) -> StepResult {
+    async fn run_race_step(&mut self, action: &RaceAction, bind: Option<&str>) -> StepResult {
+        match action {
+            RaceAction::Race { steps, rival } => self.race(steps, rival).await?,
+            RaceAction::Hold(action) => self.hold(action, bind).await?,
+            RaceAction::Call(call) => self.send_call(call, bind).await?,
+        }
+        Ok(())
+    }
+
+    async fn run_setup_step(&mut self, action: &SetupAction, bind: Option<&str>) -> StepResult {
         let failed = |what: String| Violation::liveness("serves-again", what);
         match action {
-            Action::MoveClock { who, by, back } => {
-                let ns = i64::try_from(by.as_nanos()).unwrap_or(i64::MAX);
-                let ns = if *back { -ns } else { ns };
+            SetupAction::Init => self.init(Site::Main).await.map_err(failed)?,
+            SetupAction::Mount => self.mount_kv().await.map_err(failed)?,
+            SetupAction::StartLoad => self.start_load().await?,
+            SetupAction::StopLoad => self.stop_load().await,
+            SetupAction::Unseal(who) => {
                 for node in self.select_nodes(who, bind).await? {
-                    self.cluster.apply_change(ClusterChange::MoveClock { node, ns }).await?;
+                    self.unseal(node, UNSEAL).await.map_err(failed)?;
                 }
             }
-            Action::CrashAt { event, within } => {
+        }
+        Ok(())
+    }
+
+    async fn run_process_step(&mut self, action: &ProcessAction, bind: Option<&str>) -> StepResult {
+        match action {
+            ProcessAction::Crash(who) => {
+                let nodes = self.select_nodes(who, bind).await?;
+                self.cluster.apply_change(ClusterChange::Crash(nodes)).await?;
+            }
+            ProcessAction::PowerCut(who) => {
+                let nodes = self.select_nodes(who, bind).await?;
+                self.cluster.apply_change(ClusterChange::PowerCut(nodes)).await?;
+            }
+            ProcessAction::Start { who, sealed } => {
+                let nodes = self.select_nodes(who, bind).await?;
+                for node in &nodes {
+                    self.cluster.apply_change(ClusterChange::Start(*node)).await?;
+                }
+                for node in nodes.into_iter().filter(|_| !sealed) {
+                    // A failure shows in a later `progress` step or in the finale.
+                    let _ = self.unseal(node, Duration::from_secs(15)).await;
+                }
+            }
+            ProcessAction::Pause { who, span } => {
+                let nodes = self.select_nodes(who, bind).await?;
+                self.cluster.apply_change(ClusterChange::Pause(nodes.clone())).await?;
+                tokio::time::sleep(self.draw.duration(span)).await;
+                self.cluster.apply_change(ClusterChange::Resume(nodes)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn run_link_step(&mut self, action: &LinkAction, bind: Option<&str>) -> StepResult {
+        match action {
+            LinkAction::Isolate(who) => {
+                let nodes = self.select_nodes(who, bind).await?;
+                let rest: Vec<usize> = (0..self.cluster.size()).filter(|node| !nodes.contains(node)).collect();
+                self.cluster.apply_change(ClusterChange::Cut { from: nodes.clone(), to: rest.clone() }).await?;
+                self.cluster.apply_change(ClusterChange::Cut { from: rest, to: nodes }).await?;
+            }
+            LinkAction::Cut { from, to } => {
+                let from = self.select_nodes(from, bind).await?;
+                let to = self.select_nodes(to, None).await?;
+                self.cluster.apply_change(ClusterChange::Cut { from, to }).await?;
+            }
+            LinkAction::Degrade { who, loss_millionths, latency_max } => {
+                let nodes = self.select_nodes(who, bind).await?;
+                let (loss_millionths, latency_max) = (*loss_millionths, *latency_max);
+                self.cluster.apply_change(ClusterChange::Degrade { nodes, loss_millionths, latency_max }).await?;
+            }
+            LinkAction::HealLinks => self.cluster.apply_change(ClusterChange::HealLinks).await?,
+        }
+        Ok(())
+    }
+
+    async fn run_disk_step(&mut self, action: &DiskAction, bind: Option<&str>) -> StepResult {
+        match action {
+            DiskAction::Disk { who, fault } => {
+                for node in self.select_nodes(who, bind).await? {
+                    self.excused.insert(node);
+                    self.cluster.apply_change(ClusterChange::Disk(node, fault.clone())).await?;
+                }
+            }
+            DiskAction::HealDisk(who) => {
+                for node in self.select_nodes(who, bind).await? {
+                    self.cluster.apply_change(ClusterChange::HealDisk(node)).await?;
+                }
+            }
+            DiskAction::Audit { who, fault } => {
+                for node in self.select_nodes(who, bind).await? {
+                    self.cluster.apply_change(ClusterChange::Audit(node, *fault)).await?;
+                }
+            }
+            DiskAction::Rot { who, path } => {
+                for node in self.select_nodes(who, bind).await? {
+                    self.record_damage(node)?;
+                    self.cluster.apply_change(ClusterChange::Rot(node, path.clone(), self.draw.clone())).await?;
+                }
+            }
+            DiskAction::Wipe(who) => {
+                for node in self.select_nodes(who, bind).await? {
+                    if !self.removed.remove(&node) {
+                        self.record_damage(node)?;
+                    }
+                    self.cluster.apply_change(ClusterChange::Wipe(node)).await?;
+                }
+            }
+            DiskAction::Recover(who) => {
+                for node in self.select_nodes(who, bind).await? {
+                    self.cluster.apply_change(ClusterChange::Recover(node)).await?;
+                    self.damage_budget.clear_damage();
+                }
+            }
+            DiskAction::Image(who) => {
+                let name = bind.ok_or_else(|| Violation::harness("the step `image` needs the key `as`"))?;
+                let node = self.select_nodes(who, bind).await?[0];
+                self.cluster.apply_change(ClusterChange::Image(node, name.to_string())).await?;
+                self.images.insert(name.to_string(), node);
+            }
+            DiskAction::RestoreImage(name) => {
+                let Some(node) = self.images.get(name).copied() else {
+                    return Err(Violation::harness(format!("there is no image with the name `{name}`")));
+                };
+                self.record_damage(node)?;
+                self.cluster.apply_change(ClusterChange::RestoreImage(node, name.clone())).await?;
+            }
+            DiskAction::Readdress(who) => {
+                let nodes = self.select_nodes(who, bind).await?;
+                self.addresses += 1;
+                for node in nodes {
+                    self.cluster.apply_change(ClusterChange::Readdress(node, self.addresses)).await?;
+                }
+            }
+            DiskAction::Upgrade(who) => {
+                for node in self.select_nodes(who, bind).await? {
+                    self.cluster.apply_change(ClusterChange::Upgrade(node)).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn run_lease_step(&mut self, action: &LeaseAction, bind: Option<&str>) -> StepResult {
+        let failed = |what: String| Violation::liveness("serves-again", what);
+        match action {
+            LeaseAction::Services(mood) => self.cluster.apply_change(ClusterChange::Services(*mood)).await?,
+            LeaseAction::LoseAnswers(span) => {
+                holdfast::runtime::failpoint::set_reply_loss(true);
+                tokio::time::sleep(self.draw.duration(span)).await;
+                holdfast::runtime::failpoint::set_reply_loss(false);
+            }
+            LeaseAction::RevokeLeases | LeaseAction::RotateRoot => {
+                let node = self.resolve_selector(&NodeSelector::Leader).await?[0];
+                let Some(lending) = &self.lease_workload else {
+                    return Err(Violation::harness("this step needs the table [leases] in the scenario".to_string()));
+                };
+                match action {
+                    LeaseAction::RotateRoot => lending.rotate_root(node),
+                    _ => lending.revoke_all(&self.http, node).await.map_err(failed)?,
+                }
+            }
+            LeaseAction::CrashAt { event, within } => {
                 let (start, end) = (self.cluster.trace().now(), tokio::time::Instant::now() + *within);
                 loop {
                     let said = self.cluster.trace().find_emitter_since(start.as_nanos() as u64 + 1, "outside", event);
@@ -150,15 +238,133 @@ impl Driver {
                     tokio::time::sleep(Duration::from_millis(1)).await;
                 }
             }
-            _ => {
-                let node = self.resolve_selector(&NodeSelector::Leader).await?[0];
-                let Some(lending) = &self.lease_workload else {
-                    return Err(Violation::harness("this step needs the table [leases] in the scenario".to_string()));
-                };
-                match action {
-                    Action::RotateRoot => lending.rotate_root(node),
-                    _ => lending.revoke_all(&self.http, node).await.map_err(failed)?,
+            LeaseAction::MoveClock { who, by, back } => {
+                let ns = i64::try_from(by.as_nanos()).unwrap_or(i64::MAX);
+                let ns = if *back { -ns } else { ns };
+                for node in self.select_nodes(who, bind).await? {
+                    self.cluster.apply_change(ClusterChange::MoveClock { node, ns }).await?;
                 }
+            }
+        }
+        Ok(())
+    }
+
+    async fn run_operator_step(&mut self, action: &OperatorAction, bind: Option<&str>) -> StepResult {
+        let failed = |what: String| Violation::liveness("serves-again", what);
+        match action {
+            OperatorAction::Seal => {
+                let leader = self.resolve_selector(&NodeSelector::Leader).await?[0];
+                let answer = self.call(leader, Method::PUT, "/v1/sys/seal", None).await;
+                let Some(HttpResponse { status: ..300, body }) = &answer else {
+                    return Err(failed(format!("sys/seal failed: {answer:?}")));
+                };
+                let mut warnings = json_strings(&body["warnings"]).into_iter();
+                let named = warnings.find_map(|text| Some(text.strip_prefix(UNCONFIRMED)?.replace(' ', "")));
+                let (node, named) = (node_name(leader), named.unwrap_or("-".into()));
+                self.cluster.trace().event("load", SEAL, format_args!("answer node={node} unconfirmed={named}"));
+            }
+            OperatorAction::StepDown => {
+                let leader = self.resolve_selector(&NodeSelector::Leader).await?[0];
+                // The node may refuse, because there may be no voter that can take over.
+                let _ = self.call(leader, Method::PUT, "/v1/sys/step-down", None).await;
+            }
+            OperatorAction::RemovePeer(who) => {
+                for node in self.select_nodes(who, bind).await? {
+                    self.remove_peer(node).await.map_err(failed)?;
+                }
+            }
+            OperatorAction::CleanUpDead => {
+                let leader = self.resolve_selector(&NodeSelector::Leader).await?[0];
+                let config = json!({
+                    "cleanup_dead_servers": true, "dead_server_last_contact_threshold": "1m", "min_quorum": 3
+                });
+                let path = "/v1/sys/storage/raft/autopilot/configuration";
+                let answer = self.call(leader, Method::POST, path, Some(config)).await;
+                if answer.as_ref().is_none_or(|answer| answer.status >= 300) {
+                    return Err(failed(format!("autopilot's configuration was refused: {answer:?}")));
+                }
+            }
+            OperatorAction::GenerateRoot => self.generate_root().await?,
+            OperatorAction::MakeShares => self.make_shares().await?,
+            OperatorAction::ReplaceShares(who) => {
+                let dying = self.select_nodes(who, bind).await?;
+                self.replace_shares(dying).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn run_snapshot_step(&mut self, action: &SnapshotAction, bind: Option<&str>) -> StepResult {
+        match action {
+            SnapshotAction::SaveSnapshot(who) => {
+                let node = self.select_nodes(who, None).await?[0];
+                self.save_snapshot(node, bind).await?;
+            }
+            SnapshotAction::RestoreSnapshot { image, who } => {
+                let dying = match who {
+                    Some(who) => self.select_nodes(who, bind).await?,
+                    None => Vec::new(),
+                };
+                self.restore_snapshot(image, dying).await?;
+            }
+            SnapshotAction::TakeOver { image, who } => {
+                let node = self.select_nodes(who, bind).await?[0];
+                self.restore_into_new_cluster(image, node).await?;
+            }
+            SnapshotAction::ScheduleSnapshots(interval) => self.schedule_snapshots(*interval).await?,
+            SnapshotAction::ExpectSnapshots { count, within } => self.expect_snapshots(*count, *within).await?,
+            SnapshotAction::ExpectFull { who, within } => {
+                for node in self.select_nodes(who, bind).await? {
+                    self.expect_disk_full(node, *within).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn run_expect_step(&mut self, action: &ExpectAction, bind: Option<&str>) -> StepResult {
+        match action {
+            ExpectAction::WaitActive(within) => {
+                let found = self.wait_active(*within).await;
+                found.map_err(|what| Violation::liveness("serves-again", what))?;
+            }
+            ExpectAction::Progress { who, within } => {
+                for node in self.select_nodes(who, bind).await? {
+                    self.expect_progress(node, *within).await?;
+                }
+            }
+            ExpectAction::ExpectReads { who, span, within } => {
+                let node = self.select_nodes(who, bind).await?[0];
+                self.expect_reads(node, span, *within).await?;
+            }
+            ExpectAction::ExpectRisen(within) => self.expect_new_feature(*within).await?,
+            ExpectAction::ExpectNotRisen(span) => self.expect_no_new_feature(span).await?,
+            ExpectAction::ExpectNoActive(span) => self.expect_no_active(span).await?,
+            ExpectAction::ExpectPeers { count, within } => self.expect_peers(*count, *within).await?,
+            ExpectAction::ExpectSealed { who, within } => {
+                for node in self.select_nodes(who, bind).await? {
+                    self.expect_sealed(node, *within).await?;
+                }
+            }
+            ExpectAction::ExpectShares { who, within } => {
+                for node in self.select_nodes(who, bind).await? {
+                    self.expect_shares(node, *within).await?;
+                }
+            }
+            ExpectAction::ExpectRefusal { who, within } => {
+                for node in self.select_nodes(who, bind).await? {
+                    self.expect_refusal(node, *within).await?;
+                }
+            }
+            ExpectAction::ExpectRemoved { who, within } => {
+                for node in self.select_nodes(who, bind).await? {
+                    self.expect_removed(node, *within).await?;
+                    self.removed.insert(node);
+                }
+            }
+            ExpectAction::Abandon(who) => {
+                let nodes = self.select_nodes(who, bind).await?;
+                self.abandoned.extend(nodes);
             }
         }
         Ok(())
@@ -177,59 +383,6 @@ impl Driver {
         Ok(nodes)
     }
 
-    async fn run_operator_step(&mut self, action: &Action, bind: Option<&str>) -> StepResult {
-        let failed = |what: String| Violation::liveness("serves-again", what);
-        match action {
-            Action::Init => self.init(Site::Main).await.map_err(failed)?,
-            Action::Mount => self.mount_kv().await.map_err(failed)?,
-            Action::Unseal(who) => {
-                for node in self.select_nodes(who, bind).await? {
-                    self.unseal(node, UNSEAL).await.map_err(failed)?;
-                }
-            }
-            Action::Seal => {
-                let leader = self.resolve_selector(&NodeSelector::Leader).await?[0];
-                let answer = self.call(leader, Method::PUT, "/v1/sys/seal", None).await;
-                let Some(HttpResponse { status: ..300, body }) = &answer else {
-                    return Err(failed(format!("sys/seal failed: {answer:?}")));
-                };
-                let mut warnings = json_strings(&body["warnings"]).into_iter();
-                let named = warnings.find_map(|text| Some(text.strip_prefix(UNCONFIRMED)?.replace(' ', "")));
-                let (node, named) = (node_name(leader), named.unwrap_or("-".into()));
-                self.cluster.trace().event("load", SEAL, format_args!("answer node={node} unconfirmed={named}"));
-            }
-            Action::StepDown => {
-                let leader = self.resolve_selector(&NodeSelector::Leader).await?[0];
-                // The node may refuse, because there may be no voter that can take over.
-                let _ = self.call(leader, Method::PUT, "/v1/sys/step-down", None).await;
-            }
-            Action::RemovePeer(who) => {
-                for node in self.select_nodes(who, bind).await? {
-                    self.remove_peer(node).await.map_err(failed)?;
-                }
-            }
-            Action::CleanUpDead => {
-                let leader = self.resolve_selector(&NodeSelector::Leader).await?[0];
-                let config = json!({
-                    "cleanup_dead_servers": true, "dead_server_last_contact_threshold": "1m", "min_quorum": 3
-                });
-                let path = "/v1/sys/storage/raft/autopilot/configuration";
-                let answer = self.call(leader, Method::POST, path, Some(config)).await;
-                if answer.as_ref().is_none_or(|answer| answer.status >= 300) {
-                    return Err(failed(format!("autopilot's configuration was refused: {answer:?}")));
-                }
-            }
-            Action::GenerateRoot => self.generate_root().await?,
-            Action::MakeShares => self.make_shares().await?,
-            Action::ReplaceShares(who) => {
-                let dying = self.select_nodes(who, bind).await?;
-                self.replace_shares(dying).await?;
-            }
-            _ => unreachable!("not an operator's step"),
-        }
-        Ok(())
-    }
-
     async fn remove_peer(&self, node: usize) -> Result<(), String> {
         let body = json!({"server_id": node_name(node)});
         let mut said = None;
@@ -244,133 +397,6 @@ impl Driver {
         Err(format!("remove-peer failed: {said:?}"))
     }
 
-    async fn run_process_step(&mut self, action: &Action, bind: Option<&str>) -> StepResult {
-        match action {
-            Action::Crash(who) => {
-                let nodes = self.select_nodes(who, bind).await?;
-                self.cluster.apply_change(ClusterChange::Crash(nodes)).await?;
-            }
-            Action::PowerCut(who) => {
-                let nodes = self.select_nodes(who, bind).await?;
-                self.cluster.apply_change(ClusterChange::PowerCut(nodes)).await?;
-            }
-            Action::Start { who, sealed } => {
-                let nodes = self.select_nodes(who, bind).await?;
-                for node in &nodes {
-                    self.cluster.apply_change(ClusterChange::Start(*node)).await?;
-                }
-                for node in nodes.into_iter().filter(|_| !sealed) {
-                    // A failure shows in a later `progress` step or in the finale.
-                    let _ = self.unseal(node, Duration::from_secs(15)).await;
-                }
-            }
-            Action::Pause { who, span } => {
-                let nodes = self.select_nodes(who, bind).await?;
-                self.cluster.apply_change(ClusterChange::Pause(nodes.clone())).await?;
-                tokio::time::sleep(self.draw.duration(span)).await;
-                self.cluster.apply_change(ClusterChange::Resume(nodes)).await?;
-            }
-            Action::Abandon(who) => {
-                let nodes = self.select_nodes(who, bind).await?;
-                self.abandoned.extend(nodes);
-            }
-            _ => unreachable!("not a step of processes"),
-        }
-        Ok(())
-    }
-
-    async fn run_link_step(&mut self, action: &Action, bind: Option<&str>) -> StepResult {
-        match action {
-            Action::Cut { from, to } => {
-                let from = self.select_nodes(from, bind).await?;
-                let to = self.select_nodes(to, None).await?;
-                self.cluster.apply_change(ClusterChange::Cut { from, to }).await?;
-            }
-            Action::Isolate(who) => {
-                let nodes = self.select_nodes(who, bind).await?;
-                let rest: Vec<usize> = (0..self.cluster.size()).filter(|node| !nodes.contains(node)).collect();
-                self.cluster.apply_change(ClusterChange::Cut { from: nodes.clone(), to: rest.clone() }).await?;
-                self.cluster.apply_change(ClusterChange::Cut { from: rest, to: nodes }).await?;
-            }
-            Action::HealLinks => self.cluster.apply_change(ClusterChange::HealLinks).await?,
-            Action::Degrade { who, loss_millionths, latency_max } => {
-                let nodes = self.select_nodes(who, bind).await?;
-                let (loss_millionths, latency_max) = (*loss_millionths, *latency_max);
-                self.cluster.apply_change(ClusterChange::Degrade { nodes, loss_millionths, latency_max }).await?;
-            }
-            _ => unreachable!("not a step of links"),
-        }
-        Ok(())
-    }
-
-    async fn run_disk_step(&mut self, action: &Action, bind: Option<&str>) -> StepResult {
-        match action {
-            Action::Disk { who, fault } => {
-                for node in self.select_nodes(who, bind).await? {
-                    self.excused.insert(node);
-                    self.cluster.apply_change(ClusterChange::Disk(node, fault.clone())).await?;
-                }
-            }
-            Action::HealDisk(who) => {
-                for node in self.select_nodes(who, bind).await? {
-                    self.cluster.apply_change(ClusterChange::HealDisk(node)).await?;
-                }
-            }
-            Action::Audit { who, fault } => {
-                for node in self.select_nodes(who, bind).await? {
-                    self.cluster.apply_change(ClusterChange::Audit(node, *fault)).await?;
-                }
-            }
-            Action::Rot { who, path } => {
-                for node in self.select_nodes(who, bind).await? {
-                    self.record_damage(node)?;
-                    self.cluster.apply_change(ClusterChange::Rot(node, path.clone(), self.draw.clone())).await?;
-                }
-            }
-            Action::Wipe(who) => {
-                for node in self.select_nodes(who, bind).await? {
-                    if !self.removed.remove(&node) {
-                        self.record_damage(node)?;
-                    }
-                    self.cluster.apply_change(ClusterChange::Wipe(node)).await?;
-                }
-            }
-            Action::Recover(who) => {
-                for node in self.select_nodes(who, bind).await? {
-                    self.cluster.apply_change(ClusterChange::Recover(node)).await?;
-                    self.damage_budget.clear_damage();
-                }
-            }
-            Action::Image(who) => {
-                let name = bind.ok_or_else(|| Violation::harness("the step `image` needs the key `as`"))?;
-                let node = self.select_nodes(who, bind).await?[0];
-                self.cluster.apply_change(ClusterChange::Image(node, name.to_string())).await?;
-                self.images.insert(name.to_string(), node);
-            }
-            Action::RestoreImage(name) => {
-                let Some(node) = self.images.get(name).copied() else {
-                    return Err(Violation::harness(format!("there is no image with the name `{name}`")));
-                };
-                self.record_damage(node)?;
-                self.cluster.apply_change(ClusterChange::RestoreImage(node, name.clone())).await?;
-            }
-            Action::Upgrade(who) => {
-                for node in self.select_nodes(who, bind).await? {
-                    self.cluster.apply_change(ClusterChange::Upgrade(node)).await?;
-                }
-            }
-            Action::Readdress(who) => {
-                let nodes = self.select_nodes(who, bind).await?;
-                self.addresses += 1;
-                for node in nodes {
-                    self.cluster.apply_change(ClusterChange::Readdress(node, self.addresses)).await?;
-                }
-            }
-            _ => unreachable!("not a step of disks"),
-        }
-        Ok(())
-    }
-
     /// Notes the damage to a node, which must be down.
     fn record_damage(&mut self, node: usize) -> StepResult {
         if self.cluster.status(node) == ProcessStatus::Running {
@@ -378,51 +404,6 @@ impl Driver {
         }
         self.excused.insert(node);
         self.damage_budget.record_damage(node).map_err(Violation::harness)
-    }
-
-    async fn run_expect_step(&mut self, action: &Action, bind: Option<&str>) -> StepResult {
-        match action {
-            Action::WaitActive(within) => {
-                let found = self.wait_active(*within).await;
-                found.map_err(|what| Violation::liveness("serves-again", what))?;
-            }
-            Action::Progress { who, within } => {
-                for node in self.select_nodes(who, bind).await? {
-                    self.expect_progress(node, *within).await?;
-                }
-            }
-            Action::ExpectReads { who, span, within } => {
-                let node = self.select_nodes(who, bind).await?[0];
-                self.expect_reads(node, span, *within).await?;
-            }
-            Action::ExpectPeers { count, within } => self.expect_peers(*count, *within).await?,
-            Action::ExpectNoActive(span) => self.expect_no_active(span).await?,
-            Action::ExpectRisen(within) => self.expect_new_feature(*within).await?,
-            Action::ExpectNotRisen(span) => self.expect_no_new_feature(span).await?,
-            Action::ExpectSealed { who, within } => {
-                for node in self.select_nodes(who, bind).await? {
-                    self.expect_sealed(node, *within).await?;
-                }
-            }
-            Action::ExpectShares { who, within } => {
-                for node in self.select_nodes(who, bind).await? {
-                    self.expect_shares(node, *within).await?;
-                }
-            }
-            Action::ExpectRefusal { who, within } => {
-                for node in self.select_nodes(who, bind).await? {
-                    self.expect_refusal(node, *within).await?;
-                }
-            }
-            Action::ExpectRemoved { who, within } => {
-                for node in self.select_nodes(who, bind).await? {
-                    self.expect_removed(node, *within).await?;
-                    self.removed.insert(node);
-                }
-            }
-            _ => unreachable!("not an expectation"),
-        }
-        Ok(())
     }
 
     /// Checks that `node` accepts a new write in time.

@@ -2,33 +2,22 @@
 
 use std::time::Duration;
 
-use super::{Action, HoldAction, SiteAction, Step};
+use super::steps::{Action, FlowAction, RaceAction, Step};
 
-/// Adds `by` to the time that each step waits for the cluster. `expect-reads` looks at the delays of each read instead.
+/// Adds `by` to the time that each step waits for the cluster.
 pub fn extend_timeouts(steps: &mut [Step], by: Duration) {
     for step in steps {
         match &mut step.action {
-            Action::Repeat { steps, .. } => extend_timeouts(steps, by),
-            Action::Race { steps, rival } => [steps, rival].into_iter().for_each(|steps| extend_timeouts(steps, by)),
-            Action::ExpectRisen(within)
-            | Action::Hold(HoldAction::Await { within, .. })
-            | Action::WaitActive(within)
-            | Action::CrashAt { within, .. }
-            | Action::ExpectSeal { within, .. }
-            | Action::ExpectPeers { within, .. }
-            | Action::ExpectSnapshots { within, .. }
-            | Action::ExpectFull { within, .. }
-            | Action::Progress { within, .. }
-            | Action::ExpectSealed { within, .. }
-            | Action::ExpectShares { within, .. }
-            | Action::ExpectRefusal { within, .. }
-            | Action::ExpectRemoved { within, .. }
-            | Action::Sites(
-                SiteAction::ExpectInStep(within)
-                | SiteAction::ExpectSecondary { within, .. }
-                | SiteAction::ExpectFenced { within, .. },
-            ) => *within += by,
-            _ => {}
+            Action::Flow(FlowAction::Repeat { steps, .. }) => extend_timeouts(steps, by),
+            Action::Race(RaceAction::Race { steps, rival }) => {
+                extend_timeouts(steps, by);
+                extend_timeouts(rival, by);
+            }
+            action => {
+                if let Some(within) = action.timeout_mut() {
+                    *within += by;
+                }
+            }
         }
     }
 }

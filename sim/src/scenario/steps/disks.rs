@@ -1,0 +1,99 @@
+//! Steps that change the disks, the audit devices and the installation of nodes.
+
+use super::{Action, NodeSelector, StepKind, step};
+use crate::fault::{AuditFault, DiskFault};
+
+pub(super) const KINDS: &[StepKind] = &[
+    step("slow-disk", &["who", "sync"], &["as"], "each sync takes the time `sync`", |fields| {
+        Ok(Action::Disk(DiskAction::Disk { who: fields.selector()?, fault: DiskFault::SlowSync(fields.sync()?) }))
+    }),
+    step("stuck-disk", &["who"], &["as"], "syncs hang", |fields| {
+        Ok(Action::Disk(DiskAction::Disk { who: fields.selector()?, fault: DiskFault::StuckSync }))
+    }),
+    step("full-disk", &["who"], &["as"], "calls that need space fail (ENOSPC)", |fields| {
+        Ok(Action::Disk(DiskAction::Disk { who: fields.selector()?, fault: DiskFault::Full }))
+    }),
+    step(
+        "nearly-full-disk",
+        &["who"],
+        &["as"],
+        "there is less free space than the server requires for writes",
+        |fields| Ok(Action::Disk(DiskAction::Disk { who: fields.selector()?, fault: DiskFault::NearlyFull })),
+    ),
+    step("failing-disk", &["who", "calls"], &["as"], "`sync`, `write` or `read` fails (EIO)", |fields| {
+        Ok(Action::Disk(DiskAction::Disk { who: fields.selector()?, fault: fields.failing_calls()? }))
+    }),
+    step("heal-disk", &["who"], &["as"], "ends all faults of disks", |fields| {
+        Ok(Action::Disk(DiskAction::HealDisk(fields.selector()?)))
+    }),
+    step("full-audit-disk", &["who"], &["as"], "the disk of the audit log is full", |fields| {
+        Ok(Action::Disk(DiskAction::Audit { who: fields.selector()?, fault: AuditFault::FullDisk }))
+    }),
+    step("deaf-collector", &["who"], &["as"], "the log collector does not read from the audit socket", |fields| {
+        Ok(Action::Disk(DiskAction::Audit { who: fields.selector()?, fault: AuditFault::DeafCollector }))
+    }),
+    step("heal-audit", &["who"], &["as"], "ends all faults of audit devices", |fields| {
+        Ok(Action::Disk(DiskAction::Audit { who: fields.selector()?, fault: AuditFault::None }))
+    }),
+    step(
+        "rot",
+        &["who", "path"],
+        &["as"],
+        "flips bits of a synced byte in a file with `path` in its path; node down",
+        |fields| Ok(Action::Disk(DiskAction::Rot { who: fields.selector()?, path: fields.path()? })),
+    ),
+    step("wipe", &["who"], &["as"], "deletes all files on the disk; node down", |fields| {
+        Ok(Action::Disk(DiskAction::Wipe(fields.selector()?)))
+    }),
+    step(
+        "recover",
+        &["who"],
+        &["as"],
+        "lets a node continue without the others (`raft/peers.json`); node down",
+        |fields| Ok(Action::Disk(DiskAction::Recover(fields.selector()?))),
+    ),
+    step("image", &["who", "as"], &[], "copies a disk; node down", |fields| {
+        Ok(Action::Disk(DiskAction::Image(fields.selector()?)))
+    }),
+    step("restore-image", &["image"], &[], "puts the copy of a disk back; node down", |fields| {
+        Ok(Action::Disk(DiskAction::RestoreImage(fields.image()?)))
+    }),
+    step("readdress", &["who"], &["as"], "gives nodes new addresses at their next start", |fields| {
+        Ok(Action::Disk(DiskAction::Readdress(fields.selector()?)))
+    }),
+    step("upgrade", &["who"], &["as"], "installs the present release (`old_release` only); node down", |fields| {
+        Ok(Action::Disk(DiskAction::Upgrade(fields.selector()?)))
+    }),
+];
+
+#[derive(Clone, Debug)]
+pub enum DiskAction {
+    Disk {
+        who: NodeSelector,
+        fault: DiskFault,
+    },
+    HealDisk(NodeSelector),
+    /// Breaks the audit devices of nodes.
+    Audit {
+        who: NodeSelector,
+        fault: AuditFault,
+    },
+    /// Flips bits of a synced byte in a file whose path contains `path`. The node must be down.
+    Rot {
+        who: NodeSelector,
+        /// A part of the file's path.
+        path: String,
+    },
+    /// Deletes all files on the disks of nodes that are down.
+    Wipe(NodeSelector),
+    /// Lets nodes that are down continue without the other nodes after their next start.
+    Recover(NodeSelector),
+    /// Copies the disks of nodes that are down. The step's `as` names the copies.
+    Image(NodeSelector),
+    /// Puts a copy back on the disk of its node, which must be down.
+    RestoreImage(String),
+    /// Gives nodes new addresses at their next start.
+    Readdress(NodeSelector),
+    /// Installs the present release on nodes that are down.
+    Upgrade(NodeSelector),
+}

@@ -1,0 +1,46 @@
+//! Steps that break and heal the links between nodes.
+
+use std::time::Duration;
+
+use super::{Action, NodeSelector, StepKind, step};
+
+pub(super) const KINDS: &[StepKind] = &[
+    step("isolate", &["who"], &["as"], "drops all messages between these nodes and the others", |fields| {
+        Ok(Action::Link(LinkAction::Isolate(fields.selector()?)))
+    }),
+    step("cut", &["from", "to"], &["as"], "drops messages in one direction; `as` names the senders", |fields| {
+        Ok(Action::Link(LinkAction::Cut { from: fields.source_nodes()?, to: fields.target_nodes()? }))
+    }),
+    step(
+        "degrade",
+        &["who"],
+        &["loss_percent", "latency_max", "as"],
+        "sets message loss and latency on the links of nodes",
+        |fields| {
+            Ok(Action::Link(LinkAction::Degrade {
+                who: fields.selector()?,
+                loss_millionths: fields.loss()?,
+                latency_max: fields.latency_max()?,
+            }))
+        },
+    ),
+    step("heal-links", &[], &[], "ends all cuts, loss and latency", |_| Ok(Action::Link(LinkAction::HealLinks))),
+];
+
+#[derive(Clone, Debug)]
+pub enum LinkAction {
+    /// Drops all messages between these nodes and the others.
+    Isolate(NodeSelector),
+    /// Drops the messages from `from` to `to`.
+    Cut { from: NodeSelector, to: NodeSelector },
+    /// Sets message loss and latency on the links of nodes.
+    Degrade {
+        who: NodeSelector,
+        /// Lost messages in a million.
+        loss_millionths: u64,
+        /// Maximum latency of a message.
+        latency_max: Option<Duration>,
+    },
+    /// Ends all cuts, loss and latency.
+    HealLinks,
+}

@@ -1,0 +1,106 @@
+//! Steps that save, restore and await snapshots.
+
+use std::time::Duration;
+
+use super::{Action, NodeSelector, StepKind, step};
+
+pub(super) const KINDS: &[StepKind] = &[
+    step("save-snapshot", &["who", "as"], &[], "saves a snapshot through a node; stop the load first", |fields| {
+        Ok(Action::Snapshot(SnapshotAction::SaveSnapshot(fields.selector()?)))
+    }),
+    step(
+        "restore-snapshot",
+        &["image"],
+        &["who", "as"],
+        "restores a snapshot; these nodes are killed meanwhile and start again",
+        |fields| {
+            Ok(Action::Snapshot(SnapshotAction::RestoreSnapshot {
+                image: fields.image()?,
+                who: fields.optional_selector()?,
+            }))
+        },
+    ),
+    step(
+        "take-over",
+        &["image", "who"],
+        &["as"],
+        "founds a new cluster on a wiped node and restores a snapshot of the old cluster there",
+        |fields| {
+            if fields.sites.is_multi_site() {
+                return Err(fields.parser.error(&fields.raw.kind, "do", "`take-over` works only without `sites`"));
+            }
+            Ok(Action::Snapshot(SnapshotAction::TakeOver { image: fields.image()?, who: fields.selector()? }))
+        },
+    ),
+    step(
+        "schedule-snapshots",
+        &[],
+        &["within"],
+        "lets the active node take a snapshot in each such time, or every 2 s",
+        |fields| {
+            Ok(Action::Snapshot(SnapshotAction::ScheduleSnapshots(match fields.raw.within {
+                Some(_) => fields.within()?,
+                None => Duration::from_secs(2),
+            })))
+        },
+    ),
+    step(
+        "expect-snapshots",
+        &["count", "within"],
+        &[],
+        "waits until this number of further snapshots were taken",
+        |fields| {
+            Ok(Action::Snapshot(SnapshotAction::ExpectSnapshots { count: fields.count()?, within: fields.within()? }))
+        },
+    ),
+    step(
+        "expect-full",
+        &["who", "within"],
+        &["as"],
+        "waits until writes are refused because the disk is full; deletions and snapshots must still work",
+        |fields| Ok(Action::Snapshot(SnapshotAction::ExpectFull { who: fields.selector()?, within: fields.within()? })),
+    ),
+];
+
+#[derive(Clone, Debug)]
+pub enum SnapshotAction {
+    /// Saves a snapshot through a node. The step's `as` names it. No client may write until the snapshot is restored.
+    SaveSnapshot(NodeSelector),
+    /// Restores a snapshot. These nodes are killed meanwhile and start again.
+    RestoreSnapshot {
+        /// Name of the snapshot.
+        image: String,
+        /// Nodes that are killed, if any.
+        who: Option<NodeSelector>,
+    },
+    /// Founds a new cluster on a wiped node and restores a snapshot of the old cluster there.
+    TakeOver {
+        /// Name of the snapshot.
+        image: String,
+        who: NodeSelector,
+    },
+    /// Lets the active node take snapshots automatically, at this interval.
+    ScheduleSnapshots(Duration),
+    /// Waits until this number of further automatic snapshots were taken.
+    ExpectSnapshots {
+        count: usize,
+        /// Longest time to wait.
+        within: Duration,
+    },
+    /// Waits until a node refuses writes because its disk is full, while secrets can still be deleted and snapshots
+    /// saved.
+    ExpectFull {
+        who: NodeSelector,
+        /// Longest time to wait.
+        within: Duration,
+    },
+}
+
+impl SnapshotAction {
+    pub(super) fn timeout_mut(&mut self) -> Option<&mut Duration> {
+        match self {
+            Self::ExpectSnapshots { within, .. } | Self::ExpectFull { within, .. } => Some(within),
+            _ => None,
+        }
+    }
+}
