@@ -1,15 +1,15 @@
 //! The properties, one file each. A checker sees the whole run: the clients' history and the events of the nodes.
-//! `docs/protocol.md` defines the invariants.
+//! `docs/protocol.md` defines the invariants. [`support`] has the code that several checkers share.
 //!
 //! | property | invariant | source | file |
 //! |---|---|---|---|
-//! | `durability` | I1: an acknowledged write stays readable | Jepsen's set and register tests | [`durability`] |
+//! | `durable` | I1: an acknowledged write stays readable | Jepsen's set and register tests | [`durability`] |
 //! | `linearizable` | I2: per key, reads and writes take effect in one order that respects real time | Herlihy and Wing 1990, section 3 | [`linearizable`] |
 //! | `cas` | I3: one of several concurrent check-and-sets on a version succeeds; versions have no gaps | Herlihy 1991, section 3 (compare-and-swap) | [`cas`] |
-//! | `phantom_reads` | I5: a read returns only writes that were not rejected | Crooks et al. 2017, read provenance | [`phantom_reads`] |
-//! | `acl` | I9: closed policies allow nothing, open policies deny nothing | Anderson 1972, reference monitor | [`acl`] |
-//! | `token_lifetime` | I12, I13: a revoked or expired token is dead with all its descendants; other tokens are valid | Gray and Cheriton 1989 | [`token_lifetime`] |
-//! | `single_use` | I14: an answer is unwrapped once; n uses allow n requests | Herlihy 1991, section 3 | [`single_use`] |
+//! | `phantom` | I5: a read returns only writes that were not rejected | Crooks et al. 2017, read provenance | [`phantom_reads`] |
+//! | `authority` | I9: closed policies allow nothing, open policies deny nothing | Anderson 1972, reference monitor | [`acl`] |
+//! | `lifetime` | I12, I13: a revoked or expired token is dead with all its descendants; other tokens are valid | Gray and Cheriton 1989 | [`token_lifetime`] |
+//! | `once` | I14: an answer is unwrapped once; n uses allow n requests | Herlihy 1991, section 3 | [`single_use`] |
 //! | `leases` | I12: an account at an outside service exists as long as its lease | Gray and Cheriton 1989 | [`leases`] |
 //! | `leftovers` | I12, I13: the records of a deleted mount, token or lease are deleted too | `docs/protocol.md` | [`leftovers`] |
 //! | `mounts` | I5: a mount has exactly the data written since it was enabled | Herlihy and Wing 1990, section 3 | [`mounts`] |
@@ -17,7 +17,7 @@
 //! | `no-internal-error` | no call for an object ends with an internal error while disks and audit devices work | Yuan et al. 2014 | [`internal_errors`] |
 //! | `sealed-means-sealed` | no call that begins after an acknowledged seal succeeds before the next share is entered | `docs/protocol.md` | [`sealed`] |
 //! | `kept-secret` | I10: no file, log or traffic contains a marked secret in plain text | `docs/protocol.md` | [`plaintext`] |
-//! | `audit_log_path` | I11: an acknowledged call has its entries in an audit log; each stored write has an entry | `docs/protocol.md` | [`audit_log_path`] |
+//! | `audited` | I11: an acknowledged call has its entries in an audit log; each stored write has an entry | `docs/protocol.md` | [`audit_log`] |
 //! | `election-safety` | I6: at most one leader a term | Ongaro and Ousterhout 2014, figure 3; TLA+ `OneLeaderPerTerm` | [`raft::election_safety`] |
 //! | `state-machine-safety` | I6: all nodes apply the same entry at an index | ibid., figure 3; TLA+ `StateMachineSafety` | [`raft::state_machine_safety`] |
 //! | `leader-completeness` | I6: a new leader has all entries that were applied before | ibid., figure 3; TLA+ `LeaderCompleteness` | [`raft::leader_completeness`] |

@@ -71,7 +71,7 @@ pub fn flip_bits(node: &NodeStorage<'_>, part: &str, draw: &SeededRng) -> io::Re
     Ok(format!("{}:{offset} mask={mask:08b}", path.display()))
 }
 
-/// Does the same as [`rot`] to real files below `folder`.
+/// Does the same as [`flip_bits`] to real files below `folder`.
 pub fn flip_bits_in_files(folder: &Path, part: &str, draw: &SeededRng) -> io::Result<String> {
     let mut files = Vec::new();
     for_each_file(folder, &mut |path, bytes| {

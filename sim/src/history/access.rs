@@ -1,5 +1,5 @@
 //! The clients' calls for tokens, policies, mounts and wrapped answers, and their results. As in
-//! [`history`](super::kv), the outcome of a timeout, a 5xx status or a broken connection is unknown. After a 4xx
+//! [`super::kv`], the outcome of a timeout, a 5xx status or a broken connection is unknown. After a 4xx
 //! status, the call had no effect.
 
 use std::fmt;

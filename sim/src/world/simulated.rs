@@ -59,7 +59,7 @@ pub struct WorldSettings {
     pub dr_kms: Option<SealConfig>,
     /// Whether there are a database and a service that hand out accounts.
     pub accounts: bool,
-    /// Whether the toy server of [`super::stand_in`] runs on the nodes instead of Holdfast.
+    /// Whether the toy server of [`super::toy_server`] runs on the nodes instead of Holdfast.
     pub stand_in: bool,
     pub delays: DelayLevel,
 }

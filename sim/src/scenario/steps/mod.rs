@@ -1,5 +1,5 @@
-//! The kinds of steps, one file for each topic. A kind is declared once, in the `KINDS` of its topic. The parser, the JSON
-//! Schema, `new --steps` and `holdfast-chaos` read that declaration. The driver gives the step its effect.
+//! The kinds of steps, one file for each topic. A kind is declared once, in the `KINDS` of its topic. The parser, the
+//! JSON Schema, `new --steps` and `holdfast-chaos` read that declaration. The driver gives the step its effect.
 
 mod disks;
 mod expectations;
